@@ -20,7 +20,7 @@ static int64_t horizon_at(const struct group *group, int64_t now_ns)
 
 	if (delay_ns == 0)
 		return INT64_MAX;
-	return now_ns > delay_ns ? now_ns - delay_ns : 0;
+	return now_ns - delay_ns > group->fired_ns ? now_ns - delay_ns : group->fired_ns;
 }
 
 void group_update_horizon(struct group *group)
@@ -31,6 +31,15 @@ void group_update_horizon(struct group *group)
 	if (group_delay_ns(group) > 0 && !groups->read_clock(groups->node, &now_ns))
 		now_ns = 0;
 	group->horizon_ns = horizon_at(group, now_ns);
+}
+
+void group_fire(struct group *group)
+{
+	struct store_status status;
+
+	store_get_status(group->groups->node->store, &status);
+	group->fired_ns = status.created;
+	group_wake(group);
 }
 
 /* Returns the wait until an event is due, or INT64_MAX if it is due already. */

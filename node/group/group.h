@@ -76,6 +76,7 @@ struct group {
 	bool is_at_head; /* new events are added as they are applied */
 	/* For delay.c. */
 	int64_t horizon_ns; /* events created up to this time are due, as of the last step */
+	int64_t fired_ns; /* `fire` has made the events up to this time due */
 	int64_t pending_ns; /* the timestamp of the event at which the scan has stopped; 0: none */
 	uint32_t page_events; /* how many events the next scan reads at most */
 	struct group_watch *watch;
@@ -246,6 +247,8 @@ static inline int64_t group_delay_ns(const struct group *group)
 
 /* Sets group->horizon_ns. While the cluster's clock is unconfirmed, no delayed event is due. */
 void group_update_horizon(struct group *group);
+/* Makes the existing events due. This is not stored, so it ends when the group is loaded again. */
+void group_fire(struct group *group);
 /* Returns the time until the next delayed event is due, or INT64_MAX. */
 int64_t group_delay_wait_ms(const struct group *group);
 /* Returns the table's progress by the cluster's clock. Its `pending_ns` also covers the events that are only in the log. */

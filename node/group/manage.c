@@ -252,9 +252,10 @@ static void put_here(struct request *request)
 {
 	struct groups *groups = request->node->groups;
 	struct put put = {0};
+	bool fires = false;
 	struct span name;
 
-	if (!groups_get_name(request, &name) || !request_arg_bool(request, "reset", &put.resets)) {
+	if (!groups_get_name(request, &name) || !request_arg_bool(request, "reset", &put.resets) || !request_arg_bool(request, "fire", &fires)) {
 		request_release(request);
 		return;
 	}
@@ -279,6 +280,8 @@ static void put_here(struct request *request)
 		group_await_load(group != NULL ? group : groups_add(groups, name), request,
 				 put_here);
 	} else if (apply_put(request, group, &put)) {
+		if (fires)
+			group_fire(group);
 		respond_to_put(request, group, &put);
 	} else {
 		request_release(request);

@@ -148,28 +148,24 @@ def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
 
 
 def fire_timers(store: Client, group: str, *, timeout: float = 30.0) -> None:
-    """Make all pending events of a group with a delay due now, wait until its workers have handled them, and restore
-    the delay. Events that are appended meanwhile may fire too. A worker must be running or starting. Raises AnnalError
-    if an event is parked or time runs out."""
-    deadline, head, delay_ms = time.monotonic() + timeout, store.head(), 0
-    try:
-        while True:
-            try:
-                status = store.group_get(group, limit=1)
-            except NotFound:
-                problem = "it does not exist; start its worker"
-            else:
-                if status.floor >= head:
-                    return
-                for parked in status.parked_events:
-                    raise AnnalError(f"group {group!r} has parked event {parked.position}: {parked.reason}")
-                if status.delay_ms > 0:  # also if a starting worker has set it again
-                    delay_ms = status.delay_ms
-                    store.group_put(group, delay_ms=0)
-                problem = f"{status.waiting} events are waiting and {status.leased} are leased; check its worker"
-            if time.monotonic() > deadline:
-                raise AnnalError(f"the timers of group {group!r} did not fire within {timeout} s: {problem}")
-            time.sleep(POLL_SECONDS)
-    finally:
-        if delay_ms > 0:
-            store.group_put(group, delay_ms=delay_ms)
+    """Make the pending events of a group with a delay due now, and wait until its workers have handled them. Later
+    events, such as the handler's own, keep their delay. A worker must be running or starting. Raises AnnalError if an
+    event is parked or time runs out."""
+    deadline, head, has_fired = time.monotonic() + timeout, store.head(), False
+    while True:
+        try:
+            status = store.group_get(group, limit=1)
+        except NotFound:
+            problem = "it does not exist; start its worker"
+        else:
+            if status.floor >= head:
+                return
+            for parked in status.parked_events:
+                raise AnnalError(f"group {group!r} has parked event {parked.position}: {parked.reason}")
+            if status.delay_ms > 0 and not has_fired:
+                store.call("group_put", {"group": group, "fire": True}, write=True)
+                has_fired = True
+            problem = f"{status.waiting} events are waiting and {status.leased} are leased; check its worker"
+        if time.monotonic() > deadline:
+            raise AnnalError(f"the timers of group {group!r} did not fire within {timeout} s: {problem}")
+        time.sleep(POLL_SECONDS)

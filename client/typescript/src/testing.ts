@@ -152,38 +152,32 @@ export async function startNode(settings: Readonly<Record<string, string>> = {})
 }
 
 /**
- * Make all pending events of a group with a delay due now, wait until its workers have handled them, and restore the
- * delay. Events that are appended meanwhile may fire too. A worker must be running or starting. Throws AnnalError if an
- * event is parked or time runs out.
+ * Make the pending events of a group with a delay due now, and wait until its workers have handled them. Later events,
+ * such as the handler's own, keep their delay. A worker must be running or starting. Throws AnnalError if an event is
+ * parked or time runs out.
  */
 export async function fireTimers(
-  store: Pick<Client, "head" | "groupGet"> & { groupPut(group: string, options: { delayMs: number }): Promise<number> },
+  store: Pick<Client, "head" | "groupGet" | "call">,
   group: string,
   { timeoutMs = 30_000 }: { timeoutMs?: number } = {},
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs;
   const head = await store.head();
-  let delayMs = 0;
-  try {
-    for (; ; await sleep(POLL_MS)) {
-      const status = await store.groupGet(group, { limit: 1 }).catch((error) => {
-        if (!(error instanceof NotFound)) throw error;
-      });
-      if (status && status.floor >= head) return;
-      const parked = status?.parkedEvents[0];
-      if (parked) throw new AnnalError(`group '${group}' has parked event ${parked.position}: ${parked.reason}`);
-      // A starting worker may set the delay again.
-      if (status && status.delayMs > 0) {
-        delayMs = status.delayMs;
-        await store.groupPut(group, { delayMs: 0 });
-      }
-      if (performance.now() < deadline) continue;
-      const problem = status
-        ? `${status.waiting} events are waiting and ${status.leased} are leased; check its worker`
-        : "it does not exist; start its worker";
-      throw new AnnalError(`the timers of group '${group}' did not fire within ${timeoutMs} ms: ${problem}`);
+  for (let hasFired = false; ; await sleep(POLL_MS)) {
+    const status = await store.groupGet(group, { limit: 1 }).catch((error) => {
+      if (!(error instanceof NotFound)) throw error;
+    });
+    if (status && status.floor >= head) return;
+    const parked = status?.parkedEvents[0];
+    if (parked) throw new AnnalError(`group '${group}' has parked event ${parked.position}: ${parked.reason}`);
+    if (status && status.delayMs > 0 && !hasFired) {
+      await store.call("group_put", { group, fire: true }, { write: true });
+      hasFired = true;
     }
-  } finally {
-    if (delayMs > 0) await store.groupPut(group, { delayMs });
+    if (performance.now() < deadline) continue;
+    const problem = status
+      ? `${status.waiting} events are waiting and ${status.leased} are leased; check its worker`
+      : "it does not exist; start its worker";
+    throw new AnnalError(`the timers of group '${group}' did not fire within ${timeoutMs} ms: ${problem}`);
   }
 }

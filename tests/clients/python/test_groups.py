@@ -15,7 +15,7 @@ from uuid import uuid5
 from support import PATIENCE, NodeCase, in_thread
 
 import annal
-from annal import new
+from annal import new, testing
 from annal._blocking import BlockingIo
 
 LONG_MS = 600_000
@@ -307,3 +307,15 @@ class AsyncioTest(GroupCase):
         self.run_async(handler, cancel, concurrency=2)
         lease = self.store.group_fetch(self.name, wait_ms=10_000)
         self.assertEqual([(event.data, event.attempt) for event in lease.events], [(3, 1), (4, 1)])
+
+
+class TimersTest(GroupCase):
+    def test_fire_timers_leaves_the_timers_that_its_handler_starts(self) -> None:
+        self.store.group_put(self.name, self.query, delay_ms=LONG_MS)
+        self.append(1, 10)
+        self.start(lambda event: new(self.stream, "T", event.data + 1))
+        for expected in ([1, 10, 2, 11], [1, 10, 2, 11, 3, 12]):
+            testing.fire_timers(self.store, self.name, timeout=PATIENCE)
+            self.assertEqual([event.data for event in self.store.read(self.stream)], expected)
+        self.store.retention_put(self.stream, max_age_s=LONG_MS // 1000)
+        self.assertIn("will expire", self.logged[-1])

@@ -7,6 +7,7 @@ const { describe, it } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { decodeMultiStream, encode } = require("@msgpack/msgpack");
 const annal = require("@annal/client");
+const { fireTimers } = require("@annal/client/testing");
 const { all, block, until, useNode } = require("./fixture.js");
 const { inside } = require("./simulated.js");
 
@@ -291,5 +292,24 @@ describe("a worker", () => {
     await (await start(({ data }) => (data === 3 ? worker.close() : undefined), {}, worker)).running;
     const { events } = await test.store.groupFetch(test.name);
     assert.deepEqual([events.length, events[0].position, events[0].attempt], [1, last, 1]);
+  });
+});
+
+describe("timers", () => {
+  it("fireTimers leaves the timers that its handler starts", async () => {
+    const timer = (data) => ({ stream: `${test.name}-1`, type: "T", data });
+    await test.store.groupPut(test.name, { query: query(), delayMs: 600_000 });
+    await test.store.append([timer(1), timer(10)]);
+    const { worker, running } = await start(({ data }) => timer(data + 1));
+    await fireTimers(test.store, test.name);
+    await fireTimers(test.store, test.name);
+    worker.stop();
+    await running;
+    const stored = (await all(test.store.read(query()))).map(({ data }) => data);
+    assert.deepEqual(stored, [1, 10, 2, 11, 3, 12]);
+
+    const warned = once(process, "warning");
+    await test.store.retentionPut({ category: test.name }, { maxAgeS: 600 });
+    assert.match((await warned)[0].message, /will expire/);
   });
 });
