@@ -10,7 +10,7 @@
 #include "node/request/needs_level.h"
 #include "node/write/append.h"
 #include "node/write/append_decode.h"
-#include "node/write/pending_write.h"
+#include "node/write/write_line.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
 
@@ -100,6 +100,8 @@ static void note_deletion(struct pending_write *write, const struct metadata_arg
 	uint64_t count = arguments->retention.max_count;
 	bool truncates = arguments->deletes || arguments->truncate_before > 0;
 
+	if (arguments->sets_retention)
+		overlong_note_policy(write_lines_overlong(write->request->node), RETENTION_STREAM, arguments->stream, count);
 	if (truncates || count > 0)
 		write->deletion = (struct write_deletion){
 			DELETION_OF_STREAM, arguments->stream,

@@ -13,7 +13,7 @@
 #include "node/read/system_read.h"
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
-#include "node/write/pending_write.h"
+#include "node/write/write_line.h"
 #include "storage/format/retention_record.h"
 
 #include <errno.h>
@@ -81,10 +81,9 @@ static bool make_put(struct pending_write *write)
 		return false;
 	if (arguments_given(&request->arguments, "if_revision"))
 		expectation.kind = EXPECTATION_VERSION;
-	if (retention.max_count > 0)
-		write->deletion = (struct write_deletion){
-			whose.kind == RETENTION_STREAM ? DELETION_OF_STREAM : DELETION_OF_CATEGORY,
-			whose.name, UINT64_MAX, retention.max_count};
+	overlong_note_policy(write_lines_overlong(request->node), whose.kind, whose.name, retention.max_count);
+	if (retention.max_count > 0 && whose.kind == RETENTION_STREAM)
+		write->deletion = (struct write_deletion){DELETION_OF_STREAM, whose.name, UINT64_MAX, retention.max_count};
 	((struct policy_write *)write)->warning = groups_check_retention(write->request->node->groups, whose.kind, whose.name, retention.max_age_s);
 	buffer_init(&text);
 	retention_fields(whose.kind, whose.name, &retention, id, &text, &fields);

@@ -42,7 +42,7 @@ struct write_kind {
 
 /* What an item may hide or restore: the versions below `before`, except for the last `keep` ones. */
 struct write_deletion {
-	enum { DELETION_NONE, DELETION_OF_STREAM, DELETION_OF_CATEGORY, DELETION_BY_APPEND } kind;
+	enum { DELETION_NONE, DELETION_OF_STREAM, DELETION_BY_APPEND } kind;
 	struct span name; /* in the request's params or the item */
 	uint64_t before, keep;
 };
@@ -62,7 +62,6 @@ struct pending_write {
 	struct write_line *line;
 	TAILQ_ENTRY(pending_write) in_line;
 	uint64_t term;
-	struct map *overlong;
 };
 
 /*

@@ -1,8 +1,6 @@
 #include "node/write/write_line.h"
 
-#include "base/map.h"
 #include "base/memory.h"
-#include "base/text.h"
 #include "node/net/session.h"
 #include "node/write/append.h"
 #include "storage/format/command.h"
@@ -11,8 +9,7 @@
 
 struct write_lines {
 	struct erased_ids *erased_ids;
-	/* Stream name → count limit, if the stream's next append removes very many events; 0 once that is prepared. */
-	struct map overlong;
+	struct overlong *overlong;
 };
 
 /* Exists while it has a write, and may outlive its session. */
@@ -27,14 +24,20 @@ struct write_lines *write_lines_new(struct node *node)
 	struct write_lines *lines = memory_zeroed(1, sizeof *lines);
 
 	lines->erased_ids = erased_ids_new(node);
+	lines->overlong = overlong_new(node);
 	return lines;
 }
 
 void write_lines_free(struct write_lines *lines)
 {
 	erased_ids_free(lines->erased_ids);
-	map_close(&lines->overlong);
+	overlong_free(lines->overlong);
 	memory_free(lines);
+}
+
+struct overlong *write_lines_overlong(struct node *node)
+{
+	return append_lines(node)->overlong;
 }
 
 /* ---- the streams of an item ---- */
@@ -62,7 +65,7 @@ static bool next_expectation(struct span *sections, struct expectation *expectat
 	return false;
 }
 
-/* The names of a stream's or a category's system streams end with its own name. */
+/* The names of a stream's system streams end with its own name. */
 static bool may_depend_on(const struct pending_write *write, const struct write_deletion *deletion)
 {
 	struct span sections = sections_of(write), name = deletion->name;
@@ -73,30 +76,25 @@ static bool may_depend_on(const struct pending_write *write, const struct write_
 
 		if (stream.size == 0)
 			return true;
-		bool is_system = stream.data[0] == '$';
-
-		if (is_system && stream.size > name.size)
+		if (stream.data[0] == '$' && stream.size > name.size)
 			stream = span_of(stream.data + stream.size - name.size, name.size);
-		if (deletion->kind == DELETION_OF_CATEGORY && !is_system)
-			stream = text_category(stream);
 		if (span_equal(stream, name))
 			return true;
 	}
 	return false;
 }
 
-static void find_overlong(struct pending_write *write, struct map *overlong)
+static void find_overlong(struct pending_write *write, const struct overlong *overlong)
 {
 	struct span sections = sections_of(write);
 	struct expectation expectation;
 
 	while (next_expectation(&sections, &expectation)) {
-		const uint64_t *keep =
-			expectation.written ? map_get(overlong, expectation.stream) : NULL;
+		uint64_t keep = expectation.written ? overlong_limit(overlong, expectation.stream) : 0;
 
-		if (keep != NULL && *keep > 0)
+		if (keep > 0)
 			write->deletion = (struct write_deletion){
-				DELETION_BY_APPEND, expectation.stream, UINT64_MAX, *keep};
+				DELETION_BY_APPEND, expectation.stream, UINT64_MAX, keep};
 	}
 }
 
@@ -110,32 +108,19 @@ static void work(struct work *work)
 	const struct write_deletion *deletion = &write->deletion;
 	struct store *store = write->request->node->store;
 
-	if (deletion->kind == DELETION_NONE) {
+	if (deletion->kind == DELETION_NONE)
 		erased_ids_resolve(store, &write->retry);
-	} else if (deletion->kind == DELETION_OF_CATEGORY) {
-		write->overlong = memory_zeroed(1, sizeof *write->overlong);
-		store_find_overlong(store, deletion->name, deletion->keep, write->overlong);
-	} else {
+	else
 		store_prepare_deletion(store, deletion->name, deletion->before, deletion->keep);
-	}
 	write_come_back(write, on_worked);
 }
 
 static void finish_work(struct pending_write *write)
 {
-	struct map *overlong = &append_lines(write->request->node)->overlong;
 	struct write_deletion *deletion = &write->deletion;
 
-	if (deletion->kind == DELETION_OF_CATEGORY) {
-		struct map *found = write->overlong;
-
-		for (uint32_t i = 0; i < found->count; i++)
-			*map_put(overlong, map_key(found, &found->entries[i]), 0) = deletion->keep;
-		map_close(found);
-		memory_free(found);
-	} else if (deletion->kind == DELETION_BY_APPEND) {
-		*map_put(overlong, deletion->name, 0) = 0;
-	}
+	if (deletion->kind == DELETION_BY_APPEND)
+		overlong_note_prepared(write_lines_overlong(write->request->node), deletion->name, deletion->keep);
 	deletion->kind = DELETION_NONE;
 }
 
@@ -144,8 +129,8 @@ static bool needs_work(struct pending_write *write)
 	struct node *node = write->request->node;
 	struct write_lines *lines = append_lines(node);
 
-	if (write->deletion.kind == DELETION_NONE && lines->overlong.count > 0)
-		find_overlong(write, &lines->overlong);
+	if (write->deletion.kind == DELETION_NONE && overlong_may_exist(lines->overlong))
+		find_overlong(write, lines->overlong);
 	if (write->deletion.kind != DELETION_NONE && store_head(node->store) >= STORE_LARGE_CHANGE)
 		return true;
 	write->deletion.kind = DELETION_NONE;

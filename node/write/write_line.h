@@ -2,7 +2,7 @@
  * Holds back writes that need a worker before they are proposed, so that neither the event loop nor apply does that work:
  *
  *   - A write that may hide or restore very many events has their positions found first (store_prepare_deletion). Besides
- *     deletions, that is the first append to a long stream after this leader has given its category a count limit.
+ *     deletions, that is the append that applies a category's count limit to a long stream (overlong.h).
  *   - A possible retry of an erased event has its ID looked up (erased_ids.h), if the event is compressed.
  *
  *   waiting ─► make() ─► working ─► proposed
@@ -16,6 +16,7 @@
 #ifndef NODE_WRITE_WRITE_LINE_H
 #define NODE_WRITE_WRITE_LINE_H
 
+#include "node/write/overlong.h"
 #include "node/write/pending_write.h"
 
 struct write_lines;
@@ -23,6 +24,7 @@ struct write_lines;
 struct write_lines *write_lines_new(struct node *node);
 /* The workers must have ended. */
 void write_lines_free(struct write_lines *lines);
+struct overlong *write_lines_overlong(struct node *node);
 
 /* Takes a new write whose kind has make(). Makes its item and proposes it, now or later. */
 void write_line_enter(struct pending_write *write);

@@ -158,9 +158,14 @@ int store_try_apply(struct store *store, uint64_t index, uint8_t *take_body, siz
  */
 void store_prepare_deletion(struct store *store, struct span stream, uint64_t before,
 			    uint64_t keep);
-/* Adds the names of a category's streams that would lose that many events to a count limit. May miss some. For a worker. */
-void store_find_overlong(struct store *store, struct span category, uint64_t keep,
-			 struct map *names);
+/*
+ * Adds the names of a category's streams that would lose that many events to its count limit. Reads up to `rows` streams, starting
+ * at the key `from`, which is initially the category. Advances that key, and empties it at the end. For a worker.
+ */
+void store_find_overlong(struct store *store, struct span category, uint64_t keep, uint32_t rows,
+			 struct buffer *from, struct map *names);
+/* Returns whether the stream has a count limit that overrides its category's. Any thread. */
+bool store_has_own_count(struct store *store, struct span stream);
 
 /* ---- flush ---- */
 

@@ -7,6 +7,7 @@
  */
 #include "base/checksum.h"
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "storage/store/store_inside.h"
@@ -111,6 +112,8 @@ void store_prepare_deletion(struct store *store, struct span stream, uint64_t be
 	kv_abort(txn);
 	if (prepared == NULL)
 		return;
+	log_info("store", "prepared a large deletion or undelete", "events=%llu",
+		 (unsigned long long)(prepared->last - prepared->first + 1));
 	prepared->request = request;
 	prepared->made_ms = clock_monotonic_ms();
 	pthread_mutex_lock(&store->apply_lock);
@@ -127,8 +130,17 @@ static bool may_be_of(struct span key, struct span category)
 	       (key.size == category.size || key.data[category.size] <= '-');
 }
 
-void store_find_overlong(struct store *store, struct span category, uint64_t keep,
-			 struct map *names)
+bool store_has_own_count(struct store *store, struct span stream)
+{
+	pthread_mutex_lock(&store->retentions_lock);
+	struct retention_setting own = retentions_get(&store->retentions, RETENTION_STREAM, stream);
+
+	pthread_mutex_unlock(&store->retentions_lock);
+	return own.retention.max_count > 0;
+}
+
+void store_find_overlong(struct store *store, struct span category, uint64_t keep, uint32_t rows,
+			 struct buffer *from, struct map *names)
 {
 	struct tables_row row;
 	struct error ignored;
@@ -136,20 +148,24 @@ void store_find_overlong(struct store *store, struct span category, uint64_t kee
 	struct kv_txn *txn;
 
 	if (category.size > TABLES_NAME_BYTES_MAX ||
-	    kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0)
+	    kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0) {
+		buffer_clear(from);
 		return;
-	int rc = kv_scan_open(&scan, txn, KV_STREAM, category, &ignored);
+	}
+	int rc = kv_scan_open(&scan, txn, KV_STREAM, buffer_span(from), &ignored);
 
-	for (uint32_t rows = 0;
-	     rc == 0 && rows < LIMIT_LISTED_NAMES && may_be_of(scan.pair.key, category) &&
-	     tables_row_decode(scan.pair.key, scan.pair.value, &row) == 0;
-	     rows++, rc = kv_scan_next(&scan)) {
+	for (; rc == 0 && rows > 0 && may_be_of(scan.pair.key, category) &&
+	       tables_row_decode(scan.pair.key, scan.pair.value, &row) == 0;
+	     rows--, rc = kv_scan_next(&scan)) {
 		struct span name = row.name.size > 0 ? row.name : scan.pair.key;
 
 		if (last_if_large(&row.facts, UINT64_MAX, keep) > 0 &&
-		    span_equal(text_category(name), category))
+		    span_equal(text_category(name), category) && !store_has_own_count(store, name))
 			(void)map_put(names, name, 0);
 	}
+	buffer_clear(from);
+	if (rc == 0 && rows == 0)
+		buffer_append_span(from, scan.pair.key);
 	(void)kv_scan_close(&scan, rc);
 	kv_abort(txn);
 }

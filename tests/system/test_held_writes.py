@@ -52,9 +52,12 @@ class HeldWritesTest(OwnCase):
 
         self.until(is_compressed, "the records are not compressed")
 
-    def fill(self) -> None:
+    def grow(self) -> None:
         for _ in range(LARGE // 4000):
             self.call("append", stream="Large-1", events=[{"type": "t", "data": b""}] * 4000)
+
+    def fill(self) -> None:
+        self.grow()
         self.wait_compressed()
 
     def visible(self) -> int:
@@ -83,9 +86,40 @@ class HeldWritesTest(OwnCase):
         inputs = [record[0] for record in self.call("group_fetch", group="work", lease="one")["events"]]
         first, second = (append("Large-1", ack={"group": "work", "lease": "one", "positions": [at]}) for at in inputs)
         policy = ("retention_put", {"category": "Large", "max_count": 3})
-        self.assertEqual(self.order_of(policy, append("Other-1"), first, append("Other-1"), second), [1, 0, 2, 3, 4])
+        self.assertEqual(self.order_of(policy, append("Other-1"), first, append("Other-1"), second), [0, 1, 2, 3, 4])
         self.assertEqual(self.visible(), 3)
         self.assertEqual(self.call("group_ack", group="work", lease="one", positions=[])["held"], 0)
+
+    def assert_append_is_prepared(self) -> None:
+        self.assertNotIn("prepared a large", self.cluster[1].log_text())
+        self.pipeline(append("Large-1"))
+        self.assertIn("prepared a large", self.cluster[1].log_text())
+        self.assertEqual(self.visible(), 3)
+
+    def limit_and_restart(self) -> None:
+        self.grow()
+        self.call("retention_put", category="Large", max_count=3)
+        self.cluster[1].restart()
+        self.writer = self.connect()
+
+    def test_the_first_write_of_a_new_leader_is_prepared_for_a_count_limit(self) -> None:
+        self.limit_and_restart()
+        self.assert_append_is_prepared()
+
+    def test_a_new_leader_finds_a_long_stream_after_many_others(self) -> None:
+        for batch in range(10):
+            self.pipeline(*(append(f"Large-0.{batch}.{number}") for number in range(500)))
+        self.limit_and_restart()
+        for _ in range(100):  # usually, the search ends meanwhile
+            self.pipeline(append("Large-2"))
+        self.assert_append_is_prepared()
+
+    def test_an_append_is_prepared_once_its_stream_inherits_a_count_limit(self) -> None:
+        self.call("retention_put", stream="Large-1", max_count=2 * LARGE)
+        self.limit_and_restart()
+        self.pipeline(append("Large-1"))
+        self.call("retention_put", stream="Large-1")
+        self.assert_append_is_prepared()
 
     def test_a_retry_of_a_compressed_erased_event_stores_none_of_its_data(self) -> None:
         secret = uuid.uuid4().hex.encode()

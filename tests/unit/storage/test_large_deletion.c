@@ -37,8 +37,12 @@ static void prepare(uint64_t before, uint64_t keep)
 static uint32_t count_overlong(const char *category, uint64_t keep)
 {
 	struct map names = {0};
+	struct buffer from = {0};
 
-	store_find_overlong(kept.store, span_of_string(category), keep, &names);
+	buffer_append_span(&from, span_of_string(category));
+	while (from.size > 0)
+		store_find_overlong(kept.store, span_of_string(category), keep, 1, &from, &names);
+	buffer_close(&from);
 	uint32_t count = names.count;
 
 	map_close(&names);
@@ -77,13 +81,13 @@ static void apply_reads_little_after_a_preparation(void **state)
 
 	assert_ok(store_open(&kept.store, &options, &error));
 	for (uint32_t i = 0; version < EVENTS; i++)
-		append_sixteen(i % OTHER_EACH == 0 ? "Other-1" : "Large-1");
+		append_sixteen(i % OTHER_EACH == 0 ? "Large-0" : "Large-1");
 	assert_ok(store_flush(kept.store, &error));
 	append_sixteen("Large-1"); /* these stay in the tail */
 
 	assert_int_equal(count_overlong("Large", EVENTS - STORE_LARGE_CHANGE), 1);
 	assert_int_equal(count_overlong("Large", EVENTS - STORE_LARGE_CHANGE + 1), 0);
-	assert_int_equal(count_overlong("Larg", 1) + count_overlong("Other", 1), 0);
+	assert_int_equal(count_overlong("Larg", 1), 0);
 	assert_true(change(LIFE_DELETE, HOUR, version + 1) > 10 * FEW);
 	prepare(UINT64_MAX, 0);
 	prepare(UINT64_MAX, 0); /* a retry adds no second preparation */
