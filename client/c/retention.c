@@ -35,7 +35,7 @@ enum annal_code annal_retention_put(struct annal_client *client, const char *str
 	struct span answer;
 	const struct decode_field fields[] = {{"revision", DECODE_U64, &decoded},
 					      {"position", DECODE_U64, &position},
-{"warning", DECODE_TEXT, &warning}};
+					      {"warning", DECODE_TEXT, &warning}};
 
 	if (!check_whose(client, "retention_put", stream, category))
 		return ANNAL_INVALID_ARGUMENT;
@@ -67,7 +67,8 @@ enum annal_code annal_retention_put(struct annal_client *client, const char *str
 		return call_bad_answer(client, "retention_put");
 	client_observe(client, position);
 	if (warning.size > 0)
-		fprintf(stderr, "annal: warning: %.*s\n", (int)warning.size, (const char *)warning.data);
+		fprintf(stderr, "annal: warning: %.*s\n", (int)warning.size,
+			(const char *)warning.data);
 	if (revision != NULL)
 		*revision = decoded;
 	return ANNAL_OK;

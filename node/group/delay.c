@@ -91,7 +91,8 @@ static bool expires_too_early(const struct group_definition *definition, enum re
 	if (max_age_s == 0 || max_age_s > definition->settings.delay_ms / 1000)
 		return false;
 	for (uint32_t i = 0; i < query_item_count(query); i++)
-		if (query_item_covers(query, query_item(query, i), name, kind == RETENTION_CATEGORY))
+		if (query_item_covers(query, query_item(query, i), name,
+				      kind == RETENTION_CATEGORY))
 			return true;
 	return query_is_all(query);
 }
@@ -138,7 +139,8 @@ const char *groups_check_retention(struct groups *groups, enum retention_kind ki
 		if (group->table != NULL &&
 		    expires_too_early(group->table->definition, kind, name, max_age_s))
 			return "these events will expire before a consumer group with a delay can "
-			       "deliver them; lengthen the retention, or find the group with `annal "
+			       "deliver them; lengthen the retention, or find the group with "
+			       "`annal "
 			       "group list` and shorten its delay";
 	return NULL;
 }

@@ -255,7 +255,8 @@ static void put_here(struct request *request)
 	bool fires = false;
 	struct span name;
 
-	if (!groups_get_name(request, &name) || !request_arg_bool(request, "reset", &put.resets) || !request_arg_bool(request, "fire", &fires)) {
+	if (!groups_get_name(request, &name) || !request_arg_bool(request, "reset", &put.resets) ||
+	    !request_arg_bool(request, "fire", &fires)) {
 		request_release(request);
 		return;
 	}

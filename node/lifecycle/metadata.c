@@ -101,7 +101,8 @@ static void note_deletion(struct pending_write *write, const struct metadata_arg
 	bool truncates = arguments->deletes || arguments->truncate_before > 0;
 
 	if (arguments->sets_retention)
-		overlong_note_policy(write_lines_overlong(write->request->node), RETENTION_STREAM, arguments->stream, count);
+		overlong_note_policy(write_lines_overlong(write->request->node), RETENTION_STREAM,
+				     arguments->stream, count);
 	if (truncates || count > 0)
 		write->deletion = (struct write_deletion){
 			DELETION_OF_STREAM, arguments->stream,
@@ -148,7 +149,9 @@ static bool make_item(struct pending_write *write)
 		add_life(write, &arguments);
 	command_item_end(&write->item, offset);
 	note_deletion(write, &arguments);
-	((struct policy_write *)write)->warning = groups_check_retention(write->request->node->groups, RETENTION_STREAM, arguments.stream, arguments.retention.max_age_s);
+	((struct policy_write *)write)->warning =
+		groups_check_retention(write->request->node->groups, RETENTION_STREAM,
+				       arguments.stream, arguments.retention.max_age_s);
 	buffer_close(&name);
 	buffer_close(&policy_text);
 	return true;
@@ -176,8 +179,10 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 
 void method_metadata_put(struct request *request)
 {
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct policy_write), .level = LEVEL_METADATA, .make = make_item, .decided = decided};
+	static const struct write_kind kind = {.bytes = sizeof(struct policy_write),
+					       .level = LEVEL_METADATA,
+					       .make = make_item,
+					       .decided = decided};
 
 	if (request_arg_needs_level(request, "truncate_before", LEVEL_REVISED) &&
 	    request_arg_needs_level(request, "if_revision", LEVEL_REVISED) &&

@@ -81,10 +81,13 @@ static bool make_put(struct pending_write *write)
 		return false;
 	if (arguments_given(&request->arguments, "if_revision"))
 		expectation.kind = EXPECTATION_VERSION;
-	overlong_note_policy(write_lines_overlong(request->node), whose.kind, whose.name, retention.max_count);
+	overlong_note_policy(write_lines_overlong(request->node), whose.kind, whose.name,
+			     retention.max_count);
 	if (retention.max_count > 0 && whose.kind == RETENTION_STREAM)
-		write->deletion = (struct write_deletion){DELETION_OF_STREAM, whose.name, UINT64_MAX, retention.max_count};
-	((struct policy_write *)write)->warning = groups_check_retention(write->request->node->groups, whose.kind, whose.name, retention.max_age_s);
+		write->deletion = (struct write_deletion){DELETION_OF_STREAM, whose.name,
+							  UINT64_MAX, retention.max_count};
+	((struct policy_write *)write)->warning = groups_check_retention(
+		write->request->node->groups, whose.kind, whose.name, retention.max_age_s);
 	buffer_init(&text);
 	retention_fields(whose.kind, whose.name, &retention, id, &text, &fields);
 	expectation.stream = fields.stream;
@@ -134,8 +137,10 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 
 void method_retention_put(struct request *request)
 {
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct policy_write), .level = LEVEL_ENDS, .make = make_put, .decided = put_decided};
+	static const struct write_kind kind = {.bytes = sizeof(struct policy_write),
+					       .level = LEVEL_ENDS,
+					       .make = make_put,
+					       .decided = put_decided};
 
 	write_route(request, &kind);
 }

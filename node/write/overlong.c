@@ -147,7 +147,9 @@ uint64_t overlong_limit(const struct overlong *overlong, struct span stream)
 
 	if (prepared != NULL)
 		return *prepared != *limit ? *limit : 0;
-	return overlong->is_searching && !store_has_own_count(overlong->node->store, stream) ? *limit : 0;
+	return overlong->is_searching && !store_has_own_count(overlong->node->store, stream)
+		       ? *limit
+		       : 0;
 }
 
 void overlong_note_prepared(struct overlong *overlong, struct span stream, uint64_t limit)

@@ -90,7 +90,8 @@ static void find_overlong(struct pending_write *write, const struct overlong *ov
 	struct expectation expectation;
 
 	while (next_expectation(&sections, &expectation)) {
-		uint64_t keep = expectation.written ? overlong_limit(overlong, expectation.stream) : 0;
+		uint64_t keep =
+			expectation.written ? overlong_limit(overlong, expectation.stream) : 0;
 
 		if (keep > 0)
 			write->deletion = (struct write_deletion){
@@ -120,7 +121,8 @@ static void finish_work(struct pending_write *write)
 	struct write_deletion *deletion = &write->deletion;
 
 	if (deletion->kind == DELETION_BY_APPEND)
-		overlong_note_prepared(write_lines_overlong(write->request->node), deletion->name, deletion->keep);
+		overlong_note_prepared(write_lines_overlong(write->request->node), deletion->name,
+				       deletion->keep);
 	deletion->kind = DELETION_NONE;
 }
 
