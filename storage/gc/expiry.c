@@ -19,13 +19,10 @@
 #define EACH_MS      5
 #define CROWDED_PART 10    /* but they wait no longer than this part of their age … */
 #define CROWDED_MS   60000 /* … or than this */
-#define ANEW                                                                                       \
-	(3600 *                                                                                    \
-	 SECOND) /* then a category is gone through from its beginning, for what was brought back */
-#define GUESSES     3 /* of where a stream has its first young event; then the rest is halved */
-#define PAGE_EVENTS 256u
-#define PAGE_BYTES  (256 * KIB)
-#define PAGES_MAX   16u /* of one category in one look */
+#define GUESSES      3 /* of where a stream has its first young event; then the rest is halved */
+#define PAGE_EVENTS  256u
+#define PAGE_BYTES   (256 * KIB)
+#define PAGES_MAX    16u /* of one category in one look */
 
 /* A stream or category with an age. */
 struct aged {
@@ -34,9 +31,8 @@ struct aged {
 	int64_t age;                 /* ns */
 	int64_t due;                 /* nothing is before */
 	int64_t due_ms;              /* nor before this, see EACH_MS */
-	/* Of a category: events up to here have been dealt with, since when. */
+	/* Of a category: events up to here have been dealt with. */
 	uint64_t after;
-	int64_t begun;
 	/*
 	 * Of a category whose streams take several looks: what was old at the first of them; 0: there is no such round. Else busy
 	 * streams would have old events again before the last one had its turn, and be truncated without an end.
@@ -95,14 +91,13 @@ static void add_aged(struct expiry *expiry, enum retention_kind kind, struct spa
 	struct aged aged = {.kind = kind,
 			    .name_at = (uint32_t)expiry->names.size,
 			    .name_size = (uint32_t)name.size,
-			    .age = age,
-			    .begun = expiry->now};
+			    .age = age};
 
 	buffer_append_span(&expiry->names, name);
 	buffer_append(&expiry->all, &aged, sizeof aged);
 }
 
-/* Copy the settings if they have changed. */
+/* Starts over if a policy has changed, or if an undelete may have brought old events back. */
 static void know_settings(struct expiry *expiry)
 {
 	struct store *store = expiry->store;
@@ -388,10 +383,6 @@ static int look_at(struct expiry *expiry, struct aged *aged, struct error *error
 
 	if (aged->kind == RETENTION_STREAM)
 		return look_at_stream(expiry, aged, name, error);
-	if (expiry->now - aged->begun > ANEW) {
-		aged->after = 0;
-		aged->begun = expiry->now;
-	}
 	return look_at_category(expiry, aged, name, error);
 }
 

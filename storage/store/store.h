@@ -102,7 +102,7 @@ typedef bool store_policy_visitor(void *arg, enum retention_kind kind, struct sp
 				  const struct retention_setting *setting);
 /* Calls visit(), under a lock, with each retention policy until it returns true. Any thread. */
 void store_find_policy(struct store *store, store_policy_visitor *visit, void *arg);
-/* Returns the position of the last retention policy that was set since the store was opened, or 0. One atomic load. */
+/* Returns the position of the last retention policy or undelete since the store was opened, or 0. One atomic load. */
 uint64_t store_last_retention(struct store *store);
 uint32_t store_level(struct store *store); /* the same; see base/format/feature_level.h */
 bool store_is_full(struct store *store);   /* cheap: the tail has passed its bound */

@@ -91,7 +91,7 @@ struct store {
 	void (*account_watcher)(void *arg, struct span record); /* under the tail's lock */
 	void *account_watcher_arg;
 	atomic_bool has_life; /* there are records of streams' lives, or of erasures */
-	atomic_uint_fast64_t retention_position; /* of the last retention applied since the start */
+	atomic_uint_fast64_t retention_position; /* see store_last_retention */
 	atomic_int_fast64_t gc_due_ms;           /* when the next pass of the collector may begin */
 	atomic_int_fast64_t gc_due;              /* as the last pass has found it (gc.h) */
 	atomic_bool hidden_changed;              /* since it began */

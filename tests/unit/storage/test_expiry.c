@@ -474,6 +474,33 @@ static void young_events_stay_if_their_stream_is_deleted_and_undeleted_during_a_
 	free_world(world);
 }
 
+static void old_events_expire_soon_after_an_undelete(void **state)
+{
+	struct world *world = new_aged_world();
+	struct stream_status status;
+	struct error error;
+
+	(void)state;
+	set_age(world, false, 0, 100000);
+	set_age(world, true, 1, 100000);
+	for (int stream = 0; stream < 2; stream++) {
+		append_to(world, stream);
+		change_life(world, span_of_string(name_of(stream)), LIFE_DELETE, 200000 * SECOND);
+	}
+	world->now += 100001 * SECOND;
+	expire(world, false);
+	for (int stream = 0; stream < 2; stream++) {
+		change_life(world, span_of_string(name_of(stream)), LIFE_UNDELETE, 0);
+		world->now += LATE * SECOND;
+		expire(world, false);
+		assert_ok(store_stream_status(world->store, span_of_string(name_of(stream)),
+					      &status, &error));
+		assert_int_equal(status.state, STREAM_LIVE);
+		assert_int_equal(status.count, 0);
+	}
+	free_world(world);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -484,6 +511,7 @@ int main(void)
 		cmocka_unit_test(thousands_of_streams_are_truncated_less_often),
 		cmocka_unit_test(the_records_of_truncations_do_not_pile_up),
 		cmocka_unit_test(the_longest_age_expires_nothing),
+		cmocka_unit_test(old_events_expire_soon_after_an_undelete),
 		cmocka_unit_test(
 			young_events_stay_if_their_stream_is_deleted_and_undeleted_during_a_look),
 	};
