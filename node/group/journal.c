@@ -346,8 +346,10 @@ bool group_journal_is_empty_snapshot(struct span record)
 	enum kind kind = read_kind(&record);
 	struct group_definition *definition =
 		kind == KIND_SNAPSHOT ? group_definition_read(&record) : NULL;
-	uint64_t cursor;
-	bool is_empty = definition != NULL && mp_next_u64(&record, &cursor) && record.size == 0;
+	uint64_t cursor, first;
+	/* A stop reason is the last operation of its record. */
+	bool is_empty = definition != NULL && mp_next_u64(&record, &cursor) &&
+			(record.size == 0 || (mp_next_u64(&record, &first) && first == OP_STOPPED));
 
 	group_definition_release(definition);
 	return is_empty || kind == KIND_DELETED;

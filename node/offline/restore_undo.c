@@ -126,8 +126,7 @@ static void print_partial_snapshot(void *arg, struct span stream)
 	printf("stream ");
 	print_name(stdout, stream);
 	printf(" was recreated after its deletion, so its later snapshots omit the restored "
-	       "events, "
-	       "and are discarded\n");
+	       "events, and are discarded\n");
 }
 
 void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store)

@@ -293,6 +293,7 @@ JOURNALS = {
     "parked": journal(snapshot(0, 0, 2, 0, 1, 3, True, b"reason", 4, b"s-2", 20)),
     "changed": journal([2, 1], snapshot(0, *LEASED), [1, 60, 2, 4, 0, 1, 0, 5, 4, b"s-1", 30], [2, 7]),
     "tagged": journal(snapshot(2, *LEASED)),
+    "stopped": journal(snapshot(0, 7, b"first"), [1, 60, 0, 2, 0, 7, b"second"], [2, 2]),
     "deleted": journal(snapshot(1, *LEASED), [3]),
 }
 

@@ -5,7 +5,7 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from annal_rpc import RpcError, event
+from annal_rpc import REQUEST, RpcError, event, packed
 from case import OwnCase
 from cluster import program
 from stored import files_with
@@ -96,7 +96,13 @@ class CorruptJournalTest(CorruptionCase):
         self.assertEqual(subprocess.check_output(command).count(b"reset or delete the group"), 3)
         self.assert_error("INVALID_ARGUMENT", self.client, "group_put", {"group": "reset", "reset": True})
         self.client.call("group_delete", {"group": "deleted"})
-        self.client.call("group_put", {"group": "reset", "query": query, "reset": True})
+        # In one packet, so that the record of the reset also stores the worker's error.
+        calls = {"group_put": {"query": query, "reset": True}, "group_ack": {"lease": "stopped", "stopped": "Internal"}}
+        sent = [[REQUEST, 1000 + n, method, [{"group": "reset", **calls[method]}]] for n, method in enumerate(calls)]
+        responses = [self.client.expect(request[1]) for request in sent]
+        self.client.send_raw(b"".join(map(packed, sent)))
+        for response in responses:
+            response.wait()
         self.client.call("group_put", {"group": "delta", "reset": True})
         self.cluster[1].kill()
         self.cluster[1].restart()
