@@ -414,6 +414,8 @@ int expiry_look(struct expiry *expiry, int64_t now, int64_t now_ms, struct buffe
 			rc = look_at(expiry, &all[i], error);
 		*more = *more || is_due(expiry, &all[i]);
 	}
+	if (rc != 0) /* the caller drops the items, but the scans have passed their events */
+		expiry_forget(expiry);
 	return rc;
 }
 

@@ -425,6 +425,7 @@ read_function real_read __asm__("__real_store_read_version");
 read_function read_during_deletion __asm__("__wrap_store_read_version");
 
 static struct world *deleting;
+static bool reads_fail;
 
 static void change_life(struct world *world, struct span stream, enum life_action action,
 			uint64_t number)
@@ -445,6 +446,8 @@ static void change_life(struct world *world, struct span stream, enum life_actio
 int read_during_deletion(struct store *store, struct span stream, uint64_t version,
 			 struct buffer *into, struct error *error)
 {
+	if (reads_fail)
+		return error_set(error, -EIO, "cannot read");
 	if (deleting == NULL)
 		return real_read(store, stream, version, into, error);
 	change_life(deleting, stream, LIFE_DELETE, 1000 * SECOND);
@@ -501,6 +504,31 @@ static void old_events_expire_soon_after_an_undelete(void **state)
 	free_world(world);
 }
 
+static void a_failed_look_is_repeated(void **state)
+{
+	struct world *world = new_aged_world();
+	struct buffer items = {0}, places = {0};
+	struct stream_status status;
+	struct error error;
+	bool more;
+
+	(void)state;
+	append_to(world, 0);
+	world->now += 100000 * SECOND;
+	for (int young = 0; young < 20; young++)
+		append_to(world, 0);
+	reads_fail = true;
+	assert_int_equal(expiry_look(world->expiry, world->now, 0, &items, &places, &more, &error),
+			 -EIO);
+	reads_fail = false;
+	expire(world, false);
+	assert_ok(store_stream_status(world->store, span_of_string(name_of(0)), &status, &error));
+	assert_int_equal(status.count, 20);
+	buffer_close(&items);
+	buffer_close(&places);
+	free_world(world);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -510,6 +538,7 @@ int main(void)
 		cmocka_unit_test(a_round_ends_although_events_get_old_meanwhile),
 		cmocka_unit_test(thousands_of_streams_are_truncated_less_often),
 		cmocka_unit_test(the_records_of_truncations_do_not_pile_up),
+		cmocka_unit_test(a_failed_look_is_repeated),
 		cmocka_unit_test(the_longest_age_expires_nothing),
 		cmocka_unit_test(old_events_expire_soon_after_an_undelete),
 		cmocka_unit_test(
