@@ -55,7 +55,7 @@ static void store(struct annal_client *handle, const struct annal_claim *claim)
 			     stored, checkpoint.position);
 }
 
-/* The leader keeps the report in memory only, so claim_get may have lost it. */
+/* Only the leader knows the report until a release stores it, so claim_get may have lost it. */
 static void report_failure(struct whole_client *client, const char *holder)
 {
 	struct call call;
