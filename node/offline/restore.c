@@ -4,12 +4,12 @@
 #include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/time_text.h"
-#include "node/access/accounts.h"
 #include "node/core/data_dir.h"
 #include "node/offline/restore_undo.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
 #include "storage/backup/backup.h"
+#include "storage/format/retention_record.h"
 #include "storage/tables/kv.h"
 #include <errno.h>
 #include <inttypes.h>
@@ -63,6 +63,7 @@ struct restore {
 	struct offline *offline; /* NULL: joining */
 	struct manifest manifest;
 	int64_t began_ms, printed_ms;
+	struct backup_contents contents;
 };
 
 static void print_header(const struct restore *restore)
@@ -104,28 +105,39 @@ static void print_plan(const struct restore *restore)
 }
 
 /* Restoring to a point after a mistaken policy would let the new cluster delete the same events again. */
-static int warn_of_age_limits(const struct restore *restore, struct error *error)
+static void warn_of_age_limits(const struct restore *restore)
 {
-	struct backup_age_limits limits;
+	const struct map *ages = &restore->contents.policy_ages;
+	uint64_t count = 0, shortest_s = 0;
+	struct span stream = {0}, name;
+	enum retention_kind kind;
 	char age[32];
-	int status = backup_find_age_limits(restore->store, &limits, error);
 
-	if (status != 0 || limits.count == 0)
-		return status;
-	time_text_format_duration(limits.max_age_s * 1000, age);
+	for (uint32_t i = 0; i < ages->count; i++) {
+		uint64_t age_s = ages->entries[i].value;
+
+		if (age_s == 0 || (count++ > 0 && age_s >= shortest_s))
+			continue;
+		shortest_s = age_s;
+		stream = map_key(ages, &ages->entries[i]);
+	}
+	if (count == 0 || !retention_is_stream(stream, &kind, &name))
+		return;
+	uint64_t position = *map_get(&restore->contents.policy_positions, stream);
+
+	time_text_format_duration(shortest_s * 1000, age);
 	fprintf(stderr,
 		"annald: warning: retention policies with an age limit are restored too (%" PRIu64
 		"), and delete expired events as soon as the node starts. The shortest limit is "
 		"%s, for %s %.*s. If that policy is a mistake, restore with ",
-		limits.count, age, limits.is_of_category ? "category" : "stream",
-		(int)limits.name.size, (const char *)limits.name.data);
+		count, age, kind == RETENTION_CATEGORY ? "category" : "stream", (int)name.size,
+		(const char *)name.data);
 	/* --until would drop the later events that an undo is meant to keep. */
 	if (restore->undo.count > 0)
 		fprintf(stderr, "--undo retention:%.*s --since %" PRIu64 " instead\n",
-			(int)limits.name.size, (const char *)limits.name.data, limits.position);
+			(int)name.size, (const char *)name.data, position);
 	else
-		fprintf(stderr, "--until %" PRIu64 " instead\n", limits.position - 1);
-	return 0;
+		fprintf(stderr, "--until %" PRIu64 " instead\n", position - 1);
 }
 
 static void print_erasures(const struct restore *restore)
@@ -162,33 +174,24 @@ static void print_erasures(const struct restore *restore)
 			restore->newer.path);
 }
 
-static void note_account(void *arg, struct span record)
-{
-	(void)record;
-	*(bool *)arg = true;
-}
-
-static int report_access(const struct restore *restore, struct error *error)
+static void report_contents(const struct restore *restore)
 {
 	const struct backup_erased_summary *summary =
 		restore->erased != NULL ? backup_erased_summary(restore->erased) : NULL;
-	struct stream_status audit = {0};
-	bool has_accounts = false;
-	int status = accounts_visit(restore->store, note_account, &has_accounts, error);
 
-	if (status == 0)
-		status = store_stream_status(restore->store, span_of_string(SYSTEM_AUDIT_STREAM),
-					     &audit, error);
+	fflush(stdout);
+	if (restore->is_directory)
+		warn_of_age_limits(restore);
 	if (summary != NULL && summary->accounts.size > 0)
 		printf("%.*s", (int)summary->accounts.size, (const char *)summary->accounts.data);
 	fflush(stdout);
-	if (has_accounts && (summary == NULL || summary->lacks_accounts))
+	if (restore->contents.has_accounts && (summary == NULL || summary->lacks_accounts))
 		fprintf(stderr,
 			"annald: warning: later changes to users and tokens are missing from the "
 			"backup, so revoked tokens and old passwords may be valid again; check "
 			"`annal "
 			"token list` and `annal user list`\n");
-	if ((has_accounts || audit.version > 0) &&
+	if ((restore->contents.has_accounts || restore->contents.has_audit) &&
 	    (restore->settings.cluster_key_file[0] == '\0' || restore->settings.allow_plain))
 		fprintf(stderr,
 			"annald: warning: the backup is of a cluster with authentication, but with "
@@ -196,14 +199,14 @@ static int report_access(const struct restore *restore, struct error *error)
 			"read "
 			"and change everything. Start it with cluster-key-file, and without "
 			"allow-plain\n");
-	return status;
 }
 
-static void print_progress(void *arg, const struct backup_progress *progress)
+static void on_progress(void *arg, const struct backup_progress *progress)
 {
 	struct restore *restore = arg;
 	int64_t now = clock_monotonic_ms();
 
+	backup_contents_note(&restore->contents, &restore->undo, progress->items);
 	if (now - restore->printed_ms < PROGRESS_MS)
 		return;
 	restore->printed_ms = now;
@@ -211,6 +214,22 @@ static void print_progress(void *arg, const struct backup_progress *progress)
 	       progress->wanted,
 	       progress->wanted == 0 ? 100 : progress->position * 100 / progress->wanted);
 	fflush(stdout);
+}
+
+/* Reads what a restore would store, to print the same warnings. */
+static int preview(struct restore *restore, struct error *error)
+{
+	struct backup_progress done = {.wanted = restore->header.position};
+	int status;
+
+	while ((status = backup_reader_next(restore->reader, &done.items, error)) == 0 &&
+	       done.items.size > 0) {
+		done.position = restore->contents.position;
+		on_progress(restore, &done);
+	}
+	if (status == 0)
+		report_contents(restore);
+	return status;
 }
 
 static void offline_options_of(const struct restore *restore, struct offline_options *options)
@@ -281,13 +300,11 @@ static int fill(struct restore *restore, struct error *error)
 		status = open_store(restore, error);
 	if (status == 0)
 		status = backup_restore(restore->store, restore->reader, &restore->manifest,
-					restore->erased, print_progress, restore, error);
+					restore->erased, on_progress, restore, error);
 	if (status == 0)
 		restore_undo_warn_of_ids(&restore->undo, restore->store);
-	if (status == 0 && restore->is_directory && !restore->join)
-		status = warn_of_age_limits(restore, error);
 	if (status == 0 && !restore->join)
-		status = report_access(restore, error);
+		report_contents(restore);
 	if (status == 0)
 		status = finish(restore, error);
 	if (restore->store != NULL)
@@ -402,8 +419,15 @@ static int open_directory(struct restore *restore, struct error *error)
 			fprintf(stderr, "annald: warning: %s\n", dir->entries[i].problem);
 	if (dir->mismatch != NULL)
 		fprintf(stderr, "annald: warning: %s\n", dir->mismatch);
+	const struct backup_entry *oldest = backup_dir_next_point(dir, NULL);
+
 	if (restore->undo.count > 0)
 		backup_undo_choose_files(&restore->undo, dir);
+	if (oldest != NULL && backup_dir_next_point(dir, NULL) == NULL)
+		return error_set(error, -EBADMSG,
+				 "undoing requires a full backup from before --since; the earliest "
+				 "value that this directory allows is --since %" PRIu64,
+				 oldest->position + 1);
 	do
 		status = backup_plan_make(&restore->plan, dir, &restore->until, error);
 	while (status == 0 && !keeps_full(restore));
@@ -524,6 +548,8 @@ static int run(struct restore *restore)
 	choose_cluster_name(restore);
 	if (restore->undo.count > 0)
 		status = restore_undo_report(&restore->undo, &restore->plan, &error);
+	if (status == 0 && restore->is_dry_run && !restore->join)
+		status = preview(restore, &error);
 	if (status != 0)
 		return reject(restore, status, &error);
 	if (restore->is_dry_run) {
@@ -608,6 +634,8 @@ int restore_command(int argc, char **argv)
 
 	backup_erased_free(restore.erased);
 	backup_undo_close(&restore.undo);
+	map_close(&restore.contents.policy_ages);
+	map_close(&restore.contents.policy_positions);
 	if (restore.reader != NULL)
 		backup_reader_close(restore.reader);
 	backup_dir_close(&restore.dir);

@@ -3,7 +3,10 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "storage/backup/backup_erased.h"
+#include "storage/backup/backup_items.h"
 #include "storage/format/hole.h"
+#include "storage/format/retention_record.h"
+#include "storage/format/system_record.h"
 #include "storage/store/store_inside.h"
 #include "storage/tables/tables.h"
 
@@ -251,6 +254,7 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 		}
 		rc = undo != NULL ? backup_undo_ingest(undo, store, items, error)
 				  : store_ingest(store, items, error);
+		done.items = items;
 		done.position = store_head(store);
 		done.bytes = backup_reader_bytes(reader);
 		if (rc == 0 && progress != NULL)
@@ -262,46 +266,26 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 	return rc != 0 ? rc : store_ingest_end(store, manifest, error);
 }
 
-static int find_policy_position(struct store *store, uint64_t revision,
-				struct backup_age_limits *limits, struct error *error)
+void backup_contents_note(struct backup_contents *contents, const struct backup_undo *undo,
+			  struct span items)
 {
-	const char *prefix =
-		retention_prefix(limits->is_of_category ? RETENTION_CATEGORY : RETENTION_STREAM);
-	struct buffer stream = {0}, record = {0};
+	struct backup_item item = {0};
+	const struct record *record = &item.record;
+	struct retention retention;
+	enum retention_kind kind;
+	struct span name;
 
-	buffer_append_span(&stream, span_of_string(prefix));
-	buffer_append_span(&stream, limits->name);
-	int rc = store_read_version(store, buffer_span(&stream), revision, &record, error);
-
-	if (rc == 0)
-		limits->position = record_position(record.data);
-	buffer_close(&stream);
-	buffer_close(&record);
-	return rc;
-}
-
-int backup_find_age_limits(struct store *store, struct backup_age_limits *limits,
-			   struct error *error)
-{
-	uint64_t revision = 0;
-
-	*limits = (struct backup_age_limits){0};
-	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++) {
-		const struct map *names = &store->retentions.names[kind];
-
-		for (uint32_t i = 0; i < names->count; i++) {
-			struct span name = map_key(names, &names->entries[i]);
-			struct retention_setting setting =
-				retentions_get(&store->retentions, kind, name);
-			uint64_t age_s = setting.retention.max_age_s;
-
-			if (age_s == 0 || (limits->count++ > 0 && age_s >= limits->max_age_s))
-				continue;
-			limits->max_age_s = age_s;
-			limits->is_of_category = kind == RETENTION_CATEGORY;
-			limits->name = name;
-			revision = setting.revision;
-		}
+	while (backup_item_next(&items, &item)) {
+		contents->position = item.last;
+		if (item.is_hole || record->stream.data[0] != '$')
+			continue;
+		contents->has_accounts |= span_extends(record->stream, SYSTEM_USER_PREFIX) ||
+					  span_extends(record->stream, SYSTEM_TOKEN_PREFIX);
+		contents->has_audit |= span_equal_string(record->stream, SYSTEM_AUDIT_STREAM);
+		if (!retention_is_stream(record->stream, &kind, &name) ||
+		    backup_undo_selects(undo, record) || retention_parse(record, &retention) != 0)
+			continue;
+		*map_put(&contents->policy_ages, record->stream, 0) = retention.max_age_s;
+		*map_put(&contents->policy_positions, record->stream, 0) = record->position;
 	}
-	return limits->count > 0 ? find_policy_position(store, revision, limits, error) : 0;
 }

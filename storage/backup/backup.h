@@ -20,6 +20,7 @@
 struct backup_progress {
 	uint64_t position, wanted; /* records up to it are in the file, and will be */
 	uint64_t bytes;            /* of the file */
+	struct span items;         /* during a restore: those that were just stored */
 };
 
 struct backup_options {
@@ -101,17 +102,15 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 		   void (*progress)(void *arg, const struct backup_progress *progress), void *arg,
 		   struct error *error);
 
-/* The retention policies with an age limit, which a restored node applies at its own current time. */
-struct backup_age_limits {
-	uint64_t count;
-	/* Of the shortest one: */
-	uint64_t max_age_s;
-	uint64_t position; /* of the record that set it */
-	bool is_of_category;
-	struct span name; /* valid while the store is open and unchanged */
+/* What a restore warns of. Start with zeros, and close the maps. */
+struct backup_contents {
+	uint64_t position;                        /* of the last item noted */
+	struct map policy_ages, policy_positions; /* of each retention stream's last record */
+	bool has_accounts, has_audit;
 };
 
-int backup_find_age_limits(struct store *store, struct backup_age_limits *limits,
-			   struct error *error);
+/* Note the next items of a backup, except those that are undone. */
+void backup_contents_note(struct backup_contents *contents, const struct backup_undo *undo,
+			  struct span items);
 
 #endif

@@ -51,14 +51,19 @@ static bool is_affected(const struct map *firsts, const struct record *record, c
 	return first != NULL && *first != 0 && record->position >= *first;
 }
 
-bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
-			   uint64_t hash_before, uint64_t hash_after, struct buffer *into)
+bool backup_undo_selects(const struct backup_undo *undo, const struct record *record)
 {
 	bool is_undone = is_affected(&undo->documents, record, SYSTEM_METADATA_PREFIX);
 
 	for (uint32_t i = 0; !is_undone && i < undo->count && is_candidate(undo, record); i++)
 		is_undone = selects(&undo->mistakes[i], record->stream);
-	if (!is_undone)
+	return is_undone;
+}
+
+bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
+			   uint64_t hash_before, uint64_t hash_after, struct buffer *into)
+{
+	if (!backup_undo_selects(undo, record))
 		return false;
 	hole_encode(&(struct hole){record->position, record->position, hash_before, hash_after},
 		    buffer_reserve(into, HOLE_BYTES));

@@ -64,6 +64,7 @@ void backup_undo_choose_files(const struct backup_undo *undo, struct backup_dir 
 /* Read the plan's files, and report what a restore will do. */
 int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 		       const struct backup_undo_visitor *visitor, struct error *error);
+bool backup_undo_selects(const struct backup_undo *undo, const struct record *record);
 /* If the record is selected, append a hole with the running hashes around it, and return true. */
 bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
 			   uint64_t hash_before, uint64_t hash_after, struct buffer *into);

@@ -239,5 +239,5 @@ class AccountTest(Case):
         self.assertEqual(
             [self.logs_in(user="anna", password=f"{age} password") for age in ("old", "new")], [False, True]
         )
-        output = restore(full)
-        self.assertEqual(("may be valid again" in output, "requires no login" in output), (True, True), output)
+        for output in (annald("restore", full, "--dry-run")[1], restore(full)):
+            self.assertEqual(("may be valid again" in output, "requires no login" in output), (True, True), output)

@@ -71,7 +71,12 @@ class UndoTest(FollowCase):
         output = annald("restore", follower.directory, *too_late)[1]
         self.assertEqual(re.findall(r"keep position (\d+) .* --since (\d+)", output), [(str(since), str(since))])
         too_early = ("--undo", "deletion:*", "--since", "1", "--dry-run")
-        self.assertEqual(annald("restore", follower.directory, *too_early)[0], DAMAGE)
+        code, output = annald("restore", follower.directory, *too_early)
+        self.assertEqual(code, DAMAGE)
+        earliest = int(re.findall(r"allows is --since (\d+)", output)[0])
+        for value, wanted_code in ((earliest - 1, DAMAGE), (earliest, 0)):
+            options = ("--undo", "deletion:*", "--since", str(value), "--dry-run")
+            self.assertEqual(annald("restore", follower.directory, *options)[0], wanted_code)
 
         self.restore(follower.directory, *undo)
         self.assertEqual(self.data_of("Customer-1"), [b""] * 3)
@@ -176,8 +181,11 @@ class UndoTest(FollowCase):
         self.catch_up(follower)
         follower.stop()
         too_late = ("--undo", "retention:Order", "--since", str(since + 1), "--data", self.path("too-late"))
-        output = annald("restore", follower.directory, *too_late)[1]
-        self.assertIn(f"restore with --undo retention:Order --since {since} ", output)
+        for mode in (["--dry-run"], []):
+            output = annald("restore", follower.directory, *too_late, *mode)[1]
+            self.assertIn(f"restore with --undo retention:Order --since {since} ", output)
+        in_time = ("--undo", "retention:Order", "--since", str(since), "--dry-run")
+        self.assertNotIn("age limit", annald("restore", follower.directory, *in_time)[1])
         output = self.restore(follower.directory, "--undo", "retention:Order", "--since", str(since))
         lost = 2 - len(self.data_of("Order-2"))
         self.assertEqual(re.findall(r"warning: versions (.*) were", output), [f"1 to {lost} of stream Order-2"])
