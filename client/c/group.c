@@ -340,10 +340,11 @@ static enum annal_code read_page(struct annal_client *client, struct call *call,
 enum annal_code annal_group_get(struct annal_client *client, const char *group, uint64_t after,
 				uint32_t limit, struct annal_groups **groups)
 {
-	struct call *call = group_call_new(client, "group_get", group, 1u + (limit > 0), true);
+	struct call *call = group_call_new(client, "group_get", group, 2u + (limit > 0), true);
 
 	if (call == NULL)
 		return client->error.public.code;
+	mp_put_bool(&call->request.bytes, "details", true);
 	mp_put_u64(&call->request.bytes, "after", after);
 	if (limit > 0)
 		mp_put_u64(&call->request.bytes, "limit", limit);

@@ -76,6 +76,13 @@ class ManageTest(GroupCase):
             self.assertEqual({key: shown[key] for key in wanted}, wanted)
         self.assertIn(self.name, self.good("group", "list", "--prefix", self.name, "-o", "table").out)
 
+    def test_get_shows_the_error_that_stopped_a_worker(self):
+        self.put()
+        self.assertNotIn("failure", self.status())
+        self.cluster.leader().call("group_ack", {"group": self.name, "lease": "stopped", "stopped": "KeyError"})
+        self.assertEqual(self.status()["failure"], {"reason": "KeyError"})
+        self.assertIn("KeyError", self.good("group", "get", self.name, "-o", "table").out)
+
     def test_reset_moves_a_group_and_can_change_its_query(self):
         first, _ = self.add(1, 2)
         self.put("--after", "end")

@@ -284,6 +284,10 @@ static json_t *as_json(const struct annal_group_info *info)
 	}
 	if (info->metadata.size == 0)
 		json_object_del(object, "metadata");
+	json_t *stopped = json_object_get(json_object_get(object, "details"), "stopped");
+
+	if (stopped != NULL)
+		json_object_set_new(object, "failure", json_pack("{s:O}", "reason", stopped));
 	json_object_del(object, "details");
 	return object;
 }
