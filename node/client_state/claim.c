@@ -49,6 +49,7 @@ struct claim {
 	/* By the worker: what is stored. */
 	int status;
 	uint64_t head, position, epoch, stored_ttl_ms;
+	uint64_t deleted_at; /* the position of the checkpoint's deletion, or 0 */
 	struct failure stored_failure;
 	uint8_t stored_holder[LIMIT_HOLDER_BYTES];
 	size_t stored_holder_bytes; /* 0: nobody holds it */
@@ -109,7 +110,9 @@ static void answer_holder(struct claim *claim)
 
 	state->until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
 	state->is_renewed = true;
-	mp_write_map(answer, 4);
+	mp_write_map(answer, 4u + (claim->deleted_at > 0));
+	if (claim->deleted_at > 0)
+		mp_put_bool(answer, "recreated", true);
 	mp_put_u64(answer, "epoch", claim->epoch);
 	mp_put_u64(answer, "position", claim->position);
 	write_expires(answer, state->until_ms);
@@ -203,6 +206,7 @@ static int parse_stored(struct claim *claim, struct span bytes)
 		return error_set(
 			&claim->error, -EBADMSG,
 			"cannot read the consumer's checkpoint: the stored record is corrupt");
+	claim->deleted_at = stored.deleted ? record.position : 0;
 	claim->position = stored.position;
 	claim->epoch = stored.epoch;
 	claim->stored_ttl_ms = stored.ttl_ms;
@@ -224,7 +228,7 @@ static int look(struct claim *claim)
 	int rc = system_read_last(claim->write.request->node->store, SYSTEM_CHECKPOINT_PREFIX,
 				  claim->consumer, &page, &status, &claim->error);
 
-	claim->position = claim->epoch = claim->stored_holder_bytes = 0;
+	claim->position = claim->epoch = claim->deleted_at = claim->stored_holder_bytes = 0;
 	claim->stored_failure.reason_bytes = 0;
 	claim->head = page.head;
 	if (rc == 0 && page.count > 0)
@@ -268,7 +272,8 @@ static void add_failure(const struct claim *claim, struct system_checkpoint *che
 static void propose(struct claim *claim)
 {
 	const struct checkpoint_section asked = {.claims = true, .if_position = claim->epoch};
-	struct system_checkpoint checkpoint = {.position = claim->starts_at_end ? claim->head : 0,
+	const uint64_t end = claim->deleted_at > 0 ? claim->deleted_at : claim->head;
+	struct system_checkpoint checkpoint = {.position = claim->starts_at_end ? end : 0,
 					       .ttl_ms = claim->ttl_ms};
 	struct buffer *item = &claim->write.item;
 	struct record_fields fields;

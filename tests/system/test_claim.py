@@ -71,6 +71,11 @@ class ClaimTest(SharedCase):
         self.client.call("checkpoint_put", {"consumer": self.consumer, "position": 0, "epoch": first["epoch"]})
         self.client.call("release", {"consumer": self.consumer, "holder": "a"})
         self.assertEqual(self.client.call("claim", claim)["position"], 0)
+        self.client.call("checkpoint_delete", {"consumer": self.consumer})
+        later = self.append(self.client, self.new_stream())[0]["position"]
+        again = self.client.call("claim", claim)
+        self.assertIn(again["position"], range(first["epoch"], later))
+        self.assertEqual((first.get("recreated"), again["recreated"]), (None, True))
 
     def test_of_many_that_want_it_one_gets_it(self) -> None:
         got: list[str] = []

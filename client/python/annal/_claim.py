@@ -42,6 +42,10 @@ class Claim:
         """The fencing token, or 0 if the nodes do not support claims."""
         self.held_until = 0.0
         """Another instance may be working after this time. Renewals move it forward, and a lost claim sets it to 0."""
+        self.was_deleted = False
+        """The checkpoint was deleted. The consumer clears this when it has logged that."""
+        self.places = False
+        """The nodes accept `at_end`, so the next claim creates a deleted checkpoint again where it was deleted."""
         self._io = io
         self._names = {"consumer": consumer, "holder": new_holder()}
         self._at_end = at_end  # where a claim or a renewal creates the checkpoint again after a deletion
@@ -99,6 +103,9 @@ class Claim:
 
         async def send(**more: bool) -> int:
             response = await io.call(Call("claim", {**request, **more}, timeout, to_leader=True, needs="claim"))
+            self.places = bool(more)
+            if response.get("recreated"):
+                self.was_deleted = True
             return int(response["epoch"])
 
         if self._at_end:

@@ -280,19 +280,26 @@ class SingleConsumer(Consumer):
                 return
             found = await self._read_checkpoint()
             if self.start == "end" and found.epoch < self.claim.epoch:
-                raise Restart("its checkpoint was deleted")
+                self.claim.was_deleted = True
+                return
             self.epoch = self.claim.epoch or found.epoch
             # The ID is unknown if the client connected before the node had joined its cluster.
             if self.cluster_id not in ("", self.io.machine.store):
                 self.stored = self.done = 0
+                self.claim.was_deleted = False
             self.cluster_id = self.io.machine.store
             now = self.io.now()
             self._store_at, self._verify_at = now + STORE_SECONDS, now + self.claim.seconds / 3
             await self._resume(found.position)
+            if self.claim.was_deleted:
+                self.claim.was_deleted = False
+                log.warning(
+                    "consumer '%s': its checkpoint was deleted; resuming after position %d", self.name, self.done
+                )
             await self._store()
             await self._follow()
         except Restart as restart:
-            if restart.args:
+            if restart.args and not self.claim.was_deleted:
                 log.warning("consumer '%s': %s", self.name, restart)
         except errors.Unavailable as error:
             await self._rest(error)
@@ -367,6 +374,8 @@ class SingleConsumer(Consumer):
         if epoch > self.epoch:
             raise Restart("another instance has claimed the consumer")
         if position != self.stored and not self.stored < position <= self.done:
+            if position == epoch == 0 < self.epoch:
+                self.claim.was_deleted = True
             raise self._moved(position)
         self.stored = position
 

@@ -51,7 +51,7 @@ class Process(SingleConsumer):
 
     async def _prepare(self) -> None:
         """On older nodes, a claim creates the checkpoint at position 0, so the end of the log must be stored first."""
-        if self.start == "end":
+        if self.start == "end" and not self.claim.places:
             await self._place(None)
 
     async def _place(self, timeout: float | None) -> None:

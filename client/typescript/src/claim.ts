@@ -36,6 +36,10 @@ export class Claim {
   renewed: { position?: number } | undefined;
   /** Whether a claim or a renewal creates a deleted checkpoint again at the end of the log, instead of at 0. */
   atEnd = false;
+  /** Whether the nodes accept `at_end`, so that the next claim creates a deleted checkpoint where it was deleted. */
+  places = false;
+  /** Set when the checkpoint was deleted. The consumer clears it. */
+  wasDeleted = false;
   private readonly holder = newHolder();
   private held = false;
   private timer: NodeJS.Timeout | undefined;
@@ -56,7 +60,9 @@ export class Claim {
       ...(atEnd && { at_end: true }),
     };
     try {
-      return await this.requests.send("claim", params, { timeoutMs }, { toLeader: true, needs: "claim" });
+      const granted = await this.requests.send("claim", params, { timeoutMs }, { toLeader: true, needs: "claim" });
+      this.places = atEnd;
+      return granted;
     } catch (error) {
       if (error instanceof Unsupported) return { epoch: 0 };
       if (error instanceof ClaimHeld) return null;
@@ -72,6 +78,7 @@ export class Claim {
     await this.stopRenewing();
     const granted = await this.request();
     if (granted === null) return false;
+    if (granted.recreated) this.wasDeleted = true;
     [this.epoch, this.lost, this.renewed, this.held] = [granted.epoch, false, undefined, true];
     this.renewIn(Claim.ttlMs / 3);
     return true;
@@ -92,6 +99,7 @@ export class Claim {
       if (this.held) this.renewIn(Claim.ttlMs / 10);
       return;
     }
+    if (granted?.recreated) this.wasDeleted = true;
     if (granted?.epoch === this.epoch) this.renewed = { position: granted.position };
     else this.lost = true;
     if (this.held && granted) this.renewIn(Claim.ttlMs / 3);
@@ -115,6 +123,7 @@ export class Claim {
   /** Gives up the claim, so that a standby does not have to wait until it expires. Never throws. */
   async release(): Promise<void> {
     await this.stopRenewing();
+    this.places = this.wasDeleted = false;
     if (this.epoch === 0) return;
     this.epoch = 0;
     const params = { consumer: this.consumer, holder: this.holder };

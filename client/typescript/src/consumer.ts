@@ -186,9 +186,11 @@ export abstract class Consumer extends Runner {
     if (this.stopping) throw new Interrupted();
     if (this.claim.lost) await this.storeProgress(); // which may regain the claim
     if (this.claim.lost) {
-      this.warn(LOST);
+      if (!this.claim.wasDeleted) this.warn(LOST);
       throw new Interrupted();
     }
+    if (this.claim.wasDeleted) this.warn(`found that its checkpoint was deleted; resuming after position ${this.done}`);
+    this.claim.wasDeleted = false;
   }
 
   /** Starts over if someone else has moved the checkpoint. `position` comes from a renewal, and may be out of date. */
@@ -206,9 +208,8 @@ export abstract class Consumer extends Runner {
   }
 
   protected moved(position: number): never {
-    this.warn(
-      `is restarting because its checkpoint was ${position < this.stored ? "rewound" : "moved"} to ${position}`,
-    );
+    const how = position < this.stored ? "rewound" : "moved";
+    if (!this.claim.wasDeleted) this.warn(`is restarting because its checkpoint was ${how} to ${position}`);
     this.done = this.stored;
     throw new Interrupted();
   }
@@ -251,10 +252,11 @@ export abstract class Consumer extends Runner {
         if (!(error instanceof CheckpointConflict)) throw error;
         const isFenced = error.epoch > this.epoch;
         this.claim.lost ||= isFenced;
+        this.claim.wasDeleted ||= error.epoch === 0 && this.epoch > 0;
         if (!this.resolve(error, position)) break;
         if (!isFenced) continue;
         if (isLast) throw new Interrupted();
-        if (!hasWarned) this.warn(LOST);
+        if (!hasWarned && !this.claim.wasDeleted) this.warn(LOST);
         hasWarned = true;
         if (await this.persist(() => this.claim.acquire())) this.epoch = Math.max(this.claim.epoch, error.epoch);
         else await this.pause(Claim.ttlMs / 10);

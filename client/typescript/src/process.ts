@@ -85,7 +85,7 @@ export class Process extends Consumer {
   /** On older nodes, a claim creates the checkpoint at 0, so the starting position must be stored before. */
   protected override async prepare(): Promise<void> {
     await this.options.prepare?.();
-    if (this.claim.atEnd) await this.place();
+    if (this.claim.atEnd && !this.claim.places) await this.place();
   }
 
   private async place(timeoutMs?: number): Promise<void> {

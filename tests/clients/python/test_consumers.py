@@ -269,6 +269,24 @@ class ProgressTest(ConsumerCase):
         self.assertNotIn(1, calls)
         self.assertIn(3, calls)
 
+    def test_start_at_the_end_resumes_at_the_checkpoints_deletion(self):
+        self.append(1)
+        calls = []
+
+        def handler(event):
+            calls.append(event.data)
+            if calls == [2]:
+                self.store.checkpoint_delete(self.name)
+                self.append(3)
+
+        self.start(handler, start="end")
+        self.until(self.checkpoint)
+        self.append(2)
+        self.until(lambda: any("checkpoint was deleted; resuming after position" in line for line in self.logged))
+        self.store.checkpoint_wait(self.name, self.append(4))
+        self.assertEqual(calls, [2, 3, 4])
+        self.assertFalse([line for line in self.logged if "was moved" in line])
+
     def test_start_at_the_end_includes_what_the_client_appends_after_registering(self):
         self.append(1)
         calls, handler = self.recorder()

@@ -99,6 +99,24 @@ describe("a process", () => {
     assert(recreated.position > first);
   });
 
+  it("that starts at the end resumes at its checkpoint's deletion", async () => {
+    const { store, name } = test;
+    await test.put([1]);
+    const calls = [];
+    const handler = async (event) => {
+      if (calls.push(event.data) > 1) return;
+      await store.checkpointDelete(name);
+      await test.put([3]);
+    };
+    store.process(name, query(), handler, { start: "end" });
+    await test.put([2]);
+    store.run();
+    await test.warned("checkpoint was deleted; resuming after position");
+    await store.checkpointWait(name, await test.put([4]));
+    assert.deepEqual(calls, [2, 3, 4]);
+    assert(!test.warnings.some((text) => text.includes("rewound")), String(test.warnings));
+  });
+
   it("stores an output for each input if the handler returns the same object", async () => {
     const { store, name } = test;
     const output = Object.freeze({ stream: `Out-${name}`, type: "T", metadata: Object.freeze({}) });
