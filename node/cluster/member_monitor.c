@@ -9,6 +9,7 @@
 #include "node/request/request.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <uv.h>
 
 /* Counted in rounds instead of time, so that a process that was frozen does not blame its peers. */
@@ -54,6 +55,7 @@ struct member_monitor {
 	struct monitored members[LIMIT_MEMBERS];
 	struct member_poll *polls;
 	int64_t unconfirmed_since_ms; /* 0: the cluster's time was confirmed when it was last needed */
+	int64_t unconfirmed_own_ns; /* this node's wall clock minus its monotonic clock at that time */
 	bool is_delaying_writes;
 };
 
@@ -207,8 +209,14 @@ bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns)
 		monitor->unconfirmed_since_ms = 0;
 		return true;
 	}
-	if (monitor->unconfirmed_since_ms == 0)
+	int64_t own_ns = clock_realtime_ns() - clock_monotonic_ns();
+
+	/* Each jump of this node's clock gets its own wait, however long ago the previous one began. */
+	if (monitor->unconfirmed_since_ms == 0 ||
+	    llabs(own_ns - monitor->unconfirmed_own_ns) > CLUSTER_CLOCK_TOLERANCE_NS) {
 		monitor->unconfirmed_since_ms = clock_monotonic_ms();
+		monitor->unconfirmed_own_ns = own_ns;
+	}
 	if (clock_monotonic_ms() - monitor->unconfirmed_since_ms >= CLOCK_WAIT_MS)
 		return true;
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS && !monitor->node->stopping; slot++)

@@ -321,7 +321,8 @@ def idle_collection(session):
     retire(session, name)
     before, head = removed_records(session), session.state.head
     session.jump(5 * STEP_S)  # an expiry that follows advances the log's time by itself
-    for _ in bed.attempts("the idle nodes have collected garbage", 0.02):
+    # To the leader, each hurry looks like a jump of its wall clock. The pause lets it read the other clocks again.
+    for _ in bed.attempts("the idle nodes have collected garbage", 0.2):
         for node in bed.up:
             session.hurry(node, 61)
         page = bed.result(bed.leader(), "read_all", system=True, **{"from": session.state.head + 1})

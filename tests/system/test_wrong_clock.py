@@ -70,6 +70,10 @@ class WrongClockTest(OwnCase):
             self.append(leader, stream)
             leader.call("retention_put", {"stream": stream, "max_age_s": max_age_s})
         time.sleep(1)
-        move(MONTH, is_monotonic=True)  # a scan is due at once, while the readings of the other clocks are wrong
+        # After each jump a scan is due at once, while the readings of the other clocks are wrong.
+        for months in range(1, 6):
+            move(months * MONTH, is_monotonic=True)
+            self.cluster[1].call("ping")
+            time.sleep(0.03)
         self.until(lambda: not self.cluster.leader().call("read_stream", {"stream": "Lose-1"})["events"])
         self.assertEqual(len(self.cluster.leader().call("read_stream", {"stream": "Keep-1"})["events"]), 1)
