@@ -285,6 +285,13 @@ static bool read_facts(struct span *rest, struct tables_row *row)
 	return true;
 }
 
+/* Reads a number that is stored, and has its flag set, only if it is not zero. */
+static bool read_flagged(struct span *rest, unsigned flag, uint64_t *number)
+{
+	*number = 0;
+	return flag == 0 || (varint_read(rest, number) && *number > 0);
+}
+
 int tables_row_decode(struct span key, struct span value, struct tables_row *row)
 {
 	struct span rest;
@@ -297,12 +304,9 @@ int tables_row_decode(struct span key, struct span value, struct tables_row *row
 	row->facts.state = state;
 	if (state > STREAM_TOMBSTONED || !read_facts(&rest, row) || row->number == 0)
 		return -EBADMSG;
-	row->facts.kept_from = row->facts.begun_at = 0;
-	if ((flags & ROW_KEPT_FLAG) != 0 && !varint_read(&rest, &row->facts.kept_from))
-		return -EBADMSG;
-	if ((flags & ROW_BEGUN_FLAG) != 0 && !varint_read(&rest, &row->facts.begun_at))
-		return -EBADMSG;
-	if ((flags & ROW_NAME_FLAG) != 0 && (!varint_read(&rest, &name_bytes) || name_bytes == 0))
+	if (!read_flagged(&rest, flags & ROW_KEPT_FLAG, &row->facts.kept_from) ||
+	    !read_flagged(&rest, flags & ROW_BEGUN_FLAG, &row->facts.begun_at) ||
+	    !read_flagged(&rest, flags & ROW_NAME_FLAG, &name_bytes))
 		return -EBADMSG;
 	if (name_bytes > rest.size || rest.size - name_bytes > POSTING_OPEN_BYTES)
 		return -EBADMSG;
