@@ -67,6 +67,7 @@ def cluster(name: str, programs: Programs) -> Iterator[Driver]:
         if isinstance(store, Kafka):
             store.more_settings = store.more_settings | KAFKA_SETTINGS
         cleanup.callback(store.stop)
+        os.sync()  # or the removal of the previous cluster's files would delay this cluster's first writes
         store.start()
         driver = Driver(store, command)
         cleanup.callback(driver.kill)
