@@ -140,7 +140,6 @@ const char *groups_check_retention(struct groups *groups, enum retention_kind ki
 		    expires_too_early(group->table->definition, kind, name, max_age_s))
 			return "these events will expire before a consumer group with a delay can "
 			       "deliver them; lengthen the retention, or find the group with "
-			       "`annal "
-			       "group list` and shorten its delay";
+			       "`annal group list` and shorten its delay";
 	return NULL;
 }

@@ -15,6 +15,7 @@
 #include "node/core/core.h"
 #include "node/core/page_pool.h"
 #include "node/dispatch.h"
+#include "node/group/groups.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
 #include "node/metrics/sampler.h"
@@ -358,6 +359,7 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->node.read_queue = read_queue_new(&whole->node);
 	whole->node.notifier = notifier_new(&whole->node);
 	whole->node.catch_up = catch_up_new(&whole->node);
+	whole->node.groups = groups_new(&whole->node, NULL); /* no test here loads a group */
 }
 
 static inline void whole_node_raise_level(struct whole_node *whole)
@@ -386,6 +388,8 @@ static inline void whole_node_close(struct whole_node *whole)
 	backup_service_free(whole->node.backup);
 	sampler_free(whole->node.sampler);
 	catch_up_free(whole->node.catch_up);
+	whole->node.stopping = true;
+	groups_free(whole->node.groups);
 	read_points_free(whole->node.read_points);
 	read_queue_free(whole->node.read_queue);
 	page_pool_free(whole->node.page_pool);
