@@ -179,7 +179,7 @@ static int add_life_record(struct store *store, const struct taken *taken, struc
 
 	if (rc == 0)
 		add_record(store, taken, &effect, 0);
-	else
+	else if (effect.is_valid)
 		store->failed = true; /* some of its positions may have changed already */
 	store_life_end(store, &effect);
 	return rc;

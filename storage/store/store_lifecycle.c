@@ -245,6 +245,7 @@ int store_life_begin(struct store *store, const struct record *record, const str
 	buffer_init(&effect->snapshots_name);
 	int rc = find_effect(store, record, prior, effect, error);
 
+	effect->is_valid = rc == 0;
 	pthread_rwlock_wrlock(&store->contents.sight);
 	for (int i = 0; rc == 0 && i < 2; i++) {
 		const struct life_target *target = &effect->targets[i];
