@@ -138,6 +138,7 @@ int block_builder_add_block(struct block_builder *builder, const struct block *b
 {
 	uint64_t last = block->first_position + block->position_count - 1;
 	struct block_entry entry;
+	uint32_t index = 0;
 
 	ASSERT(builder->next_position == block->first_position);
 	for (uint64_t position = block->first_position; position <= last;
@@ -145,7 +146,8 @@ int block_builder_add_block(struct block_builder *builder, const struct block *b
 		struct span record;
 		uint64_t hash;
 
-		if (block_find(block, position, &entry) != 0 || entry.last > last)
+		if (block_find(block, position, &entry) != 0 || entry.last > last ||
+		    entry.index != index++)
 			return -EBADMSG;
 		if (entry.is_hole) {
 			hash = block_hash_after(block, entry.index);
