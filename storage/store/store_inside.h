@@ -134,7 +134,7 @@ struct life_effect {
 		[2]; /* the stream and its snapshots; the latter may have state STREAM_NONE */
 	struct buffer snapshots_name;
 	uint64_t events_hidden; /* modulo 2^64: events that came back count below 0 */
-	bool is_valid; /* false: the record was rejected, and nothing has changed */
+	bool is_valid;          /* false: the record was rejected, and nothing has changed */
 };
 
 /* True: a record of this stream changes what can be seen of another one. */
