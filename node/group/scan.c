@@ -142,23 +142,13 @@ static void on_match(void *arg, struct live_query *live_query)
 	add_to_watch(live_query->owner, arg);
 }
 
-static bool is_undelete(struct span bytes)
-{
-	struct life_record life;
-	struct record record;
-
-	return span_extends(record_stream(bytes.data), LIFE_PREFIX) &&
-	       record_parse(bytes, &record) == 0 && life_parse(&record, &life) == 0 &&
-	       life.action == LIFE_UNDELETE;
-}
-
 static void visit_for_all(void *arg, struct span bytes)
 {
 	struct groups *groups = arg;
 	struct record record;
 
 	if (record_is_system(bytes.data)) {
-		groups->saw_undelete |= is_undelete(bytes);
+		groups->saw_undelete |= life_is_undelete(bytes);
 		return;
 	}
 	if (record_parse(bytes, &record) != 0)

@@ -51,6 +51,16 @@ int life_parse(const struct record *record, struct life_record *life)
 	return 0;
 }
 
+bool life_is_undelete(struct span bytes)
+{
+	struct life_record life;
+	struct record record;
+
+	return span_extends(record_stream(bytes.data), LIFE_PREFIX) &&
+	       record_parse(bytes, &record) == 0 && life_parse(&record, &life) == 0 &&
+	       life.action == LIFE_UNDELETE;
+}
+
 void life_note_prior(const struct record *prior, struct span stream, struct stream_facts *facts)
 {
 	struct retention retention;

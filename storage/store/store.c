@@ -284,7 +284,6 @@ void store_note_system(struct store *store, struct span record)
 {
 	struct span stream = record_stream(record.data), name;
 	enum retention_kind kind;
-	struct life_record life;
 	struct record parsed;
 
 	if (store->account_watcher != NULL && system_is_access_stream(stream))
@@ -292,9 +291,8 @@ void store_note_system(struct store *store, struct span record)
 	notices_note(&store->contents.notices, record.data);
 	if (life_is_stream(stream) || erasure_is_stream(stream))
 		atomic_store_explicit(&store->has_life, true, memory_order_release);
-	if (life_is_stream(stream) && record_parse(record, &parsed) == 0 &&
-	    life_parse(&parsed, &life) == 0 && life.action == LIFE_UNDELETE)
-		atomic_store(&store->retention_position, parsed.position);
+	if (life_is_undelete(record))
+		atomic_store(&store->retention_position, record_position(record.data));
 	if (!retention_is_stream(stream, &kind, &name) || record_parse(record, &parsed) != 0)
 		return;
 	pthread_mutex_lock(&store->retentions_lock);
