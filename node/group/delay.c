@@ -86,15 +86,8 @@ struct policy_search {
 static bool expires_too_early(const struct group_definition *definition, enum retention_kind kind,
 			      struct span name, uint64_t max_age_s)
 {
-	const struct query *query = &definition->query;
-
-	if (max_age_s == 0 || max_age_s > definition->settings.delay_ms / 1000)
-		return false;
-	for (uint32_t i = 0; i < query_item_count(query); i++)
-		if (query_item_covers(query, query_item(query, i), name,
-				      kind == RETENTION_CATEGORY))
-			return true;
-	return query_is_all(query);
+	return max_age_s > 0 && max_age_s <= definition->settings.delay_ms / 1000 &&
+	       query_covers(&definition->query, name, kind == RETENTION_CATEGORY);
 }
 
 static bool warn_if_covered(void *arg, enum retention_kind kind, struct span name,

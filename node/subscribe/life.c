@@ -24,12 +24,7 @@ bool life_is_notice(const uint8_t *record)
 
 bool life_may_mean(const struct query *query, struct span stream)
 {
-	if (query == NULL)
-		return true;
-	for (uint32_t i = 0; i < query_item_count(query); i++)
-		if (query_item_covers(query, query_item(query, i), stream, false))
-			return true;
-	return query_is_all(query);
+	return query == NULL || query_covers(query, stream, false);
 }
 
 bool life_wants(const struct query *query, bool with_system, struct span bytes)

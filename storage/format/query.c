@@ -139,6 +139,14 @@ bool query_item_covers(const struct query *query, const struct query_item *item,
 	return query_item_matches(query, &by_name, &example);
 }
 
+bool query_covers(const struct query *query, struct span name, bool is_category)
+{
+	for (uint32_t i = 0; i < query_item_count(query); i++)
+		if (query_item_covers(query, query_item(query, i), name, is_category))
+			return true;
+	return query_is_all(query);
+}
+
 bool query_matches(const struct query *query, const struct record *record)
 {
 	if (record->stream.data[0] == '$')

@@ -70,6 +70,7 @@ bool query_matches(const struct query *query, const struct record *record);
 /* Returns whether the item can match events of a stream or of a category, whatever their types and tags are. */
 bool query_item_covers(const struct query *query, const struct query_item *item, struct span name,
 		       bool is_category);
+bool query_covers(const struct query *query, struct span name, bool is_category);
 
 /* ---- encoding ---- */
 
