@@ -113,11 +113,12 @@ bool overlong_may_exist(struct overlong *overlong)
 {
 	if (store_head(overlong->node->store) < STORE_LARGE_CHANGE)
 		return false;
-	const struct replica_status *status = node_replica_status(overlong->node);
+	uint64_t term = replica_term(overlong->node->replica);
+	bool is_ready = replica_is_ready(overlong->node->replica);
 
-	if (status->term != overlong->term || status->ready != overlong->was_ready) {
-		overlong->term = status->term;
-		overlong->was_ready = status->ready;
+	if (term != overlong->term || is_ready != overlong->was_ready) {
+		overlong->term = term;
+		overlong->was_ready = is_ready;
 		store_find_policy(overlong->node->store, copy_limit, &overlong->limits);
 		restart_search(overlong);
 	}
