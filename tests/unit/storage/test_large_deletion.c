@@ -88,6 +88,7 @@ static void apply_reads_little_after_a_preparation(void **state)
 	assert_int_equal(count_overlong("Large", EVENTS - STORE_LARGE_CHANGE), 1);
 	assert_int_equal(count_overlong("Large", EVENTS - STORE_LARGE_CHANGE + 1), 0);
 	assert_int_equal(count_overlong("Larg", 1), 0);
+	assert_int_equal(count_overlong("Large", 1), 1); /* Large-0 is too short */
 	assert_true(change(LIFE_DELETE, HOUR, version + 1) > 10 * FEW);
 	prepare(UINT64_MAX, 0);
 	prepare(UINT64_MAX, 0); /* a retry adds no second preparation */
