@@ -24,10 +24,11 @@ static struct call *begin(struct annal_client *client, const char *method, const
 	return call;
 }
 
-enum annal_code annal_claim(struct annal_client *client, const char *consumer, const char *holder,
-			    uint32_t ttl_ms, struct annal_claim *claim)
+static enum annal_code acquire(struct annal_client *client, const char *consumer,
+			       const char *holder, uint32_t ttl_ms, bool at_end,
+			       struct annal_claim *claim)
 {
-	struct call *call = begin(client, "claim", consumer, holder, 3);
+	struct call *call = begin(client, "claim", consumer, holder, 3u + at_end);
 	struct annal_claim decoded = {0};
 	struct span answer;
 	const struct decode_field fields[] = {{"epoch", DECODE_U64, &decoded.epoch},
@@ -37,6 +38,8 @@ enum annal_code annal_claim(struct annal_client *client, const char *consumer, c
 	if (call == NULL)
 		return client->error.public.code;
 	wire_write_number(&call->request.bytes, "ttl_ms", ttl_ms);
+	if (at_end)
+		mp_put_bool(&call->request.bytes, "at_end", true);
 	enum annal_code code = call_run(client, call, 0, &answer);
 
 	if (code != ANNAL_OK)
@@ -46,6 +49,18 @@ enum annal_code annal_claim(struct annal_client *client, const char *consumer, c
 	client_observe(client, decoded.epoch);
 	*claim = decoded;
 	return ANNAL_OK;
+}
+
+enum annal_code annal_claim(struct annal_client *client, const char *consumer, const char *holder,
+			    uint32_t ttl_ms, struct annal_claim *claim)
+{
+	return acquire(client, consumer, holder, ttl_ms, false, claim);
+}
+
+enum annal_code annal_claim_at_end(struct annal_client *client, const char *consumer,
+				   const char *holder, uint32_t ttl_ms, struct annal_claim *claim)
+{
+	return acquire(client, consumer, holder, ttl_ms, true, claim);
 }
 
 enum annal_code annal_release(struct annal_client *client, const char *consumer, const char *holder)

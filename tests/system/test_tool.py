@@ -463,6 +463,14 @@ class ConsumerTest(ToolCase):
         self.good("checkpoint", "release", consumer, "one")
         self.assertGreater(self.good("checkpoint", "claim", consumer, "two").json()["epoch"], claim["epoch"])
 
+    def test_a_claim_at_the_end_places_only_a_new_consumer(self):
+        old, new = self.unique("old "), self.unique("new ")
+        last = self.good("append", self.unique("Order-"), "--type", "T", "--data", "{}").json()["position"]
+        self.good("checkpoint", "put", old, 0)
+        self.assertEqual(self.good("checkpoint", "claim", old, "one", "--at-end").json()["position"], 0)
+        self.assertGreaterEqual(self.good("checkpoint", "claim", new, "one", "--at-end").json()["position"], last)
+        self.bad(USAGE, "--at-end", "checkpoint", "get", new, "--at-end")
+
     def test_checkpoints(self):
         prefix = self.unique("consumer ")
         first, second = prefix + "1", prefix + "2"

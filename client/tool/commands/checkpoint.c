@@ -6,12 +6,13 @@
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 
-#define TTL_MS  30000
-#define KEY_TTL 256
+#define TTL_MS     30000
+#define KEY_TTL    256
+#define KEY_AT_END 257
 
 struct arguments {
 	struct annal_checkpoint checkpoint;
-	bool has_if_position, advance;
+	bool has_if_position, advance, at_end;
 	uint64_t if_position, ttl_ms;
 	struct annal_list list;
 };
@@ -26,6 +27,8 @@ static const struct argp_option options[] = {
 	 "With `claim`: how long the claim lasts unless renewed; a bare number is seconds (default "
 	 "30s)",
 	 0},
+	{"at-end", KEY_AT_END, NULL, 0, "With `claim`: start a new consumer at the end of the log",
+	 0},
 	{"prefix", 'p', "TEXT", 0, "With `list`: only consumers whose names start with TEXT", 0},
 	{0},
 };
@@ -36,7 +39,7 @@ static const struct tool_verb verbs[] = {
 	{"list", 0, 0, "checkpoint list [--prefix TEXT]"},
 	{"delete", 1, 1, "checkpoint delete CONSUMER"},
 	{"wait", 2, 2, "checkpoint wait CONSUMER POSITION"},
-	{"claim", 2, 2, "checkpoint claim CONSUMER HOLDER [--ttl DURATION]"},
+	{"claim", 2, 2, "checkpoint claim CONSUMER HOLDER [--ttl DURATION] [--at-end]"},
 	{"release", 2, 2, "checkpoint release CONSUMER HOLDER"},
 	{0},
 };
@@ -53,6 +56,8 @@ static void check_words(struct argp_state *state, struct arguments *arguments)
 				  "combined with --if-position");
 	if (arguments->ttl_ms > 0 && !tool_verb_is(tool, "claim"))
 		argp_error(state, "--ttl applies only to `checkpoint claim`");
+	if (arguments->at_end && !tool_verb_is(tool, "claim"))
+		argp_error(state, "--at-end applies only to `checkpoint claim`");
 	if (arguments->list.prefix != NULL && !tool_verb_is(tool, "list"))
 		argp_error(state, "--prefix applies only to `checkpoint list`");
 	if (puts || tool_verb_is(tool, "wait"))
@@ -80,6 +85,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case KEY_TTL:
 		arguments->ttl_ms = tool_duration_ms(state, "--ttl", argument, 1000, 1000, 3600000);
+		return 0;
+	case KEY_AT_END:
+		arguments->at_end = true;
 		return 0;
 	case 'p':
 		arguments->list.prefix = argument;
@@ -156,9 +164,10 @@ static enum tool_exit run_claim(struct tool *tool, const struct arguments *argum
 	uint64_t ttl_ms = arguments->ttl_ms > 0 ? arguments->ttl_ms : TTL_MS;
 	struct annal_claim claim;
 	char expires[40];
+	enum annal_code code = (arguments->at_end ? annal_claim_at_end : annal_claim)(
+		tool->client, tool->words[1], tool->words[2], (uint32_t)ttl_ms, &claim);
 
-	if (annal_claim(tool->client, tool->words[1], tool->words[2], (uint32_t)ttl_ms, &claim) !=
-	    ANNAL_OK)
+	if (code != ANNAL_OK)
 		return tool_failed(tool->client, "checkpoint");
 	time_text_format(claim.expires_ns, expires);
 	tool_print_object(tool, json_pack("{s:o, s:o, s:s}", "epoch", tool_json_number(claim.epoch),
