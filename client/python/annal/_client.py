@@ -473,6 +473,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         *,
         key: GroupKey = "stream",
         start: Start = "beginning",
+        create: bool = True,
         concurrency: int = 1,
         member: str | None = None,
         lease_ms: int | None = None,
@@ -493,10 +494,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
         Up to `concurrency` handlers run at once: as threads in the blocking client, and as tasks in AsyncClient.
         `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
-        other options are as in group_put()."""
+        other options are as in group_put(). With `create=False`, run() raises NotFound if the group does not exist."""
         options = {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
         definition = {"key": key, "delay_ms": delay_ms, **options}
-        return self._decorator(Group(self, name, query, start, concurrency, member, definition))
+        return self._decorator(Group(self, name, query, start, create, concurrency, member, definition))
 
     def _decorator(self, consumer: Process | Group) -> Callable[[HandlerT], HandlerT]:
         def register(handler: HandlerT) -> HandlerT:

@@ -276,6 +276,7 @@ class Client:
         *,
         key: GroupKey = "stream",
         start: Start = "beginning",
+        create: bool = True,
         concurrency: int = 1,
         member: str | None = None,
         lease_ms: int | None = None,
@@ -296,12 +297,13 @@ class Client:
 
         Up to `concurrency` handlers run at once: as threads in the blocking client, and as tasks in AsyncClient.
         `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
-        other options are as in group_put()."""
+        other options are as in group_put(). With `create=False`, run() raises NotFound if the group does not exist."""
         return self._client.group(
             name,
             query,
             key=key,
             start=start,
+            create=create,
             concurrency=concurrency,
             member=member,
             lease_ms=lease_ms,

@@ -55,6 +55,7 @@ class Group(Consumer):
         name: str,
         query: Query,
         start: Start,
+        create: bool,
         concurrency: int,
         member: str | None,
         options: dict[str, Any],
@@ -63,6 +64,7 @@ class Group(Consumer):
         whole_number(concurrency, "concurrency")
         if not 1 <= concurrency <= CONCURRENCY_MAX:
             raise ValueError(f"invalid concurrency {concurrency}: expected 1 to {CONCURRENCY_MAX}")
+        self.create = create
         self.concurrency = concurrency
         self.member = member
         self.options = options
@@ -124,10 +126,21 @@ class Group(Consumer):
     # ---- the definition ----
 
     async def _place(self, timeout: float | None) -> None:
-        await self.store.group_put(
-            self.name, self.query, after="end" if self.start == "end" else None, timeout=timeout, **self.options
-        )
+        if self.create:
+            await self.store.group_put(
+                self.name, self.query, after="end" if self.start == "end" else None, timeout=timeout, **self.options
+            )
+        else:
+            await self._update(timeout)
         self.store._unplaced.discard(self)
+
+    async def _update(self, timeout: float | None) -> None:
+        """Store the options, or raise NotFound. The revision keeps a concurrent deletion from being undone."""
+        while True:
+            revision = (await self.store.group_get(self.name, limit=1, timeout=timeout)).revision
+            with suppress(errors.WrongExpectedVersion):
+                await self.store.group_put(self.name, self.query, if_revision=revision, timeout=timeout, **self.options)
+                return
 
     async def _join(self) -> None:
         await self._place(None)

@@ -19,6 +19,7 @@ import {
   Unauthenticated,
   Unavailable,
   Unsupported,
+  WrongExpectedVersion,
 } from "./errors.js";
 import type { AnyEvents, Made, NewEvent } from "./events.js";
 import {
@@ -58,6 +59,8 @@ export interface GroupOptions extends GroupSettings {
    * append, whichever is first.
    */
   start?: "beginning" | "end" | undefined;
+  /** Whether to create a missing group. The default is true. With false, run() throws NotFound instead. */
+  create?: boolean | undefined;
   /** The worker's label in the group's status. The default is HOST:PID. */
   member?: string | undefined;
 }
@@ -79,6 +82,7 @@ function outputOf(handled: Handled): [events: readonly NewEvent[], checks: Appen
 
 export class GroupWorker extends Runner {
   private readonly definition: GroupPutOptions;
+  private readonly create: boolean;
   private readonly concurrency: number;
   private readonly member: string | undefined;
   private readonly owner: LeaseOwner;
@@ -102,15 +106,15 @@ export class GroupWorker extends Runner {
     private readonly renewals: RenewalThread,
   ) {
     super(client, "group", name);
-    refuseUnknown(options, [...SETTINGS, "concurrency", "start", "member"], "group()");
+    refuseUnknown(options, [...SETTINGS, "concurrency", "start", "create", "member"], "group()");
     if (typeof handler !== "function") throw new TypeError(`group '${name}' has no handler function`);
-    const { concurrency = 1, start, member, key = "stream", ...settings } = options;
+    const { concurrency = 1, start, create = true, member, key = "stream", ...settings } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
       throw new RangeError(
         `invalid concurrency ${inspect(concurrency)}: expected an integer from 1 to ${CONCURRENCY_MAX}`,
       );
     }
-    [this.concurrency, this.member] = [concurrency, member];
+    [this.create, this.concurrency, this.member] = [create, concurrency, member];
     this.definition = { ...settings, query, key, after: startsAtEnd(start) ? "end" : undefined };
     checkEncodable({ ...putToWire(name, this.definition), query: queryToWire(query), member }, "group_put");
     this.owner = {
@@ -124,8 +128,22 @@ export class GroupWorker extends Runner {
   // ---- running ----
 
   private async put(options: Options): Promise<void> {
-    await this.client.groupPut(this.name, { ...this.definition, ...options });
+    if (this.create) await this.client.groupPut(this.name, { ...this.definition, ...options });
+    else await this.update(options);
     this.store = this.requests.machine.store;
+  }
+
+  /** Stores the settings, or throws NotFound. The revision keeps a concurrent deletion from being undone. */
+  private async update(options: Options): Promise<void> {
+    for (;;) {
+      const { revision } = await this.client.groupGet(this.name, { limit: 1, ...options });
+      try {
+        await this.client.groupPut(this.name, { ...this.definition, ...options, ifRevision: revision });
+        return;
+      } catch (error) {
+        if (!(error instanceof WrongExpectedVersion)) throw error;
+      }
+    }
   }
 
   /** Creates the group, so that it gets the events that its client is about to append. */
@@ -146,7 +164,7 @@ export class GroupWorker extends Runner {
     const errors: unknown[] = [];
     const onError = (error: unknown) => {
       if (this.isInterruption(error)) return;
-      if (error instanceof NotFound && this.store !== this.requests.machine.store) {
+      if (this.create && error instanceof NotFound && this.store !== this.requests.machine.store) {
         this.warn("found that the store was restored or recreated, and creates the group again");
         this.wake();
         return;

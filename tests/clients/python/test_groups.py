@@ -178,6 +178,20 @@ class HandlerTest(GroupCase):
 
 
 class RunTest(GroupCase):
+    def test_a_worker_that_may_not_create_its_group_joins_an_existing_one(self):
+        self.start(lambda event: None, create=False)
+        self.until_done(self.store.append(new(self.stream, "T")).position)
+        self.assertEqual(self.store.group_get(self.name).lease_ms, LONG_MS)
+
+    def test_a_worker_that_may_not_create_its_group_leaves_it_deleted(self):
+        self.store.group_put(self.name, self.query)
+        self.store.group_delete(self.name)
+        self.store.group(self.name, self.query, create=False, start="end")(lambda event: None)
+        self.store.append(new(self.stream, "T"))
+        with self.assertLogs("annal"), self.assertRaises(annal.NotFound):
+            self.store.run()
+        self.assertRaises(annal.NotFound, self.store.group_get, self.name)
+
     def test_sigterm_finishes_the_event_and_releases_the_rest(self):
         self.append(1, 2, 3)
         self.store.group_put(self.name, self.query, lease_ms=LONG_MS)

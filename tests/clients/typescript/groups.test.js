@@ -234,6 +234,19 @@ describe("a worker", () => {
     await assert.rejects(status(), annal.NotFound);
   });
 
+  it("that may not create its group joins an existing one, and leaves a deleted one deleted", async () => {
+    const { store, name } = test;
+    const { running } = await start(() => {}, { create: false });
+    await reaches(await test.put([1]));
+    assert.equal((await status()).leaseMs, 600_000);
+    await store.groupDelete(name);
+    await assert.rejects(running, annal.NotFound);
+    store.group(name, query(), () => {}, { create: false, start: "end" });
+    await test.put([2]);
+    await assert.rejects(store.run(), annal.NotFound);
+    await assert.rejects(status(), annal.NotFound);
+  });
+
   it("that starts at the end handles what its client appends after registering it", async () => {
     const { store, name } = test;
     const calls = [];
