@@ -5,6 +5,7 @@
 #include "base/memory.h"
 #include "base/thread.h"
 #include "client/tool/commands/missing_connections.h"
+#include "client/tool/commands/other_clusters.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
@@ -26,7 +27,7 @@ struct row {
 	const struct tool *tool;
 	char cluster_id[64]; /* of the node that listed this member; "" if unknown */
 	pthread_t asking;
-	bool answered;
+	bool answered, silent;
 	uint64_t id;
 	char address[ANNAL_ADDRESS_BYTES];
 	char role[32], member[32], state[160];
@@ -134,6 +135,8 @@ static void *ask_node(void *arg)
 		ask_figures(client, row);
 		missing_connections_ask(client, &row->missing);
 	} else if (client != NULL) {
+		row->silent =
+			!responds && annal_client_error(client)->code != ANNAL_UNAUTHENTICATED;
 		snprintf(row->role, sizeof row->role, "-");
 		snprintf(row->state, sizeof row->state, responds ? "other-cluster" : "unreachable");
 	}
@@ -381,8 +384,22 @@ static bool lacks_peer_connection(const struct row *rows, size_t count)
 	return lacks;
 }
 
+static json_t *find_other_clusters(const struct tool *tool, const struct row *rows, size_t count)
+{
+	json_t *skipped = json_object(); /* a silent member must not cost a second timeout */
+
+	for (size_t i = 0; i < count; i++)
+		if (rows[i].answered || rows[i].silent)
+			json_object_set_new(skipped, rows[i].address, json_true());
+	json_t *others = other_clusters_find(tool, rows[0].cluster_id, skipped);
+
+	json_decref(skipped);
+	return others;
+}
+
 static void print_status(const struct tool *tool, struct annal_client *client,
-			 const struct annal_cluster_status *status, const struct row *rows)
+			 const struct annal_cluster_status *status, const struct row *rows,
+			 json_t *others)
 {
 	struct annal_cluster_identity identity = {.level = 1};
 	char cluster[256], id[64];
@@ -391,7 +408,7 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 	(void)annal_cluster_identity(client, &identity);
 	tool_copy_text(id, sizeof id, identity.id);
 	if (tool_format(tool) != TOOL_FORMAT_TABLE) {
-		tool_print_object(tool, json_pack("{s:s, s:s, s:I, s:I, s:I, s:o, s:o, s:o}",
+		tool_print_object(tool, json_pack("{s:s, s:s, s:I, s:I, s:I, s:o, s:o, s:o, s:O}",
 						  "cluster", cluster, "cluster_id", id, "level",
 						  (json_int_t)identity.level, "term",
 						  (json_int_t)status->term, "leader_id",
@@ -400,7 +417,8 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 						  "members_differ",
 						  differing_as_json(rows, status->nodes_count),
 						  "missing_connections",
-						  list_missing(rows, status->nodes_count, false)));
+						  list_missing(rows, status->nodes_count, false),
+						  "other_clusters", others));
 		return;
 	}
 	printf("cluster %s, level %" PRIu64 ", term %" PRIu64 ", ", cluster, identity.level,
@@ -414,6 +432,7 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 	print_level_holds(rows, status->nodes_count, identity.level);
 	print_differing(rows, status->nodes_count);
 	missing_connections_print(list_missing(rows, status->nodes_count, false));
+	other_clusters_print(others, id);
 }
 
 /* Gets the members from the node that `client` asks, and then asks each of them. */
@@ -483,15 +502,18 @@ static enum tool_exit run_status(struct tool *tool)
 		(void)poll(NULL, 0, LOOK_AGAIN_MS);
 		code = look_around(tool, client, status, rows, &all_well);
 	}
-	bool good = code == ANNAL_OK && all_well && status->leader_id > 0 &&
-		    !lacks_peer_connection(rows, status->nodes_count) &&
+	json_t *others =
+		code == ANNAL_OK ? find_other_clusters(tool, rows, status->nodes_count) : NULL;
+	bool good = code == ANNAL_OK && json_array_size(others) == 0 && all_well &&
+		    status->leader_id > 0 && !lacks_peer_connection(rows, status->nodes_count) &&
 		    !members_differ(rows, status->nodes_count);
 	enum tool_exit outcome = good ? TOOL_DONE : TOOL_REFUSED;
 
 	if (code != ANNAL_OK)
 		outcome = tool_failed(client, "status");
 	else
-		print_status(tool, client, status, rows);
+		print_status(tool, client, status, rows, others);
+	json_decref(others);
 	annal_client_free(leader);
 	memory_free(rows);
 	memory_free(status);
@@ -503,8 +525,8 @@ const struct tool_command tool_status = {
 	.summary = "Show the status of every node in the cluster.",
 	.details = "Exits with code 1 if a node does not respond, has a full disk or a corrupt "
 		   "database, or cannot "
-		   "connect to another node's peer address, if there is no leader, or if the nodes "
-		   "disagree about the membership.\n\n"
+		   "connect to another node's peer address, if there is no leader, if the nodes "
+		   "disagree about the membership, or if the URL leads to several clusters.\n\n"
 		   "Example:\n"
 		   "  annal status --url annal://127.0.0.1:7001",
 	.timeout_ms = 2000,
