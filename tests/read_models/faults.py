@@ -98,7 +98,8 @@ class Trial:
             if change == "undelete":
                 store.stream_undelete(stream)
         elif change == "erase":
-            store.erase(stream=stream, versions=[version])
+            how = draw.choice([{}, {"fields": ["metadata"]}, {"replacement": {"poison": False}}])
+            store.erase(stream=stream, versions=[version], **how)
         elif change == "limit":
             store.retention_put(stream, max_count=draw.randint(1, 3))
         return store.append(annal.new(f"{self.name}-last", "Added", {"poison": False})).position
@@ -141,7 +142,7 @@ class Trial:
                     if number == 0:
                         self.start()
                     stops += self.reach(last)
-                    events = [event for event in self.store.read(self.query) if not event.erased]
+                    events = [event for event in self.store.read(self.query) if event.data]
                     replay = [(one.position, one.stream, one.version) for one in events if not one.data["poison"]]
                     rows = self.rows()
                     assert rows == replay, f"the table has {rows}, but a replay gives {replay}"

@@ -10,8 +10,9 @@ $(READ_MODEL_DRIVERS)/.complete: tests/read_models/rules.mk
 
 check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_MODEL_DRIVERS)/.complete
 	@tests/integration/unpack-server.sh postgresql
-	@ANNAL_BIN_DIR=$(abspath $(B)) \
-	    NODE_PATH=$(abspath build/typescript/user/node_modules):$(abspath $(READ_MODEL_DRIVERS)/node_modules) \
+	@export ANNAL_BIN_DIR=$(abspath $(B)) \
+	    NODE_PATH=$(abspath build/typescript/user/node_modules):$(abspath $(READ_MODEL_DRIVERS)/node_modules); \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_tables.py &&) \
 	    build/frameworks/bin/python tests/read_models/faults.py $(ARGS)
 
 .PHONY: check-read-models

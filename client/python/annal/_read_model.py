@@ -58,6 +58,10 @@ class Unfinished(RuntimeError):
         )
 
 
+class InvalidTable(TypeError):
+    """No failure policy applies, because deletions and erasures could never succeed."""
+
+
 class ReadModel(Protocol):
     """What read_model() needs from the application. With AsyncClient, each method can be asynchronous. Calls never
     overlap, but they can come from different threads."""
@@ -98,10 +102,10 @@ class Projection(SingleConsumer):
             function = getattr(model, method)
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError(f"{method}() of read model '{name}' is a generator, so it would never run")
-        self._omits_erased = False
+        self._has_default_forget = False
         if isinstance(model, SqlModel):
             model._register(name)
-            self._omits_erased = model._inherits("forget")
+            self._has_default_forget = model._inherits("forget")
         self.model = model
         self._query_text = json.dumps(query.items, separators=(",", ":"), sort_keys=True)
         self._suffix = ""  # the bookmark's last part: the query, if it fits
@@ -231,12 +235,30 @@ class Projection(SingleConsumer):
             except sqlite.ProgrammingError:
                 pass  # transaction() has closed the connection
 
+    async def _check_tables(self, tx: Any) -> None:
+        if not isinstance(self.model, SqlModel) or not self._has_default_forget:
+            return
+        for table in self.model.tables:
+            try:
+                await self._result_of(tx.execute(f"SELECT position, stream, version FROM {table} LIMIT 0"))
+            except Exception as error:
+                if await self._database_failed(tx, error):
+                    raise
+                raise InvalidTable(
+                    f"table {table} of read model '{self.name}' must exist and have the columns position, stream and"
+                    f" version, unless you define forget(): {error}"
+                ) from error
+
+    def _request_scrub(self) -> None:
+        if isinstance(self.model, SqlModel):
+            self.model._must_scrub = True
+
     # ---- taking over ----
 
     async def _work(self) -> None:
         try:
             await super()._work()
-        except Unfinished as error:
+        except (Unfinished, InvalidTable) as error:
             await self._report(error, None)
             raise
 
@@ -247,7 +269,7 @@ class Projection(SingleConsumer):
             attempt += 1
             try:
                 await self._take_over()
-            except (Restart, Unfinished, errors.AnnalError):
+            except (Restart, Unfinished, InvalidTable, errors.AnnalError):
                 raise
             except Exception as error:
                 await self._failed(error, None, attempt)
@@ -260,6 +282,8 @@ class Projection(SingleConsumer):
         async with self._transaction() as tx:
             self.rebuilt = False
             old = await self._load(tx)
+            await self._check_tables(tx)
+            self._request_scrub()  # the previous instance may have left one pending
         if old == UNFINISHED:
             raise Unfinished(self.name)
         found = BOOKMARK.fullmatch(old)
@@ -340,6 +364,7 @@ class Projection(SingleConsumer):
 
         async def reset(tx: Any) -> str:
             await self._result_of(self.model.reset(tx))
+            self._request_scrub()
             return ""
 
         while True:
@@ -368,8 +393,10 @@ class Projection(SingleConsumer):
     # ---- applying ----
 
     async def _take(self, batch: Batch) -> None:
-        if batch.life is not None:
-            await self._commit_by_policy(await self._undeleted(batch), batch.position, batch.life)
+        if batch.life is not None and batch.life.what == "erased" and self._has_default_forget:
+            await self._replay_erased(batch.life, batch.position)
+        elif batch.life is not None:
+            await self._commit_by_policy(await self._undeleted(batch), batch.position, [batch.life])
         while self.done < batch.position and not self.stopping:
             events = [event for event in batch if event.position > self.done]
             try:
@@ -382,6 +409,27 @@ class Projection(SingleConsumer):
                 await self._commit_by_policy([], batch.position)
             await self._tend()
 
+    async def _replay_erased(self, erasure: Life, position: int) -> None:
+        """Replace all rows of the affected streams, because a row can depend on earlier events of its stream."""
+        # The erasure may have removed the tags by which an event matched.
+        items = tuple({part: item[part] for part in item if part != "tags"} for item in self.query.items)
+        untagged = Query(items if all(items) else ())
+        found: dict[int, Event] = {}
+        for one in erasure.positions:
+            if self.stopping:
+                return
+            if one in found:
+                continue
+            await self._tend()
+            async for erased in self.store.read(untagged, after=one - 1, to=one, consistency=position):
+                stream = Query(({"streams": [erased.stream]},))
+                async for event in self.store.read(stream, to=position, consistency=position):
+                    found[event.position] = event
+        events = [found[one] for one in sorted(found)]
+        deletions = {event.stream: Life("deleted", event.stream, event.version) for event in events}
+        events = [event for event in events if matches(self.query, event.stream, event.type, event.tags)]
+        await self._commit_by_policy(events, position, [erasure, *deletions.values()])
+
     async def _undeleted(self, batch: Batch) -> list[Event]:
         """Return the earlier events that an undelete makes readable again."""
         if batch.life is None or batch.life.what != "undeleted":
@@ -389,14 +437,14 @@ class Projection(SingleConsumer):
         stream = self.store.read(batch.life.stream, to=batch.life.version, consistency=batch.position)
         return [event async for event in stream if matches(self.query, event.stream, event.type, event.tags)]
 
-    async def _commit_by_policy(self, events: Sequence[Event], position: int, life: Life | None = None) -> None:
+    async def _commit_by_policy(self, events: Sequence[Event], position: int, removals: Sequence[Life] = ()) -> None:
         attempt = 0
         # A notification about a count limit can have the position that the model has already reached.
-        while (self.done < position or life is not None) and not self.stopping:
+        while (self.done < position or removals) and not self.stopping:
             await self._tend()
             attempt += 1
             try:
-                return await self._commit(events, position, life)
+                return await self._commit(events, position, removals)
             except (Restart, Unfinished):
                 raise
             except Exception as error:
@@ -404,18 +452,20 @@ class Projection(SingleConsumer):
                 if await self._failed(error, failed, attempt):
                     events, attempt = [event for event in events if event is not failed], 0
 
-    async def _commit(self, events: Sequence[Event], position: int, life: Life | None = None) -> None:
+    async def _commit(self, events: Sequence[Event], position: int, removals: Sequence[Life] = ()) -> None:
         """Apply a notification or events in one transaction, which ends early on stop() and after about a second."""
         assert self._bookmark is not None
         self._at_fault = None
         result_of, apply, now = self._result_of, self.model.apply, self.io.now
-        if self._omits_erased:
-            events = [event for event in events if not event.erased]
+        if self._has_default_forget:
+            events = [event for event in events if not event.erased or event.data_bytes]
 
         async def work(tx: Any) -> str:
             nonlocal position
-            if life is not None:
+            for life in removals:
                 await result_of(self.model.forget(tx, life))
+                if life.what == "erased":
+                    self._request_scrub()
             until = now() + STORE_SECONDS
             for event in events:
                 try:
@@ -423,7 +473,7 @@ class Projection(SingleConsumer):
                 except Exception as error:
                     self._at_fault = None if await self._database_failed(tx, error) else event
                     raise
-                if life is None and (self.stopping or now() > until):
+                if not removals and (self.stopping or now() > until):
                     position = event.position
                     break
             return self._bookmark_at(position)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from os import PathLike
@@ -16,6 +17,12 @@ BUSY_SECONDS = 60  # how long SQLite waits for another connection's transaction
 LIMIT_IDLING = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
 # Instances that start together create the tables in turn.
 LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))"
+COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
+CREATED_TABLE = re.compile(r'CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)', re.IGNORECASE)
+
+
+def _bare(table: str) -> str:
+    return table.rpartition(".")[2].strip('"`[]').lower()
 
 
 class SqlModel:
@@ -29,6 +36,7 @@ class SqlModel:
     _parameter = "%s"
     _no_values: Any = None  # psycopg accepts several statements only without values
     _name = ""
+    _must_scrub = False  # erased data may remain in the write-ahead log
 
     def _register(self, name: str) -> None:
         if self._name not in ("", name):
@@ -37,6 +45,13 @@ class SqlModel:
             raise TypeError(f"invalid tables {self.tables!r} in read model '{name}': expected a list of names")
         if not self.tables and (self._inherits("forget") or self._inherits("reset")):
             raise TypeError(f"read model '{name}' must list its tables in `tables`, or define forget() and reset()")
+        listed = {_bare(table) for table in (*self.tables, self.bookmarks)}
+        for table in CREATED_TABLE.findall(COMMENT.sub(" ", self.schema)):
+            if self._inherits("forget") and _bare(table) not in listed:
+                raise TypeError(
+                    f"table {table} of read model '{name}' is not in `tables`, so events that are applied again would"
+                    " count twice; list it, define forget(), or create it outside `schema` if apply() never changes it"
+                )
         self._name = name
 
     def _inherits(self, method: str) -> bool:
@@ -66,7 +81,8 @@ class SqlModel:
         return self._execute(tx, [self._sql(update, new, self._name, old)])
 
     def forget(self, tx: Any, life: Life, /) -> Any:
-        """Delete the rows of deleted or erased events. Unless you override it, apply() receives no erased events."""
+        """Delete the rows of deleted or erased events. Unless you override it, an erasure replays the affected streams,
+        and apply() receives only those erased events that still have data."""
         if life.what == "erased":
             where = f"position IN ({', '.join(str(int(one)) for one in life.positions) or 'NULL'})"
             values: tuple[Any, ...] = ()
@@ -95,7 +111,7 @@ class SqliteModel(SqlModel):
 
     def _register(self, name: str) -> None:
         super()._register(name)
-        self.database.executescript(self.schema)
+        self.database.executescript(f"PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0; {self.schema}")
         with self.database:
             self._execute(self.database, self._setup())
 
@@ -107,6 +123,17 @@ class SqliteModel(SqlModel):
             self.database.commit()
         finally:
             self.database.rollback()
+        if self._must_scrub:
+            self._scrub()
+
+    def _scrub(self) -> None:
+        """Empty the write-ahead log. If a reader still uses it, the next transaction tries again."""
+        timeout_ms = self.database.execute("PRAGMA busy_timeout").fetchone()[0]
+        self.database.execute("PRAGMA busy_timeout = 0")
+        try:
+            self._must_scrub = bool(self.database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
+        finally:
+            self.database.execute(f"PRAGMA busy_timeout = {timeout_ms}")
 
     def close(self) -> None:
         self.database.close()

@@ -48,10 +48,17 @@ export interface ReadModel<Transaction, Event = StoredEvent> {
 }
 
 /** The base of the models that this package provides. They learn their name from readModel(). */
-export class Declared {
+export abstract class Declared {
   protected name = "";
+  /** Erased data may remain in the write-ahead log. */
+  mustScrub = false;
 
-  constructor(readonly omitsErased: boolean) {}
+  constructor(
+    readonly hasDefaultForget: boolean,
+    readonly tables: readonly string[],
+  ) {}
+
+  abstract execute(transaction: unknown, sql: string): unknown;
 
   register(name: string): void {
     if (this.name && this.name !== name)
@@ -72,7 +79,7 @@ export class ReadModelConsumer extends Consumer {
   private readonly queryText: string;
   /** The bookmark's last part: the query, if it fits. */
   private suffix = "";
-  private readonly omitsErased: boolean;
+  private readonly hasDefaultForget: boolean;
   private lastTransaction: Promise<unknown> = Promise.resolve();
   /** Identifies the transaction that the caller is in. It is disabled between transactions, because it slows promises. */
   private readonly caller = new AsyncLocalStorage<object>();
@@ -92,7 +99,7 @@ export class ReadModelConsumer extends Consumer {
     const lazy = METHODS.find((method) => types.isGeneratorFunction(model[method]));
     if (lazy) throw new TypeError(`${lazy}() of read model '${name}' is a generator, so it would never run`);
     if (model instanceof Declared) model.register(name);
-    this.omitsErased = model instanceof Declared && model.omitsErased;
+    this.hasDefaultForget = model instanceof Declared && model.hasDefaultForget;
     const wire = queryToWire(query);
     this.queryText = JSON.stringify(wire === "all" ? [] : wire);
   }
@@ -231,7 +238,28 @@ export class ReadModelConsumer extends Consumer {
   }
 
   private apply(transaction: unknown, event: StoredEvent): unknown {
-    return this.omitsErased && event.erased ? undefined : this.model.apply(transaction, event);
+    const isOmitted = this.hasDefaultForget && event.erased && event.dataBytes.length === 0;
+    return isOmitted ? undefined : this.model.apply(transaction, event);
+  }
+
+  /** Stops, whatever the failure policy, if deletions and erasures could never succeed. */
+  private async checkTables(transaction: unknown): Promise<void> {
+    if (!(this.model instanceof Declared && this.hasDefaultForget)) return;
+    for (const table of this.model.tables) {
+      try {
+        await this.model.execute(transaction, `SELECT position, stream, version FROM ${table} LIMIT 0`);
+      } catch (cause) {
+        if (await this.hasDatabaseFailed(transaction, cause)) throw cause;
+        const rule = "must exist and have the columns position, stream and version, unless you define forget()";
+        this.giveUp(
+          new TypeError(`table ${table} of read model '${this.name}' ${rule}: ${reasonOf(cause)}`, { cause }),
+        );
+      }
+    }
+  }
+
+  private requestScrub(): void {
+    if (this.model instanceof Declared) this.model.mustScrub = true;
   }
 
   /** Returns whether apply() has failed because of the database, in which case its event must not be skipped. */
@@ -265,7 +293,13 @@ export class ReadModelConsumer extends Consumer {
 
   protected async open(): Promise<number> {
     this.rebuilt = false;
-    this.bookmark = await this.withPolicy(() => this.storedBookmark());
+    this.bookmark = await this.withPolicy(() =>
+      this.transaction(async (transaction) => {
+        await this.checkTables(transaction);
+        this.requestScrub(); // the previous instance may have left one pending
+        return this.load(transaction);
+      }),
+    );
     if (this.bookmark === UNFINISHED) this.giveUp(this.unfinished());
     const parts = BOOKMARK.exec(this.bookmark);
     const [, store = "", epoch = "0", position = "0", queryText = this.queryText] = parts ?? [];
@@ -377,10 +411,34 @@ export class ReadModelConsumer extends Consumer {
   private async takeLife(life: Life, position: number): Promise<void> {
     const query = life.what === "undeleted" ? withinStream(this.query, life.stream) : [];
     const restored = query.length > 0 ? await this.readRange(query, 0, position) : [];
+    // An erasure replaces all rows of the affected streams, because a row can depend on earlier events of its stream.
+    const replayed =
+      life.what === "erased" && this.hasDefaultForget ? await this.readErasedStreams(life, position) : [];
+    const lastVersions = new Map(replayed.map((event) => [event.stream, event.version]));
     await this.advance(position, async (transaction, apply) => {
       await this.model.forget(transaction, life);
+      if (life.what === "erased") this.requestScrub();
+      for (const [stream, version] of lastVersions)
+        await this.model.forget(transaction, { ...life, what: "deleted", stream, version });
       for (const event of restored) await apply(event);
+      for (const event of replayed) if (matches(this.query, event)) await apply(event);
     });
+  }
+
+  /** Returns, in log order, the events of the streams in which an erasure affects this model. */
+  private async readErasedStreams(erasure: Life, position: number): Promise<StoredEvent[]> {
+    // The erasure may have removed the tags by which an event matched.
+    const untagged = [this.query].flat().map((item) => ({ ...item, tags: undefined }));
+    const found = new Map<number, StoredEvent>();
+    for (const one of erasure.positions ?? []) {
+      if (found.has(one)) continue;
+      await this.checkIn();
+      await this.persist(async () => {
+        for await (const { stream } of this.client.read(untagged, { after: one - 1, to: one, consistency: position }))
+          for (const event of await this.readRange({ streams: stream }, 0, position)) found.set(event.position, event);
+      });
+    }
+    return [...found.values()].sort((a, b) => a.position - b.position);
   }
 
   /** Commits `work` under the failure policy. A skipped event is left out when the transaction is repeated. */
@@ -432,6 +490,7 @@ export class ReadModelConsumer extends Consumer {
     }
     const reset = async (transaction: unknown) => {
       await this.model.reset(transaction);
+      this.requestScrub();
       return "";
     };
     while (!(await this.replace(null, reset)));

@@ -5,7 +5,7 @@ import { refuseUnknown } from "./options.js";
 import { Declared, type ReadModel, UNFINISHED } from "./read-model.js";
 
 export interface SqlModelOptions<Transaction, Event = StoredEvent> {
-  /** Updates your tables for an event. Unless you define forget(), it receives no erased events. */
+  /** Updates your tables for an event. Unless you define forget(), it receives erased events only if they have data. */
   apply(transaction: Transaction, event: Event): unknown;
   /** Statements that create your tables if they do not exist. They run before the first transaction. */
   schema?: string | undefined;
@@ -27,6 +27,7 @@ export interface SqliteDatabase {
 
 /** The drivers' own types for a statement have no common form. */
 interface SqliteStatement {
+  all(): unknown[];
   get(...values: string[]): unknown;
   run(...values: (string | number)[]): { changes: unknown };
 }
@@ -49,7 +50,20 @@ export interface PostgresPool {
 const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '30s'";
 // Instances that start together create the tables in turn.
 const LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))";
+const COMMENT = /--[^\n]*|\/\*.*?\*\//gs;
+const CREATED_TABLE = /CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)/gi;
 const ignore = () => {};
+const bare = (table: string) => table.replace(/^.*\.|["`[\]]/g, "").toLowerCase();
+
+function checkListed(schema: string, listed: readonly string[]): void {
+  for (const [, table = ""] of schema.replace(COMMENT, " ").matchAll(CREATED_TABLE)) {
+    if (listed.map(bare).includes(bare(table))) continue;
+    throw new TypeError(
+      `table ${table} of the read model is not in \`tables\`, so events that are applied again would count twice; ` +
+        "list it, define forget(), or create it outside `schema` if apply() never changes it",
+    );
+  }
+}
 
 abstract class SqlModel<Transaction, Event> extends Declared implements ReadModel<Transaction, Event> {
   protected readonly bookmarks: string;
@@ -58,11 +72,12 @@ abstract class SqlModel<Transaction, Event> extends Declared implements ReadMode
 
   constructor(options: SqlModelOptions<Transaction, Event>) {
     refuseUnknown(options, ["apply", "schema", "tables", "forget", "reset", "bookmarks"], "a read model");
-    const { apply, tables, forget, reset, bookmarks = "annal_bookmarks" } = options;
+    const { apply, schema = "", tables = [], forget, reset, bookmarks = "annal_bookmarks" } = options;
     if (typeof apply !== "function") throw new TypeError("the read model does not implement the method apply");
     if (!(Array.isArray(tables) && tables.length > 0) && !(forget && reset))
       throw new TypeError("a read model must list its tables in the array `tables`, or define forget() and reset()");
-    super(!forget);
+    if (!forget) checkListed(schema, [...tables, bookmarks]);
+    super(!forget, tables);
     this.bookmarks = bookmarks;
     this.options = options;
   }
@@ -115,8 +130,7 @@ abstract class SqlModel<Transaction, Event> extends Declared implements ReadMode
   }
 
   private async remove(transaction: Transaction, where: string, ...values: (string | number)[]): Promise<void> {
-    for (const table of this.options.tables ?? [])
-      await this.change(transaction, `DELETE FROM ${table} WHERE ${where}`, ...values);
+    for (const table of this.tables) await this.change(transaction, `DELETE FROM ${table} WHERE ${where}`, ...values);
   }
 }
 
@@ -134,6 +148,7 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
     super(options);
     if (typeof isOpen(database) !== "boolean")
       throw new TypeError("invalid database: expected one of better-sqlite3, libsql, or node:sqlite 22.16 or later");
+    database.exec("PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0");
   }
 
   protected inTransaction(work: (transaction: Database) => Promise<void>): Promise<void> {
@@ -146,9 +161,26 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
       } finally {
         if (isOpen(database)) database.exec("ROLLBACK");
       }
+      if (this.mustScrub) this.scrub();
     });
     turns.set(database, result.catch(ignore));
     return result;
+  }
+
+  /** Empties the write-ahead log. If a reader still uses it, the next transaction tries again. */
+  private scrub(): void {
+    const pragma = (text: string) => Object(prepare(this.database, `PRAGMA ${text}`).all()[0]);
+    const { timeout } = pragma("busy_timeout");
+    pragma("busy_timeout = 0");
+    try {
+      this.mustScrub = Boolean(pragma("wal_checkpoint(TRUNCATE)").busy);
+    } finally {
+      pragma(`busy_timeout = ${timeout}`);
+    }
+  }
+
+  execute(database: Database, sql: string): unknown {
+    return database.exec(sql);
   }
 
   override async apply(database: Database, event: Event): Promise<void> {
@@ -194,6 +226,10 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     }
     connection.off("error", ignore);
     connection.release();
+  }
+
+  execute(connection: PostgresConnection, sql: string): unknown {
+    return connection.query(sql);
   }
 
   protected create(connection: PostgresConnection, schema: string): unknown {

@@ -1,0 +1,24 @@
+"""The Python read model of test_tables.py. Its apply() runs the given statements."""
+
+import json
+import sys
+
+import annal
+
+settings = json.loads(sys.argv[1])
+name, target = settings["name"], settings["target"]
+
+
+class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.SqliteModel):
+    schema = settings["schema"]
+    tables = settings["tables"]
+
+    def apply(self, tx, event):
+        row = f"({event.position}, '{event.stream}', {event.version}, '{event.data['text']}')"
+        for statement in settings["statements"]:
+            tx.execute(statement.replace("?", row))
+
+
+with annal.connect(settings["url"]) as store:
+    store.read_model(name, annal.query(tags=name), Model(target), on_error="skip")
+    store.run()
