@@ -180,7 +180,7 @@ class Requests:
     def consumer_change(self):
         params = {"consumer": self.random.choice(CONSUMERS)}
         holder = {**params, "holder": self.random.choice(HOLDERS)}
-        claim = ("claim", {**holder, "ttl_ms": 3600000})
+        claim = ("claim", {**holder, "ttl_ms": 3600000, **self.some(0.4, at_end=[True])})
         return self.random.choice((("checkpoint_delete", params), claim, claim, ("release", holder)))
 
     def snapshot_put(self, name=None):

@@ -234,7 +234,8 @@ def checkpoint_delete(state, params, _outcome):
     if state.checkpoints.pop(params["consumer"], None) is None:
         raise Rejected("NOT_FOUND", what="checkpoint", consumer=params["consumer"])
     state.claims.pop(params["consumer"], None)
-    return {"log_position": state.next_position()}
+    state.deleted_checkpoints[params["consumer"]] = state.next_position()
+    return {"log_position": state.head}
 
 
 def check_holder(state, params, outcome):
@@ -249,12 +250,15 @@ def check_holder(state, params, outcome):
 
 def claim(state, params, outcome):
     consumer, held = params["consumer"], check_holder(state, params, outcome)
-    stored = stored_checkpoint(state, consumer)
+    stored, is_new = stored_checkpoint(state, consumer), consumer not in state.checkpoints
+    if is_new and params.get("at_end"):
+        stored["position"] = state.deleted_checkpoints.get(consumer, state.head)
     if not held or (held.may_have_expired and outcome.has_written(state)):
         epoch = state.head + 1
         stored = store_checkpoint(state, {**stored, "consumer": consumer, "epoch": epoch}, outcome.time())
     state.claims[consumer] = Claim(params["holder"])
-    return {"epoch": stored["epoch"], "position": stored["position"]}
+    recreated = (is_new and consumer in state.deleted_checkpoints) or None
+    return {"epoch": stored["epoch"], "position": stored["position"], "recreated": recreated}
 
 
 def release(state, params, outcome):

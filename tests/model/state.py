@@ -111,6 +111,7 @@ class State:
         self.ids = {}  # the latest event of each id
         self.retentions = {}  # ("stream" or "category", name): {max_age_s, max_count, revision}
         self.checkpoints = {}  # consumer: {position, epoch, updated}
+        self.deleted_checkpoints = {}  # consumer: the position of its last deletion
         self.claims = {}  # consumer: Claim
         self.users = {}
         self.tokens = {}

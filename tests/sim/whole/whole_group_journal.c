@@ -1,12 +1,22 @@
 /* Decodes the journal of a consumer group, from the description in node/group/journal.h and without the node's code. */
 #include "base/checksum.h"
+#include "base/format/feature_level.h"
 #include "tests/sim/whole/whole_group.h"
 
 #include <string.h>
 
 #define LEASES_MAX 200000U
 
-enum operation { OP_ENTRY, OP_FAILURE, OP_REMOVAL, OP_LEASE, OP_BOOKMARK, OP_UNORDERED, OP_ANCHOR };
+enum operation {
+	OP_ENTRY,
+	OP_FAILURE,
+	OP_REMOVAL,
+	OP_LEASE,
+	OP_BOOKMARK,
+	OP_UNORDERED,
+	OP_ANCHOR,
+	OP_STOPPED
+};
 
 /* ---- leases ---- */
 
@@ -199,6 +209,9 @@ static void read_operation(struct decoder *decoder)
 		decoder->table->bookmarks[stream] = read_number(decoder);
 	} else if (operation == OP_ANCHOR) {
 		read_anchor(decoder);
+	} else if (operation == OP_STOPPED) {
+		require(span_equal_string(read_bytes(decoder), "stopped") &&
+			model.level >= LEVEL_REVISED);
 	} else {
 		require(operation == OP_UNORDERED);
 	}

@@ -198,6 +198,8 @@ static bool send_ack(struct worker *worker, const struct ack *ack)
 	lease->release_sent |= ack->releases;
 	mp_write_bool(call_add(&call, "release"), ack->releases);
 	mp_write_bool(call_add(&call, "renew"), os_chance(300));
+	if (ack->releases && ack->lease % 4 == 0)
+		mp_write_string(call_add(&call, "stopped"), "stopped");
 	if (!call_write(&call) || (call.code == ANNAL_INVALID_ARGUMENT && lease->is_contested) ||
 	    group_is_absent(&call))
 		return false;
