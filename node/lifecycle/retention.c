@@ -135,12 +135,32 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 		mp_put_string(&write->answer, "warning", warning);
 }
 
+/* Replaces the count limit that make_put() has announced by the one that is in force. */
+static void note_stored_limit(struct pending_write *write)
+{
+	struct node *node = write->request->node;
+	struct span category = {0};
+
+	if (!node->stopping && request_arg_str(write->request, "category", &category) &&
+	    category.data != NULL)
+		overlong_note_policy(write_lines_overlong(node), RETENTION_CATEGORY, category,
+				     store_own_count(node->store, RETENTION_CATEGORY, category));
+}
+
+static void put_done(struct proposal *proposal, enum proposal_result result)
+{
+	note_stored_limit((struct pending_write *)proposal);
+	write_done(proposal, result);
+}
+
 void method_retention_put(struct request *request)
 {
 	static const struct write_kind kind = {.bytes = sizeof(struct policy_write),
 					       .level = LEVEL_ENDS,
 					       .make = make_put,
-					       .decided = put_decided};
+					       .refused = note_stored_limit,
+					       .decided = put_decided,
+					       .done = put_done};
 
 	write_route(request, &kind);
 }

@@ -1,5 +1,6 @@
 #include "node/write/overlong.h"
 
+#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/map.h"
 #include "base/memory.h"
@@ -14,7 +15,11 @@ struct overlong {
 	uint64_t term;      /* in which the applied limits were copied */
 	bool was_ready;     /* all earlier terms were applied by then */
 	struct map limits;  /* category → count limit, applied or proposed */
+	uint32_t removals;  /* limits that were set to 0 */
 	struct map streams; /* stream → the limit that it was prepared for; 0: none yet */
+	/* Streams that were overlong when they were prepared, and still are if their append was not stored. */
+	struct map to_recheck;
+	int64_t recheck_at_ms; /* before the first of their preparations expires */
 	bool is_searching, must_restart;
 	uint32_t next; /* the index in `limits` at which the search continues */
 	/* During a step, these belong to the worker. */
@@ -73,6 +78,20 @@ static void take_step(struct work *work)
 	node_post(overlong->node, &overlong->post);
 }
 
+/* Forgets the categories without a limit, so that rejected policies use no memory. */
+static void drop_unlimited(struct overlong *overlong)
+{
+	struct map old = overlong->limits;
+
+	overlong->limits = (struct map){0};
+	overlong->removals = 0;
+	for (uint32_t i = 0; i < old.count; i++)
+		if (old.entries[i].value > 0)
+			(void)map_put(&overlong->limits, map_key(&old, &old.entries[i]),
+				      old.entries[i].value);
+	map_close(&old);
+}
+
 static void restart_search(struct overlong *overlong)
 {
 	map_clear(&overlong->streams);
@@ -95,6 +114,7 @@ void overlong_free(struct overlong *overlong)
 {
 	map_close(&overlong->limits);
 	map_close(&overlong->streams);
+	map_close(&overlong->to_recheck);
 	map_close(&overlong->found);
 	buffer_close(&overlong->category);
 	buffer_close(&overlong->from);
@@ -107,6 +127,19 @@ static bool copy_limit(void *limits, enum retention_kind kind, struct span name,
 	if (kind == RETENTION_CATEGORY)
 		*map_put(limits, name, 0) = setting->retention.max_count;
 	return false;
+}
+
+static void recheck(struct overlong *overlong)
+{
+	struct map *names = &overlong->to_recheck;
+
+	for (uint32_t i = 0; i < names->count; i++) {
+		struct span stream = map_key(names, &names->entries[i]);
+
+		if (store_own_count(overlong->node->store, RETENTION_STREAM, stream) == 0)
+			*map_put(&overlong->streams, stream, 0) = 0;
+	}
+	map_clear(names);
 }
 
 bool overlong_may_exist(struct overlong *overlong)
@@ -122,6 +155,8 @@ bool overlong_may_exist(struct overlong *overlong)
 		store_find_policy(overlong->node->store, copy_limit, &overlong->limits);
 		restart_search(overlong);
 	}
+	if (overlong->to_recheck.count > 0 && clock_monotonic_ms() >= overlong->recheck_at_ms)
+		recheck(overlong);
 	return overlong->is_searching || overlong->streams.count > 0;
 }
 
@@ -129,11 +164,15 @@ void overlong_note_policy(struct overlong *overlong, enum retention_kind kind, s
 			  uint64_t max_count)
 {
 	(void)overlong_may_exist(overlong);
-	if (kind == RETENTION_CATEGORY && *map_put(&overlong->limits, name, 0) != max_count) {
-		*map_get(&overlong->limits, name) = max_count;
+	const uint64_t *known = map_get(&overlong->limits, name);
+
+	if (kind == RETENTION_CATEGORY && (known != NULL ? *known : 0) != max_count) {
+		*map_put(&overlong->limits, name, 0) = max_count;
+		if (max_count == 0 && ++overlong->removals > overlong->limits.count / 2)
+			drop_unlimited(overlong);
 		restart_search(overlong);
 	} else if (kind == RETENTION_STREAM && max_count == 0 &&
-		   store_has_own_count(overlong->node->store, name)) {
+		   store_own_count(overlong->node->store, kind, name) > 0) {
 		*map_put(&overlong->streams, name, 0) = 0; /* it inherits its category's limit */
 	}
 }
@@ -148,12 +187,18 @@ uint64_t overlong_limit(const struct overlong *overlong, struct span stream)
 
 	if (prepared != NULL)
 		return *prepared != *limit ? *limit : 0;
-	return overlong->is_searching && !store_has_own_count(overlong->node->store, stream)
-		       ? *limit
-		       : 0;
+	if (!overlong->is_searching)
+		return 0;
+	return store_own_count(overlong->node->store, RETENTION_STREAM, stream) == 0 ? *limit : 0;
 }
 
-void overlong_note_prepared(struct overlong *overlong, struct span stream, uint64_t limit)
+void overlong_note_prepared(struct overlong *overlong, struct span stream, uint64_t limit,
+			    bool was_overlong)
 {
 	*map_put(&overlong->streams, stream, 0) = limit;
+	if (!was_overlong)
+		return;
+	if (overlong->to_recheck.count == 0)
+		overlong->recheck_at_ms = clock_monotonic_ms() + STORE_PREPARED_MS / 2;
+	(void)map_put(&overlong->to_recheck, stream, 0);
 }

@@ -17,13 +17,17 @@ struct overlong *overlong_new(struct node *node);
 /* The workers must have ended, and their posts must have run. */
 void overlong_free(struct overlong *overlong);
 
-/* Call before a policy is proposed, because the appends that follow it are checked before it is applied. */
+/*
+ * Call before a policy is proposed, because the appends that follow it are checked before it is applied. Call again with the
+ * stored limit when the proposal ends, because it may have been rejected.
+ */
 void overlong_note_policy(struct overlong *overlong, enum retention_kind kind, struct span name,
 			  uint64_t max_count);
 /* Returns false if no stream is overlong. Call it before overlong_limit(). */
 bool overlong_may_exist(struct overlong *overlong);
 /* Returns the count limit for which a deletion must be prepared before the stream's next append, or 0. */
 uint64_t overlong_limit(const struct overlong *overlong, struct span stream);
-void overlong_note_prepared(struct overlong *overlong, struct span stream, uint64_t limit);
+void overlong_note_prepared(struct overlong *overlong, struct span stream, uint64_t limit,
+			    bool was_overlong);
 
 #endif

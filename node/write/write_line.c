@@ -112,7 +112,8 @@ static void work(struct work *work)
 	if (deletion->kind == DELETION_NONE)
 		erased_ids_resolve(store, &write->retry);
 	else
-		store_prepare_deletion(store, deletion->name, deletion->before, deletion->keep);
+		write->is_large_deletion = store_prepare_deletion(store, deletion->name,
+								  deletion->before, deletion->keep);
 	write_come_back(write, on_worked);
 }
 
@@ -122,7 +123,7 @@ static void finish_work(struct pending_write *write)
 
 	if (deletion->kind == DELETION_BY_APPEND)
 		overlong_note_prepared(write_lines_overlong(write->request->node), deletion->name,
-				       deletion->keep);
+				       deletion->keep, write->is_large_deletion);
 	deletion->kind = DELETION_NONE;
 }
 

@@ -152,11 +152,13 @@ int store_try_apply(struct store *store, uint64_t index, uint8_t *take_body, siz
 		    struct error *error);
 
 #define STORE_LARGE_CHANGE 100000u /* events that one command hides or restores */
+#define STORE_PREPARED_MS  60000 /* after this long, a preparation's command was rejected or lost */
 /*
  * Shortens the apply of a command that is about to hide or restore a stream's versions below `before`, except for its last `keep`
- * ones. Does nothing for fewer than STORE_LARGE_CHANGE events. No result depends on it. For a worker: it can take seconds.
+ * ones. Returns false, and does nothing, for fewer than STORE_LARGE_CHANGE events. No command's result depends on it. For a worker:
+ * it can take seconds.
  */
-void store_prepare_deletion(struct store *store, struct span stream, uint64_t before,
+bool store_prepare_deletion(struct store *store, struct span stream, uint64_t before,
 			    uint64_t keep);
 /*
  * Adds the names of a category's streams that would lose that many events to its count limit. Reads up to `rows` streams, starting
@@ -164,8 +166,8 @@ void store_prepare_deletion(struct store *store, struct span stream, uint64_t be
  */
 void store_find_overlong(struct store *store, struct span category, uint64_t keep, uint32_t rows,
 			 struct buffer *from, struct map *names);
-/* Returns whether the stream has a count limit that overrides its category's. Any thread. */
-bool store_has_own_count(struct store *store, struct span stream);
+/* Returns the count limit in a stream's or category's own policy, or 0. Any thread. */
+uint64_t store_own_count(struct store *store, enum retention_kind kind, struct span name);
 
 /* ---- flush ---- */
 

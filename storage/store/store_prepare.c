@@ -12,8 +12,6 @@
 #include "base/text.h"
 #include "storage/store/store_inside.h"
 
-#define KEPT_MS 60000 /* after this long, its command has been rejected or lost */
-
 struct prepared {
 	struct prepared *next;
 	uint64_t request;     /* a hash of the arguments */
@@ -67,15 +65,30 @@ static uint64_t last_if_large(const struct stream_facts *facts, uint64_t before,
 		       : end - 1;
 }
 
-/* A request that has timed out during its preparation must not start over when it is retried. */
-static bool is_prepared(struct store *store, uint64_t request)
+/* Requires the apply lock. The list is ordered by age, newest first. */
+static void keep_prepared(struct store *store, struct prepared *prepared)
+{
+	prepared->made_ms = clock_monotonic_ms();
+	prepared->next = store->prepared;
+	store->prepared = prepared;
+	store_drop_prepared(store, STORE_PREPARED_MAX);
+}
+
+/* Renews the request's preparation, so that a retry does not start over. Returns false if there is none. */
+static bool renew_prepared(struct store *store, uint64_t request)
 {
 	pthread_mutex_lock(&store->apply_lock);
 	store_drop_prepared(store, STORE_PREPARED_MAX);
-	const struct prepared *found = store->prepared;
+	struct prepared **link = &store->prepared;
 
-	while (found != NULL && found->request != request)
-		found = found->next;
+	while (*link != NULL && (*link)->request != request)
+		link = &(*link)->next;
+	struct prepared *found = *link;
+
+	if (found != NULL) {
+		*link = found->next;
+		keep_prepared(store, found);
+	}
 	pthread_mutex_unlock(&store->apply_lock);
 	return found != NULL;
 }
@@ -94,7 +107,7 @@ static struct prepared *prepare(struct list_reader *list, uint64_t before, uint6
 	return NULL;
 }
 
-void store_prepare_deletion(struct store *store, struct span stream, uint64_t before, uint64_t keep)
+bool store_prepare_deletion(struct store *store, struct span stream, uint64_t before, uint64_t keep)
 {
 	uint64_t request = checksum64_seeded(stream.data, stream.size, before ^ keep << 32);
 	struct prepared *prepared = NULL;
@@ -102,41 +115,42 @@ void store_prepare_deletion(struct store *store, struct span stream, uint64_t be
 	struct error ignored;
 	struct kv_txn *txn;
 
-	if (is_prepared(store, request) ||
-	    kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0)
-		return;
+	if (renew_prepared(store, request))
+		return true;
+	if (kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0)
+		return false;
 	if (list_reader_open(&list, txn, TABLES_STREAMS, stream, &ignored) == 0) {
 		prepared = prepare(&list, before, keep);
 		list_reader_close(&list);
 	}
 	kv_abort(txn);
 	if (prepared == NULL)
-		return;
+		return false;
 	log_info("store", "prepared a large deletion or undelete", "events=%llu",
 		 (unsigned long long)(prepared->last - prepared->first + 1));
 	prepared->request = request;
-	prepared->made_ms = clock_monotonic_ms();
 	pthread_mutex_lock(&store->apply_lock);
-	prepared->next = store->prepared;
-	store->prepared = prepared;
-	store_drop_prepared(store, STORE_PREPARED_MAX);
+	keep_prepared(store, prepared);
 	pthread_mutex_unlock(&store->apply_lock);
+	return true;
 }
 
 /* The category's own name and those that continue it with '-' come before the names of nearly all longer categories. */
 static bool may_be_of(struct span key, struct span category)
 {
+	if (category.size >= TABLES_NAME_BYTES_MAX) /* a hash replaces the rest of a long name */
+		return span_begins_with(key, span_of(category.data, TABLES_NAME_BYTES_MAX));
 	return span_begins_with(key, category) &&
 	       (key.size == category.size || key.data[category.size] <= '-');
 }
 
-bool store_has_own_count(struct store *store, struct span stream)
+uint64_t store_own_count(struct store *store, enum retention_kind kind, struct span name)
 {
 	pthread_mutex_lock(&store->retentions_lock);
-	struct retention_setting own = retentions_get(&store->retentions, RETENTION_STREAM, stream);
+	struct retention_setting own = retentions_get(&store->retentions, kind, name);
 
 	pthread_mutex_unlock(&store->retentions_lock);
-	return own.retention.max_count > 0;
+	return own.retention.max_count;
 }
 
 void store_find_overlong(struct store *store, struct span category, uint64_t keep, uint32_t rows,
@@ -147,8 +161,9 @@ void store_find_overlong(struct store *store, struct span category, uint64_t kee
 	struct kv_scan scan;
 	struct kv_txn *txn;
 
-	if (category.size > TABLES_NAME_BYTES_MAX ||
-	    kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0) {
+	if (category.size > TABLES_NAME_BYTES_MAX && span_equal(buffer_span(from), category))
+		from->size = TABLES_NAME_BYTES_MAX;
+	if (kv_begin(store->contents.kv, KV_READ, &txn, &ignored) != 0) {
 		buffer_clear(from);
 		return;
 	}
@@ -160,7 +175,8 @@ void store_find_overlong(struct store *store, struct span category, uint64_t kee
 		struct span name = row.name.size > 0 ? row.name : scan.pair.key;
 
 		if (last_if_large(&row.facts, UINT64_MAX, keep) > 0 &&
-		    span_equal(text_category(name), category) && !store_has_own_count(store, name))
+		    span_equal(text_category(name), category) &&
+		    store_own_count(store, RETENTION_STREAM, name) == 0)
 			(void)map_put(names, name, 0);
 	}
 	buffer_clear(from);
@@ -174,7 +190,8 @@ void store_drop_prepared(struct store *store, uint32_t most)
 {
 	struct prepared **link = &store->prepared;
 
-	for (; *link != NULL && most > 0 && clock_monotonic_ms() - (*link)->made_ms < KEPT_MS;
+	for (; *link != NULL && most > 0 &&
+	       clock_monotonic_ms() - (*link)->made_ms < STORE_PREPARED_MS;
 	     most--)
 		link = &(*link)->next;
 	while (*link != NULL)

@@ -312,6 +312,12 @@ class Cluster:
         library = os.path.join(os.path.dirname(program("annald")), "model", "shifted_clock.so")
         self.environment = {**os.environ, "LD_PRELOAD": library, "SHIFTED_CLOCK": offsets}
 
+    def skip_time(self, number, seconds):
+        """Sets the monotonic clock of a running node this far ahead. It must have started after shift_clocks()."""
+        with open(os.path.join(self.parent, "clock"), "r+b") as file:
+            file.seek(8 * number)
+            file.write(struct.pack("q", seconds))
+
     def close(self, failed=False):
         """Stops the nodes and releases their ports. Removes the directory, or prints its path if something failed."""
         if os.path.exists(os.path.join(self.folder, "cluster")):

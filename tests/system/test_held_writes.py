@@ -20,6 +20,7 @@ def append(stream: str, **params: Any) -> Request:
 class HeldWritesTest(OwnCase):
     nodes = 1
     settings = ("disk-free-bytes=1M", "pack-log=no", "uncompressed-bytes=0")
+    category = "Large"
 
     def setUp(self) -> None:
         super().setUp()
@@ -54,14 +55,14 @@ class HeldWritesTest(OwnCase):
 
     def grow(self) -> None:
         for _ in range(LARGE // 4000):
-            self.call("append", stream="Large-1", events=[{"type": "t", "data": b""}] * 4000)
+            self.call("append", stream=f"{self.category}-1", events=[{"type": "t", "data": b""}] * 4000)
 
     def fill(self) -> None:
         self.grow()
         self.wait_compressed()
 
     def visible(self) -> int:
-        return int(self.call("count", query=[{"streams": ["Large-1"]}])["count"])
+        return int(self.call("count", query=[{"streams": [f"{self.category}-1"]}])["count"])
 
     def test_only_independent_writes_overtake_a_deletion(self) -> None:
         self.fill()
@@ -90,15 +91,15 @@ class HeldWritesTest(OwnCase):
         self.assertEqual(self.visible(), 3)
         self.assertEqual(self.call("group_ack", group="work", lease="one", positions=[])["held"], 0)
 
-    def assert_append_is_prepared(self) -> None:
-        self.assertNotIn("prepared a large", self.cluster[1].log_text())
-        self.pipeline(append("Large-1"))
-        self.assertIn("prepared a large", self.cluster[1].log_text())
+    def assert_append_is_prepared(self, earlier: int = 0) -> None:
+        self.assertEqual(self.cluster[1].log_text().count("prepared a large"), earlier)
+        self.pipeline(append(f"{self.category}-1"))
+        self.assertGreater(self.cluster[1].log_text().count("prepared a large"), earlier)
         self.assertEqual(self.visible(), 3)
 
     def limit_and_restart(self) -> None:
         self.grow()
-        self.call("retention_put", category="Large", max_count=3)
+        self.call("retention_put", category=self.category, max_count=3)
         self.cluster[1].restart()
         self.writer = self.connect()
 
@@ -119,6 +120,27 @@ class HeldWritesTest(OwnCase):
         self.limit_and_restart()
         self.pipeline(append("Large-1"))
         self.call("retention_put", stream="Large-1")
+        self.assert_append_is_prepared()
+
+    def test_an_append_is_prepared_long_after_a_rejected_one(self) -> None:
+        self.cluster.shift_clocks(0)
+        self.limit_and_restart()
+        self.assert_error("WRONG_EXPECTED_VERSION", self.writer, *append("Large-1", expected_version=1))
+        self.cluster.skip_time(1, 61)
+        self.writer = self.connect()
+        self.assert_append_is_prepared(earlier=1)
+
+    def test_an_append_is_prepared_after_a_rejected_removal_of_the_count_limit(self) -> None:
+        self.limit_and_restart()
+        removal = {"category": "Large", "if_revision": 7}
+        self.assert_error("WRONG_EXPECTED_VERSION", self.writer, "retention_put", removal)
+        self.assert_append_is_prepared()
+
+    def test_a_new_leader_finds_a_long_stream_in_a_category_with_a_long_name(self) -> None:
+        self.category = "L" * 1000
+        self.limit_and_restart()
+        for _ in range(100):  # usually, the search ends meanwhile
+            self.pipeline(append("Other-1"))
         self.assert_append_is_prepared()
 
     def test_a_retry_of_a_compressed_erased_event_stores_none_of_its_data(self) -> None:
