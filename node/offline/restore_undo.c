@@ -120,13 +120,33 @@ static void print_lost(void *arg, struct span stream, uint64_t first, uint64_t l
 		"stream has later events, it begins with those\n");
 }
 
-static void print_partial_snapshot(void *arg, struct span stream)
+static void print_effect(void *arg, enum backup_undo_effect effect, struct span name)
 {
+	static const struct {
+		const char *before, *after;
+	} texts[] = {
+		[BACKUP_UNDO_SNAPSHOTS_EMPTIED] =
+			{"stream", "was recreated after its deletion, so its later snapshots omit "
+				   "the restored events, and are discarded"},
+		[BACKUP_UNDO_SNAPSHOTS_PARTIAL] =
+			{"the later snapshots of stream",
+			 "omit its deleted events, but are kept, because a truncation or count "
+			 "limit still removes events of that stream. Undo that too, or replace the "
+			 "snapshots"},
+		[BACKUP_UNDO_POLICY_STRICTER] =
+			{"the undone retention policy of",
+			 "had relaxed an earlier one, which can now remove later events. To keep "
+			 "them, choose a --since that undoes the earlier policy too"},
+		[BACKUP_UNDO_POLICY_UNLISTED] =
+			{"stream", "keeps a retention policy that its remaining metadata document "
+				   "may not show. Store the intended document again"},
+	};
+
 	(void)arg;
-	printf("stream ");
-	print_name(stdout, stream);
-	printf(" was recreated after its deletion, so its later snapshots omit the restored "
-	       "events, and are discarded\n");
+	fflush(stdout);
+	fprintf(stderr, "annald: warning: %s ", texts[effect].before);
+	print_name(stderr, name);
+	fprintf(stderr, " %s\n", texts[effect].after);
 }
 
 void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store)
@@ -151,7 +171,7 @@ int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan
 {
 	uint64_t first = 0;
 	const struct backup_undo_visitor visitor = {print_undone, print_kept, print_lost,
-						    print_partial_snapshot, &first};
+						    print_effect, &first};
 	int rc = backup_undo_survey(undo, plan, &visitor, error);
 
 	fflush(stdout);

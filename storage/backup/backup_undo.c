@@ -7,6 +7,7 @@
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
+#include "storage/tables/retentions.h"
 
 #include <errno.h>
 
@@ -141,10 +142,12 @@ struct survey {
 	struct backup_undo *undo;
 	const struct backup_undo_visitor *visitor;
 	uint64_t full_position;
-	bool has_holes;         /* after the full backup */
-	struct map versions;    /* name of a covered stream → its last version so far */
-	struct map deleted;     /* name of a stream → its undone soft deletes, minus undeletes */
-	struct buffer document; /* the last metadata document, unless it is left out */
+	bool has_holes;       /* after the full backup */
+	struct map versions;  /* name of a covered stream → its last version so far */
+	struct map deleted;   /* name of a stream → its undone soft deletes, minus undeletes */
+	struct map shortened; /* those of them that lose events despite the undo */
+	struct retentions policies; /* those that stay */
+	struct buffer document;     /* the last metadata document, unless it is left out */
 	struct buffer kept[BACKUP_UNDO_MISTAKES]; /* the last matching record before `since` */
 };
 
@@ -201,22 +204,102 @@ static void report_undone(struct survey *survey, const struct record *record)
 	*deletions -= life.action == LIFE_UNDELETE && *deletions > 0;
 }
 
+static bool is_deleted(const struct survey *survey, struct span stream)
+{
+	const uint64_t *deletions = map_get(&survey->deleted, stream);
+
+	return deletions != NULL && *deletions > 0;
+}
+
 static void note_snapshot(struct survey *survey, const struct record *record)
 {
 	struct span stream = system_name(record->stream, SYSTEM_SNAPSHOT_PREFIX);
-	uint64_t *deletions = map_get(&survey->deleted, stream);
 
-	if (deletions != NULL && *deletions > 0)
+	if (is_deleted(survey, stream))
 		(void)map_put(&survey->undo->snapshots, stream, record->position);
 }
 
-/* A truncation that stays hides the restored events again, and the snapshots may be all that is left of the stream's state. */
-static void note_kept_truncation(struct survey *survey, struct span stream)
+static void note_shortened(struct survey *survey, struct span stream)
 {
-	uint64_t *deletions = map_get(&survey->deleted, stream);
+	if (is_deleted(survey, stream))
+		(void)map_put(&survey->shortened, stream, 0);
+}
 
-	if (deletions != NULL && *deletions > 0)
-		*map_put(&survey->undo->snapshots, stream, 0) = 0;
+/* A count limit removes events without a truncation record. */
+static void apply_count_limit(struct survey *survey, struct span stream)
+{
+	const uint64_t *version = map_get(&survey->versions, stream);
+	uint64_t limit = version != NULL ? retentions_max_count(&survey->policies, stream) : 0;
+
+	if (limit > 0 && *version > limit)
+		note_shortened(survey, stream);
+}
+
+/* A limit of 0 stands for the inherited one, and an inherited limit of 0 for none. */
+static bool is_looser(uint64_t limit, uint64_t other, uint64_t inherited)
+{
+	limit = limit > 0 ? limit : inherited;
+	other = other > 0 ? other : inherited;
+	return other > 0 && (limit == 0 || limit > other);
+}
+
+static bool relaxes_policy(const struct survey *survey, const struct record *record,
+			   enum retention_kind kind, struct span name)
+{
+	struct retention kept = retentions_get(&survey->policies, kind, name).retention;
+	struct retention undone, category = {0};
+
+	if (kind == RETENTION_STREAM)
+		category =
+			retentions_get(&survey->policies, RETENTION_CATEGORY, text_category(name))
+				.retention;
+	return retention_parse(record, &undone) == 0 &&
+	       (is_looser(undone.max_count, kept.max_count, category.max_count) ||
+		is_looser(undone.max_age_s, kept.max_age_s, category.max_age_s));
+}
+
+static void note_policy(struct survey *survey, const struct record *record, bool is_undone)
+{
+	const struct backup_undo_visitor *visitor = survey->visitor;
+	enum retention_kind kind;
+	struct span name;
+
+	if (!retention_is_stream(record->stream, &kind, &name))
+		return;
+	if (is_undone) {
+		if (relaxes_policy(survey, record, kind, name))
+			visitor->affected(visitor->arg, BACKUP_UNDO_POLICY_STRICTER, name);
+		return;
+	}
+	retentions_note(&survey->policies, record);
+	if (kind == RETENTION_STREAM)
+		apply_count_limit(survey, name);
+}
+
+static void settle_effects(struct survey *survey)
+{
+	const struct backup_undo_visitor *visitor = survey->visitor;
+	struct map *snapshots = &survey->undo->snapshots, *documents = &survey->undo->documents;
+
+	for (uint32_t i = 0; i < snapshots->count; i++) {
+		struct span stream = map_key(snapshots, &snapshots->entries[i]);
+		bool is_kept = map_get(&survey->shortened, stream) != NULL;
+
+		if (is_kept)
+			snapshots->entries[i].value = 0;
+		visitor->affected(visitor->arg,
+				  is_kept ? BACKUP_UNDO_SNAPSHOTS_PARTIAL
+					  : BACKUP_UNDO_SNAPSHOTS_EMPTIED,
+				  stream);
+	}
+	for (uint32_t i = 0; i < documents->count; i++) {
+		struct span stream = map_key(documents, &documents->entries[i]);
+		struct retention own =
+			retentions_get(&survey->policies, RETENTION_STREAM, stream).retention;
+
+		if (own.max_count > 0 || own.max_age_s > 0)
+			visitor->affected(visitor->arg, BACKUP_UNDO_POLICY_UNLISTED, stream);
+	}
 }
 
 static void note_document(struct survey *survey, const struct record *record)
@@ -257,15 +340,18 @@ static void visit_item(void *arg, const struct backup_item *item)
 	survey->has_holes |= item->is_hole && item->last > survey->full_position;
 	if (item->is_hole)
 		return;
-	if (record->stream.data[0] != '$')
+	if (record->stream.data[0] != '$') {
 		follow_version(survey, record->stream, record->version - 1, record->version);
-	else if (life_is_stream(record->stream) && life_parse(record, &life) == 0)
+		apply_count_limit(survey, record->stream);
+		return;
+	}
+	if (life_is_stream(record->stream) && life_parse(record, &life) == 0)
 		follow_version(survey, life_stream(record->stream), life.version, life.version);
 	else if (span_extends(record->stream, SYSTEM_SNAPSHOT_PREFIX))
 		note_snapshot(survey, record);
 	else if (span_extends(record->stream, SYSTEM_METADATA_PREFIX))
 		note_document(survey, record);
-	for (uint32_t i = 0; i < survey->undo->count && record->stream.data[0] == '$'; i++) {
+	for (uint32_t i = 0; i < survey->undo->count; i++) {
 		if (!selects(&survey->undo->mistakes[i], record->stream))
 			continue;
 		if (is_since(survey->undo, record)) {
@@ -279,8 +365,9 @@ static void visit_item(void *arg, const struct backup_item *item)
 		undo_document(survey, record);
 		report_undone(survey, record);
 	} else if (life_is_stream(record->stream) && life_is_truncations(record->stream)) {
-		note_kept_truncation(survey, life_stream(record->stream));
+		note_shortened(survey, life_stream(record->stream));
 	}
+	note_policy(survey, record, is_undone);
 }
 
 int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
@@ -304,11 +391,10 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 			report(&survey, &kept, visitor->kept);
 		buffer_close(&survey.kept[i]);
 	}
-	for (uint32_t i = 0; rc == 0 && i < undo->snapshots.count; i++)
-		if (undo->snapshots.entries[i].value != 0)
-			visitor->partial_snapshot(
-				visitor->arg,
-				map_key(&undo->snapshots, &undo->snapshots.entries[i]));
+	if (rc == 0)
+		settle_effects(&survey);
+	retentions_close(&survey.policies);
+	map_close(&survey.shortened);
 	buffer_close(&survey.document);
 	map_close(&survey.versions);
 	map_close(&survey.deleted);

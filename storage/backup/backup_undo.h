@@ -5,7 +5,8 @@
  *
  * A mistake selects system streams, and all their records from `since` on are left out, so no gap appears in their versions.
  * A metadata document that caused such a record is left out too, with the stream's later documents, which copy its directives.
- * The snapshots of a recreated stream were computed without its deleted events, so they are emptied.
+ * The snapshots of a recreated stream were computed without its deleted events, so they are emptied, unless the stream has
+ * lost events since then and the snapshots may be all that is left of its state.
  */
 #ifndef STORAGE_BACKUP_BACKUP_UNDO_H
 #define STORAGE_BACKUP_BACKUP_UNDO_H
@@ -47,6 +48,14 @@ struct backup_reused_id {
 typedef void backup_undo_report(void *arg, const struct record *record, const char *what,
 				struct span name);
 
+/* How an undo affects later writes. */
+enum backup_undo_effect {
+	BACKUP_UNDO_SNAPSHOTS_EMPTIED,
+	BACKUP_UNDO_SNAPSHOTS_PARTIAL, /* they are kept, although they omit the deleted events */
+	BACKUP_UNDO_POLICY_STRICTER,   /* a policy that relaxed an earlier one is left out */
+	BACKUP_UNDO_POLICY_UNLISTED,   /* a policy stays, but later documents are left out */
+};
+
 struct backup_undo_visitor {
 	/* A record that will be left out. */
 	backup_undo_report *undone;
@@ -54,8 +63,8 @@ struct backup_undo_visitor {
 	backup_undo_report *kept;
 	/* Versions of an affected stream that were garbage-collected before the backup copied them. */
 	void (*lost)(void *arg, struct span stream, uint64_t first, uint64_t last);
-	/* A stream whose snapshots will be emptied. */
-	void (*partial_snapshot)(void *arg, struct span stream);
+	/* `name` is a stream, or for a policy, a stream or category. */
+	void (*affected)(void *arg, enum backup_undo_effect effect, struct span name);
 	void *arg;
 };
 

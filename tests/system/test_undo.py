@@ -140,6 +140,45 @@ class UndoTest(FollowCase):
             self.assertEqual(found, [b"before", b"after"])
             self.restore_again()
 
+    def test_snapshots_that_are_the_only_state_of_a_stream_are_kept_and_named(self):
+        self.call("retention_put", category="Counted", max_count=2)
+        self.call("retention_put", category="Roomy", max_count=6)
+        streams = ["Counted-1", "Limited-1", "Truncated-1", "Roomy-1"]
+        follower = self.start_following()
+        since = self.call("ping")["head"] + 1
+        for stream in streams:
+            self.add(stream)
+            self.call("stream_delete", stream=stream)
+            self.add(stream, count=5)
+            self.call("snapshot_put", stream=stream, version=6, data=b"state")
+        self.call("retention_put", stream="Limited-1", max_count=1)
+        self.call("stream_truncate", stream="Truncated-1", before=6)
+        self.catch_up(follower)
+        follower.stop()
+        output = self.restore(follower.directory, "--undo", "deletion:*", "--since", str(since))
+        self.assertEqual(re.findall(r"snapshots of stream (\S+) omit", output), streams[:3])
+        self.assertEqual([self.call("snapshot_get", stream=stream)["data"] for stream in streams[:3]], [b"state"] * 3)
+        self.assertEqual(re.findall(r"stream (\S+) was recreated", output), ["Roomy-1"])
+        self.assertEqual(len(self.data_of("Roomy-1")), 6)
+
+    def test_a_dry_run_names_the_policies_that_an_undo_makes_stricter_or_unlisted(self):
+        self.call("retention_put", category="Order", max_count=5)
+        self.call("retention_put", category="Cart", max_age_s=86400)
+        self.add("Log-1", count=3)
+        follower = self.start_following()
+        since = self.call("retention_put", stream="Order-1", max_count=1)["position"]
+        self.call("retention_put", stream="Order-1")
+        self.call("retention_put", stream="Order-2", max_count=6)
+        self.call("retention_put", category="Cart")
+        self.call("metadata_put", stream="Log-1", data=b'{"$tb":2}', truncate_before=3)
+        self.call("metadata_put", stream="Log-1", data=b'{"$maxCount":50}', max_count=50)
+        self.catch_up(follower)
+        follower.stop()
+        undo = ("--undo", "retention:Order", "--undo", "retention:Cart", "--undo", "truncation:Log")
+        output = annald("restore", follower.directory, *undo, "--since", str(since), "--dry-run")[1]
+        self.assertEqual(re.findall(r"policy of (\S+) had relaxed", output), ["Order-2", "Cart"])
+        self.assertEqual(re.findall(r"stream (\S+) keeps a retention", output), ["Log-1"])
+
     def test_the_metadata_documents_that_caused_a_mistake_are_undone_with_it(self):
         streams = ("Order-1", "Order-2", "Order-3", "Order-4")
         for stream in streams:
