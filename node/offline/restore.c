@@ -226,10 +226,13 @@ static int preview(struct restore *restore, struct error *error)
 	       done.items.size > 0) {
 		done.position = restore->contents.position;
 		on_progress(restore, &done);
+		backup_undo_preview(&restore->undo, done.items);
 	}
-	if (status == 0)
-		report_contents(restore);
-	return status;
+	if (status != 0)
+		return status;
+	restore_undo_warn_of_ids(&restore->undo, NULL);
+	report_contents(restore);
+	return 0;
 }
 
 static void offline_options_of(const struct restore *restore, struct offline_options *options)
@@ -608,6 +611,7 @@ int restore_command(int argc, char **argv)
 	argv++;
 	restore.join = subcommand_take_flag(&argc, argv, "--join");
 	restore.is_dry_run = subcommand_take_flag(&argc, argv, "--dry-run");
+	restore.undo.is_preview = restore.is_dry_run;
 	restore.newer.is_trusted = subcommand_take_flag(&argc, argv, "--trust-erasures");
 	restore.newer.path = subcommand_take_value(&argc, argv, "--erasures");
 	if (take_until(&restore, subcommand_take_value(&argc, argv, "--until"), &error) != 0)

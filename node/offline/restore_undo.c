@@ -155,15 +155,21 @@ void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *stor
 
 	fflush(stdout);
 	for (size_t i = 0; i < undo->reused.size / sizeof *reused; i++)
-		if (!store_is_hidden(store, reused[i].earlier) &&
-		    !store_is_hidden(store, reused[i].later))
+		if (store == NULL || (!store_is_hidden(store, reused[i].earlier) &&
+				      !store_is_hidden(store, reused[i].later)))
 			fprintf(stderr,
 				"annald: warning: the restored event at position %" PRIu64
 				" was appended again at position %" PRIu64
-				". Both are readable, and their ID selects only the later one, "
-				"also "
-				"in an erasure\n",
-				reused[i].earlier, reused[i].later);
+				". Both %s, and their ID selects only the later one, "
+				"also in an erasure\n",
+				reused[i].earlier, reused[i].later,
+				store != NULL ? "are readable"
+					      : "will be readable unless otherwise deleted");
+	if (undo->unchecked_from != 0)
+		fprintf(stderr,
+			"annald: warning: too many events follow --since, so only the restore "
+			"will check those from position %" PRIu64 " on for reused IDs\n",
+			undo->unchecked_from);
 }
 
 int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan,

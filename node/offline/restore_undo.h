@@ -13,7 +13,7 @@ int restore_undo_take_options(struct backup_undo *undo, int *argc, char **argv,
 /* Prints what the restore will undo. Returns -EINVAL if one of the mistakes is not in the backup. */
 int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan,
 			struct error *error);
-/* Names the events of the restored store that share an ID. */
+/* Names the events of the restored store that share an ID. `store` is NULL in a dry run. */
 void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store);
 
 #endif

@@ -20,6 +20,14 @@ static bool covers(const struct backup_mistake *mistake, struct span name)
 	       span_equal(mistake->name, text_category(name));
 }
 
+static bool is_covered(const struct backup_undo *undo, struct span stream)
+{
+	for (uint32_t i = 0; i < undo->count; i++)
+		if (covers(&undo->mistakes[i], stream))
+			return true;
+	return false;
+}
+
 static bool selects(const struct backup_mistake *mistake, struct span stream)
 {
 	enum retention_kind kind;
@@ -82,6 +90,7 @@ void backup_undo_close(struct backup_undo *undo)
 	buffer_close(&undo->reused);
 	map_close(&undo->documents);
 	map_close(&undo->snapshots);
+	map_close(&undo->later_ids);
 }
 
 static int note_reused(struct backup_undo *undo, struct store *store, const struct record *event,
@@ -122,6 +131,24 @@ int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct spa
 				      error);
 }
 
+void backup_undo_preview(struct backup_undo *undo, struct span items)
+{
+	struct backup_item item = {0};
+
+	while (undo->later_ids.count > 0 && backup_item_next(&items, &item)) {
+		if (item.is_hole || !is_covered(undo, item.record.stream))
+			continue;
+		const uint64_t *later =
+			map_get(&undo->later_ids, span_of(item.record.id, UUID_BYTES));
+
+		if (later == NULL || *later <= item.record.position)
+			continue;
+		const struct backup_reused_id reused = {item.record.position, *later};
+
+		buffer_append(&undo->reused, &reused, sizeof reused);
+	}
+}
+
 void backup_undo_choose_files(const struct backup_undo *undo, struct backup_dir *dir)
 {
 	for (size_t i = 0; i < dir->count; i++) {
@@ -155,16 +182,13 @@ struct survey {
 static void follow_version(struct survey *survey, struct span stream, uint64_t before,
 			   uint64_t after)
 {
-	for (uint32_t i = 0; i < survey->undo->count; i++) {
-		if (!covers(&survey->undo->mistakes[i], stream))
-			continue;
-		uint64_t *version = map_put(&survey->versions, stream, 0);
-
-		if (survey->has_holes && before > *version)
-			survey->visitor->lost(survey->visitor->arg, stream, *version + 1, before);
-		*version = after;
+	if (!is_covered(survey->undo, stream))
 		return;
-	}
+	uint64_t *version = map_put(&survey->versions, stream, 0);
+
+	if (survey->has_holes && before > *version)
+		survey->visitor->lost(survey->visitor->arg, stream, *version + 1, before);
+	*version = after;
 }
 
 static void report(const struct survey *survey, const struct record *record,
@@ -330,6 +354,16 @@ static void undo_document(struct survey *survey, const struct record *undone)
 	buffer_clear(&survey->document);
 }
 
+static void note_id(struct backup_undo *undo, const struct record *record)
+{
+	if (!undo->is_preview || !is_since(undo, record))
+		return;
+	if (undo->later_ids.count < BACKUP_UNDO_PREVIEW_IDS)
+		*map_put(&undo->later_ids, span_of(record->id, UUID_BYTES), 0) = record->position;
+	else if (undo->unchecked_from == 0)
+		undo->unchecked_from = record->position;
+}
+
 static void visit_item(void *arg, const struct backup_item *item)
 {
 	struct survey *survey = arg;
@@ -341,6 +375,7 @@ static void visit_item(void *arg, const struct backup_item *item)
 	if (item->is_hole)
 		return;
 	if (record->stream.data[0] != '$') {
+		note_id(survey->undo, record);
 		follow_version(survey, record->stream, record->version - 1, record->version);
 		apply_count_limit(survey, record->stream);
 		return;

@@ -16,7 +16,8 @@
 #include "storage/format/record.h"
 #include "storage/store/store.h"
 
-#define BACKUP_UNDO_MISTAKES 64
+#define BACKUP_UNDO_MISTAKES    64
+#define BACKUP_UNDO_PREVIEW_IDS 4000000 /* about 250 MB of memory */
 
 enum backup_mistake_kind {
 	BACKUP_MISTAKE_DELETION, /* soft deletes, undeletes and tombstones */
@@ -34,9 +35,13 @@ struct backup_undo {
 	/* Records before either of these are kept. */
 	uint64_t since_position;
 	int64_t since_ns;
-	struct buffer reused; /* struct backup_reused_id, set by the restore */
+	struct buffer reused; /* struct backup_reused_id, set by the restore or its preview */
 	/* Set by backup_undo_survey: stream name → the first position that is affected, or 0. */
 	struct map documents, snapshots;
+	/* A preview has no store to look up IDs in, so its survey collects those from `since` on. */
+	bool is_preview;
+	struct map later_ids;    /* ID → its last position */
+	uint64_t unchecked_from; /* the first position that did not fit, or 0 */
 };
 
 /* An event was appended with the ID of a deleted one. Both can be readable after the restore. */
@@ -83,5 +88,7 @@ void backup_undo_close(struct backup_undo *undo);
 /* Ingest filtered items, and note the IDs that are used again. */
 int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct span items,
 		       struct error *error);
+/* After a preview's survey, note the events of affected streams whose IDs are used again. */
+void backup_undo_preview(struct backup_undo *undo, struct span items);
 
 #endif

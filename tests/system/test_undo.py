@@ -115,11 +115,14 @@ class UndoTest(FollowCase):
         follower.start()
         self.catch_up(follower)
         follower.stop()
-        output = self.restore(follower.directory, "--undo", "deletion:Order", "--since", str(since))
+        undo = (follower.directory, "--undo", "deletion:Order", "--since", str(since))
+        preview = annald("restore", *undo, "--dry-run")[1]
+        output = self.restore(*undo)
         self.assertEqual(re.findall(r"stream (\S+) was recreated", output), ["Order-1"])
         self.assert_error("NOT_FOUND", self.connect(self.cluster[1]), "snapshot_get", {"stream": "Order-1"})
         self.assertEqual(self.call("snapshot_get", stream="Order-2")["data"], b"state")
-        self.assertEqual(re.findall(r"(\d+) was appended again at position (\d+)", output), [(str(again), str(copy))])
+        for text in (preview, output):
+            self.assertEqual(re.findall(r"(\d+) was appended again at position (\d+)", text), [(str(again), str(copy))])
 
     def test_a_recreated_stream_keeps_the_snapshots_that_are_still_right(self):
         for stream in ("Order-1", "Order-2"):
