@@ -219,20 +219,6 @@ static void read_done(struct annal_client *client, struct call *call, enum annal
 	marks_close(&page.erased);
 }
 
-static struct call *new_async_read(struct annal_client *client, annal_read_done *done, void *arg)
-{
-	struct call *call = call_new(client);
-
-	if (call == NULL)
-		return NULL;
-	call->route = CALL_ROUTE_READ;
-	call->idempotent = true;
-	call->writes = false;
-	call->read_done = done;
-	call->arg = arg;
-	return call;
-}
-
 enum annal_code annal_read_async(struct annal_client *client, const struct annal_read *read,
 				 annal_read_done *done, void *arg)
 {
@@ -247,14 +233,19 @@ enum annal_code annal_read_async_with(struct annal_client *client, const struct 
 
 	if (!read_options_take(client, options, read->stream != NULL, &more))
 		return ANNAL_INVALID_ARGUMENT;
-	struct call *call = new_async_read(client, done, arg);
+	struct call *call = call_new(client);
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
+	call->route = CALL_ROUTE_READ;
+	call->idempotent = true;
+	call->writes = false;
 	call->needs = features_of(&more);
 	wire_read_with(&call->request, read, (struct span){0}, client_session_position(client),
 		       &more);
 	call->done = read_done;
+	call->read_done = done;
+	call->arg = arg;
 	call_start(client, call, read->timeout_ms);
 	return ANNAL_OK;
 }
@@ -309,43 +300,6 @@ enum annal_code annal_read_id(struct annal_client *client, const uint8_t id[ANNA
 		return ANNAL_MISUSE;
 	mp_put_bin(&call->request.bytes, "id", span_of(id, ANNAL_ID_BYTES));
 	return finish_read_event(client, call, page);
-}
-
-static void read_id_done(struct annal_client *client, struct call *call, enum annal_code code,
-			 struct span answer)
-{
-	struct page *page = page_new();
-
-	if (code == ANNAL_OK && !decode_event_page(page, answer)) {
-		code = ANNAL_BAD_ANSWER;
-		decode_error_set(&client->answer_error, code,
-				 "the response to read_event is malformed");
-	}
-	if (code == ANNAL_OK) {
-		client_observe(client, page->public.head);
-		call->read_done(call->arg, code, &page->public, NULL);
-	} else {
-		call->read_done(call->arg, code, NULL, &client->answer_error.public);
-	}
-	page_free(page);
-}
-
-enum annal_code annal_read_id_async(struct annal_client *client, const uint8_t id[ANNAL_ID_BYTES],
-				    enum annal_consistency consistency, annal_read_done *done,
-				    void *arg)
-{
-	uint64_t at_least = client_session_position(client);
-	struct call *call = new_async_read(client, done, arg);
-
-	if (call == NULL)
-		return ANNAL_MISUSE;
-	wire_request_begin(&call->request, "read_event",
-			   1 + wire_consistency_pairs(consistency, at_least), false);
-	wire_write_consistency(&call->request, consistency, at_least);
-	mp_put_bin(&call->request.bytes, "id", span_of(id, ANNAL_ID_BYTES));
-	call->done = read_id_done;
-	call_start(client, call, 0);
-	return ANNAL_OK;
 }
 
 enum annal_code annal_read_version(struct annal_client *client, const char *stream,

@@ -146,7 +146,7 @@ static bool probe_until(struct import *import, uint32_t end)
 	for (uint32_t i = batch->done; i < end; i++)
 		import->probes[i] = (struct tool_probe){.stream = batch_stream(batch, i),
 							.id = batch->events[i].line.id};
-	tool_probe_all(import->tool->client, &import->probes[batch->done], end - batch->done, false,
+	tool_probe_all(import->tool->client, &import->probes[batch->done], end - batch->done,
 		       &failure);
 	/* Any other failure recurs when its event is appended. */
 	if (!has_responded(import, &failure))

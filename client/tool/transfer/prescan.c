@@ -108,9 +108,10 @@ static int end_probes(struct looking *looking)
 
 	if (looking->probes_count == 0)
 		return 0;
-	if (looking->failure.code == ANNAL_OK)
-		tool_probe_all(client, looking->probes, looking->probes_count, !looking->any_there,
-			       &looking->failure);
+	if (looking->failure.code == ANNAL_OK &&
+	    (looking->any_there ||
+	     !tool_probe_none(client, looking->probes, looking->probes_count)))
+		tool_probe_all(client, looking->probes, looking->probes_count, &looking->failure);
 	if (looking->failure.code != ANNAL_OK) {
 		tool_complain("import: %s: %s; nothing was stored",
 			      annal_code_name(looking->failure.code), looking->failure.message);
@@ -143,7 +144,7 @@ static void look_for_released_ids(struct looking *looking, struct span text, con
 	struct tool_probe probe = {.stream = stream, .id = id};
 
 	released_id(text, looking->look->source->line, id);
-	tool_probe_all(looking->look->tool->client, &probe, 1, false, &looking->failure);
+	tool_probe_all(looking->look->tool->client, &probe, 1, &looking->failure);
 	looking->look->released_ids = probe.position > 0;
 }
 
