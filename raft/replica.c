@@ -382,6 +382,20 @@ void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint
 	replica_wake(replica);
 }
 
+bool replica_await_applied(struct replica *replica, void (*ready)(void *arg, uint64_t position),
+			   void *arg)
+{
+	if (apply_backlog_bytes(replica->apply) == 0)
+		return false;
+	struct apply_item *marker = memory_zeroed(1, sizeof *marker);
+
+	marker->passed = ready;
+	marker->arg = arg;
+	replica_apply(replica, marker);
+	replica_wake(replica);
+	return true;
+}
+
 void replica_set_disk_floor(struct replica *replica, uint64_t bytes)
 {
 	replica->options.disk_free_bytes = bytes;

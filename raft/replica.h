@@ -172,6 +172,12 @@ int replica_note_pulled(struct replica *replica, uint64_t index, struct error *e
  */
 void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint64_t position),
 			  void *arg);
+/*
+ * Calls `ready` once the entries that are committed now are applied here, without writing to the log. Returns false, and does
+ * not call it, if they are applied already. Only on a leader that is not stopping.
+ */
+bool replica_await_applied(struct replica *replica, void (*ready)(void *arg, uint64_t position),
+			   void *arg);
 
 /*
  * As a leader: from now on commands name this level, which all members must be able to read. False: not now,

@@ -4,6 +4,9 @@
  *   method_group_fetch ─► the leader ─► WAITING ── dealt ──► the lease is applied ─► the events are read ─► response
  *                                          └─ no event in time, released, or the client's input ended ─► empty response
  *
+ * A follower can apply a deletion, and show it to the client, before the leader does. A fetch is therefore early, and is not dealt,
+ * until the leader has applied the entries that were committed when the fetch arrived.
+ *
  * A node that cannot deliver the response releases the lease, so that the events need not wait for its expiry.
  */
 #include "node/group/group.h"
@@ -33,7 +36,7 @@ struct fetch {
 	struct deadline deadline;
 	struct group *group;
 	struct request *request;
-	bool is_overdue;
+	bool is_early, is_overdue;
 };
 
 /* What the read needs. It belongs to the request. */
@@ -235,16 +238,47 @@ static void deliver(struct fetch *fetch)
 	group_await_commit(group, &fetch->commit);
 }
 
+static void on_applied(void *arg, uint64_t position)
+{
+	struct request *request = arg;
+
+	(void)position;
+	if (request->ended == on_request_ended) { /* it still waits */
+		struct fetch *fetch = request->handler;
+
+		fetch->is_early = false;
+		groups_follow_log(fetch->group->groups, store_head(request->node->store));
+		group_wake(fetch->group);
+	}
+	request_release(request);
+}
+
+/* Deals to all but the early fetches, which are the last ones in the queue. */
+static void deal_leases(struct group *group, int64_t now_ms)
+{
+	const struct group_deal deal = group_deal_at(group, now_ms);
+	struct group_demands early = TAILQ_HEAD_INITIALIZER(early);
+	struct group_demand *last;
+
+	while ((last = TAILQ_LAST(&group->demands, group_demands)) != NULL &&
+	       CONTAINER_OF(last, struct fetch, demand)->is_early) {
+		TAILQ_REMOVE(&group->demands, last, in_queue);
+		TAILQ_INSERT_HEAD(&early, last, in_queue);
+	}
+	if (last != NULL)
+		group_leases_deal(group->table, &group->demands, &deal);
+	TAILQ_CONCAT(&group->demands, &early, in_queue);
+}
+
 void group_serve_fetches(struct group *group, int64_t now_ms)
 {
 	struct node *node = group->groups->node;
-	const struct group_deal deal = group_deal_at(group, now_ms);
 	struct group_demand *demand, *next;
 
 	if (TAILQ_EMPTY(&group->demands))
 		return;
 	if (replica_refusal(node->replica, LIMIT_GROUP_RECORD_BYTES, false) == PROPOSE_ACCEPTED)
-		group_leases_deal(group->table, &group->demands, &deal);
+		deal_leases(group, now_ms);
 	while ((demand = TAILQ_FIRST(&group->demands)) != NULL && demand->lease != NULL)
 		deliver(CONTAINER_OF(demand, struct fetch, demand));
 	if (demand == NULL ||
@@ -252,9 +286,11 @@ void group_serve_fetches(struct group *group, int64_t now_ms)
 	    !group_is_scanned(group))
 		return;
 	for (; demand != NULL && group->overdue_fetches > 0; demand = next) {
+		struct fetch *fetch = CONTAINER_OF(demand, struct fetch, demand);
+
 		next = TAILQ_NEXT(demand, in_queue);
-		if (CONTAINER_OF(demand, struct fetch, demand)->is_overdue)
-			end_empty(CONTAINER_OF(demand, struct fetch, demand));
+		if (fetch->is_overdue && !fetch->is_early)
+			end_empty(fetch);
 	}
 }
 
@@ -320,6 +356,9 @@ static void start_waiting(struct request *request, struct group *group,
 		((int64_t)arguments->wait_ms < wait_ms ? (int64_t)arguments->wait_ms : wait_ms);
 	request->handler = fetch;
 	request->ended = on_request_ended;
+	fetch->is_early = replica_await_applied(request->node->replica, on_applied, request);
+	if (fetch->is_early)
+		(void)request_hold(request);
 	group->table->must_save |= group->table->stop_reason.size > 0;
 	buffer_clear(&group->table->stop_reason);
 	TAILQ_INSERT_TAIL(&group->demands, &fetch->demand, in_queue);

@@ -59,7 +59,8 @@ struct whole_node {
 	uint32_t proposal_count;      /* all that were taken */
 	bool has_barriers;            /* else linearizable reads end by their deadline */
 	bool holds_barriers;          /* they wait, as on full disks, until the node is closed */
-	struct buffer barriers;       /* struct whole_node_barrier */
+	bool is_applying;       /* committed entries count as applied when the barriers pass */
+	struct buffer barriers; /* struct whole_node_barrier */
 };
 
 /* replica_* get no node: one at a time. */
@@ -174,6 +175,14 @@ void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint
 	(void)replica;
 	if (whole_node_of_replica->has_barriers)
 		buffer_append(&whole_node_of_replica->barriers, &barrier, sizeof barrier);
+}
+
+bool replica_await_applied(struct replica *replica, void (*ready)(void *arg, uint64_t position),
+			   void *arg)
+{
+	if (whole_node_of_replica->is_applying)
+		replica_read_barrier(replica, ready, arg);
+	return whole_node_of_replica->is_applying;
 }
 
 void replica_resume(struct replica *replica)
@@ -359,7 +368,7 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->node.read_queue = read_queue_new(&whole->node);
 	whole->node.notifier = notifier_new(&whole->node);
 	whole->node.catch_up = catch_up_new(&whole->node);
-	whole->node.groups = groups_new(&whole->node, NULL); /* no test here loads a group */
+	whole->node.groups = groups_new(&whole->node, NULL); /* no group here has a delay */
 }
 
 static inline void whole_node_raise_level(struct whole_node *whole)
