@@ -186,7 +186,8 @@ int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan
 			rc = error_set(
 				error, -EINVAL,
 				"--undo %s%.*s matches nothing in the backup; check the name "
-				"and --since, and that the backup has reached the mistake",
+				"(a category's has no '-*') and --since, and that the backup has "
+				"reached the mistake",
 				kinds[undo->mistakes[i].kind], (int)undo->mistakes[i].name.size,
 				(const char *)undo->mistakes[i].name.data);
 	if (rc == 0)

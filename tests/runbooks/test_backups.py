@@ -7,6 +7,7 @@ import time
 from runbook_case import DATA, PLACES, PRIMARY, WAIT_SECONDS, RunbookCase, follows
 
 CONTINUOUS = "backup-restore.md#Continuous backup"
+UNDO = "backup-restore.md#Undo a mistaken deletion"
 
 
 class BackupsCase(RunbookCase):
@@ -106,9 +107,30 @@ class BackupsTest(BackupsCase):
         self.await_backup("/var/backups/annal-follow")
         self.check_totals()
 
-    @follows(CONTINUOUS, "backup-restore.md#Undo a mistaken deletion")
+    @follows(CONTINUOUS, UNDO)
     def test_undo_a_deletion(self, continuous, undo):
         self.start_all()
+        self.undo_mistakes(continuous, undo)
+        self.check_totals()
+        self.shell("db1", "systemctl stop annal-backup-follow; annal verify /var/backups/annal-follow")
+
+        # The restored node must not form a second cluster when it loses its data.
+        self.shell("db1", f"systemctl stop annald; rm -r {DATA}; systemctl start annald")
+        self.until(lambda: "waiting for the other initial members" in self.logs().partition("\n--- db2")[0])
+        self.annal(f"ready --url '{self.url(hosts=['db1'])}&follow=off' --timeout 1s", code=1)
+
+    @follows(CONTINUOUS, UNDO)
+    def test_undo_a_deletion_with_auto_join(self, continuous, undo):
+        self.start_all(lambda host: self.configure(host, "peer", {"auto-join": "yes"}))
+        undo.remaining = [one for one in undo.remaining if not one.script.startswith(("sed", "annal cluster add"))]
+        self.undo_mistakes(continuous, undo)
+        for host in PRIMARY:
+            self.annal(f"ready --url '{self.url(hosts=[host])}&follow=off'")
+        voters = sorted(member["id"] for member in self.status()["nodes"])
+        self.assertEqual(len(voters), 3)
+        self.check_totals(voters=voters)
+
+    def undo_mistakes(self, continuous, undo):
         leaked, self.variables["URL"] = self.token("leaked", "'read:*'"), self.backup_url()
         self.path("db1", "/etc/annal/backup-follow.env").write_text("ANNAL_EVERY=500ms\n")
         continuous.take()  # the command without systemd
@@ -136,5 +158,3 @@ class BackupsTest(BackupsCase):
         self.start_application("--rebuild")
         self.assertEqual(self.amounts("Cart"), [7])
         self.assert_rejected(self.url(leaked), "token")
-        self.check_totals()
-        self.shell("db1", "systemctl stop annal-backup-follow; annal verify /var/backups/annal-follow")
