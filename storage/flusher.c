@@ -342,6 +342,7 @@ void flusher_free(struct flusher *flusher)
 	pthread_cond_signal(&flusher->wake);
 	pthread_mutex_unlock(&flusher->lock);
 	pthread_join(flusher->thread, NULL);
+	store_rest_in_gc(flusher->options.store, NULL, NULL);
 	pthread_mutex_destroy(&flusher->lock);
 	pthread_cond_destroy(&flusher->wake);
 	pthread_cond_destroy(&flusher->done);
