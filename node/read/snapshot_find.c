@@ -92,9 +92,10 @@ bool snapshot_is_lost(struct store *store, const struct snapshot_found *found,
 {
 	if (found->least > 0 && found->least >= status->first_version)
 		return true;
+	if (store_has_erased_after(store, found->head))
+		return true;
 	return found->found && (found->snapshot.version + 1 < status->first_version ||
-				store_is_hidden(store, record_position(found->record.data)) ||
-				store_has_erased(store, buffer_span(&found->record)));
+				store_is_hidden(store, record_position(found->record.data)));
 }
 
 /* Finds the position of the stream's latest deletion, undelete or tombstone, or 0. */

@@ -26,8 +26,9 @@ int snapshot_find(struct store *store, struct span stream, uint64_t max_version,
 		  struct snapshot_found *found, struct error *error);
 
 /*
- * Returns whether the snapshot that was found has been erased, deleted with its stream, or made unusable by a truncation, or
- * whether an undelete has made a skipped one usable. `status` is that of the stream, and was read after the search.
+ * Returns whether the snapshot that was found has been deleted with its stream or made unusable by a truncation, whether an
+ * undelete has made a skipped one usable, or whether an erasure has overlapped the search.
+ * `status` is that of the stream, and was read after the search.
  */
 bool snapshot_is_lost(struct store *store, const struct snapshot_found *found,
 		      const struct stream_status *status);

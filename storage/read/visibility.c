@@ -32,6 +32,11 @@ uint64_t store_last_erasure(struct store *store)
 	return atomic_load(&contents_of(store)->erasures.last);
 }
 
+bool store_has_erased_after(struct store *store, uint64_t head)
+{
+	return atomic_load(&contents_of(store)->erasures.last_position) > head;
+}
+
 bool store_is_erased(struct store *store, uint64_t position)
 {
 	return is_hidden(&contents_of(store)->erasures.erased, position);

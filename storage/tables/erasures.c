@@ -83,6 +83,7 @@ void erasures_add(struct erasures *erasures, const struct record *record,
 	struct erasure *erasure = memory_zeroed(1, sizeof *erasure), **end = &erasures->first;
 
 	atomic_store(&erasures->last, record->version);
+	atomic_store(&erasures->last_position, record->position);
 	erasure->version = record->version;
 	erasure->record = record->position;
 	erasure->fields = asked->fields;

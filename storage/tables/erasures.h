@@ -41,10 +41,11 @@ struct erasure {
 struct erasures {
 	pthread_rwlock_t lock;
 	struct erasure *first;
-	struct hidden pending;     /* positions that reads must look for in `first` */
-	struct hidden untagged;    /* without the lock, as what is hidden */
-	struct hidden erased;      /* the same: all positions that lost anything */
-	atomic_uint_fast64_t last; /* the number of the latest erasure */
+	struct hidden pending;              /* positions that reads must look for in `first` */
+	struct hidden untagged;             /* without the lock, as what is hidden */
+	struct hidden erased;               /* the same: all positions that lost anything */
+	atomic_uint_fast64_t last;          /* the number of the latest erasure */
+	atomic_uint_fast64_t last_position; /* of its record */
 	/* The last erasure whose listed records were emptied in the database since the store was opened. */
 	atomic_uint_fast64_t emptied;
 	/* Positions. All garbage as of `collected` is gone; a backup waits for that to reach `collect_wanted`. */

@@ -6,15 +6,6 @@
 
 static struct whole_node whole;
 
-static void call(struct fake_client *client, const char *request)
-{
-	buffer_clear(&client->out);
-	fake_client_send(client, request);
-	assert_true(fake_client_settle(client, &whole));
-	MP_UNPACK(response, buffer_span(&client->out));
-	assert_null(mp_get(mp_at(response, 2), "code"));
-}
-
 static void a_fetch_waits_until_the_leader_has_applied_a_deletion(void **state)
 {
 	struct fake_client writer, worker;
@@ -28,17 +19,20 @@ static void a_fetch_waits_until_the_leader_has_applied_a_deletion(void **state)
 	groups_role_changed(whole.node.groups);
 	fake_client_open(&writer, &whole);
 	fake_client_open(&worker, &whole);
-	call(&writer, "[0, 1, 'append', [{stream: 'A-1', events: [{type: 't', data: ''}]}]]");
-	call(&writer, "[0, 2, 'append', [{stream: 'A-2', events: [{type: 't', data: ''}]}]]");
-	call(&writer, "[0, 3, 'group_put', [{group: 'g', query: [{types: ['t']}]}]]");
+	fake_client_call(&writer,
+			 "[0, 1, 'append', [{stream: 'A-1', events: [{type: 't', data: ''}]}]]");
+	fake_client_call(&writer,
+			 "[0, 2, 'append', [{stream: 'A-2', events: [{type: 't', data: ''}]}]]");
+	fake_client_call(&writer, "[0, 3, 'group_put', [{group: 'g', query: [{types: ['t']}]}]]");
 	/* Both events are in the group's table after this. */
-	call(&writer, "[0, 4, 'group_fetch', [{group: 'g', lease: 'first'}]]");
-	call(&writer, "[0, 5, 'group_ack', [{group: 'g', lease: 'first', release: true}]]");
+	fake_client_call(&writer, "[0, 4, 'group_fetch', [{group: 'g', lease: 'first'}]]");
+	fake_client_call(&writer,
+			 "[0, 5, 'group_ack', [{group: 'g', lease: 'first', release: true}]]");
 
 	whole.is_applying = whole.holds_barriers = true;
 	fake_client_send(&worker, "[0, 1, 'group_fetch', [{group: 'g', lease: 'second'}]]");
 	whole_node_turn(&whole);
-	call(&writer, "[0, 6, 'stream_tombstone', [{stream: 'A-1'}]]");
+	fake_client_call(&writer, "[0, 6, 'stream_tombstone', [{stream: 'A-1'}]]");
 	whole.is_applying = whole.holds_barriers = false;
 	assert_true(fake_client_settle(&worker, &whole));
 	MP_UNPACK(response, buffer_span(&worker.out));

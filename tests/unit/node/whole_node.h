@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"
 #include "node/core/core.h"
@@ -490,6 +491,18 @@ static inline bool fake_client_settle(struct fake_client *client, struct whole_n
 		usleep(turns < 100 ? 50 : 1000);
 	}
 	return false;
+}
+
+/* Sends a request that must succeed, and waits for its response. */
+static inline void fake_client_call(struct fake_client *client, const char *request)
+{
+	buffer_clear(&client->out);
+	fake_client_send(client, request);
+	bool is_answered = fake_client_settle(client, whole_node_of_replica);
+
+	ASSERT(is_answered);
+	MP_UNPACK(response, buffer_span(&client->out));
+	ASSERT(mp_get(mp_at(response, 2), "code") == NULL);
 }
 
 #endif
