@@ -128,6 +128,7 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 		return;
 	}
 	ASSERT(outcome->stream_count == 1);
+	((struct policy_write *)proposal)->is_stored = !outcome->duplicate;
 	mp_write_map(&write->answer, 2u + (warning != NULL));
 	mp_put_u64(&write->answer, "revision", outcome->streams[0].version);
 	mp_put_u64(&write->answer, "position", outcome->position);
@@ -149,7 +150,8 @@ static void note_stored_limit(struct pending_write *write)
 
 static void put_done(struct proposal *proposal, enum proposal_result result)
 {
-	note_stored_limit((struct pending_write *)proposal);
+	if (!((struct policy_write *)proposal)->is_stored)
+		note_stored_limit((struct pending_write *)proposal);
 	write_done(proposal, result);
 }
 

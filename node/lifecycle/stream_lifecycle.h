@@ -9,6 +9,7 @@
 struct policy_write {
 	struct pending_write write;
 	const char *warning; /* for the result; may be NULL */
+	bool is_stored;      /* by this retention_put, and not by an earlier attempt */
 };
 
 /* Appends the error map for an outcome other than OK. */

@@ -19,7 +19,7 @@ void overlong_free(struct overlong *overlong);
 
 /*
  * Call before a policy is proposed, because the appends that follow it are checked before it is applied. Call again with the
- * stored limit when the proposal ends, because it may have been rejected.
+ * stored limit if the proposal stores nothing.
  */
 void overlong_note_policy(struct overlong *overlong, enum retention_kind kind, struct span name,
 			  uint64_t max_count);
