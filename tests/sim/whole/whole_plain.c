@@ -141,8 +141,12 @@ bool plain_next(struct plain *plain, struct decode_message *message)
 		lost(plain, "it did not authenticate in time");
 		return false;
 	}
-	plain->is_authenticated |= message->msgid == HELLO_MSGID && !message->failed;
-	if (message->msgid == HELLO_MSGID && (!message->failed || is_transient(message->body)))
-		return plain_next(plain, message);
-	return true;
+	if (message->msgid != HELLO_MSGID || (message->failed && !is_transient(message->body)))
+		return true;
+	if (message->failed) { /* the node rejects the requests that follow as UNAUTHENTICATED */
+		lost(plain, "it could not authenticate");
+		return false;
+	}
+	plain->is_authenticated = true;
+	return plain_next(plain, message);
 }
