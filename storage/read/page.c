@@ -75,18 +75,26 @@ static bool add_with_text(struct filling *filling, struct span record)
 							: skip(filling, record.size);
 }
 
+static bool is_skipped(const struct filling *filling, struct span record)
+{
+	return filling->range->skip_erased &&
+	       is_hidden(&filling->erasures->erased, record_position(record.data));
+}
+
 bool filling_add(struct filling *filling, struct span record)
 {
 	struct buffer emptied;
 
-	if (filling->range->skip_erased &&
-	    is_hidden(&filling->erasures->erased, record_position(record.data)))
+	if (is_skipped(filling, record))
 		return skip(filling, 0);
 	if (!erasures_has(filling->erasures, record_position(record.data)))
 		return add_with_text(filling, record);
 	buffer_init(&emptied);
 	bool erased = erasures_apply(filling->erasures, record, filling->as_of, &emptied);
-	bool added = add_with_text(filling, erased ? buffer_span(&emptied) : record);
+	/* The erasure may have arrived since the first check. */
+	bool added = is_skipped(filling, record)
+			     ? skip(filling, 0)
+			     : add_with_text(filling, erased ? buffer_span(&emptied) : record);
 
 	buffer_close(&emptied);
 	return added;

@@ -100,9 +100,9 @@ void erasures_add(struct erasures *erasures, const struct record *record,
 		end = &(*end)->next;
 	*end = erasure;
 	mark(erasures, erasure);
-	pthread_rwlock_unlock(&erasures->lock);
-	/* Last: a collection that finds a position untagged must find its erasure, too, see erasures_untagged_by. */
+	/* Under the lock, so that a read that finds an event emptied also finds it flagged, and the other way around. */
 	note_events(erasures, asked);
+	pthread_rwlock_unlock(&erasures->lock);
 }
 
 static const struct erased_place *find(const struct erasure *erasure, uint64_t position)
