@@ -378,6 +378,10 @@ void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint
 			  void *arg)
 {
 	replica_check(replica);
+	if (replica->stop >= STOP_CLOSING) { /* no further turn would serve it */
+		ready(arg, REPLICA_NOT_LEADER);
+		return;
+	}
 	barrier_add(&replica->barrier, ready, arg);
 	replica_wake(replica);
 }

@@ -168,7 +168,7 @@ int replica_note_pulled(struct replica *replica, uint64_t index, struct error *e
 /*
  * A point to read at. Calls `ready(arg, position)` once everything that was acknowledged before this call is
  * applied here; on the leader one barrier serves all callers that wait. Position 0: the store is empty.
- * REPLICA_NOT_LEADER: this node does not lead, or does not any more.
+ * REPLICA_NOT_LEADER: this node does not lead, or does not any more. A stopped replica says so before it returns.
  */
 void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint64_t position),
 			  void *arg);

@@ -154,6 +154,7 @@ static void finish(struct replica *replica)
 	if (replica->state != REPLICA_STOPPED)
 		replica_move(replica, REPLICA_STOPPED);
 	close_parts(replica);
+	barrier_drop(&replica->barrier);
 }
 
 void replica_step_stop(struct replica *replica)
