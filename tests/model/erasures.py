@@ -76,6 +76,19 @@ def named_events(state, params, outcome):
     return events, events if "versions" in params else list(found.values()), expected
 
 
+def unverified_streams(state, params, outcome):
+    """Returns the streams that the response rightly reports instead of erasing their snapshots.
+
+    The positions of removed events are unknown, so a range certainly covers them only if it includes the whole log up
+    to the snapshot.
+    """
+    return {
+        name
+        for name in outcome.response.get("remains", {}).get("unverified_snapshots", ())
+        if params.get("from", 1) > 1 or any(one.position > params["until"] for one in state.stream(name).snapshots)
+    }
+
+
 def matching_events(state, params, outcome):
     """Returns the events that a query covers, those whose snapshots it must find, and the expected response."""
     span = range(params.get("from", 1), params["until"] + 1)
@@ -83,7 +96,8 @@ def matching_events(state, params, outcome):
     stored = {event.position for event in events if not state.is_expired(event, outcome.sent)}
     # Of a removed event only the stream's name is known, so its type and tags cannot lead to its snapshots.
     by_name = [item for item in params["query"] if "types" not in item and "tags" not in item]
-    found = [event for event in events if event.position in stored or event.matches(by_name)]
+    unverified = unverified_streams(state, params, outcome)
+    found = [one for one in events if one.position in stored or (one.matches(by_name) and one.stream not in unverified)]
     return events, found, {"events": Between(len(stored), len(events)), "next": None}
 
 

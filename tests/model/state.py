@@ -48,6 +48,7 @@ class Snapshot:
     type: str
     data: bytes
     created: object
+    position: int
     dropped: bool = False  # deleted or erased, or the stream was recreated
 
 
