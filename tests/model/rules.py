@@ -86,6 +86,8 @@ def scanned_events(state, item, span):
 def check_conditions(state, params):
     conditions, scanned = params.get("condition", []), 0
     for index, condition in enumerate([conditions] if isinstance(conditions, dict) else conditions):
+        if condition.get("after", 0) > state.head:  # a retry from before a restore
+            raise Rejected("INVALID_ARGUMENT", argument="condition")
         span, found = range(condition.get("after", 0) + 1, state.head + 1), None
         for item in [{}] if condition["fail_if"] == "all" else condition["fail_if"]:
             match = next((event.position for event in state.readable([item]) if event.position in span), None)
