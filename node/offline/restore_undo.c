@@ -140,6 +140,14 @@ static void print_effect(void *arg, enum backup_undo_effect effect, struct span 
 		[BACKUP_UNDO_POLICY_UNLISTED] =
 			{"stream", "keeps a retention policy that its remaining metadata document "
 				   "may not show. Store the intended document again"},
+		[BACKUP_UNDO_STAYS_TRUNCATED] =
+			{"some or all deleted events of stream",
+			 "do not return, because a truncation or count limit still removes them. "
+			 "To restore them, undo that too"},
+		[BACKUP_UNDO_EVENT_EMPTIED] =
+			{"an event of stream",
+			 "was emptied before the backup copied it, so its data, metadata and tags "
+			 "are lost"},
 	};
 
 	(void)arg;

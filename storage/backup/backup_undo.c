@@ -1,12 +1,15 @@
 #include "storage/backup/backup_undo.h"
 
+#include "base/format/seal.h"
 #include "base/map.h"
 #include "base/text.h"
 #include "storage/backup/backup_items.h"
+#include "storage/format/erasure.h"
 #include "storage/format/hole.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
+#include "storage/tables/hidden.h"
 #include "storage/tables/retentions.h"
 
 #include <errno.h>
@@ -176,6 +179,8 @@ struct survey {
 	struct retentions policies; /* those that stay */
 	struct buffer document;     /* the last metadata document, unless it is left out */
 	struct buffer kept[BACKUP_UNDO_MISTAKES]; /* the last matching record before `since` */
+	struct buffer emptied; /* the covered events that an increment has without their contents */
+	struct hidden erased;  /* positions after the full backup that an erasure lists */
 };
 
 /* The stream had reached `before` just ahead of the record, and has reached `after` with it. */
@@ -300,14 +305,55 @@ static void note_policy(struct survey *survey, const struct record *record, bool
 		apply_count_limit(survey, name);
 }
 
+/* Garbage collection empties the last event of a deleted stream instead of removing it, which leaves no gap in the versions. */
+static void note_emptied(struct survey *survey, const struct backup_item *item)
+{
+	const struct record *event = &item->record;
+
+	if (event->position > survey->full_position && seal_is_emptied(seal_size(item->bytes)) &&
+	    event->data.size + event->metadata.size + event->tag_count == 0 &&
+	    is_covered(survey->undo, event->stream))
+		buffer_append_span(&survey->emptied, event->bytes);
+}
+
+static void note_erasure(struct survey *survey, const struct record *record)
+{
+	struct erasure_record erasure;
+	uint64_t position;
+
+	if (erasure_parse(record, &erasure) != 0)
+		return;
+	while (erasure_next_position(&erasure.packed, &position))
+		if (position > survey->full_position)
+			hidden_set(&survey->erased, position);
+}
+
+static void report_emptied(const struct survey *survey)
+{
+	const struct backup_undo_visitor *visitor = survey->visitor;
+	struct span left = buffer_span(&survey->emptied);
+	struct record event;
+
+	while (left.size > 0 && record_parse(left, &event) == 0) {
+		if (!is_hidden(&survey->erased, event.position))
+			visitor->affected(visitor->arg, BACKUP_UNDO_EVENT_EMPTIED, event.stream);
+		left = span_of(left.data + event.bytes.size, left.size - event.bytes.size);
+	}
+}
+
 static void settle_effects(struct survey *survey)
 {
 	const struct backup_undo_visitor *visitor = survey->visitor;
 	struct map *snapshots = &survey->undo->snapshots, *documents = &survey->undo->documents;
+	const struct map *shortened = &survey->shortened;
 
+	report_emptied(survey);
+	for (uint32_t i = 0; i < shortened->count; i++)
+		visitor->affected(visitor->arg, BACKUP_UNDO_STAYS_TRUNCATED,
+				  map_key(shortened, &shortened->entries[i]));
 	for (uint32_t i = 0; i < snapshots->count; i++) {
 		struct span stream = map_key(snapshots, &snapshots->entries[i]);
-		bool is_kept = map_get(&survey->shortened, stream) != NULL;
+		bool is_kept = map_get(shortened, stream) != NULL;
 
 		if (is_kept)
 			snapshots->entries[i].value = 0;
@@ -376,6 +422,7 @@ static void visit_item(void *arg, const struct backup_item *item)
 		return;
 	if (record->stream.data[0] != '$') {
 		note_id(survey->undo, record);
+		note_emptied(survey, item);
 		follow_version(survey, record->stream, record->version - 1, record->version);
 		apply_count_limit(survey, record->stream);
 		return;
@@ -386,6 +433,8 @@ static void visit_item(void *arg, const struct backup_item *item)
 		note_snapshot(survey, record);
 	else if (span_extends(record->stream, SYSTEM_METADATA_PREFIX))
 		note_document(survey, record);
+	else if (erasure_is_stream(record->stream))
+		note_erasure(survey, record);
 	for (uint32_t i = 0; i < survey->undo->count; i++) {
 		if (!selects(&survey->undo->mistakes[i], record->stream))
 			continue;
@@ -431,6 +480,8 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 	retentions_close(&survey.policies);
 	map_close(&survey.shortened);
 	buffer_close(&survey.document);
+	buffer_close(&survey.emptied);
+	hidden_close(&survey.erased);
 	map_close(&survey.versions);
 	map_close(&survey.deleted);
 	return rc;

@@ -59,6 +59,8 @@ enum backup_undo_effect {
 	BACKUP_UNDO_SNAPSHOTS_PARTIAL, /* they are kept, although they omit the deleted events */
 	BACKUP_UNDO_POLICY_STRICTER,   /* a policy that relaxed an earlier one is left out */
 	BACKUP_UNDO_POLICY_UNLISTED,   /* a policy stays, but later documents are left out */
+	BACKUP_UNDO_STAYS_TRUNCATED,   /* a truncation or count limit hides restored events again */
+	BACKUP_UNDO_EVENT_EMPTIED,     /* garbage collection emptied it before it was copied */
 };
 
 struct backup_undo_visitor {

@@ -233,6 +233,47 @@ class UndoTest(FollowCase):
         self.assertEqual(re.findall(r"warning: versions (.*) were", output), [f"1 to {lost} of stream Order-2"])
         self.assertEqual(self.data_of("Order-1"), [b"copied"] * 2)
 
+    def test_a_last_event_that_was_emptied_before_it_was_copied_is_named(self):
+        self.add("Order-1", b"copied")
+        follower = self.start_following()
+        follower.stop()
+        self.add("Order-2", b"never copied")
+        self.add("Cart-1", b"never copied")
+        erased = self.add("Order-3", b"erased")
+        for stream in ("Order-1", "Order-2", "Order-3", "Cart-1"):
+            self.call("stream_tombstone", stream=stream)
+        self.cluster[1].stop()
+        self.cluster.shift_clocks(7200)
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        self.add("Tick")
+        number = self.call("erase", positions=[erased])["erasure"]  # forces a garbage collection
+        self.until(lambda: self.call("erasure_status", erasure=number)["erasures"][0]["nodes"][0]["removed"])
+        follower.start()
+        self.catch_up(follower)
+        follower.stop()
+        undo = (follower.directory, "--undo", "deletion:Order", "--since", str(erased + 1))
+        outputs = [annald("restore", *undo, "--dry-run")[1], self.restore(*undo)]
+        self.assertEqual([self.data_of(f"Order-{each}") for each in (1, 2, 3)], [[b"copied"], [b""], [b""]])
+        for output in outputs:
+            self.assertEqual(re.findall(r"event of stream (\S+) was emptied", output), ["Order-2"])
+
+    def test_streams_whose_deleted_events_stay_truncated_are_named(self):
+        self.call("retention_put", category="Counted", max_count=1)
+        follower = self.start_following()
+        since = self.call("ping")["head"] + 1
+        streams = ("Counted-1", "Truncated-1", "Order-1")
+        for stream in streams:
+            self.add(stream, b"deleted")
+            self.call("stream_delete", stream=stream)
+            self.add(stream, b"later", 2)
+        self.call("stream_truncate", stream="Truncated-1", before=3)
+        self.catch_up(follower)
+        follower.stop()
+        output = self.restore(follower.directory, "--undo", "deletion:*", "--since", str(since))
+        self.assertEqual([b"deleted" in self.data_of(stream) for stream in streams], [False, False, True])
+        self.assertEqual(re.findall(r"deleted events of stream (\S+) do not", output), ["Counted-1", "Truncated-1"])
+
 
 class Totals:
     """A read model of the orders."""
