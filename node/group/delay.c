@@ -30,6 +30,7 @@ void group_update_horizon(struct group *group)
 
 	if (group_delay_ns(group) > 0 && !groups->read_clock(groups->node, &now_ns))
 		now_ns = 0;
+	group->clock_ns = now_ns;
 	group->horizon_ns = horizon_at(group, now_ns);
 }
 
@@ -47,9 +48,12 @@ static int64_t wait_for(const struct group *group, int64_t created)
 {
 	if (created <= group->horizon_ns)
 		return INT64_MAX;
-	if (group->horizon_ns == 0)
+	/* The horizon stands still after `fire`, so only the clock tells how long the wait is. */
+	int64_t by_clock_ns = group->clock_ns - group_delay_ns(group);
+
+	if (by_clock_ns <= 0)
 		return CLOCK_POLL_MS;
-	return (created - group->horizon_ns - 1) / NS_PER_MS + 1;
+	return (created - by_clock_ns - 1) / NS_PER_MS + 1;
 }
 
 int64_t group_delay_wait_ms(const struct group *group)
