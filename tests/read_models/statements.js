@@ -7,7 +7,16 @@ const isPostgres = target.startsWith("postgresql:");
 const database = isPostgres ? new (require("pg").Pool)({ connectionString: target }) : new (require("libsql"))(target);
 if (!isPostgres) database.exec("PRAGMA busy_timeout = 600000");
 
+let unread = [];
+
 async function apply(tx, event) {
+  Array.from(unread);
+  unread = [];
+  if (event.data.query) {
+    // The query stays unfinished until the next event.
+    unread = tx.prepare(event.data.query).iterate();
+    unread.next();
+  }
   const row = `(${event.position}, '${event.stream}', ${event.version}, '${event.data.text}')`;
   for (const statement of statements) await tx[isPostgres ? "query" : "exec"](statement.replace("?", row));
 }

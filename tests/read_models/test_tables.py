@@ -117,6 +117,20 @@ class PythonSqliteTest(Tables, unittest.TestCase):
         self.catch_up()
         self.assertTrue(self.files_contain("confidential"))
         self.database.rollback()
+        self.await_scrub()
+
+    def test_an_unfinished_query_in_apply_only_delays_the_scrub(self):
+        self.database.execute("PRAGMA journal_mode = wal")
+        position = self.append("confidential" * 1000)
+        query = "WITH RECURSIVE n AS (SELECT 1 UNION ALL SELECT 1 FROM n LIMIT 1000) SELECT * FROM n, notes"
+        event = annal.new(f"{self.name}-3", "Noted", {"text": "", "query": query}, self.name)
+        self.start()
+        self.store.checkpoint_wait(self.name, self.store.append(event).position, timeout=PATIENCE_S)
+        self.store.erase(positions=[position])
+        self.catch_up()
+        self.await_scrub()
+
+    def await_scrub(self):
         deadline = time.monotonic() + PATIENCE_S
         while self.files_contain("confidential"):
             self.assertLess(time.monotonic(), deadline)

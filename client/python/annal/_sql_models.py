@@ -132,6 +132,8 @@ class SqliteModel(SqlModel):
         self.database.execute("PRAGMA busy_timeout = 0")
         try:
             self._must_scrub = bool(self.database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
+        except self.database.OperationalError:
+            pass  # such as an unfinished query on this connection; the transaction has committed regardless
         finally:
             self.database.execute(f"PRAGMA busy_timeout = {timeout_ms}")
 

@@ -1,5 +1,6 @@
 /** Read models in SQLite and PostgreSQL, which need only apply(). The application brings the driver. */
 
+import { blamesDatabase } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
 import { refuseUnknown } from "./options.js";
 import { Declared, type ReadModel, UNFINISHED } from "./read-model.js";
@@ -174,6 +175,9 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
     pragma("busy_timeout = 0");
     try {
       this.mustScrub = Boolean(pragma("wal_checkpoint(TRUNCATE)").busy);
+    } catch (error) {
+      // An unfinished query on this connection causes SQLITE_LOCKED. The transaction has committed regardless.
+      if (!blamesDatabase(error, { ifAborted: false })) throw error;
     } finally {
       pragma(`busy_timeout = ${timeout}`);
     }
