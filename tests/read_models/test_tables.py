@@ -39,9 +39,9 @@ class Tables:
         self.open_database()
         self.addCleanup(self.database.close)
 
-    def start(self, schema=SCHEMA, tables=("notes", "joined"), **options):
+    def start(self, schema=SCHEMA, tables=("notes", "joined"), statements=STATEMENTS, **options):
         settings = {"url": self.url, "target": self.target, "name": self.name}
-        settings |= {"schema": schema, "tables": tables, "statements": STATEMENTS}
+        settings |= {"schema": schema, "tables": tables, "statements": statements}
         environment = {**os.environ, "PYTHONPATH": CLIENT}
         worker = self.enterContext(subprocess.Popen([*self.worker, json.dumps(settings)], env=environment, **options))
         self.addCleanup(worker.kill)
@@ -78,6 +78,21 @@ class Tables:
         self.erase_parts([self.append(text) for text in "abcde"])
         self.start()
         self.assert_replayed()
+
+    def test_an_erasure_replaces_a_row_that_later_rows_reference(self):
+        schema = """
+        CREATE TABLE IF NOT EXISTS firsts (position integer, stream text PRIMARY KEY, version integer, text text);
+        CREATE TABLE IF NOT EXISTS notes (position integer, stream text REFERENCES firsts, version integer, text text);
+        """
+        if isinstance(self.database, sqlite3.Connection):
+            schema = f"PRAGMA foreign_keys = ON; {schema}"
+        statements = ["INSERT INTO firsts VALUES ? ON CONFLICT DO NOTHING", "INSERT INTO notes VALUES ?"]
+        positions = [self.append(text) for text in "ab"]
+        self.start(schema, ["notes", "firsts"], statements)
+        self.catch_up()
+        self.store.erase(positions=positions[:1], fields=["data"], replacement={"text": "X"})
+        self.catch_up()
+        self.assertEqual(self.database.execute("SELECT text FROM firsts WHERE text <> ''").fetchall(), [("X",)])
 
     def assert_stops(self, pattern, **settings):
         worker = self.start(**settings, stderr=subprocess.PIPE, text=True)

@@ -428,7 +428,8 @@ class Projection(SingleConsumer):
         events = [found[one] for one in sorted(found)]
         deletions = {event.stream: Life("deleted", event.stream, event.version) for event in events}
         events = [event for event in events if matches(self.query, event.stream, event.type, event.tags)]
-        await self._commit_by_policy(events, position, [erasure, *deletions.values()])
+        # The erasure comes last, because rows of later events can reference those of the erased ones.
+        await self._commit_by_policy(events, position, [*deletions.values(), erasure])
 
     async def _undeleted(self, batch: Batch) -> list[Event]:
         """Return the earlier events that an undelete makes readable again."""

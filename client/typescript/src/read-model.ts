@@ -416,10 +416,11 @@ export class ReadModelConsumer extends Consumer {
       life.what === "erased" && this.hasDefaultForget ? await this.readErasedStreams(life, position) : [];
     const lastVersions = new Map(replayed.map((event) => [event.stream, event.version]));
     await this.advance(position, async (transaction, apply) => {
-      await this.model.forget(transaction, life);
-      if (life.what === "erased") this.requestScrub();
+      // The streams come first, because rows of later events can reference those of the erased ones.
       for (const [stream, version] of lastVersions)
         await this.model.forget(transaction, { ...life, what: "deleted", stream, version });
+      await this.model.forget(transaction, life);
+      if (life.what === "erased") this.requestScrub();
       for (const event of restored) await apply(event);
       for (const event of replayed) if (matches(this.query, event)) await apply(event);
     });
