@@ -670,7 +670,8 @@ export function connect<Events = AnyEvents>(to?: string | ConnectOptions<Events>
 export function connect(to: string | ConnectOptions = {}, more?: unknown): unknown {
   if (typeof more === "object") {
     throw new TypeError(
-      "connect() takes one argument; put options in the URL, as in annal://HOST:PORT?timeout_ms=1000",
+      "connect() takes one argument, as in connect({ url, types }); " +
+        "put connection options in the URL, as in annal://HOST:PORT?timeout_ms=1000",
     );
   }
   const options = typeof to === "string" ? { url: to } : to;

@@ -155,6 +155,10 @@ describe("what is no request", () => {
     }
   });
 
+  it("shows how to pass both a URL and codecs", () => {
+    assert.throws(() => annal.connect("annal://127.0.0.1:1", { types: {} }), /connect\(\{ url, types \}\)/);
+  });
+
   it("tells a text and a bigint from a number", async () => {
     await assert.rejects(
       store.append({ stream: "A-1", type: "T" }, { expect: "1" }),
