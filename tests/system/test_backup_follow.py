@@ -407,6 +407,24 @@ class RecoveryTest(FollowCase):
 
 
 class AccessTest(Case):
+    def test_a_token_without_the_operate_grant_finds_the_other_members(self):
+        self.cluster = Cluster(3, secure=True)
+        self.addCleanup(self.cluster.close)
+        leader = self.cluster.start().leader()
+        connection = self.connect(leader)
+        writer = connection.call("token_make", {"token": "writer", "grants": ["operate", "append:*"]})["token"]
+        token = connection.call("token_make", {"token": "backup", "grants": ["users", "read:*"]})["token"]
+        self.cluster.token = lambda: writer  # an administrator disables the bootstrap token
+        # The URL names the leader, so that the `leader` field of `hello` reveals no other member.
+        url = re.sub("//[^?]*", f"//{token}@{leader.address}", self.cluster.url())
+        follower = Follower(os.path.join(self.cluster.parent, "chain"), url, "--every", "30ms")
+        self.addCleanup(follower.kill)
+        self.until(lambda: follower.position() >= 0)
+        leader.kill()
+        self.cluster.wait_writable()
+        head = self.cluster.leader().call("append", {"stream": "Order-1", "events": [event()]})["position"]
+        self.until(lambda: follower.position() >= head, "the backup did not move to another member")
+
     def test_a_token_follows_without_filling_the_audit_log_and_survives_a_restore(self):
         self.cluster = Cluster(1, SMALL_SEGMENTS, secure=True)
         self.addCleanup(self.cluster.close)

@@ -89,8 +89,35 @@ static enum annal_code call(struct backup_source *source, const char *method, ui
 	return code;
 }
 
-/* Replaces the learned addresses with the current members, except for the address that is in use. */
-static void learn_members(struct backup_source *source)
+/* Forgets the learned addresses, except for the one that is in use. */
+static void forget_members(struct backup_source *source)
+{
+	source->count = source->in_url;
+	if (source->current >= source->in_url) {
+		memmove(source->addresses[source->count], source->addresses[source->current],
+			BACKUP_SOURCE_ADDRESS_BYTES);
+		source->current = source->count++;
+	}
+}
+
+/* Replaces the learned addresses with the members in a response to `hello`. Returns false if it has no such list. */
+static bool learn_from_hello(struct backup_source *source, struct span result)
+{
+	MP_UNPACK(hello, result);
+	const msgpack_object *members = mp_get(hello, "other_members");
+	struct span address;
+
+	if (!mp_is(members, MSGPACK_OBJECT_ARRAY))
+		return false;
+	forget_members(source);
+	for (uint32_t i = 0; i < mp_count(members); i++)
+		if (mp_str(mp_at(members, i), &address))
+			add_address(source, address);
+	return true;
+}
+
+/* Older nodes list the members only in `cluster_status`, which requires the `operate` grant. */
+static void learn_from_status(struct backup_source *source)
 {
 	struct span result, address;
 	enum annal_code code =
@@ -104,12 +131,7 @@ static void learn_members(struct backup_source *source)
 
 	if (!mp_is(nodes, MSGPACK_OBJECT_ARRAY))
 		return;
-	source->count = source->in_url;
-	if (source->current >= source->in_url) {
-		memmove(source->addresses[source->count], source->addresses[source->current],
-			BACKUP_SOURCE_ADDRESS_BYTES);
-		source->current = source->count++;
-	}
+	forget_members(source);
 	for (uint32_t i = 0; i < mp_count(nodes); i++)
 		if (mp_str(mp_get(mp_at(nodes, i), "client_address"), &address))
 			add_address(source, address);
@@ -183,8 +205,9 @@ static enum backup_outcome greet(struct backup_source *source)
 		return failed(source);
 	enum backup_outcome outcome = check_hello(source, result);
 
-	if (source->may_list_members && (outcome == BACKUP_DONE || outcome == BACKUP_TOO_OLD))
-		learn_members(source);
+	if ((outcome == BACKUP_DONE || outcome == BACKUP_TOO_OLD) &&
+	    !learn_from_hello(source, result) && source->may_list_members)
+		learn_from_status(source);
 	return outcome;
 }
 
