@@ -2,11 +2,12 @@
 
 import json
 import os
+import re
 import subprocess
 import time
 
-from case import OwnCase, SharedCase
-from cluster import program
+from case import Case, OwnCase, SharedCase
+from cluster import Cluster, program
 
 
 def ready(node, *options):
@@ -56,6 +57,34 @@ class NotReadyTest(OwnCase):
             self.until(lambda: connection.call("hello")["leader_id"] is None)
         self.assert_not_ready(self.cluster[3], "the node has no contact with a leader: NO_LEADER")
         self.assert_not_ready(self.cluster[1], "the node does not respond: UNREACHABLE")
+
+
+class AccessTest(Case):
+    def test_a_named_node_is_checked_without_the_operate_grant(self):
+        self.cluster = Cluster(3, secure=True)
+        self.addCleanup(self.cluster.close)
+        leader = self.cluster.start().leader()
+        token = leader.call("token_make", {"token": "probe", "grants": ["read:Order-*"]})["token"]
+        self.cluster.wait_converged()
+        url = re.sub("//[^?]*", f"//{token}@{self.cluster[1].address}", self.cluster.url())
+
+        def start(number, timeout="10m"):
+            command = [program("annal"), "ready", "--url", url, "--node", str(number), "--timeout", timeout]
+            process = self.enterContext(subprocess.Popen(command, stdout=subprocess.PIPE))
+            self.addCleanup(process.kill)
+            return process
+
+        def checked_node(process):
+            output = process.communicate(timeout=60)[0]
+            self.assertEqual(process.returncode, 0)
+            return json.loads(output)["node"]
+
+        self.cluster[2].kill()
+        waiting = start(2)
+        self.assertEqual([checked_node(start(number)) for number in (1, 3)], [1, 3])
+        self.assertEqual(start(2, "1s").wait(60), 1)
+        self.cluster[2].restart()
+        self.assertEqual(checked_node(waiting), 2)
 
 
 class FullDiskTest(OwnCase):

@@ -1,6 +1,7 @@
 /* `annal ready`, for load balancers and for scripts that restart one node after the other. */
 #include "client/tool/commands/commands.h"
 
+#include "base/clock.h"
 #include "base/memory.h"
 #include "base/mp.h"
 #include "base/text.h"
@@ -9,6 +10,9 @@
 #include "client/tool/shared/place.h"
 
 #include <inttypes.h>
+#include <poll.h>
+
+#define SEARCH_STEP_MS 100
 
 struct arguments {
 	bool write;
@@ -136,6 +140,72 @@ static enum tool_exit check(struct tool *tool, struct annal_client *client)
 	return TOOL_DONE;
 }
 
+static enum tool_exit check_address(struct tool *tool, const char *address)
+{
+	struct annal_client *client = tool_connect_to(tool, address, TOOL_ONE_NODE);
+	enum tool_exit outcome = client != NULL ? check(tool, client) : TOOL_REFUSED;
+
+	annal_client_free(client);
+	return outcome;
+}
+
+/* Asks the members in a response to `hello` for their IDs. Returns true and the address if one of them is node `id`. */
+static bool find_member(const struct tool *tool, const json_t *hello, uint64_t id,
+			char address[ANNAL_ADDRESS_BYTES])
+{
+	const json_t *members = json_object_get(hello, "other_members");
+	bool found = false;
+
+	for (size_t i = 0; i < json_array_size(members) && !found; i++) {
+		const char *text = json_string_value(json_array_get(members, i));
+		struct annal_client *client =
+			text != NULL ? tool_connect_to(tool, text, TOOL_ONE_NODE TOOL_SOON) : NULL;
+		struct annal_server server;
+
+		found = client != NULL && annal_hello(client, &server) == ANNAL_OK &&
+			server.node_id == id;
+		if (found)
+			snprintf(address, ANNAL_ADDRESS_BYTES, "%s", text);
+		annal_client_free(client);
+	}
+	return found;
+}
+
+/* Checks a member without the `operate` grant. The search is repeated, because the member may still be starting. */
+static enum tool_exit search_and_check(struct tool *tool, uint64_t id)
+{
+	const struct annal_bytes params = {MP_EMPTY_MAP.data, MP_EMPTY_MAP.size};
+	int64_t end_ms = clock_monotonic_ms() + tool_timeout_ms(tool);
+	char address[ANNAL_ADDRESS_BYTES];
+
+	do {
+		struct annal_bytes result;
+		enum annal_code code =
+			annal_call(tool->client, ANNAL_TARGET_READ, "hello", params, &result);
+
+		if (code != ANNAL_OK)
+			return report_not_ready(tool->client, code);
+		json_t *hello = tool_json_from_msgpack(span_of(result.data, result.size));
+		bool is_self =
+			(uint64_t)json_integer_value(json_object_get(hello, "node_id")) == id;
+		bool found = is_self || find_member(tool, hello, id, address);
+		bool lists_members = json_object_get(hello, "other_members") != NULL;
+
+		json_decref(hello);
+		if (found)
+			return is_self ? check(tool, tool->client) : check_address(tool, address);
+		if (!lists_members) {
+			tool_complain("not ready: --node requires the `operate` grant while the "
+				      "node in the URL runs release 0.3 or earlier");
+			return TOOL_REFUSED;
+		}
+		(void)poll(NULL, 0, SEARCH_STEP_MS);
+	} while (clock_monotonic_ms() < end_ms && !tool_interrupted);
+	tool_complain("not ready: node %" PRIu64 " does not respond, or is not a voter or standby",
+		      id);
+	return TOOL_REFUSED;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	uint64_t id = ((const struct arguments *)tool->arguments)->node;
@@ -150,6 +220,8 @@ static enum tool_exit run(struct tool *tool)
 		if (status->nodes[i].id == id)
 			tool_copy_text(address, sizeof address, status->nodes[i].client_address);
 	memory_free(status);
+	if (code == ANNAL_ACCESS_DENIED)
+		return search_and_check(tool, id);
 	if (code != ANNAL_OK)
 		return report_not_ready(tool->client, code);
 	if (address[0] == '\0') {
@@ -157,11 +229,7 @@ static enum tool_exit run(struct tool *tool)
 			      id);
 		return TOOL_REFUSED;
 	}
-	struct annal_client *client = tool_connect_to(tool, address, TOOL_ONE_NODE);
-	enum tool_exit outcome = client != NULL ? check(tool, client) : TOOL_REFUSED;
-
-	annal_client_free(client);
-	return outcome;
+	return check_address(tool, address);
 }
 
 const struct tool_command tool_ready = {
