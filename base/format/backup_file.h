@@ -139,7 +139,7 @@ void backup_reader_close(struct backup_reader *reader);
 struct backup_writer;
 
 /*
- * Begins a file that only its owner may read, without a name or as PATH.partial. -EEXIST: PATH or PATH.partial exists;
+ * Begins a file that only its owner may read, without a name or with a name that ends in .partial. -EEXIST: PATH exists;
  * -EINVAL: the name is too long; or an error of the file system.
  */
 int backup_writer_open(struct backup_writer **writer, const char *path,

@@ -1,7 +1,7 @@
 /*
  * Writes a backup file. The file has no name until it is complete, so a killed process leaves nothing behind. Where the file
- * system does not support that, it is PATH.partial meanwhile. Written data soon leaves the page cache, so that a large backup
- * does not evict the store's pages.
+ * system does not support that, it is PATH.partial meanwhile, or PATH.XXXXXX.partial if that name is taken. Written data soon
+ * leaves the page cache, so that a large backup does not evict the store's pages.
  * Instead of a file, a sink may take the same bytes.
  */
 #include "base/format/backup_inside.h"
@@ -19,6 +19,7 @@
 #include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 #include <zstd.h>
 
@@ -29,6 +30,7 @@
 #define UNCOMPRESSED_FRAMES                                                                        \
 	31 /* of an increment, after a frame that shrank by less than a quarter */
 #define SUFFIX         ".partial"
+#define UNIQUE_SUFFIX  ".XXXXXX" SUFFIX
 #define DESCRIPTORS    "/proc/self/fd"
 #define PUSHED_OUT_LAG (16 * MIB) /* writing to the disk may lag this far behind */
 
@@ -138,16 +140,16 @@ static int open_nameless(struct backup_writer *writer, struct error *error)
 
 static int open_partial(struct backup_writer *writer, struct error *error)
 {
-	size_t size = strlen(writer->path) + sizeof SUFFIX;
+	size_t size = strlen(writer->path) + sizeof UNIQUE_SUFFIX;
 
 	writer->partial = memory_alloc(size);
 	snprintf(writer->partial, size, "%s" SUFFIX, writer->path);
 	writer->file = open(writer->partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (writer->file < 0 && errno == EEXIST)
-		return error_set(error, -EEXIST,
-				 "temporary file %s already exists; if it was left by an "
-				 "interrupted backup, remove it and try again",
-				 writer->partial);
+	/* The existing file is not removed, because a process on another machine may still be writing it. */
+	if (writer->file < 0 && errno == EEXIST) {
+		snprintf(writer->partial, size, "%s" UNIQUE_SUFFIX, writer->path);
+		writer->file = mkostemps(writer->partial, sizeof SUFFIX - 1, O_CLOEXEC);
+	}
 	if (writer->file < 0)
 		return error_set_errno(error, errno, "cannot create %s", writer->partial);
 	return 0;

@@ -363,7 +363,7 @@ const struct tool_command tool_backup = {
 	.summary = "Back up a running cluster, once or continuously.",
 	.details =
 		"PATH is on the machine of the first node in the URL that responds. An interrupted "
-		"backup leaves no file, except that a killed node leaves PATH.partial on a file "
+		"backup leaves no file, except that a killed node leaves PATH*.partial on a file "
 		"system without O_TMPFILE. Use `annal verify` to check the file, and `annald "
 		"restore` to restore it.\n\n"
 		"With -, the backup is downloaded to standard output instead. It is complete only "

@@ -159,8 +159,10 @@ static void a_file_system_without_nameless_files_will_do(void **state)
 		assert_int_equal(backup_writer_open(&writer, path, &header, &error), 0);
 		assert_int_equal(access(partial, F_OK), 0);
 		failing_calls_set("open", EOPNOTSUPP, 1);
-		assert_int_equal(backup_writer_open(&other, path, &header, &error), -EEXIST);
+		assert_int_equal(backup_writer_open(&other, path, &header, &error), 0);
 		failing_calls_stop();
+		assert_int_equal(backup_writer_add(other, buffer_span(&items), &error), 0);
+		assert_int_equal(backup_writer_complete(other, &error), 0);
 		assert_int_equal(backup_writer_add(writer, buffer_span(&items), &error), 0);
 		assert_int_equal(backup_writer_complete(writer, &error), 0);
 		if (codes[i] != 0)
@@ -168,10 +170,26 @@ static void a_file_system_without_nameless_files_will_do(void **state)
 		assert_int_equal(backup_writer_publish(writer, &error), 0);
 		failing_calls_stop();
 		backup_writer_close(writer);
+		assert_int_equal(backup_writer_publish(other, &error), -EEXIST);
+		backup_writer_close(other);
 		assert_int_equal(check_file(&error), 0);
 		assert_int_not_equal(access(partial, F_OK), 0);
 		assert_int_equal(unlink(path), 0);
 	}
+}
+
+static void the_file_of_a_killed_writer_does_not_block_its_path(void **state)
+{
+	struct error error = {.message = ""};
+
+	(void)state;
+	assert_int_equal(close(creat(partial, 0600)), 0);
+	failing_calls_set("open", EOPNOTSUPP, 1);
+	assert_int_equal(write_file(&error), 0);
+	failing_calls_stop();
+	assert_int_equal(check_file(&error), 0);
+	assert_int_equal(unlink(path), 0);
+	assert_int_equal(unlink(partial), 0);
 }
 
 /* The kernel of this test reports a failed write once: the later fsync says that all is well. */
@@ -211,6 +229,7 @@ int main(void)
 		cmocka_unit_test(a_file_that_cannot_be_read_is_not_called_whole),
 		cmocka_unit_test(an_interrupted_call_is_made_again),
 		cmocka_unit_test(a_file_system_without_nameless_files_will_do),
+		cmocka_unit_test(the_file_of_a_killed_writer_does_not_block_its_path),
 		cmocka_unit_test(a_write_that_failed_on_its_way_to_the_disk_is_told_of),
 		cmocka_unit_test(a_file_system_that_cannot_write_ahead_will_do),
 	};
