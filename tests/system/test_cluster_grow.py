@@ -8,9 +8,22 @@ import time
 
 import checker
 from annal_rpc import REQUEST_SECONDS, ConnectionLost, NoAnswer, RpcError, event
+from case import OwnCase
 from cluster import program
 from test_cluster_life import SMALL_LOG, LifeCase
 from workload import CALM_SECONDS, Client, World, fingerprint
+
+
+class SingleNodeTest(OwnCase):
+    nodes = 1
+
+    def test_adding_the_second_member_warns_about_initial_members(self):
+        for number, warns in (2, True), (3, False):
+            node = self.cluster.add(number)
+            words = ["cluster", "add", str(number), node.peer_address, node.address, "--url", self.cluster.url()]
+            done = subprocess.run([program("annal"), *words], capture_output=True, text=True, check=False)
+            self.assertEqual((done.returncode, done.stdout), (0, '{"add":"done"}\n'), done.stderr)
+            self.assertEqual("initial-members on node 1 " in done.stderr, warns, done.stderr)
 
 
 class GrowTest(LifeCase):

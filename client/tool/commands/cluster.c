@@ -690,6 +690,20 @@ static enum annal_code change(struct tool *tool)
 	return code;
 }
 
+/* Nodes do not report their `initial-members`, so the warning appears whenever a second member was added. */
+static void warn_if_grown_from_one(const struct tool *tool, uint64_t added)
+{
+	struct annal_cluster_status *status = memory_zeroed(1, sizeof *status);
+
+	if (annal_cluster_status(tool->client, status) == ANNAL_OK && status->nodes_count == 2)
+		tool_complain(
+			"warning: make sure that initial-members on node %" PRIu64
+			" lists other members; otherwise that node forms a second cluster if it "
+			"ever starts with an empty data directory",
+			status->nodes[status->nodes[0].id == added ? 1 : 0].id);
+	memory_free(status);
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	const struct arguments *arguments = tool->arguments;
@@ -709,6 +723,8 @@ static enum tool_exit run(struct tool *tool)
 	}
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, words[0]);
+	if (tool_verb_is(tool, "add"))
+		warn_if_grown_from_one(tool, arguments->id);
 	enum tool_exit outcome = is_to_have_data(tool, arguments->role)
 					 ? wait_for(tool, arguments->id, false)
 					 : TOOL_DONE;
