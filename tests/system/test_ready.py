@@ -66,7 +66,7 @@ class AccessTest(Case):
         leader = self.cluster.start().leader()
         token = leader.call("token_make", {"token": "probe", "grants": ["read:Order-*"]})["token"]
         self.cluster.wait_converged()
-        url = re.sub("//[^?]*", f"//{token}@{self.cluster[1].address}", self.cluster.url())
+        url = re.sub("//[^?]*", f"//{token}@{self.cluster[2].address},{self.cluster[1].address}", self.cluster.url())
 
         def start(number, timeout="10m"):
             command = [program("annal"), "ready", "--url", url, "--node", str(number), "--timeout", timeout]

@@ -35,18 +35,15 @@ static void add_address(struct backup_source *source, struct span address)
 
 void backup_source_init(struct backup_source *source, const struct tool *tool)
 {
-	const char *scheme = strstr(tool->url, "://");
-	const char *hosts = scheme != NULL ? scheme + 3 : tool->url;
-	const char *end = hosts + strcspn(hosts, "/?");
-	const char *login = memrchr(hosts, '@', (size_t)(end - hosts));
+	struct span addresses = tool_url_addresses(tool);
+	char address[ANNAL_ADDRESS_BYTES];
 
 	*source = (struct backup_source){.tool = tool,
 					 .timeout_ms = tool->timeout_ms > 0 ? tool->timeout_ms
 									    : TIMEOUT_MS_FIRST,
 					 .may_list_members = true};
-	for (const char *at = login != NULL ? login + 1 : hosts; at < end;
-	     at += strcspn(at, ",/?") + 1)
-		add_address(source, span_of(at, strcspn(at, ",/?")));
+	while (tool_next_address(&addresses, address))
+		add_address(source, span_of_string(address));
 	source->in_url = source->count;
 }
 

@@ -50,21 +50,17 @@ static void *ask_address(void *arg)
 
 json_t *other_clusters_find(const struct tool *tool, const char *cluster_id, const json_t *skipped)
 {
-	const char *scheme = strstr(tool->url, "://");
-	const char *hosts = scheme != NULL ? scheme + 3 : tool->url;
-	const char *end = hosts + strcspn(hosts, "/?");
-	const char *login = memrchr(hosts, '@', (size_t)(end - hosts));
+	struct span addresses = tool_url_addresses(tool);
 	struct probe probes[ANNAL_NODES_MAX];
 	json_t *list = json_array();
 	size_t count = 0;
 
-	for (const char *at = login != NULL ? login + 1 : hosts;
-	     at < end && count < ANNAL_NODES_MAX; at += strcspn(at, ",/?") + 1) {
+	while (count < ANNAL_NODES_MAX) {
 		struct probe *probe = &probes[count];
 
 		*probe = (struct probe){.tool = tool};
-		snprintf(probe->address, sizeof probe->address, "%.*s", (int)strcspn(at, ",/?"),
-			 at);
+		if (!tool_next_address(&addresses, probe->address))
+			break;
 		if (json_object_get(skipped, probe->address) != NULL)
 			continue;
 		thread_start(&probe->thread, ask_address, probe);

@@ -149,26 +149,37 @@ static enum tool_exit check_address(struct tool *tool, const char *address)
 	return outcome;
 }
 
-/* Asks the members in a response to `hello` for their IDs. Returns true and the address if one of them is node `id`. */
+static bool is_node_at(const struct tool *tool, uint64_t id, const char *address)
+{
+	struct annal_client *client = tool_connect_to(tool, address, TOOL_ONE_NODE TOOL_SOON);
+	struct annal_server server;
+	bool found =
+		client != NULL && annal_hello(client, &server) == ANNAL_OK && server.node_id == id;
+
+	annal_client_free(client);
+	return found;
+}
+
+/* Returns true and the address of node `id`, if it sent this response to `hello` or is one of the members in it. */
 static bool find_member(const struct tool *tool, const json_t *hello, uint64_t id,
 			char address[ANNAL_ADDRESS_BYTES])
 {
 	const json_t *members = json_object_get(hello, "other_members");
-	bool found = false;
+	struct span in_url = tool_url_addresses(tool);
 
-	for (size_t i = 0; i < json_array_size(members) && !found; i++) {
+	if ((uint64_t)json_integer_value(json_object_get(hello, "node_id")) == id)
+		while (tool_next_address(&in_url, address))
+			if (is_node_at(tool, id, address))
+				return true;
+	for (size_t i = 0; i < json_array_size(members); i++) {
 		const char *text = json_string_value(json_array_get(members, i));
-		struct annal_client *client =
-			text != NULL ? tool_connect_to(tool, text, TOOL_ONE_NODE TOOL_SOON) : NULL;
-		struct annal_server server;
 
-		found = client != NULL && annal_hello(client, &server) == ANNAL_OK &&
-			server.node_id == id;
-		if (found)
+		if (text != NULL && is_node_at(tool, id, text)) {
 			snprintf(address, ANNAL_ADDRESS_BYTES, "%s", text);
-		annal_client_free(client);
+			return true;
+		}
 	}
-	return found;
+	return false;
 }
 
 /* Checks a member without the `operate` grant. The search is repeated, because the member may still be starting. */
@@ -186,14 +197,12 @@ static enum tool_exit search_and_check(struct tool *tool, uint64_t id)
 		if (code != ANNAL_OK)
 			return report_not_ready(tool->client, code);
 		json_t *hello = tool_json_from_msgpack(span_of(result.data, result.size));
-		bool is_self =
-			(uint64_t)json_integer_value(json_object_get(hello, "node_id")) == id;
-		bool found = is_self || find_member(tool, hello, id, address);
+		bool found = find_member(tool, hello, id, address);
 		bool lists_members = json_object_get(hello, "other_members") != NULL;
 
 		json_decref(hello);
 		if (found)
-			return is_self ? check(tool, tool->client) : check_address(tool, address);
+			return check_address(tool, address);
 		if (!lists_members) {
 			tool_complain("not ready: --node requires the `operate` grant while the "
 				      "node in the URL runs release 0.3 or earlier");

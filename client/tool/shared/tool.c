@@ -215,18 +215,37 @@ struct annal_client *tool_connect(const struct tool *tool, const char *url, cons
 	return client;
 }
 
+struct span tool_url_addresses(const struct tool *tool)
+{
+	const char *scheme = strstr(tool->url, "://");
+	const char *first = scheme != NULL ? scheme + 3 : tool->url;
+	const char *end = first + strcspn(first, "/?");
+	const char *login = memrchr(first, '@', (size_t)(end - first));
+
+	if (login != NULL)
+		first = login + 1;
+	return span_of(first, (size_t)(end - first));
+}
+
+bool tool_next_address(struct span *addresses, char address[ANNAL_ADDRESS_BYTES])
+{
+	if (addresses->size == 0)
+		return false;
+	const char *first = (const char *)addresses->data;
+	size_t size = strcspn(first, ",/?"), taken = MIN(size + 1, addresses->size);
+
+	snprintf(address, ANNAL_ADDRESS_BYTES, "%.*s", (int)size, first);
+	*addresses = span_of(first + taken, addresses->size - taken);
+	return true;
+}
+
 struct annal_client *tool_connect_to(const struct tool *tool, const char *address,
 				     const char *options)
 {
+	const char *first = (const char *)tool_url_addresses(tool).data;
 	char url[4096];
-	const char *hosts = strstr(tool->url, "://");
-	size_t before = hosts != NULL ? (size_t)(hosts + 3 - tool->url) : 0;
-	size_t end = before + strcspn(tool->url + before, "/?");
-	const char *login = memrchr(tool->url + before, '@', end - before);
 
-	if (login != NULL)
-		before = (size_t)(login + 1 - tool->url);
-	snprintf(url, sizeof url, "%.*s%s%s", (int)before, tool->url, address,
-		 tool->url + end + strcspn(tool->url + end, "?"));
+	snprintf(url, sizeof url, "%.*s%s%s", (int)(first - tool->url), tool->url, address,
+		 first + strcspn(first, "?"));
 	return tool_connect(tool, url, options);
 }

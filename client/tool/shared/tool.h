@@ -104,6 +104,10 @@ struct annal_client *tool_connect(const struct tool *tool, const char *url, cons
 /* The same with the node at this address, encrypted and logged in as the URL of the tool says. */
 struct annal_client *tool_connect_to(const struct tool *tool, const char *address,
 				     const char *options);
+/* Returns the part of the tool's URL that lists the addresses. */
+struct span tool_url_addresses(const struct tool *tool);
+/* Moves the first address of that list into `address`. Returns false if none is left. */
+bool tool_next_address(struct span *addresses, char address[ANNAL_ADDRESS_BYTES]);
 enum tool_format tool_format(const struct tool *tool); /* never AUTO */
 
 #endif
