@@ -492,7 +492,7 @@ int gc_step(struct kv *kv, struct tables_state *state, struct gc_pass *pass, boo
 
 /* ---- the store's doors ---- */
 
-/* Passes through all that is hidden take a small part of the time. */
+/* Schedules the next pass, so that passes take only a small share of the time. */
 static void end_pass(struct store *store)
 {
 	struct gc_pass *pass = &store->gc_pass;
@@ -500,6 +500,8 @@ static void end_pass(struct store *store)
 
 	if (!pass->ended)
 		return;
+	if (rest_ms > GC_PASS_MS_MAX)
+		rest_ms = GC_PASS_MS_MAX;
 	pass->begun_ms = 0;
 	pass->ids = (struct gc_ids){0};
 	hidden_close(pass->marked);

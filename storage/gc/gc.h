@@ -43,9 +43,13 @@
 #define GC_RANDOM_ID_BYTES                                                                         \
 	(4 * KIB)          /* a random id that goes: each is on another page of event_id */
 #define GC_LOOKS_MAX 65536 /* hidden records or holes looked at in vain, of one step */
-#define GC_PASS_MS   60000 /* between two passes through what is hidden, at least … */
-#define GC_PASS_PART                                                                               \
-	4 /* … and so many times as long as the last one looked on, rests included, after it had removed the last record */
+/*
+ * The pause after a pass is GC_PASS_PART times as long as the pass went on after its last removal, within these limits. The upper
+ * limit matters because that time includes waits, for example for a long backup.
+ */
+#define GC_PASS_PART   4
+#define GC_PASS_MS     60000
+#define GC_PASS_MS_MAX 3600000
 /* So much longer if nothing was hidden since, and nothing is due by its time: a stream that has begun anew is found so. */
 #define GC_IDLE_MS (3600 * 1000)
 /* Under a steady stream of erasures, their pass starts once this many are waiting for it. */

@@ -33,11 +33,16 @@ static void only_looking_in_vain_delays_the_next_pass(void **state)
 	assert_in_range(rest_ms(&kept), 1, GC_PASS_MS);
 
 	append(&kept); /* what this hides stays for an hour */
-	kept.store->gc_pass.begun_ms = clock_monotonic_ms() - 3600000;
+	kept.store->gc_pass.begun_ms = clock_monotonic_ms() - 600000;
 	gc_all(&kept);
 	store_get_status(kept.store, &status);
 	assert_int_equal(status.removed, EVENTS);
-	assert_true(rest_ms(&kept) > 3600000);
+	assert_true(rest_ms(&kept) > 600000);
+
+	append(&kept); /* a backup has held this pass up for a day */
+	kept.store->gc_pass.begun_ms = clock_monotonic_ms() - 86400000;
+	gc_all(&kept);
+	assert_in_range(rest_ms(&kept), GC_PASS_MS, GC_PASS_MS_MAX);
 	store_close(kept.store);
 	feed_place_close(&kept.place);
 }
