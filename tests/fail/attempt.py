@@ -110,8 +110,11 @@ class Report:
                 self.frames.append((module, offset))
 
     def is_of_libuv(self):
-        """Whether libuv made the call that failed: where it has no loop, pipe, thread or watch it calls abort()."""
-        return any("libuv.so" in module for module, _ in self.frames[:4])
+        """Returns whether libuv made the failed call, itself or through the C library. Without a loop, pipe, thread
+        or watch, libuv calls abort()."""
+        names = (os.path.basename(module) for module, _ in self.frames)
+        callers = (name for name in names if not name.startswith(("fail.so", "libc.so", "ld-linux")))
+        return next(callers, "").startswith("libuv.so")
 
 
 class Process:
