@@ -166,10 +166,8 @@ void replica_review(struct replica *replica)
 	if (replica->stop >= STOP_CLOSING)
 		return;
 	replica->open = replica_may_propose(replica);
-	if (replica->open) {
-		replica->propose.level = replica_level(replica);
+	if (replica->open)
 		replica->work |= WORK_PROPOSE;
-	}
 	set_pace(replica);
 }
 
@@ -322,7 +320,9 @@ static void fill_from_raft(struct replica *replica, struct replica_status *statu
 	status->ready = replica_is_ready(replica);
 	status->awaits_repair = guard_awaits_repair(replica->instance->guard);
 	status->term = raft->current_term;
-	status->has_applied_term = replica->applied_term == raft->current_term;
+	status->has_applied_term = raft->state == RAFT_LEADER
+					   ? status->ready
+					   : replica->applied_term == raft->current_term;
 	status->commit_index = raft->commit_index;
 	status->last_index = raft_last_index(raft);
 	status->snapshot_index = instance_snapshot_index(replica->instance);

@@ -44,7 +44,7 @@ struct replica_status {
 	bool joining;
 	bool awaits_repair; /* the log's last write was discarded (raft/guard/guard_repair.c) */
 	bool ready; /* as a leader: everything of earlier terms is applied, so appends are decided at once */
-	bool has_applied_term; /* an entry of the current term was applied since Raft started here */
+	bool has_applied_term; /* an entry of the current leader was applied since Raft started here */
 	bool disk_full;        /* below options.disk_free_bytes: only the reserve is left */
 	uint64_t disk_free_bytes,
 		disk_size_bytes; /* of the file system of data_dir; 0: not known yet */

@@ -229,7 +229,8 @@ static void take_one(struct replica *replica, struct apply_item *item)
 {
 	if (item->status < 0) {
 		replica_fail(replica, &item->error);
-	} else if (item->is_term && item->term > replica->applied_term) {
+	} else if (item->is_term && item->term > replica->applied_term &&
+		   item->index >= replica->marker_index) {
 		replica->applied_term = item->term;
 		replica->work |= WORK_REVIEW; /* if this node leads, it is ready now */
 	}
@@ -286,6 +287,8 @@ static void propose(struct replica *replica)
 
 	if (replica->propose.queue.count > 0 && !stamp(replica))
 		return;
+	/* No item was encoded for a higher level than this. */
+	replica->propose.level = replica_level(replica);
 	wal_hold(wal);
 	propose_flush(&replica->propose);
 	if (replica->work & WORK_SEND)

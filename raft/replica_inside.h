@@ -138,8 +138,10 @@ struct replica {
 	uint64_t leading_term;  /* the term in which this node leads; 0: none */
 	uint64_t proposed_term; /* the term in which this node has proposed a marker */
 	uint64_t applied_term;  /* the newest term of which a marker was applied */
-	uint32_t raised_level;  /* the level to which this leader raises the cluster; 0: to none */
-	int work;               /* of enum replica_work */
+	uint64_t
+		marker_index; /* of a leader's first marker; earlier ones do not count as applied */
+	uint32_t raised_level; /* the level to which this leader raises the cluster; 0: to none */
+	int work;              /* of enum replica_work */
 	bool in_turn;
 	bool expects_more;         /* many appends were committed at once: the next ones are near */
 	bool news_due;             /* none have come in time */

@@ -102,6 +102,8 @@ static void on_became_leader(void *arg, uint64_t term)
 	struct replica *replica = arg;
 
 	replica->leading_term = term;
+	replica->applied_term = 0;
+	replica->marker_index = UINT64_MAX;
 	log_info("replica", "this node is the leader", "term=%" PRIu64, term);
 	replica_wake(replica);
 }
@@ -159,15 +161,19 @@ static uint64_t propose_marker(struct replica *replica)
 }
 
 /*
- * A leader proposes this marker first. When it is applied, everything that was committed before is applied,
- * too.
+ * Proposes a leader's first marker. Once that is applied, so is every earlier entry. The marker is identified by its index,
+ * because a sole voter can lead again in the same term, whose earlier markers are still in the log.
  */
 static void begin_term(struct replica *replica)
 {
 	propose_drop(&replica->propose);
 	barrier_drop(&replica->barrier);
-	if (propose_marker(replica) != 0)
-		replica->proposed_term = replica->leading_term;
+	uint64_t index = propose_marker(replica);
+
+	if (index == 0)
+		return;
+	replica->proposed_term = replica->leading_term;
+	replica->marker_index = index;
 }
 
 static void end_term(struct replica *replica)
@@ -179,6 +185,7 @@ static void end_term(struct replica *replica)
 	/* A sole voter may lead again in the same term, and then needs a new marker. */
 	replica->proposed_term = 0;
 	replica->applied_term = 0;
+	replica->marker_index = 0;
 	replica->raised_level = 0;
 	propose_drop(&replica->propose);
 	barrier_drop(&replica->barrier);

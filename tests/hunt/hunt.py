@@ -40,7 +40,8 @@ class Suite:
 
 SIMULATOR_COMMAND = r"\S*sim(?:-whole)? --one \d+.*"
 SUITES = [
-    Suite("sim-whole", 35, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
+    Suite("sim-whole", 30, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
+    Suite("sim-single", 5, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1 -n 1'", SIMULATOR_COMMAND),
     Suite("generator", 15, "generate ARGS='--seed {seed} --seconds {seconds}'"),
     Suite("model", 13, "model ARGS='--seed {seed}'"),
     Suite("sim", 10, "sim SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),

@@ -96,6 +96,7 @@ first_seed_is_random() {
 check_whole() {
 	local nodes seed cause
 	expect "12 seeds of whole nodes hold, and call every method that changes state" "$sim" --seeds 1-12 --seconds 5
+	expect "12 seeds of a single node hold" "$sim" --seeds 1-12 --seconds 5 --nodes 1
 	while read -r nodes seed cause; do
 		[[ $nodes == [0-9]* ]] && expect "seed $seed, $nodes nodes: ${cause%% (*}" \
 			"$sim" --one "$seed" --nodes "$nodes"

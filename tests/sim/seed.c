@@ -78,9 +78,10 @@ static error_t on_option(int key, char *value, struct argp_state *state)
 		plan->jobs = seed_parse_number(state, value, 1, plan->jobs_max, "jobs");
 		return 0;
 	case 'n':
-		if (strcmp(value, "3") != 0 && strcmp(value, "5") != 0)
-			argp_error(state, "a cluster has 3 or 5 nodes, not \"%s\"", value);
-		plan->nodes = value[0] == '3' ? 3 : 5;
+		plan->nodes =
+			seed_parse_number(state, value, plan->allows_single ? 1 : 3, 5, "nodes");
+		if (plan->nodes % 2 == 0)
+			argp_error(state, "the number of nodes must be odd, not %s", value);
 		return 0;
 	case KEY_EXPECT:
 		plan->expect_violation = true;
@@ -98,7 +99,7 @@ static const struct argp_option options[] = {
 	{"seeds", 's', "FIRST-LAST", 0, "the seeds to run (default: from a random one)", 0},
 	{"count", KEY_COUNT, "SEEDS", 0, "the number of seeds, without --seeds", 0},
 	{"for", KEY_FOR, "SECONDS", 0, "start one seed after another for this long", 0},
-	{"nodes", 'n', "3|5", 0, "the size of the cluster (default: both)", 0},
+	{"nodes", 'n', "COUNT", 0, "the size of the cluster (default: both 3 and 5)", 0},
 	{"jobs", 'j', "JOBS", 0, "processes at a time (default: one per core)", 0},
 	{"one", KEY_ONE, "SEED", 0, "run only this seed, and print its trace hash", 0},
 	{"shrink", KEY_SHRINK, "SEED", 0,

@@ -20,6 +20,7 @@ struct seed_plan {
 	unsigned nodes;         /* 0: both 3 and 5 */
 	unsigned limit_seconds; /* 0: run all seeds; otherwise start none after this time */
 	unsigned jobs, jobs_max;
+	bool allows_single; /* the simulator can run a single node */
 	bool one, shrink, expect_violation;
 };
 

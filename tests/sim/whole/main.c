@@ -324,10 +324,11 @@ static bool all_seen(const struct totals *totals)
 	return all;
 }
 
-/* Coverage is not required with chosen kinds of faults, or if the machine's speed decides how many seeds run. */
+/* Coverage is not required with chosen kinds of faults, with a single node, or if the machine's speed decides how many seeds run. */
 static bool is_covered(const struct arguments *arguments, const struct totals *totals)
 {
-	if (arguments->kinds != WHOLE_KINDS_DRAWN || arguments->plan.limit_seconds != 0)
+	if (arguments->kinds != WHOLE_KINDS_DRAWN || arguments->plan.nodes == 1 ||
+	    arguments->plan.limit_seconds != 0)
 		return true;
 	bool seen = all_seen(totals);
 
@@ -371,10 +372,11 @@ int main(int argc, char **argv)
 		.children = seed_parsers,
 		.doc = "Simulate whole nodes and their clients under faults, from seeds (20 by "
 		       "default). Without --nodes, odd seeds have 3 nodes and even seeds 5."};
-	struct arguments arguments = {.plan = {.count = 20, .jobs_max = JOBS_MAX},
-				      .seconds = 15,
-				      .clients = WHOLE_CLIENTS,
-				      .kinds = WHOLE_KINDS_DRAWN};
+	struct arguments arguments = {
+		.plan = {.count = 20, .jobs_max = JOBS_MAX, .allows_single = true},
+		.seconds = 15,
+		.clients = WHOLE_CLIENTS,
+		.kinds = WHOLE_KINDS_DRAWN};
 	static struct totals totals;
 	uint32_t random;
 

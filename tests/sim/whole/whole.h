@@ -216,8 +216,9 @@ struct whole_node {
 	uint64_t excused_until;       /* 0: it still fails */
 	bool pulling;                 /* when it was looked at last */
 	uint64_t seen_at, head, hash; /* when it was looked at last */
-	uint64_t removed, erased, scrubbed;    /* likewise */
-	uint64_t collect_pause_ns, collect_at; /* its pace of garbage collection */
+	uint64_t removed, erased, scrubbed;     /* likewise */
+	uint64_t applied, applied_before_start; /* Raft indexes, likewise */
+	uint64_t collect_pause_ns, collect_at;  /* its pace of garbage collection */
 };
 
 /* Settings and habits that a seed draws. */

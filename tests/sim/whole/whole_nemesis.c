@@ -722,18 +722,40 @@ bool nemesis_step(bool ending)
 	return true;
 }
 
+/* The other kinds need peers, if only to outvote a wrong clock. */
+static bool fits_single_node(enum whole_fault fault)
+{
+	switch (fault) {
+	case WHOLE_FAULT_KILL:
+	case WHOLE_FAULT_POWER:
+	case WHOLE_FAULT_PAUSE:
+	case WHOLE_FAULT_STOP:
+	case WHOLE_FAULT_DELAY:
+	case WHOLE_FAULT_CLIENT_RESET:
+	case WHOLE_FAULT_CLIENT_CUT:
+	case WHOLE_FAULT_SLOW_DISK:
+	case WHOLE_FAULT_CLOCK:
+	case WHOLE_FAULT_RATE:
+	case WHOLE_FAULT_DISK_ERROR:
+	case WHOLE_FAULT_DISK_FULL:
+		return true;
+	default:
+		return false;
+	}
+}
+
 void nemesis_begin(void)
 {
 	unsigned planned = 0;
 
 	while (planned < 3)
 		for (unsigned i = 0; i < WHOLE_FAULT_COUNT; i++) {
-			unsigned *count = &planned;
-
+			if (whole.options.nodes == 1 && !fits_single_node(i))
+				continue;
 			if (whole.outcome->planned[i] > 0 || !os_chance(is_frequent(i) ? 800 : 400))
 				continue;
 			whole.outcome->planned[i] = 1;
-			++*count;
+			planned++;
 		}
 	for (unsigned i = 0; i < WHOLE_FAULT_COUNT && whole.options.kinds != WHOLE_KINDS_DRAWN; i++)
 		whole.outcome->planned[i] = whole.options.kinds >> i & 1;

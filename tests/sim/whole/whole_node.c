@@ -179,6 +179,7 @@ void whole_node_start(struct whole_node *node)
 	node->node = NULL;
 	node->stopping = node->serving = false;
 	node->removed = 0;
+	whole_raise(&node->applied_before_start, node->applied);
 	whole_join_start(node);
 	os_process_start(node->process, run_node, node);
 }
@@ -256,6 +257,16 @@ static void check_leader(const struct whole_node *node, const struct replica_sta
 	}
 }
 
+/* A ready leader takes the feature level, accounts and groups from its store, so it must have applied an entry of its own. */
+static void check_replayed(struct whole_node *node, const struct replica_status *status)
+{
+	node->applied = status->applied_index;
+	if (status->ready && node->applied <= node->applied_before_start)
+		os_violation("%s is ready to lead at index %" PRIu64
+			     ", but had applied index %" PRIu64 " before it started",
+			     node->process->name, node->applied, node->applied_before_start);
+}
+
 bool whole_node_serves(const struct whole_node *node)
 {
 	return node->serving && node->process->runs && !node->node->stopping;
@@ -288,6 +299,7 @@ static void look(struct node_post *post)
 		whole_rot_look(node, node_replica_status(node->node)->awaits_repair);
 	note_pulling(node, node_replica_status(node->node));
 	check_leader(node, node_replica_status(node->node));
+	check_replayed(node, node_replica_status(node->node));
 	if (!node->pulling && whole.end_head == 0)
 		groups_check_node(node);
 }

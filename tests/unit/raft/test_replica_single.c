@@ -44,6 +44,25 @@ static void acknowledged_appends_survive_a_crash_of_the_store(void **state)
 	cluster_close(&cluster);
 }
 
+/* A single node leads in the same term after a restart, so its log already has no-op entries of that term. */
+static void a_restarted_node_is_ready_only_after_its_own_entry(void **state)
+{
+	struct cluster cluster;
+
+	(void)state;
+	cluster_init(&cluster, 0);
+	cluster_start(&cluster, 1);
+	cluster_append_many(&cluster, 1, 1, 100);
+	uint64_t last_index = cluster_status(&cluster, 1).last_index;
+
+	cluster_stop(&cluster, 1, 0);
+	cluster_start(&cluster, 1);
+	cluster_run_until(&cluster, cluster_status(&cluster, 1).ready ||
+					    cluster_status(&cluster, 1).has_applied_term);
+	assert_true(cluster_status(&cluster, 1).applied_index > last_index);
+	cluster_close(&cluster);
+}
+
 static void the_log_is_dropped_once_the_store_is_durable(void **state)
 {
 	struct cluster cluster;
@@ -196,6 +215,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_single_node_forms_and_decides_appends),
 		cmocka_unit_test(acknowledged_appends_survive_a_crash_of_the_store),
+		cmocka_unit_test(a_restarted_node_is_ready_only_after_its_own_entry),
 		cmocka_unit_test(the_log_is_dropped_once_the_store_is_durable),
 		cmocka_unit_test(a_read_point_covers_what_was_acknowledged),
 		cmocka_unit_test(a_stopping_replica_takes_nothing_and_tells_of_everything),
