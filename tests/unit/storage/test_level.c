@@ -111,6 +111,48 @@ static void a_store_that_cannot_read_it_stops(void **state)
 	feed_place_close(&place);
 }
 
+/* Applies a command of the first level whose record has a salt, which that level does not know. */
+static int apply_salted(struct store *store, uint64_t index, struct error *error)
+{
+	struct feed_append append = feed_single("s", index);
+	const struct feed_event *event = &append.events[0];
+	struct record_fields fields = {
+		.id = event->id, .stream = event->stream, .type = event->type};
+	struct apply_result result;
+	struct buffer items;
+
+	buffer_init(&items);
+	size_t item = command_item_begin(&items);
+
+	command_item_add_expectation(&items, &append.expectations[0]);
+	command_item_add_salted(&items, &fields, 1);
+	command_item_end(&items, item);
+	struct span body = feed_command(&items, 1, 1);
+
+	buffer_close(&items);
+	return store_apply(store, index, (uint8_t *)(uintptr_t)body.data, body.size, NULL, &result,
+			   error);
+}
+
+static void a_command_with_an_outdated_level_needs_the_level_of_the_store(void **state)
+{
+	(void)state;
+	for (uint32_t level = LEVEL_FIRST; level <= LEVEL_HIGHEST; level++) {
+		struct feed_place place;
+		struct error error;
+
+		feed_place_init(&place, true);
+		struct store *store = feed_store(&place);
+
+		assert_ok(apply_marker(store, 1, level, &error));
+		assert_int_equal(apply_salted(store, 2, &error),
+				 level >= LEVEL_ENDS ? 0 : -EBADMSG);
+		assert_int_equal(store_head(store), level >= LEVEL_ENDS ? 1 : 0);
+		store_close(store);
+		feed_place_close(&place);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -118,6 +160,7 @@ int main(void)
 		cmocka_unit_test(it_is_there_after_a_start),
 		cmocka_unit_test(a_store_that_takes_records_takes_the_level_of_their_manifest),
 		cmocka_unit_test(a_store_that_cannot_read_it_stops),
+		cmocka_unit_test(a_command_with_an_outdated_level_needs_the_level_of_the_store),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
