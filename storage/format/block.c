@@ -260,12 +260,6 @@ int block_open(struct span value, struct block *block)
 	return 0;
 }
 
-bool block_holds(const struct block *block, uint64_t position)
-{
-	return block->count > 0 && position >= block->first_position &&
-	       position - block->first_position < block->position_count;
-}
-
 /* Count the holes that begin at this offset from the first position, or before it. */
 static uint32_t holes_before(const struct block *block, uint64_t offset)
 {
@@ -320,29 +314,16 @@ uint64_t block_hash_after(const struct block *block, uint32_t index)
 
 int block_record(const struct block *block, uint32_t index, struct span *record, uint64_t *hash)
 {
-	ASSERT(index < block->count);
-	const uint8_t *row = block->table + (size_t)index * BLOCK_TABLE_ROW_BYTES;
-	uint64_t before = index == 0 ? block->hash_before : bytes_le64(row - 12);
-	uint32_t begin = index == 0 ? 0 : bytes_le32(row - 4), end = bytes_le32(row + 8);
+	struct span sealed = block_sealed(block, index);
 
-	if (begin >= end || end > block->records.size)
+	if (sealed.size == 0)
 		return -EBADMSG;
-	struct span sealed = span_of(block->records.data + begin, end - begin);
+	const uint8_t *row = block->table + (size_t)index * BLOCK_TABLE_ROW_BYTES;
+	uint64_t before = index == 0 ? block->hash_before : bytes_le64(row - BLOCK_TABLE_ROW_BYTES);
 	uint32_t seal = seal_size(sealed);
 
 	*record = span_of(sealed.data + seal, sealed.size - seal);
 	return seal_hash(*record, seal, before, hash) && *hash == bytes_le64(row) ? 0 : -EBADMSG;
-}
-
-struct span block_sealed(const struct block *block, uint32_t index)
-{
-	ASSERT(index < block->count);
-	const uint8_t *row = block->table + (size_t)index * BLOCK_TABLE_ROW_BYTES;
-	uint32_t begin = index == 0 ? 0 : bytes_le32(row - 4), end = bytes_le32(row + 8);
-
-	if (begin >= end || end > block->records.size)
-		return span_of(NULL, 0);
-	return span_of(block->records.data + begin, end - begin);
 }
 
 void block_get_hole(const struct block *block, const struct block_entry *entry, struct hole *hole)

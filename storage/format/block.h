@@ -28,6 +28,8 @@
 #ifndef STORAGE_BLOCK_H
 #define STORAGE_BLOCK_H
 
+#include "base/assert.h"
+#include "base/bytes.h"
 #include "base/limits.h"
 #include "storage/format/hole.h"
 
@@ -90,14 +92,31 @@ struct block_entry {
 /* Check the frame; -EBADMSG. The block points into `value`. */
 int block_open(struct span value, struct block *block);
 size_t block_bytes(const struct block *block); /* as a plain value */
-bool block_holds(const struct block *block, uint64_t position);
 /* Find the entry at a position that the block holds. -EBADMSG: the holes of the block are damaged. */
 int block_find(const struct block *block, uint64_t position, struct block_entry *entry);
-/* The record with this index and the hash after it, checked; -EBADMSG, also for a hole. */
+/* Gets a record and the running hash after it. Returns -EBADMSG for a corrupt record or a hole. */
 int block_record(const struct block *block, uint32_t index, struct span *record, uint64_t *hash);
-/* The same record with its seal, unchecked. The result is empty for a hole, or if the record's row is corrupt. */
-struct span block_sealed(const struct block *block, uint32_t index);
 void block_get_hole(const struct block *block, const struct block_entry *entry, struct hole *hole);
 uint64_t block_hash_after(const struct block *block, uint32_t index);
+
+/* These functions are inline because a read calls them for every record. */
+
+static inline bool block_holds(const struct block *block, uint64_t position)
+{
+	return block->count > 0 && position >= block->first_position &&
+	       position - block->first_position < block->position_count;
+}
+
+/* Returns a record with its seal, unchecked. The result is empty for a hole, or if the record's row is corrupt. */
+static inline struct span block_sealed(const struct block *block, uint32_t index)
+{
+	ASSERT(index < block->count);
+	const uint8_t *row = block->table + (size_t)index * BLOCK_TABLE_ROW_BYTES;
+	uint32_t begin = index == 0 ? 0 : bytes_le32(row - 4), end = bytes_le32(row + 8);
+
+	if (begin >= end || end > block->records.size)
+		return span_of(NULL, 0);
+	return span_of(block->records.data + begin, end - begin);
+}
 
 #endif

@@ -44,7 +44,7 @@ static bool done_all(const struct reading_all *reading)
 }
 
 /* Add the record if it is wanted, and go on to the next position. False: the page was full already. */
-static bool take_record(struct reading_all *reading, struct span record, uint64_t hash)
+static inline bool take_record(struct reading_all *reading, struct span record, uint64_t hash)
 {
 	bool wanted = reading->skips_checkpoints
 			      ? !system_is_checkpoint_stream(record_stream(record.data))
@@ -73,23 +73,28 @@ static bool take_hole(struct reading_all *reading, const struct hole *hole)
 	return true;
 }
 
-/* Go on to the next position that can be seen, but not beyond the head. */
-static void skip_hidden(struct reading_all *reading)
+static uint64_t next_visible(struct reading_all *reading)
 {
-	bool backward = reading->filling.range->backward;
-	uint64_t behind = reading->filling.page->head + 1;
+	const struct read_range *range = reading->filling.range;
+	uint64_t from = reading->position, counted = 0;
+	uint64_t next = hidden_skip(&reading->snapshot.hidden, from, range->backward);
+
+	if (range->is_live && next > from)
+		counted = counted_find(&reading->contents->counted, from, next);
+	return counted != 0 ? counted : next;
+}
+
+/* Advances to the next visible position, or at most to the one after the head. */
+static inline void skip_hidden(struct reading_all *reading)
+{
+	uint64_t end = reading->filling.page->head + 1;
 
 	if (reading->raw || reading->filling.range->with_hidden)
 		return;
-	uint64_t from = reading->position, counted = 0;
-
-	reading->position = hidden_skip(&reading->snapshot.hidden, from, backward);
-	if (reading->filling.range->is_live && reading->position > from)
-		counted = counted_find(&reading->contents->counted, from, reading->position);
-	if (counted != 0)
-		reading->position = counted;
-	if (!backward && reading->position > behind)
-		reading->position = behind;
+	if (hidden_count(&reading->snapshot.hidden) > 0)
+		reading->position = next_visible(reading);
+	if (reading->position > end && !reading->filling.range->backward)
+		reading->position = end;
 }
 
 static void take_from_tail(struct reading_all *reading)

@@ -127,7 +127,7 @@ static int change_block(struct block_reader *reader, uint64_t position, struct e
 		       : -ENOENT;
 }
 
-static int find_block(struct block_reader *reader, uint64_t position, struct error *error)
+static inline int find_block(struct block_reader *reader, uint64_t position, struct error *error)
 {
 	ASSERT(position >= 1);
 	return block_holds(&reader->block, position) ? 0 : change_block(reader, position, error);
@@ -146,23 +146,26 @@ int block_reader_get(struct block_reader *reader, uint64_t position, struct span
 		     uint64_t *hash, struct error *error)
 {
 	const struct block *block = &reader->block;
-	struct block_entry entry;
 	int rc = find_block(reader, position, error);
 
 	if (rc != 0)
 		return rc;
-	rc = block_find(block, position, &entry);
+	struct block_entry entry = {.index = (uint32_t)(position - block->first_position)};
+
+	if (block->hole_count > 0)
+		rc = block_find(block, position, &entry);
 	if (rc == 0 && entry.is_hole) {
 		block_get_hole(block, &entry, &reader->hole);
 		return -ENODATA;
 	}
-	if (rc == 0)
+	if (rc == 0) {
+		reader->sealed = block_sealed(block, entry.index);
 		rc = block_record(block, entry.index, record, hash);
+	}
 	if (rc != 0)
 		return tables_damage(reader->txn->kv, error, "the record at position %llu",
 				     (unsigned long long)position);
-	reader->sealed = block_sealed(block, entry.index);
-	if (reader->packed.count == 0)
+	if (reader->unannounced.size > 0 && reader->packed.count == 0)
 		count_page(reader, *record);
 	return 0;
 }
