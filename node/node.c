@@ -219,6 +219,8 @@ static enum node_exit open_store(struct node *node, struct error *error)
 	snprintf(path, sizeof path, "%s/store", node->settings.data_dir);
 	int status = kv_lmdb_open(&options.kv, &kv_options, error);
 
+	if (status == 0 && data_dir_is_corrupt(node->settings.data_dir))
+		options.kv->is_corrupt = true;
 	if (status == 0)
 		status = store_open(&node->store, &options, error);
 	if (status != 0)
@@ -570,6 +572,7 @@ bool node_run(struct node *node)
 	ASSERT(inside->state == NODE_GONE);
 	replica_free(node->replica);
 	flusher_free(node->flusher);
+	node_record_corruption(node);
 	store_close(node->store);
 	mailbox_close(&node->posts);
 	int status = uv_loop_close(node->loop);

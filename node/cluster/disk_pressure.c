@@ -106,6 +106,7 @@ static void on_tick(uv_timer_t *timer)
 	set_shortage(pressure, voters.full > 0 && voters.available <= voters.all / 2);
 	if (!pressure->knows_corruption && store_is_corrupt(node->store)) {
 		pressure->knows_corruption = true;
+		node_record_corruption(node);
 		log_error("disk",
 			  "this node's store is corrupt, so the node is not ready; replace it with "
 			  "a new one that has an empty data directory",

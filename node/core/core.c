@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "node/core/data_dir.h"
 
 #include <errno.h>
 #include <unistd.h>
@@ -55,10 +56,20 @@ static enum node_exit exit_after(const struct error *error)
 	}
 }
 
+void node_record_corruption(struct node *node)
+{
+	struct error error;
+
+	if (store_is_corrupt(node->store) &&
+	    data_dir_mark_corrupt(node->settings.data_dir, &error) != 0)
+		log_warn("node", "cannot mark the data directory as corrupt", "reason=\"%s\"",
+			 error.message);
+}
+
 _Noreturn void node_fail(struct node *node, const struct error *error)
 {
-	(void)node;
 	log_error("node", "the node has stopped after a fatal error", "reason=\"%s\"",
 		  error->message);
+	node_record_corruption(node);
 	_exit((int)exit_after(error));
 }

@@ -149,7 +149,9 @@ void node_run_posts(struct node *node);
 /* Closes a timer, and then frees `owner`, the allocation that contains it (timer.c). Loop thread. */
 void node_free_with_timer(void *owner, struct uv_timer_s *timer);
 
-/* Ends the process at once, without another write, and logs the message: the node cannot go on. Any thread. */
+/* Marks the data directory if the store is corrupt, so that a restart does not hide that. Blocks on file I/O. Any thread. */
+void node_record_corruption(struct node *node);
+/* Logs the message, records any corruption, and ends the process without another write: the node cannot go on. Any thread. */
 _Noreturn void node_fail(struct node *node, const struct error *error);
 
 /* The status of the replica as of this turn of the loop, cached. Loop thread. */

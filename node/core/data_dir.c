@@ -210,6 +210,22 @@ int data_dir_mark_diverged(const char *path, const char *evidence, struct error 
 	return file_replace(mark_path, span_of_string(evidence), error);
 }
 
+bool data_dir_is_corrupt(const char *path)
+{
+	char mark_path[PATH_BYTES];
+
+	path_in(path, "corrupt", mark_path);
+	return access(mark_path, F_OK) == 0;
+}
+
+int data_dir_mark_corrupt(const char *path, struct error *error)
+{
+	char mark_path[PATH_BYTES];
+
+	path_in(path, "corrupt", mark_path);
+	return data_dir_is_corrupt(path) ? 0 : file_replace(mark_path, span_of_string(""), error);
+}
+
 int data_dir_lock_to_read(const char *path, int *lock_fd, struct error *error)
 {
 	char lock_path[PATH_BYTES];

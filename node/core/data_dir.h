@@ -7,6 +7,7 @@
  *   DIR/raft, DIR/hardstate, DIR/peers   the replica's
  *   DIR/joining   exists while the node replaces a member (node/cluster/auto_join.h)
  *   DIR/diverged  exists if the node's log differs from the majority's, and says how; no node starts on it
+ *   DIR/corrupt   exists if a node has found corruption in the store; a node starts on it, but is not ready
  *   DIR/unfinished   what is being done to it while no node runs: no node starts on it meanwhile, nor
  *                    after that was cut off
  */
@@ -15,6 +16,7 @@
 
 #include "base/error.h"
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 
@@ -33,6 +35,9 @@ int data_dir_make(const char *path, const char *cluster_name, int *lock_fd, stru
 	"directory and replace the node"
 /* Durably records that the node has diverged from the majority. `evidence` is one line of text. */
 int data_dir_mark_diverged(const char *path, const char *evidence, struct error *error);
+/* Durably records that the store is corrupt. Only an operator removes the marker. */
+int data_dir_mark_corrupt(const char *path, struct error *error);
+bool data_dir_is_corrupt(const char *path);
 
 /* To whom the files of a data folder belong. */
 struct data_dir_owner {

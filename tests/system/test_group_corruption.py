@@ -68,6 +68,34 @@ class CorruptLeaderTest(CorruptionCase):
         self.assertEqual(self.fetch()[1], written)
 
 
+class CorruptRestartTest(CorruptionCase):
+    nodes = 1
+
+    def test_corruption_is_reported_after_a_restart_until_its_marker_is_deleted(self):
+        node = self.cluster[1]
+        marker = pathlib.Path(node.data, "corrupt")
+        self.separate()
+        self.append(self.client, "Corrupt-1", events=[event(data=MARKER)])
+        self.separate()
+        self.corrupt(node)
+
+        def kill():
+            self.until(marker.exists)
+            node.kill()
+
+        def metric_after(end):
+            end()
+            node.restart()
+            self.cluster.wait_writable()
+            return node.call("stats")["store_corrupt"]
+
+        for end in (node.stop, kill):
+            self.assert_error("INTERNAL", self.connect(), "read_stream", {"stream": "Corrupt-1"})
+            self.assertEqual(metric_after(end), 1)
+            node.stop()
+            self.assertEqual(metric_after(marker.unlink), 0)
+
+
 class CorruptJournalTest(CorruptionCase):
     nodes = 1
 
