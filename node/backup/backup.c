@@ -24,6 +24,9 @@
 #define FETCH_IDLE_MS     300000
 #define INCREMENT_IDLE_MS 60000
 
+/* Confirmations are saved this often, and also for a new name and when the node stops. */
+#define HISTORY_SAVE_MS 60000
+
 #define PIECE_OFFSET (SESSION_PAGE_HEADROOM + 12) /* in a response */
 
 static void cancel(struct backup_job *job)
@@ -51,20 +54,31 @@ static void add_to_history(struct backup_service *service, const struct backup_m
 	pthread_mutex_unlock(&service->history_lock);
 }
 
-static void note_name(struct backup_service *service, struct span name, int64_t at_ns)
+static void save_confirmations(struct work *work)
 {
-	struct backup_named *entry = service->named;
+	struct backup_service *service = CONTAINER_OF(work, struct backup_service, save);
+	unsigned wanted = atomic_load(&service->saves_wanted);
 
-	for (struct backup_named *one = entry; one < service->named + BACKUP_NAMES; one++) {
-		bool is_same = span_equal(name, span_of(one->name, one->size));
+	do
+		backup_save_history(service, NULL);
+	while (!atomic_compare_exchange_strong(&service->saves_wanted, &wanted, 0));
+}
 
-		if (is_same || one->at_ns < entry->at_ns)
-			entry = one;
-		if (is_same)
-			break;
-	}
-	*entry = (struct backup_named){.at_ns = at_ns, .size = name.size};
-	memcpy(entry->name, name.data, name.size);
+static void note_confirmation(struct node *node, const struct backup_made *made, struct span name)
+{
+	struct backup_service *service = node->backup;
+
+	pthread_mutex_lock(&service->history_lock);
+	backup_history_add(&service->history, made);
+	bool is_new =
+		name.size > 0 && backup_history_add_name(&service->history, name, made->at_ns);
+
+	pthread_mutex_unlock(&service->history_lock);
+	if (!is_new && clock_monotonic_ms() < service->save_due_ms)
+		return;
+	service->save_due_ms = clock_monotonic_ms() + HISTORY_SAVE_MS;
+	if (!node->stopping && atomic_fetch_add(&service->saves_wanted, 1) == 0)
+		workers_submit(node->workers, &service->save);
 }
 
 static void answer_result(struct backup_job *job, struct request *request)
@@ -499,9 +513,7 @@ static bool has_increment(struct request *request, const struct wanted *wanted)
 		return false;
 	}
 	if (wanted->confirms)
-		add_to_history(request->node->backup, &made);
-	if (wanted->confirms && wanted->name.size > 0)
-		note_name(request->node->backup, wanted->name, made.at_ns);
+		note_confirmation(request->node, &made, wanted->name);
 	if (wanted->confirms || status.applied_position == wanted->after)
 		send_end(request_hold(request), wanted->after);
 	return !request->answered;
@@ -602,7 +614,7 @@ struct backup_service *backup_service_new(struct node *node)
 	}
 	pthread_mutex_init(&service->history_lock, NULL);
 	pthread_mutex_init(&service->save_lock, NULL);
-	service->saved_ms = INT32_MIN;
+	service->save.run = save_confirmations;
 	backup_history_load(&service->history, node->settings.data_dir);
 	return service;
 }
@@ -625,6 +637,8 @@ void backup_service_free(struct backup_service *service)
 		ASSERT(service->jobs[i].joined && service->jobs[i].request == NULL);
 		backup_pipe_destroy(&service->jobs[i].pipe);
 	}
+	if (service->save_due_ms != 0)
+		backup_save_history(service, NULL);
 	pthread_mutex_destroy(&service->history_lock);
 	pthread_mutex_destroy(&service->save_lock);
 	memory_free(service);
@@ -634,7 +648,7 @@ void backup_service_get_status(const struct backup_service *service, struct back
 {
 	const struct backup_job *full = &service->jobs[0];
 
-	*status = (struct backup_status){.history = &service->history, .named = service->named};
+	*status = (struct backup_status){.history = &service->history};
 	if (service->history.count > 0)
 		status->last_ns = service->history.made[0].at_ns;
 	if (full->request == NULL)

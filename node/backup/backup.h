@@ -16,7 +16,6 @@
 #ifndef NODE_BACKUP_BACKUP_H
 #define NODE_BACKUP_BACKUP_H
 
-#include "base/format/backup_file.h"
 #include "node/backup/backup_history.h"
 
 struct node;
@@ -29,20 +28,10 @@ void backup_service_join(struct backup_service *service);
 /* its thread is joined, and its posts have run */
 void backup_service_free(struct backup_service *service);
 
-#define BACKUP_NAMES 16u
-
-/* A continuous backup that has a name. The one that confirmed longest ago makes room for another. */
-struct backup_named {
-	int64_t at_ns; /* of its last confirmation since the node started; 0: the entry is free */
-	size_t size;
-	uint8_t name[BACKUP_NAME_BYTES];
-};
-
 struct backup_status {
 	uint64_t position, wanted, bytes; /* of the full backup that runs; 0: none runs */
 	int64_t last_ns; /* since 1970: when the last one was whole; 0: there was none */
 	const struct backup_history *history;
-	const struct backup_named *named; /* BACKUP_NAMES of them */
 };
 void backup_service_get_status(const struct backup_service *service, struct backup_status *status);
 

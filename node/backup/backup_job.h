@@ -49,13 +49,16 @@ struct backup_service {
 	struct backup_history history; /* only the loop changes it, under history_lock */
 	pthread_mutex_t history_lock;
 	pthread_mutex_t save_lock; /* held while a thread writes the history's file */
-	int64_t saved_ms;          /* under save_lock */
+	struct work save;
+	atomic_uint saves_wanted; /* 0: `save` is neither queued nor running */
+	int64_t save_due_ms;      /* 0: no backup has confirmed since the node started */
 	uint64_t audited
 		[BACKUP_AUDITED_READERS]; /* hashes of the last accounts and connections that read increments */
 	uint32_t audited_count;
-	struct backup_named named[BACKUP_NAMES];
 };
 
+/* Writes the history's file, including `made` unless it is NULL, and logs a failure. Any thread. */
+void backup_save_history(struct backup_service *service, const struct backup_made *made);
 /* Runs a job, which is `arg`, and then posts job->post. */
 void *backup_thread_run(void *arg);
 

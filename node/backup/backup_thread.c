@@ -24,7 +24,6 @@
 #define PACE_REST_MAX_US 100000
 #define INCREMENT_UNPACED_US                                                                       \
 	2000000 /* of CPU time: only an increment that makes up for an outage takes longer */
-#define HISTORY_SAVE_MS 60000 /* increments save the history at most this often */
 
 static void lower_priority(void)
 {
@@ -228,30 +227,21 @@ static int run(struct backup_job *job, struct error *error)
 	return rc;
 }
 
-/* Without the file, what is known of backups is missing after a restart. */
-static void remember_success(struct backup_job *job)
+void backup_save_history(struct backup_service *service, const struct backup_made *made)
 {
-	struct backup_service *service = job->node->backup;
 	struct error error;
 
-	job->made = (struct backup_made){.at_ns = clock_realtime_ns(),
-					 .position = job->progress.position};
 	pthread_mutex_lock(&service->save_lock);
 	pthread_mutex_lock(&service->history_lock);
 	struct backup_history history = service->history;
 
 	pthread_mutex_unlock(&service->history_lock);
-	if (!job->is_increment)
-		backup_history_add(&history, &job->made);
-	if (!job->is_increment || clock_monotonic_ms() - service->saved_ms >= HISTORY_SAVE_MS) {
-		service->saved_ms =
-			backup_history_chain(&history) != NULL ? clock_monotonic_ms() : INT32_MIN;
-		if (backup_history_save(&history, job->node->settings.data_dir, &error) != 0)
-			log_warn("backup",
-				 "cannot record the completion time of the backup in the data "
-				 "directory",
-				 "reason=\"%s\"", error.message);
-	}
+	if (made != NULL)
+		backup_history_add(&history, made);
+	if (backup_history_save(&history, service->jobs[0].node->settings.data_dir, &error) != 0)
+		log_warn("backup",
+			 "cannot record the completion time of the backup in the data directory",
+			 "reason=\"%s\"", error.message);
 	pthread_mutex_unlock(&service->save_lock);
 }
 
@@ -271,8 +261,10 @@ void *backup_thread_run(void *arg)
 		if (rc != -ECANCELED)
 			job->error = error;
 	}
-	if (rc == 0)
-		remember_success(job);
+	job->made = (struct backup_made){.at_ns = clock_realtime_ns(),
+					 .position = job->progress.position};
+	if (rc == 0 && !job->is_increment)
+		backup_save_history(job->node->backup, &job->made);
 	node_post(job->node, &job->post);
 	return NULL;
 }

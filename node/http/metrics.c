@@ -309,6 +309,7 @@ void metrics_write(struct buffer *into, struct node *node)
 		      "Unix time at which this node's last backup finished",
 		      (double)backup.last_ns / 1e9);
 	const struct backup_made *chain = backup_history_chain(backup.history);
+	const struct backup_named *named = backup.history->named;
 
 	if (chain == NULL)
 		return;
@@ -316,9 +317,9 @@ void metrics_write(struct buffer *into, struct node *node)
 	      "Unix time at which a continuous backup last confirmed to this node that it was up "
 	      "to date",
 	      (double)chain->at_ns / 1e9);
-	for (uint32_t i = 0; i < BACKUP_NAMES && backup.named[i].at_ns > 0; i++) {
+	for (uint32_t i = 0; i < BACKUP_NAMES && named[i].at_ns > 0; i++) {
 		buffer_append_string(into, "annal_backup_follow_timestamp_seconds");
-		write_label(into, "name", span_of(backup.named[i].name, backup.named[i].size));
-		buffer_append_format(into, " %.15g\n", (double)backup.named[i].at_ns / 1e9);
+		write_label(into, "name", span_of(named[i].name, named[i].size));
+		buffer_append_format(into, " %.15g\n", (double)named[i].at_ns / 1e9);
 	}
 }

@@ -73,6 +73,25 @@ class NameTest(FollowCase):
         self.until(lambda: self.confirmations()["west"] > before["west"])
         self.assertEqual(self.confirmations()["east"], before["east"])
 
+    def test_confirmations_survive_a_restart(self):
+        node = self.cluster[1]
+        confirm = {"after": 0, "cluster_id": self.call("hello")["cluster_id"], "confirm": True}
+        history = pathlib.Path(node.data, "last-backup")
+
+        def kill():
+            self.until(lambda: b"last".hex() in history.read_text(encoding="ascii"))
+            node.kill()
+
+        for names, end in ((("east 1", "é" * 32, "east 1"), node.stop), (("west", "last"), kill)):
+            for name in names:
+                self.call("backup_read", **confirm, name=name)
+            before = self.confirmations()
+            self.assertLess(set(names), before.keys())
+            end()
+            node.restart()
+            self.cluster.wait_writable()
+            self.assertEqual(self.confirmations(), before)
+
     def test_a_node_keeps_the_sixteen_names_that_confirmed_last(self):
         confirm = {"after": 0, "cluster_id": self.call("hello")["cluster_id"], "confirm": True}
         names = [f"{number:064}" for number in range(17)]
