@@ -216,7 +216,7 @@ static void on_progress(void *arg, const struct backup_progress *progress)
 	fflush(stdout);
 }
 
-/* Reads what a restore would store, to print the same warnings. */
+/* Reads what a restore would store, to find corruption and print the same warnings. */
 static int preview(struct restore *restore, struct error *error)
 {
 	struct backup_progress done = {.wanted = restore->header.position};
@@ -228,7 +228,7 @@ static int preview(struct restore *restore, struct error *error)
 		on_progress(restore, &done);
 		backup_undo_preview(&restore->undo, done.items);
 	}
-	if (status != 0)
+	if (status != 0 || restore->join)
 		return status;
 	restore_undo_warn_of_ids(&restore->undo, NULL);
 	report_contents(restore);
@@ -551,11 +551,12 @@ static int run(struct restore *restore)
 	choose_cluster_name(restore);
 	if (restore->undo.count > 0)
 		status = restore_undo_report(&restore->undo, &restore->plan, &error);
-	if (status == 0 && restore->is_dry_run && !restore->join)
-		status = preview(restore, &error);
 	if (status != 0)
 		return reject(restore, status, &error);
 	if (restore->is_dry_run) {
+		status = preview(restore, &error);
+		if (status != 0)
+			return subcommand_complain(subcommand_exit_of(status), error.message);
 		printf("dry run: nothing was created\n");
 		return NODE_EXIT_OK;
 	}

@@ -592,6 +592,15 @@ class RestoreRefusalTest(BackupCase):
                 self.assertIn(self.path("damaged"), output)
         self.assertEqual(self.restore(self.data)[0], 0)
 
+    def test_a_dry_run_finds_a_corrupt_record(self):
+        first, _ = next(iter(frames_of(self.data)))
+        for data, is_intact in ((self.data, True), (self.flipped(first + FRAME_HEADER_BYTES + 5), False)):
+            with open(self.path("previewed"), "wb") as file:
+                file.write(data)
+            for options in ((), ("--join", "--node-id", "9")):
+                code, output = annald("restore", self.path("previewed"), "--dry-run", *options)
+                self.assertEqual(code, 0 if is_intact else DAMAGE, (options, output))
+
     def test_truncated_file(self):
         for size in (0, 50, HEADER_BYTES, len(self.data) // 2, len(self.data) - TRAILER_BYTES,
                      len(self.data) - 1):
