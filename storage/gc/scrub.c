@@ -10,12 +10,14 @@
 #include "storage/store/store_inside.h"
 
 #include <errno.h>
+#include <sys/param.h>
 
 #define STEP_BYTES                                                                                 \
 	(1 * MIB) /* as a flush writes ahead: more in one sync would hold up the raft log */
-/* After a copy that had to be given up: so long, or so many times as long as it took. */
-#define RETRY_MS   (10 * 60 * 1000)
-#define RETRY_PART 10
+/* The pause after a failed copy is RETRY_PART times as long as the attempt, including its waits, within these limits. */
+#define RETRY_PART   10
+#define RETRY_MS     (10 * 60 * 1000)
+#define RETRY_MS_MAX (24 * 3600 * 1000)
 
 void store_ask_scrub(struct store *store, uint64_t erasure)
 {
@@ -54,7 +56,7 @@ static void try_later(struct store *store)
 	int64_t now_ms = clock_monotonic_ms();
 	int64_t rest_ms = (now_ms - store->scrub_begun_ms) * RETRY_PART;
 
-	atomic_store(&store->scrub_due_ms, now_ms + (rest_ms > RETRY_MS ? rest_ms : RETRY_MS));
+	atomic_store(&store->scrub_due_ms, now_ms + MIN(MAX(rest_ms, RETRY_MS), RETRY_MS_MAX));
 }
 
 static int note_scrubbed(struct store *store, struct error *error)

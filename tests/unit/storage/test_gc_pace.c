@@ -211,9 +211,32 @@ static void a_step_stays_small_when_a_flush_waits_or_lists_are_many(void **state
 	assert_int_equal(first_step_of_many(NULL, true), GC_CANDIDATES);
 }
 
+static void a_scrub_that_fails_after_a_week_is_retried_within_a_day(void **state)
+{
+	const int64_t day_ms = 86400000;
+	struct feed_place place;
+	struct error error;
+	bool again = true;
+
+	(void)state;
+	feed_place_init(&place, false);
+	struct store *store = feed_store(&place);
+
+	store_ask_scrub(store, 1);
+	while (store->contents.kv->renewal == NULL)
+		assert_ok(store_scrub(store, 0, &again, &error));
+	store->scrub_begun_ms -= 7 * day_ms;
+	while (again) /* no disk has this much room */
+		assert_ok(store_scrub(store, UINT64_C(1) << 60, &again, &error));
+	assert_in_range(store->scrub_due_ms - clock_monotonic_ms(), day_ms / 2, day_ms);
+	store_close(store);
+	feed_place_close(&place);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_scrub_that_fails_after_a_week_is_retried_within_a_day),
 		cmocka_unit_test(only_looking_in_vain_delays_the_next_pass),
 		cmocka_unit_test(a_step_can_rest_every_few_records),
 		cmocka_unit_test(a_step_that_is_waited_for_does_not_rest),
