@@ -66,15 +66,10 @@ static enum annal_code try_append(struct annal_client *client)
 
 static enum annal_code ask_if_corrupt(struct annal_client *client, bool *is_corrupt)
 {
-	const struct span params = MP_EMPTY_MAP;
-	struct annal_bytes result;
-	enum annal_code code = annal_call(client, ANNAL_TARGET_READ, "ping",
-					  (struct annal_bytes){params.data, params.size}, &result);
+	json_t *pong = tool_ask(client, "ping");
 
-	if (code != ANNAL_OK)
-		return code;
-	json_t *pong = tool_json_from_msgpack(span_of(result.data, result.size));
-
+	if (pong == NULL)
+		return annal_client_error(client)->code;
 	*is_corrupt = json_is_true(json_object_get(pong, "corrupt"));
 	json_decref(pong);
 	return ANNAL_OK;
@@ -185,18 +180,15 @@ static bool find_member(const struct tool *tool, const json_t *hello, uint64_t i
 /* Checks a member without the `operate` grant. The search is repeated, because the member may still be starting. */
 static enum tool_exit search_and_check(struct tool *tool, uint64_t id)
 {
-	const struct annal_bytes params = {MP_EMPTY_MAP.data, MP_EMPTY_MAP.size};
 	int64_t end_ms = clock_monotonic_ms() + tool_timeout_ms(tool);
 	char address[ANNAL_ADDRESS_BYTES];
 
 	do {
-		struct annal_bytes result;
-		enum annal_code code =
-			annal_call(tool->client, ANNAL_TARGET_READ, "hello", params, &result);
+		json_t *hello = tool_ask(tool->client, "hello");
 
-		if (code != ANNAL_OK)
-			return report_not_ready(tool->client, code);
-		json_t *hello = tool_json_from_msgpack(span_of(result.data, result.size));
+		if (hello == NULL)
+			return report_not_ready(tool->client,
+						annal_client_error(tool->client)->code);
 		bool found = find_member(tool, hello, id, address);
 		bool lists_members = json_object_get(hello, "other_members") != NULL;
 
