@@ -95,6 +95,8 @@ struct span access_client_of(const struct request *request);
 /* Returns NULL if the session may follow the stream or (if `stream` is empty) the query. Otherwise returns why it may not. */
 const char *access_follow_problem(const struct session *session, struct span stream,
 				  const struct query *query, bool with_system);
+/* Returns whether a change of the replicated accounts can take permissions from the session. */
+bool access_is_revocable(const struct session *session);
 /* Returns whether the session has a grant for a stream or consumer right now. */
 bool access_allows(const struct session *session, enum method_needs verb, struct span name);
 /* Returns whether the session's permissions have changed since the previous call of options.changed. */

@@ -502,17 +502,21 @@ bool access_refuses(struct request *request)
 	return false;
 }
 
+bool access_is_revocable(const struct session *session)
+{
+	const struct principal *principal = session_principal(session);
+
+	return principal != NULL && !principal_has_ended(principal) && !session_is_peer(session) &&
+	       !(principal->is_bootstrap && principal->access->options.first_again);
+}
+
 enum access_freshness access_freshness_of(const struct request *request)
 {
-	const struct principal *principal = session_principal(request->session);
-
 	if (request->method->needs == NEEDS_NOTHING)
 		return request->method->handle == method_hello && login_needs_accounts(request)
 			       ? ACCESS_BARRIER
 			       : ACCESS_ANY_STATE;
-	if (principal == NULL || principal_has_ended(principal) ||
-	    session_is_peer(request->session) || request->method->handle == method_unsubscribe ||
-	    (principal->is_bootstrap && principal->access->options.first_again))
+	if (!access_is_revocable(request->session) || request->method->handle == method_unsubscribe)
 		return ACCESS_ANY_STATE;
 	/* No leader authorizes a backup again, and below LEVEL_SCOPES the leader may be too old to do so for any request. */
 	if (request->method->handle == method_backup ||

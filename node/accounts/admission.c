@@ -12,6 +12,7 @@
 #include "node/leader/route.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
+#include "node/subscribe/subscribe.h"
 
 #include <uv.h>
 
@@ -48,11 +49,18 @@ struct admission {
 	uint64_t first_leasing;      /* earlier rounds grant no lease */
 	int64_t started_ms, asked_ms;
 	int64_t lease_ms, lease_until_ms;
+	int64_t renew_by_ms; /* the deadline of a renewal for subscriptions; 0: none is needed */
 	uint64_t pass;
-	uv_timer_t review; /* active while a request is parked */
+	uv_timer_t review; /* active while a request is parked or renew_by_ms is set */
 };
 
 static void on_review(uv_timer_t *timer);
+
+static void start_reviews(struct admission *admission)
+{
+	if (!uv_is_active((uv_handle_t *)&admission->review))
+		uv_timer_start(&admission->review, on_review, REVIEW_MS, REVIEW_MS);
+}
 
 static int64_t arrival_ms(const struct request *request)
 {
@@ -168,6 +176,32 @@ static enum obstacle obstacle_of(struct admission *admission, const struct reque
 	return OBSTACLE_NONE;
 }
 
+/* ---- subscriptions ---- */
+
+/* The next review starts the round, because this can run inside a callback of the read points. */
+static bool holds_lease(struct admission *admission)
+{
+	int64_t now_ms = clock_monotonic_ms(), left_ms = admission->lease_until_ms - now_ms;
+
+	if (left_ms < admission->lease_ms * 2 / 3 && admission->renew_by_ms == 0) {
+		admission->renew_by_ms = now_ms + admission->lease_ms;
+		start_reviews(admission);
+	}
+	return left_ms > 0;
+}
+
+static void renew_for_subscriptions(struct admission *admission, int64_t now_ms)
+{
+	if (admission->lease_until_ms - now_ms < admission->lease_ms * 2 / 3)
+		start_round(admission);
+	bool is_valid = admission->lease_until_ms > now_ms;
+
+	if (is_valid || now_ms >= admission->renew_by_ms) {
+		admission->renew_by_ms = 0;
+		subscriptions_confirm(admission->node->notifier, is_valid);
+	}
+}
+
 /* ---- giving up ---- */
 
 static bool may_run_unconfirmed(const struct request *request)
@@ -271,6 +305,8 @@ static void on_review(uv_timer_t *timer)
 	struct parked *next;
 
 	ask_again_if_due(admission, now_ms);
+	if (admission->renew_by_ms != 0)
+		renew_for_subscriptions(admission, now_ms);
 	admission->pass++;
 	for (struct parked *parked = TAILQ_FIRST(&admission->queue); parked != NULL;
 	     parked = next) {
@@ -288,7 +324,7 @@ static void on_review(uv_timer_t *timer)
 		else
 			requests->blocked_in_pass = admission->pass;
 	}
-	if (TAILQ_EMPTY(&admission->queue))
+	if (TAILQ_EMPTY(&admission->queue) && admission->renew_by_ms == 0)
 		uv_timer_stop(timer);
 }
 
@@ -314,8 +350,7 @@ bool admission_parks(struct admission *admission, struct request *request)
 		session_hold(request->session, true);
 	request->handler = parked;
 	request->ended = on_request_ended;
-	if (!uv_is_active((uv_handle_t *)&admission->review))
-		uv_timer_start(&admission->review, on_review, REVIEW_MS, REVIEW_MS);
+	start_reviews(admission);
 	return true;
 }
 
@@ -326,6 +361,7 @@ struct admission *admission_new(struct node *node, void (*admitted)(struct reque
 	struct admission *admission = memory_zeroed(1, sizeof *admission);
 	int64_t elections_ms = LEASE_ELECTIONS * (int64_t)node->settings.election_timeout_ms;
 
+	node->holds_lease = holds_lease;
 	admission->node = node;
 	admission->admitted = admitted;
 	admission->check.done = on_checked;

@@ -10,7 +10,9 @@
  *
  * A parked request fails at its deadline, or earlier if no confirmation can be expected. Authentication and the methods that
  * report status give up earlier and then run unconfirmed (request->standing), so that an operator can inspect a cluster that has
- * no quorum. Loop thread.
+ * no quorum.
+ *
+ * A subscription needs the lease for each page of history, and ends if a renewal takes longer than a lease lasts. Loop thread.
  */
 #ifndef NODE_ACCOUNTS_ADMISSION_H
 #define NODE_ACCOUNTS_ADMISSION_H

@@ -85,6 +85,8 @@ struct node {
 	struct divergence *divergence;
 	struct access *access;       /* NULL: nobody has to log in */
 	struct admission *admission; /* NULL if `access` is */
+	/* Set with `admission`. Returns whether its lease is valid; if not, subscriptions_confirm() follows later. */
+	bool (*holds_lease)(struct admission *admission);
 	struct sampler *sampler;
 	struct certificates *certificates;
 	struct expirer *expirer;

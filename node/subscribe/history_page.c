@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "node/request/request.h"
 #include "node/subscribe/life.h"
 #include "storage/format/record.h"
 
@@ -81,4 +82,18 @@ void history_page_run(struct work *work)
 
 	page->status = read_page(page, node->store);
 	node_post(node, &page->post);
+}
+
+void history_page_free(struct history_page *page)
+{
+	if (page->live_stream != NULL)
+		live_stream_release(page->notifier, page->live_stream);
+	if (page->live_query != NULL)
+		live_query_release(&page->notifier->live_queries, page->live_query);
+	if (page->request != NULL)
+		request_release(page->request);
+	buffer_close(&page->page.records);
+	buffer_close(&page->expiries);
+	memory_free(page->pieces);
+	memory_free(page);
 }

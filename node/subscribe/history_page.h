@@ -50,5 +50,7 @@ static inline void message_begin(struct buffer *message)
 
 /* On a worker: reads the page, or where the stream ends, and posts it back. */
 void history_page_run(struct work *work);
+/* Frees the page and releases its stream, query and request. Loop thread. */
+void history_page_free(struct history_page *page);
 
 #endif

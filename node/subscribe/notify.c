@@ -158,6 +158,7 @@ struct notifier *notifier_new(struct node *node)
 	notifier->progress = progress_new(notifier, subscription_checkpoint);
 	TAILQ_INIT(&notifier->live);
 	TAILQ_INIT(&notifier->queue);
+	TAILQ_INIT(&notifier->unconfirmed);
 	buffer_init(&notifier->feed.records);
 	buffer_init(&notifier->message);
 	return notifier;

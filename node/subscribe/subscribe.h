@@ -10,6 +10,7 @@
  *                     │ └──drained─────── DRAINING ◄─────────────┤  more than its share is unsent
  *                     └────credit──────── UNPAID ◄───────────────┘  its window is used up
  *
+ *   QUEUED ◄──► UNCONFIRMED   the node renews its lease on the accounts (node/accounts/admission.h)
  *   any of them ──unsubscribe, session gone, dropped──► ENDED
  *
  * Why nothing is missed or repeated between history and live: a page that ends at head H covers every record up to H. If
@@ -26,6 +27,7 @@
 
 #include "base/span.h"
 
+struct notifier;
 struct request;
 struct session;
 
@@ -33,6 +35,8 @@ void method_subscribe(struct request *request);
 void method_unsubscribe(struct request *request);
 /* The notification ["credit", params]; what is malformed in it is ignored. */
 void subscribe_credit(struct session *session, struct span params);
+/* Resumes the subscriptions that wait for the node's lease, or ends them with NO_LEADER if it was not renewed. */
+void subscriptions_confirm(struct notifier *notifier, bool is_renewed);
 /* The session goes: its subscriptions end without a word. */
 void subscriptions_end(struct session *session);
 

@@ -77,3 +77,16 @@ uint64_t subscription_cursor(const struct subscription *subscription)
 		return seen;
 	return subscription->position;
 }
+
+struct subscriber *subscriber_hold(struct session *session)
+{
+	struct subscription *other = LIST_FIRST(session_subscriptions(session));
+	struct subscriber *subscriber = other != NULL ? other->subscriber : NULL;
+
+	if (subscriber == NULL) {
+		subscriber = memory_zeroed(1, sizeof *subscriber);
+		subscriber->session = session;
+	}
+	subscriber->count++;
+	return subscriber;
+}

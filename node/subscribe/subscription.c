@@ -13,6 +13,7 @@
 #include "node/subscribe/history_page.h"
 #include "node/subscribe/life.h"
 #include "node/subscribe/notify.h"
+#include "node/subscribe/subscribe.h"
 #include "storage/format/record.h"
 
 #include <errno.h>
@@ -26,7 +27,8 @@ static void drained(struct session_drain *drain);
 static const uint32_t moves[SUBSCRIPTION_STATES] = {
 	[SUBSCRIPTION_NEW] = TO(LOCATING) | TO(QUEUED) | TO(LIVE) | TO(DRAINING) | TO(UNPAID),
 	[SUBSCRIPTION_LOCATING] = TO(QUEUED) | TO(LIVE) | TO(DRAINING) | TO(UNPAID) | TO(ENDED),
-	[SUBSCRIPTION_QUEUED] = TO(READING) | TO(DRAINING) | TO(ENDED),
+	[SUBSCRIPTION_QUEUED] = TO(READING) | TO(DRAINING) | TO(UNCONFIRMED) | TO(ENDED),
+	[SUBSCRIPTION_UNCONFIRMED] = TO(QUEUED) | TO(ENDED),
 	[SUBSCRIPTION_READING] = TO(QUEUED) | TO(LIVE) | TO(DRAINING) | TO(UNPAID) | TO(ENDED),
 	[SUBSCRIPTION_DRAINING] = TO(QUEUED) | TO(ENDED),
 	[SUBSCRIPTION_UNPAID] = TO(QUEUED) | TO(ENDED),
@@ -96,7 +98,8 @@ static void subscription_check(const struct subscription *subscription)
 
 	ASSERT(subscription->live_stream == NULL || subscription->live_query == NULL);
 	ASSERT(TAILQ_IS_LINKED(subscription, in_place) ==
-	       (state == SUBSCRIPTION_LIVE || state == SUBSCRIPTION_QUEUED));
+	       (state == SUBSCRIPTION_LIVE || state == SUBSCRIPTION_QUEUED ||
+		state == SUBSCRIPTION_UNCONFIRMED));
 	ASSERT((subscription->page != NULL) ==
 	       (state == SUBSCRIPTION_READING || state == SUBSCRIPTION_LOCATING));
 	ASSERT(LIST_IS_LINKED(&subscription->drain, entry) == (state == SUBSCRIPTION_DRAINING));
@@ -112,11 +115,15 @@ static void move(struct subscription *subscription, enum subscription_state to)
 		leave_live(subscription);
 	else if (subscription->state == SUBSCRIPTION_QUEUED)
 		TAILQ_UNLINK(&notifier->queue, subscription, in_place);
+	else if (subscription->state == SUBSCRIPTION_UNCONFIRMED)
+		TAILQ_UNLINK(&notifier->unconfirmed, subscription, in_place);
 	subscription->state = (uint8_t)to;
 	if (to == SUBSCRIPTION_LIVE) {
 		enter_live(subscription);
 	} else if (to == SUBSCRIPTION_QUEUED) {
 		TAILQ_INSERT_TAIL(&notifier->queue, subscription, in_place);
+	} else if (to == SUBSCRIPTION_UNCONFIRMED) {
+		TAILQ_INSERT_TAIL(&notifier->unconfirmed, subscription, in_place);
 	} else if (to == SUBSCRIPTION_DRAINING) {
 		subscription->drain.below = share_of(subscription) / 2 + 1;
 		subscription->drain.drained = drained;
@@ -547,20 +554,6 @@ static void page_failed(struct subscription *subscription, struct history_page *
 	subscription_drop(subscription, STATUS_INTERNAL, page->error.message);
 }
 
-static void page_free(struct history_page *page)
-{
-	if (page->live_stream != NULL)
-		live_stream_release(page->notifier, page->live_stream);
-	if (page->live_query != NULL)
-		live_query_release(&page->notifier->live_queries, page->live_query);
-	if (page->request != NULL)
-		request_release(page->request);
-	buffer_close(&page->page.records);
-	buffer_close(&page->expiries);
-	memory_free(page->pieces);
-	memory_free(page);
-}
-
 static void page_arrived(struct node_post *post)
 {
 	struct history_page *page = CONTAINER_OF(post, struct history_page, post);
@@ -583,7 +576,7 @@ static void page_arrived(struct node_post *post)
 		else
 			take_page(subscription, page);
 	}
-	page_free(page);
+	history_page_free(page);
 	queue_run(notifier);
 }
 
@@ -646,9 +639,28 @@ static void queue_run(struct notifier *notifier)
 			move(subscription, SUBSCRIPTION_DRAINING);
 			continue;
 		}
+		if (access_is_revocable(subscription->subscriber->session) &&
+		    !notifier->node->holds_lease(notifier->node->admission)) {
+			move(subscription, SUBSCRIPTION_UNCONFIRMED);
+			continue;
+		}
 		move(subscription, SUBSCRIPTION_READING);
 		page_start(subscription, NULL);
 	}
+}
+
+void subscriptions_confirm(struct notifier *notifier, bool is_renewed)
+{
+	struct subscription *subscription;
+
+	while ((subscription = TAILQ_FIRST(&notifier->unconfirmed)) != NULL)
+		if (is_renewed)
+			move(subscription, SUBSCRIPTION_QUEUED);
+		else
+			subscription_drop(subscription, STATUS_NO_LEADER,
+					  "this node cannot confirm credentials and permissions "
+					  "with a leader; use another node");
+	queue_run(notifier);
 }
 
 void subscriptions_resume(struct notifier *notifier)
@@ -676,19 +688,6 @@ void subscription_credit(struct subscription *subscription, uint64_t count)
 }
 
 /* ---- beginning and end ---- */
-
-static struct subscriber *subscriber_hold(struct session *session)
-{
-	struct subscription *other = LIST_FIRST(session_subscriptions(session));
-	struct subscriber *subscriber = other != NULL ? other->subscriber : NULL;
-
-	if (subscriber == NULL) {
-		subscriber = memory_zeroed(1, sizeof *subscriber);
-		subscriber->session = session;
-	}
-	subscriber->count++;
-	return subscriber;
-}
 
 struct subscription *subscription_new(struct notifier *notifier, struct session *session,
 				      struct span stream, const struct query *query)

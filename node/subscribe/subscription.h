@@ -13,11 +13,12 @@
 
 enum subscription_state {
 	SUBSCRIPTION_NEW,
-	SUBSCRIPTION_LOCATING, /* a worker looks where its stream ends */
-	SUBSCRIPTION_QUEUED,   /* waits for a page of history */
-	SUBSCRIPTION_READING,  /* a worker reads it */
-	SUBSCRIPTION_DRAINING, /* waits until its client has read some */
-	SUBSCRIPTION_UNPAID,   /* waits for credit */
+	SUBSCRIPTION_LOCATING,    /* a worker looks where its stream ends */
+	SUBSCRIPTION_QUEUED,      /* waits for a page of history */
+	SUBSCRIPTION_READING,     /* a worker reads it */
+	SUBSCRIPTION_DRAINING,    /* waits until its client has read some */
+	SUBSCRIPTION_UNPAID,      /* waits for credit */
+	SUBSCRIPTION_UNCONFIRMED, /* waits for the node's lease on the accounts */
 	SUBSCRIPTION_LIVE,
 	SUBSCRIPTION_ENDED,
 	SUBSCRIPTION_STATES
@@ -37,7 +38,7 @@ struct subscriber {
 struct subscription {
 	struct hash_table_link link; /* by number */
 	LIST_ENTRY(subscription) in_session;
-	/* LIVE: among those that are fed together; QUEUED: in the queue */
+	/* LIVE: among those that are fed together; QUEUED, UNCONFIRMED: in that queue */
 	TAILQ_ENTRY(subscription) in_place;
 	struct notifier *notifier;
 	struct subscriber *subscriber;
@@ -114,7 +115,7 @@ struct notifier {
 	struct subscription_list live; /* of all records */
 	uint32_t live_count;           /* of any kind */
 	uint32_t live_system_count;    /* those of `live` that want system records, too */
-	struct subscription_list queue;
+	struct subscription_list queue, unconfirmed;
 	uint32_t pages; /* of history, on workers */
 	uint64_t next_number;
 	uint64_t seen, target;
@@ -129,6 +130,8 @@ struct notifier {
 
 /* ---- subscribers.c: where subscriptions are found ---- */
 
+/* Counts one more subscription of the session, and returns what they share. */
+struct subscriber *subscriber_hold(struct session *session);
 struct live_stream *live_stream_hold(struct notifier *notifier, struct span name);
 void live_stream_release(struct notifier *notifier, struct live_stream *live_stream);
 /* The stream of a record, when it has live subscriptions; else NULL. */

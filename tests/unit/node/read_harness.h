@@ -190,6 +190,12 @@ const char *access_follow_problem(const struct session *session, struct span str
 	return NULL;
 }
 
+bool access_is_revocable(const struct session *session)
+{
+	(void)session;
+	return false;
+}
+
 bool access_has_changed(const struct session *session)
 {
 	(void)session;

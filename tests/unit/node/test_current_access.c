@@ -338,6 +338,47 @@ static void a_leader_confirms_its_accounts_only_with_a_majority(void **state)
 	close_fixture(&fixture);
 }
 
+/* Lets a subscription ask for its second event on a node that has neither a lease nor a majority. */
+static void continue_without_lease(struct fixture *fixture, uint64_t election_timeout_ms)
+{
+	open_fixture(fixture, "grants: ['read:*']");
+	struct world *world = fixture->world;
+	struct node *node = &world->whole.node;
+
+	call(world, fixture->admin, "append",
+	     "{stream: 'A-1', events: [{type: 'First', data: ''}, {type: 'Second', data: ''}]}");
+	call(world, fixture->client, "subscribe", "{query: 'all', window: 1}");
+	settle_for(world, fixture->client, "First");
+	admission_free(node->admission);
+	node->settings.election_timeout_ms = election_timeout_ms;
+	node->admission = admission_new(node, dispatch_admitted);
+	set_voters(world, 2);
+	send_message(fixture->client, "[2, 'credit', [1, 1]]");
+}
+
+static void a_subscription_reads_no_history_without_a_lease(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	continue_without_lease(&fixture, 100);
+	settle_for(fixture.world, fixture.client, "NO_LEADER");
+	assert_false(contains(&fixture.client->out, "Second"));
+	assert_true(LIST_EMPTY(session_subscriptions(fixture.client->session)));
+	close_fixture(&fixture);
+}
+
+static void a_subscription_renews_the_lease_and_continues(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	continue_without_lease(&fixture, 60000);
+	fixture.world->whole.holds_barriers = false;
+	settle_for(fixture.world, fixture.client, "Second");
+	close_fixture(&fixture);
+}
+
 static void an_entry_names_who_sent_the_request(void **state)
 {
 	struct fixture fixture;
@@ -467,6 +508,8 @@ int main(void)
 		cmocka_unit_test(audited_requests_wait_for_room_in_the_audit_log),
 		cmocka_unit_test(a_clean_stop_saves_the_entries_that_wait),
 		cmocka_unit_test(a_leader_confirms_its_accounts_only_with_a_majority),
+		cmocka_unit_test(a_subscription_reads_no_history_without_a_lease),
+		cmocka_unit_test(a_subscription_renews_the_lease_and_continues),
 		cmocka_unit_test(an_entry_names_who_sent_the_request),
 		cmocka_unit_test(without_scrypt_passwords_fail_and_tokens_work),
 		cmocka_unit_test(a_token_change_checks_only_its_own_subscriptions),
