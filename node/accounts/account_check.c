@@ -51,8 +51,10 @@ static void end_poll_if_idle(struct account_poll *poll)
 
 static void add_vote(struct account_poll *poll)
 {
+	struct access *access = poll->node->access;
+
 	if (poll->check != NULL && --poll->votes_missing == 0)
-		end_check(poll, true, access_position(poll->node->access));
+		end_check(poll, true, access != NULL ? access_position(access) : 0);
 }
 
 /* ---- asking ---- */
@@ -149,7 +151,7 @@ void account_check_start(struct account_check *check, struct node *node)
 	const struct replica_status *status = node_replica_status(node);
 	struct account_poll *poll = memory_zeroed(1, sizeof *poll);
 
-	ASSERT(check->poll == NULL && node->access != NULL);
+	ASSERT(check->poll == NULL);
 	check->poll = poll;
 	poll->check = check;
 	poll->node = node;

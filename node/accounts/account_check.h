@@ -26,7 +26,7 @@ struct account_check {
 	struct account_poll *poll; /* NULL unless the check is running */
 };
 
-/* Starts a check that is not running. It ends within a few seconds. The node must require authentication. */
+/* Starts a check that is not running. It ends within a few seconds. Without authentication, only a leader can succeed. */
 void account_check_start(struct account_check *check, struct node *node);
 /* Ensures that done() is not called. Does nothing if the check is not running. */
 void account_check_cancel(struct account_check *check);

@@ -262,7 +262,7 @@ static void apply_ack(struct request *request, struct group *group,
 		group_end_fetch(group, ack->lease_name);
 	request->maybe_proposed = true;
 	group_wake(group);
-	group_respond(group, request, &result, names_events ? GROUP_CONFIRMS_LEADER : 0);
+	group_respond(group, request, &result, GROUP_CONFIRMS_LEADER);
 }
 
 static void ack_here(struct request *request)

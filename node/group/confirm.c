@@ -1,15 +1,18 @@
 /*
  * A response that waits for no new journal record is based only on this node's memory. A leader that was frozen or cut off may not
- * know yet that it has been replaced, so a read barrier first confirms that it still leads.
+ * know yet that it has been replaced, so it first confirms that it still leads. An account check does that without a write, so
+ * groups can be inspected while the disks are full. If the check fails, a read barrier decides.
  */
 #include "node/group/group.h"
 
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "node/accounts/account_check.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
 
 struct confirmation {
+	struct account_check check;
 	struct waiter waiter;
 	uint64_t term;
 	struct buffer response;
@@ -43,20 +46,35 @@ static void on_barrier(struct waiter *waiter, bool is_reached)
 	free_confirmation(confirmation);
 }
 
+static void on_checked(struct account_check *check, bool is_confirmed, uint64_t position)
+{
+	const struct consistency linearizable = {.kind = CONSISTENCY_LINEARIZABLE};
+	struct waiter *waiter = &CONTAINER_OF(check, struct confirmation, check)->waiter;
+	struct node *node = waiter->request->node;
+
+	(void)position;
+	if (is_confirmed || !groups_are_listed(node->groups) ||
+	    read_points_add(node->read_points, waiter, linearizable))
+		on_barrier(waiter, true);
+}
+
 static void on_request_ended(struct request *request)
 {
 	struct confirmation *confirmation = request->handler;
 
-	read_points_give_up(request->node->read_points, &confirmation->waiter);
+	if (confirmation->check.poll != NULL)
+		account_check_cancel(&confirmation->check);
+	else
+		read_points_give_up(request->node->read_points, &confirmation->waiter);
 	free_confirmation(confirmation);
 }
 
 void groups_respond_if_leading(struct request *request, struct buffer *response, bool is_error)
 {
-	const struct consistency linearizable = {.kind = CONSISTENCY_LINEARIZABLE};
 	struct confirmation *confirmation = memory_alloc(sizeof *confirmation);
 
-	*confirmation = (struct confirmation){.waiter = {.request = request, .done = on_barrier},
+	*confirmation = (struct confirmation){.check.done = on_checked,
+					      .waiter = {.request = request, .done = on_barrier},
 					      .term = request->node->groups->term,
 					      .response = *response,
 					      .is_error = is_error};
@@ -65,6 +83,6 @@ void groups_respond_if_leading(struct request *request, struct buffer *response,
 	request->ended = on_request_ended;
 	if (request->answered)
 		free_confirmation(confirmation);
-	else if (read_points_add(request->node->read_points, &confirmation->waiter, linearizable))
-		on_barrier(&confirmation->waiter, true);
+	else
+		account_check_start(&confirmation->check, request->node);
 }

@@ -180,14 +180,18 @@ static void stop_waiting(struct fetch *fetch)
 	fetch->request->handler = NULL;
 }
 
-static void end_empty(struct fetch *fetch)
+/* `is_drained`: the fetch ends because the group has nothing to deliver, which only the current leader can know. */
+static void end_empty(struct fetch *fetch, bool is_drained)
 {
 	struct request *request = fetch->request;
 	struct buffer result = {0};
 
 	stop_waiting(fetch);
 	write_empty(&result, fetch->group->table->definition->settings.options.lease_ms);
-	request_answer_result(request, buffer_span(&result));
+	if (is_drained)
+		groups_respond_if_leading(request_hold(request), &result, false);
+	else
+		request_answer_result(request, buffer_span(&result));
 	buffer_close(&result);
 	request_release(request);
 	memory_free(fetch);
@@ -195,7 +199,7 @@ static void end_empty(struct fetch *fetch)
 
 static void on_request_ended(struct request *request)
 {
-	end_empty(request->handler);
+	end_empty(request->handler, false);
 }
 
 /* From now on the fetch waits only for the scan, and at most for half of its remaining time. */
@@ -213,7 +217,7 @@ static void on_deadline(struct deadline *deadline)
 	struct fetch *fetch = CONTAINER_OF(deadline, struct fetch, deadline);
 
 	if (fetch->is_overdue)
-		end_empty(fetch);
+		end_empty(fetch, false);
 	else
 		make_overdue(fetch);
 }
@@ -290,7 +294,7 @@ void group_serve_fetches(struct group *group, int64_t now_ms)
 
 		next = TAILQ_NEXT(demand, in_queue);
 		if (fetch->is_overdue && !fetch->is_early)
-			end_empty(fetch);
+			end_empty(fetch, true);
 	}
 }
 
@@ -299,7 +303,7 @@ void group_end_fetch(struct group *group, struct span lease_name)
 	struct fetch *fetch = find_fetch(group, lease_name);
 
 	if (fetch != NULL)
-		end_empty(fetch);
+		end_empty(fetch, false);
 }
 
 void group_restart_fetches(struct group *group)

@@ -174,8 +174,7 @@ static bool check_revision(struct request *request, const struct group *group, u
 	mp_put_u64(&error, "expected", expected);
 	mp_put_u64(&error, "actual", revision);
 	mp_put_string(&error, "state", revision > 0 ? "live" : "none");
-	request_answer_error_map(request, buffer_span(&error));
-	buffer_close(&error);
+	groups_respond_if_leading(request_hold(request), &error, true);
 	return false;
 }
 
@@ -506,7 +505,7 @@ static void get_here(struct request *request)
 	mp_write_map(&result, STATUS_PAIRS + has_details + 1);
 	write_status(group, has_details, &result);
 	write_parked(group, after, limit, &result);
-	group_respond(group, request, &result, 0);
+	group_respond(group, request, &result, GROUP_CONFIRMS_LEADER);
 }
 
 void method_group_get(struct request *request)
@@ -557,10 +556,8 @@ static void respond_with_list(struct request *request, struct group **found, uin
 	else
 		mp_write_str(&result, found[listed - 1]->name);
 	mp_put_bool(&result, "end", listed == count);
-	request_answer_result(request, buffer_span(&result));
-	request_release(request);
+	groups_respond_if_leading(request, &result, false);
 	buffer_close(&entries);
-	buffer_close(&result);
 }
 
 static void list_here(struct request *request)

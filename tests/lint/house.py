@@ -23,7 +23,7 @@ LINES = {
     "raft": ["format", "log", "peer", "guard", "engine", "members", "commit", TOP],
     "node": [
         "core", "net", "request", "access", "leader", "catch_up", "read", "write", "client_state",
-        "subscribe", "group", "backup", "cluster", "accounts", "lifecycle", "metrics", "grpc", "kurrent", "http",
+        "subscribe", "backup", "cluster", "accounts", "group", "lifecycle", "metrics", "grpc", "kurrent", "http",
         "offline", TOP,
     ],
     "client": ["c", "tool/shared", "tool/transfer", "tool/commands", "tool/bench", "tool", TOP],
