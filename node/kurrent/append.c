@@ -5,8 +5,8 @@
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/core/core.h"
-#include "node/kurrent/document.h"
 #include "node/kurrent/metadata.h"
+#include "node/lifecycle/document.h"
 #include "node/net/error_answer.h"
 #include "node/write/append_decode.h"
 

@@ -13,8 +13,8 @@
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/core/core.h"
-#include "node/kurrent/document.h"
 #include "node/kurrent/errors.h"
+#include "node/lifecycle/document.h"
 #include "node/net/error_answer.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
@@ -384,7 +384,6 @@ static void on_policy_read(struct grpc_call *call, void *arg, bool failed, struc
 	const struct directives *next = &write->directives;
 	struct retention current = {0};
 	uint64_t revision = 0;
-	bool by_metadata = false;
 	MP_UNPACK(map, answer);
 
 	if (failed) {
@@ -393,12 +392,12 @@ static void on_policy_read(struct grpc_call *call, void *arg, bool failed, struc
 	}
 	(void)mp_u64(mp_get(map, "max_age_s"), &current.max_age_s);
 	(void)mp_u64(mp_get(map, "max_count"), &current.max_count);
-	(void)mp_bool(mp_get(map, "by_metadata"), &by_metadata);
 	(void)mp_u64(mp_get(map, "revision"), &revision);
 	/* A document that is erased or forbidden does not tell which limits it has set. None of them may apply to later events. */
-	if (by_metadata && write->last.data.size == 0)
-		previous = (struct directives){.max_age_s = current.max_age_s,
-					       .max_count = current.max_count};
+	if (write->last.data.size == 0) {
+		(void)mp_u64(mp_get(mp_get(map, "by_metadata"), "max_age_s"), &previous.max_age_s);
+		(void)mp_u64(mp_get(mp_get(map, "by_metadata"), "max_count"), &previous.max_count);
+	}
 	const struct retention merged = {
 		.max_age_s = merge_limit(current.max_age_s, previous.max_age_s, previous.is_valid,
 					 next->max_age_s),

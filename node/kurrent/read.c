@@ -4,9 +4,9 @@
 #include "base/clock.h"
 #include "base/mp_tree.h"
 #include "node/core/core.h"
-#include "node/kurrent/document.h"
 #include "node/kurrent/errors.h"
 #include "node/kurrent/metadata.h"
+#include "node/lifecycle/document.h"
 
 #define PAGE_BYTES           (256 * KIB)
 #define CHECKPOINT_POSITIONS 32u /* unless the filter says otherwise */

@@ -7,6 +7,7 @@
 #include "base/format/feature_level.h"
 #include "base/text.h"
 #include "node/group/groups.h"
+#include "node/lifecycle/document.h"
 #include "node/lifecycle/stream_lifecycle.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
@@ -19,7 +20,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#define RESULT_BYTES_MAX 128u
+#define RESULT_BYTES_MAX 192u
 
 static_assert(LIMIT_STREAM_NAME_BYTES + 32u <= RECORD_STREAM_BYTES_MAX, "a prefix fits before it");
 
@@ -238,7 +239,21 @@ static int run_get(struct read_job *job, struct store *store)
 	return 0;
 }
 
-/* Reports a policy without inherited limits, and whether metadata_put has stored it. */
+/* Returns the limits of the document that was stored with a policy, if any. An erased one counts as having set them all. */
+static struct retention limits_of_document(struct span bytes, const struct retention *policy)
+{
+	struct record document;
+
+	if (bytes.size == 0 || record_parse(bytes, &document) != 0)
+		return (struct retention){0};
+	if (document.data.size == 0)
+		return *policy;
+	const struct directives directives = document_directives(document.data);
+
+	return (struct retention){directives.max_age_s, directives.max_count};
+}
+
+/* Reports a policy without inherited limits, and which of its limits a metadata document has set. */
 static int run_get_own(struct read_job *job, struct store *store)
 {
 	const struct whose whose = {(enum retention_kind)job->version, job->stream};
@@ -249,7 +264,8 @@ static int run_get_own(struct read_job *job, struct store *store)
 	own.id[UUID_BYTES - 2] ^= METADATA_POLICY_MASK;
 	if (rc == 0 && own.revision > 0)
 		rc = store_read_id(store, own.id, &document, &job->error);
-	bool by_metadata = rc == 0 && document.size > 0;
+	const struct retention given = limits_of_document(
+		span_of(document.data, rc == 0 ? document.size : 0), &own.retention);
 
 	buffer_close(&document);
 	if (rc != 0 && rc != -ENOENT && rc != -EIDRM)
@@ -263,7 +279,12 @@ static int run_get_own(struct read_job *job, struct store *store)
 		      : whose.kind == RETENTION_STREAM ? "stream"
 						       : "category");
 	mp_put_u64(&job->result, "head", own.head);
-	mp_put_bool(&job->result, "by_metadata", by_metadata);
+	mp_write_string(&job->result, "by_metadata");
+	mp_write_map(&job->result, 2);
+	write_value(&job->result, "max_age_s",
+		    given.max_age_s == own.retention.max_age_s ? given.max_age_s : 0);
+	write_value(&job->result, "max_count",
+		    given.max_count == own.retention.max_count ? given.max_count : 0);
 	return 0;
 }
 

@@ -188,6 +188,21 @@ class GrantsTest(Calls, test_tool.Tool, GrpcCase):
             delete(self.new_stream())
         self.assertEqual(caught.exception.trailers["exception"], "wrong-expected-version")
 
+    def test_a_delete_by_a_user_who_may_not_read_removes_only_the_limits_of_the_document(self):
+        self.grpc = self.channel()
+        channel = self.channel(authorization="Bearer " + self.token("delete:*"))
+        for native, document, left in (
+            ("max_count", b'{"$maxAge": 7200}', (None, 3600)),
+            ("max_age_s", b'{"$maxCount": 5}', (3600, None)),
+        ):
+            stream = self.new_stream()
+            self.written(stream, [proposed()])
+            self.client.call("retention_put", {"stream": stream, native: 3600, "timeout_ms": 60000}, 70)
+            self.written("$$" + stream, [proposed(document)])
+            channel.unary(STREAMS + "Delete", "DeleteReq", {"options": write_options(stream)}, "DeleteResp", PATIENT)
+            policy = self.client.call("retention_get", {"stream": stream, "consistency": "linearizable"}, 60)
+            self.assertEqual((policy["max_age_s"], policy["max_count"]), left)
+
     def test_erase_names_the_options_that_apply_to_metadata(self):
         self.grpc, name = self.channel(), "$$" + self.new_stream()
         position = self.written(name, [proposed()])[1]

@@ -1,6 +1,6 @@
 /* What a metadata document means to KurrentDB. Pure functions. */
-#ifndef NODE_KURRENT_DOCUMENT_H
-#define NODE_KURRENT_DOCUMENT_H
+#ifndef NODE_LIFECYCLE_DOCUMENT_H
+#define NODE_LIFECYCLE_DOCUMENT_H
 
 #include "base/buffer.h"
 

@@ -1,4 +1,4 @@
-#include "node/kurrent/document.h"
+#include "node/lifecycle/document.h"
 
 #include "base/json/scan.h"
 #include "base/limits.h"
