@@ -20,7 +20,7 @@ static int64_t horizon_at(const struct group *group, int64_t now_ns)
 
 	if (delay_ns == 0)
 		return INT64_MAX;
-	return now_ns - delay_ns > group->fired_ns ? now_ns - delay_ns : group->fired_ns;
+	return now_ns > delay_ns ? now_ns - delay_ns : 0;
 }
 
 void group_update_horizon(struct group *group)
@@ -30,16 +30,14 @@ void group_update_horizon(struct group *group)
 
 	if (group_delay_ns(group) > 0 && !groups->read_clock(groups->node, &now_ns))
 		now_ns = 0;
-	group->clock_ns = now_ns;
 	group->horizon_ns = horizon_at(group, now_ns);
 }
 
 void group_fire(struct group *group)
 {
-	struct store_status status;
-
-	store_get_status(group->groups->node->store, &status);
-	group->fired_ns = status.created;
+	/* A timestamp cannot mark the boundary: later events get the same one while the log's time is ahead of the clock. */
+	group->table->fired = store_head(group->groups->node->store);
+	group->pending_ns = 0;
 	group_wake(group);
 }
 
@@ -48,12 +46,9 @@ static int64_t wait_for(const struct group *group, int64_t created)
 {
 	if (created <= group->horizon_ns)
 		return INT64_MAX;
-	/* The horizon stands still after `fire`, so only the clock tells how long the wait is. */
-	int64_t by_clock_ns = group->clock_ns - group_delay_ns(group);
-
-	if (by_clock_ns <= 0)
+	if (group->horizon_ns == 0)
 		return CLOCK_POLL_MS;
-	return (created - by_clock_ns - 1) / NS_PER_MS + 1;
+	return (created - group->horizon_ns - 1) / NS_PER_MS + 1;
 }
 
 int64_t group_delay_wait_ms(const struct group *group)

@@ -6,7 +6,8 @@
 /* If the next event is not due, a full table keeps nothing waiting. */
 static bool is_full(const struct group *group, const struct group_progress *progress)
 {
-	return group_is_full(group) && progress->newest_ns <= progress->horizon_ns;
+	return group_is_full(group) && (progress->newest_ns <= progress->horizon_ns ||
+					group->table->cursor < group->table->fired);
 }
 
 /* If parked keys halt the group or fill its table, later events wait unseen in the log. The newest entry then estimates their age. */
@@ -40,7 +41,7 @@ static struct survey survey_keys(const struct group_table *table, int64_t horizo
 
 	TAILQ_FOREACH (key, &table->keys, in_table) {
 		if (key->first == NULL || key->deletion != GROUP_NOT_DELETED || key->is_parked ||
-		    (key->leased == 0 && key->first->created > horizon_ns))
+		    (key->leased == 0 && !group_entry_is_due(table, key->first, horizon_ns)))
 			continue;
 		survey.oldest = older_of(survey.oldest, key);
 		if (key->failures > 0) {

@@ -75,9 +75,7 @@ struct group {
 	bool is_awake;
 	bool is_at_head; /* new events are added as they are applied */
 	/* For delay.c. */
-	int64_t clock_ns;   /* the cluster's time at the last step; 0: it was unconfirmed */
 	int64_t horizon_ns; /* events created up to this time are due, as of the last step */
-	int64_t fired_ns;   /* `fire` has made the events up to this time due */
 	int64_t pending_ns; /* the timestamp of the event at which the scan has stopped; 0: none */
 	uint32_t page_events; /* how many events the next scan reads at most */
 	struct group_watch *watch;

@@ -147,7 +147,7 @@ void group_set_table(struct group *group, struct group_table *table)
 	group_definition_release(group->salvaged);
 	group->salvaged = NULL;
 	group->generation++;
-	group->pending_ns = group->fired_ns = 0;
+	group->pending_ns = 0;
 	group->page_events = 0;
 	group->worker_seen_ms = clock_monotonic_ms();
 	group_count_bytes(group);

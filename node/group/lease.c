@@ -143,11 +143,12 @@ void group_leases_restart(struct group_table *table, int64_t now_ms)
 /* ---- dealing ---- */
 
 /* Returns the oldest key of a heap. If that one is not due, then none is, and the result is NULL. */
-static struct group_key *next_due(const struct buffer *heap, const struct group_deal *deal)
+static struct group_key *next_due(const struct group_table *table, const struct buffer *heap,
+				  const struct group_deal *deal)
 {
 	struct group_key *key = group_heap_top(heap);
 
-	return key != NULL && key->first->created <= deal->horizon_ns ? key : NULL;
+	return key != NULL && group_entry_is_due(table, key->first, deal->horizon_ns) ? key : NULL;
 }
 
 static void deal_entry(struct group_table *table, struct group_entry *entry,
@@ -173,7 +174,8 @@ static void deal_key(struct group_table *table, struct group_key *key, struct gr
 {
 	group_key_unqueue(table, key);
 	for (struct group_entry *entry = key->first;
-	     entry != NULL && !demand->is_full && entry->created <= deal->horizon_ns;
+	     entry != NULL && !demand->is_full &&
+	     group_entry_is_due(table, entry, deal->horizon_ns);
 	     entry = entry->next) {
 		if (group_entry_is_deleted(entry, deal)) {
 			if (entry == key->first)
@@ -200,7 +202,7 @@ static void deal_suspects(struct group_table *table, struct group_demands *deman
 	for (demand = TAILQ_FIRST(demands); demand != NULL; demand = next) {
 		next = TAILQ_NEXT(demand, in_queue);
 		while (map_get(&busy, demand->member) == NULL &&
-		       (key = next_due(&table->suspects, deal)) != NULL) {
+		       (key = next_due(table, &table->suspects, deal)) != NULL) {
 			deal_key(table, key, demand, deal);
 			if (demand->lease == NULL)
 				continue;
@@ -221,7 +223,7 @@ static void fill_demands(struct group_table *table, struct group_demands *demand
 	uint32_t passed_count = 0;
 
 	while (open > 0 && passed_count < PASSED_OVER_MAX &&
-	       (key = next_due(&table->ready, deal)) != NULL) {
+	       (key = next_due(table, &table->ready, deal)) != NULL) {
 		if (key->failures > 0) {
 			group_key_unqueue(table, key);
 			passed_over[passed_count++] = key;
@@ -250,7 +252,7 @@ void group_leases_deal(struct group_table *table, struct group_demands *demands,
 		deal_suspects(table, demands, deal);
 	TAILQ_FOREACH (demand, demands, in_queue) {
 		while (demand->lease == NULL) {
-			struct group_key *key = next_due(&table->ready, deal);
+			struct group_key *key = next_due(table, &table->ready, deal);
 
 			if (key == NULL)
 				return;

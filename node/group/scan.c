@@ -44,7 +44,8 @@ static uint32_t room_of(const struct group *group)
 /* Returns false, and leaves the cursor before the event, if it is not due or the table has no room. */
 static bool add_event(struct group *group, const struct record *record)
 {
-	bool is_due = record->created <= group->horizon_ns;
+	bool is_due =
+		record->created <= group->horizon_ns || record->position <= group->table->fired;
 
 	group->pending_ns = is_due ? 0 : record->created;
 	if (!is_due || room_of(group) == 0) {

@@ -672,15 +672,17 @@ uint64_t group_table_bytes(const struct group_table *table)
 }
 
 /* Counts the entries of a key that are neither leased nor parked. */
-static void count_waiting(const struct group_key *key, struct group_progress *progress)
+static void count_waiting(const struct group_table *table, const struct group_key *key,
+			  struct group_progress *progress)
 {
 	uint32_t taken = key->leased + key->is_parked, due = key->count;
 
-	if (key->last->created > progress->horizon_ns) {
+	if (!group_entry_is_due(table, key->last, progress->horizon_ns)) {
 		const struct group_entry *entry = key->first;
 
 		for (due = 0;
-		     entry != NULL && (due < taken || entry->created <= progress->horizon_ns);
+		     entry != NULL &&
+		     (due < taken || group_entry_is_due(table, entry, progress->horizon_ns));
 		     due++)
 			entry = entry->next;
 		if (entry != NULL &&
@@ -709,7 +711,7 @@ struct group_progress group_table_progress(const struct group_table *table, int6
 		if (key->last != NULL && key->last->created > progress.newest_ns)
 			progress.newest_ns = key->last->created;
 		if (key->first != NULL && key->last != NULL && key->deletion == GROUP_NOT_DELETED)
-			count_waiting(key, &progress);
+			count_waiting(table, key, &progress);
 	}
 	return progress;
 }

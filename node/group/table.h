@@ -105,6 +105,7 @@ struct group_table {
 	struct group_definition *definition; /* one reference */
 	struct group_limits limits;
 	uint64_t cursor;
+	uint64_t fired; /* `fire` has made the events up to this position due; not stored */
 	struct hash_table entries, keys_by_name, leases_by_name;
 	struct group_keys keys, parked, to_refill, to_review, suspended;
 	struct buffer ready, suspects;    /* heaps of keys, by the position of their first entry */
@@ -198,7 +199,14 @@ struct group_progress {
 	int64_t horizon_ns;        /* as given */
 	uint32_t waiting, blocked; /* due entries, and those of them that are behind a parked one */
 };
-/* Events created after `horizon_ns` are not due. Takes time proportional to the keys, and to the entries of keys with such events. */
+
+static inline bool group_entry_is_due(const struct group_table *table,
+				      const struct group_entry *entry, int64_t horizon_ns)
+{
+	return entry->created <= horizon_ns || entry->position <= table->fired;
+}
+
+/* Takes time proportional to the keys, and to the entries of keys with events that are not due. */
 struct group_progress group_table_progress(const struct group_table *table, int64_t horizon_ns);
 
 static inline struct span group_key_name(const struct group_key *key)

@@ -211,6 +211,18 @@ class ClockTest(DelayCalls, OwnCase):
         self.set_clock(110)
         self.assertEqual(self.take(2), late)
 
+    def test_fire_spares_a_later_event_with_the_same_timestamp(self) -> None:
+        self.put(delay_ms=HOUR_MS)
+        self.set_clock(40)
+        early = self.write("a")
+        self.assert_pending(early[0])
+        self.set_clock(0)
+        self.put(fire=True)
+        late = self.write("a")
+        self.assertEqual(self.created(late[0]), self.created(early[0]))
+        self.assertEqual(self.take(1), early)
+        self.assert_pending(late[0])
+
     def test_an_imported_event_is_due_by_its_stored_timestamp(self) -> None:
         def imported(age_minutes: int) -> int:
             created = time.time_ns() - age_minutes * 60 * 10**9

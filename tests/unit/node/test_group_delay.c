@@ -17,16 +17,13 @@ static bool read_clock(void *node, int64_t *time_ns)
 static void an_event_that_follows_fire_waits_for_its_whole_delay(void **state)
 {
 	struct group_definition definition = {.settings.delay_ms = DELAY_MS};
-	struct group_table table = {.definition = &definition};
+	struct group_table table = {.definition = &definition, .fired = 1};
 	struct groups groups = {.read_clock = read_clock};
-	struct group group = {.groups = &groups,
-			      .table = &table,
-			      .fired_ns = NOW_NS - NS_PER_MS,
-			      .pending_ns = NOW_NS};
+	struct group group = {.groups = &groups, .table = &table, .pending_ns = NOW_NS};
 
 	(void)state;
 	group_update_horizon(&group);
-	assert_int_equal(group.horizon_ns, group.fired_ns);
+	assert_int_equal(group.horizon_ns, NOW_NS - DELAY_MS * NS_PER_MS);
 	assert_int_equal(group_delay_wait_ms(&group), DELAY_MS);
 }
 
