@@ -150,6 +150,7 @@ $$(B)/unit/$(1)/%: $$(B)/tests/unit/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1))
 endef
 $(foreach module,$(MODULES),$(eval $(call unit_rules,$(module))))
 $(B)/unit/storage/test_expiry: LIBS_storage += -Wl,--wrap=store_read_version
+$(B)/unit/node/test_group_leader: LIBS_node += -Wl,--wrap=account_check_start
 .SECONDARY:
 
 # Each runs by itself, so that -j keeps all processors busy until the last.

@@ -1,4 +1,5 @@
 /* A node reports the state of a consumer group only after it has confirmed that it still leads. */
+#include "node/accounts/account_check.h"
 #include "tests/unit/node/whole_node.h"
 #include "tests/unit/unit.h"
 
@@ -10,6 +11,18 @@ static const char *const requests[] = {
 };
 static struct whole_node whole;
 static struct fake_client client;
+static bool has_frozen_voter; /* checks neither succeed nor fail */
+
+void real_check_start(struct account_check *check,
+		      struct node *node) __asm__("__real_account_check_start");
+void wrap_check_start(struct account_check *check,
+		      struct node *node) __asm__("__wrap_account_check_start");
+
+void wrap_check_start(struct account_check *check, struct node *node)
+{
+	if (!has_frozen_voter)
+		real_check_start(check, node);
+}
 
 /* Makes the node the first of so many voters. The others are unreachable, and no barrier passes. */
 static void open_group(uint32_t voters)
@@ -72,11 +85,44 @@ static void a_leader_with_a_majority_needs_no_log_entry(void **state)
 	whole_node_close(&whole);
 }
 
+static void a_frozen_voter_does_not_hold_up_the_response(void **state)
+{
+	(void)state;
+	open_group(3);
+	whole.holds_barriers = false;
+	has_frozen_voter = true;
+	for (size_t i = 0; i < COUNT_OF(requests); i++)
+		fake_client_call(&client, requests[i]);
+	has_frozen_voter = false;
+	step_down();
+	fake_client_close_session(&client);
+	whole_node_close(&whole);
+}
+
+static void a_failed_check_is_repeated_while_no_barrier_can_commit(void **state)
+{
+	(void)state;
+	open_group(3);
+	fake_client_send(&client, requests[0]);
+	while (whole.barriers.size == 0)
+		whole_node_turn(&whole);
+	whole.status.member_count = 1;
+	assert_true(fake_client_settle(&client, &whole));
+	MP_UNPACK(response, buffer_span(&client.out));
+
+	assert_true(mp_is(mp_at(response, 2), MSGPACK_OBJECT_NIL));
+	step_down();
+	fake_client_close_session(&client);
+	whole_node_close(&whole);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_leader_with_a_majority_needs_no_log_entry),
 		cmocka_unit_test(a_replaced_leader_reports_no_state),
+		cmocka_unit_test(a_frozen_voter_does_not_hold_up_the_response),
+		cmocka_unit_test(a_failed_check_is_repeated_while_no_barrier_can_commit),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
