@@ -616,6 +616,16 @@ static void write_all(struct machine *machine, int64_t created, struct machine_d
 		made->head.created = before;
 }
 
+bool machine_is_malformed(struct machine *machine, struct span sections, uint8_t *memory,
+			  uint32_t level)
+{
+	struct error ignored;
+
+	machine_clear(machine);
+	machine->level = level;
+	return read_item(machine, sections, memory, &ignored) == -EBADMSG;
+}
+
 int machine_decide(struct machine *machine, struct span sections, uint8_t *memory, int64_t created,
 		   uint32_t level, const struct machine_head *before,
 		   struct machine_decision *decision, struct error *error)

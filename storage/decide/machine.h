@@ -147,6 +147,9 @@ void machine_free(struct machine *machine);
 int machine_decide(struct machine *machine, struct span sections, uint8_t *memory, int64_t created,
 		   uint32_t level, const struct machine_head *before,
 		   struct machine_decision *decision, struct error *error);
+/* Returns whether machine_decide cannot read the item at this level. Evaluates no rule, and invalidates the last decision. */
+bool machine_is_malformed(struct machine *machine, struct span sections, uint8_t *memory,
+			  uint32_t level);
 
 bool machine_expectation_holds(const struct expectation *expectation,
 			       const struct stream_facts *facts);

@@ -73,17 +73,17 @@ static int decide_item(struct batch *batch, struct span sections, struct machine
 	const struct command *command = &batch->command;
 	struct store *store = batch->store;
 	uint8_t *memory = batch->body + (sections.data - batch->body);
-	int rc = machine_decide(store->machine, sections, memory, command->created, command->level,
-				&store->contents.head, decision, error);
+	uint32_t level = command->level;
 
 	/*
 	 * A restarted single node of release 0.2 or 0.3 could log an item of the store's level in a command of a lower one. That
 	 * stopped the node at every start, so no node has decided such an item in another way.
 	 */
-	if (rc == -EBADMSG && command->level < store_level(store))
-		rc = machine_decide(store->machine, sections, memory, command->created,
-				    store_level(store), &store->contents.head, decision, error);
-	return rc;
+	if (level < store_level(store) &&
+	    machine_is_malformed(store->machine, sections, memory, level))
+		level = store_level(store);
+	return machine_decide(store->machine, sections, memory, command->created, level,
+			      &store->contents.head, decision, error);
 }
 
 /* ---- 3. publish ---- */
