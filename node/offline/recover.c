@@ -277,6 +277,10 @@ static void print_done(const struct recovery *recovery)
 	       ", check its data, then add other nodes with empty directories. Never restart a "
 	       "node of the old cluster: remove their data\n",
 	       recovery->status.head, recovery->status.hash, recovery->node_id);
+	if (data_dir_is_corrupt(recovery->settings.data_dir))
+		printf("warning: this node has found corruption, so it will not be ready; run "
+		       "`annald verify %s` first\n",
+		       recovery->settings.data_dir);
 }
 
 /* ---- the command ---- */

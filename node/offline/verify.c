@@ -130,6 +130,11 @@ int verify_command(int argc, char **argv)
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	data_dir_find_owner(argv[0], &owner);
 	int code = verify_tables(argv[0], path);
+
+	if (code == NODE_EXIT_OK && data_dir_is_corrupt(argv[0]))
+		printf("the node found corruption earlier, and is not ready until you delete "
+		       "%s/corrupt\n",
+		       argv[0]);
 	int searched = text != NULL ? search(argv[0], text) : NODE_EXIT_OK;
 
 	data_dir_give_to_owner(argv[0], &owner);

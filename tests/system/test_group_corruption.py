@@ -95,6 +95,15 @@ class CorruptRestartTest(CorruptionCase):
             node.stop()
             self.assertEqual(metric_after(marker.unlink), 0)
 
+    def test_offline_commands_report_the_marker(self):
+        node = self.cluster[1]
+        marker = pathlib.Path(node.data, "corrupt")
+        node.stop()
+        marker.touch()
+        self.assertIn(str(marker), subprocess.check_output([program("annald"), "verify", node.data], text=True))
+        recover = [program("annald"), "recover", "--data", node.data, "--accept-loss"]
+        self.assertIn(f"annald verify {node.data}", subprocess.check_output(recover, text=True))
+
 
 class CorruptJournalTest(CorruptionCase):
     nodes = 1
