@@ -168,8 +168,8 @@ static void record_refusal(const struct login *login, enum status_code code)
 {
 	const struct session *session = login->request->session;
 
-	log_warn("access", "authentication failed", "who=\"%s\" from=%s", login->shown,
-		 session_peer_name(session));
+	log_warn("access", "authentication failed", "who=\"%s\" from=%s code=%s", login->shown,
+		 session_peer_name(session), status_name(code));
 	audit_login(login->access, session, login->shown, status_name(code));
 }
 
