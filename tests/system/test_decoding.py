@@ -74,8 +74,14 @@ class BudgetTest(OwnCase):
     LARGE_APPENDS = 8
 
     def in_parts(self, connection, send, message):
+        # The node closes a connection whose message stalls, but the bytes that arrive after it has noticed the message
+        # extend its patience: by half a minute for these. They must not wait for the other connections.
+        client = self.connect()
         send(message[:1000])
-        return connection.socket, lambda: send(message[1000:-1]), lambda: send(message[-1:])
+        noticed_ms = client.call("stats")["uptime_ms"] + 500
+        self.until(lambda: client.call("stats")["uptime_ms"] > noticed_ms)
+        send(message[1000:-1])
+        return connection.socket, lambda: send(message[-1:])
 
     def native(self, stream):
         connection = self.connect()
@@ -98,7 +104,7 @@ class BudgetTest(OwnCase):
         while channel.http2.local_flow_control_window(call.stream_id) == 0:
             channel.pump()
         channel.flush()
-        return channel.socket, channel.flush, lambda: call.send_raw(message[-1:], last=True)
+        return channel.socket, lambda: call.send_raw(message[-1:], last=True)
 
     def are_read(self, connections):
         """Returns whether none of the connections has anything in the kernel's queues towards the node."""
@@ -116,20 +122,15 @@ class BudgetTest(OwnCase):
 
     def check(self, begin):
         client, stream, pid = self.connect(), self.new_stream(), self.cluster[1].pid()
-        # The node closes a connection whose message stalls, but the bytes that arrive after it has noticed the message
-        # extend its patience: by half a minute for these.
         begun = [begin(stream) for _ in range(self.LARGE_APPENDS)]
-        noticed_ms = client.call("stats")["uptime_ms"] + 500
-        self.until(lambda: client.call("stats")["uptime_ms"] > noticed_ms)
-        for connection, send_most, _ in begun:
+        for connection, _ in begun:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            send_most()
-        self.until(lambda: self.are_read([connection for connection, _, _ in begun]))
+        self.until(lambda: self.are_read([connection for connection, _ in begun]))
         client.call("ping")
         os.kill(pid, signal.SIGSTOP)
         try:
             self.until(lambda: self.is_frozen(pid))
-            for _, _, finish in begun:
+            for _, finish in begun:
                 finish()
             small = Connection(self.cluster[1].address)  # accepting it takes one more iteration
             self.addCleanup(small.close)
