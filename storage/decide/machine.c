@@ -616,14 +616,28 @@ static void write_all(struct machine *machine, int64_t created, struct machine_d
 		made->head.created = before;
 }
 
+static int find_no_stream(void *arg, struct span name, struct stream_facts *facts,
+			  struct error *error)
+{
+	(void)arg, (void)name, (void)error;
+	*facts = (struct stream_facts){.state = STREAM_NONE};
+	return 0;
+}
+
+/* Reads no stream, because the result must be the same on a node whose tables are corrupt. */
 bool machine_is_malformed(struct machine *machine, struct span sections, uint8_t *memory,
 			  uint32_t level)
 {
+	const struct machine_view view = machine->view;
 	struct error ignored;
 
 	machine_clear(machine);
 	machine->level = level;
-	return read_item(machine, sections, memory, &ignored) == -EBADMSG;
+	machine->view.find_stream = find_no_stream;
+	int rc = read_item(machine, sections, memory, &ignored);
+
+	machine->view = view;
+	return rc == -EBADMSG;
 }
 
 int machine_decide(struct machine *machine, struct span sections, uint8_t *memory, int64_t created,
