@@ -60,6 +60,7 @@ struct router {
 	uint64_t next_epoch;
 	uint64_t bytes;              /* params of all that are queued or sent */
 	uint32_t count, count_max;   /* of those requests */
+	uint32_t local_count;        /* of those, the ones with `forward: false` */
 	struct router *for_waiting;  /* a second router for METHOD_WAITS; NULL in that one */
 	struct route_target *target; /* NULL: none yet */
 	LIST_HEAD(, route_target) retired;
@@ -104,6 +105,13 @@ static bool is_epoch_refused(const struct request *request)
 	uint64_t epoch = forward_epoch_of(request);
 
 	return epoch != 0 && session_refused_epoch(request->session) == epoch;
+}
+
+/* Returns whether a request can be neither forwarded nor handled on this node. */
+static bool is_misdirected(const struct request *request)
+{
+	return !request->forward && (!replica_is_leader(request->node->replica) ||
+				     is_epoch_refused(request) || is_of_another_term(request));
 }
 
 void route_answer_no_leader(struct request *request)
@@ -151,6 +159,7 @@ static struct request *free_route(struct route *route)
 	ASSERT(!TAILQ_IS_LINKED(route, entry) && route->router->bytes >= request->params.size);
 	route->router->bytes -= request->params.size;
 	route->router->count--;
+	route->router->local_count -= !request->forward;
 	request->ended = NULL;
 	request->handler = NULL;
 	memory_free(route);
@@ -166,8 +175,7 @@ static void on_request_ended(struct request *request)
 		return;
 	unlink_route(route);
 	free_route(route);
-	if (!request->answered)
-		reject_no_leader(request);
+	route_answer_no_leader(request);
 	request_release(request);
 }
 
@@ -183,6 +191,7 @@ static struct route *new_route(struct router *router, struct request *request,
 	route->number = ++router->next_number;
 	router->bytes += request->params.size;
 	router->count++;
+	router->local_count += !request->forward;
 	request->handler = route;
 	request->ended = on_request_ended;
 	return route;
@@ -525,24 +534,41 @@ static void send_on(struct route_target *target, struct route *route, uint64_t t
 			 route->request->method->name, buffer_span(&router->scratch));
 }
 
-/* Ends the stale requests at the front of the queue. Returns the route that is first afterward, or NULL. */
+/* Returns true after ending a queued request that is stale, or that was meant for a leadership that has ended. */
+static bool end_if_obsolete(struct route *route)
+{
+	struct request *request = route->request;
+
+	if (!request_answer_if_stale(request) && !is_misdirected(request))
+		return false;
+	unlink_route(route);
+	free_route(route);
+	route_answer_no_leader(request);
+	request_release(request);
+	return true;
+}
+
+/* Ends the obsolete requests at the front of the queue. Returns the route that is first afterward, or NULL. */
 static struct route *first_fresh(struct router *router)
 {
 	struct route *route;
 
-	while ((route = TAILQ_FIRST(&router->queue)) != NULL &&
-	       request_answer_if_stale(route->request)) {
-		unlink_route(route);
-		request_release(free_route(route));
-	}
+	while ((route = TAILQ_FIRST(&router->queue)) != NULL && end_if_obsolete(route))
+		;
 	return route;
 }
 
-/* A new leader knows the current permissions only once it has applied the entries of earlier terms. */
-static bool may_handle_here(struct node *node)
+/*
+ * A new leader knows the current permissions only once it has applied the entries of earlier terms. The same holds for the feature
+ * level and the erasures, which determine how a write is encoded.
+ */
+static bool may_handle_here(const struct request *request)
 {
+	const struct node *node = request->node;
+
 	return replica_is_leader(node->replica) &&
-	       (node->access == NULL || replica_is_ready(node->replica));
+	       ((node->access == NULL && request->write_kind == NULL) ||
+		replica_is_ready(node->replica));
 }
 
 /* Handles the queue on this node. Requests that come back meanwhile wait for the next time. */
@@ -552,7 +578,7 @@ static void pump_here(struct router *router)
 	struct route *route;
 
 	while ((route = first_fresh(router)) != NULL && route->number <= until &&
-	       may_handle_here(router->node)) {
+	       may_handle_here(route->request)) {
 		void (*here)(struct request *) = route->here;
 
 		unlink_route(route);
@@ -673,6 +699,12 @@ void router_changed(struct router *router)
 	if (router->target != NULL && status->leader_id != 0 && status->leader_address[0] != '\0' &&
 	    strcmp(status->leader_address, router->target->address) != 0)
 		retire_target(router);
+	for (struct route *route = TAILQ_FIRST(&router->queue), *next; route != NULL;
+	     route = next) {
+		next = TAILQ_NEXT(route, entry);
+		if (!route->request->forward)
+			(void)end_if_obsolete(route);
+	}
 	uv_timer_stop(&router->backoff);
 	pump(router);
 	if (router->for_waiting != NULL)
@@ -717,7 +749,7 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 		   router->count >= router->count_max) {
 		if (!request_answer_if_unsure(request))
 			request_answer_retry(request, STATUS_OVERLOADED, "forward",
-					     "too many requests are waiting to be forwarded to the "
+					     "too many requests are waiting for the "
 					     "leader; try again later");
 		request_release(request);
 	} else {
@@ -725,20 +757,31 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 	}
 }
 
+/* Status and membership requests overtake the queue, so that they do not wait with the writes for a new leader. */
+static bool may_skip_queue(const struct router *router, const struct request *request)
+{
+	unsigned flags = request->method->flags;
+	bool is_next = request->forward ? TAILQ_EMPTY(&router->queue) : router->local_count == 0;
+
+	if (request->write_kind != NULL)
+		return is_next && may_handle_here(request);
+	return replica_is_leader(request->node->replica) &&
+	       (is_next || (flags & METHOD_BEGINS) == 0 ||
+		(flags & (METHOD_UNORDERED | METHOD_WAITS)) == METHOD_UNORDERED);
+}
+
 void route_to_leader(struct request *request, void (*here)(struct request *request))
 {
 	struct router *router = router_of(request);
-	bool leads = replica_is_leader(request->node->replica);
 
 	router_check(router);
-	if (!request->forward &&
-	    (!leads || is_epoch_refused(request) || is_of_another_term(request))) {
+	if (is_misdirected(request)) {
 		remember_refusal(request);
 		reject_not_leader(request);
 		request_release(request);
 	} else if (request->input_ended_ms != 0 && request_answer_if_stale(request)) {
 		request_release(request); /* it has waited elsewhere, such as for admission */
-	} else if (leads && (TAILQ_EMPTY(&router->queue) || !request->forward)) {
+	} else if (may_skip_queue(router, request)) {
 		here(request);
 	} else {
 		enqueue(request, here);

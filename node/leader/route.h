@@ -17,6 +17,9 @@
  *
  * A queued request that has become stale (request_answer_if_stale) is neither sent nor handled.
  *
+ * A new leader also queues writes until it has applied the entries of earlier terms. That includes writes with `forward: false`,
+ * which fail with NO_LEADER if it loses the leadership first.
+ *
  * When the leader changes, a request without ids that was sent to the old one and is refused now is answered NO_LEADER:
  * later requests may have gone to the new leader already.
  *

@@ -23,7 +23,7 @@
 #include "node/request/query_decode.h"
 #include "node/write/append.h"
 #include "node/write/append_answer.h"
-#include "node/write/pending_write.h"
+#include "node/write/write_line.h"
 #include "storage/format/system_record.h"
 
 #include <errno.h>
@@ -290,10 +290,16 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 
 static void plan_anew(struct erase_write *erase);
 
+static void end_proposal(struct pending_write *write)
+{
+	erased_ids_end_erasure(write_lines_erased_ids(write->request->node));
+}
+
 static void done(struct proposal *proposal, enum proposal_result result)
 {
 	struct erase_write *erase = (struct erase_write *)proposal;
 
+	end_proposal(&erase->write);
 	if (result != PROPOSAL_DECIDED || !erase->duplicate) {
 		write_done(proposal, result);
 		return;
@@ -327,6 +333,7 @@ static void propose(struct erase_write *erase)
 	command_item_end(&write->item, offset);
 	buffer_close(&data);
 	drop_plan(erase);
+	erased_ids_begin_erasure(write_lines_erased_ids(write->request->node));
 	write_propose(write);
 }
 
@@ -451,6 +458,7 @@ void method_erase(struct request *request)
 		.bytes = sizeof(struct erase_write),
 		.level = LEVEL_ENDS,
 		.begin = begin,
+		.refused = end_proposal,
 		.decided = decided,
 		.done = done,
 	};

@@ -64,7 +64,7 @@ struct request {
 	void (*told)(struct request *request, const char *outcome, struct span response);
 	/* Called before the response is sent; a page is passed as an empty span. Returns true if it has responded with an error instead. May be NULL. */
 	bool (*withhold)(struct request *request, bool is_result, struct span response);
-	const struct write_kind *write_kind; /* private to pending_write.c */
+	const struct write_kind *write_kind; /* NULL unless write_route has set it */
 	enum request_standing standing;
 	/* These belong to node/access. */
 	uint64_t authorized_at;

@@ -22,6 +22,7 @@
 struct erased_ids {
 	struct node *node;
 	struct work work;
+	uint32_t proposed; /* erasures that this node has not applied yet */
 	atomic_bool is_loading;
 	_Atomic uint64_t loaded; /* the filter has all erasures up to this number */
 	_Atomic uint64_t *words; /* NULL until the first erasure */
@@ -94,6 +95,8 @@ static bool may_be_erased(struct erased_ids *ids, const uint8_t *id)
 {
 	uint64_t bits;
 
+	if (ids->proposed > 0)
+		return true;
 	if (ids->loaded >= store_last_erasure(ids->node->store)) {
 		const _Atomic uint64_t *word = word_of(ids, id, &bits);
 
@@ -104,6 +107,16 @@ static bool may_be_erased(struct erased_ids *ids, const uint8_t *id)
 	if (!atomic_exchange(&ids->is_loading, true))
 		workers_submit(ids->node->workers, &ids->work);
 	return true;
+}
+
+void erased_ids_begin_erasure(struct erased_ids *ids)
+{
+	ids->proposed++;
+}
+
+void erased_ids_end_erasure(struct erased_ids *ids)
+{
+	ids->proposed--;
 }
 
 /* ---- items ---- */
@@ -139,7 +152,8 @@ bool erased_ids_check(struct erased_ids *ids, struct span item, struct erased_re
 	struct command_section section;
 	struct span sections;
 
-	if (retry->is_resolved || store_last_erasure(ids->node->store) == 0 ||
+	if (retry->is_resolved ||
+	    (ids->proposed == 0 && store_last_erasure(ids->node->store) == 0) ||
 	    !command_next_item(&item, &sections))
 		return true;
 	while (command_next_section(&sections, &section)) {

@@ -21,6 +21,10 @@ struct erased_ids *erased_ids_new(struct node *node);
 /* The workers must have ended. */
 void erased_ids_free(struct erased_ids *ids);
 
+/* These enclose the proposal of an erasure, because a retry that is proposed meanwhile follows it in the log. */
+void erased_ids_begin_erasure(struct erased_ids *ids);
+void erased_ids_end_erasure(struct erased_ids *ids);
+
 struct erased_retry {
 	const uint8_t *id; /* in the item */
 	bool is_resolved;  /* by a worker */

@@ -35,6 +35,11 @@ void write_lines_free(struct write_lines *lines)
 	memory_free(lines);
 }
 
+struct erased_ids *write_lines_erased_ids(struct node *node)
+{
+	return append_lines(node)->erased_ids;
+}
+
 struct overlong *write_lines_overlong(struct node *node)
 {
 	return append_lines(node)->overlong;

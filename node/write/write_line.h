@@ -24,6 +24,7 @@ struct write_lines;
 struct write_lines *write_lines_new(struct node *node);
 /* The workers must have ended. */
 void write_lines_free(struct write_lines *lines);
+struct erased_ids *write_lines_erased_ids(struct node *node);
 struct overlong *write_lines_overlong(struct node *node);
 
 /* Takes a new write whose kind has make(). Makes its item and proposes it, now or later. */

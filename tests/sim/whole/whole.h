@@ -304,6 +304,11 @@ bool whole_raft_lacks_vote(const struct whole_node *node);  /* it is a standby o
 bool whole_raft_logs_itself(const struct whole_node *node); /* its own log names it as a member */
 unsigned whole_raft_voters(void);
 
+/* ---- whole_retry.c ---- */
+
+/* Checks that a command item has no data that was erased up to this position. */
+void retry_check_item(struct span sections, uint64_t head);
+
 /* ---- whole_garbage.c, whole_scrub.c ---- */
 
 /* Correct clocks are set off by up to 10 s, and gain up to 30%. */

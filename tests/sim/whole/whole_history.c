@@ -338,6 +338,8 @@ int wrap_machine_decide(struct machine *machine, struct span sections, uint8_t *
 		model.latest_ns = created;
 	if (append != NULL)
 		check_decision(append, is_stripped, head, level, &decision->outcome);
+	if (append != NULL && decision->outcome.duplicate)
+		retry_check_item(sections, head);
 	take_writes(append, head, created, decision);
 	return status;
 }

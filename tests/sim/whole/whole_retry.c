@@ -1,4 +1,4 @@
-/* Checks that a leader never proposes data that it has erased, for as long as the retried append's IDs are remembered. */
+/* Checks that erased data never follows its erasure in the Raft log, for as long as the retried append's IDs are remembered. */
 #include "base/format/seal.h"
 #include "node/write/pending_write.h"
 #include "storage/format/command.h"
@@ -30,25 +30,32 @@ static void check_event(uint32_t number, uint64_t head)
 		if (model.records[at].event != NULL && model_is_collectable(at, model.head))
 			return;
 	if (erased_at != 0 && erased_at <= head)
-		os_violation("%s proposes the data of position %" PRIu64 ", which it has erased",
+		os_violation("%s logs the data of position %" PRIu64 " after its erasure",
 			     os_current()->name, position);
 }
 
-WHOLE_WRAP(replica_propose);
-
-enum propose_refusal wrap_replica_propose(struct replica *replica, struct proposal *proposal)
+void retry_check_item(struct span sections, uint64_t head)
 {
-	struct span items = proposal->item;
-	struct span sections = {0};
 	struct command_section section;
 	struct record record;
 	uint32_t number = 0;
 
-	(void)command_next_item(&items, &sections);
 	while (command_next_section(&sections, &section))
 		if (section.tag == COMMAND_RECORD &&
 		    record_parse(seal_open(section.content), &record) == 0 &&
 		    record.stream.data[0] != '$' && model_read_marker(record.data, &number))
-			check_event(number, heads[os_current()->number]);
+			check_event(number, head);
+}
+
+WHOLE_WRAP(replica_propose);
+
+/* This also covers the proposals that are never committed. */
+enum propose_refusal wrap_replica_propose(struct replica *replica, struct proposal *proposal)
+{
+	struct span items = proposal->item;
+	struct span sections = {0};
+
+	(void)command_next_item(&items, &sections);
+	retry_check_item(sections, heads[os_current()->number]);
 	return real_replica_propose(replica, proposal);
 }
