@@ -594,7 +594,10 @@ class WholeStoreTest(Tool, OwnCase):
             self.assertEqual((report["state"], report["node"]), ("good", node.number))
             self.assertEqual((report["position"], report["bytes"]), (answer["position"], answer["bytes"]))
             self.bad(USAGE, "already exists", "backup", path, url=url)
-            self.assertIn("good", self.good("verify", path, "-o", "table").out)
+            table = self.good("verify", path, "-o", "table").out
+            self.assertIn("good", table)
+            self.assertEqual(report["cluster_id"].count("-"), 4)
+            self.assertIn(report["cluster_id"].replace("-", ""), table)
             self.spoil(path)
 
     def spoil(self, path):

@@ -22,12 +22,13 @@ static void show(void *arg, uint64_t bytes, uint64_t all)
 	tool_progress_show("verify", bytes, all, "byte");
 }
 
-static json_t *report_as_json(const char *path, const struct backup_report *report)
+static json_t *report_as_json(const struct tool *tool, const char *path,
+			      const struct backup_report *report)
 {
 	const struct backup_header *header = &report->header;
 	char cluster[UUID_TEXT_BYTES], created[40], last[40], hash[24];
 
-	uuid_format(header->cluster_id, cluster);
+	verify_format_cluster_id(tool, header->cluster_id, cluster);
 	time_text_format(header->created, created);
 	time_text_format(header->last_created, last);
 	snprintf(hash, sizeof hash, "%016" PRIx64, header->hash);
@@ -61,7 +62,7 @@ static enum tool_exit run_verify(struct tool *tool)
 		return status == -ENOENT || status == -EACCES || status == -EISDIR ? TOOL_USAGE
 										   : TOOL_REFUSED;
 	}
-	tool_print_object(tool, report_as_json(tool->words[0], &report));
+	tool_print_object(tool, report_as_json(tool, tool->words[0], &report));
 	return TOOL_DONE;
 }
 

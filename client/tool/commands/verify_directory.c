@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/format/backup_dir.h"
+#include "base/hex.h"
 #include "base/time_text.h"
 #include "base/uuid.h"
 #include "client/tool/shared/output.h"
@@ -127,6 +128,15 @@ static json_t *find_ranges(const struct backup_dir *dir)
 	return ranges;
 }
 
+void verify_format_cluster_id(const struct tool *tool, const uint8_t id[UUID_BYTES],
+			      char text[UUID_TEXT_BYTES])
+{
+	if (tool_format(tool) == TOOL_FORMAT_TABLE)
+		hex_format(span_of(id, UUID_BYTES), text);
+	else
+		uuid_format(id, text);
+}
+
 static void print_result(const struct tool *tool, struct verification *verification)
 {
 	json_t *ranges = find_ranges(&verification->dir);
@@ -138,7 +148,7 @@ static void print_result(const struct tool *tool, struct verification *verificat
 			      verification->dir.path);
 		verification->problems++;
 	}
-	uuid_format(verification->dir.state.cluster_id, cluster);
+	verify_format_cluster_id(tool, verification->dir.state.cluster_id, cluster);
 	json_t *result =
 		json_pack("{s:s, s:s, s:s}", "path", verification->dir.path, "state",
 			  verification->problems == 0 ? "good" : "damaged", "cluster_id", cluster);
