@@ -53,6 +53,11 @@ class ReadModelTest(NodeCase):
             running.result(PATIENCE)
             self.store.checkpoint_put(self.name, checkpoint, epoch=self.store.checkpoint_get(self.name).epoch)
 
+    def test_its_checkpoint_passes_unmatched_events(self):
+        in_thread(self.register().run)
+        self.store.checkpoint_wait(self.name, self.charge("a", 1))
+        self.store.checkpoint_wait(self.name, self.store.append(new(f"Other-{self.name}", "Other")).position)
+
     def test_deletions_and_erasures_give_the_same_result_as_a_rebuild(self):
         store = self.register()
         in_thread(store.run)

@@ -274,6 +274,13 @@ describe("a read model", () => {
     assert.deepEqual(model.values, [2, 3, 5, 6]);
   });
 
+  it("moves its checkpoint over unmatched events", async () => {
+    start(new Model());
+    await test.store.checkpointWait(test.name, await test.put([1]));
+    const { position } = await test.store.append({ stream: `Other-${test.name}`, type: "Other" });
+    await test.store.checkpointWait(test.name, position);
+  });
+
   it("that is idle notices a rebuild by another program", async () => {
     useShortClaims();
     const model = new Model();
