@@ -21,8 +21,6 @@
 #define CHECK_MS 100
 /* A leader that has not answered the question for so long is asked over a new connection. */
 #define SILENCE_MS 3000
-/* So long a read waits for what its own connection wrote. */
-#define OWN_WRITES_MS 1000
 
 /* One question for a barrier. It lives until it is answered, also when its read points have gone. */
 struct question {
@@ -535,49 +533,25 @@ void read_points_advance(struct read_points *read_points, uint64_t head)
 
 /* ---- what the same connection wrote ---- */
 
-/* A local read that waits for the last position that its connection wrote. */
-struct held_read {
-	struct waiter waiter;
-	struct deadline patience;
-};
-
-/* Hands the reference to the request back. */
-static struct request *free_held(struct held_read *held)
-{
-	struct request *request = held->waiter.request;
-
-	deadlines_remove(request->node->deadlines, &held->patience);
-	request->ended = NULL;
-	request->handler = NULL;
-	memory_free(held);
-	return request;
-}
-
 static void held_done(struct waiter *waiter, bool reached)
 {
-	struct request *request = free_held(CONTAINER_OF(waiter, struct held_read, waiter));
+	struct request *request = waiter->request;
 
+	request->ended = NULL;
+	request->handler = NULL;
+	memory_free(waiter);
 	if (reached)
 		request->method->handle(request);
 	else
 		request_release(request);
 }
 
-/* The read is answered with what this node has by now. */
-static void held_long_enough(struct deadline *patience)
-{
-	struct held_read *held = CONTAINER_OF(patience, struct held_read, patience);
-
-	heap_remove(held->waiter.request->node->read_points, &held->waiter);
-	held_done(&held->waiter, true);
-}
-
 static void held_ended(struct request *request)
 {
-	struct held_read *held = request->handler;
+	struct waiter *waiter = request->handler;
 
-	heap_remove(request->node->read_points, &held->waiter);
-	request_release(free_held(held));
+	read_points_give_up(request->node->read_points, waiter);
+	held_done(waiter, false);
 }
 
 /* A read that names another consistency waits for that alone. */
@@ -599,17 +573,12 @@ bool read_points_await_own_writes(struct read_points *read_points, struct reques
 	ASSERT(request->ended == NULL);
 	if (written <= store_head(read_points->node->store) || !is_local(request))
 		return false;
-	struct held_read *held = memory_zeroed(1, sizeof *held);
-	int64_t half_ms = request_left_ms(request) / 2;
+	struct waiter *waiter = memory_alloc(sizeof *waiter);
 
-	held->waiter = (struct waiter){.request = request, .done = held_done, .position = written};
-	held->patience.at_ms =
-		clock_monotonic_ms() + (half_ms < OWN_WRITES_MS ? half_ms : OWN_WRITES_MS);
-	held->patience.expired = held_long_enough;
-	request->handler = held;
+	*waiter = (struct waiter){.request = request, .done = held_done, .position = written};
+	request->handler = waiter;
 	request->ended = held_ended;
-	heap_add(read_points, &held->waiter);
-	deadlines_add(read_points->node->deadlines, &held->patience);
+	heap_add(read_points, waiter);
 	return true;
 }
 

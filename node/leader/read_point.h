@@ -71,12 +71,10 @@ void read_points_advance(struct read_points *read_points, uint64_t head);
 void read_points_role_changed(struct read_points *read_points);
 
 /*
- * Reading one's own writes on one connection. An append that was forwarded is answered when the leader has applied it;
- * this node applies it a moment later. A read of the same connection with consistency "local" that comes in between
- * waits for that moment, for a second and half of its time at most, and is answered with what is there then. So a
- * client of one node finds what it wrote, and nobody waits for a node that is cut off.
+ * Makes a local read see the earlier writes of its connection. A forwarded write is acknowledged once the leader has applied it,
+ * which can be before this node has. The read then waits like one with `at_least`, and fails with NOT_READY at its deadline.
  *
- * True: the request waits, and is given to its method later; it takes the reference.
+ * Returns true if the request waits. The function then takes the reference, and calls the request's method later.
  */
 bool read_points_await_own_writes(struct read_points *read_points, struct request *request);
 
