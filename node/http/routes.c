@@ -324,7 +324,8 @@ static void reply_preflight(struct http_exchange *exchange, const struct route *
 
 	snprintf(headers, sizeof headers,
 		 "%sAccess-Control-Allow-Methods: GET, POST\r\n"
-		 "Access-Control-Allow-Headers: Authorization, Content-Type, Last-Event-ID\r\n"
+		 "Access-Control-Allow-Headers: Authorization, Content-Type, Last-Event-ID, "
+		 "Annal-Cookie-Key\r\n"
 		 "Access-Control-Max-Age: 600\r\n",
 		 route != NULL ? allow_of(route) : "");
 	buffer_init(&none);

@@ -318,6 +318,7 @@ class SiteTest(ClusterCase):
         self.assertEqual(answer.status, 204)
         self.assertEqual(answer.getheader("Access-Control-Allow-Origin"), "https://shop.example")
         self.assertIn("POST", answer.getheader("Access-Control-Allow-Methods") or "")
+        self.assertIn("Annal-Cookie-Key", answer.getheader("Access-Control-Allow-Headers") or "")
         connection.close()
 
 
