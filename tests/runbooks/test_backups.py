@@ -58,7 +58,6 @@ class BackupsTest(BackupsCase):
         self.path("db1", "/etc/annal/backup.env").write_text(
             f"ANNAL_URL={self.url(self.token('nightly', 'operate'))}\n"
         )
-        self.override("db1", "annal-backup", "EnvironmentFile=/etc/annal/backup.env")
         schedule.finish()
         self.assertEqual(len(list(self.path("db1", "/var/backups/annal").glob("*.annal"))), 3)
 
