@@ -109,7 +109,7 @@ spec:
             - { name: peer, containerPort: 7101 }
           # The memory bound of the default settings, plus some page cache (docs/reference/configuration.md).
           resources:
-            requests: { cpu: "1", memory: 5Gi }
+            requests: { cpu: "1", memory: 6Gi }
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: ["ALL"] }
