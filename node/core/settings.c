@@ -73,7 +73,7 @@ static const struct setting rows[] = {
 	       "OVERLOADED. A low limit on open files reduces it, because the node reserves up to "
 	       "256 files."),
 	TEXT("http", "http-listen", http_listen, NULL, "HOST:PORT", false,
-	     "An additional address that serves only /livez, /readyz and /metrics, for monitoring "
+	     "An additional address that serves only health checks and /metrics, for monitoring "
 	     "systems without access to the client port."),
 	TEXT("http", "http-hosts", http_hosts, NULL, "NAMES", false,
 	     "Comma-separated host names to accept in the HTTP Host header. IP addresses, "
