@@ -276,6 +276,7 @@ int access_new(struct access **access, struct node *node, const struct access_op
 	made->node = node;
 	made->options = *options;
 	STAILQ_INIT(&made->late);
+	TAILQ_INIT(&made->audit.provisionals);
 	made->workers = workers_new(LIMIT_LOGIN_THREADS, "annal-login");
 	uv_timer_init(node->loop, &made->tick);
 	uv_timer_start(&made->tick, on_tick, TICK_MS, TICK_MS);

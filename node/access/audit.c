@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/container_of.h"
 #include "base/hash.h"
 #include "base/json/write.h"
 #include "base/memory.h"
@@ -18,6 +19,14 @@
 #define WAITING_MAX 1000u /* entries that wait or are promised */
 #define BATCH_BYTES (256 * KIB)
 
+struct provisional {
+	char who[ACCOUNT_WHO_BYTES]; /* request->audited_who points here */
+	uint8_t id[UUID_BYTES];
+	uint64_t number;
+	struct buffer entry;
+	TAILQ_ENTRY(provisional) in_audit;
+};
+
 /* ---- one entry ---- */
 
 static void write_pair(struct buffer *json, const char *name, struct span text)
@@ -29,12 +38,11 @@ static void write_pair(struct buffer *json, const char *name, struct span text)
 }
 
 /* `json` holds members, each followed by ", ". `session` is NULL for an entry that the node makes itself. */
-static void add_entry(struct access *access, const struct session *session, const char *type,
-		      struct buffer *json, const char *who, const char *outcome)
+static void write_data(const struct access *access, const struct session *session,
+		       struct buffer *json, const char *who, const char *outcome,
+		       struct buffer *into)
 {
-	struct audit_window *audit = &access->audit;
-	struct buffer *into = &audit->entries, data;
-	uint8_t id[UUID_BYTES];
+	struct buffer data;
 	char end[64];
 
 	buffer_init(&data);
@@ -48,16 +56,35 @@ static void add_entry(struct access *access, const struct session *session, cons
 		snprintf(end, sizeof end, "\"node\": %" PRIu64 "}", access->node->settings.node_id);
 
 	buffer_append(&data, end, (size_t)size);
-	uuid7_generate(id);
-	mp_write_map(into, 3);
-	mp_put_bin(into, "id", span_of(id, sizeof id));
-	mp_put_string(into, "type", type);
 	mp_put_bin(into, "data", buffer_span(&data));
 	buffer_close(&data);
+}
+
+/* Starts an entry, which write_data completes. */
+static void write_head(const uint8_t id[UUID_BYTES], const char *type, struct buffer *into)
+{
+	mp_write_map(into, 3);
+	mp_put_bin(into, "id", span_of(id, UUID_BYTES));
+	mp_put_string(into, "type", type);
+}
+
+static void count_entry(struct audit_window *audit)
+{
 	audit->count++;
 	audit->noted++;
 	if (audit->wakes != NULL)
 		audit->wakes(audit->wakes_arg);
+}
+
+static void add_entry(struct access *access, const struct session *session, const char *type,
+		      struct buffer *json, const char *who, const char *outcome)
+{
+	uint8_t id[UUID_BYTES];
+
+	uuid7_generate(id);
+	write_head(id, type, &access->audit.entries);
+	write_data(access, session, json, who, outcome, &access->audit.entries);
+	count_entry(&access->audit);
 }
 
 /* ---- limits ---- */
@@ -185,31 +212,83 @@ static bool only_lacks_password(const struct request *request, struct span error
 	       mp_equals(mp_get(map, "argument"), "password");
 }
 
+static struct provisional *provisional_of(const struct request *request)
+{
+	return CONTAINER_OF(request->audited_who, struct provisional, who[0]);
+}
+
+static void write_request(const struct request *request, const char *outcome, struct span result,
+			  struct buffer *into)
+{
+	struct buffer json = {0};
+
+	audit_about_write(&json, request, result);
+	write_head(provisional_of(request)->id, request->method->name, into);
+	write_data(request->node->access, request->session, &json, request->audited_who, outcome,
+		   into);
+	buffer_close(&json);
+}
+
 static void on_told(struct request *request, const char *outcome, struct span response)
 {
 	struct access *access = request->node->access;
 	bool succeeded = strcmp(outcome, status_name(STATUS_OK)) == 0;
-	struct buffer json;
+	struct provisional *provisional = provisional_of(request);
 
 	ASSERT(access->audit.promised > 0);
 	access->audit.promised--;
 	if (succeeded || !only_lacks_password(request, response)) {
-		buffer_init(&json);
-		audit_about_write(&json, request, succeeded ? response : span_of(NULL, 0));
-		add_entry(access, request->session, request->method->name, &json,
-			  request->audited_who, outcome);
-		buffer_close(&json);
+		write_request(request, outcome, succeeded ? response : span_of(NULL, 0),
+			      &access->audit.entries);
+		count_entry(&access->audit);
 	}
-	memory_free(request->audited_who);
+	TAILQ_REMOVE(&access->audit.provisionals, provisional, in_audit);
+	buffer_close(&provisional->entry);
+	memory_free(provisional);
 	request->audited_who = NULL;
 }
 
 /* The name is copied, because the session can authenticate as someone else before the response. */
 void audit_request(struct request *request)
 {
-	request->audited_who = memory_copy_string(access_who(request->session));
-	request->node->access->audit.promised++;
+	if (request->audited_who != NULL)
+		return;
+	struct audit_window *audit = &request->node->access->audit;
+	struct provisional *provisional = memory_zeroed(1, sizeof *provisional);
+
+	snprintf(provisional->who, sizeof provisional->who, "%s", access_who(request->session));
+	uuid7_generate(provisional->id);
+	provisional->number = ++audit->begun;
+	TAILQ_INSERT_TAIL(&audit->provisionals, provisional, in_audit);
+	audit->promised++;
+	request->audited_who = provisional->who;
 	request->told = on_told;
+	write_request(request, "UNKNOWN", span_of(NULL, 0), &provisional->entry);
+	if (audit->wakes != NULL)
+		audit->wakes(audit->wakes_arg);
+}
+
+bool audit_is_unsaved(const struct request *request)
+{
+	const struct audit_window *audit = &request->node->access->audit;
+
+	return audit->wakes != NULL &&
+	       (request->audited_who == NULL || provisional_of(request)->number > audit->saved);
+}
+
+void audit_set_saved(struct access *access, uint64_t count)
+{
+	access->audit.saved = count;
+}
+
+void audit_write_provisionals(const struct access *access, struct buffer *into)
+{
+	const struct provisional *provisional;
+
+	TAILQ_FOREACH (provisional, &access->audit.provisionals, in_audit) {
+		mp_write_array(into, 1);
+		buffer_append_span(into, buffer_span(&provisional->entry));
+	}
 }
 
 void audit_follow(struct access *access, void (*wakes)(void *arg), void *arg)

@@ -6,7 +6,10 @@
  *
  * Entries wait here until accounts/audit_writer.c stores them in the stream `$audit`. An entry of an audited request is never dropped:
  * the request waits until there is room (node/accounts/admission.h). Rejections, which anyone can cause, are recorded up to a limit
- * per minute and counted beyond it. A login is recorded once per hour for each identity and address. Loop thread.
+ * per minute and counted beyond it. A login is recorded once per hour for each identity and address.
+ *
+ * Until its response, an audited request has a provisional entry with the outcome UNKNOWN, which is saved to disk before the request
+ * runs and is sent only after a restart. The final entry has the same event ID, so only one of the two is stored. Loop thread.
  */
 #ifndef NODE_AUDIT_H
 #define NODE_AUDIT_H
@@ -25,6 +28,9 @@ struct audit_window {
 	uint32_t promised;                        /* audited requests without a response */
 	uint64_t noted;                           /* entries since the start */
 	struct buffer entries; /* one map each: {id, type, data}, like the events of an append */
+	TAILQ_HEAD(, provisional) provisionals; /* one for each promised entry, oldest first */
+	uint64_t begun;                         /* provisional entries since the start */
+	uint64_t saved; /* how many of those the writer has saved, or has failed to save */
 	void (*wakes)(void *arg);
 	void *wakes_arg;
 };
@@ -41,8 +47,14 @@ void audit_limit(struct access *access, const struct session *session, const cha
 		 const char *limit, uint64_t value);
 /* Returns whether another audited request may start. */
 bool audit_has_room(const struct access *access);
-/* Arranges for the request to be recorded once its outcome is known. */
+/* Creates the request's provisional entry unless it has one, and records the request once its outcome is known. */
 void audit_request(struct request *request);
+/* Returns whether an audited request must still wait for the writer to save its provisional entry. */
+bool audit_is_unsaved(const struct request *request);
+/* Lets the requests of the first `count` provisional entries run. */
+void audit_set_saved(struct access *access, uint64_t count);
+/* Appends each provisional entry as its own array, because an append fails if only some of its IDs are already stored. */
+void audit_write_provisionals(const struct access *access, struct buffer *into);
 /* Records the number of omitted rejections when their minute is over. Call it periodically. */
 void audit_tick(struct access *access);
 /* Sets the function that is called when there is a new entry, or NULL. */

@@ -471,10 +471,21 @@ static bool refuse_forwarded(struct request *request)
 	return false;
 }
 
+static bool starts_full_backup(const struct arguments *arguments)
+{
+	struct mp_reader reader = arguments_reader(arguments, "offset");
+	uint64_t offset;
+
+	return !arguments_given(arguments, "after") &&
+	       (!mp_read_whole(&reader, &offset) || offset == 0);
+}
+
 /* Workers call group_put whenever they start, so only a reset is audited. */
 bool access_is_audited(const struct request *request)
 {
 	return (request->method->flags & METHOD_AUDITED) != 0 ||
+	       (request->method->handle == method_backup_read &&
+		starts_full_backup(&request->arguments)) ||
 	       (request->method->handle == method_group_put &&
 		is_true(&request->arguments, "reset"));
 }

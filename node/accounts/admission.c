@@ -23,7 +23,13 @@
 #define ASK_AGAIN_MS    500  /* a round without a response by then tries both ways */
 #define NO_LEADER_MS    1000 /* how long authentication and status requests wait for an election */
 
-enum obstacle { OBSTACLE_NONE, OBSTACLE_UNCONFIRMED, OBSTACLE_NEW_LEADER, OBSTACLE_AUDIT };
+enum obstacle {
+	OBSTACLE_NONE,
+	OBSTACLE_UNCONFIRMED,
+	OBSTACLE_NEW_LEADER,
+	OBSTACLE_AUDIT,
+	OBSTACLE_UNSAVED
+};
 
 struct parked {
 	struct request *request;
@@ -62,6 +68,12 @@ static void start_reviews(struct admission *admission)
 		uv_timer_start(&admission->review, on_review, REVIEW_MS, REVIEW_MS);
 }
 
+void admission_wake(struct admission *admission)
+{
+	if (!TAILQ_EMPTY(&admission->queue))
+		uv_timer_start(&admission->review, on_review, 0, REVIEW_MS);
+}
+
 static int64_t arrival_ms(const struct request *request)
 {
 	return request->begun_ns / 1000000;
@@ -81,8 +93,7 @@ static void on_round_done(struct waiter *waiter, bool reached)
 	admission->confirmed = admission->started;
 	if (admission->confirmed >= admission->first_leasing)
 		admission->lease_until_ms = admission->started_ms + admission->lease_ms;
-	if (!TAILQ_EMPTY(&admission->queue))
-		uv_timer_start(&admission->review, on_review, 0, REVIEW_MS);
+	admission_wake(admission);
 }
 
 static bool knows_position(const struct admission *admission)
@@ -170,10 +181,12 @@ static enum obstacle obstacle_of(struct admission *admission, const struct reque
 	if ((flags & METHOD_BEGINS) != 0 && replica_is_leader(node->replica) &&
 	    !replica_is_ready(node->replica))
 		return OBSTACLE_NEW_LEADER;
-	if (access_is_audited(request) && !audit_has_room(node->access) &&
-	    !session_is_peer(request->session) && !session_is_stranger(request->session))
+	if (!access_is_audited(request) || session_is_peer(request->session) ||
+	    session_is_stranger(request->session))
+		return OBSTACLE_NONE;
+	if (request->audited_who == NULL && !audit_has_room(node->access))
 		return OBSTACLE_AUDIT;
-	return OBSTACLE_NONE;
+	return audit_is_unsaved(request) ? OBSTACLE_UNSAVED : OBSTACLE_NONE;
 }
 
 /* ---- subscriptions ---- */
@@ -271,7 +284,7 @@ static void reject(struct admission *admission, struct request *request, enum ob
 	}
 }
 
-/* Runs at the deadline, or when the session has gone. A request that only waited behind others is answered TIMEOUT. */
+/* Runs at the deadline, or when the session has gone. A request that only waited behind others or for the disk is answered TIMEOUT. */
 static void on_request_ended(struct request *request)
 {
 	struct admission *admission = request->node->admission;
@@ -298,6 +311,12 @@ static void give_up(struct admission *admission, struct request *request)
 	admission->admitted(request);
 }
 
+/*
+ * Authorization creates the provisional entry, so a denied request causes no sync. It is repeated when the request is admitted.
+ *
+ * A pass has two marks for a session. After `saving`, later requests wait but create their entries, to share the sync. After
+ * `blocked` they create none, because they could use up the room that an earlier request needs.
+ */
 static void on_review(uv_timer_t *timer)
 {
 	struct admission *admission = CONTAINER_OF(timer, struct admission, review);
@@ -307,22 +326,31 @@ static void on_review(uv_timer_t *timer)
 	ask_again_if_due(admission, now_ms);
 	if (admission->renew_by_ms != 0)
 		renew_for_subscriptions(admission, now_ms);
-	admission->pass++;
+	uint64_t saving = ++admission->pass, blocked = ++admission->pass;
+
 	for (struct parked *parked = TAILQ_FIRST(&admission->queue); parked != NULL;
 	     parked = next) {
 		struct session_requests *requests = session_requests(parked->session);
 
 		next = TAILQ_NEXT(parked, entry);
 		parked->obstacle = obstacle_of(admission, parked->request, parked->round);
-		if (requests->blocked_in_pass == admission->pass)
+		if (requests->blocked_in_pass == blocked)
 			continue;
-		if (parked->obstacle == OBSTACLE_NONE)
+		if (parked->obstacle == OBSTACLE_UNSAVED && parked->request->audited_who == NULL &&
+		    access_refuses(parked->request))
+			request_release(unpark(admission, parked));
+		else if (parked->obstacle == OBSTACLE_UNSAVED)
+			requests->blocked_in_pass = saving;
+		else if (requests->blocked_in_pass == saving)
+			requests->blocked_in_pass =
+				parked->obstacle == OBSTACLE_NONE ? saving : blocked;
+		else if (parked->obstacle == OBSTACLE_NONE)
 			admission->admitted(unpark(admission, parked));
 		else if (parked->obstacle == OBSTACLE_UNCONFIRMED &&
 			 has_waited_enough(parked->request, now_ms))
 			give_up(admission, unpark(admission, parked));
 		else
-			requests->blocked_in_pass = admission->pass;
+			requests->blocked_in_pass = blocked;
 	}
 	if (TAILQ_EMPTY(&admission->queue) && admission->renew_by_ms == 0)
 		uv_timer_stop(timer);
@@ -351,6 +379,8 @@ bool admission_parks(struct admission *admission, struct request *request)
 	request->handler = parked;
 	request->ended = on_request_ended;
 	start_reviews(admission);
+	if (obstacle == OBSTACLE_UNSAVED)
+		admission_wake(admission);
 	return true;
 }
 

@@ -5,7 +5,7 @@
  *   the node has every account change acknowledged before it was requested. Authentication needs a confirmation requested after it
  *   arrived. Other requests rely on a lease that starts when a confirmation is requested and is renewed while requests arrive;
  * - the node leads but has not applied the entries of earlier terms, and the request writes;
- * - the request is audited, and too many audit entries wait to be stored;
+ * - the request is audited, and too many audit entries wait to be stored, or its provisional entry (audit.h) is not saved yet;
  * - an earlier request of its session is parked.
  *
  * A parked request fails at its deadline, or earlier if no confirmation can be expected. Authentication and the methods that
@@ -27,5 +27,7 @@ struct admission *admission_new(struct node *node, void (*admitted)(struct reque
 void admission_free(struct admission *admission);
 /* Returns true if the request was parked, which takes the reference. Its deadline must be on the wheel. */
 bool admission_parks(struct admission *admission, struct request *request);
+/* Reviews the parked requests in the next turn of the loop. */
+void admission_wake(struct admission *admission);
 
 #endif

@@ -41,6 +41,8 @@ static void on_saved(struct node_post *post)
 
 	kept->working = false;
 	buffer_close(&kept->file);
+	if (kept->done != NULL)
+		kept->done(kept);
 }
 
 static void set_contents(struct audit_spool *kept, struct span entries)
@@ -57,7 +59,7 @@ void audit_spool_save(struct audit_spool *kept, struct span entries)
 {
 	set_contents(kept, entries);
 	kept->working = true;
-	workers_submit(kept->node->workers, &kept->work);
+	workers_submit(kept->worker, &kept->work);
 }
 
 void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer *into)
@@ -67,6 +69,7 @@ void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer
 
 	*kept = (struct audit_spool){
 		.node = node, .work.run = save, .post.run = on_saved, .is_empty = true};
+	kept->worker = workers_new(1, "annal-audit");
 	write_path(node, path);
 	FILE *file = fopen(path, "re");
 
@@ -86,6 +89,12 @@ void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer
 			 "corrupt",
 			 "file=%s", path);
 	buffer_close(&read);
+}
+
+void audit_spool_stop(struct audit_spool *kept)
+{
+	kept->done = NULL;
+	workers_free(kept->worker);
 }
 
 void audit_spool_close(struct audit_spool *kept, struct span entries)

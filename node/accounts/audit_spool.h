@@ -1,7 +1,7 @@
 /*
- * Entries of the audit that no leader has taken for a while, in the file `audit` of the data folder
- * (docs/internals/file-formats.md): a node that is killed hands them over when it is started again. A worker writes the
- * file. Loop thread.
+ * Keeps provisional and uncommitted audit entries in the file `audit` of the data directory (docs/internals/file-formats.md), so
+ * that a node can send them after a restart. A dedicated thread writes the file, so that syncs and reads do not delay each
+ * other. Loop thread.
  */
 #ifndef NODE_ACCOUNTS_AUDIT_SPOOL_H
 #define NODE_ACCOUNTS_AUDIT_SPOOL_H
@@ -12,6 +12,8 @@
 /* Embedded in who keeps them, which outlives the workers and their posts. */
 struct audit_spool {
 	struct node *node;
+	struct workers *worker;
+	void (*done)(struct audit_spool *kept); /* a save has succeeded or failed; may be NULL */
 	struct work work;
 	struct node_post post;
 	struct buffer file; /* the worker's, while it works */
@@ -23,6 +25,8 @@ struct audit_spool {
 void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer *into);
 /* Keeps these bytes in place of what was kept; none: nothing more is to be kept. Not while `working`. */
 void audit_spool_save(struct audit_spool *kept, struct span entries);
+/* Joins the worker, and stops calling `done`. node_run_posts must follow. */
+void audit_spool_stop(struct audit_spool *kept);
 /* Writes the file a last time and waits for it. The worker must have ended. */
 void audit_spool_close(struct audit_spool *kept, struct span entries);
 

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/access/audit.h"
+#include "node/accounts/admission.h"
 #include "node/accounts/audit_spool.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
@@ -79,7 +80,9 @@ struct audit_writer {
 	bool has_warned; /* about the current series of failures */
 	struct audit_spool kept;
 	uint64_t taken,
-		kept_state; /* arrays that were stored; state_of() when the file was written */
+		kept_state;  /* arrays that were stored; state_of() when the file was written */
+	uint64_t kept_begun; /* audit_window.begun at that time */
+	int64_t kept_ms;
 };
 
 /* Receives a response: [1, msgid, error, result]. */
@@ -164,12 +167,20 @@ void audit_writer_flush(struct audit_writer *writer)
 		send_events(writer);
 }
 
-/* ---- on disk, while there is no leader ---- */
+/* ---- on disk ---- */
 
-/* Another number when something has come or was stored. */
+/* Returns a number that grows whenever the file's contents become outdated. */
 static uint64_t state_of(const struct audit_writer *writer)
 {
-	return writer->taken + audit_get(writer->node->access)->noted;
+	const struct audit_window *audit = audit_get(writer->node->access);
+	uint64_t ended = audit->begun - audit->promised;
+
+	return writer->taken + audit->noted + audit->begun + ended;
+}
+
+static bool must_save_now(const struct audit_writer *writer)
+{
+	return !writer->kept.working && writer->kept_begun < audit_get(writer->node->access)->begun;
 }
 
 static void write_unstored(const struct audit_writer *writer, struct buffer *into)
@@ -181,21 +192,37 @@ static void write_unstored(const struct audit_writer *writer, struct buffer *int
 	buffer_append_span(into, buffer_span(&writer->left));
 	while (entries.size > 0)
 		(void)audit_write_batch(access, &entries, into);
+	audit_write_provisionals(access, into);
 }
 
 static void keep(struct audit_writer *writer)
 {
-	bool waits = writer->events.size > 0 && clock_monotonic_ms() - writer->events_ms >= TICK_MS;
+	int64_t now_ms = clock_monotonic_ms();
+	bool waits = writer->events.size > 0 && now_ms - writer->events_ms >= TICK_MS;
+	bool is_old = !writer->kept.is_empty && now_ms - writer->kept_ms >= TICK_MS;
 	struct buffer all;
 
 	if (writer->kept.working || writer->kept_state == state_of(writer) ||
-	    (!waits && writer->kept.is_empty))
+	    !(waits || is_old || must_save_now(writer)))
 		return;
 	buffer_init(&all);
 	write_unstored(writer, &all);
 	writer->kept_state = state_of(writer);
+	writer->kept_begun = audit_get(writer->node->access)->begun;
+	writer->kept_ms = now_ms;
 	audit_spool_save(&writer->kept, buffer_span(&all));
 	buffer_close(&all);
+}
+
+/* Requests also run after a failed save, because a full disk must not prevent deletions or revocations. */
+static void on_saved(struct audit_spool *kept)
+{
+	struct audit_writer *writer = CONTAINER_OF(kept, struct audit_writer, kept);
+
+	audit_set_saved(writer->node->access, writer->kept_begun);
+	admission_wake(writer->node->admission);
+	if (must_save_now(writer))
+		keep(writer);
 }
 
 static void on_tick(uv_timer_t *timer)
@@ -212,7 +239,7 @@ static void on_entry(void *arg)
 {
 	struct audit_writer *writer = arg;
 
-	if (!writer->backs_off)
+	if (!writer->backs_off || must_save_now(writer))
 		uv_timer_start(&writer->tick, on_tick, 0, TICK_MS);
 }
 
@@ -232,6 +259,7 @@ struct audit_writer *audit_writer_new(struct node *node)
 	uv_timer_init(node->loop, &writer->tick);
 	uv_timer_start(&writer->tick, on_tick, TICK_MS, TICK_MS);
 	audit_spool_load(&writer->kept, node, &writer->left);
+	writer->kept.done = on_saved;
 	audit_follow(node->access, on_entry, writer);
 	return writer;
 }
@@ -251,6 +279,7 @@ void audit_writer_free(struct audit_writer *writer)
 		return;
 	audit_follow(writer->node->access, NULL, NULL);
 	session_free(writer->session);
+	audit_spool_stop(&writer->kept);
 	write_unstored(writer, &writer->unstored);
 	buffer_close(&writer->events);
 	buffer_close(&writer->left);

@@ -6,7 +6,7 @@
  *      └────── no leader, no answer in time: again, with the same ids ◄─────┘
  *
  * What a leader has not taken within a tick is kept on disk (audit_spool.h), as is anything left when the node stops.
- * Loop thread.
+ * Provisional entries are saved at once, because their requests wait for that. Loop thread.
  */
 #ifndef NODE_ACCOUNTS_AUDIT_WRITER_H
 #define NODE_ACCOUNTS_AUDIT_WRITER_H

@@ -91,12 +91,10 @@ static inline void close_world(struct world *world)
 	memory_free(world);
 }
 
-/* Waits for the workers before the writer's handle closes, as a stopping node does: one of them may be writing its file. */
+/* Runs the posts before the writer's handle closes, as a stopping node does. */
 static inline void stop_writer(struct world *world, struct audit_writer *writer)
 {
 	audit_writer_free(writer);
-	workers_free(world->whole.node.workers);
-	world->whole.node.workers = workers_new(1, "test");
 	whole_node_run_posts(&world->whole);
 	whole_node_turn(&world->whole);
 }

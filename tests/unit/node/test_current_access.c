@@ -3,6 +3,9 @@
 
 #include "base/tls/openssl.h"
 
+#include <limits.h>
+#include <sys/stat.h>
+
 #define APPEND "stream: 'Order-1', events: [{type: 'T', data: ''}]"
 
 struct fixture {
@@ -304,6 +307,102 @@ static void a_clean_stop_saves_the_entries_that_wait(void **state)
 	close_fixture(&fixture);
 }
 
+static void data_path(const struct fixture *fixture, const char *name, char path[PATH_MAX])
+{
+	snprintf(path, PATH_MAX, "%s/%s", fixture->world->whole.node.settings.data_dir, name);
+}
+
+/* Starts a writer that has nothing to send. */
+static struct audit_writer *start_idle_writer(struct fixture *fixture)
+{
+	struct buffer earlier = {0};
+
+	audit_take(fixture->world->whole.node.access, &earlier);
+	buffer_close(&earlier);
+	return audit_writer_new(&fixture->world->whole.node);
+}
+
+/* Restarts a writer with the file as it was when the first of two pipelined actions was proposed. */
+static void check_restart(bool has_committed)
+{
+	struct fixture fixture;
+	char file[PATH_MAX], copy[PATH_MAX];
+
+	open_fixture(&fixture, "grants: ['delete:*']");
+	struct world *world = fixture.world;
+
+	data_path(&fixture, "audit", file);
+	data_path(&fixture, "copy", copy);
+	call(world, fixture.admin, "append", "{" APPEND "}");
+	struct audit_writer *writer = start_idle_writer(&fixture);
+
+	send_message(fixture.client, "[0, 7, 'stream_delete', [{stream: 'Order-1'}]]");
+	send_message(fixture.client, "[0, 8, 'stream_tombstone', [{stream: 'Order-1'}]]");
+	for (int i = 0; i < 60000 && world->whole.proposals == NULL; i++, usleep(1000))
+		whole_node_turn(&world->whole);
+	assert_int_equal(link(file, copy), 0);
+	if (has_committed)
+		wait_for_stored_entries(world, 2);
+	stop_writer(world, writer);
+	assert_true(fake_client_settle(fixture.client, &world->whole));
+	assert_int_equal(rename(copy, file), 0);
+	writer = start_idle_writer(&fixture);
+	call(world, fixture.client, "stats", "{}"); /* its denial follows the saved entries */
+	wait_for_stored_entries(world, 3);
+	const char *audit = call(world, fixture.admin, "read_stream", "{stream: '$audit'}");
+
+	assert_says(audit, "stream_delete");
+	assert_says(audit, "stream_tombstone");
+	assert_says(audit, "ACCESS_DENIED");
+	assert_int_equal(has(audit, "\"Order-1\"}, \"outcome\": \"UNKNOWN\""), !has_committed);
+	stop_writer(world, writer);
+	close_fixture(&fixture);
+}
+
+static void an_action_has_exactly_one_entry_after_a_kill(void **state)
+{
+	(void)state;
+	check_restart(false);
+	check_restart(true);
+}
+
+static void a_failed_save_blocks_nothing_and_keeps_the_order(void **state)
+{
+	struct fixture fixture;
+	char obstacle[PATH_MAX];
+
+	(void)state;
+	open_fixture(&fixture, "grants: []");
+	data_path(&fixture, "audit.new", obstacle);
+	assert_int_equal(mkdir(obstacle, 0700), 0);
+	struct audit_writer *writer = start_idle_writer(&fixture);
+
+	call(fixture.world, fixture.admin, "append", "{" APPEND "}");
+	send_message(fixture.admin, "[0, 7, 'stream_tombstone', [{stream: 'Order-1'}]]");
+	assert_says(call(fixture.world, fixture.admin, "append", "{" APPEND "}"),
+		    "STREAM_TOMBSTONED");
+	stop_writer(fixture.world, writer);
+	assert_int_equal(rmdir(obstacle), 0);
+	close_fixture(&fixture);
+}
+
+static void a_denied_action_has_no_provisional_entry(void **state)
+{
+	struct fixture fixture;
+
+	(void)state;
+	open_fixture(&fixture, "grants: []");
+	struct audit_writer *writer = start_idle_writer(&fixture);
+	const struct audit_window *audit = audit_get(fixture.world->whole.node.access);
+	uint64_t begun = audit->begun;
+
+	assert_says(call(fixture.world, fixture.client, "stream_delete", "{stream: 'Order-1'}"),
+		    "ACCESS_DENIED");
+	assert_int_equal(audit->begun, begun);
+	stop_writer(fixture.world, writer);
+	close_fixture(&fixture);
+}
+
 /* Makes the node the first of so many voters. The others are unreachable, and no entry can be committed. */
 static void set_voters(struct world *world, uint32_t count)
 {
@@ -507,6 +606,9 @@ int main(void)
 		cmocka_unit_test(the_entry_of_an_erasure_names_it_and_its_stream),
 		cmocka_unit_test(audited_requests_wait_for_room_in_the_audit_log),
 		cmocka_unit_test(a_clean_stop_saves_the_entries_that_wait),
+		cmocka_unit_test(an_action_has_exactly_one_entry_after_a_kill),
+		cmocka_unit_test(a_failed_save_blocks_nothing_and_keeps_the_order),
+		cmocka_unit_test(a_denied_action_has_no_provisional_entry),
 		cmocka_unit_test(a_leader_confirms_its_accounts_only_with_a_majority),
 		cmocka_unit_test(a_subscription_reads_no_history_without_a_lease),
 		cmocka_unit_test(a_subscription_renews_the_lease_and_continues),
