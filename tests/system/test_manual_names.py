@@ -12,13 +12,13 @@ from cluster import ROOT, program
 PAGES = [Path(ROOT, "README.md"), Path(ROOT, "CONTRIBUTING.md"), *sorted(Path(ROOT, "docs").rglob("*.md"))]
 FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.M | re.S)
 # Names that belong to GLib, gRPC and Podman, and the manual's example of a typo.
-NOT_OURS = {"G_IO_IN", "RESOURCE_EXHAUSTED", "--ulimit", "ANNAL_INITIAL_MEMBER"}
+NOT_OURS = {"G_IO_IN", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "--ulimit", "ANNAL_INITIAL_MEMBER"}
 # KurrentDB's options, as its environment variables spell them.
 NOT_OURS |= {"NODE_IP", "NODE_PORT", "ADVERTISE_HOST_TO_CLIENT_AS", "ADVERTISE_NODE_PORT_TO_CLIENT_AS"}
 NOT_OURS |= {"CLUSTER_SIZE", "RUN_PROJECTIONS", "MEM_DB"}
 # Names of nginx, message-db, Marten, Linux and libraft.
 NOT_OURS |= {"client_body_timeout", "grpc_pass", "get_category_messages", "get_last_stream_message"}
-NOT_OURS |= {"mt_event_tag_student", "io_uring", "raft_recover"}
+NOT_OURS |= {"mt_event_tag_student", "io_submit", "io_uring", "raft_recover"}
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*")
 
 
@@ -27,10 +27,18 @@ def output(name, *arguments):
     return subprocess.run([program(name), *arguments], capture_output=True, text=True, check=True).stdout
 
 
+def without_comments(path):
+    """Returns a file's text without its C-style or whole-line # comments. String literals are kept."""
+    text = path.read_text("utf-8", errors="replace")
+    if path.suffix in (".c", ".h", ".ts"):
+        return re.sub(r"""((["'`])(?:\\.|[^\\\n])*?\2)|/\*.*?\*/|//[^\n]*""", r"\1 ", text, flags=re.S)
+    return re.sub(r"^[ \t]*#.*", "", text, flags=re.M)
+
+
 @functools.cache
 def sources(*patterns):
     paths = [path for pattern in patterns for path in Path(ROOT).glob(pattern) if path.is_file()]
-    return "\n".join(path.read_text("utf-8", errors="replace") for path in paths)
+    return "\n".join(without_comments(path) for path in paths)
 
 
 def spans(text):
