@@ -46,7 +46,7 @@ def groups(results: Mapping[str, Any]) -> str:
     stores = results["stores"]
     rows = [[line.title, *(group_cell(line, one, stores["annal"]) for one in stores.values())] for line in GROUP_LINES]
     compiling = max(one.get("jit_share", 0) for store in stores.values() for one in store.values())
-    text = f"{markdown_table(['Workload', *stores], rows)}\n\nA single run on commit {results['commit']}."
+    text = f"{markdown_table(['Workload', *stores], rows)}\n\nEach workload is measured once."
     if compiling >= 0.05:
         text += (
             f" Kafka's JVM spent up to {compiling:.0%} of its CPU time compiling, so a long-running cluster would be "
@@ -59,7 +59,7 @@ def grpc(results: Mapping[str, Any]) -> str:
     rows = [[f"{row['workload']}: {row['protocol']}", f"{row['of_native']:.2f}"] for row in results["rows"]]
     return (
         markdown_table(["Workload", "Throughput relative to the native protocol"], rows)
-        + f"\n\nMedians of {results['runs']} runs of {results['seconds']:g} s on commit {results['commit']}."
+        + f"\n\nMedians of {results['runs']} runs of {results['seconds']:g} s."
     )
 
 
@@ -67,6 +67,5 @@ def image(results: Mapping[str, Any]) -> str:
     process, start = (Summary(*results[name]).text("{:.2f}".format, " s") for name in ("process_s", "start_s"))
     return (
         f"The image has {count(results['bytes'] / 1e6)} MB. A new node accepts appends {process} after its process "
-        f"starts, and {start} after `podman start`.\nMedians of {results['runs']} runs on commit {results['commit']}, "
-        "with their range."
+        f"starts, and {start} after `podman start`.\nMedians of {results['runs']} runs, with their range."
     )

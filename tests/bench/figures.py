@@ -202,7 +202,7 @@ def boundaries_table(results: dict[str, Any]) -> str:
             rows.append([name, rate.text(count), latency.text("{:.2f}".format, " ms")])
     return (
         markdown_table(["Store", "Operations/s", "p50 latency of an enrollment"], rows)
-        + f"\n\nMedians of {len(results['rounds'])} runs on commit {results['commit']}, with their range."
+        + f"\n\nMedians of {len(results['rounds'])} runs, with their range."
     )
 
 

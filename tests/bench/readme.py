@@ -35,6 +35,8 @@ HEADLINES = {
     "read-all": "Sequential read from a follower",
     "failover": "Failover: leader killed to next acknowledged append",
 }
+# These have their own baseline, so their rates are not comparable with that of append-64.
+RATIO_ONLY = ("condition", "backup")
 EVENTS_IN_STREAM = 100
 
 
@@ -51,7 +53,7 @@ def line(name, text, runs):
     divisor, unit = (1000, " s") if name in SECONDS else (1, " ms")
     latencies = [summary(field, divisor).text(two_digits, unit) for field in ("p50_ms", "p99_ms")]
     latencies.append(two_digits(summary("max_ms", divisor).high) + unit)
-    return [title, "" if name in SECONDS else rate, *(latencies if samples else [""] * 3)]
+    return [title, "" if name in SECONDS or name in RATIO_ONLY else rate, *(latencies if samples else [""] * 3)]
 
 
 def runs_of(results, name):
@@ -77,7 +79,7 @@ def written(results):
 
 def provenance(results):
     return (
-        f"Medians of {len(results['rounds'])} runs on commit {results['commit']}, with their range. "
+        f"Medians of {len(results['rounds'])} runs, with their range. "
         "The maximum latency is the highest of all runs."
     )
 

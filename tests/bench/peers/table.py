@@ -179,7 +179,7 @@ def conditions(results: Results) -> str:
     if rows & {"read-all", "read-stream-1", "read-stream-16"}:
         more += f", {run['read_events']:,} events to read"
     text = (
-        f"Measured on commit {run['commit']} on {run['when']}, with {computer['processors']} CPUs "
+        f"Measured with {computer['processors']} CPUs "
         f"({computer['processor']}), {computer['memory_gib']} GiB, Linux {computer['kernel']} and "
         f"{computer['file_system']}; {run['seconds_per_row']} s per workload{more}."
     )
@@ -201,7 +201,7 @@ def markdown(results: Results) -> str:
         "A factor is the median of annal's advantage in each round: above 1, annal is better, and below 1 (in bold), "
         "the other store is better."
     )
-    parts = [conditions(results), legend]
+    parts = [f"Commit {results.run['commit']}, {results.run['when']}. {conditions(results)}", legend]
     if "annal" in results.stores and results.peers():
         parts.append(against_the_best(results))
     parts += ["The medians of all stores are:", medians(results)]
