@@ -2,7 +2,29 @@
 #include "node/leader/reject.h"
 
 #include "node/core/core.h"
+#include "node/leader/forward.h"
 #include "node/net/error_answer.h"
+#include "node/net/session.h"
+
+bool reject_is_misdirected(const struct request *request)
+{
+	if (request->forward)
+		return false;
+	const struct replica *replica = request->node->replica;
+	uint64_t epoch = forward_epoch_of(request), term = forward_term_of(request);
+
+	/* A sender that meant the leader of another term may have turned to a later one since. */
+	return !replica_is_leader(replica) || (term != 0 && term != replica_term(replica)) ||
+	       (epoch != 0 && session_refused_epoch(request->session) == epoch);
+}
+
+void reject_rest_of_epoch(struct request *request)
+{
+	uint64_t epoch = forward_epoch_of(request);
+
+	if (epoch != 0 && request->session != NULL)
+		session_set_refused_epoch(request->session, epoch);
+}
 
 void reject_no_leader(struct request *request)
 {

@@ -10,4 +10,9 @@ void reject_stopping(struct request *request);
 /* Responds with NOT_LEADER, and names the leader if it is known. */
 void reject_not_leader(struct request *request);
 
+/* Returns whether a request can be neither forwarded nor handled on this node. */
+bool reject_is_misdirected(const struct request *request);
+/* Makes the later requests of this one's epoch (route.h) misdirected, so that they cannot overtake it. */
+void reject_rest_of_epoch(struct request *request);
+
 #endif

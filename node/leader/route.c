@@ -82,41 +82,9 @@ static void router_check(const struct router *router)
 	ASSERT(router->target == NULL || !LIST_IS_LINKED(router->target, entry));
 }
 
-/* ---- turns and terms, on the side of the leader ---- */
-
-/* The sender meant the leader of another term, and may have turned to a later one since. */
-static bool is_of_another_term(const struct request *request)
-{
-	uint64_t term = forward_term_of(request);
-
-	return term != 0 && term != replica_term(request->node->replica);
-}
-
-static void remember_refusal(struct request *request)
-{
-	uint64_t epoch = forward_epoch_of(request);
-
-	if (epoch != 0 && request->session != NULL)
-		session_set_refused_epoch(request->session, epoch);
-}
-
-static bool is_epoch_refused(const struct request *request)
-{
-	uint64_t epoch = forward_epoch_of(request);
-
-	return epoch != 0 && session_refused_epoch(request->session) == epoch;
-}
-
-/* Returns whether a request can be neither forwarded nor handled on this node. */
-static bool is_misdirected(const struct request *request)
-{
-	return !request->forward && (!replica_is_leader(request->node->replica) ||
-				     is_epoch_refused(request) || is_of_another_term(request));
-}
-
 void route_answer_no_leader(struct request *request)
 {
-	remember_refusal(request);
+	reject_rest_of_epoch(request);
 	if (!request->answered)
 		reject_no_leader(request);
 }
@@ -539,7 +507,7 @@ static bool end_if_obsolete(struct route *route)
 {
 	struct request *request = route->request;
 
-	if (!request_answer_if_stale(request) && !is_misdirected(request))
+	if (!request_answer_if_stale(request) && !reject_is_misdirected(request))
 		return false;
 	unlink_route(route);
 	free_route(route);
@@ -775,8 +743,8 @@ void route_to_leader(struct request *request, void (*here)(struct request *reque
 	struct router *router = router_of(request);
 
 	router_check(router);
-	if (is_misdirected(request)) {
-		remember_refusal(request);
+	if (reject_is_misdirected(request)) {
+		reject_rest_of_epoch(request);
 		reject_not_leader(request);
 		request_release(request);
 	} else if (request->input_ended_ms != 0 && request_answer_if_stale(request)) {
@@ -800,7 +768,7 @@ void route_again(struct request *request, void (*here)(struct request *request))
 			back_off(router);
 		return;
 	}
-	remember_refusal(request);
+	reject_rest_of_epoch(request);
 	reject_not_leader(request);
 	request_release(request);
 }
