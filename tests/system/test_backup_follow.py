@@ -92,6 +92,25 @@ class NameTest(FollowCase):
             self.cluster.wait_writable()
             self.assertEqual(self.confirmations(), before)
 
+    def test_an_increment_that_a_full_backup_has_overtaken_is_deleted(self):
+        follower = self.follow(name="overtaken")
+        for _ in range(2):
+            self.add("Order-1")
+            self.catch_up(follower)
+        self.assertEqual(follower.stop(), 0)
+        obstacle = os.path.join(follower.directory, ".full.partial")
+        os.mkdir(obstacle)
+        options = ("--every", "1h", "--full-every", "100ms", "--keep", "1")
+        slow = Follower(follower.directory, self.cluster.url(), *options)
+        self.addCleanup(slow.kill)
+        self.until(lambda: "is up to date" in slow.said(), seconds=120)
+        head = self.add("Order-1")
+        os.rmdir(obstacle)
+        self.until(lambda: "deleted" in slow.said(), seconds=120)
+        self.assertEqual(slow.stop(), 0)  # takes the increment
+        self.assertEqual([position for position, _ in files(slow.directory)], [head])
+        self.assertEqual(verify(slow.directory)[0], 0)
+
     def test_a_node_keeps_the_sixteen_names_that_confirmed_last(self):
         confirm = {"after": 0, "cluster_id": self.call("hello")["cluster_id"], "confirm": True}
         names = [f"{number:064}" for number in range(17)]

@@ -93,6 +93,21 @@ static int add_file(struct follower *follower, const struct backup_header *heade
 	return rc == 0 ? backup_archive_sync(&follower->archive, error) : rc;
 }
 
+/* Both threads may prune at the same time. */
+static void prune(struct follower *follower)
+{
+	struct error error;
+	uint64_t removed = 0;
+
+	if (follower->options->keep > 0 &&
+	    backup_archive_prune(&follower->archive, follower->options->keep, &removed, &error) !=
+		    0)
+		tool_complain("backup: warning: cannot delete old backups: %s", error.message);
+	if (removed > 0)
+		tool_complain("backup: deleted %" PRIu64 " old %s (--keep %" PRIu64 ")", removed,
+			      removed == 1 ? "file" : "files", follower->options->keep);
+}
+
 /* ---- increments ---- */
 
 /* Confirms the goal if it was uploaded in time. */
@@ -145,6 +160,10 @@ static enum backup_outcome attempt_increment(void *arg, struct backup_source *so
 	if ((download.is_empty ? backup_archive_sync(archive, &source->error)
 			       : add_file(follower, &download.header, &source->error)) != 0)
 		return BACKUP_CANNOT_WRITE;
+	/* A full backup that has overtaken this increment may have pruned the rest of its chain already. */
+	if (!download.is_empty &&
+	    download.header.position <= backup_archive_end(archive).full_position)
+		prune(follower);
 	if (!source->is_current || end.needs_full) /* the latest writes cannot be restored yet */
 		return BACKUP_DONE;
 	return confirm(follower, backup_archive_end(archive).position);
@@ -210,20 +229,6 @@ static enum backup_outcome attempt_full(void *arg, struct backup_source *source)
 	tool_complain("backup: wrote a full backup up to position %" PRIu64 " (%" PRIu64 " bytes)",
 		      download.header.position, download.bytes);
 	return BACKUP_DONE;
-}
-
-static void prune(struct follower *follower)
-{
-	struct error error;
-	uint64_t removed = 0;
-
-	if (follower->options->keep > 0 &&
-	    backup_archive_prune(&follower->archive, follower->options->keep, &removed, &error) !=
-		    0)
-		tool_complain("backup: warning: cannot delete old backups: %s", error.message);
-	if (removed > 0)
-		tool_complain("backup: deleted %" PRIu64 " old %s (--keep %" PRIu64 ")", removed,
-			      removed == 1 ? "file" : "files", follower->options->keep);
 }
 
 static void *run_full(void *arg)
