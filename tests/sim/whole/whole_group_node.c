@@ -8,6 +8,7 @@
 #define BOOKMARK_BYTES_MAX 24u /* for the longest name of a stream */
 #define REASON_BYTES       40u
 #define JOURNAL_BYTES_MAX  (4 * MIB)
+#define STALLED_NS         (100 * OS_SECOND)
 
 /* ---- limits ---- */
 
@@ -26,6 +27,17 @@ struct groups *wrap_groups_new(struct node *node, groups_clock *read_clock)
 	return groups;
 }
 
+/*
+ * The model learns of entries only from the journal, and a scan alone writes no record. If a full table has stalled the drain, its
+ * last entries are saved, so that the model can check whether the table is really full.
+ */
+static void reveal_full_table(struct group *group)
+{
+	if (whole.ending && os.now > whole.calm_at + STALLED_NS && group->table != NULL &&
+	    group_is_full(group) && group->journal.saved_cursor < group->table->cursor)
+		group->journal.needs_snapshot = true;
+}
+
 WHOLE_WRAP(group_save);
 
 bool wrap_group_save(struct group *group)
@@ -38,6 +50,7 @@ bool wrap_group_save(struct group *group)
 			whole_groups[i].evicted_at = model.head;
 	if (group->journal.records >= whole.limits.snapshot_records)
 		group->journal.records = UINT32_MAX;
+	reveal_full_table(group);
 	return real_group_save(group);
 }
 
