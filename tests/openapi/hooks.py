@@ -1,5 +1,6 @@
 """Schemathesis hooks that keep generated requests inside the test's own node and directory, and stricter checks."""
 
+import codecs
 import itertools
 import math
 import os
@@ -46,6 +47,8 @@ RULES_BEYOND_SCHEMA = {
 def before_call(_context, case, _options):
     """A node would connect to any address and write to any path that it is given, and wait for up to an hour."""
     body = case.body
+    if isinstance(body, bytes) and body and not body.removeprefix(codecs.BOM_UTF8).strip(b" \t\r\n"):
+        case.body = body + b"x"  # Random bytes are meant to be invalid, but a blank body is valid.
     if not isinstance(body, dict):
         return
     for key, own in (("peer_address", "OWN_PEER_ADDRESS"), ("client_address", "OWN_CLIENT_ADDRESS")):

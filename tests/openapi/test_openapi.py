@@ -52,6 +52,14 @@ class OpenApiTest(unittest.TestCase):
                 status, body = post(self.node.address, method, params)
                 self.assertEqual((status, mismatches(method, status, body)), (200, []), body)
 
+    def test_a_blank_body_has_no_parameters(self):
+        self.start_node()
+        for body, status in ((b"", 200), (b" \t\r\n", 200), (b"\xef\xbb\xbf\n", 200), (b"\tx", 400), (b"\f", 400)):
+            connection = http.client.HTTPConnection(*host_and_port(self.node.address), timeout=60)
+            self.addCleanup(connection.close)
+            connection.request("POST", "/v1/ping", body, {"Content-Type": "application/json"})
+            self.assertEqual(connection.getresponse().status, status, body)
+
     def test_each_method_requires_its_grant(self):
         self.start_node(secure=True)
         context = ssl.create_default_context(cafile=self.cluster.key)
