@@ -5,6 +5,7 @@ import pickle
 import shutil
 from dataclasses import dataclass
 
+import accounts
 import erasures
 import markers
 from annal_rpc import STREAM
@@ -62,14 +63,19 @@ def export_erasures(session):
     return session.erasure_lists[-1]
 
 
+def newer_backup(session):
+    """Returns the path of a new backup, and the number of erasures in it."""
+    backup = back_up(session)
+    return backup.path, backup.erasure_count
+
+
 def choose_erasures(session):
     """Returns the path to pass as --erasures, or None, and the number of erasures that it knows."""
     kind = session.random.choice(("list", "list", "list", "old list", "backup", "none"))
     if kind == "none":
         return None, 0
     if kind == "backup":
-        newer = back_up(session)
-        return newer.path, newer.erasure_count
+        return newer_backup(session)
     if kind == "old list" and session.erasure_lists:
         return session.random.choice(session.erasure_lists)
     return export_erasures(session)
@@ -93,6 +99,8 @@ def check_cut_list(session, node, backup, path):
 def start_restored(session, backup, path, count):
     """Replaces the session's cluster and model with those that a restore yields."""
     later = session.state.erasures[backup.erasure_count : count]
+    # A newer backup knows the later account changes. A list of erasures does not.
+    newest = pickle.loads(next((one for one in session.backups if one.path == path), backup).state)
     # A restored cluster may have collected the records whose hashes would prove its history. A mismatch still fails.
     trust = ("--trust-erasures",) if backup.cluster != session.bed.cluster.folder else ()
     session.bed = bed = Testbed(session.directory, session.bed.library, 1, session.bed.offsets_s[0])
@@ -110,7 +118,10 @@ def start_restored(session, backup, path, count):
     bed.start([node])
     added = bed.result(node, "read_all", system=True, consistency="linearizable", **{"from": backup.position + 1})
     records = [record for record in added["events"] if not record[STREAM].startswith("$truncated-")]
-    erasures.restore(session.state, later, backup.time, records)
+    changed = accounts.changed_streams(session.state, newest)
+    erasure_count = sum(record[STREAM] == "$erasures" for record in records)
+    erasures.restore(session.state, later, backup.time, records[:erasure_count])
+    accounts.restore(session.state, newest, changed, records[erasure_count:])
     session.search(node, node.data, is_complete=True, found=found)
     session.await_expiry()
     session.tick()

@@ -412,26 +412,26 @@ def expire(state, record, now):
 
 def user_put(state, params, outcome):
     state.users[params["user"]] = {"user": params["user"], "grants": params["grants"], "updated": outcome.time()}
-    return {"log_position": state.next_position()}
+    return {"log_position": state.change_account(f"$user-{params['user']}")}
 
 
 def user_delete(state, params, _outcome):
     if state.users.pop(params["user"], None) is None:
         raise Rejected("NOT_FOUND", what="user")
-    return {"log_position": state.next_position()}
+    return {"log_position": state.change_account(f"$user-{params['user']}")}
 
 
 def token_make(state, params, outcome):
     if params["token"] in state.tokens:
         raise Rejected("INVALID_ARGUMENT")
     state.tokens[params["token"]] = {**params, "expires": None, "updated": outcome.time()}
-    return {"log_position": state.next_position()}
+    return {"log_position": state.change_account(f"$token-{params['token']}")}
 
 
 def token_revoke(state, params, _outcome):
     if state.tokens.pop(params["token"], None) is None:
         raise Rejected("NOT_FOUND", what="token")
-    return {"log_position": state.next_position()}
+    return {"log_position": state.change_account(f"$token-{params['token']}")}
 
 
 # ---- any write ----

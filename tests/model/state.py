@@ -116,6 +116,7 @@ class State:
         self.claims = {}  # consumer: Claim
         self.users = {}
         self.tokens = {}
+        self.account_changes = {}  # the stream of a user or token: the position of its last record
         self.requests = {}  # id: Request, for the methods other than append that take an id
         self.notices = []  # Notice: what a subscription with `life` is told
         self.erasures = []
@@ -123,6 +124,10 @@ class State:
 
     def next_position(self):
         self.head += 1
+        return self.head
+
+    def change_account(self, stream):
+        self.account_changes[stream] = self.next_position()
         return self.head
 
     def stream(self, name):

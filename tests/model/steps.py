@@ -347,6 +347,16 @@ def restore_twice(session):
     restores.restore(session, backup, restores.export_erasures(session))
 
 
+def later_accounts(session):
+    """Changes users and tokens before and after a backup, and restores it with the history of a newer one."""
+    for _ in range(8):
+        session.write(*session.draw.login_change())
+    backup = restores.back_up(session)
+    for _ in range(6):
+        session.write(*session.draw.login_change())
+    restores.restore(session, backup, restores.newer_backup(session))
+
+
 def repeated_erasures(session):
     """Erases events by tag and then by stream, while the nodes are still removing the earlier erasures."""
     draw, names = session.draw, [new_stream(session) for _ in range(6)]
@@ -430,7 +440,7 @@ def slow_collector(session):
 WEIGHTS = {
     random_writes: 14, jump_clock: 5, collect_garbage: 4, scrub: 2, restart: 3, crash: 1.5, transfer: 1, absence: 3,
     replace: 1.5, burst: 1, restores.back_up: 2, restores.restore: 2, late_erasure: 1.5, repeated_erasures: 0.5,
-    interrupted_scrub: 1, kill_in_flight: 2, restore_twice: 0.5, idle_collection: 0.5,
+    interrupted_scrub: 1, kill_in_flight: 2, restore_twice: 0.5, idle_collection: 0.5, later_accounts: 0.5,
 }  # fmt: skip
 # These write tens of thousands of events.
 HEAVY_WEIGHTS = {busy_reads: 0.3, long_catch_up: 0.3, catch_up_under_erasures: 0.2, slow_collector: 0.3}
