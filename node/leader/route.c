@@ -134,17 +134,22 @@ static struct request *free_route(struct route *route)
 	return request;
 }
 
-/* The deadline of a request has come, or its session has gone. If it was sent, its answer is still waited for. */
+static void end_queued(struct route *route)
+{
+	unlink_route(route);
+	struct request *request = free_route(route);
+
+	route_answer_no_leader(request);
+	request_release(request);
+}
+
+/* The request has timed out, or its session has closed. If it was forwarded, the route still waits for the response. */
 static void on_request_ended(struct request *request)
 {
 	struct route *route = request->handler;
 
-	if (route->current != NULL)
-		return;
-	unlink_route(route);
-	free_route(route);
-	route_answer_no_leader(request);
-	request_release(request);
+	if (route->current == NULL)
+		end_queued(route);
 }
 
 static struct route *new_route(struct router *router, struct request *request,
@@ -509,10 +514,7 @@ static bool end_if_obsolete(struct route *route)
 
 	if (!request_answer_if_stale(request) && !reject_is_misdirected(request))
 		return false;
-	unlink_route(route);
-	free_route(route);
-	route_answer_no_leader(request);
-	request_release(request);
+	end_queued(route);
 	return true;
 }
 

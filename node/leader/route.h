@@ -43,8 +43,8 @@ void router_free(struct router *router);
 void router_changed(struct router *router);
 
 /*
- * Has the request handled by the leader. `here` is called, now or later, when this node leads, and gets the
- * caller's reference. A request with `forward: false` is handled here, or answered NOT_LEADER.
+ * Passes the request to the leader. If that is this node, `here` is called with the caller's reference, now or later: a new
+ * leader queues writes until it has applied its log. Other nodes reject a request with `forward: false` as NOT_LEADER.
  */
 void route_to_leader(struct request *request, void (*here)(struct request *request));
 /*
