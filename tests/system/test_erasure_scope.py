@@ -134,6 +134,20 @@ class ScopeTest(BackupCase):
         self.export("list")
         self.assertEqual(self.restore("old", "list", [*map(secret, named)]), [secret(stream) for stream in kept])
 
+    def test_a_narrower_query_lists_the_remaining_unverified_snapshots(self) -> None:
+        streams = [f"Cut-{number:03}" for number in range(101)]
+        for stream in streams:
+            self.fill(stream, tags=[TAG])
+            self.call("stream_truncate", stream=stream, before=3)
+        self.collect_garbage()
+
+        done = self.tool("erase", "--tag", TAG, "--yes", "--output", "json")
+        first = json.loads(done.stdout)
+        self.assertEqual((first["unverified_snapshots"], first["more_unverified"]), (streams[:100], True))
+        self.assertIn("--dry-run and --prefix", done.stderr)
+        rest = json.loads(self.tool("erase", "--tag", TAG, "--prefix", "Cut-1", "--dry-run", "--output", "json").stdout)
+        self.assertEqual((rest["unverified_snapshots"], rest["more_unverified"]), (streams[100:], False))
+
     def test_snapshots_that_may_include_collected_events_are_named(self) -> None:
         named = {stream: self.fill(stream, tags=[TAG]) for stream in ("Cut-1", "Cut-2", "Whole-1", "Emptied-1")}
         self.call("append", stream="Cut-2", events=[event(tags=[TAG])])  # it leads only to later snapshots

@@ -269,7 +269,9 @@ static void warn_of_snapshots(const struct sum *sum)
 		      "that were garbage-collected, and are not erased. The streams are listed as "
 		      "unverified_snapshots%s. Check each one with annal snapshot get STREAM, and "
 		      "erase its snapshots with annal erase STREAM --versions 1",
-		      sum->more_unverified ? ", but the list is incomplete" : "");
+		      sum->more_unverified ? ", but the list is incomplete; to see the others, "
+					     "add --dry-run and --prefix to a query"
+					   : "");
 }
 
 static void print(struct tool *tool, struct sum *sum, bool dry_run)
