@@ -81,6 +81,36 @@ class WithoutIdTest(ImportCase):
             self.refuse(lines_of(*lines), "already contains some of")
         self.assertEqual(self.types(stream), "A B C")
 
+    def test_an_edit_late_in_a_large_file_doubles_nothing(self) -> None:
+        forms = {
+            "lines": lambda events: lines_of(*events),
+            "compressed array": lambda events: gzip.compress(json.dumps(events).encode("utf-16"), 1),
+        }
+        for name, encode in forms.items():
+            with self.subTest(name):
+                _, start = self.events(*["Large"] * 36, data="x" * 2**19)
+                stream, (first, second, added) = self.events("A", "B", "C")
+                self.take(encode([*start, first, second]))
+                self.refuse(encode([*start, first, added, second]), "already contains some of")
+                grown = self.take(encode([*start, first, second, added]))
+                self.assertEqual((grown["already_there"], grown["new"]), (38, 1))
+                self.assertEqual(self.types(stream), "A B C")
+
+    def test_a_large_file_with_a_late_bad_version_resumes_with_skip_bad(self) -> None:
+        _, start = self.events(*["Large"] * 36, data="x" * 2**19)
+        stream, events = self.events("A", "B", "C")
+        rest = [{**event, "version": version} for event, version in zip(events, (1, 1, 2))]
+        self.take(lines_of(*start[:2]))
+        self.bad(REFUSED, ":38: ", "import", "--skip-bad", self.file(lines_of(*start, *rest)))
+        self.assertEqual(self.types(stream), "A C")
+
+    def test_a_large_pipe_that_starts_with_stored_events_gives_a_warning(self) -> None:
+        _, events = self.events(*["Large"] * 36, data="x" * 2**19)
+        self.assertNotIn("warning", self.good("import", "-", stdin=lines_of(*events)).err)
+        again = self.good("import", "-", stdin=lines_of(*events))
+        self.assertIn("import from a file to check all of it", again.err)
+        self.assertEqual(again.json()["already_there"], 36)
+
     def test_a_bad_line_that_is_taken_out_changes_nothing(self) -> None:
         stream, events = self.events("A", "B", "C")
         with_bad = lines_of(events[0]) + b"bad line\n" + lines_of(*events[1:])

@@ -182,7 +182,6 @@ static struct import *new_import(struct tool *tool, const struct import_argument
 	map_init(&import->append.streams);
 	map_init(&import->renumbered);
 	import->begin_ns = clock_monotonic_ns();
-	import->acknowledged_ns = import->begin_ns;
 	import->progress_ms = import->begin_ns / 1000000;
 	tool_order_init(&import->order);
 	import->fields = arguments->fields;
@@ -263,6 +262,7 @@ static void import_source(struct import *import)
 	import->bad = import->outcome == TOOL_DONE ? 0 : import->look.bad_events;
 	if (import->outcome != TOOL_DONE)
 		return;
+	import->acknowledged_ns = clock_monotonic_ns();
 	read_lines(import);
 	if (import->outcome == TOOL_DONE && import->bad > 0)
 		import->outcome = TOOL_REFUSED;

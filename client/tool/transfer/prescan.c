@@ -2,9 +2,11 @@
 
 #include "base/bytes.h"
 #include "base/checksum.h"
+#include "base/clock.h"
 #include "base/limits.h"
 #include "base/map.h"
 #include "base/memory.h"
+#include "client/tool/shared/progress.h"
 #include "client/tool/transfer/order.h"
 #include "client/tool/transfer/probe.h"
 #include <errno.h>
@@ -31,13 +33,16 @@ struct looking {
 	struct tool_probe probes[PROBES];
 	uint32_t probes_count;
 	bool any_without_id, any_there;
+	bool checks_edits_only; /* other errors are reported when the import reaches them */
 	struct annal_error failure;
+	int64_t progress_ms; /* when progress is shown next */
 };
 
 #define NEW UINT64_MAX /* the later events of the stream are not stored yet */
 
 static int tell(struct looking *looking, uint64_t line, const char *message)
 {
+	tool_progress_clear();
 	tool_complain("%s:%" PRIu64 ": %s", looking->look->source->name, line, message);
 	looking->look->bad_events++;
 	return -EINVAL;
@@ -113,6 +118,7 @@ static int end_probes(struct looking *looking)
 	     !tool_probe_none(client, looking->probes, looking->probes_count)))
 		tool_probe_all(client, looking->probes, looking->probes_count, &looking->failure);
 	if (looking->failure.code != ANNAL_OK) {
+		tool_progress_clear();
 		tool_complain("import: %s: %s; nothing was stored",
 			      annal_code_name(looking->failure.code), looking->failure.message);
 		return -EIO;
@@ -213,9 +219,21 @@ static int look_at(struct looking *looking, struct span text, struct buffer *byt
 		if (status != 0)
 			return status < 0 ? status : 0;
 	}
-	if (tool_order_check(&looking->order, &line, stream, &error) != 0)
+	if (tool_order_check(&looking->order, &line, stream, &error) != 0 &&
+	    !looking->checks_edits_only)
 		return tell(looking, look->source->line, error.message);
 	return line.has_id ? 0 : look_at_missing_id(looking, &line, text, bytes->data);
+}
+
+static void show_progress(struct looking *looking)
+{
+	const struct tool_source *source = looking->look->source;
+	int64_t now_ms = clock_monotonic_ms();
+
+	if (source->bytes_all == 0 || now_ms < looking->progress_ms)
+		return;
+	looking->progress_ms = now_ms + tool_progress_ms();
+	tool_progress_show("import: checking", source->bytes_read, source->bytes_all, "byte");
 }
 
 static int look_at_all(struct looking *looking)
@@ -226,11 +244,16 @@ static int look_at_all(struct looking *looking)
 	int status = 0, more = 1;
 
 	buffer_init(&bytes);
-	while (status == 0 && !tool_interrupted &&
-	       (more = tool_source_next(looking->look->source, &text, &error)) == 1)
+	while (status == 0 && !tool_interrupted) {
+		show_progress(looking);
+		more = tool_source_next(looking->look->source, &text, &error);
+		if (more != 1 || tool_interrupted) /* an interruption can cut the last event off */
+			break;
 		if (text.size > 0)
 			status = look_at(looking, text, &bytes);
-	if (more < 0) {
+	}
+	tool_progress_clear();
+	if (more < 0 && !tool_interrupted && !looking->checks_edits_only) {
 		tool_complain("import: %s", error.message);
 		status = more;
 	}
@@ -240,18 +263,41 @@ static int look_at_all(struct looking *looking)
 	return status;
 }
 
+/* The input starts with stored events that have no IDs, so an edit in the rest of it could store events twice. */
+static int look_at_rest(struct looking *looking)
+{
+	struct tool_source *source = looking->look->source;
+
+	looking->checks_edits_only = looking->look->skip_bad;
+	if (tool_source_look_to_end(source))
+		return look_at_all(looking);
+	tool_complain("import: warning: %s starts with events without IDs that are already stored. "
+		      "It is a pipe, so an edit after line %" PRIu64 " is not detected and can "
+		      "store events twice; import from a file to check all of it",
+		      source->name, source->line);
+	return 0;
+}
+
 enum tool_exit tool_prescan_run(struct tool_prescan *look)
 {
 	struct looking *looking = memory_zeroed(1, sizeof *looking);
+	struct error error;
 
 	looking->look = look;
+	looking->progress_ms = clock_monotonic_ms() + tool_progress_ms();
 	tool_order_init(&looking->order);
 	map_init(&looking->ids);
 	map_init(&looking->found);
 	tool_source_look(look->source);
 	int status = look_at_all(looking);
 
-	(void)tool_source_begin_again(look->source);
+	if (status == 0 && looking->any_there && !tool_interrupted &&
+	    !tool_source_is_at_end(look->source))
+		status = look_at_rest(looking);
+	if (tool_source_begin_again(look->source, &error) != 0) {
+		tool_complain("import: %s", error.message);
+		status = -EIO;
+	}
 	enum tool_exit outcome = status == 0 ? TOOL_DONE
 				 : looking->failure.code != ANNAL_OK
 					 ? tool_exit_for(looking->failure.code)

@@ -1,7 +1,6 @@
 /*
- * The first look at a file that is to be imported, before anything is stored. It reads the whole file, or its first 16 MiB,
- * and stops at a line that is no event, at versions in a wrong order, and at an id that several events have. So a mistake can
- * be mended, and the file imported as a whole.
+ * Validates the input of an import before anything is stored. It stops at an invalid event, at versions in the wrong order and
+ * at a reused ID. It reads the first 16 MiB, and the whole of a regular file if those include stored events without IDs.
  *
  * An event without an id gets one that depends on its content and on its place among such events of its stream (line.h). So
  * the same file meets its events again, and a file that was cut short, or has grown, goes on behind them. If only some events

@@ -177,22 +177,13 @@ static int find_form(struct tool_source *source, struct error *error)
 	return 0;
 }
 
-int tool_source_open(struct tool_source *source, const char *path, struct error *error)
+/* Reads the start of the input, and detects its compression, encoding and form. */
+static int read_head(struct tool_source *source, struct error *error)
 {
 	struct stat stat;
 	int status = 1;
 
-	*source = (struct tool_source){.name = path, .fd = STDIN_FILENO};
-	buffer_init(&source->raw);
-	buffer_init(&source->packed);
-	buffer_init(&source->text);
 	buffer_reserve(&source->text, 1); /* so that text.data is never NULL */
-	if (strcmp(path, "-") == 0)
-		source->name = "stdin";
-	else
-		source->fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (source->fd < 0)
-		return error_set_errno(error, errno, "cannot open %s", path);
 	if (fstat(source->fd, &stat) == 0 && S_ISREG(stat.st_mode))
 		source->bytes_all = (uint64_t)stat.st_size;
 	while (status == 1 && source->raw.size < TOOL_DECOMPRESS_MAGIC_BYTES)
@@ -204,14 +195,31 @@ int tool_source_open(struct tool_source *source, const char *path, struct error 
 	return status == 0 ? find_form(source, error) : status;
 }
 
-void tool_source_close(struct tool_source *source)
+int tool_source_open(struct tool_source *source, const char *path, struct error *error)
 {
-	if (source->fd > STDERR_FILENO)
-		close(source->fd);
+	*source = (struct tool_source){.name = path, .fd = STDIN_FILENO};
+	if (strcmp(path, "-") == 0)
+		source->name = "stdin";
+	else
+		source->fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (source->fd < 0)
+		return error_set_errno(error, errno, "cannot open %s", path);
+	return read_head(source, error);
+}
+
+static void close_buffers(struct tool_source *source)
+{
 	tool_decompress_close(&source->unpack);
 	buffer_close(&source->raw);
 	buffer_close(&source->packed);
 	buffer_close(&source->text);
+}
+
+void tool_source_close(struct tool_source *source)
+{
+	if (source->fd > STDERR_FILENO)
+		close(source->fd);
+	close_buffers(source);
 }
 
 void tool_source_look(struct tool_source *source)
@@ -220,15 +228,43 @@ void tool_source_look(struct tool_source *source)
 	source->looking = true;
 }
 
-bool tool_source_begin_again(struct tool_source *source)
+bool tool_source_is_at_end(const struct tool_source *source)
 {
-	bool whole = source->end && source->taken == source->text.size;
+	return source->end && source->raw.size == 0 && !source->unpack.more &&
+	       source->taken == source->text.size;
+}
 
-	ASSERT(source->looking);
+bool tool_source_look_to_end(struct tool_source *source)
+{
+	if (source->bytes_all == 0)
+		return false;
+	source->looking = false;
+	return true;
+}
+
+/* The seek is relative, because stdin can be a file that was already partly read. */
+static int read_again(struct tool_source *source, struct error *error)
+{
+	const volatile sig_atomic_t *interrupted = source->interrupted;
+
+	if (lseek(source->fd, -(off_t)source->bytes_read, SEEK_CUR) < 0)
+		return error_set_errno(error, errno, "cannot read %s again", source->name);
+	close_buffers(source);
+	*source = (struct tool_source){.name = source->name, .fd = source->fd};
+	int status = read_head(source, error);
+
+	source->interrupted = interrupted;
+	return status;
+}
+
+int tool_source_begin_again(struct tool_source *source, struct error *error)
+{
+	if (!source->looking)
+		return read_again(source, error);
 	source->looking = source->silent = source->in_array = false;
 	source->taken = source->searched = 0;
 	source->line = source->lines_taken = 0;
-	return whole;
+	return 0;
 }
 
 /* Whether looking ends here, because enough text is kept. */

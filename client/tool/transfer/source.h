@@ -51,9 +51,13 @@ void tool_source_close(struct tool_source *source);
  * message that names the file, and the line. */
 int tool_source_next(struct tool_source *source, struct span *text, struct error *error);
 
-/* Until tool_source_begin_again() what is handed out is kept, and so the end comes after some 16 MiB, or when stdin
- * is silent for a second. True afterwards: that was the whole file. */
+bool tool_source_is_at_end(const struct tool_source *source);
+
+/* Starts a first pass, whose text stays in memory. The pass ends after about 16 MiB, or when a pipe pauses for a second. */
 void tool_source_look(struct tool_source *source);
-bool tool_source_begin_again(struct tool_source *source);
+/* Lets the first pass continue to the end of a regular file. Returns false for a pipe, which cannot be read twice. */
+bool tool_source_look_to_end(struct tool_source *source);
+/* Returns to the first event after the first pass. Returns 0, or a negative code with a message. */
+int tool_source_begin_again(struct tool_source *source, struct error *error);
 
 #endif
