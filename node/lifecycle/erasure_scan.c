@@ -19,6 +19,12 @@ static bool selects(const struct query *query, struct query_item item, struct sp
 	return stream.data[0] != '$' && query_item_matches(query, &item, &any_event);
 }
 
+/* Returns the start of the names that are in the category and have the prefix. */
+static struct span narrower(struct span category, struct span prefix)
+{
+	return span_begins_with(prefix, category) ? prefix : category;
+}
+
 /* Visits the next page of streams that begin with `start`. Leaves scan->after empty after the last page. */
 static int visit_page(struct erasure_scan *scan, struct store *store, struct span start,
 		      erasure_visit *visit, void *arg, struct error *error)
@@ -65,7 +71,7 @@ int erasure_scan_step(struct erasure_scan *scan, struct store *store, erasure_vi
 	if (scan->whole_streams && !is_whole(item))
 		scan->name = item->count[part];
 	else if (part != QUERY_STREAMS)
-		rc = visit_page(scan, store, name, visit, arg, error);
+		rc = visit_page(scan, store, narrower(name, item->prefix), visit, arg, error);
 	else if (selects(scan->query, *item, name))
 		rc = visit(arg, store, name, is_whole(item), error);
 	if (scan->after.size == 0 && ++scan->name >= item->count[part]) {

@@ -144,9 +144,10 @@ class ScopeTest(BackupCase):
         done = self.tool("erase", "--tag", TAG, "--yes", "--output", "json")
         first = json.loads(done.stdout)
         self.assertEqual((first["unverified_snapshots"], first["more_unverified"]), (streams[:100], True))
-        self.assertIn("--dry-run and --prefix", done.stderr)
-        rest = json.loads(self.tool("erase", "--tag", TAG, "--prefix", "Cut-1", "--dry-run", "--output", "json").stdout)
-        self.assertEqual((rest["unverified_snapshots"], rest["more_unverified"]), (streams[100:], False))
+        self.assertIn("narrower prefixes", done.stderr)
+        for narrower in (["--prefix", "Cut-1"], ["--category", "Cut", "--prefix", "Cut-1"]):
+            rest = json.loads(self.tool("erase", "--tag", TAG, *narrower, "--yes", "--output", "json").stdout)
+            self.assertEqual((rest["unverified_snapshots"], rest["more_unverified"]), (streams[100:], False))
 
     def test_snapshots_that_may_include_collected_events_are_named(self) -> None:
         named = {stream: self.fill(stream, tags=[TAG]) for stream in ("Cut-1", "Cut-2", "Whole-1", "Emptied-1")}

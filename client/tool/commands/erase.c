@@ -269,8 +269,8 @@ static void warn_of_snapshots(const struct sum *sum)
 		      "that were garbage-collected, and are not erased. The streams are listed as "
 		      "unverified_snapshots%s. Check each one with annal snapshot get STREAM, and "
 		      "erase its snapshots with annal erase STREAM --versions 1",
-		      sum->more_unverified ? ", but the list is incomplete; to see the others, "
-					     "add --dry-run and --prefix to a query"
+		      sum->more_unverified ? ", but the list is incomplete; to reach the others, "
+					     "erase again by stream or with narrower prefixes"
 					   : "");
 }
 
