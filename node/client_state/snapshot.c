@@ -28,35 +28,40 @@ static_assert(LIMIT_TYPE_BYTES + 64 < AROUND_DATA_BYTES, "a snapshot's record ha
 /* ---- snapshot_get ---- */
 
 /*
- * A snapshot is of no use when events behind it are gone. READ_JOB_AGAIN: they went meanwhile, or the snapshot; another one may
- * do.
+ * Decides which versions are too old. This holds for the whole search: the search does not see snapshots that are stored after
+ * its first step, so it must not skip others because of a later truncation.
  */
+static int begin_search(struct read_job *job, struct store *store, struct snapshot_found *found)
+{
+	struct stream_status status;
+	int rc = store_stream_status(store, job->stream, &status, &job->error);
+
+	if (rc == 0)
+		snapshot_pass_old(found, &status);
+	return rc;
+}
+
+/* Returns READ_JOB_AGAIN if a truncation, deletion, undelete or erasure during the search may have changed its result. */
 static int check_stream(struct read_job *job, struct store *store, struct snapshot_found *found)
 {
 	struct stream_status status;
 	int rc = store_stream_status(store, job->stream, &status, &job->error);
 
-	if (rc != 0 || !snapshot_is_lost(store, found, &status))
-		return rc;
-	job->position = 0;
-	return READ_JOB_AGAIN;
+	return rc == 0 && snapshot_is_lost(store, found, &status) ? READ_JOB_AGAIN : rc;
 }
 
 static int run_get(struct read_job *job, struct store *store)
 {
 	struct buffer *result = &job->result;
-	struct snapshot_found found = {.head = job->first_head};
-	struct stream_status status;
-	int rc = store_stream_status(store, job->stream, &status, &job->error);
+	struct snapshot_found found = {.least = job->least_version, .head = job->first_head};
+	int rc = job->position == 0 ? begin_search(job, store, &found) : 0;
 
-	buffer_init(&found.record);
-	if (rc == 0) {
-		snapshot_pass_old(&found, &status);
+	if (rc == 0)
 		rc = snapshot_find(store, job->stream, job->version, &job->position, &found,
 				   &job->error);
-		job->first_head = found.head;
-	}
-	if (rc == 0 && found.found)
+	job->first_head = found.head;
+	job->least_version = found.least;
+	if (rc == 0 && job->position == 0)
 		rc = check_stream(job, store, &found);
 	if (rc == 0 && job->position != 0) {
 		rc = READ_JOB_AGAIN;

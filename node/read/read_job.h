@@ -70,8 +70,8 @@ struct read_job {
 	struct query_tally tally;
 
 	/* By the worker. */
-	int status;          /* what run() gave */
-	uint64_t first_head; /* of a search that takes several steps */
+	int status;                         /* the result of run() */
+	uint64_t first_head, least_version; /* of a snapshot search that takes several steps */
 	struct buffer result;
 	bool is_page; /* the result begins with SESSION_PAGE_HEADROOM bytes */
 	uint32_t events;
