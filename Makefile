@@ -151,6 +151,7 @@ endef
 $(foreach module,$(MODULES),$(eval $(call unit_rules,$(module))))
 $(B)/unit/storage/test_expiry: LIBS_storage += -Wl,--wrap=store_read_version
 $(B)/unit/node/test_group_leader: LIBS_node += -Wl,--wrap=account_check_start
+$(B)/unit/node/test_snapshot_truncation: LIBS_node += -Wl,--wrap=snapshot_find
 .SECONDARY:
 
 # Each runs by itself, so that -j keeps all processors busy until the last.
