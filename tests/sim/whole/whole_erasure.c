@@ -157,12 +157,19 @@ static uint64_t listed_version(const struct erasure_record *erasure, uint32_t st
 	return UINT64_MAX;
 }
 
-/* A snapshot of events that can never be read again is garbage, which each node removes itself. */
+/* A snapshot_delete that follows the stream's deletion is final: an undelete leaves the snapshots hidden. */
+static bool was_deleted_while_hidden(const struct whole_snapshot *snapshot)
+{
+	return snapshot->deleted_at != 0 &&
+	       model_state(snapshot->stream, snapshot->deleted_at)->life != WHOLE_LIVE;
+}
+
+/* A snapshot that stays hidden forever is garbage, which each node removes itself. whole_scrub.c checks that it does. */
 static bool is_garbage(const struct whole_snapshot *snapshot)
 {
 	const struct whole_state *state = model_state(snapshot->stream, model.head);
 
-	return snapshot->version < state->begun_at ||
+	return snapshot->version < state->begun_at || was_deleted_while_hidden(snapshot) ||
 	       (state->life != WHOLE_LIVE &&
 		state->undelete_until < model.records[model.head].created);
 }
