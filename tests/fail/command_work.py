@@ -121,11 +121,13 @@ class VerifyWork:
         self.template.prepare(scratch, library)
 
     def attempt(self, strike, folder, library):
-        code, process = run(self.command(self.template), strike, folder, library, ENDS_OF_COMMANDS)
+        # Attempts run in parallel, and `annald verify` locks its directory.
+        data = shutil.copytree(self.template.data, os.path.join(folder, "data"))
+        code, process = run(self.command(data), strike, folder, library, ENDS_OF_COMMANDS)
         output = process.output()
         if "corrupt" in output or "damaged:" in output or (code == 0 and self.praise not in output):
             raise Defect(f"exit code {code}, and it says: {output.strip()}")
-        verify(self.template.data)
+        verify(data)
         return code, process.report()
 
 
@@ -172,7 +174,7 @@ def commands():
     return [
         RestoreWork(template),
         RecoverWork(template),
-        VerifyWork("verify", template, lambda made: [annald, "verify", made.data], "whole"),
-        VerifyWork("verify-file", template, lambda made: [annal, "verify", made.backup], '"state":"good"'),
+        VerifyWork("verify", template, lambda data: [annald, "verify", data], "whole"),
+        VerifyWork("verify-file", template, lambda _data: [annal, "verify", template.backup], '"state":"good"'),
         BackupWork(),
     ]
