@@ -13,8 +13,10 @@
 #define GIB (UINT64_C(1) << 30)
 
 /* What a client may send. */
-#define LIMIT_MESSAGE_BYTES         (16 * MIB)
-#define LIMIT_MESSAGE_VALUES        5000000u /* MessagePack values, including keys, arrays and maps */
+#define LIMIT_MESSAGE_BYTES  (16 * MIB)
+#define LIMIT_MESSAGE_VALUES 5000000u /* MessagePack values, including keys, arrays and maps */
+#define LIMIT_PROTOBUF_VARINT_BYTES                                                                \
+	2000000u /* of one message; they dominate the time to decode it */
 #define LIMIT_TREE_VALUES           600000u /* of a response or parameter that is unpacked (mp_tree.h) */
 #define LIMIT_TREE_BYTES            (16 * MIB)
 #define LIMIT_APPEND_BYTES          (8 * MIB)

@@ -42,6 +42,7 @@ struct listener;
 struct idle_log;
 struct notifier;
 struct read_queue;
+struct offload;
 struct page_pool;
 struct router;
 struct scrubber;
@@ -112,6 +113,7 @@ struct node {
 		*http; /* for connections that begin with a letter; NULL: there is none */
 	const struct translation *http2; /* the same for HTTP/2 */
 	const struct grpc_service *grpc_service;
+	struct offload *offloaded;      /* the running job, which the waiting ones follow */
 	struct page_pool *page_pool;    /* memory of answers that were sent */
 	struct node_counters *counters; /* node/core/counters.h */
 	struct mailbox posts;           /* private to core.c, like the status */

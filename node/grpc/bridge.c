@@ -352,7 +352,7 @@ uint32_t bridges_in_flight(const struct host *host)
 	uint32_t count = 0;
 
 	LIST_FOREACH (bridge, &host->busy_bridges, in_host)
-		count += session_requests_in_flight(bridge->session);
+		count += host->node->http->owes_response(bridge->translator);
 	return count;
 }
 

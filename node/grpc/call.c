@@ -370,10 +370,17 @@ void grpc_pause(struct grpc_call *call, bool paused)
 bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,
 		 void *message, size_t size)
 {
-	if (proto_decode(bytes, fields, message, size))
+	if (proto_decode_within(&call->decode_budget, bytes, fields, message, size))
 		return true;
-	grpc_finish(call, GRPC_INVALID_ARGUMENT,
-		    "the request is not a valid Protobuf message for %s", call->method->path);
+	if (call->decode_budget < 0)
+		grpc_finish(call, GRPC_INVALID_ARGUMENT,
+			    "the message has too many fields: their keys, lengths and integers "
+			    "exceed %u bytes; split it into smaller messages",
+			    LIMIT_PROTOBUF_VARINT_BYTES);
+	else
+		grpc_finish(call, GRPC_INVALID_ARGUMENT,
+			    "the request is not a valid Protobuf message for %s",
+			    call->method->path);
 	return false;
 }
 
@@ -435,6 +442,7 @@ static bool deliver(struct grpc_call *call)
 			break;
 		call->has_message = true;
 		call->host->messages++;
+		call->decode_budget = LIMIT_PROTOBUF_VARINT_BYTES;
 		call->method->message(call, span_of(call->in.data + at + GRPC_PREFIX_BYTES, size));
 		at += GRPC_PREFIX_BYTES + size;
 	}

@@ -86,7 +86,7 @@ bool grpc_allows(const struct grpc_call *call, enum method_needs verb, struct sp
 
 /* ---- input ---- */
 
-/* Decodes a message, or finishes the call with INVALID_ARGUMENT and returns false. */
+/* Decodes the message that message() has received, or a part of it. Otherwise finishes the call with INVALID_ARGUMENT and returns false. */
 #define GRPC_DECODE(call, type, bytes, message)                                                    \
 	grpc_decode(call, bytes, type##_fields, (type *){message}, sizeof(type))
 bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,

@@ -65,10 +65,11 @@ struct grpc_call {
 
 	/* Input. */
 	struct buffer in;
-	size_t received;   /* in all */
-	size_t kept;       /* by the handler */
-	size_t counted;    /* in host->input_bytes */
-	size_t uncredited; /* received, and not yet returned to the stream's window */
+	size_t received;       /* in all */
+	size_t kept;           /* by the handler */
+	size_t counted;        /* in host->input_bytes */
+	size_t uncredited;     /* received, and not yet returned to the stream's window */
+	int64_t decode_budget; /* what the current message has left of LIMIT_PROTOBUF_VARINT_BYTES */
 	bool has_message, input_ended, end_delivered, paused, blocked;
 	uint32_t silent_checks;
 

@@ -199,19 +199,49 @@ bool proto_transfer_field(pb_istream_t *in, pb_ostream_t *out, const pb_field_t 
 		return span->data == NULL || write_field(out, field, *span);
 	struct span bytes = rest_of(in);
 
-	if (!is_in_message(bytes) || !pb_read(in, NULL, bytes.size))
+	if (!is_in_message(bytes))
 		return false;
+	in->state = (uint8_t *)in->state + bytes.size;
+	in->bytes_left = 0;
 	if (is_list)
 		return extend_list(field->pData, field->tag, bytes);
 	*span = bytes;
 	return true;
 }
 
-bool proto_decode(struct span bytes, const pb_msgdesc_t *fields, void *message, size_t size)
+/* The remaining budget of proto_decode_within on this thread. */
+static _Thread_local int64_t varint_budget;
+
+/* nanopb reads varints one byte at a time. */
+static bool read_within_budget(pb_istream_t *in, pb_byte_t *into, size_t size)
+{
+	uint8_t *from = in->state;
+
+	in->state = from + size;
+	if (size == 1) {
+		*into = *from;
+		return --varint_budget >= 0;
+	}
+	memcpy(into, from, size);
+	return true;
+}
+
+bool proto_decode_within(int64_t *budget, struct span bytes, const pb_msgdesc_t *fields,
+			 void *message, size_t size)
 {
 	pb_istream_t in = pb_istream_from_buffer(bytes.data, bytes.size);
 
+	in.callback = read_within_budget;
 	memset(message, 0, size);
 	decoding = bytes;
-	return pb_decode_ex(&in, fields, message, PB_DECODE_NOINIT);
+	varint_budget = *budget;
+	bool is_decoded = pb_decode_ex(&in, fields, message, PB_DECODE_NOINIT);
+
+	*budget = varint_budget;
+	return is_decoded && *budget >= 0;
+}
+
+bool proto_decode(struct span bytes, const pb_msgdesc_t *fields, void *message, size_t size)
+{
+	return proto_decode_within(&(int64_t){INT64_MAX}, bytes, fields, message, size);
 }

@@ -25,6 +25,9 @@ struct proto_list {
 #define PROTO_DECODE(type, bytes, message)                                                         \
 	proto_decode(bytes, type##_fields, (type *){message}, sizeof(type))
 bool proto_decode(struct span bytes, const pb_msgdesc_t *fields, void *message, size_t size);
+/* Also subtracts the bytes of field keys, lengths and integers from *budget, and fails as soon as that is negative. */
+bool proto_decode_within(int64_t *budget, struct span bytes, const pb_msgdesc_t *fields,
+			 void *message, size_t size);
 /* Appends the encoded message. */
 void proto_encode(struct buffer *into, const pb_msgdesc_t *fields, const void *message);
 

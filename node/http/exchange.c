@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "node/core/core.h"
+#include "node/http/conversion.h"
 #include "node/http/event_stream.h"
 #include "node/http/json_answer.h"
 #include "node/http/login.h"
@@ -163,6 +164,56 @@ void http_exchange_reply_json(struct http_exchange *exchange, bool failed, struc
 	json_answer_write(&body, value);
 	buffer_append(&body, "\n", 1);
 	http_exchange_reply(exchange, failed ? status_of(value) : 200, HTTP_JSON, &body, NULL);
+}
+
+/* ---- bodies ---- */
+
+void http_exchange_convert(struct http_exchange *exchange, uint32_t depth_max,
+			   exchange_converted *converted)
+{
+	struct buffer *body = &exchange->reader.request.body, params = {0};
+	char problem[JSON_PARAMS_PROBLEM_BYTES];
+
+	if (body->size > EXCHANGE_LOOP_BYTES) {
+		exchange->converted = converted;
+		exchange->conversion = conversion_start(exchange->node, body, depth_max,
+							exchange->way.dirty, exchange->way.arg);
+	} else if (json_params_write(&params, buffer_span(body), depth_max, problem)) {
+		converted(exchange, buffer_span(&params));
+	} else {
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, problem);
+	}
+	buffer_close(&params);
+}
+
+static void serve_if_converted(struct http_exchange *exchange)
+{
+	struct conversion *conversion = exchange->conversion;
+
+	if (exchange->state != EXCHANGE_SERVING || conversion == NULL || !conversion->is_done)
+		return;
+	exchange->conversion = NULL;
+	/* The body counts against the node's input limit until the request ends. */
+	exchange->reader.request.body = conversion->json;
+	buffer_init(&conversion->json);
+	if (conversion->is_valid)
+		exchange->converted(exchange, buffer_span(&conversion->params));
+	else
+		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, conversion->problem);
+	conversion_free(conversion);
+	/* If the client has closed its half meanwhile, the next turn tells the new request. */
+	exchange->way.dirty(exchange->way.arg);
+}
+
+/* A node that is stopping would close the connection before a long conversion has finished. */
+static void cancel_conversion(struct http_exchange *exchange)
+{
+	if (exchange->state != EXCHANGE_SERVING || exchange->conversion == NULL)
+		return;
+	conversion_free(exchange->conversion);
+	exchange->conversion = NULL;
+	http_exchange_refuse(exchange, STATUS_SHUTTING_DOWN,
+			     "this node is stopping; the request was not executed");
 }
 
 /* ---- calls ---- */
@@ -450,10 +501,12 @@ static void tell_kept(struct http_exchange *exchange)
 {
 	const struct http_reader *reader = &exchange->reader;
 	bool in_message = exchange->state == EXCHANGE_READING && reader->begun;
+	size_t kept = http_reader_kept(reader) + exchange->ahead.size;
 
+	if (exchange->conversion != NULL)
+		kept += exchange->conversion->json.size;
 	if (exchange->state != EXCHANGE_CLOSING)
-		session_set_kept(exchange->session, http_reader_kept(reader) + exchange->ahead.size,
-				 in_message);
+		session_set_kept(exchange->session, kept, in_message);
 }
 
 static void receive(struct translator *translator, const uint8_t *bytes, size_t size)
@@ -473,6 +526,7 @@ static void flush(struct translator *translator)
 	struct http_exchange *exchange = exchange_of(translator);
 
 	translate_later(exchange);
+	serve_if_converted(exchange);
 	serve_if_complete(exchange);
 	if (exchange->state == EXCHANGE_CALLING && !exchange->logging_in && exchange->call.size > 0)
 		send_call(exchange);
@@ -487,6 +541,13 @@ static void flush(struct translator *translator)
 		buffer_close(&ahead);
 	}
 	tell_kept(exchange);
+}
+
+static bool owes_response(const struct translator *translator)
+{
+	enum exchange_state state = translator->exchange.state;
+
+	return state == EXCHANGE_SERVING || state == EXCHANGE_CALLING;
 }
 
 static bool may_read(const struct translator *translator)
@@ -513,6 +574,8 @@ static void check(struct translator *translator)
 	struct buffer comment;
 
 	exchange->quiet_checks++;
+	if (exchange->node->stopping)
+		cancel_conversion(exchange);
 	if (exchange->state == EXCHANGE_READING)
 		end_if_idle(exchange);
 	if (exchange->state != EXCHANGE_STREAMING ||
@@ -541,6 +604,7 @@ static void finish(struct translator *translator)
 {
 	struct http_exchange *exchange = exchange_of(translator);
 
+	conversion_free(exchange->conversion);
 	http_reader_close(&exchange->reader);
 	buffer_close(&exchange->ahead);
 	buffer_close(&exchange->token);
@@ -554,6 +618,7 @@ const struct translation http_translation = {
 	.receive = receive,
 	.answer = answer,
 	.holds = holds,
+	.owes_response = owes_response,
 	.flush = flush,
 	.may_read = may_read,
 	.check = check,

@@ -26,6 +26,7 @@
 #define EXCHANGE_AHEAD_BYTES (64u * 1024u)
 #define EXCHANGE_TURN_MS     10
 #define EXCHANGE_SHORT_BYTES (16u * 1024u)
+#define EXCHANGE_LOOP_BYTES  (128 * KIB) /* a larger body is converted on another thread */
 /* Checks come every 250 ms. Proxies end what is silent for a minute, and want to be the ones who end it. */
 #define EXCHANGE_COMMENT_CHECKS  60u  /* then a stream that has nothing to tell says so */
 #define EXCHANGE_IDLE_CHECKS     300u /* then a connection ends on which nobody asks anything ... */
@@ -43,6 +44,8 @@ struct http_exchange;
 
 /* What a method has answered: one map, or any value. Valid during the call. */
 typedef void exchange_answered(struct http_exchange *exchange, bool failed, struct span answer);
+/* Continues a request with its body as one MessagePack map, which is valid during the call. */
+typedef void exchange_converted(struct http_exchange *exchange, struct span params);
 
 struct http_exchange {
 	struct node *node;
@@ -56,6 +59,8 @@ struct http_exchange {
 	struct buffer later; /* messages of the session that wait for the next turn of the loop */
 	uint32_t msgid;      /* of the call under way */
 	exchange_answered *answered;
+	struct conversion *conversion; /* holds a large body while it is converted, or NULL */
+	exchange_converted *converted;
 	bool logging_in;
 	bool spoilt;     /* the session is not to be used for another request */
 	bool by_stream;  /* ids of streamed events are versions */
@@ -78,6 +83,9 @@ void http_exchange_reply(struct http_exchange *exchange, unsigned status, const 
 /* {"code", "message"}, with the status of the code. */
 void http_exchange_refuse(struct http_exchange *exchange, enum status_code code,
 			  const char *message);
+/* Rejects an invalid JSON body, or passes it to converted(), which serves the request. A large body is passed later. */
+void http_exchange_convert(struct http_exchange *exchange, uint32_t depth_max,
+			   exchange_converted *converted);
 /* Calls a method with `params`, one map. answered() is called once, perhaps from within this call, and replies. */
 void http_exchange_call(struct http_exchange *exchange, struct span method, struct span params,
 			exchange_answered *answered);

@@ -7,7 +7,6 @@
 #include "base/tls/cipher.h"
 #include "base/tls/identity.h"
 #include "node/core/core.h"
-#include "node/http/json_params.h"
 #include "node/request/arguments.h"
 #include <stdio.h>
 #include <strings.h>
@@ -222,16 +221,12 @@ static bool find_credentials(struct span params, struct buffer *into)
 	return true;
 }
 
-void http_login_serve(struct http_exchange *exchange, struct http_target target)
+static void try_credentials(struct http_exchange *exchange, struct span params)
 {
 	struct http_request *request = &exchange->reader.request;
-	char problem[JSON_PARAMS_PROBLEM_BYTES];
-	struct buffer params = {0}, token = {0};
+	struct buffer token = {0};
 
-	(void)target;
-	if (!json_params_write(&params, buffer_span(&request->body), 2, problem)) {
-		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, problem);
-	} else if (!find_credentials(buffer_span(&params), &token)) {
+	if (!find_credentials(params, &token)) {
 		http_exchange_refuse(
 			exchange, STATUS_INVALID_ARGUMENT,
 			"expected {\"user\": \"…\", \"password\": \"…\"} with a valid user name, "
@@ -246,5 +241,10 @@ void http_login_serve(struct http_exchange *exchange, struct http_target target)
 		http_exchange_call(exchange, span_of_string("ping"), MP_EMPTY_MAP, on_tried);
 	}
 	buffer_close(&token);
-	buffer_close(&params);
+}
+
+void http_login_serve(struct http_exchange *exchange, struct http_target target)
+{
+	(void)target;
+	http_exchange_convert(exchange, 2, try_credentials);
 }

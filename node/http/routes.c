@@ -214,24 +214,27 @@ static bool refuse_method(struct http_exchange *exchange, struct span method,
 	return true;
 }
 
-static void serve_method(struct http_exchange *exchange, struct http_target target)
+static struct span method_of(struct http_target target)
+{
+	size_t prefix = strlen(METHOD_PREFIX);
+
+	return span_of(target.path.data + prefix, target.path.size - prefix);
+}
+
+static void call_method(struct http_exchange *exchange, struct span params)
 {
 	const struct http_request *request = &exchange->reader.request;
-	size_t prefix = strlen(METHOD_PREFIX);
-	struct span method = span_of(target.path.data + prefix, target.path.size - prefix);
-	char problem[JSON_PARAMS_PROBLEM_BYTES];
-	struct buffer params;
+	struct span method = method_of(http_target_of(buffer_span(&request->target)));
 
-	if (refuse_method(exchange, method, target.query))
-		return;
-	buffer_init(&params);
-	if (json_params_write(&params, buffer_span(&request->body), PARAMS_DEPTH_MAX, problem))
-		http_exchange_call(exchange, method, buffer_span(&params),
-				   span_equal_string(method, "hello") ? on_hello
-								      : http_exchange_reply_json);
-	else
-		http_exchange_refuse(exchange, STATUS_INVALID_ARGUMENT, problem);
-	buffer_close(&params);
+	http_exchange_call(exchange, method, params,
+			   span_equal_string(method, "hello") ? on_hello
+							      : http_exchange_reply_json);
+}
+
+static void serve_method(struct http_exchange *exchange, struct http_target target)
+{
+	if (!refuse_method(exchange, method_of(target), target.query))
+		http_exchange_convert(exchange, PARAMS_DEPTH_MAX, call_method);
 }
 
 /* ---- the table ---- */

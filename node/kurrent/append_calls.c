@@ -29,15 +29,16 @@ static void take_options(struct kurrent_append *append, const kurrent_WriteOptio
 	(void)append_add_stream(append, options->stream_identifier.stream_name, expected);
 }
 
-static void take_event(struct kurrent_append *append, const kurrent_ProposedMessage *message)
+static void take_event(struct grpc_call *call, struct kurrent_append *append,
+		       const kurrent_ProposedMessage *message)
 {
 	struct kurrent_event event = {.data = message->data, .metadata = message->custom_metadata};
 	struct proto_list pairs = message->metadata;
 	struct span bytes;
 	kurrent_Pair pair;
 
-	while (proto_next(&pairs, &bytes)) {
-		if (!PROTO_DECODE(kurrent_Pair, bytes, &pair))
+	while (append->code == STATUS_OK && proto_next(&pairs, &bytes)) {
+		if (!GRPC_DECODE(call, kurrent_Pair, bytes, &pair))
 			append_fail(append, STATUS_INVALID_ARGUMENT, "an event is malformed");
 		else if (span_equal_string(pair.key, "type"))
 			event.type = pair.value;
@@ -138,7 +139,7 @@ static void on_append_message(struct grpc_call *call, struct span bytes)
 	if (request.has_options)
 		take_options(append, &request.options);
 	if (request.has_proposed_message || !request.has_options)
-		take_event(append, &request.proposed_message);
+		take_event(call, append, &request.proposed_message);
 	if (append->code != STATUS_OK)
 		reply(call, append);
 	grpc_set_kept(call, append_bytes(append));
@@ -412,7 +413,7 @@ static void on_batch_message(struct grpc_call *call, struct span bytes)
 	while (item->append.code == STATUS_OK && proto_next(&request.proposed_messages, &bytes)) {
 		if (!GRPC_DECODE(call, kurrent_ProposedMessage, bytes, &message))
 			return;
-		take_event(&item->append, &message);
+		take_event(call, &item->append, &message);
 	}
 	batch->kept_bytes += append_bytes(&item->append) - item->counted_bytes;
 	item->counted_bytes = append_bytes(&item->append);

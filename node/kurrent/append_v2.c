@@ -4,11 +4,14 @@
  */
 #include "node/kurrent/append.h"
 
+#include "base/container_of.h"
+#include "base/memory.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/core/core.h"
+#include "node/core/offload.h"
 #include "node/kurrent/calls.h"
-#include "node/kurrent/properties.h"
+#include "node/kurrent/record_decoder.h"
 #include "node/net/error_answer.h"
 
 #include <inttypes.h>
@@ -18,11 +21,25 @@
 #define TEXT_BYTES           256u
 /* Clients accept 8 KiB of trailers, and base64 adds a third. */
 #define VIOLATIONS_BYTES (4 * KIB)
+/* The loop decodes at most this many bytes of a call's records in a row. Numeric properties are slow to convert. */
+#define LOOP_BYTES (32 * KIB)
+
+/* The records of one message, while another thread decodes them. */
+struct decoding {
+	struct offload job;
+	struct grpc_call *call;
+	struct buffer encoded;
+	struct record_decoder decoder;
+};
 
 struct transaction {
 	struct kurrent_append append;
-	uint32_t checks;    /* of AppendRecords; they are its first streams */
-	uint32_t inspected; /* streams whose expected state has been looked at */
+	struct append_stream *
+		stream; /* of AppendSession's current message; otherwise each record names its own */
+	struct decoding *decoding; /* or NULL */
+	size_t loop_bytes;         /* decoded since the last `decoding` */
+	uint32_t checks;           /* of AppendRecords; they are its first streams */
+	uint32_t inspected;        /* streams whose expected state has been looked at */
 };
 
 /* ---- errors ---- */
@@ -304,18 +321,17 @@ static struct append_stream *add_stream(struct kurrent_append *append, struct sp
 }
 
 static void add_record(struct grpc_call *call, struct append_stream *stream,
-		       const kurrent_AppendRecord *record, struct buffer *metadata)
+		       const struct decoded_record *decoded)
 {
+	const kurrent_AppendRecord *record = &decoded->fields;
+	const char *problem = decoded->problem;
 	struct kurrent_append *append = &((struct transaction *)grpc_state(call))->append;
 	uint64_t limit = grpc_node(call)->settings.max_event;
 	struct kurrent_event event = {.type = record->schema.name,
 				      .data = record->data,
+				      .metadata = buffer_span(&decoded->metadata),
 				      .is_json = record->schema.format == KURRENT_FORMAT_JSON};
 
-	buffer_clear(metadata);
-	const char *problem = kurrent_write_properties(record, metadata);
-
-	event.metadata = buffer_span(metadata);
 	if (record->record_id.data == NULL)
 		uuid7_generate(event.id);
 	else if (!kurrent_uuid_parse(record->record_id, event.id))
@@ -330,33 +346,113 @@ static void add_record(struct grpc_call *call, struct append_stream *stream,
 		append_add_event(append, stream, &event);
 }
 
-/* Without a stream, each record names its own. */
-static void add_records(struct grpc_call *call, struct proto_list records,
-			struct append_stream *given)
+/* Adds the decoder's batch to the append. Returns whether to decode another. */
+static bool add_batch(struct grpc_call *call, struct record_decoder *decoder)
 {
-	struct kurrent_append *append = &((struct transaction *)grpc_state(call))->append;
-	struct buffer metadata = {0};
-	kurrent_AppendRecord record;
-	struct span bytes;
+	struct transaction *transaction = grpc_state(call);
+	struct kurrent_append *append = &transaction->append;
+
+	for (size_t i = 0; append->code == STATUS_OK && !grpc_is_finished(call); i++) {
+		const struct decoded_record *record = record_decoder_at(decoder, i);
+		struct append_stream *stream = transaction->stream;
+
+		if (record == NULL)
+			return decoder->remaining.bytes.size > 0;
+		if (!record->is_protobuf) {
+			append_fail(append, STATUS_INVALID_ARGUMENT,
+				    "record %u is not a valid Protobuf message",
+				    append->event_count);
+			break;
+		}
+		if (stream == NULL)
+			stream = append_find_stream(append, record->fields.stream);
+		if (stream == NULL)
+			stream = append_add_stream(append, record->fields.stream, KURRENT_ANY);
+		if (stream != NULL)
+			add_record(call, stream, record);
+	}
+	return false;
+}
+
+static void end_message(struct grpc_call *call)
+{
+	struct transaction *transaction = grpc_state(call);
+
+	if (transaction->append.code != STATUS_OK)
+		respond(call, &transaction->append);
+	grpc_set_kept(call, append_bytes(&transaction->append));
+	if (grpc_method_of(call) == &kurrent_append_records && !grpc_is_finished(call))
+		start(call);
+}
+
+static void decode_batch(struct offload *job)
+{
+	record_decoder_advance(&CONTAINER_OF(job, struct decoding, job)->decoder);
+}
+
+static void destroy_decoding(struct offload *job)
+{
+	struct decoding *decoding = CONTAINER_OF(job, struct decoding, job);
+
+	record_decoder_close(&decoding->decoder);
+	buffer_close(&decoding->encoded);
+	memory_free(decoding);
+}
+
+static void on_batch_decoded(struct offload *job)
+{
+	struct decoding *decoding = CONTAINER_OF(job, struct decoding, job);
+	struct grpc_call *call = decoding->call;
+	struct transaction *transaction = grpc_state(call);
+
+	if (add_batch(call, &decoding->decoder)) {
+		record_decoder_close(&decoding->decoder);
+		grpc_set_kept(call, append_bytes(&transaction->append) + decoding->encoded.size);
+		offload_start(grpc_node(call), job);
+		return;
+	}
+	transaction->decoding = NULL;
+	offload_free(job);
+	grpc_pause(call, false);
+	end_message(call);
+}
+
+static void start_decoding(struct grpc_call *call, struct proto_list records)
+{
+	struct transaction *transaction = grpc_state(call);
+	struct decoding *decoding = memory_alloc(sizeof *decoding);
+
+	*decoding = (struct decoding){
+		.job = {.run = decode_batch, .done = on_batch_decoded, .destroy = destroy_decoding},
+		.call = call,
+		.decoder.remaining = records};
+	buffer_append_span(&decoding->encoded, records.bytes);
+	decoding->decoder.remaining.bytes = buffer_span(&decoding->encoded);
+	transaction->decoding = decoding;
+	transaction->loop_bytes = 0;
+	grpc_pause(call, true);
+	grpc_set_kept(call, append_bytes(&transaction->append) + decoding->encoded.size);
+	offload_start(grpc_node(call), &decoding->job);
+}
+
+/* Calls end_message now or later. The call receives no other message until then. */
+static void add_records(struct grpc_call *call, struct proto_list records)
+{
+	struct transaction *transaction = grpc_state(call);
+	struct record_decoder decoder = {.remaining = records};
 
 	if (records.count == 0)
-		append_fail(append, STATUS_INVALID_ARGUMENT,
+		append_fail(&transaction->append, STATUS_INVALID_ARGUMENT,
 			    "a request must have at least one record");
-	while (append->code == STATUS_OK && !grpc_is_finished(call) &&
-	       proto_next(&records, &bytes) &&
-	       GRPC_DECODE(call, kurrent_AppendRecord, bytes, &record)) {
-		struct append_stream *stream =
-			given != NULL ? given : append_find_stream(append, record.stream);
-
-		if (stream == NULL)
-			stream = append_add_stream(append, record.stream, KURRENT_ANY);
-		if (stream != NULL)
-			add_record(call, stream, &record, &metadata);
+	transaction->loop_bytes += records.bytes.size;
+	if (transaction->append.code == STATUS_OK && transaction->loop_bytes > LOOP_BYTES) {
+		start_decoding(call, records);
+		return;
 	}
-	buffer_close(&metadata);
-	if (append->code != STATUS_OK)
-		respond(call, append);
-	grpc_set_kept(call, append_bytes(append));
+	while (add_batch(call, &decoder))
+		record_decoder_advance(&decoder);
+	record_decoder_close(&decoder);
+	end_message(call);
 }
 
 static void on_session_message(struct grpc_call *call, struct span bytes)
@@ -376,10 +472,10 @@ static void on_session_message(struct grpc_call *call, struct span bytes)
 			    (kurrent_StreamState){.stream = request.stream});
 		return;
 	}
-	add_records(call, request.records,
-		    add_stream(&transaction->append, request.stream,
-			       request.has_expected_revision ? request.expected_revision
-							     : KURRENT_ANY));
+	transaction->stream =
+		add_stream(&transaction->append, request.stream,
+			   request.has_expected_revision ? request.expected_revision : KURRENT_ANY);
+	add_records(call, request.records);
 }
 
 static void on_session_input_ended(struct grpc_call *call)
@@ -414,15 +510,15 @@ static void on_records_message(struct grpc_call *call, struct span bytes)
 				 check.stream_state.expected_state);
 	}
 	transaction->checks = append->stream_count;
-	add_records(call, request.records, NULL);
-	if (!grpc_is_finished(call))
-		start(call);
+	add_records(call, request.records);
 }
 
 static void on_end(struct grpc_call *call)
 {
 	struct transaction *transaction = grpc_state(call);
 
+	if (transaction->decoding != NULL)
+		offload_free(&transaction->decoding->job);
 	append_close(&transaction->append);
 }
 

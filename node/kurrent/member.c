@@ -234,7 +234,8 @@ static void settle(struct dealer_member *member, const kurrent_GroupAck *ack,
 
 	text_copy_printable(ack->reason, reason, sizeof reason);
 	while (proto_next(&ids, &element)) {
-		if (!PROTO_DECODE(kurrent_Uuid, element, &uuid) || !kurrent_uuid_read(&uuid, id)) {
+		if (!GRPC_DECODE(member->call, kurrent_Uuid, element, &uuid) ||
+		    !kurrent_uuid_read(&uuid, id)) {
 			grpc_finish(member->call, GRPC_INVALID_ARGUMENT,
 				    "an acknowledged event ID is not a valid UUID");
 			return;

@@ -501,7 +501,7 @@ static bool is_awaited(const struct connection *connection)
 {
 	return connection->session != NULL &&
 	       (session_requests_in_flight(connection->session) > 0 ||
-		untranslated(connection) > 0);
+		connection_owes_response(connection) || untranslated(connection) > 0);
 }
 
 static void settle(struct connection *connection)

@@ -95,6 +95,8 @@ void connection_note_read(struct connection *connection, ssize_t count, size_t s
 
 void connection_check(const struct connection *connection);
 uint32_t connection_requests_in_flight(const struct connection *connection);
+/* Returns whether an HTTP/1 request awaits its response. */
+bool connection_owes_response(const struct connection *connection);
 /*
  * To shake hands takes a processor for milliseconds. When many connect at once, requests and heartbeats must not wait for all
  * of them: those that are left over have their turn later.

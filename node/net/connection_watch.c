@@ -18,12 +18,20 @@ void connection_check(const struct connection *connection)
 	ASSERT(connection->sending.count == 0 || connection->writing || connection->broken);
 }
 
+bool connection_owes_response(const struct connection *connection)
+{
+	return connection->speaks != NULL && connection->speaks->owes_response != NULL &&
+	       connection->speaks->owes_response(connection->translator);
+}
+
 uint32_t connection_requests_in_flight(const struct connection *connection)
 {
 	const struct multiplexing *multiplexing = connection_multiplexing(connection);
 
 	if (multiplexing != NULL)
 		return multiplexing->in_flight(connection->translator);
+	if (connection_owes_response(connection))
+		return 1;
 	return connection->session != NULL ? session_requests_in_flight(connection->session) : 0;
 }
 

@@ -57,6 +57,8 @@ struct translation {
 	void (*answer)(struct translator *translator, struct buffer *messages);
 	/* Bytes of messages that wait for a later turn. */
 	size_t (*holds)(const struct translator *translator);
+	/* Returns whether a request awaits its response, even outside the session. NULL with multiplexing. */
+	bool (*owes_response)(const struct translator *translator);
 	/* The end of a turn of the loop, behind session_flush. */
 	void (*flush)(struct translator *translator);
 	/* Whether more bytes may come now; asked after each of the calls above. */

@@ -3,13 +3,14 @@ nothing else on the node notices."""
 
 import os
 import random
+import re
 import socket
 import time
 
 import msgpack
 from annal_rpc import ConnectionLost, EncryptedSocket, RpcError, event, packed
 from case import SharedCase
-from test_http import post
+from test_http import post, talk
 
 KIB, MIB = 1 << 10, 1 << 20
 MEMORY_SLACK = 64 * MIB
@@ -96,6 +97,24 @@ class ValuesTest(BadInputCase):
         status, error = post(self.leader.address, "read_all", {"query": [[0] * 600_000]})
         self.assertEqual((status, error["code"], error["argument"]), (400, "INVALID_ARGUMENT", "query"))
         self.assert_unharmed()
+
+    def test_large_bodies_are_answered_in_order_after_a_half_close(self):
+        stream = self.new_stream()
+        append = b'{"stream":"%s","events":[{"type":"t","data":[%s0]}]}' % (stream.encode(), b"0," * 500_000)
+        sent = b"".join(
+            b"POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body)
+            for path, body in [
+                (b"/v1/append", append[:-1]),
+                (b"/v1/ping", b""),
+                (b"/login", append),
+                (b"/v1/append", append),
+                (b"/v1/unknown", b""),
+                (b"/v1/ping", b"{}".ljust(MIB)),
+            ]
+        )
+        statuses = re.findall(rb"HTTP/1.1 (\d+)", talk(self.leader.address, sent))
+        self.assertEqual([int(status) for status in statuses], [400, 200, 400, 200, 404, 200])
+        self.assertEqual(self.read(self.client, stream)["version"], 1)
 
     def test_a_follower_forwards_a_message_with_the_most_values(self):
         params = {"stream": self.new_stream(), "events": [{"type": "t", "data": b""}], "timeout_ms": 30000}

@@ -251,6 +251,32 @@ class V2Test(StreamsCase):
         self.assertEqual(self.detail("ABORTED", "StreamState", self.session, (other, -1), (other, 0)).stream, other)
         self.assertEqual([each.revision for each in self.session((self.stream, -1), (other, -2)).revisions], [0, 0])
 
+    def embedding(self, number):
+        """Returns a record of about 11 KB. A few of them exceed what the node decodes on its event loop."""
+        values = encode("ListValue", {"values": [{"number_value": number / 7}]}) * 1000
+        return record(self.stream, properties=[{"key": "k", "value": {"list_value": values}}])
+
+    def assert_embeddings(self, stream, numbers):
+        stored = [json.loads(each.custom_metadata)["k"] for each in events_of(self.fetch(stream))]
+        self.assertEqual(stored, [[number / 7] * 1000 for number in numbers])
+
+    def test_many_numeric_properties_are_stored_in_order_or_not_at_all(self):
+        records = [self.embedding(number) for number in range(60)]
+        error = self.assert_status("INVALID_ARGUMENT", self.records, [*records, self.embedding(float("inf"))])
+        self.assertIn("record 60 ", error.message)
+        self.records(records, {self.stream: -1})
+        self.assert_embeddings(self.stream, range(60))
+
+    def test_a_session_can_mix_large_and_small_messages(self):
+        writes = {self.new_stream(): range(count) for count in (40, 1, 1, 1, 1, 30)}
+        call = self.grpc.call(STREAMS_V2 + "AppendSession", "AppendSessionReq", "AppendRecordsResp", PATIENT)
+        for stream, numbers in writes.items():
+            call.send({"stream": stream, "records": [self.embedding(number) for number in numbers]})
+        call.finish()
+        self.assertEqual([each.stream for each in call.result().revisions], list(writes))
+        for stream, numbers in writes.items():
+            self.assert_embeddings(stream, numbers)
+
     def test_nested_properties_are_limited(self):
         value = {"bool_value": True}
         for depth in range(20):

@@ -109,6 +109,27 @@ class SmallCase(LimitCase):
     segments = SMALL_SEGMENTS
 
 
+class ProtobufTest(LimitCase):
+    @staticmethod
+    def unknown_integers(size):
+        return b"\x78\x00" * (size // 2 - 1) + (b"\x78\x80\x01" if size % 2 else b"\x78\x00")
+
+    @limit("Field keys, lengths and integers per gRPC message, except within v2 records")
+    def test_varint_bytes(self):
+        """These requests lack their options, so each call either reports that or the limit."""
+
+        def send(name, size):
+            try:
+                self.grpc(CALLS[name], [self.unknown_integers(size)])
+            except GrpcError as error:
+                if "too many fields" in error.message:
+                    raise
+
+        never_decoded = ("start_scavenge", "merge_indexes", "restart_subscriptions", "group_restart", "resign")
+        names = [name for name in CALLS if name not in PUBLIC_CALLS + never_decoded]
+        self.probe(2_000_000, INVALID, {name: functools.partial(send, name) for name in names})
+
+
 class NameTest(SmallCase):
     def methods_with_names(self, name_of):
         """Returns the entry points of every method that the OpenAPI description gives a stream, consumer or group."""

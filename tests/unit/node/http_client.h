@@ -106,7 +106,10 @@ static inline void http_client_settle(struct http_client *client)
 {
 	for (int turns = 0, quiet = 0; turns < 10000 && quiet < 20; turns++) {
 		http_client_turn(client);
-		quiet = session_requests_in_flight(client->session) == 0 ? quiet + 1 : 0;
+		bool is_busy = session_requests_in_flight(client->session) > 0 ||
+			       http_translation.owes_response(client->translator);
+
+		quiet = is_busy ? 0 : quiet + 1;
 		if (quiet == 0)
 			usleep(turns < 100 ? 50 : 1000);
 	}

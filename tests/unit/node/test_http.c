@@ -106,6 +106,80 @@ static void each_user_has_a_session_of_his_own(void **state)
 	http_client_close(&client);
 }
 
+/* ---- large bodies ---- */
+
+static void send_padded_append(struct http_client *client, size_t size)
+{
+	static const char json[] = "{\"stream\": \"a\", \"events\": [{\"type\": \"T\"}]}";
+	struct buffer request = {0};
+	char head[128];
+
+	snprintf(head, sizeof head,
+		 "POST /v1/append HTTP/1.1\r\nHost: localhost\r\nContent-Length: %zu\r\n\r\n",
+		 size);
+	buffer_append_string(&request, head);
+	buffer_append_string(&request, json);
+	for (size_t i = sizeof json - 1; i < size; i++)
+		buffer_append_string(&request, " ");
+	http_client_send(client, request.data, request.size);
+	buffer_close(&request);
+}
+
+static void only_a_small_body_is_converted_on_the_loop(void **state)
+{
+	(void)state;
+	for (size_t size = EXCHANGE_LOOP_BYTES - 1; size <= EXCHANGE_LOOP_BYTES + 1; size++) {
+		struct http_client client;
+		uint64_t before = whole.counters.requests;
+
+		http_client_open(&client, &whole);
+		send_padded_append(&client, size);
+		assert_int_equal(whole.counters.requests - before, size <= EXCHANGE_LOOP_BYTES);
+		assert_true(session_message_bytes(client.session) >= size);
+		http_client_settle(&client);
+		assert_int_equal(count(&client.out, "HTTP/1.1 200 OK\r\n"), 1);
+		assert_int_equal(session_message_bytes(client.session), 0);
+		http_client_close(&client);
+	}
+	assert_int_equal(store_head(whole.node.store), 3);
+}
+
+static void a_connection_can_end_during_a_conversion(void **state)
+{
+	struct http_client clients[4];
+	size_t total = sizeof clients / sizeof clients[0];
+
+	(void)state;
+	for (size_t i = 0; i < total; i++) {
+		http_client_open(&clients[i], &whole);
+		send_padded_append(&clients[i], 2 * EXCHANGE_LOOP_BYTES);
+	}
+	http_client_close(&clients[0]); /* its conversion has started */
+	http_client_close(&clients[1]);
+	http_client_close(&clients[3]);
+	http_client_settle(&clients[2]);
+	http_client_close(&clients[2]);
+	assert_int_equal(store_head(whole.node.store), 1);
+}
+
+static void a_stopping_node_rejects_an_unconverted_request(void **state)
+{
+	struct http_client client;
+
+	(void)state;
+	http_client_open(&client, &whole);
+	send_padded_append(&client, 2 * EXCHANGE_LOOP_BYTES);
+	assert_true(http_translation.owes_response(client.translator));
+	whole.node.stopping = true;
+	http_translation.check(client.translator);
+	whole.node.stopping = false;
+	http_client_settle(&client);
+	assert_int_equal(count(&client.out, "HTTP/1.1 "), 1);
+	assert_true(has(&client.out, "SHUTTING_DOWN"));
+	assert_int_equal(store_head(whole.node.store), 0);
+	http_client_close(&client);
+}
+
 /* ---- JSON ---- */
 
 static void params_are_what_they_say(void **state)
@@ -273,6 +347,12 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_connection_that_asks_nothing_ends, set_up,
 						tear_down),
+		cmocka_unit_test_setup_teardown(only_a_small_body_is_converted_on_the_loop, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_connection_can_end_during_a_conversion, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_stopping_node_rejects_an_unconverted_request,
+						set_up, tear_down),
 		cmocka_unit_test(params_are_what_they_say),
 		cmocka_unit_test(what_is_no_object_is_refused),
 		cmocka_unit_test(an_integer_below_the_range_is_not_rounded_into_it),
