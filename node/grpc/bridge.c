@@ -356,6 +356,17 @@ uint32_t bridges_in_flight(const struct host *host)
 	return count;
 }
 
+bool bridges_are_translating(const struct host *host)
+{
+	const struct bridge *bridge;
+
+	LIST_FOREACH (bridge, &host->busy_bridges, in_host)
+		if (host->node->http->owes_response(bridge->translator) &&
+		    session_requests_in_flight(bridge->session) == 0)
+			return true;
+	return false;
+}
+
 bool bridges_are_authenticated(const struct host *host)
 {
 	const struct bridge *bridge;

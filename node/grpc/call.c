@@ -17,6 +17,7 @@
 	(2 * KIB) /* what a call costs; counted as input while no handler works for it */
 /* Clients accept 8 KiB of trailers, and a value can triple when it is encoded. */
 #define STATUS_TEXT_BYTES 1536u
+#define TURN_DECODE_BYTES (64 * KIB)
 
 /* ---- accessors ---- */
 
@@ -367,6 +368,18 @@ void grpc_pause(struct grpc_call *call, bool paused)
 	call->paused = paused;
 }
 
+bool grpc_may_decode(struct grpc_call *call, size_t bytes)
+{
+	call->host->decoded_bytes += bytes;
+	return call->host->decoded_bytes <= TURN_DECODE_BYTES;
+}
+
+void grpc_set_decoding(struct grpc_call *call, bool is_decoding)
+{
+	call->host->decoding = is_decoding ? call : NULL;
+	grpc_pause(call, is_decoding);
+}
+
 bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,
 		 void *message, size_t size)
 {
@@ -480,6 +493,8 @@ static void begin(struct grpc_call *call)
 static void end(struct grpc_call *call)
 {
 	call->ended = true;
+	if (call->host->decoding == call)
+		grpc_set_decoding(call, false);
 	if (call->begun && call->method->end != NULL)
 		call->method->end(call);
 	if (call->begun && call->method->state_bytes > 0)

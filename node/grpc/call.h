@@ -93,6 +93,13 @@ bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *
 		 void *message, size_t size);
 /* Suspends message() and input_ended(), or resumes them. Flow control then stops the client. */
 void grpc_pause(struct grpc_call *call, bool paused);
+/* Returns whether the connection may decode this many more bytes of slow input in this turn of the loop. */
+bool grpc_may_decode(struct grpc_call *call, size_t bytes);
+/*
+ * Set it in message() while another thread decodes the message. It pauses the call and holds back the messages of the whole
+ * connection, which keeps them in order and slows the client down. It ends with the call.
+ */
+void grpc_set_decoding(struct grpc_call *call, bool is_decoding);
 /*
  * Reports how many bytes of input the handler is keeping, such as the events of an incomplete append. They count toward the limits
  * of the connection and the node. The call may be finished when this returns.

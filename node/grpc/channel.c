@@ -93,7 +93,7 @@ static void report_input(struct translator *channel)
 /* Credit is withheld only while that helps. Incomplete messages need more input before their memory can be freed. */
 static void credit_connection(struct stream_sink *sink)
 {
-	if (sink->uncredited == 0 ||
+	if (sink->uncredited == 0 || bridges_are_translating(&sink->host) ||
 	    (sink->host.blocked > 0 && sink->host.input_bytes > GRPC_CONNECTION_WINDOW_BYTES))
 		return;
 	(void)nghttp2_session_consume_connection(sink->host.http2, sink->uncredited);
@@ -272,9 +272,11 @@ static void check(struct translator *channel)
 
 static uint32_t in_flight(const struct translator *channel)
 {
-	return channel->closed ? 0
-			       : links_in_flight(&channel->sink.host) +
-					 bridges_in_flight(&channel->sink.host);
+	const struct host *host = &channel->sink.host;
+
+	if (channel->closed)
+		return 0;
+	return links_in_flight(host) + bridges_in_flight(host) + (host->decoding != NULL);
 }
 
 static void stop(struct translator *channel)

@@ -75,6 +75,7 @@ void host_work(struct host *host)
 
 	ASSERT(!host->working);
 	host->working = true;
+	host->decoded_bytes = 0;
 	call_drained(host);
 	for (int round = 0; round < ROUNDS && busy; round++) {
 		serve_ready(host);

@@ -38,6 +38,8 @@ struct host {
 	struct call_queue ready;          /* calls that have work */
 	struct call_queue drained;        /* calls whose grpc_when_drained callback is due */
 	uint32_t blocked;                 /* calls that have input which they cannot take yet */
+	struct grpc_call *decoding;       /* whose message another thread decodes, or NULL */
+	size_t decoded_bytes;             /* that grpc_may_decode was asked for in this turn */
 	uint64_t messages;                /* received so far */
 	size_t input_bytes, output_bytes; /* that all calls hold */
 	int64_t heard_ms;                 /* when the client last sent anything */
@@ -162,6 +164,8 @@ void bridge_detach(struct grpc_call *call);
 /* Call it every CONNECTION_CHECK_MS. The other functions correspond to those of link.c. */
 void bridges_check(struct host *host);
 uint32_t bridges_in_flight(const struct host *host);
+/* Returns whether a request is still with its translator, which may be converting a large body. */
+bool bridges_are_translating(const struct host *host);
 bool bridges_are_authenticated(const struct host *host);
 void bridges_cut_short(struct host *host);
 void bridges_close(struct host *host);

@@ -45,6 +45,7 @@ struct link {
 	uint32_t calls, msgid;
 	unsigned logins; /* attempts so far */
 	bool needs_hello, logging_in;
+	bool serves_waiting;            /* otherwise a call must not overtake those that wait */
 	bool retired;                   /* new calls do not use it */
 	bool dirty, paused, backlogged; /* as told by, or to, the session */
 	TAILQ_ENTRY(link) in_host;
@@ -391,7 +392,7 @@ static void take_responses(struct link *link)
 static bool has_room(const struct link *link)
 {
 	return !link->logging_in && !link->paused && !host_is_backlogged(link->host) &&
-	       link->requests.size < QUEUED_BYTES &&
+	       link->host->decoding == NULL && link->requests.size < QUEUED_BYTES &&
 	       link->invocations.count < LIMIT_REQUESTS_IN_FLIGHT;
 }
 
@@ -420,11 +421,13 @@ static bool exchange(struct link *link)
 				   link->backlogged ? session_unsent_max(link->session) + 1 : 0);
 		busy = true;
 	}
+	link->serves_waiting = true;
 	while (has_room(link) && (call = TAILQ_FIRST(&link->waiting)) != NULL) {
 		TAILQ_UNLINK(&link->waiting, call, in_waiting);
 		call_serve(call);
 		busy = true;
 	}
+	link->serves_waiting = false;
 	return busy;
 }
 
@@ -538,7 +541,10 @@ void link_detach(struct grpc_call *call)
 
 bool link_has_room(struct grpc_call *call)
 {
-	if (has_room(call->link))
+	bool is_next = call->link->serves_waiting || TAILQ_EMPTY(&call->link->waiting);
+
+	/* A canceled call cannot wait. */
+	if (has_room(call->link) && (is_next || call->canceled))
 		return true;
 	if (!TAILQ_IS_LINKED(call, in_waiting))
 		TAILQ_INSERT_TAIL(&call->link->waiting, call, in_waiting);

@@ -21,10 +21,8 @@
 #define TEXT_BYTES           256u
 /* Clients accept 8 KiB of trailers, and base64 adds a third. */
 #define VIOLATIONS_BYTES (4 * KIB)
-/* The loop decodes at most this many bytes of a call's records in a row. Numeric properties are slow to convert. */
-#define LOOP_BYTES (32 * KIB)
 
-/* The records of one message, while another thread decodes them. */
+/* The records of one message, while another thread decodes them. Numeric properties are slow to convert. */
 struct decoding {
 	struct offload job;
 	struct grpc_call *call;
@@ -37,7 +35,6 @@ struct transaction {
 	struct append_stream *
 		stream; /* of AppendSession's current message; otherwise each record names its own */
 	struct decoding *decoding; /* or NULL */
-	size_t loop_bytes;         /* decoded since the last `decoding` */
 	uint32_t checks;           /* of AppendRecords; they are its first streams */
 	uint32_t inspected;        /* streams whose expected state has been looked at */
 };
@@ -413,7 +410,7 @@ static void on_batch_decoded(struct offload *job)
 	}
 	transaction->decoding = NULL;
 	offload_free(job);
-	grpc_pause(call, false);
+	grpc_set_decoding(call, false);
 	end_message(call);
 }
 
@@ -429,8 +426,7 @@ static void start_decoding(struct grpc_call *call, struct proto_list records)
 	buffer_append_span(&decoding->encoded, records.bytes);
 	decoding->decoder.remaining.bytes = buffer_span(&decoding->encoded);
 	transaction->decoding = decoding;
-	transaction->loop_bytes = 0;
-	grpc_pause(call, true);
+	grpc_set_decoding(call, true);
 	grpc_set_kept(call, append_bytes(&transaction->append) + decoding->encoded.size);
 	offload_start(grpc_node(call), &decoding->job);
 }
@@ -444,8 +440,7 @@ static void add_records(struct grpc_call *call, struct proto_list records)
 	if (records.count == 0)
 		append_fail(&transaction->append, STATUS_INVALID_ARGUMENT,
 			    "a request must have at least one record");
-	transaction->loop_bytes += records.bytes.size;
-	if (transaction->append.code == STATUS_OK && transaction->loop_bytes > LOOP_BYTES) {
+	if (transaction->append.code == STATUS_OK && !grpc_may_decode(call, records.bytes.size)) {
 		start_decoding(call, records);
 		return;
 	}

@@ -267,6 +267,26 @@ class V2Test(StreamsCase):
         self.records(records, {self.stream: -1})
         self.assert_embeddings(self.stream, range(60))
 
+    def test_pipelined_appends_keep_their_order_while_large_ones_are_decoded(self):
+        calls, stored = [], 0
+        for count in (40, 1, 10, 1, 1):
+            check = {"stream_state": {"stream": self.stream, "expected_state": stored - 1}}
+            records = [self.embedding(number) for number in range(stored, stored + count)]
+            calls.append(self.grpc.call(STREAMS_V2 + "AppendRecords", "AppendRecordsReq", "AppendRecordsResp", PATIENT))
+            calls[-1].send({"records": records, "checks": [check]}, last=True)
+            stored += count
+        self.assertEqual([call.result().revisions[0].revision for call in calls], [39, 40, 50, 51, 52])
+        self.assert_embeddings(self.stream, range(stored))
+
+    def test_calls_can_be_canceled_while_they_are_decoded(self):
+        records = [self.embedding(number) for number in range(40)]
+        for _ in range(5):
+            call = self.grpc.call(STREAMS_V2 + "AppendRecords", "AppendRecordsReq", "AppendRecordsResp", PATIENT)
+            call.send({"records": records}, last=True)
+            self.client.call("ping")
+            call.cancel()
+        self.assertEqual(self.records(records).revisions[0].revision % 40, 39)
+
     def test_a_session_can_mix_large_and_small_messages(self):
         writes = {self.new_stream(): range(count) for count in (40, 1, 1, 1, 1, 30)}
         call = self.grpc.call(STREAMS_V2 + "AppendSession", "AppendSessionReq", "AppendRecordsResp", PATIENT)
