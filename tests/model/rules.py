@@ -390,7 +390,8 @@ def retention_put(state, params, _outcome):
     limits = {key: params.get(key) for key in ("max_age_s", "max_count")}
     state.retentions[kind, params[kind]] = {**limits, "revision": revision + 1}
     position = state.next_position()
-    if kind == "stream" and (count := state.limit(params["stream"], "max_count")):
+    # A category's count limit applies at the next append, even if the stream has only now lost its own limit.
+    if kind == "stream" and (count := limits["max_count"]):
         stream = state.stream(params["stream"])
         stream.truncate(stream.version + 1 - count, position)
     return {"revision": revision + 1, "position": position}
