@@ -7,6 +7,7 @@
 #define NODE_CORE_H
 
 #include "base/free_list.h"
+#include "base/hash_table.h"
 #include "base/mailbox.h"
 #include "base/workers.h"
 #include "node/core/cluster_clock.h"
@@ -113,10 +114,11 @@ struct node {
 		*http; /* for connections that begin with a letter; NULL: there is none */
 	const struct translation *http2; /* the same for HTTP/2 */
 	const struct grpc_service *grpc_service;
-	struct offload *offloaded;      /* the running job, which the waiting ones follow */
-	struct page_pool *page_pool;    /* memory of answers that were sent */
-	struct node_counters *counters; /* node/core/counters.h */
-	struct mailbox posts;           /* private to core.c, like the status */
+	struct hash_table metadata_queues; /* of node/kurrent/metadata.c */
+	struct offload *offloaded;         /* the running job, which the waiting ones follow */
+	struct page_pool *page_pool;       /* memory of answers that were sent */
+	struct node_counters *counters;    /* node/core/counters.h */
+	struct mailbox posts;              /* private to core.c, like the status */
 	bool status_is_fresh;
 	struct replica_status status;
 	struct node_inside *inside; /* private to node.c */

@@ -9,6 +9,7 @@
  */
 #include "node/kurrent/metadata.h"
 
+#include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
@@ -38,6 +39,11 @@ struct kurrent_metadata_write {
 	uint8_t id[UUID_BYTES];
 	int64_t expected, expected_of_stream;
 	bool is_atomic; /* the cluster has reached LEVEL_REVISED */
+
+	/* Its place in a queue. */
+	struct grpc_call *call; /* NULL if it is in none */
+	struct kurrent_metadata_write *previous, *next;
+	struct hash_table_link in_queues; /* only the last write of a queue is in the table */
 
 	/* What was read. */
 	struct buffer last_bytes;
@@ -490,6 +496,53 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 	}
 }
 
+/* ---- taking turns ---- */
+
+/*
+ * A session's writes to one stream run one after another. Otherwise each success would restart all the others, and N
+ * writes would need about N * N / 2 attempts. Sessions have separate queues, so that a throttled one delays no other.
+ * A hash collision only merges two queues.
+ */
+static void enqueue(struct grpc_call *call, struct kurrent_metadata_write *write)
+{
+	struct hash_table *queues = &grpc_node(call)->metadata_queues;
+	uint64_t hash = hash_table_hash(buffer_span(&write->name)) ^
+			hash_table_hash_number((uintptr_t)grpc_session(call));
+	struct hash_table_link *last = hash_table_first(queues, hash);
+
+	write->call = call;
+	hash_table_put(queues, &write->in_queues, hash);
+	if (last == NULL) {
+		begin(call, write);
+		return;
+	}
+	hash_table_remove(queues, last);
+	write->previous = CONTAINER_OF(last, struct kurrent_metadata_write, in_queues);
+	write->previous->next = write;
+}
+
+static void dequeue(struct kurrent_metadata_write *write)
+{
+	struct hash_table *queues = &grpc_node(write->call)->metadata_queues;
+	struct kurrent_metadata_write *previous = write->previous, *next = write->next;
+
+	if (previous != NULL)
+		previous->next = next;
+	if (next != NULL) {
+		next->previous = previous;
+		if (previous == NULL && !grpc_is_finished(next->call))
+			begin(next->call, next);
+		return;
+	}
+	if (previous != NULL)
+		hash_table_put(queues, &previous->in_queues, write->in_queues.hash);
+	hash_table_remove(queues, &write->in_queues);
+	if (queues->count == 0)
+		hash_table_close(queues);
+}
+
+/* ---- beginning and end ---- */
+
 static void refuse_acl(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	(void)failed;
@@ -529,7 +582,7 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 		mp_write_map(&none, 0);
 		invoke(call, "ping", &none, refuse_acl, write);
 	} else {
-		begin(call, write);
+		enqueue(call, write);
 	}
 	return write;
 }
@@ -538,6 +591,8 @@ void kurrent_metadata_free(struct kurrent_metadata_write *write)
 {
 	if (write == NULL)
 		return;
+	if (write->call != NULL)
+		dequeue(write);
 	buffer_close(&write->name);
 	buffer_close(&write->json);
 	buffer_close(&write->last_bytes);

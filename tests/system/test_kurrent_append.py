@@ -184,6 +184,31 @@ class BatchTest(StreamsCase):
         )
         self.assertEqual([each.error.details[0].type_url.split(".")[-1] for each in responses[50:55]], list(failing))
 
+    def start_metadata_writes(self, count):
+        call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+        common = {"options": write_options("$$" + self.stream), "is_final": True}
+        documents = [proposed(b'{"number":%d}' % number) for number in range(count)]
+        requests = [{**common, "correlation_id": one["id"], "proposed_messages": [one]} for one in documents]
+        call.send_raw(b"".join(framed(encode("BatchAppendReq", request)) for request in requests), last=True)
+        return call
+
+    def test_concurrent_metadata_writes_do_not_restart_each_other(self):
+        def requests_so_far():
+            return sum(node.call("stats")["requests"] for node in self.cluster.nodes.values())
+
+        before = requests_so_far()
+        calls = [self.start_metadata_writes(50) for _ in range(2)]
+        self.assertEqual([each.success.current_revision for call in calls for each in call], list(range(100)))
+        self.assertLess(requests_so_far() - before, 20 * 100)
+
+    def test_canceled_metadata_writes_do_not_block_later_ones(self):
+        first, kept, middle, also_kept, last = (self.start_metadata_writes(count) for count in (200, 2, 9, 2, 9))
+        first.receive()
+        for call in (last, middle, first):
+            call.cancel()
+        calls = (kept, also_kept, self.start_metadata_writes(2))
+        self.assertEqual([each.HasField("success") for call in calls for each in call], [True] * 6)
+
     def test_an_append_without_a_final_request_is_not_written(self):
         call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp")
         request = {"correlation_id": proposed()["id"], "options": write_options(self.stream)}
