@@ -24,6 +24,7 @@ check-integration: deps
 # Both use one build, made by clang because the corpus needs libFuzzer.
 # test_http.GreedyTest is left out, because its memory limit does not allow for the sanitizer's quarantine of freed memory.
 ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_erasure.EraseTest test_login.EveryNodeTest \
+                    test_kurrent_append.BatchTest test_kurrent_append.V2Test \
                     $(addprefix test_http.,MethodsTest BytesTest SiteTest SubscribeTest MetricsTest LoginTest)
 SANITIZED_BUILD := build/asan-clang
 SANITIZED_MAKE = $(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_CC) B=$(SANITIZED_BUILD) CFLAGS='$(CFLAGS) -gline-tables-only'

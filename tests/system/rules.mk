@@ -28,10 +28,11 @@ system: $(SYSTEM_PROGRAMS)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/run.py $(TESTS)
 else
 # A sanitizer's report fails the run, whether or not a test notices. Instrumented nodes need longer than the default
-# election timeout to copy an event of 4 MiB.
+# election timeout to copy an event of 4 MiB. Tests allow a node to grow by 64 MiB, so the sanitizer must
+# hold back less freed memory than that.
 REPORTS := $(abspath $(B))/found
 system: export ANNAL_ELECTION_TIMEOUT_MS := 3000
-system: export ASAN_OPTIONS := $(ASAN_OPTIONS) log_path=$(REPORTS)
+system: export ASAN_OPTIONS := $(ASAN_OPTIONS) log_path=$(REPORTS) quarantine_size_mb=32
 system: export TSAN_OPTIONS := $(TSAN_OPTIONS) log_path=$(REPORTS)
 system: $(SYSTEM_PROGRAMS)
 	@rm -f $(REPORTS).*
