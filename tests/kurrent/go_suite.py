@@ -31,6 +31,9 @@ LEFT_OUT = {
     "TestMisc",
 }
 SETTINGS = ["kurrent-acl=ignore"]
+# TestConnectionClosing and TestSubscriptionClosing call WaitGroup.Add after they start the goroutine that calls Done, and
+# panic if it gets there first. With one scheduler thread, a new goroutine does not run in parallel with its creator.
+ONE_THREAD = ["-test.cpu=1"]
 
 
 def make_directory(top):
@@ -60,7 +63,7 @@ def start_clusters(stack, certificates):
 
 def run(directory, pattern):
     """Returns the verdict of each test that has no subtests, by name. Prints the output if a test failed."""
-    command = [SUITE, "-test.v", "-test.timeout=5m", "-test.run", pattern]
+    command = [SUITE, "-test.v", "-test.timeout=5m", *ONE_THREAD, "-test.run", pattern]
     done = subprocess.run(
         command, cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
     )
