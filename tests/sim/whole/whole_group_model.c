@@ -341,6 +341,15 @@ static uint32_t leased_of(const struct whole_table *table)
 	return count;
 }
 
+/* Returns whether the leader has found an event and removed its entry before any record named it. */
+static bool removes_unsaved_entry(const struct change *change)
+{
+	for (uint64_t at = change->before.cursor + 1; at <= change->after->cursor; at++)
+		if (matches(change->after, at, 0) && table_find(change->after, at) == NULL)
+			return true;
+	return false;
+}
+
 static void check_limits(const struct change *change)
 {
 	const struct whole_table *table = change->after;
@@ -354,7 +363,7 @@ static void check_limits(const struct change *change)
 			     change->group->name, table->count, bookmarks);
 	/* A snapshot that follows an erasure supersedes the failure reasons. */
 	if (whole.end_head != 0 && !change->removes && change->kind != WHOLE_SNAPSHOT &&
-	    leased_of(table) >= leased_of(&change->before))
+	    leased_of(table) >= leased_of(&change->before) && !removes_unsaved_entry(change))
 		os_violation("group %s writes to its journal while it is idle",
 			     change->group->name);
 	if (bookmarks > bookmarks_of(&change->before))
