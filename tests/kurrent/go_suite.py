@@ -31,8 +31,8 @@ LEFT_OUT = {
     "TestMisc",
 }
 SETTINGS = ["kurrent-acl=ignore"]
-# TestConnectionClosing and TestSubscriptionClosing call WaitGroup.Add after they start the goroutine that calls Done, and
-# panic if it gets there first. With one scheduler thread, a new goroutine does not run in parallel with its creator.
+# TestConnectionClosing and TestSubscriptionClosing call WaitGroup.Add after they start the goroutine that calls Done,
+# and panic if it gets there first. With one scheduler thread, a goroutine does not run in parallel with its creator.
 ONE_THREAD = ["-test.cpu=1"]
 
 
