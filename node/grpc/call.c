@@ -380,8 +380,8 @@ void grpc_set_decoding(struct grpc_call *call, bool is_decoding)
 	grpc_pause(call, is_decoding);
 }
 
-bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,
-		 void *message, size_t size)
+bool grpc_try_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,
+		     void *message, size_t size)
 {
 	if (proto_decode_within(&call->decode_budget, bytes, fields, message, size))
 		return true;
@@ -390,10 +390,16 @@ bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *
 			    "the message has too many fields: their keys, lengths and integers "
 			    "exceed %u bytes; split it into smaller messages",
 			    LIMIT_PROTOBUF_VARINT_BYTES);
-	else
-		grpc_finish(call, GRPC_INVALID_ARGUMENT,
-			    "the request is not a valid Protobuf message for %s",
-			    call->method->path);
+	return false;
+}
+
+bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,
+		 void *message, size_t size)
+{
+	if (grpc_try_decode(call, bytes, fields, message, size))
+		return true;
+	grpc_finish(call, GRPC_INVALID_ARGUMENT,
+		    "the request is not a valid Protobuf message for %s", call->method->path);
 	return false;
 }
 

@@ -46,6 +46,8 @@ enum grpc_method_flag {
 	GRPC_PUBLIC = 4,
 	/* The status waits for the client's first message, because some clients misreport an earlier one. */
 	GRPC_STATUS_AFTER_MESSAGE = 8,
+	/* Messages after the first are acknowledgments. They invoke no method, so they do not wait for an overloaded session. */
+	GRPC_ACKNOWLEDGES = 16,
 };
 
 typedef void grpc_callback(struct grpc_call *call);
@@ -91,6 +93,9 @@ bool grpc_allows(const struct grpc_call *call, enum method_needs verb, struct sp
 	grpc_decode(call, bytes, type##_fields, (type *){message}, sizeof(type))
 bool grpc_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,
 		 void *message, size_t size);
+/* The same, but finishes the call only if the message has too many fields. */
+bool grpc_try_decode(struct grpc_call *call, struct span bytes, const pb_msgdesc_t *fields,
+		     void *message, size_t size);
 /* Suspends message() and input_ended(), or resumes them. Flow control then stops the client. */
 void grpc_pause(struct grpc_call *call, bool paused);
 /* Returns whether the connection may decode this many more bytes of slow input in this turn of the loop. */
@@ -145,6 +150,8 @@ typedef void grpc_notified(struct grpc_call *call, struct span name, struct mp_r
  */
 void grpc_invoke(struct grpc_call *call, const char *method, struct span params,
 		 grpc_answered *answered, void *arg);
+/* Returns the timeout that grpc_invoke would give this method now. */
+uint64_t grpc_timeout_ms(const struct grpc_call *call, const char *name);
 /* Returns whether the session is overloaded. A handler must then add no invocation to those that it has in flight for one task. */
 bool grpc_is_overloaded(const struct grpc_call *call);
 /*

@@ -102,7 +102,7 @@ static void write_request(struct buffer *into, uint32_t msgid, const char *metho
 	mp_write_array(into, 1);
 }
 
-static uint64_t timeout_of(const struct grpc_call *call, const char *name)
+uint64_t grpc_timeout_ms(const struct grpc_call *call, const char *name)
 {
 	if (call == NULL || call->deadline.at_ms == 0 || call->finished) {
 		const struct method *method = method_find(span_of_string(name));
@@ -163,7 +163,7 @@ static struct invocation *invoke(struct link *link, struct grpc_call *call, cons
 		LIST_INSERT_HEAD(&call->invocations, invocation, in_call);
 	write_request(&link->requests, link->msgid, method);
 	mp_write_map(&link->requests, pairs + 1);
-	mp_put_u64(&link->requests, "timeout_ms", timeout_of(call, method));
+	mp_put_u64(&link->requests, "timeout_ms", grpc_timeout_ms(call, method));
 	buffer_append(&link->requests, reader.at, (size_t)(reader.end - reader.at));
 	withdraw_if_too_large(link, at, link->msgid);
 	host_wake(link->host);
@@ -543,6 +543,8 @@ bool link_has_room(struct grpc_call *call)
 {
 	bool is_next = call->link->serves_waiting || TAILQ_EMPTY(&call->link->waiting);
 
+	if (call->has_message && (call->method->flags & GRPC_ACKNOWLEDGES) != 0)
+		return true;
 	/* A canceled call cannot wait. */
 	if (has_room(call->link) && (is_next || call->canceled))
 		return true;

@@ -498,8 +498,10 @@ static void write_metadata(struct grpc_call *call, struct kurrent_append *append
 {
 	const struct append_event *event = append_events(append);
 	struct mp_reader pairs = mp_reader_of(span_of(append->bytes.data + event->at, event->size));
-	struct kurrent_document document = {
-		.stream = stream, .expected = append_streams(append)->checked, .id = event->id};
+	struct kurrent_document document = {.stream = stream,
+					    .expected = append_streams(append)->checked,
+					    .id = event->id,
+					    .deadline_ms = append->deadline_ms};
 
 	/* The fourth value is the data. */
 	for (int i = 0; i < 4; i++)

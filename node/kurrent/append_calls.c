@@ -38,7 +38,7 @@ static void take_event(struct grpc_call *call, struct kurrent_append *append,
 	kurrent_Pair pair;
 
 	while (append->code == STATUS_OK && proto_next(&pairs, &bytes)) {
-		if (!GRPC_DECODE(call, kurrent_Pair, bytes, &pair))
+		if (!grpc_try_decode(call, bytes, kurrent_Pair_fields, &pair, sizeof pair))
 			append_fail(append, STATUS_INVALID_ARGUMENT, "an event is malformed");
 		else if (span_equal_string(pair.key, "type"))
 			event.type = pair.value;

@@ -9,6 +9,7 @@
  */
 #include "node/kurrent/metadata.h"
 
+#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/memory.h"
@@ -38,7 +39,8 @@ struct kurrent_metadata_write {
 	struct directives directives;
 	uint8_t id[UUID_BYTES];
 	int64_t expected, expected_of_stream;
-	bool is_atomic; /* the cluster has reached LEVEL_REVISED */
+	int64_t deadline_ms; /* monotonic; no attempt begins after it */
+	bool is_atomic;      /* the cluster has reached LEVEL_REVISED */
 
 	/* Its place in a queue. */
 	struct grpc_call *call; /* NULL if it is in none */
@@ -82,20 +84,29 @@ static void invoke(struct grpc_call *call, const char *method, struct buffer *pa
 	buffer_close(params);
 }
 
-void kurrent_metadata_read(struct grpc_call *call, struct span stream, const char *consistency,
-			   grpc_answered *answered, void *arg)
+/* A timeout of 0 means the call's. */
+static void read_last(struct grpc_call *call, struct span stream, const char *consistency,
+		      int64_t timeout_ms, grpc_answered *answered, void *arg)
 {
 	struct buffer name = {0}, params = {0};
 
 	system_stream_name(SYSTEM_METADATA_PREFIX, stream, &name);
-	mp_write_map(&params, 3u + (consistency != NULL));
+	mp_write_map(&params, 3u + (consistency != NULL) + (timeout_ms > 0));
 	mp_put_str(&params, "stream", buffer_span(&name));
 	mp_put_string(&params, "direction", "backward");
 	mp_put_u64(&params, "limit", 1);
 	if (consistency != NULL)
 		mp_put_string(&params, "consistency", consistency);
+	if (timeout_ms > 0)
+		mp_put_i64(&params, "timeout_ms", timeout_ms);
 	invoke(call, "read_stream", &params, answered, arg);
 	buffer_close(&name);
+}
+
+void kurrent_metadata_read(struct grpc_call *call, struct span stream, const char *consistency,
+			   grpc_answered *answered, void *arg)
+{
+	read_last(call, stream, consistency, 0, answered, arg);
 }
 
 bool kurrent_metadata_parse(struct span answer, struct record *last)
@@ -131,7 +142,10 @@ static grpc_answered on_last_read;
 
 static void begin(struct grpc_call *call, struct kurrent_metadata_write *write)
 {
-	kurrent_metadata_read(call, stream_of(write), "linearizable", on_last_read, write);
+	int64_t left_ms = write->deadline_ms - clock_monotonic_ms();
+
+	read_last(call, stream_of(write), "linearizable", left_ms > 0 ? left_ms : 1, on_last_read,
+		  write);
 }
 
 static void put(struct grpc_call *call, struct kurrent_metadata_write *write, const struct put *put,
@@ -476,7 +490,14 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 	struct buffer params = {0};
 
 	write->is_blind = code == STATUS_ACCESS_DENIED && write->kind == KURRENT_DOCUMENT_DELETES;
-	if (write->is_blind) {
+	bool has_failed = failed && code != STATUS_STREAM_NOT_FOUND && !write->is_blind;
+
+	if (!has_failed && clock_monotonic_ms() >= write->deadline_ms) {
+		reject(call, write, STATUS_TIMEOUT,
+		       "the metadata write timed out; retry it with a later deadline, or with "
+		       "fewer "
+		       "concurrent writes to this stream");
+	} else if (write->is_blind) {
 		write->last = (struct record){0};
 		write->is_revived = false;
 		read_policy(call, write);
@@ -484,7 +505,7 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 		reject(call, write, code,
 		       "writing a stream's metadata requires the grants read and delete for that "
 		       "stream");
-	} else if (code != STATUS_OK && code != STATUS_STREAM_NOT_FOUND) {
+	} else if (has_failed) {
 		write->answered(call, write->arg, true, answer);
 	} else {
 		buffer_clear(&write->last_bytes);
@@ -567,6 +588,10 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 	write->expected_of_stream = document->kind == KURRENT_DOCUMENT_DELETES
 					    ? document->expected_of_stream
 					    : KURRENT_ANY;
+	write->deadline_ms = document->deadline_ms;
+	if (write->deadline_ms == 0)
+		write->deadline_ms =
+			clock_monotonic_ms() + (int64_t)grpc_timeout_ms(call, "read_stream");
 	write->is_atomic = store_level(grpc_node(call)->store) >= LEVEL_REVISED;
 	system_stream_name(SYSTEM_METADATA_PREFIX, document->stream, &write->name);
 	buffer_append_span(&write->json, document->json);

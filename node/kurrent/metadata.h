@@ -30,6 +30,7 @@ struct kurrent_document {
 	int64_t expected_of_stream; /* for KURRENT_DOCUMENT_DELETES */
 	const uint8_t *id;          /* NULL: a new one */
 	struct span json;
+	int64_t deadline_ms; /* monotonic; 0 means the call's deadline */
 };
 
 /*

@@ -184,9 +184,9 @@ class BatchTest(StreamsCase):
         )
         self.assertEqual([each.error.details[0].type_url.split(".")[-1] for each in responses[50:55]], list(failing))
 
-    def start_metadata_writes(self, count):
+    def start_metadata_writes(self, count, **options):
         call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
-        common = {"options": write_options("$$" + self.stream), "is_final": True}
+        common = {"options": write_options("$$" + self.stream) | options, "is_final": True}
         documents = [proposed(b'{"number":%d}' % number) for number in range(count)]
         requests = [{**common, "correlation_id": one["id"], "proposed_messages": [one]} for one in documents]
         call.send_raw(b"".join(framed(encode("BatchAppendReq", request)) for request in requests), last=True)
@@ -208,6 +208,21 @@ class BatchTest(StreamsCase):
             call.cancel()
         calls = (kept, also_kept, self.start_metadata_writes(2))
         self.assertEqual([each.HasField("success") for call in calls for each in call], [True] * 6)
+
+    def test_a_metadata_write_that_expires_in_the_queue_is_not_stored(self):
+        late = self.start_metadata_writes(200, deadline_duration={"nanos": 1_000_000})
+        self.assertEqual(list(late)[-1].error.details[0].type_url.split(".")[-1], "Timeout")
+        self.assertLess(self.start_metadata_writes(1).receive().success.current_revision, 200)
+
+    def test_a_malformed_pair_fails_only_its_append(self):
+        call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+        common = {"options": write_options(self.stream), "is_final": True}
+        bad, good = (
+            encode("BatchAppendReq", {**common, "correlation_id": one["id"], "proposed_messages": [one]})
+            for one in (proposed(), proposed())
+        )
+        call.send_raw(framed(bad.replace(b"\x04type", b"\x7ftype")) + framed(good), last=True)
+        self.assertEqual([each.HasField("success") for each in call], [False, True])
 
     def test_an_append_without_a_final_request_is_not_written(self):
         call = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp")

@@ -4,8 +4,9 @@ import json
 
 from annal_rpc import RpcError
 from case import OwnCase
-from grpc_client import PERSISTENT, Channel, GrpcError, encode, framed
+from grpc_client import PERSISTENT, STREAMS_V2, Channel, GrpcError, encode, framed
 from test_grpc import GrpcCase
+from test_kurrent_append import record
 
 PARK, RETRY, SKIP = 1, 2, 3
 SETTINGS = {"history_buffer_size": 500, "read_batch_size": 20, "max_retry_count": 100, "message_timeout_ms": 0}
@@ -249,6 +250,20 @@ class DeliveryTest(PersistentCase):
         member.call.cancel()  # sends both frames at once
         self.until(lambda: subscription.info().last_checkpointed_event_position == "0")
         self.assertEqual(revisions(subscription.join(1).take()), [1])
+
+    def test_an_acknowledgment_counts_while_its_connection_decodes_a_large_append(self):
+        self.write(self.stream)
+        subscription, channel = self.create(), self.channel()
+        member = subscription.join(1, channel)
+        events = member.take()
+        numbers = encode("ListValue", {"values": [{"number_value": 1 / 7}]}) * 1000
+        records = [record(self.new_stream(), properties=[{"key": "k", "value": {"list_value": numbers}}])] * 300
+        append = channel.call(STREAMS_V2 + "AppendRecords", "AppendRecordsReq", "AppendRecordsResp")
+        append.send({"records": records}, last=True)
+        member.ack(events)
+        member.call.cancel()
+        self.until(lambda: subscription.info().last_checkpointed_event_position == "0")
+        append.cancel()
 
     def test_an_event_times_out(self):
         self.write(self.stream)
