@@ -7,6 +7,8 @@
 #include "node/subscribe/life.h"
 #include "storage/format/record.h"
 
+#include <string.h>
+
 /* Whether a record begins another notification than the one before it was in. */
 static bool begins_piece(const struct history_page *page, bool is_notice)
 {
@@ -48,6 +50,32 @@ static int find_pieces(struct history_page *page)
 	return 0;
 }
 
+/*
+ * A stream is read by version, but a live subscription advances only its position past deleted events. If they have been
+ * undeleted since, the page begins with them. They are left out, because a subscription never goes back.
+ */
+static int read_stream(struct history_page *page, struct store *store)
+{
+	struct buffer *records = &page->page.records;
+	size_t at = EVENTS_HEADER_BYTES;
+	struct record record;
+	int rc = store_read_stream(store, page->live_stream->name, &page->range, &page->page,
+				   &page->stream, &page->error);
+
+	while (rc == 0 && page->page.count > 0 &&
+	       record_parse(span_of(records->data + at, records->size - at), &record) == 0 &&
+	       record.position <= page->passed) {
+		at += record.bytes.size;
+		page->page.count--;
+	}
+	if (at > EVENTS_HEADER_BYTES) {
+		memmove(records->data + EVENTS_HEADER_BYTES, records->data + at,
+			records->size - at);
+		records->size -= at - EVENTS_HEADER_BYTES;
+	}
+	return rc;
+}
+
 static int read_records(struct history_page *page, struct store *store)
 {
 	if (page->life)
@@ -56,8 +84,7 @@ static int read_records(struct history_page *page, struct store *store)
 				      page->with_system, &page->range, &page->page, &page->expiries,
 				      &page->error);
 	if (page->live_stream != NULL)
-		return store_read_stream(store, page->live_stream->name, &page->range, &page->page,
-					 &page->stream, &page->error);
+		return read_stream(page, store);
 	if (page->live_query != NULL)
 		return store_read_query(store, &page->live_query->query, &page->range, &page->page,
 					&page->error);

@@ -27,6 +27,7 @@ struct history_page {
 	subscription_beyond *beyond;       /* the same */
 	struct live_stream *live_stream;   /* one of these is held; neither: all records */
 	struct live_query *live_query;
+	uint64_t passed; /* the subscription's position */
 	struct read_range range;
 	uint64_t head_before; /* the store's head when the page was requested */
 	bool with_system, life;

@@ -608,6 +608,7 @@ static void page_start(struct subscription *subscription, struct request *reques
 		page->live_stream = live_stream_hold(notifier, subscription->live_stream->name);
 	else if (subscription->live_query != NULL)
 		page->live_query = live_query_again(subscription->live_query);
+	page->passed = subscription->position;
 	page->with_system = subscription->with_system;
 	page->life = subscription->life;
 	page->batch = subscription->batch;
