@@ -44,10 +44,19 @@ def decompressed_frames(content: bytes) -> Iterator[bytes]:
             yield ctypes.string_at(output, max(size, 0))
 
 
+def files_at(path: pathlib.Path) -> Iterator[pathlib.Path]:
+    """Yields a file, or every file below a directory. Unlike rglob, it allows a node to remove a subdirectory."""
+    if not path.is_dir():
+        yield path
+        return
+    with contextlib.suppress(FileNotFoundError):
+        for child in path.iterdir():
+            yield from files_at(child)
+
+
 def contents(path: str | pathlib.Path) -> Iterator[tuple[pathlib.Path, bytes]]:
     """Yields the raw bytes and each decompressed part of a file, or of every file below a directory."""
-    path = pathlib.Path(path)
-    for file in [path] if path.is_file() else path.rglob("*"):
+    for file in files_at(pathlib.Path(path)):
         with contextlib.suppress(FileNotFoundError, IsADirectoryError):  # a running node removes files
             content = file.read_bytes()
             for part in (content, *decompressed_entries(content), *decompressed_frames(content)):
