@@ -42,6 +42,23 @@ class SubscribeTest(SharedCase):
                 self.assertEqual(self.ids(events), self.sent_ids(sent))
                 self.assertEqual(events[-1][POSITION], answer["position"])
 
+    def test_falling_behind_after_an_undelete(self):
+        client, stream = self.connect(self.cluster.leader()), {"stream": self.stream, "timeout_ms": 60_000}
+        subscription = client.subscribe(stream=self.stream, window=1)
+        subscription.until_caught_up()
+        self.append(client, self.stream, 1)
+        subscription.events(1)
+        # Requests in one packet are usually applied together, and the subscription then passes version 2 as deleted.
+        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+        writes = [client.begin("append", {**stream, "events": [event()]}), client.begin("stream_delete", stream)]
+        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+        for write in writes:
+            write.wait(60)
+        client.call("stream_undelete", stream)
+        self.append(client, self.stream, 2)
+        subscription.credit(2)
+        self.assertIn([each[VERSION] for each in subscription.events(2)], ([3, 4], [2, 3]))
+
     def test_events_are_those_that_a_read_gives(self):
         self.append(self.client, self.stream, events=[event("T", b"d", metadata=b"m", tags=["x"])])
         events = self.client.subscribe(stream=self.stream).events(1)
