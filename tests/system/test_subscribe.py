@@ -56,8 +56,11 @@ class SubscribeTest(SharedCase):
             write.wait(60)
         client.call("stream_undelete", stream)
         self.append(client, self.stream, 2)
-        subscription.credit(2)
-        self.assertIn([each[VERSION] for each in subscription.events(2)], ([3, 4], [2, 3]))
+        versions = []
+        for _ in range(2):
+            subscription.credit(1)
+            versions.append(subscription.events(1)[0][VERSION])
+        self.assertIn(versions, ([3, 4], [2, 3]))
 
     def test_events_are_those_that_a_read_gives(self):
         self.append(self.client, self.stream, events=[event("T", b"d", metadata=b"m", tags=["x"])])
