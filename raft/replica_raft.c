@@ -316,6 +316,8 @@ void replica_look_at_configuration(struct replica *replica)
 						: raft->configuration_uncommitted_index;
 	founding->configuration_agreed = founding->configuration_settled &&
 					 founding->configuration_index <= raft->commit_index;
+	if (founding_settle_records(founding))
+		replica_save_peers(replica);
 }
 
 static void on_hello(void *arg, uint64_t peer, struct handshake *hello)

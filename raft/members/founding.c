@@ -339,6 +339,41 @@ static unsigned judge_joining(struct founding *founding, const struct handshake 
 		       founding->node_id);
 }
 
+/* Returns whether the record is new. A member is always added as a spare, and gets its role after that is committed. */
+static bool record_member(struct founding *founding, uint64_t id, uint64_t nonce, uint64_t instance)
+{
+	struct peers *peers = founding->peers;
+
+	if (!peers_record(peers, id, nonce, instance))
+		return false;
+	peers->records[peers->record_count - 1].is_tentative =
+		!founding->configuration_agreed &&
+		configuration_find(founding->configuration, id)->role == RAFT_SPARE;
+	return true;
+}
+
+bool founding_settle_records(struct founding *founding)
+{
+	struct peers *peers = founding->peers;
+	uint32_t count = peers->record_count;
+	struct endpoint endpoint;
+
+	if (!founding->running || !founding->configuration_agreed)
+		return false;
+	peers->record_count = 0;
+	for (uint32_t i = 0; i < count; i++) {
+		struct peer_record record = peers->records[i];
+
+		if (record.is_tentative &&
+		    (!founding_find_member(founding->configuration, record.id, &endpoint) ||
+		     endpoint.nonce != record.nonce))
+			continue;
+		record.is_tentative = false;
+		peers->records[peers->record_count++] = record;
+	}
+	return peers->record_count < count;
+}
+
 static bool is_member(const struct founding *founding, const struct handshake *hello)
 {
 	struct endpoint endpoint;
@@ -409,7 +444,7 @@ static unsigned judge_member(struct founding *founding, const struct handshake *
 		return verdict(welcome, HANDSHAKE_LATER, 0,
 			       "node %" PRIu64 " does not recognize node %" PRIu64 " as a member",
 			       founding->node_id, hello->from);
-	bool added = known && peers_record(founding->peers, hello->from, nonce, hello->instance);
+	bool added = known && record_member(founding, hello->from, nonce, hello->instance);
 
 	return verdict(welcome, HANDSHAKE_ACCEPTED, added ? FOUNDING_RECORDED : 0, "%s", "");
 }
@@ -522,7 +557,7 @@ static unsigned welcomed_member(struct founding *founding, uint64_t peer,
 		return problem_set(problem, FOUNDING_NOTHING,
 				   "node %" PRIu64 " restarted with a different data directory",
 				   peer);
-	return peers_record(founding->peers, peer, endpoint.nonce, welcome->instance)
+	return record_member(founding, peer, endpoint.nonce, welcome->instance)
 		       ? FOUNDING_USE | FOUNDING_RECORDED
 		       : FOUNDING_USE;
 }

@@ -97,6 +97,11 @@ void founding_judge_new_member(const struct founding *founding, uint64_t id,
 			       char problem[HANDSHAKE_REASON_BYTES]);
 /* Whether a node of this id is a member, or was one. */
 bool founding_knew(const struct founding *founding, uint64_t id);
+/*
+ * Forgets the nodes whose addition was rolled back, which would otherwise look like removed members. Returns whether
+ * the peers file must be saved.
+ */
+bool founding_settle_records(struct founding *founding);
 /* Whether the node that said this hello was a member once and is none now. */
 bool founding_was_removed(const struct founding *founding, const struct handshake *hello);
 /* A member's endpoint in a configuration; false: it is not there. */

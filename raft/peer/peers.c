@@ -54,8 +54,9 @@ static void take_lists(const uint8_t *at, struct peers *peers)
 	for (uint32_t i = 0; i < peers->initial_count; i++, at += INITIAL_BYTES)
 		peers->initial[i] = (struct handshake_instance){bytes_le64(at), bytes_le64(at + 8)};
 	for (uint32_t i = 0; i < peers->record_count; i++, at += RECORD_BYTES)
-		peers->records[i] = (struct peer_record){bytes_le64(at), bytes_le64(at + 8),
-							 bytes_le64(at + 16)};
+		peers->records[i] = (struct peer_record){.id = bytes_le64(at),
+							 .nonce = bytes_le64(at + 8),
+							 .instance = bytes_le64(at + 16)};
 }
 
 static int peers_decode(struct span bytes, struct peers *peers, struct error *error)
@@ -141,6 +142,7 @@ bool peers_record(struct peers *peers, uint64_t id, uint64_t nonce, uint64_t ins
 			(PEERS_RECORDS - 1) * sizeof peers->records[0]);
 		peers->record_count--;
 	}
-	peers->records[peers->record_count++] = (struct peer_record){id, nonce, instance};
+	peers->records[peers->record_count++] =
+		(struct peer_record){.id = id, .nonce = nonce, .instance = instance};
 	return true;
 }

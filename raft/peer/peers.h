@@ -28,6 +28,7 @@ enum peers_stage {
 
 struct peer_record {
 	uint64_t id, nonce, instance;
+	bool is_tentative; /* the member's addition may not be committed; not stored in the file */
 };
 
 struct peers {

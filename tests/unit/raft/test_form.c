@@ -432,6 +432,34 @@ static void a_removed_member_is_told_so(void **state)
 	close_three(nodes);
 }
 
+static void only_a_committed_addition_makes_a_former_member(void **state)
+{
+	(void)state;
+	for (int is_committed = 0; is_committed <= 1; is_committed++) {
+		struct node nodes[3], fourth;
+		struct founding *founding = &nodes[0].founding;
+
+		founding_three(nodes);
+		node_init(&fourth, 4, 400, INITIAL);
+		raft_configuration_add(&nodes[0].configuration, 4, "d:1/d:2#44", RAFT_SPARE);
+		(void)meet(&nodes[0], &fourth, HANDSHAKE_RAFT);
+		fourth.founding.running = true;
+		(void)meet(&nodes[0], &fourth, HANDSHAKE_RAFT);
+		agree(&nodes[0], 7, is_committed);
+		assert_false(founding_settle_records(founding));
+		assert_true(founding_knew(founding, 4));
+
+		founding->configuration = &nodes[1].configuration; /* without node 4 */
+		agree(&nodes[0], is_committed ? 9 : 1, true);
+		assert_int_equal(founding_settle_records(founding), !is_committed);
+		assert_int_equal(founding_knew(founding, 4), is_committed);
+		assert_int_equal(meet(&fourth, &nodes[0], HANDSHAKE_RAFT).welcome.verdict ==
+					 HANDSHAKE_REMOVED,
+				 is_committed);
+		close_three(nodes);
+	}
+}
+
 /* This node has recorded nothing of node 4, so the later configuration counts. */
 static void a_removed_member_is_told_so_by_whoever_never_met_it(void **state)
 {
@@ -588,7 +616,10 @@ static void the_peers_file_comes_back_or_says_that_it_is_damaged(void **state)
 	assert_int_equal(first.record_count, PEERS_RECORDS);
 	assert_int_equal(peers_save(path, &first, &error), 0);
 	assert_int_equal(peers_read(path, &second, &error), 0);
-	assert_memory_equal(&first, &second, sizeof first);
+	assert_memory_equal(&first, &second, offsetof(struct peers, records));
+	for (uint32_t i = 0; i < PEERS_RECORDS; i++) /* without the padding */
+		assert_memory_equal(&first.records[i], &second.records[i],
+				    offsetof(struct peer_record, is_tentative) + sizeof(bool));
 	buffer_init(&bytes);
 	peers_encode(&first, &bytes);
 	for (size_t i = 0; i < bytes.size; i += 97) {
@@ -621,6 +652,7 @@ int main(void)
 		cmocka_unit_test(an_address_of_another_node_is_noticed),
 		cmocka_unit_test(a_new_node_joins_whoever_has_it_as_a_member),
 		cmocka_unit_test(a_removed_member_is_told_so),
+		cmocka_unit_test(only_a_committed_addition_makes_a_former_member),
 		cmocka_unit_test(a_removed_member_is_told_so_by_whoever_never_met_it),
 		cmocka_unit_test(a_member_that_never_knew_of_itself_is_told_that_it_was_removed),
 		cmocka_unit_test(who_is_no_member_is_not_let_in),
