@@ -358,7 +358,8 @@ bool founding_settle_records(struct founding *founding)
 	uint32_t count = peers->record_count;
 	struct endpoint endpoint;
 
-	if (!founding->running || !founding->configuration_agreed)
+	if (!founding->running || !founding->configuration_agreed ||
+	    peers_count_tentative(peers) == 0)
 		return false;
 	peers->record_count = 0;
 	for (uint32_t i = 0; i < count; i++) {
@@ -371,7 +372,7 @@ bool founding_settle_records(struct founding *founding)
 		record.is_tentative = false;
 		peers->records[peers->record_count++] = record;
 	}
-	return peers->record_count < count;
+	return true;
 }
 
 static bool is_member(const struct founding *founding, const struct handshake *hello)

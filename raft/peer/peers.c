@@ -24,6 +24,26 @@ static void put_u32(struct buffer *into, uint32_t value)
 	into->size += 4;
 }
 
+static void put_records(const struct peers *peers, bool is_tentative, struct buffer *into)
+{
+	for (uint32_t i = 0; i < peers->record_count; i++) {
+		if (peers->records[i].is_tentative != is_tentative)
+			continue;
+		buffer_append_le64(into, peers->records[i].id);
+		buffer_append_le64(into, peers->records[i].nonce);
+		buffer_append_le64(into, peers->records[i].instance);
+	}
+}
+
+uint32_t peers_count_tentative(const struct peers *peers)
+{
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < peers->record_count; i++)
+		count += peers->records[i].is_tentative ? 1 : 0;
+	return count;
+}
+
 void peers_encode(const struct peers *peers, struct buffer *into)
 {
 	size_t start = into->size;
@@ -36,16 +56,13 @@ void peers_encode(const struct peers *peers, struct buffer *into)
 	put_u32(into, (uint32_t)peers->stage);
 	put_u32(into, peers->initial_count);
 	put_u32(into, peers->record_count);
-	put_u32(into, peers->removed ? FLAG_REMOVED : 0);
+	put_u32(into, (peers->removed ? FLAG_REMOVED : 0) | peers_count_tentative(peers) << 16);
 	for (uint32_t i = 0; i < peers->initial_count; i++) {
 		buffer_append_le64(into, peers->initial[i].id);
 		buffer_append_le64(into, peers->initial[i].instance);
 	}
-	for (uint32_t i = 0; i < peers->record_count; i++) {
-		buffer_append_le64(into, peers->records[i].id);
-		buffer_append_le64(into, peers->records[i].nonce);
-		buffer_append_le64(into, peers->records[i].instance);
-	}
+	put_records(peers, false, into);
+	put_records(peers, true, into);
 	buffer_append_le64(into, checksum64(into->data + start, into->size - start));
 }
 
@@ -74,13 +91,17 @@ static int peers_decode(struct span bytes, struct peers *peers, struct error *er
 	taken.initial_count = bytes_le32(bytes.data + 44);
 	taken.record_count = bytes_le32(bytes.data + 48);
 	taken.removed = (bytes_le32(bytes.data + 52) & FLAG_REMOVED) != 0;
+	uint32_t tentative_count = bytes_le32(bytes.data + 52) >> 16;
+
 	if (taken.stage > PEERS_STARTED || taken.initial_count > LIMIT_MEMBERS ||
-	    taken.record_count > PEERS_RECORDS ||
+	    taken.record_count > PEERS_RECORDS || tentative_count > taken.record_count ||
 	    bytes.size != HEAD_BYTES + taken.initial_count * INITIAL_BYTES +
 				  taken.record_count * RECORD_BYTES + 8)
 		return error_set(error, -EBADMSG,
 				 "the peers file was written by an incompatible version of annald");
 	take_lists(bytes.data + HEAD_BYTES, &taken);
+	for (uint32_t i = taken.record_count - tentative_count; i < taken.record_count; i++)
+		taken.records[i].is_tentative = true;
 	*peers = taken;
 	return 0;
 }

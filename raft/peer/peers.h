@@ -6,7 +6,8 @@
  * The file is replaced as a whole (written aside, synced, renamed). Little-endian:
  *
  *   "ANPEERS1"; u64 node id; u64 instance; 16 bytes cluster id; u8 stage; 3 zero bytes;
- *   u32 initial members; u32 records; u32 flags (1: removed)
+ *   u32 initial members; u32 records; u16 flags (1: removed);
+ *   u16 tentative records, which are the last ones (releases up to 0.3 write 0 and ignore it)
  *   each initial member: u64 id, u64 instance
  *   each record: u64 id, u64 nonce, u64 instance
  *   u64 XXH3-64 of all before
@@ -28,7 +29,7 @@ enum peers_stage {
 
 struct peer_record {
 	uint64_t id, nonce, instance;
-	bool is_tentative; /* the member's addition may not be committed; not stored in the file */
+	bool is_tentative; /* the member's addition may not be committed */
 };
 
 struct peers {
@@ -53,6 +54,7 @@ int peers_save(const char *path, const struct peers *peers, struct error *error)
 uint64_t peers_instance_of(const struct peers *peers, uint64_t id, uint64_t nonce);
 /* Whether this instance is recorded for this id, whatever its nonce. */
 bool peers_has(const struct peers *peers, uint64_t id, uint64_t instance);
+uint32_t peers_count_tentative(const struct peers *peers);
 /* Records the instance, unless there is one for this id and nonce. True: it was recorded, so save the file. */
 bool peers_record(struct peers *peers, uint64_t id, uint64_t nonce, uint64_t instance);
 

@@ -432,6 +432,17 @@ static void a_removed_member_is_told_so(void **state)
 	close_three(nodes);
 }
 
+static void reload_peers(struct node *node)
+{
+	char path[] = "/tmp/annal-peers-XXXXXX";
+	struct error error;
+
+	close(mkstemp(path));
+	assert_int_equal(peers_save(path, &node->peers, &error), 0);
+	assert_int_equal(peers_read(path, &node->peers, &error), 0);
+	unlink(path);
+}
+
 static void only_a_committed_addition_makes_a_former_member(void **state)
 {
 	(void)state;
@@ -446,13 +457,16 @@ static void only_a_committed_addition_makes_a_former_member(void **state)
 		fourth.founding.running = true;
 		(void)meet(&nodes[0], &fourth, HANDSHAKE_RAFT);
 		agree(&nodes[0], 7, is_committed);
-		assert_false(founding_settle_records(founding));
+		assert_int_equal(founding_settle_records(founding), is_committed);
+		assert_true(peers_record(&nodes[0].peers, 5, 55, 500));
+		reload_peers(&nodes[0]); /* as a restart does */
 		assert_true(founding_knew(founding, 4));
 
 		founding->configuration = &nodes[1].configuration; /* without node 4 */
 		agree(&nodes[0], is_committed ? 9 : 1, true);
 		assert_int_equal(founding_settle_records(founding), !is_committed);
 		assert_int_equal(founding_knew(founding, 4), is_committed);
+		assert_true(founding_knew(founding, 5));
 		assert_int_equal(meet(&fourth, &nodes[0], HANDSHAKE_RAFT).welcome.verdict ==
 					 HANDSHAKE_REMOVED,
 				 is_committed);
