@@ -18,6 +18,7 @@
 #include "node/kurrent/errors.h"
 #include "node/lifecycle/document.h"
 #include "node/net/error_answer.h"
+#include "node/request/deadline.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
 
@@ -29,6 +30,7 @@ struct put {
 	const struct retention *policy;  /* NULL: it stays */
 	const uint64_t *policy_revision; /* NULL: any */
 	uint64_t truncate_before;        /* as `$tb` */
+	int64_t timeout_ms;              /* 0: the call's */
 };
 
 struct kurrent_metadata_write {
@@ -39,8 +41,10 @@ struct kurrent_metadata_write {
 	struct directives directives;
 	uint8_t id[UUID_BYTES];
 	int64_t expected, expected_of_stream;
-	int64_t deadline_ms; /* monotonic; no attempt begins after it */
-	bool is_atomic;      /* the cluster has reached LEVEL_REVISED */
+	struct deadline
+		deadline;      /* on the wheel while the write waits; at_ms is 0 if there is none */
+	bool has_own_deadline; /* the client has set it for this write */
+	bool is_atomic;        /* the cluster has reached LEVEL_REVISED */
 
 	/* Its place in a queue. */
 	struct grpc_call *call; /* NULL if it is in none */
@@ -140,12 +144,25 @@ static struct span stream_of(const struct kurrent_metadata_write *write)
 
 static grpc_answered on_last_read;
 
+/* Returns 0 only if the write has no deadline. */
+static int64_t time_left_ms(const struct kurrent_metadata_write *write)
+{
+	int64_t left_ms = write->deadline.at_ms - clock_monotonic_ms();
+
+	if (write->deadline.at_ms == 0)
+		return 0;
+	return left_ms > 0 ? left_ms : 1;
+}
+
+static bool has_expired(const struct kurrent_metadata_write *write)
+{
+	return write->deadline.at_ms != 0 && clock_monotonic_ms() >= write->deadline.at_ms;
+}
+
 static void begin(struct grpc_call *call, struct kurrent_metadata_write *write)
 {
-	int64_t left_ms = write->deadline_ms - clock_monotonic_ms();
-
-	read_last(call, stream_of(write), "linearizable", left_ms > 0 ? left_ms : 1, on_last_read,
-		  write);
+	deadlines_remove(grpc_node(call)->deadlines, &write->deadline);
+	read_last(call, stream_of(write), "linearizable", time_left_ms(write), on_last_read, write);
 }
 
 static void put(struct grpc_call *call, struct kurrent_metadata_write *write, const struct put *put,
@@ -157,7 +174,7 @@ static void put(struct grpc_call *call, struct kurrent_metadata_write *write, co
 	struct buffer params = {0};
 
 	mp_write_map(&params, 3u + (put->id != NULL) + checks + checks_policy + removes +
-				      (put->policy != NULL ? 2 : 0));
+				      (put->policy != NULL ? 2 : 0) + (put->timeout_ms > 0));
 	mp_put_str(&params, "stream", stream_of(write));
 	mp_put_bin(&params, "data", put->json);
 	kurrent_put_expected(&params, put->expected);
@@ -175,6 +192,8 @@ static void put(struct grpc_call *call, struct kurrent_metadata_write *write, co
 		mp_put_u64(&params, "max_age_s", put->policy->max_age_s);
 		mp_put_u64(&params, "max_count", put->policy->max_count);
 	}
+	if (put->timeout_ms > 0)
+		mp_put_i64(&params, "timeout_ms", put->timeout_ms);
 	invoke(call, "metadata_put", &params, answered, write);
 }
 
@@ -187,6 +206,22 @@ static void reject(struct grpc_call *call, struct kurrent_metadata_write *write,
 	mp_put_str(&error, "stream", buffer_span(&write->name));
 	write->answered(call, write->arg, true, buffer_span(&error));
 	buffer_close(&error);
+}
+
+static void time_out(struct grpc_call *call, struct kurrent_metadata_write *write)
+{
+	reject(call, write, STATUS_TIMEOUT,
+	       "the metadata write timed out; retry it with a later deadline, or with fewer "
+	       "concurrent writes to this stream");
+}
+
+/* Continues in a later turn of the call. */
+static void defer(struct grpc_call *call, struct kurrent_metadata_write *write, grpc_answered *then)
+{
+	struct buffer none = {0};
+
+	mp_write_map(&none, 0);
+	invoke(call, "ping", &none, then, write);
 }
 
 /* ---- after the document is stored ---- */
@@ -375,12 +410,17 @@ static void store_document(struct grpc_call *call, struct kurrent_metadata_write
 	bool holds = write->expected == KURRENT_ANY ||
 		     (write->expected == KURRENT_STREAM_EXISTS && revision >= 0);
 
+	if (has_expired(write)) {
+		time_out(call, write);
+		return;
+	}
 	write->put =
 		(struct put){.json = buffer_span(&write->json),
 			     .id = write->id,
 			     .expected = holds && !write->is_blind ? revision : write->expected,
 			     .policy = policy,
-			     .policy_revision = &policy_revision};
+			     .policy_revision = &policy_revision,
+			     .timeout_ms = write->has_own_deadline ? time_left_ms(write) : 0};
 	plan_removal(write);
 	put(call, write, &write->put, on_stored);
 	write->put.policy = NULL;
@@ -492,11 +532,8 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 	write->is_blind = code == STATUS_ACCESS_DENIED && write->kind == KURRENT_DOCUMENT_DELETES;
 	bool has_failed = failed && code != STATUS_STREAM_NOT_FOUND && !write->is_blind;
 
-	if (!has_failed && clock_monotonic_ms() >= write->deadline_ms) {
-		reject(call, write, STATUS_TIMEOUT,
-		       "the metadata write timed out; retry it with a later deadline, or with "
-		       "fewer "
-		       "concurrent writes to this stream");
+	if (!has_failed && has_expired(write)) {
+		time_out(call, write);
 	} else if (write->is_blind) {
 		write->last = (struct record){0};
 		write->is_revived = false;
@@ -540,6 +577,8 @@ static void enqueue(struct grpc_call *call, struct kurrent_metadata_write *write
 	hash_table_remove(queues, last);
 	write->previous = CONTAINER_OF(last, struct kurrent_metadata_write, in_queues);
 	write->previous->next = write;
+	if (write->deadline.at_ms != 0)
+		deadlines_add(grpc_node(call)->deadlines, &write->deadline);
 }
 
 static void dequeue(struct kurrent_metadata_write *write)
@@ -547,6 +586,8 @@ static void dequeue(struct kurrent_metadata_write *write)
 	struct hash_table *queues = &grpc_node(write->call)->metadata_queues;
 	struct kurrent_metadata_write *previous = write->previous, *next = write->next;
 
+	deadlines_remove(grpc_node(write->call)->deadlines, &write->deadline);
+	write->call = NULL;
 	if (previous != NULL)
 		previous->next = next;
 	if (next != NULL) {
@@ -560,6 +601,25 @@ static void dequeue(struct kurrent_metadata_write *write)
 	hash_table_remove(queues, &write->in_queues);
 	if (queues->count == 0)
 		hash_table_close(queues);
+}
+
+static void refuse_late(struct grpc_call *call, void *arg, bool failed, struct span answer)
+{
+	(void)failed;
+	(void)answer;
+	time_out(call, arg);
+}
+
+static void on_expired_in_queue(struct deadline *deadline)
+{
+	struct kurrent_metadata_write *write =
+		CONTAINER_OF(deadline, struct kurrent_metadata_write, deadline);
+	struct grpc_call *call = write->call;
+
+	if (grpc_is_finished(call))
+		return;
+	dequeue(write);
+	defer(call, write, refuse_late);
 }
 
 /* ---- beginning and end ---- */
@@ -579,7 +639,6 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 {
 	struct kurrent_metadata_write *write = memory_zeroed(1, sizeof *write);
 	const struct directives directives = document_directives(document->json);
-	struct buffer none = {0};
 
 	write->answered = answered;
 	write->arg = arg;
@@ -588,9 +647,12 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 	write->expected_of_stream = document->kind == KURRENT_DOCUMENT_DELETES
 					    ? document->expected_of_stream
 					    : KURRENT_ANY;
-	write->deadline_ms = document->deadline_ms;
-	if (write->deadline_ms == 0)
-		write->deadline_ms =
+	write->has_own_deadline = document->deadline_ms != 0;
+	write->deadline.at_ms = document->deadline_ms;
+	write->deadline.expired = on_expired_in_queue;
+	/* The document of a deletion that has already happened waits for as long as its call does. */
+	if (!write->has_own_deadline && write->kind != KURRENT_DOCUMENT_DELETED)
+		write->deadline.at_ms =
 			clock_monotonic_ms() + (int64_t)grpc_timeout_ms(call, "read_stream");
 	write->is_atomic = store_level(grpc_node(call)->store) >= LEVEL_REVISED;
 	system_stream_name(SYSTEM_METADATA_PREFIX, document->stream, &write->name);
@@ -603,9 +665,7 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 		uuid7_generate(write->id);
 	if (directives.has_acl && grpc_user(call)[0] != '\0' &&
 	    strcmp(grpc_node(call)->settings.kurrent_acl, "ignore") != 0) {
-		/* The ping only defers answered() until the caller has the write. */
-		mp_write_map(&none, 0);
-		invoke(call, "ping", &none, refuse_acl, write);
+		defer(call, write, refuse_acl); /* until the caller has the write */
 	} else {
 		enqueue(call, write);
 	}

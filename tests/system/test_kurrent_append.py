@@ -5,7 +5,8 @@ import json
 import uuid
 
 from annal_rpc import event
-from grpc_client import STREAMS, STREAMS_V2, decode, encode, framed
+from case import OwnCase
+from grpc_client import STREAMS, STREAMS_V2, Channel, decode, encode, framed
 from kurrent_case import BINARY, JSON, PATIENT, StreamsCase, events_of, kind, pair, proposed, write_options
 
 
@@ -234,6 +235,31 @@ class BatchTest(StreamsCase):
 
 def record(stream="", **more):
     return {"stream": stream, "schema": {"format": 1, "name": "happened"}, "data": b"{}", **more}
+
+
+class MetadataQueueTest(OwnCase):
+    def test_a_write_expires_without_waiting_for_its_turn(self):
+        node, other = self.cluster.followers()
+        majority = (self.cluster.leader(), other)
+        channel = Channel.to(node)
+        self.addCleanup(channel.close)
+
+        def start_write(**deadline):
+            call = channel.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+            one, options = proposed(), write_options("$$queued") | {"deadline_duration": deadline}
+            request = {"correlation_id": one["id"], "options": options, "proposed_messages": [one], "is_final": True}
+            call.send(request, last=True)
+            return call
+
+        for each in majority:
+            each.pause()
+        first, late, last = start_write(seconds=60), start_write(nanos=200_000_000), start_write(seconds=60)
+        self.assertIn("the metadata write timed out", late.receive().error.message)
+        for each in majority:
+            each.resume()
+        responses = [first.receive(), last.receive()]
+        self.assertEqual([each.error.message for each in responses], ["", ""])
+        self.assertEqual([each.success.current_revision for each in responses], [0, 1])
 
 
 class V2Test(StreamsCase):
