@@ -44,8 +44,8 @@ static void on_written(struct raft_io_append *request, int status)
 	struct guard_append *append = request->data;
 	struct guard *guard = append->guard;
 
-	if (status != 0 && status != RAFT_CANCELED && guard_has(guard, GUARD_FAILSTOP) &&
-	    !guard->closing)
+	/* A failure counts during a close too, because a node that catches up reopens its log. */
+	if (status != 0 && status != RAFT_CANCELED && guard_has(guard, GUARD_FAILSTOP))
 		fail_append(guard, status);
 	if (!guard->failed && status != 0)
 		guard_inner_status(guard, status);

@@ -304,8 +304,7 @@ static bool put_failed(struct guard *guard, int status)
 {
 	struct error error;
 
-	if (status == 0 || status == RAFT_CANCELED || guard->closing ||
-	    !guard_has(guard, GUARD_FAILSTOP))
+	if (status == 0 || status == RAFT_CANCELED || !guard_has(guard, GUARD_FAILSTOP))
 		return false;
 	error_set(&error, -1, "a raft snapshot could not be written: %s",
 		  guard->inner->errmsg[0] != '\0' ? guard->inner->errmsg : raft_strerror(status));

@@ -93,6 +93,7 @@ struct lone {
 	struct hardstate hard; /* what was saved */
 	unsigned saves;
 	bool save_fails;
+	bool close_fails; /* writes that are in flight at the close fail */
 
 	struct lone_answers answers;
 	struct lone_write writes[LONE_PENDING];
@@ -421,13 +422,13 @@ static inline void lone_io_close(struct raft_io *io, raft_io_close_cb closed)
 	struct lone *lone = lone_of(io);
 
 	while (lone->write_count > 0)
-		lone_end_write(lone, RAFT_CANCELED);
+		lone_end_write(lone, lone->close_fails ? RAFT_IOERR : RAFT_CANCELED);
 	while (lone->send_count > 0)
 		lone_end_send(lone, RAFT_CANCELED);
 	if (lone->work != NULL)
 		lone_end_work(lone);
 	if (lone->put != NULL)
-		lone_end_put(lone, RAFT_CANCELED);
+		lone_end_put(lone, lone->close_fails ? RAFT_IOERR : RAFT_CANCELED);
 	closed(io);
 }
 

@@ -150,6 +150,19 @@ static void a_snapshot_that_cannot_be_put_ends_the_node(void **state)
 	expect_end("its own", "a raft snapshot could not be written");
 }
 
+static void a_write_that_fails_during_a_close_ends_the_node(void **state)
+{
+	(void)state;
+	for (enum provocation write = CONFLICT; write <= INSTALL; write++) {
+		follow_with_entries();
+		provoke(write);
+		assert_int_equal(lone.failures, 0);
+		lone.close_fails = true;
+		lone_close(&lone);
+		assert_int_equal(lone.failures, 1);
+	}
+}
+
 /* libraft itself would become unavailable and say nothing. */
 static void a_put_that_is_cancelled_is_no_failure(void **state)
 {
@@ -415,6 +428,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_disk_that_refuses_ends_the_node),
 		cmocka_unit_test(a_snapshot_that_cannot_be_put_ends_the_node),
+		cmocka_unit_test(a_write_that_fails_during_a_close_ends_the_node),
 		cmocka_unit_test(a_put_that_is_cancelled_is_no_failure),
 		cmocka_unit_test(a_truncation_during_a_put_ends_the_node),
 		cmocka_unit_test(two_changes_cannot_be_taken_back),
