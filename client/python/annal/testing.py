@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import errno
 import importlib.metadata
 import os
-import secrets
 import shutil
 import socket
 import subprocess
@@ -19,7 +17,6 @@ from ._errors import AnnalError, NotFound, Unavailable
 
 START_SECONDS = 60.0
 POLL_SECONDS = 0.01
-PORTS = range(10000, 20000)
 
 
 def _installed_program(name: str) -> str | None:
@@ -49,23 +46,15 @@ def find_program(name: str = "annald") -> str:
     return found
 
 
+def _reserve_port() -> int:
+    """Leave a free port in TIME_WAIT. For a minute, the system assigns it to nobody else, but annald can bind it."""
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
+        server.accept()[0].close()  # The side that closes first enters TIME_WAIT.
+        return int(server.getsockname()[1])
+
+
 def _free_addresses(count: int) -> list[str]:
-    """Below the ports that the system gives to connections: one could take such a port before the node does."""
-    sockets: list[socket.socket] = []
-    try:
-        while len(sockets) < count:
-            one = socket.socket()
-            sockets.append(one)
-            try:
-                one.bind(("127.0.0.1", secrets.choice(PORTS)))
-            except OSError as error:
-                sockets.pop().close()
-                if error.errno != errno.EADDRINUSE:
-                    raise
-        return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
-    finally:
-        for one in sockets:
-            one.close()
+    return [f"127.0.0.1:{_reserve_port()}" for _ in range(count)]
 
 
 def _has_final_level(client: Client, timeout: float) -> bool:

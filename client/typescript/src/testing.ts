@@ -1,11 +1,10 @@
 /** A temporary store for tests: `await using node = await startNode(); const store = connect(node.url);` */
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { accessSync, closeSync, constants, openSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { type AddressInfo, createServer, type Server } from "node:net";
+import { type AddressInfo, createConnection, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -32,25 +31,20 @@ function findProgram(name: string): string {
   throw new Error(`cannot find ${name} ${where}; build annal, or install it`);
 }
 
-/** Listens at any port below those that the system gives to connections: one could take it before the node does. */
-async function listenSomewhere(): Promise<Server> {
-  for (;;) {
-    const server = createServer();
-    try {
-      server.listen(randomInt(10_000, 20_000), "127.0.0.1");
-      await once(server, "listening");
-      return server;
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "EADDRINUSE") throw error;
-    }
+/**
+ * Leaves a free port in TIME_WAIT. For a minute, the system assigns it to nobody else, but annald can bind it.
+ * @internal
+ */
+export async function reserveAddress(): Promise<string> {
+  const server = createServer((socket) => socket.destroy()); // The side that closes first enters TIME_WAIT.
+  try {
+    await once(server.listen({ host: "127.0.0.1", port: 0, exclusive: true }), "listening");
+    const { port } = server.address() as AddressInfo;
+    await once(createConnection(port, "127.0.0.1").resume(), "close");
+    return `127.0.0.1:${port}`;
+  } finally {
+    await new Promise((resolve) => server.close(resolve));
   }
-}
-
-async function freeAddresses(count: number): Promise<string[]> {
-  const servers = await Promise.all(Array.from({ length: count }, listenSomewhere));
-  const addresses = servers.map((server) => `127.0.0.1:${(server.address() as AddressInfo).port}`);
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return addresses;
 }
 
 // Reads the end of its input when the program that wanted the node is gone, however it ended: then the node goes, too.
@@ -113,7 +107,7 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string)
 /** Start a single-node store. `settings` are annald settings. */
 export async function startNode(settings: Readonly<Record<string, string>> = {}): Promise<TestNode> {
   const program = findProgram("annald");
-  const [client, peer] = (await freeAddresses(2)) as [string, string];
+  const [client, peer] = await Promise.all([reserveAddress(), reserveAddress()]);
   const folder = await mkdtemp(join(tmpdir(), "annal-testing-"));
   const wanted = {
     "node-id": "1",

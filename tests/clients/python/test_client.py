@@ -494,6 +494,10 @@ with annal.testing.node() as url:
         with annal.testing.node({"max-feature-level": "11"}) as url, annal.connect(url) as store:
             self.assertEqual(store.call("cluster_status", timeout=60)["level"], 11)
 
+    def test_a_node_does_not_get_a_port_that_another_is_about_to_bind(self):
+        addresses = {address for _ in range(200) for address in annal.testing._free_addresses(2)}
+        self.assertEqual(len(addresses), 400)
+
     def test_a_node_that_does_not_start_says_why(self):
         with self.assertRaisesRegex(annal.AnnalError, "no-such-setting"):
             with annal.testing.node({"no-such-setting": "1"}):

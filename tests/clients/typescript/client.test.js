@@ -10,7 +10,7 @@ const { join } = require("node:path");
 const { after, afterEach, before, beforeEach, describe, it } = require("node:test");
 const { promisify } = require("node:util");
 const annal = require("@annal/client");
-const { startNode } = require("@annal/client/testing");
+const { reserveAddress, startNode } = require("@annal/client/testing");
 const { all, diagnosis, until } = require("./fixture.js");
 const { skipTime } = require("./simulated.js");
 const { inside } = require("./simulated.js");
@@ -455,6 +455,12 @@ describe("programs", () => {
     const client = annal.connect(held.url);
     test.after(() => client.close());
     assert.equal((await client.call("cluster_status", {}, { timeoutMs: 60_000 })).level, 11);
+  });
+
+  it("do not get a port that another node is about to bind", async () => {
+    const addresses = new Set();
+    for (let count = 0; count < 400; count++) addresses.add(await reserveAddress());
+    assert.equal(addresses.size, 400);
   });
 
   it("are told why a node does not start", async () => {

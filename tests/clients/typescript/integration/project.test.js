@@ -148,7 +148,8 @@ for (const [example, { target, query }] of Object.entries(DATABASES)) {
     it("stops on another store until it is rebuilt", async (context) => {
       const { store, env } = await newStore(context);
       const { position } = await store.append(entry(3, "Charged", 7));
-      assert.deepEqual(await once(start(context, env), "exit"), [1, null]);
+      const exit = await once(start(context, env), "exit", { signal: AbortSignal.timeout(60_000) });
+      assert.deepEqual(exit, [1, null]);
       await owes("Account-1=12,Account-2=1");
       await run(project, process.execPath, [`${example}.js`, target, "--rebuild"], env);
       start(context, env);
