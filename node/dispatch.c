@@ -72,10 +72,11 @@ static bool find_params_map(struct span params, struct span *map)
 	return true;
 }
 
-/* The client must have the answer in time, so it is due a little earlier. */
+/* The deadline is slightly before the timeout, so that the response reaches the client in time. */
 static int64_t deadline_of(const struct request *request, uint64_t timeout_ms)
 {
-	uint64_t margin_ms = timeout_ms / 10 < 20 ? timeout_ms / 10 : 20;
+	uint64_t margin_ms =
+		timeout_ms / 10 < REQUEST_MARGIN_MS ? timeout_ms / 10 : REQUEST_MARGIN_MS;
 
 	return request->begun_ns / 1000000 + (int64_t)(timeout_ms - margin_ms);
 }

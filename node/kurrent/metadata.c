@@ -154,6 +154,12 @@ static int64_t time_left_ms(const struct kurrent_metadata_write *write)
 	return left_ms > 0 ? left_ms : 1;
 }
 
+/* Applies until the document is stored. Later steps have the call's timeout, so that the write is not left half done. */
+static int64_t put_timeout_ms(const struct kurrent_metadata_write *write)
+{
+	return write->has_own_deadline ? time_left_ms(write) : 0;
+}
+
 static bool has_expired(const struct kurrent_metadata_write *write)
 {
 	return write->deadline.at_ms != 0 && clock_monotonic_ms() >= write->deadline.at_ms;
@@ -252,7 +258,7 @@ static void on_last_step(struct grpc_call *call, void *arg, bool failed, struct 
 
 /* Stores a copy of a document with another `$tb`, after the given version. Returns false if the document cannot have one. */
 static bool end_soft_delete(struct grpc_call *call, struct kurrent_metadata_write *write,
-			    struct span json, uint64_t after, uint64_t revision,
+			    struct span json, uint64_t after, uint64_t revision, int64_t timeout_ms,
 			    grpc_answered *answered)
 {
 	struct buffer changed = {0};
@@ -266,7 +272,8 @@ static bool end_soft_delete(struct grpc_call *call, struct kurrent_metadata_writ
 	put(call, write,
 	    &(struct put){.json = buffer_span(&changed),
 			  .expected = (int64_t)after - 1,
-			  .expected_of_stream = KURRENT_ANY},
+			  .expected_of_stream = KURRENT_ANY,
+			  .timeout_ms = timeout_ms},
 	    answered);
 	buffer_close(&changed);
 	return true;
@@ -300,7 +307,7 @@ static void finish(struct grpc_call *call, struct kurrent_metadata_write *write)
 		remove_events(call, write, KURRENT_ANY);
 	else if (write->kind != KURRENT_DOCUMENT_GIVEN || !write->is_deleted ||
 		 !end_soft_delete(call, write, buffer_span(&write->json), write->version,
-				  write->stream_version, on_last_step))
+				  write->stream_version, 0, on_last_step))
 		succeed(call, write);
 }
 
@@ -420,7 +427,7 @@ static void store_document(struct grpc_call *call, struct kurrent_metadata_write
 			     .expected = holds && !write->is_blind ? revision : write->expected,
 			     .policy = policy,
 			     .policy_revision = &policy_revision,
-			     .timeout_ms = write->has_own_deadline ? time_left_ms(write) : 0};
+			     .timeout_ms = put_timeout_ms(write)};
 	plan_removal(write);
 	put(call, write, &write->put, on_stored);
 	write->put.policy = NULL;
@@ -518,9 +525,17 @@ static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct 
 		take_duplicate(call, write, span_equal(last->data, buffer_span(&write->json)));
 	} else if (!mp_equals(state, "live") || !document_deletes(last->data) ||
 		   !end_soft_delete(call, write, last->data, last->version,
-				    kurrent_recreated_revision(info), on_recreation_stored)) {
+				    kurrent_recreated_revision(info), put_timeout_ms(write),
+				    on_recreation_stored)) {
 		read_policy(call, write);
 	}
+}
+
+/* A read that times out while the node applies entries fails with NOT_READY, which would end a whole BatchAppend call. */
+static bool was_cut_short(const struct kurrent_metadata_write *write, enum status_code code)
+{
+	return code == STATUS_NOT_READY && write->has_own_deadline &&
+	       time_left_ms(write) <= REQUEST_MARGIN_MS;
 }
 
 static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct span answer)
@@ -532,7 +547,7 @@ static void on_last_read(struct grpc_call *call, void *arg, bool failed, struct 
 	write->is_blind = code == STATUS_ACCESS_DENIED && write->kind == KURRENT_DOCUMENT_DELETES;
 	bool has_failed = failed && code != STATUS_STREAM_NOT_FOUND && !write->is_blind;
 
-	if (!has_failed && has_expired(write)) {
+	if (has_failed ? was_cut_short(write, code) : has_expired(write)) {
 		time_out(call, write);
 	} else if (write->is_blind) {
 		write->last = (struct record){0};

@@ -19,6 +19,9 @@ struct session;
 struct request;
 #define REQUEST_CLOSED_GRACE_MS 1000
 
+/* A request expires at most this long before its timeout. */
+#define REQUEST_MARGIN_MS 20
+
 struct write_kind;
 
 /* Whether the node has confirmed that its accounts are current enough for a request (node/accounts/admission.h). */

@@ -3,9 +3,10 @@
 import base64
 import json
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 from annal_rpc import event
-from case import OwnCase
+from case import STEADY_LEADER, OwnCase
 from grpc_client import STREAMS, STREAMS_V2, Channel, decode, encode, framed
 from kurrent_case import BINARY, JSON, PATIENT, StreamsCase, events_of, kind, pair, proposed, write_options
 
@@ -238,6 +239,8 @@ def record(stream="", **more):
 
 
 class MetadataQueueTest(OwnCase):
+    settings = STEADY_LEADER
+
     def test_a_write_expires_without_waiting_for_its_turn(self):
         node, other = self.cluster.followers()
         majority = (self.cluster.leader(), other)
@@ -260,6 +263,26 @@ class MetadataQueueTest(OwnCase):
         responses = [first.receive(), last.receive()]
         self.assertEqual([each.error.message for each in responses], ["", ""])
         self.assertEqual([each.success.current_revision for each in responses], [0, 1])
+
+    def test_a_write_that_expires_on_a_lagging_node_does_not_end_its_call(self):
+        node, leader = self.cluster.followers()[0], self.cluster.leader()
+        self.cluster.wait_writable(node)
+        channel = Channel.to(node)
+        self.addCleanup(channel.close)
+
+        def append_large_batches():
+            for _ in range(15):
+                leader.call("append", {"writes": [{"stream": "large", "events": [event() for _ in range(9000)]}]})
+
+        with ThreadPoolExecutor() as pool:
+            load = pool.submit(append_large_batches)
+            while not load.done():
+                call = channel.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+                one, options = proposed(), write_options("$$short") | {"deadline_duration": {"nanos": 2_000_000}}
+                request = {"correlation_id": one["id"], "options": options, "proposed_messages": [one]}
+                call.send(request | {"is_final": True}, last=True)
+                self.assertIn(call.receive().error.code, (0, 4))  # OK or DEADLINE_EXCEEDED
+            load.result()
 
 
 class V2Test(StreamsCase):
