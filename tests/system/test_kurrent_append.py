@@ -285,6 +285,12 @@ class MetadataQueueTest(OwnCase):
             load.result()
 
 
+def cpu_ticks(directory):
+    """Returns the user and system time of a process or thread in /proc."""
+    with open(f"{directory}/stat", encoding="ascii") as file:
+        return sum(map(int, file.read().rsplit(")", 1)[1].split()[11:13]))
+
+
 class V2Test(StreamsCase):
     def records(self, records, checks=None):
         states = [{"stream_state": {"stream": name, "expected_state": state}} for name, state in (checks or {}).items()]
@@ -356,16 +362,36 @@ class V2Test(StreamsCase):
         self.records(records, {self.stream: -1})
         self.assert_embeddings(self.stream, range(60))
 
+    def start_records(self, records, expected_state):
+        check = {"stream_state": {"stream": self.stream, "expected_state": expected_state}}
+        call = self.grpc.call(STREAMS_V2 + "AppendRecords", "AppendRecordsReq", "AppendRecordsResp", PATIENT)
+        call.send({"records": records, "checks": [check]}, last=True)
+        return call
+
     def test_pipelined_appends_keep_their_order_while_large_ones_are_decoded(self):
         calls, stored = [], 0
         for count in (40, 1, 10, 1, 1):
-            check = {"stream_state": {"stream": self.stream, "expected_state": stored - 1}}
-            records = [self.embedding(number) for number in range(stored, stored + count)]
-            calls.append(self.grpc.call(STREAMS_V2 + "AppendRecords", "AppendRecordsReq", "AppendRecordsResp", PATIENT))
-            calls[-1].send({"records": records, "checks": [check]}, last=True)
+            calls.append(self.start_records([self.embedding(stored + each) for each in range(count)], stored - 1))
             stored += count
         self.assertEqual([call.result().revisions[0].revision for call in calls], [39, 40, 50, 51, 52])
         self.assert_embeddings(self.stream, range(stored))
+
+    def test_a_fast_client_is_slowed_down_while_its_request_is_decoded(self):
+        """The later requests exceed the connection's 80 MiB of input. Their checks fail, so they store nothing."""
+        first = self.start_records([self.embedding(1)] * 400, -1)
+        later = [self.start_records([record(self.stream, data=bytes(900_000))], -1) for _ in range(120)]
+        self.assertEqual(first.result().revisions[0].revision, 399)
+        for call in later:
+            self.assert_status("FAILED_PRECONDITION", call.result)
+
+    def test_the_event_loop_does_not_decode_large_requests(self):
+        """The last record is invalid, so decoding is all the work that the request causes."""
+        records = [self.embedding(1)] * 400 + [self.embedding(float("inf"))]
+        pid = self.leader.pid()
+        loop_before, all_before = cpu_ticks(f"/proc/{pid}/task/{pid}"), cpu_ticks(f"/proc/{pid}")
+        self.assertIn("record 400 ", self.assert_status("INVALID_ARGUMENT", self.records, records).message)
+        loop, total = cpu_ticks(f"/proc/{pid}/task/{pid}") - loop_before, cpu_ticks(f"/proc/{pid}") - all_before
+        self.assertLess(loop, total / 2)
 
     def test_calls_can_be_canceled_while_they_are_decoded(self):
         records = [self.embedding(number) for number in range(40)]
