@@ -269,6 +269,7 @@ def main():
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of the nodes")
     parser.add_argument("--dir", default=tempfile.gettempdir())
     options = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))  # so that the nodes are stopped
     cluster = Cluster(3, options.set, tempfile.mkdtemp(prefix="annal-soak-", dir=options.dir))
     tasks, problems = [], ["it was cut off"]
     try:

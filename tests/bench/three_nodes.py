@@ -25,6 +25,7 @@ def tell(cluster: Cluster, what: signal.Signals) -> None:
 
 def measure(name: str, folder: str, work: Callable[[Cluster], str | None], settings: tuple[str, ...] = ()) -> None:
     """`work` returns what is wrong, if anything is: that ends the program with an error."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))  # so that the nodes are stopped
     cluster = Cluster(3, settings, folder=tempfile.mkdtemp(prefix=f"annal-{name}-", dir=folder))
     problem: str | None = "it was cut off"
     try:

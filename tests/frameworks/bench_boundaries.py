@@ -12,7 +12,7 @@ import contextlib
 import json
 import os
 import shutil
-import socket
+import signal
 import statistics
 import subprocess
 import sys
@@ -28,6 +28,9 @@ from server import Server
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "client", "python"))
+
+from annal.testing import _free_addresses  # noqa: E402
+
 MEMBERS = 10
 JOINED = "StudentJoinedCourse"
 
@@ -92,9 +95,7 @@ def annal(nodes: int) -> Iterator[dict[str, str]]:
 @contextlib.contextmanager
 def umadb() -> Iterator[dict[str, str]]:
     folder = tempfile.mkdtemp(prefix="annal-boundaries-")
-    with socket.socket() as anything:
-        anything.bind(("127.0.0.1", 0))
-        address = f"127.0.0.1:{anything.getsockname()[1]}"
+    (address,) = _free_addresses(1)
     program = os.path.join(os.path.dirname(sys.executable), "umadb")
     command = [program, "--listen", address, "--db-path", folder]
     # In a session of its own like the others, since the scheduler may share processors between sessions.
@@ -124,6 +125,7 @@ def main() -> None:
     seconds = float(sys.argv[1]) if len(sys.argv) > 1 else 5.0
     print("| Store | Operations/s | p50 latency of an enrollment |\n|---|--:|--:|", flush=True)
     results = {}
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))  # so that the servers are stopped
     for name, store in (
         ("annal, three nodes", annal(3)),
         ("annal, one node", annal(1)),

@@ -15,6 +15,7 @@ ratios, with its standard error.
 import math
 import os
 import shutil
+import signal
 import statistics
 import sys
 import tempfile
@@ -45,7 +46,6 @@ class Build:
         programs = Programs("")
         self.run = run.Run(settings(self.programs), STORES["annal"], programs)
         self.store = STORES["annal"](programs, self.folder)
-        self.store.start()
 
     def select(self):
         os.environ["ANNAL_BIN_DIR"] = self.programs
@@ -123,12 +123,14 @@ def main():
 
     chosen = settings("")
     builds = []
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))  # so that the nodes are stopped
     try:
         if counts:
             instructions.compare(sys.argv[1], sys.argv[2], settings(os.path.abspath(sys.argv[2])))
             return
         for name, folder in zip(("before", "after"), sys.argv[1:]):
             builds.append(Build(name, folder, settings))
+            builds[-1].store.start()
             builds[-1].fill(chosen.fill_streams)
         for row in chosen.rows:
             if row == "failover":
