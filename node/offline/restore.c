@@ -40,7 +40,8 @@ static const char usage[] =
 	"  --since TIME|POSITION  with --undo: undo only what was done at or after this point\n"
 	"  --erasures NEWER  omit data that was erased after the backup; NEWER is a later backup "
 	"of\n"
-	"                    the cluster, or the output of `annal erasures --export`\n"
+	"                    the cluster (a file or a directory), or the output of\n"
+	"                    `annal erasures --export`\n"
 	"  --trust-erasures  accept NEWER although it cannot prove that it has the backup's "
 	"history\n"
 	"  --dry-run         print what would be restored, and create nothing\n"
@@ -54,6 +55,8 @@ struct restore {
 	struct backup_plan plan;
 	bool join, is_dry_run;
 	struct backup_newer newer;
+	struct backup_dir newer_dir; /* if `newer` is a directory */
+	struct backup_plan newer_plan;
 	struct backup_undo undo;
 	struct backup_erased *erased;
 	struct node_settings settings;
@@ -408,11 +411,10 @@ static bool keeps_full(struct restore *restore)
 	return false;
 }
 
-static int open_directory(struct restore *restore, struct error *error)
+/* Lists a directory, and warns of its unusable files. */
+static int inspect_directory(struct backup_dir *dir, const char *path, struct error *error)
 {
-	struct backup_dir *dir = &restore->dir;
-	char path[PATH_MAX];
-	int status = backup_dir_list(dir, restore->file, error);
+	int status = backup_dir_list(dir, path, error);
 
 	if (status != 0)
 		return status;
@@ -422,6 +424,17 @@ static int open_directory(struct restore *restore, struct error *error)
 			fprintf(stderr, "annald: warning: %s\n", dir->entries[i].problem);
 	if (dir->mismatch != NULL)
 		fprintf(stderr, "annald: warning: %s\n", dir->mismatch);
+	return 0;
+}
+
+static int open_directory(struct restore *restore, struct error *error)
+{
+	struct backup_dir *dir = &restore->dir;
+	char path[PATH_MAX];
+	int status = inspect_directory(dir, restore->file, error);
+
+	if (status != 0)
+		return status;
 	const struct backup_entry *oldest = backup_dir_next_point(dir, NULL);
 
 	if (restore->undo.count > 0)
@@ -452,12 +465,38 @@ static int open_file(struct restore *restore, struct error *error)
 	return status;
 }
 
+/* If --erasures names a directory, plans to read it to its end. A missing file could hold an erasure, so it is an error. */
+static int plan_newer(struct restore *restore, struct error *error)
+{
+	const struct backup_until end = {.position = UINT64_MAX, .time_ns = INT64_MAX};
+	struct backup_plan *plan = &restore->newer_plan;
+	const char *path = restore->newer.path;
+	struct stat file;
+
+	if (path == NULL || stat(path, &file) != 0 || !S_ISDIR(file.st_mode))
+		return 0;
+	if (inspect_directory(&restore->newer_dir, path, error) == 0 &&
+	    backup_plan_make(plan, &restore->newer_dir, &end, error) == 0) {
+		restore->newer.plan = plan;
+		return 0;
+	}
+	/* The plan's error would advise --until, which does not apply to this directory. */
+	if (plan->target != NULL)
+		(void)backup_dir_check_continues(plan->dir, plan->target->position, error);
+	error_prefix(
+		error,
+		"--erasures requires a complete backup, or a list from `annal erasures --export`");
+	return -EINVAL;
+}
+
 /* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
 static int load_erasures(struct restore *restore, struct error *error)
 {
 	const uint64_t hold = restore->settings.max_feature_level;
-	int status = 0;
+	int status = plan_newer(restore, error);
 
+	if (status != 0)
+		return status;
 	if (restore->is_directory && !restore->join)
 		status = backup_erased_gather(&restore->plan, &restore->newer, &restore->erased,
 					      error);
@@ -644,5 +683,6 @@ int restore_command(int argc, char **argv)
 	if (restore.reader != NULL)
 		backup_reader_close(restore.reader);
 	backup_dir_close(&restore.dir);
+	backup_dir_close(&restore.newer_dir);
 	return code;
 }

@@ -68,10 +68,11 @@ struct backup_erased_summary {
 		accounts; /* after backup_restore: a line of text for each account that changed later */
 };
 
-/* The file that `annald restore --erasures` names: a list (erased_list.h) or a newer backup. */
+/* What `annald restore --erasures` names: a list (erased_list.h), a newer backup, or the directory of a continuous backup. */
 struct backup_newer {
-	const char *path; /* NULL: there is none */
-	bool is_trusted;  /* accept it although it cannot be proven to have the backup's history */
+	const char *path;         /* NULL: there is none */
+	struct backup_plan *plan; /* for a directory, up to its end; otherwise NULL */
+	bool is_trusted; /* accept it although it cannot be proven to have the backup's history */
 };
 
 /*

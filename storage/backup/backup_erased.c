@@ -171,7 +171,7 @@ static void build_indexes(struct backup_erased *erased)
 	memory_free(starts);
 }
 
-/* The file that --erasures names. */
+/* The file or directory that --erasures names. */
 struct source {
 	const char *path;
 	struct backup_erased *erased;
@@ -239,10 +239,12 @@ static void visit_newer(void *arg, const struct backup_item *item)
 	}
 }
 
-static int read_newer_backup(struct source *source, struct error *error)
+/* `plan` is NULL for a single file. */
+static int read_newer_backup(struct source *source, struct backup_plan *plan, struct error *error)
 {
 	struct backup_reader *reader;
-	int rc = backup_reader_open(&reader, source->path, error);
+	int rc = plan != NULL ? backup_plan_open(plan, &reader, error)
+			      : backup_reader_open(&reader, source->path, error);
 
 	if (rc == -EBADMSG)
 		error_prefix(error,
@@ -253,13 +255,14 @@ static int read_newer_backup(struct source *source, struct error *error)
 
 	source->cluster_id = header->cluster_id;
 	source->is_foreign = memcmp(header->cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0;
-	source->position = header->position;
+	source->position = plan != NULL ? plan->target->position : header->position;
 	if (header->is_increment)
-		rc = error_set(error, -EINVAL,
-			       "%s is an increment, which does not contain all erasures; pass a "
-			       "newer full backup, or a list from `annal erasures --export`",
-			       source->path);
-	else if (header->position < source->erased->end)
+		rc = error_set(
+			error, -EINVAL,
+			"%s is an increment, which does not contain all erasures; pass its "
+			"directory, a newer full backup, or a list from `annal erasures --export`",
+			source->path);
+	else if (source->position < source->erased->end)
 		rc = error_set(error, -EINVAL,
 			       "%s is not newer than the backup to restore, so it cannot contain "
 			       "the erasures made after that backup; pass a newer backup, or a "
@@ -268,7 +271,7 @@ static int read_newer_backup(struct source *source, struct error *error)
 	else
 		rc = backup_items_visit(reader, visit_newer, source, error);
 	anchor_encode(source->common_last, source->common_hash, &source->erased->anchors);
-	if (header->position > source->erased->known_position)
+	if (source->position > source->erased->known_position)
 		source->erased->summary.lacks_accounts = false;
 	source->cluster_id = NULL;
 	backup_reader_close(reader);
@@ -330,12 +333,13 @@ static int check_history(struct backup_erased *erased, const struct backup_newer
 }
 
 /* Loads the erasures of a list or a newer backup. */
-static int read_source(struct backup_erased *erased, const char *path, const uint8_t *restored_id,
-		       struct error *error)
+static int read_source(struct backup_erased *erased, const struct backup_newer *newer,
+		       const uint8_t *restored_id, struct error *error)
 {
-	struct source source = {.path = path, .erased = erased, .restored_id = restored_id};
-	int rc = erased_list_is_one(path) ? read_list(&source, error)
-					  : read_newer_backup(&source, error);
+	struct source source = {.path = newer->path, .erased = erased, .restored_id = restored_id};
+	int rc = newer->plan == NULL && erased_list_is_one(newer->path)
+			 ? read_list(&source, error)
+			 : read_newer_backup(&source, newer->plan, error);
 
 	erased->summary.is_foreign = source.is_foreign;
 	if (!source.is_foreign && source.position > erased->known_position) {
@@ -365,7 +369,7 @@ int backup_erased_read(const struct backup_newer *newer, const char *backup,
 	struct backup_reader *restored;
 
 	*result = new_erased(header->position, header->position);
-	int rc = read_source(*result, newer->path, header->cluster_id, error);
+	int rc = read_source(*result, newer, header->cluster_id, error);
 
 	if (rc == 0)
 		rc = backup_reader_open(&restored, backup, error);
@@ -473,7 +477,7 @@ int backup_erased_gather(const struct backup_plan *plan, const struct backup_new
 	*result = erased;
 	erased->summary.lacks_accounts = !later_accounts_read(&erased->accounts, plan->dir);
 	if (rc == 0 && newer->path != NULL) {
-		rc = read_source(erased, newer->path, plan->full->cluster_id, error);
+		rc = read_source(erased, newer, plan->full->cluster_id, error);
 		if (rc == 0)
 			rc = read_increments(erased, plan->dir, error);
 	}

@@ -54,6 +54,41 @@ class RestoreTest(RestoreCase):
             code, output = self.try_restore("old", "--erasures", self.path("list"))
             self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
 
+    def test_a_continuous_backup_supplies_its_erasures_only_if_it_is_complete(self):
+        secrets = [b"<erased in the full backup>", b"<erased in an increment>"]
+        first, second = (self.add("Customer-1", secret) for secret in secrets)
+        self.add("Customer-1", b"<kept>")
+        self.backup(self.cluster[1], "old")
+        self.call("erase", positions=[first])
+        follower = self.follow()
+        self.catch_up(follower)
+        self.call("erase", positions=[second])
+        self.catch_up(follower)
+        erasing = files(self.path("chain"), "increment")[-1][1]
+        self.add("Order-1")
+        self.assertEqual(follower.stop(), 0)
+        self.add("Order-1")
+        self.backup(self.cluster[1], "newest")
+        os.mkdir(self.path("empty"))
+
+        def assert_rejected(backup, newer, named):
+            code, output = self.try_restore(backup, "--erasures", self.path(newer))
+            self.assertEqual((code, named in output, "--until" in output), (USAGE, True, False), output)
+            self.assertFalse(os.path.exists(self.path("restored")))
+
+        assert_rejected("newest", "chain", "is not newer")
+        assert_rejected("old", "empty", "no usable full backup")
+        intact = pathlib.Path(erasing).read_bytes()
+        for offset in range(0, len(intact), len(intact) // 5):
+            pathlib.Path(erasing).write_bytes(intact[:offset] + bytes([intact[offset] ^ 1]) + intact[offset + 1 :])
+            assert_rejected("old", "chain", os.path.basename(erasing))
+        os.remove(erasing)
+        assert_rejected("old", "chain", os.path.basename(erasing))
+        pathlib.Path(erasing).write_bytes(intact)
+        self.restore(self.path("old"), "--erasures", self.path("chain"), absent=secrets)
+        self.assertEqual(self.data_of("Customer-1"), [b"", b"", b"<kept>"])
+        self.assert_error("STREAM_NOT_FOUND", self.connect(), "read_stream", {"stream": "Order-1"})
+
     def test_a_list_that_cannot_prove_its_history_needs_an_option(self):
         node = self.cluster[1]
         self.add("Filler-1", count=921)  # the list has a running hash for this position
@@ -226,7 +261,8 @@ class AccountTest(Case):
             self.assertEqual(code, 0, output)
             return output
 
-        for source in ((directory, "--until", str(point)), (copy, "--until", str(point)), (full, "--erasures", newer)):
+        sources = [(each, "--until", str(point)) for each in (directory, copy)]
+        for source in sources + [(full, "--erasures", each) for each in (newer, directory)]:
             self.assertNotIn("warning", restore(*source, "--config", node.conf))
             self.assertEqual(annald("verify", node.data)[0], 0)
             node.restart()
