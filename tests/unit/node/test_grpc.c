@@ -389,8 +389,14 @@ static void the_input_of_all_connections_has_one_limit(void **state)
 		grpc_client_open(&others[i], &f.whole, f.whole.node.grpc_service);
 		(void)grpc_client_call(&others[i], span_of_string("/upload"));
 		grpc_client_turn(&others[i]);
-		grpc_set_kept(f.call, HELD_BYTES);
-		assert_int_equal(grpc_is_finished(f.call), i == FITTING);
+		grpc_set_kept(f.call, i < FITTING ? HELD_BYTES : 0);
+		assert_false(grpc_is_finished(f.call));
+	}
+	const size_t room = 320 * MIB - f.whole.node.input->grpc_bytes;
+
+	for (size_t kept = room - 1; kept <= room + 1; kept++) {
+		grpc_set_kept(f.call, kept);
+		assert_int_equal(grpc_is_finished(f.call), kept > room);
 	}
 	grpc_client_message(&f.client, begin("/duplex"), span_of_string("small"));
 	turn_until(&f.messages, 1);
