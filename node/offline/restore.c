@@ -146,7 +146,14 @@ static void warn_of_age_limits(const struct restore *restore)
 static void print_erasures(const struct restore *restore)
 {
 	const struct backup_erased_summary *summary = backup_erased_summary(restore->erased);
+	const struct backup_plan *newer = restore->newer.plan;
+	char time[40];
 
+	if (newer != NULL) {
+		time_text_format(newer->time_ns, time);
+		printf("%s: has the erasures and revocations up to position %" PRIu64 " at %s\n",
+		       restore->newer.path, newer->target->position, time);
+	}
 	printf("%s: erasures made after the %s: %" PRIu32 "\n",
 	       restore->is_directory ? restore->file : restore->newer.path,
 	       restore->is_directory ? "restore point" : "backup", summary->missed);
@@ -394,10 +401,9 @@ static void explain_range(const struct restore *restore, struct error *error)
 }
 
 /* Returns false, and rejects the plan's full backup, if it is corrupt and an older one could replace it. */
-static bool keeps_full(struct restore *restore)
+static bool keeps_full(struct backup_dir *dir, const struct backup_plan *plan)
 {
-	struct backup_dir *dir = &restore->dir;
-	struct backup_entry *full = &dir->entries[restore->plan.full - dir->entries];
+	struct backup_entry *full = &dir->entries[plan->full - dir->entries];
 	struct backup_report report;
 	char path[PATH_MAX];
 	struct error error;
@@ -409,6 +415,17 @@ static bool keeps_full(struct restore *restore)
 	fprintf(stderr, "annald: warning: %s; trying an older full backup\n", error.message);
 	backup_entry_reject(full, BACKUP_ENTRY_BAD, error.message);
 	return false;
+}
+
+static int choose_files(struct backup_plan *plan, struct backup_dir *dir,
+			const struct backup_until *until, struct error *error)
+{
+	int status;
+
+	do
+		status = backup_plan_make(plan, dir, until, error);
+	while (status == 0 && !keeps_full(dir, plan));
+	return status;
 }
 
 /* Lists a directory, and warns of its unusable files. */
@@ -444,9 +461,7 @@ static int open_directory(struct restore *restore, struct error *error)
 				 "undoing requires a full backup from before --since; the earliest "
 				 "value that this directory allows is --since %" PRIu64,
 				 oldest->position + 1);
-	do
-		status = backup_plan_make(&restore->plan, dir, &restore->until, error);
-	while (status == 0 && !keeps_full(restore));
+	status = choose_files(&restore->plan, dir, &restore->until, error);
 	if (status == -ERANGE)
 		explain_range(restore, error);
 	if (status != 0)
@@ -465,27 +480,41 @@ static int open_file(struct restore *restore, struct error *error)
 	return status;
 }
 
-/* If --erasures names a directory, plans to read it to its end. A missing file could hold an erasure, so it is an error. */
-static int plan_newer(struct restore *restore, struct error *error)
+/* Plans to read a directory to its end. Fails if a file that the plan leaves out could be newer than that end. */
+static int choose_all_files(struct backup_plan *plan, struct backup_dir *dir, struct error *error)
 {
 	const struct backup_until end = {.position = UINT64_MAX, .time_ns = INT64_MAX};
-	struct backup_plan *plan = &restore->newer_plan;
+
+	for (size_t i = 0; i < dir->count; i++) {
+		const struct backup_entry *entry = &dir->entries[i];
+
+		/* Such a file has no known place in the sequence. */
+		if (entry->state == BACKUP_ENTRY_FOREIGN ||
+		    (entry->state == BACKUP_ENTRY_BAD && entry->name != NULL))
+			return error_set(error, -EBADMSG, "%s", entry->problem);
+	}
+	int status = choose_files(plan, dir, &end, error);
+
+	/* The plan's error would advise --until, which does not apply to this directory. */
+	if (status != 0 && plan->target != NULL)
+		(void)backup_dir_check_continues(dir, plan->target->position, error);
+	return status;
+}
+
+/* Prepares to read what --erasures names, if that is a directory. */
+static int plan_newer(struct restore *restore, struct error *error)
+{
 	const char *path = restore->newer.path;
 	struct stat file;
 
 	if (path == NULL || stat(path, &file) != 0 || !S_ISDIR(file.st_mode))
 		return 0;
+	restore->newer.plan = &restore->newer_plan;
 	if (inspect_directory(&restore->newer_dir, path, error) == 0 &&
-	    backup_plan_make(plan, &restore->newer_dir, &end, error) == 0) {
-		restore->newer.plan = plan;
+	    choose_all_files(&restore->newer_plan, &restore->newer_dir, error) == 0)
 		return 0;
-	}
-	/* The plan's error would advise --until, which does not apply to this directory. */
-	if (plan->target != NULL)
-		(void)backup_dir_check_continues(plan->dir, plan->target->position, error);
-	error_prefix(
-		error,
-		"--erasures requires a complete backup, or a list from `annal erasures --export`");
+	error_prefix(error, "--erasures requires a complete directory of one cluster, a newer "
+			    "backup file, or a list from `annal erasures --export`");
 	return -EINVAL;
 }
 

@@ -85,9 +85,39 @@ class RestoreTest(RestoreCase):
         os.remove(erasing)
         assert_rejected("old", "chain", os.path.basename(erasing))
         pathlib.Path(erasing).write_bytes(intact)
-        self.restore(self.path("old"), "--erasures", self.path("chain"), absent=secrets)
+        output = self.restore(self.path("old"), "--erasures", self.path("chain"), absent=secrets)
+        self.assertIn(f"revocations up to position {follower.position()} at ", output)
         self.assertEqual(self.data_of("Customer-1"), [b"", b"", b"<kept>"])
         self.assert_error("STREAM_NOT_FOUND", self.connect(), "read_stream", {"stream": "Order-1"})
+
+    def test_a_directory_of_erasures_may_have_no_file_that_could_be_newer(self):
+        node, position = self.cluster[1], self.add("Customer-1", b"<secret>")
+        os.mkdir(self.path("nightly"))
+        for name in ("old", "nightly/first", "nightly/second"):
+            self.backup(node, name)
+        self.restore(self.path("old"))
+        self.call("erase", positions=[position])
+        self.backup(node, "nightly/third.annal")
+        third = pathlib.Path(self.path("nightly/third.annal"))
+        for content in (third.read_bytes(), third.read_bytes()[:20]):  # another cluster's, then without a position
+            third.write_bytes(content)
+            code, output = self.try_restore("old", "--erasures", self.path("nightly"))
+            self.assertEqual((code, "third" in output.splitlines()[-1]), (USAGE, True), output)
+
+    def test_a_directory_of_erasures_falls_back_from_a_corrupt_full_backup(self):
+        position = self.add("Customer-1", b"<secret>")
+        self.backup(self.cluster[1], "old")
+        follower = self.follow()
+        self.catch_up(follower)
+        self.call("erase", positions=[position])
+        self.add("Order-1", os.urandom(5000))
+        self.assertEqual(follower.stop(), 0)
+        self.backup(self.cluster[1], "chain/newest")
+        content = bytearray(pathlib.Path(self.path("chain/newest")).read_bytes())
+        content[len(content) // 2] ^= 1
+        pathlib.Path(self.path("chain/newest")).write_bytes(content)
+        output = self.restore(self.path("old"), "--erasures", self.path("chain"), absent=[b"<secret>"])
+        self.assertIn("trying an older full backup", output)
 
     def test_a_list_that_cannot_prove_its_history_needs_an_option(self):
         node = self.cluster[1]
