@@ -276,6 +276,7 @@ static void write_rest(struct connection *connection, size_t sent)
 	if (uv_write(&connection->write, (uv_stream_t *)&connection->tcp, buffers, count,
 		     on_written) < 0) {
 		connection->writing = false;
+		clear_sent(connection);
 		connection->broken = true;
 		mark_dirty(connection);
 	}

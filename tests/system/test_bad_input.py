@@ -1,15 +1,18 @@
 """Bytes and arguments that no good client sends: a clear error, or the end of that connection, and
 nothing else on the node notices."""
 
+import ctypes
 import os
 import random
 import re
+import select
 import socket
 import time
 
 import msgpack
 from annal_rpc import ConnectionLost, EncryptedSocket, RpcError, event, packed
-from case import SharedCase
+from case import Case, SharedCase
+from cluster import SMALL_SEGMENTS, Cluster
 from test_http import post, talk
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -323,6 +326,43 @@ class EncryptedBytesTest(BytesTest):
 
 class EncryptedNeverReadsTest(NeverReadsTest):
     secure = True
+
+
+class RenegotiationTest(Case):
+    """Python's ssl module cannot renegotiate, so this test calls OpenSSL."""
+
+    def openssl(self, name, *arguments):
+        function = getattr(ctypes.CDLL("libssl.so.3"), name)
+        function.restype = ctypes.c_void_p
+        return ctypes.c_void_p(function(*arguments))
+
+    def test_a_reset_while_a_tls_alert_waits_behind_a_response(self):
+        set_max_version, tls_1_2 = 124, ctypes.c_long(0x303)
+        self.cluster = Cluster(1, (*SMALL_SEGMENTS, "allow-tls12=yes"), secure=True)
+        self.addCleanup(self.cluster.close)
+        node = self.cluster.start()[1]
+        host, port = node.address.rsplit(":", 1)
+        bystander = self.connect(node)
+        with socket.socket() as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            client.connect((host, int(port)))
+            tls = self.openssl("SSL_new", self.openssl("SSL_CTX_new", self.openssl("TLS_client_method")))
+            self.openssl("SSL_ctrl", tls, set_max_version, tls_1_2, None)
+            self.openssl("SSL_set_fd", tls, client.fileno())
+            self.assertEqual(self.openssl("SSL_connect", tls).value & 0xFFFFFFFF, 1)
+            requests = b"GET /openapi.json HTTP/1.1\r\nHost: localhost\r\n\r\n" * 30
+            self.openssl("SSL_write", tls, requests, len(requests))
+            self.until(lambda: select.select([client], [], [], 0)[0])
+            for _ in range(100):  # each takes a turn of the node's loop, in which it fills the socket
+                bystander.call("ping")
+            self.openssl("SSL_set0_rbio", tls, self.openssl("BIO_new", self.openssl("BIO_s_mem")))
+            self.openssl("SSL_renegotiate", tls)
+            self.openssl("SSL_do_handshake", tls)
+            for _ in range(100):
+                bystander.call("ping")
+        for _ in range(100):  # closing with unread data has reset the connection
+            bystander.call("ping")
+        self.assertEqual(bystander.call("count")["count"], 0)
 
 
 class ArgumentsTest(BadInputCase):
