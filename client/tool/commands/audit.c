@@ -1,4 +1,4 @@
-/* `annal audit`: who has done what, and who was refused. */
+/* `annal audit`: prints the latest entries of the audit log. */
 #include "client/tool/commands/commands.h"
 
 #include "base/time_text.h"
@@ -42,7 +42,7 @@ static void join_about(json_t *row)
 	free(text);
 }
 
-static json_t *row_of(const struct annal_event *event, bool table)
+static json_t *row_of(const struct annal_event *event)
 {
 	json_t *row = json_loadb(event->data.data, event->data.size, 0, NULL);
 	char time[40];
@@ -54,38 +54,63 @@ static json_t *row_of(const struct annal_event *event, bool table)
 	time_text_format(event->created_ns, time);
 	json_object_set_new(row, "time", json_string(time));
 	json_object_set_new(row, "what", json_stringn(event->type.data, event->type.size));
-	if (table)
-		join_about(row);
 	return row;
 }
 
-static enum tool_exit run(struct tool *tool)
+/* Adds the latest entries to `newest_first`. A page also ends at a size limit, so this can take several reads. */
+static enum annal_code read_rows(struct annal_client *client, uint32_t limit, json_t *newest_first)
+{
+	struct annal_read read = {.stream = STREAM, .backward = true, .limit = limit};
+	struct annal_page *page;
+
+	while (read.limit > 0) {
+		enum annal_code code = annal_read(client, &read, &page);
+
+		if (code != ANNAL_OK)
+			return code;
+		for (size_t i = 0; i < page->count; i++)
+			json_array_append_new(newest_first, row_of(&page->events[i]));
+		read.limit = page->end ? 0 : read.limit - (uint32_t)page->count;
+		read.from = page->next;
+		annal_page_free(page);
+	}
+	return ANNAL_OK;
+}
+
+static void print_rows(struct tool *tool, const json_t *newest_first)
 {
 	static const struct tool_column columns[] = {
 		{"time", "TIME", -27}, {"who", "WHO", -18},         {"from", "FROM", -21},
 		{"what", "WHAT", -16}, {"outcome", "OUTCOME", -16}, {"about", "ABOUT", -20}};
-	const struct arguments *arguments = tool->arguments;
-	const struct annal_read read = {.stream = STREAM,
-					.backward = true,
-					.limit = arguments->limit > 0 ? arguments->limit
-								      : LIMIT_DEFAULT};
-	struct annal_page *page;
 	struct tool_rows rows;
-	enum annal_code code = annal_read(tool->client, &read, &page);
 
+	tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
+	for (size_t i = json_array_size(newest_first); i-- > 0;) {
+		json_t *row = json_array_get(newest_first, i);
+
+		if (rows.format == TOOL_FORMAT_TABLE)
+			join_about(row);
+		tool_rows_print(&rows, json_incref(row));
+	}
+	tool_rows_end(&rows);
+}
+
+static enum tool_exit run(struct tool *tool)
+{
+	const struct arguments *arguments = tool->arguments;
+	json_t *rows = json_array();
+	enum annal_code code = read_rows(
+		tool->client, arguments->limit > 0 ? arguments->limit : LIMIT_DEFAULT, rows);
+
+	if (code == ANNAL_OK)
+		print_rows(tool, rows);
+	json_decref(rows);
 	if (code == ANNAL_STREAM_NOT_FOUND) {
 		tool_complain("audit: the audit log is empty; audit logging starts after a cluster "
 			      "key is configured and the first client authenticates");
 		return TOOL_REFUSED;
 	}
-	if (code != ANNAL_OK)
-		return tool_failed(tool->client, "audit");
-	tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
-	for (size_t i = page->count; i-- > 0;)
-		tool_rows_print(&rows, row_of(&page->events[i], rows.format == TOOL_FORMAT_TABLE));
-	tool_rows_end(&rows);
-	annal_page_free(page);
-	return TOOL_DONE;
+	return code == ANNAL_OK ? TOOL_DONE : tool_failed(tool->client, "audit");
 }
 
 const struct tool_command tool_audit = {
