@@ -19,6 +19,9 @@
 #define WAITING_MAX 1000u /* entries that wait or are promised */
 #define BATCH_BYTES (256 * KIB)
 
+_Static_assert(BATCH_BYTES + KIB <= SESSION_NODE_BYTES_MIN,
+	       "every node accepts a batch and its request");
+
 struct provisional {
 	char who[ACCOUNT_WHO_BYTES]; /* request->audited_who points here */
 	uint8_t id[UUID_BYTES];

@@ -60,12 +60,18 @@ struct session {
 	bool refused; /* for want of encryption */
 };
 
-/* A node forwards a client's message, which may be as long as allowed, with a little more in it. */
+/*
+ * A node adds a few bytes to a message that it forwards. It also resends stored batches of audit entries unchanged, even if
+ * max-message has been lowered since.
+ */
 static void begin_message(struct session *session)
 {
+	size_t bytes_max = session->node->settings.max_message;
 	size_t more = session->input.of_node ? LIMIT_FORWARD_BYTES : 0;
 
-	mp_scanner_init(&session->scanner, session->node->settings.max_message + more, LIMIT_DEPTH);
+	if (session->input.of_node && bytes_max < SESSION_NODE_BYTES_MIN)
+		bytes_max = SESSION_NODE_BYTES_MIN;
+	mp_scanner_init(&session->scanner, bytes_max + more, LIMIT_DEPTH);
 	session->scanner.values_max += more; /* each value takes at least a byte */
 }
 

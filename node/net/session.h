@@ -23,6 +23,8 @@ struct request;
 
 /* The notification [2, "$node", []], with which a node starts each connection to another node's client port. */
 #define SESSION_NODE_GREETING "\x93\x02\xa5$node\x90"
+/* A node may always send messages of this size, even if max_message is lower. */
+#define SESSION_NODE_BYTES_MIN (257u * 1024u)
 
 /* The size of a message or HTTP body from a client that must authenticate first. Any valid `hello` fits. */
 #define SESSION_ANONYMOUS_BYTES (128u * 1024u)

@@ -125,6 +125,34 @@ class EveryNodeTest(LoginCase):
             time.sleep(0.1)
 
 
+class AuditBatchTest(LoginCase):
+    def setUp(self):
+        self.cluster = Cluster(3, ("segment-bytes=4M", "max-append=64K", "max-event=64K"), secure=True)
+        self.addCleanup(self.cluster.close)
+        self.cluster.start()
+
+    def test_a_kept_batch_is_stored_after_max_message_was_lowered(self):
+        """The node returns as a follower, so the batch exceeds its own limit and the leader's."""
+        alone, *others = self.cluster.nodes.values()
+        command = [program("annal"), "audit", "--url", self.cluster.url()]
+        for node in others:
+            node.stop()
+        with Connection(alone.address, certificate=self.cluster.key) as stranger:
+            for _ in range(15):
+                self.assert_code("UNAUTHENTICATED", stranger, "erase", {"reason": "\1" * 2000})
+        alone.stop()
+        self.assertGreater(os.path.getsize(os.path.join(alone.data, "audit")), 150_000)
+        for node in self.cluster.nodes.values():
+            node.configure("limits", "max-message", "128K")
+        for node in others:
+            node.restart()
+        self.cluster.wait_writable(others[0])
+        alone.restart()
+        self.until(lambda: subprocess.check_output(command).count(b'"erase"') == 15, "the entries were not stored")
+        self.assertEqual(len(subprocess.check_output([*command, "--limit", "12"]).splitlines()), 12)  # three pages
+        self.assertEqual(alone.call("hello")["limits"]["max_message"], 128 * 1024)
+
+
 class ToolTest(LoginCase):
     def run_tool(self, token, *words):
         url = self.cluster.url().replace(self.cluster.token(), token)
