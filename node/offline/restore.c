@@ -488,8 +488,9 @@ static int choose_all_files(struct backup_plan *plan, struct backup_dir *dir, st
 	for (size_t i = 0; i < dir->count; i++) {
 		const struct backup_entry *entry = &dir->entries[i];
 
-		/* Such a file has no known place in the sequence. */
+		/* These have no known place in the sequence. Among plain files, an unrecognized one may be a truncated backup. */
 		if (entry->state == BACKUP_ENTRY_FOREIGN ||
+		    (entry->state == BACKUP_ENTRY_UNRELATED && !dir->has_state) ||
 		    (entry->state == BACKUP_ENTRY_BAD && entry->name != NULL))
 			return error_set(error, -EBADMSG, "%s", entry->problem);
 	}

@@ -99,7 +99,9 @@ class RestoreTest(RestoreCase):
         self.call("erase", positions=[position])
         self.backup(node, "nightly/third.annal")
         third = pathlib.Path(self.path("nightly/third.annal"))
-        for content in (third.read_bytes(), third.read_bytes()[:20]):  # another cluster's, then without a position
+        foreign = third.read_bytes()
+        for content, name in ((foreign, "third.annal"), (foreign[:20], "third.annal"), (b"", "third")):
+            third = third.rename(third.with_name(name))
             third.write_bytes(content)
             code, output = self.try_restore("old", "--erasures", self.path("nightly"))
             self.assertEqual((code, "third" in output.splitlines()[-1]), (USAGE, True), output)
