@@ -256,7 +256,6 @@ struct audit_writer *audit_writer_new(struct node *node)
 	writer->node = node;
 	writer->session = session_new(node, &transport, "audit");
 	session_set_peer(writer->session);
-	session_is_of_node(writer->session);
 	uv_timer_init(node->loop, &writer->tick);
 	uv_timer_start(&writer->tick, on_tick, TICK_MS, TICK_MS);
 	audit_spool_load(&writer->kept, node, &writer->left);

@@ -60,19 +60,27 @@ struct session {
 	bool refused; /* for want of encryption */
 };
 
-/*
- * A node adds a few bytes to a message that it forwards. It also resends stored batches of audit entries unchanged, even if
- * max-message has been lowered since.
- */
+/* A node adds a few bytes to a message that it forwards. */
+static size_t forwarding_bytes(const struct session *session)
+{
+	return session->input.of_node ? LIMIT_FORWARD_BYTES : 0;
+}
+
+/* A node resends stored batches of audit entries unchanged, even if max-message has been lowered since. */
+static size_t message_bytes_max(const struct session *session)
+{
+	size_t bytes = session->node->settings.max_message;
+
+	if ((session->peer || session->input.of_node) && bytes < SESSION_NODE_BYTES_MIN)
+		bytes = SESSION_NODE_BYTES_MIN;
+	return bytes + forwarding_bytes(session);
+}
+
 static void begin_message(struct session *session)
 {
-	size_t bytes_max = session->node->settings.max_message;
-	size_t more = session->input.of_node ? LIMIT_FORWARD_BYTES : 0;
-
-	if (session->input.of_node && bytes_max < SESSION_NODE_BYTES_MIN)
-		bytes_max = SESSION_NODE_BYTES_MIN;
-	mp_scanner_init(&session->scanner, bytes_max + more, LIMIT_DEPTH);
-	session->scanner.values_max += more; /* each value takes at least a byte */
+	mp_scanner_init(&session->scanner, message_bytes_max(session), LIMIT_DEPTH);
+	session->scanner.values_max +=
+		forwarding_bytes(session); /* each value takes at least a byte */
 }
 
 /*
@@ -145,6 +153,7 @@ bool session_is_strict(const struct session *session)
 void session_set_peer(struct session *session)
 {
 	session->peer = true;
+	session->scanner.bytes_max = message_bytes_max(session);
 }
 
 bool session_is_peer(const struct session *session)
