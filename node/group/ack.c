@@ -147,7 +147,7 @@ static bool read_failures(struct request *request, struct span raw, struct buffe
 	return true;
 }
 
-/* Returns false if it has responded with an error. */
+/* Returns false if it rejects the request. A later leader may have stored the acknowledgment that seems to be missing. */
 static bool check_order(struct request *request, struct group *group, const struct group_ack *ack,
 			const char *positions_argument)
 {
@@ -156,11 +156,12 @@ static bool check_order(struct request *request, struct group *group, const stru
 	const char *argument = problem == GROUP_ACK_OUT_OF_ORDER ? positions_argument : "failed";
 
 	if (problem != GROUP_ACK_VALID)
-		request_answer_invalid(request, argument,
-				       "%s: cannot report the event at position %" PRIu64
-				       ", because an earlier event with the same key has not been "
-				       "acknowledged yet",
-				       argument, position);
+		groups_reject_if_leading(
+			request, argument,
+			"%s: cannot report the event at position %" PRIu64
+			", because an earlier event with the same key has not been "
+			"acknowledged yet",
+			argument, position);
 	return problem == GROUP_ACK_VALID;
 }
 

@@ -12,6 +12,10 @@
 #include "node/accounts/account_check.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
+#include "node/net/error_answer.h"
+
+#include <stdarg.h>
+#include <stdio.h>
 
 struct confirmation {
 	struct account_check check;
@@ -127,4 +131,19 @@ void groups_respond_if_leading(struct request *request, struct buffer *response,
 	}
 	schedule_retry(confirmation);
 	account_check_start(&confirmation->check, request->node);
+}
+
+void groups_reject_if_leading(struct request *request, const char *argument, const char *format,
+			      ...)
+{
+	struct buffer error = {0};
+	char message[256];
+	va_list list;
+
+	va_start(list, format);
+	vsnprintf(message, sizeof message, format, list);
+	va_end(list);
+	error_answer_begin(&error, 1, STATUS_INVALID_ARGUMENT, message);
+	mp_put_string(&error, "argument", argument);
+	groups_respond_if_leading(request_hold(request), &error, true);
 }

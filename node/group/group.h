@@ -216,6 +216,9 @@ void group_add_record(struct buffer *item, struct span consumer,
 
 /* Sends the response if this node is confirmed as the leader, and NO_LEADER otherwise. Takes the reference and the response. */
 void groups_respond_if_leading(struct request *request, struct buffer *response, bool is_error);
+/* Does the same for an INVALID_ARGUMENT that a replaced leader could get wrong. Takes its own reference. */
+__attribute__((format(printf, 3, 4))) void
+groups_reject_if_leading(struct request *request, const char *argument, const char *format, ...);
 
 /* ---- scan.c ---- */
 

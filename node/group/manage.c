@@ -70,11 +70,14 @@ static bool get_query(struct request *request, struct put *put)
 		put->settings.query = buffer_span(&put->query);
 	}
 	query_close(&query);
+	if (valid && put->settings.query.size == 0) {
+		groups_reject_if_leading(request, "query",
+					 "query is required to create a group, or to reset one "
+					 "whose definition is corrupt");
+		return false;
+	}
 	return valid && request_arg_check(request, "query",
-					  put->settings.query.size == 0
-						  ? "is required to create a group, or to reset "
-						    "one whose definition is corrupt"
-					  : put->settings.query.size > LIMIT_GROUP_QUERY_BYTES
+					  put->settings.query.size > LIMIT_GROUP_QUERY_BYTES
 						  ? "must not be larger than 64 KiB"
 						  : NULL);
 }
@@ -127,11 +130,11 @@ static bool get_after(struct request *request, uint64_t *after)
 	if (!mp_equals(value, "end") && !mp_whole(value, after))
 		return request_arg_check(request, "after", "must be a position or \"end\"");
 	if (*after > head)
-		request_answer_invalid(request, "after",
-				       "the 'after' parameter is %" PRIu64
-				       ", but the log ends at position %" PRIu64
-				       "; the store may have been restored or recreated",
-				       *after, head);
+		groups_reject_if_leading(request, "after",
+					 "the 'after' parameter is %" PRIu64
+					 ", but the log ends at position %" PRIu64
+					 "; the store may have been restored or recreated",
+					 *after, head);
 	return *after <= head;
 }
 
@@ -210,13 +213,17 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 
 	if (keeps_progress && group_settings_are_equal(&old->settings, &put->settings))
 		return true;
-	if (keeps_progress && !group_settings_select_alike(&old->settings, &put->settings))
-		return request_arg_check(
-			request,
-			group_queries_are_alike(old->settings.query, put->settings.query) ? "key"
-											  : "query",
-			"cannot be changed unless 'reset' is set, which discards the group's "
-			"progress");
+	if (keeps_progress && !group_settings_select_alike(&old->settings, &put->settings)) {
+		const char *name = group_queries_are_alike(old->settings.query, put->settings.query)
+					   ? "key"
+					   : "query";
+
+		groups_reject_if_leading(request, name,
+					 "%s cannot be changed unless 'reset' is set, which "
+					 "discards the group's progress",
+					 name);
+		return false;
+	}
 	if (group_refuses_change(request, false))
 		return false;
 	struct group_definition *definition = group_definition_new(&put->settings, revision + 1);

@@ -11,7 +11,8 @@ static const char *const requests[] = {
 };
 static struct whole_node whole;
 static struct fake_client client;
-static bool has_frozen_voter; /* checks neither succeed nor fail */
+static uint64_t second_position; /* of two events of one stream, which the lease 'held' has */
+static bool has_frozen_voter;    /* checks neither succeed nor fail */
 
 void real_check_start(struct account_check *check,
 		      struct node *node) __asm__("__real_account_check_start");
@@ -29,12 +30,19 @@ static void open_group(uint32_t voters)
 {
 	whole_node_init(&whole);
 	whole_node_raise_level(&whole);
+	whole.node.append_acks = &groups_append_acks;
 	whole.has_barriers = true;
 	whole.node.settings.timeout_ms = 60000;
 	whole.node.replica = (struct replica *)&whole; /* the fake ignores it, unless it is NULL */
 	groups_role_changed(whole.node.groups);
 	fake_client_open(&client, &whole);
 	fake_client_call(&client, "[0, 1, 'group_put', [{group: 'g', query: [{types: ['t']}]}]]");
+	fake_client_call(&client,
+			 "[0, 1, 'group_put', [{group: 'busy', query: [{types: ['u']}]}]]");
+	fake_client_call(&client, "[0, 1, 'append', [{stream: 's', events: [{type: 'u', data: ''}, "
+				  "{type: 'u', data: ''}]}]]");
+	second_position = store_head(whole.node.store);
+	fake_client_call(&client, "[0, 1, 'group_fetch', [{group: 'busy', lease: 'held'}]]");
 	buffer_clear(&client.out);
 	whole.holds_barriers = true;
 	whole.status.member_count = voters;
@@ -71,6 +79,30 @@ static void a_replaced_leader_reports_no_state(void **state)
 	for (size_t i = 0; i < COUNT_OF(requests); i++)
 		assert_rejected_by_a_replaced_leader(requests[i]);
 	assert_rejected_by_a_replaced_leader("[0, 1, 'group_put', [{group: 'g', if_revision: 2}]]");
+}
+
+/* A later leader may have stored what makes these requests valid. */
+static void a_replaced_leader_calls_no_request_invalid_for_its_state(void **state)
+{
+	char ack[128], append[160];
+
+	(void)state;
+	assert_rejected_by_a_replaced_leader(
+		"[0, 1, 'group_put', [{group: 'new', lease_ms: 9000}]]");
+	assert_rejected_by_a_replaced_leader(
+		"[0, 1, 'group_put', [{group: 'g', query: [{types: ['other']}]}]]");
+	assert_rejected_by_a_replaced_leader(
+		"[0, 1, 'group_put', [{group: 'g', reset: true, after: 999}]]");
+	snprintf(ack, sizeof ack,
+		 "[0, 1, 'group_ack', [{group: 'busy', lease: 'held', positions: [%u]}]]",
+		 (unsigned)second_position);
+	assert_rejected_by_a_replaced_leader(ack);
+	snprintf(append, sizeof append,
+		 "[0, 1, 'append', [{stream: 'out', events: [{type: 'v', data: ''}], ack: {group: "
+		 "'busy', "
+		 "lease: 'held', positions: [%u]}}]]",
+		 (unsigned)second_position);
+	assert_rejected_by_a_replaced_leader(append);
 }
 
 static void a_leader_with_a_majority_needs_no_log_entry(void **state)
@@ -121,6 +153,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_leader_with_a_majority_needs_no_log_entry),
 		cmocka_unit_test(a_replaced_leader_reports_no_state),
+		cmocka_unit_test(a_replaced_leader_calls_no_request_invalid_for_its_state),
 		cmocka_unit_test(a_frozen_voter_does_not_hold_up_the_response),
 		cmocka_unit_test(a_failed_check_is_repeated_while_no_barrier_can_commit),
 	};
