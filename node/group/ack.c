@@ -328,7 +328,7 @@ static bool read_receipt(struct request *request, struct span raw, struct receip
 				 receipt->positions.size == 0 ? "must not be empty" : NULL);
 }
 
-/* Sets receipt->group if the lease holds all positions. Returns false if it has responded with an error. */
+/* Sets receipt->group if the lease holds all positions. Returns false if it rejects the request, now or later. */
 static bool find_holder(struct request *request, struct receipt *receipt)
 {
 	const struct group_ack ack = {.lease_name = receipt->public.lease,

@@ -199,7 +199,7 @@ static void replace_table(struct group *group, struct group_table *table)
 	group_set_table(group, table);
 }
 
-/* Returns false if it has responded with an error. */
+/* Returns false if it rejects the request. The error may be sent later, once leadership is confirmed. */
 static bool apply_put(struct request *request, struct group *group, struct put *put)
 {
 	const struct group_definition *old =

@@ -110,7 +110,7 @@ static void answer_problem(struct request *request, const struct append_problem 
 		request_answer_invalid(request, problem->argument, "%s", problem->message);
 }
 
-/* From the arguments to the command; false: the request has been answered. */
+/* Builds the command from the arguments. Returns false if it rejects the request, now or later. */
 static bool make_item(struct pending_write *write)
 {
 	struct append *append = (struct append *)write;

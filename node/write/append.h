@@ -25,7 +25,7 @@ enum append_ack_result {
 
 /* How an append reaches the consumer groups, which are in a later directory. */
 struct append_acks {
-	/* Adds the receipt to the item. Returns NULL if it has responded with an error. */
+	/* Adds the receipt to the item. Returns NULL if it rejects the request, now or later. */
 	struct append_ack *(*begin)(struct request *request, struct span raw, struct buffer *item);
 	/* Frees the ack. May take write->answer to send it later, which leaves that buffer empty. */
 	void (*end)(struct append_ack *ack, enum append_ack_result result,

@@ -30,7 +30,7 @@ struct write_kind {
 	uint32_t level; /* the feature level that the method requires; 0: none */
 	/* Starts the write on the leader. NULL: make() builds the item, and write_line.h says when it is proposed. */
 	void (*begin)(struct pending_write *write);
-	/* Builds write->item. Returns false if it has responded with an error. */
+	/* Builds write->item. Returns false if it rejects the request; the error may be sent later. */
 	bool (*make)(struct pending_write *write);
 	/* Undoes make() when the item is held back, or the replica does not accept it. May be NULL. */
 	void (*refused)(struct pending_write *write);
