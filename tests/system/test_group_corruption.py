@@ -150,6 +150,36 @@ class CorruptJournalTest(CorruptionCase):
         for self.group in ("delta", "reset"):
             self.assertEqual(self.fetch()[1], written)
 
+    def test_the_cli_resets_and_deletes_corrupt_groups(self):
+        query = [{"categories": [self.category]}]
+        written = self.write("a")
+        self.put()
+        self.separate()
+        for name in ("deleted", "reset"):
+            self.client.call("group_put", {"group": name, "query": query, "metadata": MARKER})
+        self.client.call("group_fetch", {"group": self.group, "lease": "first", "member": MARKER.decode()})
+        self.separate()
+        self.client.call("group_ack", {"group": self.group, "lease": "first", "release": True})
+        self.corrupt(self.cluster[1])
+        self.client = self.connect()
+
+        def group(*arguments):
+            command = [program("annal"), "group", *arguments, "--yes", "-t", "60s", "--url", self.cluster.url()]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+            return done.returncode, done.stderr
+
+        for name in (self.group, "deleted", "reset"):
+            self.assert_error("INTERNAL", self.client, "group_get", {"group": name})
+        self.assertIn("select the group's events", group("reset", "reset")[1])
+        self.assertIn("revision 7 was expected", group("reset", self.group, "--if-revision", "7")[1])
+        self.assertEqual(group("delete", "deleted"), (0, ""))
+        self.assertEqual(group("reset", "reset", "--category", self.category), (0, ""))
+        self.assertEqual(group("reset", self.group), (0, ""))
+        names = {one["group"] for one in self.client.call("group_list")["groups"]}
+        self.assertEqual(names, {self.group, "reset"})
+        for self.group in names:
+            self.assertEqual(self.fetch()[1], written)
+
 
 class ErasedReasonTest(CorruptionCase):
     def test_an_erasure_removes_failure_reasons_from_responses_and_files(self):

@@ -385,10 +385,16 @@ static void show_loss(const struct tool *tool, const struct annal_group_info *in
 {
 	const struct annal_group *group = &((const struct arguments *)tool->arguments)->group;
 
-	tool_complain("this will discard the progress of consumer group %s, which has reached "
-		      "position %" PRIu64 " and has %" PRIu64 " waiting, %" PRIu64
-		      " leased and %" PRIu64 " parked events",
-		      tool->words[1], info->floor, info->waiting, info->leased, info->parked);
+	if (info == NULL)
+		tool_complain("this will discard the progress of consumer group %s, whose state "
+			      "the leader cannot read",
+			      tool->words[1]);
+	else
+		tool_complain(
+			"this will discard the progress of consumer group %s, which has reached "
+			"position %" PRIu64 " and has %" PRIu64 " waiting, %" PRIu64
+			" leased and %" PRIu64 " parked events",
+			tool->words[1], info->floor, info->waiting, info->leased, info->parked);
 	if (tool_verb_is(tool, "delete"))
 		tool_complain(
 			"the group's workers will stop; the events themselves will not be deleted");
@@ -401,17 +407,23 @@ static void show_loss(const struct tool *tool, const struct annal_group_info *in
 			      group->after);
 }
 
-/* Checks that the group exists, and asks for confirmation on a terminal. Returns TOOL_DONE to proceed. */
+/*
+ * Checks that the group exists, and asks for confirmation on a terminal. Returns TOOL_DONE to proceed. A corrupt group cannot be
+ * read, but resetting or deleting it is the remedy; its revision is then 0.
+ */
 static enum tool_exit confirm_loss(struct tool *tool, const char *question, uint64_t *revision)
 {
 	bool asks = !is_given(tool->arguments, KEY_YES) && tool_is_interactive();
-	struct annal_groups *found;
+	struct annal_groups *found = NULL;
+	enum annal_code code = annal_group_get(tool->client, tool->words[1], 0, 1, &found);
 
-	if (annal_group_get(tool->client, tool->words[1], 0, 1, &found) != ANNAL_OK)
+	if (code != ANNAL_OK && code != ANNAL_INTERNAL)
 		return tool_failed(tool->client, "group");
-	*revision = found->items[0].revision;
+	const struct annal_group_info *info = code == ANNAL_OK ? &found->items[0] : NULL;
+
+	*revision = info != NULL ? info->revision : 0;
 	if (asks)
-		show_loss(tool, &found->items[0]);
+		show_loss(tool, info);
 	annal_groups_free(found);
 	return !asks || tool_confirm(question) ? TOOL_DONE : TOOL_REFUSED;
 }
@@ -464,7 +476,7 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 
 		if (confirmed != TOOL_DONE)
 			return confirmed;
-		if (group.if_revision == NULL)
+		if (group.if_revision == NULL && confirmed_revision > 0)
 			group.if_revision = &confirmed_revision;
 	} else if (tool->must_be_new && group_exists(tool->client, group.name)) {
 		tool_complain("group: '%s' already exists; use `annal group put` to change it",
