@@ -3,7 +3,8 @@
 The first line on standard input stops the writer, and the second stops the consumers. The writer never retries, and any
 error ends the program with code 1. The file `acknowledged` has one byte for each acknowledged order.
 
---rebuild rebuilds the read model, and --resend repeats all acknowledged appends with the same IDs.
+--rebuild rebuilds the read model, --resend repeats all acknowledged appends with the same IDs, and --write-only runs no
+consumers.
 """
 
 import os
@@ -57,7 +58,8 @@ def main():
     if "--resend" in sys.argv:
         for number in range(1, os.path.getsize("acknowledged") + 1):
             first.append(order(number))
-    threads = [threading.Thread(target=store.run) for store in (first, second)]
+    consumers = () if "--write-only" in sys.argv else (first, second)
+    threads = [threading.Thread(target=store.run) for store in consumers]
     writer = threading.Thread(target=write, args=(first, stopping))
     for thread in (*threads, writer):
         thread.start()
@@ -66,10 +68,11 @@ def main():
     writer.join()
     print("the writer has stopped", flush=True)
     sys.stdin.readline()
-    for store, thread in zip((first, second), threads):
+    for store, thread in zip(consumers, threads):
         store.stop()
         thread.join()
-        store.close()
+    first.close()
+    second.close()
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 """Membership, restarts and maintenance. None of the application's calls may fail."""
 
+import json
 import os
 import re
 import shutil
@@ -72,18 +73,48 @@ class MembersTest(RunbookCase):
 
     @follows("troubleshooting.md#A node has diverged")
     def test_a_diverged_leader(self, diverged):
+        """The consumers store positions far beyond the end of the majority's log, and fail unless they are repaired."""
         mutant = shutil.copytree(Path(os.environ["ANNAL_BIN_DIR"], "mutant"), self.directory / "mutant")
         self.override("db3", "annald", f"ExecStart={mutant}/annald --config /etc/annal/annald.conf")
         self.start_all()
+        self.stop_application()
+        self.annal("group put audit --category Order")
         self.annal("cluster transfer 3")
-        self.annal("append MutantAdds-1 --type Wrong --expect 7", code=None)  # the node may exit before it responds
+
+        # While db2 is down, no majority agrees, so db3 keeps leading with positions that are too high.
+        self.shell("db2", "systemctl stop annald")
+        wrong = {"stream": "MutantAdds-1", "type": "Wrong"}
+        lines = [wrong | {"expected_version": 7}] + [wrong] * 999
+        self.path("app", "wrong.ndjson").write_text("".join(json.dumps(line) + "\n" for line in lines))
+        self.annal("append --batch wrong.ndjson")
+        self.start_application(url=self.url(self.shop, ["db3"]))
+        self.stop_writer()
+        self.until(lambda: self.acknowledged() in self.amounts("Shipment"))
+        self.until(lambda: self.acknowledged() in self.modeled())
+        self.stop_consumers()
+        self.shell("app", f"annal group run audit --limit {self.acknowledged()} -- true")
+
+        self.start_application("--write-only")
+        self.shell("db2", "systemctl start annald")
         self.until(self.path("db3", f"{DATA}/diverged").exists)
+        self.await_orders()
+        self.stop_application()
         self.shell("db3", f"systemctl stop annald; cp -a {DATA} copy; rm -r /etc/systemd")
         self.replace_node("db3", 3, 4)
+        self.assertEqual([group["floor"] > len(lines) for group in self.annal("group list")], [True, True])
+        self.assertGreater(self.annal("checkpoint get payments")[0]["epoch"], len(lines))
+
+        diverged.step({"HANDLED": 0})
+        _, reset = diverged.take({"HANDLED": 0})
+        for group in ("shipping", "audit"):
+            self.shell("db1", reset.replace("shipping", group))
+        diverged.step()
+        self.start_application("--rebuild")
         self.variables["PATH"] = f"{mutant}:{self.machines.environment['PATH']}"
         differences = diverged.finish({"COPY": "copy"}, on=["db3"], code=1)
         self.assertRegex(differences, "(?m)^< .*MutantAdds-1")
         self.check_totals(voters=(1, 2, 4))
+        self.shell("app", f"annal group run audit --limit {self.acknowledged()} -- true")
 
     @follows("troubleshooting.md#A node withholds its vote")
     def test_a_withheld_vote(self, withheld):
