@@ -150,6 +150,8 @@ $$(B)/unit/$(1)/%: $$(B)/tests/unit/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1))
 endef
 $(foreach module,$(MODULES),$(eval $(call unit_rules,$(module))))
 $(B)/unit/storage/test_expiry: LIBS_storage += -Wl,--wrap=store_read_version
+$(B)/unit/node/test_divergence: LIBS_node += -Wl,--wrap=store_get_status,--wrap=store_get_identity,--wrap=data_dir_mark_diverged \
+                                             -Wl,--wrap=member_monitor_report,--wrap=member_monitor_call
 $(B)/unit/node/test_group_leader: LIBS_node += -Wl,--wrap=account_check_start
 $(B)/unit/node/test_snapshot_truncation: LIBS_node += -Wl,--wrap=snapshot_find
 .SECONDARY:

@@ -1,5 +1,8 @@
 /*
- * Compares this node's log with the other members' logs.
+ * Compares this node's log with the other members' logs: the running hashes at this node's head, and the heads at its Raft index.
+ *
+ * If this node has many extra records, the others pass that index unseen and do not reach that head. Their logs are then "short",
+ * and their hashes at the lowest of their heads show whether they agree with each other.
  *
  *   COMPARING ── a majority differs ──► NOTIFYING ── all members responded, or the next round began ──► exit
  */
@@ -17,12 +20,15 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/param.h>
 #include <uv.h>
 
 /* A mark is kept for this many rounds while a member has not reached it, so that lagging members are compared too. */
 #define MARK_ROUNDS_MAX 5u
-#define HASH_TEXT_BYTES 17
-#define EVIDENCE_BYTES  128
+/* Until this round, a member with fewer records may still reach the mark. */
+#define SHORT_ROUNDS_MIN 2u
+#define HASH_TEXT_BYTES  17
+#define EVIDENCE_BYTES   128
 
 /* This node's state at one moment. */
 struct mark {
@@ -40,6 +46,7 @@ struct compared {
 	bool is_identified;
 	struct mark asked; /* the mark that the request in flight is about */
 	bool agrees;       /* with the current mark, completely */
+	bool is_short;     /* it was beyond the mark's Raft index, but had fewer records */
 	/* How the member differs from the current mark, or "". Members with the same text agree with each other. */
 	char evidence[EVIDENCE_BYTES];
 	/* The latest conclusive result. Only agreement at differs_index or later clears it. */
@@ -52,6 +59,7 @@ struct divergence {
 	uv_timer_t timer;
 	struct mark mark;
 	uint32_t mark_rounds;
+	uint64_t short_head; /* the lowest head of the short members */
 	struct compared members[LIMIT_MEMBERS];
 	bool is_notifying;
 	uint32_t notices_in_flight;
@@ -185,6 +193,7 @@ static void on_hello(struct peer_call *call, enum peer_result result, struct spa
 
 static void compare(struct compared *member, const msgpack_object *digest)
 {
+	struct divergence *divergence = member->divergence;
 	const struct mark *mark = &member->asked;
 	uint64_t position, index, applied_position;
 	char own_hash[HASH_TEXT_BYTES];
@@ -198,7 +207,12 @@ static void compare(struct compared *member, const msgpack_object *digest)
 	bool has_index = mp_u64(mp_get(digest, "applied_index"), &index) &&
 			 mp_u64(mp_get(digest, "applied_position"), &applied_position);
 
-	if (position == mark->position && !span_equal_string(hash, own_hash)) {
+	if (member->is_short) {
+		snprintf(member->evidence, EVIDENCE_BYTES,
+			 "the peer has fewer records at Raft index %" PRIu64
+			 "; its hash at position %" PRIu64 " is %.16s",
+			 mark->applied_index, position, (const char *)hash.data);
+	} else if (position == mark->position && !span_equal_string(hash, own_hash)) {
 		snprintf(member->evidence, EVIDENCE_BYTES,
 			 "the running hash at position %" PRIu64
 			 " is %s on this node and %.16s on the peer",
@@ -212,6 +226,11 @@ static void compare(struct compared *member, const msgpack_object *digest)
 	} else if (position == mark->position && (!has_index || index >= mark->applied_index)) {
 		member->agrees = true;
 		member->differs = member->differs && mark->applied_index < member->differs_index;
+	} else if (has_index && mark->applied_index > 0 && index > mark->applied_index &&
+		   applied_position < mark->applied_position &&
+		   divergence->mark_rounds >= SHORT_ROUNDS_MIN) {
+		member->is_short = true;
+		divergence->short_head = MIN(divergence->short_head, applied_position);
 	}
 }
 
@@ -241,15 +260,15 @@ static void ask(struct compared *member, const struct member_report *report)
 {
 	struct divergence *divergence = member->divergence;
 	struct member_monitor *monitor = divergence->node->member_monitor;
-	/* A member with a shorter log is asked for its head, which may be at the same Raft index. */
-	bool has_position =
-		divergence->mark.position > 0 && report->head >= divergence->mark.position;
+	uint64_t position = member->is_short ? divergence->short_head : divergence->mark.position;
+	/* A member that has not reached the mark is asked for its head, which may be at the same Raft index. */
+	bool has_position = position > 0 && (member->is_short || report->head >= position);
 	struct buffer params;
 
 	buffer_init(&params);
 	mp_write_map(&params, has_position ? 1 : 0);
 	if (has_position) {
-		mp_put_u64(&params, "position", divergence->mark.position);
+		mp_put_u64(&params, "position", position);
 	}
 	member->asked = divergence->mark;
 	member->is_identified = false;
@@ -311,8 +330,10 @@ static void move_mark(struct divergence *divergence)
 	if (marks_are_equal(&mark, &divergence->mark))
 		return;
 	divergence->mark = mark;
+	divergence->short_head = mark.position;
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
 		divergence->members[slot].agrees = false;
+		divergence->members[slot].is_short = false;
 		divergence->members[slot].evidence[0] = '\0';
 	}
 }
