@@ -19,6 +19,9 @@
 	"The text is not shown because it may contain a secret. In a password, write / ? & @ as "  \
 	"%%2F %%3F %%26 %%40"
 
+/* The longest part is USER:PASSWORD with every byte percent-encoded. */
+#define PART_BYTES (3 * (URI_TEXT_BYTES + (int)LIMIT_PASSWORD_BYTES))
+
 typedef int option_parse(struct uri *uri, const char *value, struct error *error);
 
 static int parse_timeout(struct uri *uri, const char *value, struct error *error)
@@ -30,10 +33,11 @@ static int parse_timeout(struct uri *uri, const char *value, struct error *error
 
 	if (value[0] < '0' || value[0] > '9' || *end != '\0' || errno != 0 || number == 0 ||
 	    number > LIMIT_TIMEOUT_MS_MAX)
-		return error_set(error, -EINVAL,
-				 "invalid option timeout_ms=%s: expected a number of milliseconds "
-				 "from 1 to %u",
-				 value, LIMIT_TIMEOUT_MS_MAX);
+		return error_set(
+			error, -EINVAL,
+			"invalid option timeout_ms=%.100s: expected a number of milliseconds "
+			"from 1 to %u",
+			value, LIMIT_TIMEOUT_MS_MAX);
 	uri->timeout_ms = (uint32_t)number;
 	return 0;
 }
@@ -51,14 +55,15 @@ static int parse_read_from(struct uri *uri, const char *value, struct error *err
 		}
 	}
 	return error_set(error, -EINVAL,
-			 "invalid option read_from=%s: expected leader, follower or any", value);
+			 "invalid option read_from=%.100s: expected leader, follower or any",
+			 value);
 }
 
 static int parse_switch(const char *name, bool *into, const char *value, struct error *error)
 {
 	if (strcmp(value, "on") != 0 && strcmp(value, "off") != 0)
-		return error_set(error, -EINVAL, "invalid option %s=%s: expected on or off", name,
-				 value);
+		return error_set(error, -EINVAL, "invalid option %s=%.100s: expected on or off",
+				 name, value);
 	*into = strcmp(value, "on") == 0;
 	return 0;
 }
@@ -73,13 +78,20 @@ static int parse_follow(struct uri *uri, const char *value, struct error *error)
 	return parse_switch("follow", &uri->follow, value, error);
 }
 
+static int parse_text(const char *name, char *into, size_t room, const char *value,
+		      struct error *error)
+{
+	if (strlen(value) >= room)
+		return error_set(error, -EINVAL, "the value of '%s' is longer than %zu bytes", name,
+				 room - 1);
+	memcpy(into, value, strlen(value) + 1);
+	return 0;
+}
+
 #define TEXT_OPTION(field)                                                                         \
 	static int parse_##field(struct uri *uri, const char *value, struct error *error)          \
 	{                                                                                          \
-		(void)error;                                                                       \
-		ASSERT(strlen(value) < sizeof uri->field);                                         \
-		memcpy(uri->field, value, strlen(value) + 1);                                      \
-		return 0;                                                                          \
+		return parse_text(#field, uri->field, sizeof uri->field, value, error);            \
 	}
 TEXT_OPTION(client)
 TEXT_OPTION(user)
@@ -139,10 +151,10 @@ static int parse_option(struct uri *uri, char *pair, struct error *error)
 			 pair);
 }
 
-/* Copy text[0…size) into part as a string; false when it is longer than any part may be. */
-static bool cut(const char *text, size_t size, char part[URI_TEXT_BYTES + ADDRESS_TEXT_BYTES])
+/* Copies the text into `part` as a string. Returns false if it does not fit. */
+static bool cut(const char *text, size_t size, char part[PART_BYTES])
 {
-	if (size >= URI_TEXT_BYTES)
+	if (size >= (size_t)PART_BYTES)
 		return false;
 	memcpy(part, text, size);
 	part[size] = '\0';
@@ -151,17 +163,16 @@ static bool cut(const char *text, size_t size, char part[URI_TEXT_BYTES + ADDRES
 
 static int parse_options(struct uri *uri, const char *text, struct error *error)
 {
-	char part[URI_TEXT_BYTES + ADDRESS_TEXT_BYTES];
+	char part[PART_BYTES];
 	bool after_secret = false;
 
 	while (*text != '\0') {
 		size_t size = strcspn(text, "&"), name = strcspn(text, "=&");
-		int status =
-			cut(text, size, part)
-				? parse_option(uri, part, error)
-				: error_set(error, -EINVAL,
-					    "URL option '%.*s' is longer than %d bytes",
-					    name < 40 ? (int)name : 40, text, URI_TEXT_BYTES - 1);
+		int status = cut(text, size, part)
+				     ? parse_option(uri, part, error)
+				     : error_set(error, -EINVAL,
+						 "URL option '%.*s' is longer than %d bytes",
+						 name < 40 ? (int)name : 40, text, PART_BYTES - 1);
 
 		/* The option may be the rest of a secret that contains an unescaped '&'. */
 		if (status != 0 && after_secret)
@@ -195,7 +206,7 @@ static void skip_blanks(const char **text, size_t *size)
 
 static int parse_hosts(struct uri *uri, const char *text, size_t size, struct error *error)
 {
-	char part[URI_TEXT_BYTES + ADDRESS_TEXT_BYTES];
+	char part[PART_BYTES];
 	const char *end = text + size;
 
 	if (size == 0)
@@ -211,7 +222,7 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 				error, -EINVAL,
 				"the cluster URL contains too many addresses: the maximum is %d",
 				ANNAL_NODES_MAX);
-		if (!cut(text, length, part))
+		if (length >= URI_TEXT_BYTES || !cut(text, length, part))
 			return error_set(error, -EINVAL,
 					 "invalid cluster URL: address '%.40s...' is too long",
 					 text);
@@ -233,7 +244,7 @@ static int parse_hosts(struct uri *uri, const char *text, size_t size, struct er
 /* TOKEN@ or USER:PASSWORD@ before the addresses. */
 static int parse_login(struct uri *uri, const char **text, size_t *size, struct error *error)
 {
-	char part[URI_TEXT_BYTES + ADDRESS_TEXT_BYTES];
+	char part[PART_BYTES];
 	const char *at = memrchr(*text, '@', *size);
 
 	if (at == NULL)
@@ -243,7 +254,7 @@ static int parse_login(struct uri *uri, const char **text, size_t *size, struct 
 	if (!cut(*text, login, part))
 		return error_set(error, -EINVAL,
 				 "the credentials in the URL are longer than %d bytes",
-				 URI_TEXT_BYTES - 1);
+				 PART_BYTES - 1);
 	char *colon = strchr(part, ':');
 
 	if (colon != NULL)
@@ -252,12 +263,13 @@ static int parse_login(struct uri *uri, const char **text, size_t *size, struct 
 		return error_set(error, -EINVAL,
 				 "invalid credentials in the URL: each %% must be followed by two "
 				 "hexadecimal digits");
-	memcpy(colon != NULL ? uri->user : uri->token, part, strlen(part) + 1);
-	if (colon != NULL)
-		memcpy(uri->password, colon, strlen(colon) + 1);
 	*text = at + 1;
 	*size -= login + 1;
-	return 0;
+	if (colon == NULL)
+		return parse_token(uri, part, error);
+	int status = parse_user(uri, part, error);
+
+	return status != 0 ? status : parse_password(uri, colon, error);
 }
 
 /* One letter that is forgotten must not send a secret for all to read. What listens on this machine may encrypt itself. */

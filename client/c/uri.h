@@ -6,6 +6,7 @@
 #define CLIENT_URI_H
 
 #include "base/address.h"
+#include "base/limits.h"
 #include "client/c/annal.h"
 
 #define URI_TEXT_BYTES 256
@@ -22,7 +23,8 @@ struct uri {
 	bool encrypted;
 	char ca[URI_TEXT_BYTES]; /* "": who this machine trusts */
 	char client[URI_TEXT_BYTES];
-	char user[URI_TEXT_BYTES], password[URI_TEXT_BYTES], token[URI_TEXT_BYTES]; /* "": none */
+	char user[URI_TEXT_BYTES], token[URI_TEXT_BYTES]; /* "": none */
+	char password[LIMIT_PASSWORD_BYTES + 1];
 };
 
 /* 0, or -EINVAL with a message that names what is wrong and what would be right. */

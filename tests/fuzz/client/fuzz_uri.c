@@ -54,15 +54,6 @@ static void write_again(const struct uri *uri, struct buffer *into)
 	buffer_append(into, "", 1);
 }
 
-/* Coded, it may be longer than an option may be. */
-static bool is_short(const struct uri *uri)
-{
-	const size_t most = (URI_TEXT_BYTES - sizeof "password=") / 3;
-
-	return strlen(uri->client) < most && strlen(uri->user) < most &&
-	       strlen(uri->password) < most && strlen(uri->token) < most;
-}
-
 static void check_same(const struct uri *uri, const struct uri *again)
 {
 	ASSERT(again->count == uri->count && again->read_from == uri->read_from);
@@ -88,8 +79,6 @@ static void check_uri(const char *text)
 	}
 	ASSERT(uri.count >= 1 && uri.count <= ANNAL_NODES_MAX);
 	ASSERT(uri.timeout_ms >= 1 && uri.timeout_ms <= LIMIT_TIMEOUT_MS_MAX);
-	if (!is_short(&uri))
-		return;
 	buffer_init(&bytes);
 	write_again(&uri, &bytes);
 	ASSERT(uri_parse((const char *)bytes.data, &again, &error) == 0);

@@ -163,6 +163,30 @@ static void too_much_is_refused(void **state)
 	assert_non_null(strstr(error.message, "longer than"));
 }
 
+static void every_valid_password_fits_even_if_it_is_percent_encoded(void **state)
+{
+	static const char *const forms[][2] = {{"annals://anna:", "@h:1"},
+					       {"annals://h:1?user=anna&password=", ""}};
+
+	(void)state;
+	for (size_t form = 0; form < COUNT_OF(forms); form++) {
+		for (size_t size = LIMIT_PASSWORD_BYTES - 1; size <= LIMIT_PASSWORD_BYTES + 1;
+		     size++) {
+			char encoded[4096] = "", text[8192];
+			bool fits = size <= LIMIT_PASSWORD_BYTES;
+			struct uri uri = {0};
+			struct error error;
+
+			for (size_t i = 0; i < size; i++)
+				memcpy(encoded + 3 * i, "%2F", sizeof "%2F");
+			snprintf(text, sizeof text, "%s%s%s", forms[form][0], encoded,
+				 forms[form][1]);
+			assert_int_equal(uri_parse(text, &uri, &error) == 0, fits);
+			assert_int_equal(strspn(uri.password, "/"), fits ? size : 0);
+		}
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -172,6 +196,7 @@ int main(void)
 		cmocka_unit_test(what_is_no_url_is_refused_with_the_reason),
 		cmocka_unit_test(errors_show_no_secrets),
 		cmocka_unit_test(too_much_is_refused),
+		cmocka_unit_test(every_valid_password_fits_even_if_it_is_percent_encoded),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
