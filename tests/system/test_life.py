@@ -617,6 +617,7 @@ class ExportTest(ToolCase):
         text = "".join(json.dumps(line) + "\n" for line in lines)
         imported = self.good("import", self.file(text))
         self.assertIn("4 events were imported without some of their fields", imported.err)
+        self.assertNotIn("were imported", self.good("import", self.file(text)).err)
         self.assertEqual([line.get("data") for line in self.good("read", other).lines()], [None] * 4 + [5, 6, 7])
         wrong = json.dumps({"stream": other, "type": "T", "erased": 7})
         self.bad(REFUSED, '"erased"', "import", self.file(wrong))

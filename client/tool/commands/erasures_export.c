@@ -167,14 +167,15 @@ static enum annal_code print_list(struct exporter *exporter)
 enum tool_exit erasures_export(struct tool *tool)
 {
 	struct exporter exporter = {.client = tool->client, .next = 1};
-	struct annal_cluster_identity identity;
+	/* Unlike `cluster_status`, `hello` reports the cluster's ID without the `operate` grant. */
+	json_t *hello = tool_ask(tool->client, "hello");
 
-	if (annal_cluster_identity(tool->client, &identity) != ANNAL_OK)
+	if (hello == NULL)
 		return tool_failed(tool->client, "erasures");
-	exporter.cluster_id = json_stringn((const char *)identity.id.data, identity.id.size);
+	exporter.cluster_id = json_object_get(hello, "cluster_id");
 	enum annal_code code = print_list(&exporter);
 
-	json_decref(exporter.cluster_id);
+	json_decref(hello);
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, "erasures");
 	if (!exporter.is_malformed)

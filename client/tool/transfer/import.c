@@ -123,7 +123,6 @@ static void take_line(struct import *import, struct span text)
 	event->misordered = tool_order_check(&import->order, line, stream, &error) != 0;
 	if (tool_line_has_blanks(line, batch->bytes.data) && import->with_blanks++ == 0)
 		import->first_with_blanks = import->source.line;
-	import->erased += line->erased;
 	if (is_full(import))
 		import_submit(import);
 }
@@ -228,14 +227,17 @@ static void tell_notes(const struct import *import)
 	if (import->erased > 0)
 		tool_complain("import: %" PRIu64
 			      " events were imported without some of their fields, because those "
-			      "fields had been erased before the export",
+			      "fields had been erased before the export; to mark them as erased in "
+			      "this store, "
+			      "repeat those erasures after the last import",
 			      import->erased);
 	if (import->adjusted > 0)
 		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64
 			      " events was not preserved, because %s",
 			      import->adjusted,
 			      import->fields.keeps_times
-				      ? "the store had later events, or the file skips versions or "
+				      ? "the store had later events or audit entries, or the file "
+					"skips versions or "
 					"counts them from 0"
 				      : "this cluster cannot preserve them; --keep created,version "
 					"saves the original values in the metadata");

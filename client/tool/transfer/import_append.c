@@ -25,7 +25,8 @@ void import_inspect_cluster(struct import *import)
 			break;
 		annal_poll(client, 50);
 	} while (clock_monotonic_ms() < deadline_ms);
-	import->fields.keeps_times = code == ANNAL_OK && identity.level >= LEVEL_HISTORY;
+	/* Reading the level requires the `operate` grant. If it is unknown, the appends decide. */
+	import->fields.keeps_times = code != ANNAL_OK || identity.level >= LEVEL_HISTORY;
 }
 
 /* Returns the timestamp of the store's last event, or 1 if there is none or it cannot be read. */
@@ -40,7 +41,7 @@ static int64_t read_latest(struct annal_client *client)
 	return latest_ns;
 }
 
-static void count_adjusted(struct import *import, const struct annal_append_result *result)
+static void count_differences(struct import *import, const struct annal_append_result *result)
 {
 	const struct import_append *append = &import->append;
 	const struct batch *batch = import->sending;
@@ -66,6 +67,7 @@ static void count_adjusted(struct import *import, const struct annal_append_resu
 		import->adjusted += line->from_zero ||
 				    (line->version != 0 && line->version != version) ||
 				    (line->created_ns != 0 && line->created_ns < import->latest_ns);
+		import->erased += line->erased;
 		import->latest_ns = MAX(import->latest_ns, line->created_ns);
 	}
 }
@@ -109,7 +111,7 @@ static void on_response(void *arg, enum annal_code code, const struct annal_appe
 			tool_order_appended(&import->order,
 					    span_of_string(append->writes[i].stream),
 					    result->first_position);
-		count_adjusted(import, result);
+		count_differences(import, result);
 		import->stored += append->count;
 		batch->done += append->count;
 	}

@@ -1,0 +1,36 @@
+"""The CLI's commands work with no more than the grants that the manual names, and with any valid password."""
+
+import json
+
+from test_login import LoginCase
+from test_tool import USAGE, Tool
+
+
+class ToolGrantsTest(Tool, LoginCase):
+    nodes = 1
+
+    def url_with(self, credentials):
+        return f"annals://{credentials}@{self.cluster.url().split('@')[1]}"
+
+    def url_for(self, *grants):
+        return self.url_with(self.good("token", "make", "narrow", *grants).json()["token"])
+
+    def test_an_import_keeps_versions_and_original_timestamps(self):
+        line = {"stream": "Order-1", "type": "T", "version": 7, "created": "2020-01-01T00:00:00Z"}
+        imported = self.good("import", self.file(json.dumps(line)), url=self.url_for("writer:Order-*"))
+        stored = self.good("read", "Order-1").json()
+        self.assertEqual((stored["version"], stored.get("metadata")), (7, {"original_created": 1577836800 * 10**9}))
+        self.assertIn("audit entries", imported.err)
+
+    def test_erasures_are_exported_with_the_erase_grant(self):
+        url = self.url_for("erase:*")
+        self.good("append", "Order-1", "--type", "T", "--data", "1")
+        self.good("erase", "Order-1", "--yes")
+        header, erasure = self.good("erasures", "--export", url=url).lines()
+        self.assertEqual(header["cluster_id"], self.cluster[1].call("cluster_status")["cluster_id"])
+        self.assertEqual((header["erasures"], erasure["erasure"]), (1, 1))
+
+    def test_the_longest_password_authenticates(self):
+        self.good("user", "put", "reader", "reader:*", "--password", "-", stdin=b"/" * 1024)
+        self.good("count", url=self.url_with("reader:" + "%2F" * 1024))
+        self.bad(USAGE, "longer than 1024 bytes", "count", url=self.url_with("reader:" + "%2F" * 1025))
