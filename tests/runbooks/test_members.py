@@ -89,8 +89,9 @@ class MembersTest(RunbookCase):
         self.annal("append --batch wrong.ndjson")
         self.start_application(url=self.url(self.shop, ["db3"]))
         self.stop_writer()
-        self.until(lambda: self.acknowledged() in self.amounts("Shipment"))
+        self.until(lambda: len(set(self.amounts("Shipment"))) == self.acknowledged())
         self.until(lambda: self.acknowledged() in self.modeled())
+        self.until(lambda: self.annal("checkpoint get payments")[0]["position"] > len(lines))
         self.stop_consumers()
         self.shell("app", f"annal group run audit --limit {self.acknowledged()} -- true")
 
