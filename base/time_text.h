@@ -16,6 +16,6 @@ void time_text_format_duration(uint64_t ms, char text[32]);
 bool time_text_parse_seconds(const char *text, int64_t *seconds);
 #define TIME_TEXT_EXPECTED                                                                         \
 	"expected 2026-01-31T12:00:00Z, 2026-01-31, @1767225600, now, -1h or -1d12h (units: s, "   \
-	"m, h, d, w)"
+	"m, h, d, w; years: 1700 to 2249)"
 
 #endif

@@ -79,7 +79,8 @@ static bool get_name(struct request *request, enum account_kind kind, struct spa
 	if (!request_arg_str(request, key, name))
 		return false;
 	wrong = account_name_problem(*name);
-	if (wrong != NULL && kind == ACCOUNT_TOKEN && name->size > 2 * SECRET_BYTES)
+	if (wrong != NULL && kind == ACCOUNT_TOKEN && name->size > 2 * SECRET_BYTES &&
+	    memchr(name->data, '.', name->size) != NULL)
 		wrong = "must be a name of at most 64 characters, not the token itself: the name "
 			"is "
 			"the part before the last dot";

@@ -90,10 +90,11 @@ static void answer_not_found(struct request *request, struct span name)
 
 void group_answer_corrupt(struct request *request, const struct group *group)
 {
-	request_answer_error(request, STATUS_INTERNAL,
-			     "the state of the consumer group '%.*s' is corrupt on the leader; try "
-			     "again when another node leads, or reset or delete the group",
-			     (int)group->name.size, (const char *)group->name.data);
+	request_answer_error(
+		request, STATUS_INTERNAL,
+		"the state of the consumer group '%.*s' is corrupt on the leader; try "
+		"again when another node leads, or use `annal group reset` or `annal group delete`",
+		(int)group->name.size, (const char *)group->name.data);
 }
 
 /* Requests wait for a load, and for a deletion that may still fail. */

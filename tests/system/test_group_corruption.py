@@ -170,7 +170,7 @@ class CorruptJournalTest(CorruptionCase):
 
         for name in (self.group, "deleted", "reset"):
             self.assert_error("INTERNAL", self.client, "group_get", {"group": name})
-        self.assertIn("select the group's events", group("reset", "reset")[1])
+        self.assertRegex(group("reset", "reset")[1], "select the group's events.*delay.*lost")
         self.assertIn("revision 7 was expected", group("reset", self.group, "--if-revision", "7")[1])
         self.assertEqual(group("delete", "deleted"), (0, ""))
         self.assertEqual(group("reset", "reset", "--category", self.category), (0, ""))

@@ -55,6 +55,9 @@ class UsersTest(Tool, SharedCase):
         self.assertRegex(row["expires"], r"^20\d\d-")
         self.bad(USAGE, "revoke it first", "token", "make", "shop", "reader:*")
         self.bad(USAGE, "not in the future", "token", "make", "shop", "reader:*", "--expires", "2020-01-01")
+        for late in ("9999-01-01", "99000d"):
+            self.bad(USAGE, "before the year 2250", "token", "make", "shop", "reader:*", "--expires", late)
+        self.assertNotIn("last dot", self.bad(USAGE, "64", "token", "make", "x" * 65, "reader:*").err)
         self.good("token", "revoke", "shop")
         self.bad(REFUSED, "no user or token with that name", "token", "revoke", "shop")
 

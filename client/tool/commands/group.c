@@ -447,7 +447,10 @@ static enum tool_exit report_put_error(struct tool *tool, const struct annal_gro
 
 	if (is_about_query && group->query == NULL)
 		tool_complain("  hint: select the group's events with --all, or with a filter such "
-			      "as --type");
+			      "as --type%s",
+			      group->reset ? ". Its key, delay and other settings were lost too, "
+					     "so specify them again"
+					   : "");
 	else if ((is_about_query || is_about_key) && !group->reset &&
 		 group_exists(tool->client, group->name))
 		tool_complain(

@@ -57,7 +57,7 @@ static void take_password(struct argp_state *state, const char *argument, struct
 		argp_error(state, "--password: %s is empty", argument);
 }
 
-/* "90d" from now on, or a time as elsewhere. */
+/* Parses a lifetime such as "90d", or a time. */
 static int64_t take_expires(struct argp_state *state, const char *argument)
 {
 	int64_t now = clock_realtime_ns(), time = 0;
@@ -65,9 +65,14 @@ static int64_t take_expires(struct argp_state *state, const char *argument)
 	int length = snprintf(back, sizeof back, "-%s", argument);
 
 	if (argument[0] >= '0' && argument[0] <= '9' && length < (int)sizeof back &&
-	    time_text_parse(back, now, &time))
+	    time_text_parse(back, now, &time) && now - time <= INT64_MAX - now)
 		return now + (now - time);
-	if (!time_text_parse(argument, now, &time) || time <= now)
+	if (!time_text_parse(argument, now, &time))
+		argp_error(state,
+			   "--expires: '%s' is neither a duration such as 90d or 12h, nor a date "
+			   "before the year 2250",
+			   argument);
+	if (time <= now)
 		argp_error(state,
 			   "--expires: '%s' is not in the future; specify a duration such as 90d "
 			   "or 12h, or a future date",
