@@ -375,6 +375,20 @@ static bool is_ambiguous(const char *text)
 	return question != NULL && strchr(question, '@') != NULL;
 }
 
+/* Returns whether a mistyped separator may have put the secret option `name` into another part of the URL. */
+static bool has_stray(const char *text, const char *name)
+{
+	const char *question = strchrnul(text, '?');
+
+	for (const char *at = strstr(text, name); at != NULL; at = strstr(at + 1, name)) {
+		bool has_value = at[strlen(name)] == '=';
+
+		if (at < question ? has_value : !has_value || (at != question + 1 && at[-1] != '&'))
+			return true;
+	}
+	return false;
+}
+
 int uri_parse(const char *text, struct uri *uri, struct error *error)
 {
 	ASSERT(text != NULL && uri != NULL);
@@ -385,7 +399,8 @@ int uri_parse(const char *text, struct uri *uri, struct error *error)
 	bare[trimmed.size] = '\0';
 	int status = parse_bare(bare, uri, error);
 
-	if (status != 0 && is_ambiguous(bare))
+	if (status != 0 &&
+	    (is_ambiguous(bare) || has_stray(bare, "password") || has_stray(bare, "token")))
 		error_set(error, status, "URL: " SHAPE " is expected. " WITHHELD);
 	memory_free(bare);
 	return status;

@@ -95,6 +95,9 @@ def _secret_in_doubt(url: str) -> bool:
     place, _, options = url.partition("?")
     if "@" in options or re.search(r"(^|&)(password|token)=.*&", options, re.DOTALL):
         return True
+    # A mistyped separator puts the secret into an address or another option.
+    if re.search(r"(password|token)=", place) or re.search(r"[^&](password|token)|(password|token)(?!=)", options):
+        return True
     if "@" in place or not place.lower().startswith(ENCRYPTED):
         return False
     # Without an @, the text may be credentials whose host is missing.

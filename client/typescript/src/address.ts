@@ -108,6 +108,8 @@ function bare(text: string): string {
 /** Returns true if an unescaped character may have moved part of a secret into another part of the URL. */
 function isSecretInDoubt(place: string, options = ""): boolean {
   if (options.includes("@") || /(^|&)(password|token)=.*&/s.test(options)) return true;
+  // A mistyped separator puts the secret into an address or another option.
+  if (/(password|token)=/.test(place) || /[^&](password|token)|(password|token)(?!=)/.test(options)) return true;
   // Without an @, the text may be credentials whose host is missing.
   const hosts = /^annals:\/\/([^@]*?)\/*$/i.exec(place)?.[1];
   return hosts?.split(",").some((node) => !NODE.test(node.trim())) ?? false;

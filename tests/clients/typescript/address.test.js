@@ -55,6 +55,10 @@ it("an unescaped secret appears in no error", () => {
     "https://anna:a@SECRET?x@db1:7001",
     "annals://db1:7001?password=a&SECRET",
     "annals://db1:7001?token=a&SECRET=1",
+    "annals://db1:7001?timeout_ms=5;password=SECRET",
+    "annals://db1:7001?follow=off?token=SECRET",
+    "annals://db1:7001?password:SECRET",
+    "annal://db1:7001&token=SECRET",
     "annals://anna:SECRET",
     "annals://SECRET",
   ]) {

@@ -123,6 +123,10 @@ static void errors_show_no_secrets(void **state)
 		"https://anna:a@SECRET?x@db1:7001",
 		"annals://db1:7001?password=a&SECRET",
 		"annals://db1:7001?token=a&SECRET=1",
+		"annal://db1:7001&token=SECRET",
+		"annals://db1:7001?timeout_ms=5;password=SECRET",
+		"annals://db1:7001?follow=off?token=SECRET",
+		"annals://db1:7001?password:SECRET",
 		"annals://anna:SECRET",
 		"annals://SECRET",
 	};
