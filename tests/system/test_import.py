@@ -10,6 +10,7 @@ from typing import Any
 
 import annal_rpc
 import test_tool
+from case import OwnCase
 from cluster import program
 
 REFUSED = test_tool.REFUSED
@@ -353,6 +354,16 @@ class ExactTest(ImportCase):
         limited = f"ulimit -v 300000; exec {program('annal')} import {path}"
         done = subprocess.run(["sh", "-c", limited], env=self.environment(), capture_output=True, check=False)
         self.assertEqual(done.returncode, 0, done.stderr)
+
+
+class UnjoinedNodeTest(test_tool.Tool, OwnCase):
+    nodes = 1
+
+    def test_a_node_that_has_not_joined_is_not_taken_for_an_old_cluster(self) -> None:
+        url = f"annal://{self.cluster.add(2).address}"
+        path = self.file(lines_of({"stream": "Order-1", "type": "T", "created": "2020-01-01T00:00:00Z"}))
+        result = self.annal("import", path, "--give-up", "1s", "--timeout", "1s", url=url)
+        self.assertEqual(result.code, test_tool.UNREACHABLE, result)
 
 
 if __name__ == "__main__":

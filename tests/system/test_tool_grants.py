@@ -22,6 +22,15 @@ class ToolGrantsTest(Tool, LoginCase):
         self.assertEqual((stored["version"], stored.get("metadata")), (7, {"original_created": 1577836800 * 10**9}))
         self.assertIn("audit entries", imported.err)
 
+    def test_a_repeated_import_counts_deleted_events_but_not_unreadable_ones(self):
+        url = self.url_for("writer:Order-*", "append:Hidden-*")
+        streams = ("Order-1", "Hidden-1", "Order-2", "Order-1")
+        path = self.file("".join(json.dumps({"stream": stream, "type": "T"}) + "\n" for stream in streams))
+        self.good("import", path, url=url)
+        self.cluster[1].call("stream_delete", {"stream": "Order-1", "expected_version": 2})
+        summary = self.good("import", path, url=url).json()
+        self.assertEqual((summary["new"], summary["already_there"], summary["deleted"]), (0, 4, 2))
+
     def test_erasures_are_exported_with_the_erase_grant(self):
         url = self.url_for("erase:*")
         self.good("append", "Order-1", "--type", "T", "--data", "1")

@@ -180,6 +180,7 @@ static struct import *new_import(struct tool *tool, const struct import_argument
 	buffer_init(&import->sending->bytes);
 	map_init(&import->append.streams);
 	map_init(&import->renumbered);
+	map_init(&import->readable);
 	import->begin_ns = clock_monotonic_ns();
 	import->progress_ms = import->begin_ns / 1000000;
 	tool_order_init(&import->order);
@@ -201,6 +202,7 @@ static void free_import(struct import *import)
 	buffer_close(&import->sending->bytes);
 	map_close(&import->append.streams);
 	map_close(&import->renumbered);
+	map_close(&import->readable);
 	memory_free(import);
 }
 

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/format/feature_level.h"
+#include "client/tool/shared/json.h"
 #include "client/tool/transfer/rate_limit.h"
 #include <sys/param.h>
 
@@ -16,17 +17,20 @@ void import_inspect_cluster(struct import *import)
 {
 	struct annal_client *client = import->tool->client;
 	int64_t deadline_ms = clock_monotonic_ms() + LEVEL_WAIT_MS;
-	struct annal_cluster_identity identity = {0};
-	enum annal_code code;
 
 	do {
-		code = annal_cluster_identity(client, &identity);
-		if (code != ANNAL_OK || identity.level == 0 || identity.level >= LEVEL_HISTORY)
-			break;
+		json_t *status = tool_ask(client, "cluster_status");
+		bool is_low = status != NULL &&
+			      json_integer_value(json_object_get(status, "level")) < LEVEL_HISTORY;
+
+		/* The level is unknown without the `operate` grant, and until the node has joined. The appends then decide. */
+		import->fields.keeps_times =
+			!is_low || json_is_null(json_object_get(status, "cluster_id"));
+		json_decref(status);
+		if (!is_low)
+			return;
 		annal_poll(client, 50);
 	} while (clock_monotonic_ms() < deadline_ms);
-	/* Reading the level requires the `operate` grant. If it is unknown, the appends decide. */
-	import->fields.keeps_times = code != ANNAL_OK || identity.level >= LEVEL_HISTORY;
 }
 
 /* Returns the timestamp of the store's last event, or 1 if there is none or it cannot be read. */

@@ -186,11 +186,31 @@ static void compare_next(struct import *import, const struct annal_event *stored
 	}
 	import->duplicates++;
 	import->deleted += is_deleted;
+	import->erased += line->erased && stored != NULL;
 	/* Exports of release 0.1 have only microseconds. */
 	import->adjusted += stored != NULL && line->created_ns != 0 &&
 			    line->created_ns / 1000 != stored->created_ns / 1000;
 	if (!line->has_id && import->known_without_id++ == 0)
 		import->first_of_those = event->number;
+}
+
+/* Returns whether the client may read the next event's stream. If so, a narrowed read omits that event only if it was deleted. */
+static bool may_read_next(struct import *import)
+{
+	const char *stream = batch_stream(import->sending, import->sending->done);
+	const uint64_t *known = map_get(&import->readable, span_of_string(stream));
+	const struct annal_read read = {.stream = stream, .limit = 1};
+	struct annal_page *page = NULL;
+
+	if (known != NULL)
+		return *known != 0;
+	enum annal_code code = annal_read(import->tool->client, &read, &page);
+
+	annal_page_free(page);
+	if (tool_exit_for(code) == TOOL_UNREACHABLE || code == ANNAL_UNAUTHENTICATED)
+		return false;
+	return *map_put(&import->readable, span_of_string(stream), code != ANNAL_ACCESS_DENIED) !=
+	       0;
 }
 
 /* Reads and compares the next events, as far as they are stored at consecutive positions. */
@@ -211,8 +231,9 @@ static void compare_run(struct import *import)
 	while (code == ANNAL_OK && batch->done < end && !import->stop) {
 		bool found = stored != NULL && stored->position == events[batch->done].position;
 
-		compare_next(import, found && !annal_iterator_is_erased(iterator) ? stored : NULL,
-			     !found && !annal_iterator_is_narrowed(iterator));
+		compare_next(
+			import, found && !annal_iterator_is_erased(iterator) ? stored : NULL,
+			!found && (!annal_iterator_is_narrowed(iterator) || may_read_next(import)));
 		if (found && batch->done < end)
 			code = annal_iterator_next(iterator, &stored);
 	}

@@ -66,7 +66,9 @@ struct import {
 	uint32_t append_limit; /* lowered while searching for a rejected event */
 	struct tool_probe probes[BATCH_EVENTS];
 	struct map renumbered; /* names of streams whose versions differ from the file's */
-	int64_t latest_ns;     /* the log's last timestamp, or 0 until it is needed */
+	struct map
+		readable;  /* stream name -> whether the client may read it, once that was needed */
+	int64_t latest_ns; /* the log's last timestamp, or 0 until it is needed */
 
 	uint64_t lines, submitted, stored, duplicates, bad, erased;
 	uint64_t deleted;  /* duplicates that are no longer readable */
