@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/json/write.h"
 #include "base/memory.h"
+#include "base/time_text.h"
 #include "base/uuid.h"
 #include "node/access/access_inside.h"
 #include "node/access/audit_about.h"
@@ -26,6 +27,7 @@ struct provisional {
 	char who[ACCOUNT_WHO_BYTES]; /* request->audited_who points here */
 	uint8_t id[UUID_BYTES];
 	uint64_t number;
+	int64_t time_ns; /* before the request ran */
 	struct buffer entry;
 	TAILQ_ENTRY(provisional) in_audit;
 };
@@ -41,12 +43,12 @@ static void write_pair(struct buffer *json, const char *name, struct span text)
 }
 
 /* `json` holds members, each followed by ", ". `session` is NULL for an entry that the node makes itself. */
-static void write_data(const struct access *access, const struct session *session,
+static void write_data(const struct access *access, const struct session *session, int64_t time_ns,
 		       struct buffer *json, const char *who, const char *outcome,
 		       struct buffer *into)
 {
 	struct buffer data;
-	char end[64];
+	char time[40], end[64];
 
 	buffer_init(&data);
 	buffer_append(&data, "{", 1);
@@ -54,6 +56,8 @@ static void write_data(const struct access *access, const struct session *sessio
 	write_pair(&data, "from",
 		   span_of_string(session != NULL ? session_peer_name(session) : ""));
 	buffer_append_span(&data, buffer_span(json));
+	time_text_format(time_ns, time);
+	write_pair(&data, "time", span_of_string(time));
 	write_pair(&data, "outcome", span_of_string(outcome));
 	int size =
 		snprintf(end, sizeof end, "\"node\": %" PRIu64 "}", access->node->settings.node_id);
@@ -86,7 +90,8 @@ static void add_entry(struct access *access, const struct session *session, cons
 
 	uuid7_generate(id);
 	write_head(id, type, &access->audit.entries);
-	write_data(access, session, json, who, outcome, &access->audit.entries);
+	write_data(access, session, cluster_clock_now(&access->node->clock).ns, json, who, outcome,
+		   &access->audit.entries);
 	count_entry(&access->audit);
 }
 
@@ -227,8 +232,8 @@ static void write_request(const struct request *request, const char *outcome, st
 
 	audit_about_write(&json, request, result);
 	write_head(provisional_of(request)->id, request->method->name, into);
-	write_data(request->node->access, request->session, &json, request->audited_who, outcome,
-		   into);
+	write_data(request->node->access, request->session, provisional_of(request)->time_ns, &json,
+		   request->audited_who, outcome, into);
 	buffer_close(&json);
 }
 
@@ -262,6 +267,7 @@ void audit_request(struct request *request)
 	snprintf(provisional->who, sizeof provisional->who, "%s", access_who(request->session));
 	uuid7_generate(provisional->id);
 	provisional->number = ++audit->begun;
+	provisional->time_ns = cluster_clock_now(&request->node->clock).ns;
 	TAILQ_INSERT_TAIL(&audit->provisionals, provisional, in_audit);
 	audit->promised++;
 	request->audited_who = provisional->who;

@@ -2,7 +2,7 @@
  * Creates audit entries for authentication, rejected requests, and requests that change permissions, the cluster or the data that
  * is kept. Each entry is an event with JSON data:
  *
- *   type "login", "refused" or the method; {who, from, about: {some arguments and results}, outcome, node}
+ *   type "login", "refused" or the method; {who, from, about: {some arguments and results}, time, outcome, node}
  *
  * Entries wait here until accounts/audit_writer.c stores them in the stream `$audit`. An entry of an audited request is never dropped:
  * the request waits until there is room (node/accounts/admission.h). Rejections, which anyone can cause, are recorded up to a limit

@@ -52,7 +52,9 @@ static json_t *row_of(const struct annal_event *event)
 		row = json_object();
 	}
 	time_text_format(event->created_ns, time);
-	json_object_set_new(row, "time", json_string(time));
+	/* Entries of release 0.3 and earlier have only the time of their commit. */
+	if (json_object_get(row, "time") == NULL)
+		json_object_set_new(row, "time", json_string(time));
 	json_object_set_new(row, "what", json_stringn(event->type.data, event->type.size));
 	return row;
 }
