@@ -12,6 +12,7 @@
 #include "storage/format/system_record.h"
 #include <dirent.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -108,25 +109,30 @@ static int64_t first_unseen(struct store *store, uint64_t position)
 	return created;
 }
 
-static void add_consumer(struct store *store, struct sample *found, struct span name)
-{
-	struct checkpoint_found checkpoint;
-	struct error error;
+/* A consumer that may be among those with the most lag. */
+struct candidate {
+	uint64_t position;
+	uint32_t
+		number; /* in the order of names, so that ties select the same consumers each time */
+	uint32_t size;
+	uint8_t name[LIMIT_STREAM_NAME_BYTES];
+};
 
-	if (span_extends(name, IMPORT_CHECKPOINT_PREFIX) ||
-	    checkpoint_find(store, name, &checkpoint, &error) != 0 || !checkpoint.stored)
-		return;
+static void add_consumer(struct store *store, struct sample *found,
+			 const struct candidate *candidate)
+{
+	struct span name = span_of(candidate->name, candidate->size);
 	uint64_t last = store_last_event(store);
 	struct sample_consumer consumer = {.offset = (uint32_t)found->names.size,
 					   .size = (uint32_t)name.size};
 
 	int64_t since_ns =
-		last > checkpoint.position ? first_unseen(store, checkpoint.position) : 0;
+		last > candidate->position ? first_unseen(store, candidate->position) : 0;
 	int64_t now_ns = clock_realtime_ns();
 
 	/* Later events that were deleted or have expired are no lag. */
 	if (since_ns != 0) {
-		consumer.positions = last - checkpoint.position;
+		consumer.positions = last - candidate->position;
 		consumer.lag_ns = now_ns > since_ns ? now_ns - since_ns : 0;
 	}
 	buffer_append_span(&found->names, name);
@@ -134,26 +140,77 @@ static void add_consumer(struct store *store, struct sample *found, struct span 
 	found->count++;
 }
 
+static int by_position(const void *left, const void *right)
+{
+	const struct candidate *a = left, *b = right;
+
+	if (a->position != b->position)
+		return a->position < b->position ? -1 : 1;
+	return a->number < b->number ? -1 : a->number > b->number;
+}
+
+/* Keeps the SAMPLER_CONSUMERS candidates with the lowest positions, and returns how many remain. */
+static size_t keep_slowest(struct buffer *candidates)
+{
+	size_t count = candidates->size / sizeof(struct candidate);
+
+	if (count <= SAMPLER_CONSUMERS)
+		return count;
+	qsort(candidates->data, count, sizeof(struct candidate), by_position);
+	candidates->size = SAMPLER_CONSUMERS * sizeof(struct candidate);
+	return SAMPLER_CONSUMERS;
+}
+
+/* Adds the consumers among a page of checkpoint streams, and counts them in *total. */
+static void add_candidates(struct store *store, const struct name_page *page,
+			   struct buffer *candidates, uint32_t *total)
+{
+	for (uint32_t i = 0; i < page->count; i++) {
+		struct span stream = name_page_name(page, i);
+		struct span name = system_name(stream, SYSTEM_CHECKPOINT_PREFIX);
+		struct checkpoint_found checkpoint;
+		struct error error;
+
+		if (span_extends(stream, SYSTEM_GROUP_PREFIX) ||
+		    span_extends(name, IMPORT_CHECKPOINT_PREFIX) ||
+		    name.size > LIMIT_STREAM_NAME_BYTES ||
+		    checkpoint_find(store, name, &checkpoint, &error) != 0 || !checkpoint.stored)
+			continue;
+		struct candidate candidate = {.position = checkpoint.position,
+					      .number = (*total)++,
+					      .size = (uint32_t)name.size};
+
+		memcpy(candidate.name, name.data, name.size);
+		buffer_append(candidates, &candidate, sizeof candidate);
+	}
+}
+
 static void look_at_consumers(struct store *store, struct sample *found)
 {
-	const struct name_range range = {.kind = NAMES_STREAMS,
-					 .prefix = span_of_string(SYSTEM_CHECKPOINT_PREFIX),
-					 .limit = LIMIT_NAMES};
+	struct name_range range = {.kind = NAMES_STREAMS,
+				   .prefix = span_of_string(SYSTEM_CHECKPOINT_PREFIX),
+				   .limit = SAMPLER_CONSUMERS};
+	struct buffer candidates = {0}, after = {0};
 	struct name_page page = {0};
 	struct error error;
+	uint32_t total = 0;
+	size_t kept = 0;
 
-	buffer_init(&page.entries);
-	buffer_init(&page.text);
-	if (store_list_names(store, &range, &page, &error) != 0)
-		page.count = 0;
-	for (uint32_t i = 0; i < page.count && found->count < SAMPLER_CONSUMERS; i++) {
-		struct span stream = name_page_name(&page, i);
-
-		if (span_extends(stream, SYSTEM_GROUP_PREFIX))
-			continue;
-		add_consumer(store, found, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
-		found->left_out = page.count - i - 1;
+	while (!page.end && store_list_names(store, &range, &page, &error) == 0 && page.count > 0) {
+		add_candidates(store, &page, &candidates, &total);
+		kept = keep_slowest(&candidates);
+		buffer_clear(&after);
+		buffer_append_span(&after, name_page_name(&page, page.count - 1));
+		range.after = buffer_span(&after);
+		buffer_clear(&page.entries);
+		buffer_clear(&page.text);
 	}
+	for (size_t i = 0; i < kept; i++)
+		add_consumer(store, found,
+			     (const struct candidate *)(const void *)candidates.data + i);
+	found->left_out = total - found->count;
+	buffer_close(&candidates);
+	buffer_close(&after);
 	buffer_close(&page.entries);
 	buffer_close(&page.text);
 }

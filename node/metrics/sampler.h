@@ -28,7 +28,7 @@ struct sample {
 	uint64_t table_bytes, log_bytes, reclaimable_bytes, id_bytes;
 	uint64_t memory_bytes, address_bytes, open_files; /* of this process */
 	struct buffer names, consumers; /* struct sample_consumer; only on the leader */
-	uint32_t count, left_out;       /* consumers; more are not looked at */
+	uint32_t count, left_out;       /* the consumers with the most lag, and the others */
 };
 
 struct sampler *sampler_new(struct node *node);

@@ -3,7 +3,7 @@
 import re
 import unittest
 
-from case import SharedCase
+from case import OwnCase, SharedCase
 from test_http import get
 
 
@@ -26,6 +26,23 @@ class ConsumerLagTest(SharedCase):
     def test_concurrent_requests_for_fresh_metrics_all_get_a_result(self):
         pending = [self.client.begin("stats", {"fresh": True, "timeout_ms": ms}) for ms in (1, 30000) * 50]
         self.assertTrue(all("tables_bytes" in one.wait() for one in pending))
+
+
+class ManyConsumersTest(OwnCase):
+    nodes = 1
+
+    def test_the_metrics_cover_the_consumers_with_the_most_lag(self):
+        node = self.cluster[1]
+        client = self.connect(node)
+        last = self.append(client, "Order-1", 3)[0]["position"]
+        positions = {f"c{number:04}": last - (number % 800 == 99) for number in range(2500)}
+        for pending in [client.begin("checkpoint_put", {"consumer": c, "position": p}) for c, p in positions.items()]:
+            pending.wait()
+        text = self.until(lambda: re.search("(?s).*annal_consumers_left_out.*", get(node.address, "/metrics")[1]))[0]
+        lags = dict(re.findall(r'(?m)^annal_consumer_lag_positions{consumer="(.*)"} (.*)$', text))
+        self.assertEqual({name for name, lag in lags.items() if lag == "1"}, {"c0099", "c0899", "c1699", "c2499"})
+        self.assertEqual(len(lags), 1000)
+        self.assertIn("\nannal_consumers_left_out 1500\n", text)
 
 
 if __name__ == "__main__":
