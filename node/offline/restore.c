@@ -132,15 +132,17 @@ static void warn_of_age_limits(const struct restore *restore)
 	fprintf(stderr,
 		"annald: warning: retention policies with an age limit are restored too (%" PRIu64
 		"), and delete expired events as soon as the node starts. The shortest limit is "
-		"%s, for %s %.*s. If that policy is a mistake, restore with ",
+		"%s, for %s %.*s. If that policy is a mistake, restore ",
 		count, age, kind == RETENTION_CATEGORY ? "category" : "stream", (int)name.size,
 		(const char *)name.data);
 	/* --until would drop the later events that an undo is meant to keep. */
-	if (restore->undo.count > 0)
-		fprintf(stderr, "--undo retention:%.*s --since %" PRIu64 " instead\n",
+	if (!restore->is_directory)
+		fprintf(stderr, "a backup from before position %" PRIu64 " instead\n", position);
+	else if (restore->undo.count > 0)
+		fprintf(stderr, "with --undo retention:%.*s --since %" PRIu64 " instead\n",
 			(int)name.size, (const char *)name.data, position);
 	else
-		fprintf(stderr, "--until %" PRIu64 " instead\n", position - 1);
+		fprintf(stderr, "with --until %" PRIu64 " instead\n", position - 1);
 }
 
 static void print_erasures(const struct restore *restore)
@@ -190,8 +192,7 @@ static void report_contents(const struct restore *restore)
 		restore->erased != NULL ? backup_erased_summary(restore->erased) : NULL;
 
 	fflush(stdout);
-	if (restore->is_directory)
-		warn_of_age_limits(restore);
+	warn_of_age_limits(restore);
 	if (summary != NULL && summary->accounts.size > 0)
 		printf("%.*s", (int)summary->accounts.size, (const char *)summary->accounts.data);
 	fflush(stdout);

@@ -334,6 +334,13 @@ class RecoveryTest(FollowCase):
         self.assertEqual(self.call("cluster_status")["level"], level)
         self.assertEqual(self.call("group_get", group="billing")["waiting"], group["waiting"])
 
+    def test_the_restore_of_a_single_file_warns_of_an_age_limit(self):
+        self.add("Order-1", b"order")
+        policy = self.call("retention_put", category="Order", max_age_s=3600)["position"]
+        path = os.path.join(self.cluster.folder, "nightly.annal")
+        self.call("backup", path=path)
+        self.assertRegex(self.restore(path), f"1h, for category Order.* before position {policy} ")
+
     def test_erasures_apply_from_any_later_file(self):
         self.add("Early-1", b"<early>")
         follower = self.follow()
