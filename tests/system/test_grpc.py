@@ -313,6 +313,20 @@ class CertificateTest(GrpcCase):
         node.stop()
         self.assert_status("UNAVAILABLE", unfinished.receive)
 
+    def test_a_client_with_both_authorities_accepts_the_old_and_the_renewed_certificate(self):
+        directories = [self.directory + suffix for suffix in ("-old", "-new")]
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        for directory in directories:
+            self.assertEqual(self.annald("--make-certificate", directory, "localhost").returncode, 0)
+            context.load_verify_locations(os.path.join(directory, "ca.pem"))
+        for directory in directories:
+            self.cluster = Cluster(1, (f"tls-cert-file={directory}/node.pem",), secure=True)
+            self.addCleanup(self.cluster.close)
+            login = basic("token", self.cluster.start().token())
+            channel = self.channel(self.cluster[1], tls=context, host="localhost", authorization=login)
+            channel.unary(MERGE)
+            self.assertEqual(channel.socket.getpeercert()["subjectAltName"], (("DNS", "localhost"),))
+
     def test_a_bad_host_or_an_existing_file_changes_nothing(self):
         self.assertEqual(self.annald("--make-certificate", self.directory, "a,IP:1.2.3.4").returncode, 1)
         self.assertEqual(os.listdir(self.directory), [])
