@@ -90,11 +90,20 @@ static void answer_not_found(struct request *request, struct span name)
 
 void group_answer_corrupt(struct request *request, const struct group *group)
 {
-	request_answer_error(
-		request, STATUS_INTERNAL,
-		"the state of the consumer group '%.*s' is corrupt on the leader; try "
+	char name[256], message[512];
+	struct buffer error = {0};
+
+	text_copy_printable(group->name, name, sizeof name);
+	snprintf(
+		message, sizeof message,
+		"the state of the consumer group '%s' is corrupt on the leader; try "
 		"again when another node leads, or use `annal group reset` or `annal group delete`",
-		(int)group->name.size, (const char *)group->name.data);
+		name);
+	error_answer_begin(&error, 2, STATUS_INTERNAL, message);
+	mp_put_string(&error, "reason", "corrupt");
+	mp_put_u64(&error, "revision", group->salvaged != NULL ? group->salvaged->revision : 0);
+	request_answer_error_map(request, buffer_span(&error));
+	buffer_close(&error);
 }
 
 /* Requests wait for a load, and for a deletion that may still fail. */

@@ -294,7 +294,10 @@ static void delete_found(struct grpc_call *call, void *arg, bool failed, struct 
 	struct buffer params = {0};
 
 	(void)arg;
-	if (!kurrent_group_load(call, &admin->group, failed, answer))
+	MP_UNPACK(map, answer);
+	bool is_corrupt = failed && mp_equals(mp_get(map, "reason"), "corrupt");
+
+	if (!is_corrupt && !kurrent_group_load(call, &admin->group, failed, answer))
 		return;
 	mp_write_map(&params, 1);
 	mp_put_str(&params, "group", buffer_span(&admin->group.name));

@@ -213,6 +213,15 @@ class GroupViewTest(Views, SharedCase):
         self.see("Single consumers")
         self.rejected("NOT_FOUND", "group_get")
 
+    def test_a_corrupt_group_can_be_deleted(self):
+        self.put()
+        error = '{"code": "INTERNAL", "message": "the state is corrupt", "reason": "corrupt"}'
+        self.look("group", [("group_get", "^.+", error, 500)], name=self.group)
+        self.see("the state is corrupt")
+        self.confirm("Delete the group…")
+        self.see("Single consumers")
+        self.rejected("NOT_FOUND", "group_get")
+
     def test_the_error_that_stopped_a_worker_is_shown(self):
         self.put()
         self.ack("stopped", stopped="AccessDenied (a grant is missing)")

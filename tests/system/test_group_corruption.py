@@ -8,8 +8,10 @@ import urllib.request
 from annal_rpc import REQUEST, RpcError, event, packed
 from case import OwnCase
 from cluster import program
+from grpc_client import Channel
 from stored import files_with
 from test_group import GroupCalls
+from test_kurrent_persistent import Subscription
 
 MARKER = b"MARKERMARKER"
 # An event of this size fills a block, so that corruption elsewhere does not affect its neighbors.
@@ -149,6 +151,26 @@ class CorruptJournalTest(CorruptionCase):
         self.assertEqual(listed, {self.group: 10, "reset": 10, "delta": 7})
         for self.group in ("delta", "reset"):
             self.assertEqual(self.fetch()[1], written)
+
+    def test_grpc_deletes_a_corrupt_persistent_subscription(self):
+        def subscription():
+            channel = Channel.to(self.cluster[1])
+            self.addCleanup(channel.close)
+            return Subscription(channel, f"{self.category}-a")
+
+        self.write("a")
+        self.put()
+        subscription().put()
+        name = f"kurrent/{self.category}-a::g"
+        self.separate()
+        self.client.call("group_fetch", {"group": name, "lease": "first", "member": MARKER.decode()})
+        self.separate()
+        self.client.call("group_ack", {"group": name, "lease": "first", "release": True})
+        self.corrupt(self.cluster[1])
+        self.client = self.connect()
+        self.assert_error("INTERNAL", self.client, "group_get", {"group": name})
+        subscription().delete()
+        self.assert_error("NOT_FOUND", self.client, "group_get", {"group": name})
 
     def test_the_cli_resets_and_deletes_corrupt_groups(self):
         query = [{"categories": [self.category]}]

@@ -1,6 +1,6 @@
 /** One consumer group: its progress, its workers, its parked events, and the actions on them. */
 import { h } from "preact";
-import { call, hasCode } from "./api";
+import { call, hasCode, Refused } from "./api";
 import { NextEvents } from "./consumer";
 import { diagnoseGroup, Lag, Status } from "./diagnosis";
 import { ItemView } from "./item";
@@ -8,7 +8,7 @@ import { ParkedEvent } from "./parked";
 import { type Group, TO_LEADER, workersOf } from "./progress";
 import { writeQuery } from "./query";
 import { address } from "./route";
-import { count, counted, exactDuration, Plain, Time } from "./text";
+import { count, counted, exactDuration, Plain, Problem, Time } from "./text";
 
 const PARKED_SHOWN = 20;
 const WORKERS_SHOWN = 100;
@@ -91,13 +91,17 @@ function Workers({ group }: { group: Group }): JSX.Element {
   );
 }
 
-export class GroupView extends ItemView<Group> {
+/** A corrupt group is loaded as its error, so that it can still be deleted. */
+export class GroupView extends ItemView<Group | Refused> {
   protected override readonly kind = "Consumer group";
   private readonly after = Number(this.props.search.get("after"));
 
-  protected override load(): Promise<Group> {
+  protected override load(): Promise<Group | Refused> {
     const params = { group: this.name, after: this.after, limit: PARKED_SHOWN + 1, details: true, ...TO_LEADER };
-    return call<Group>("group_get", params);
+    return call<Group>("group_get", params).catch((error) => {
+      if (error instanceof Refused && error.fields.reason === "corrupt") return error;
+      throw error;
+    });
   }
 
   /** Without positions, it retries all parked events. */
@@ -181,7 +185,16 @@ export class GroupView extends ItemView<Group> {
     );
   }
 
-  protected override details(group: Group): JSX.Element {
+  protected override details(group: Group | Refused): JSX.Element {
+    const question = `Delete the group ${this.name}, with its progress and its parked events?`;
+    const deletion = this.deleteSection("Delete the group…", question, "group_delete", { group: this.name });
+    if (group instanceof Refused)
+      return (
+        <div>
+          <Problem text={group.message} />
+          {deletion}
+        </div>
+      );
     return (
       <div>
         <Status findings={diagnoseGroup(group)} />
@@ -191,12 +204,7 @@ export class GroupView extends ItemView<Group> {
         <h2>Parked events</h2>
         {this.parked(group)}
         {this.rewindSection(REWIND_EFFECT, (choose) => this.rewind(group, choose))}
-        {this.deleteSection(
-          "Delete the group…",
-          `Delete the group ${this.name}, with its progress and its parked events?`,
-          "group_delete",
-          { group: this.name },
-        )}
+        {deletion}
       </div>
     );
   }
