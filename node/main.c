@@ -1,4 +1,5 @@
 /* annald: runs one node. `exit_codes` below lists how it can end. */
+#include "base/container_address.h"
 #include "base/file.h"
 #include "base/memory.h"
 #include "base/service.h"
@@ -264,6 +265,13 @@ static void prepare_process(void)
 	}
 }
 
+static int check_ready(const struct address *address)
+{
+	struct error error;
+
+	return ready_check(address, &error) == 0 ? NODE_EXIT_OK : complain(NODE_EXIT_USAGE, &error);
+}
+
 static int run_node(int argc, char **argv)
 {
 	bool wants_connection = take_flag(&argc, argv, "--print-connection");
@@ -283,9 +291,7 @@ static int run_node(int argc, char **argv)
 	if (wants_connection || wants_kurrent)
 		return print_connection(&settings, wants_kurrent);
 	if (checks_ready)
-		return ready_check(&settings.client_address, &error) == 0
-			       ? NODE_EXIT_OK
-			       : complain(NODE_EXIT_USAGE, &error);
+		return check_ready(&settings.client_address);
 	reload_origin_init(&origin, argc, argv, &settings);
 	log_set_level(settings.level);
 	log_set_json(strcmp(settings.log_format, "json") == 0);
@@ -302,6 +308,7 @@ static int run_node(int argc, char **argv)
 
 		if (code != NODE_EXIT_OK)
 			return complain((int)code, &error);
+		container_record_address(&settings);
 		node_handle_signals(node, &signals, &origin);
 		service_tell("READY=1");
 	} while (node_run(node));
@@ -310,11 +317,14 @@ static int run_node(int argc, char **argv)
 
 int main(int argc, char **argv)
 {
+	struct address recorded;
 	int code;
 
 	prepare_process();
 	if (handle_words(argc, argv, &code))
 		return code;
+	if (argc == 2 && strcmp(argv[1], "--check-ready") == 0 && container_address_read(&recorded))
+		return check_ready(&recorded);
 	char **arguments = container_add_config(&argc, argv);
 
 	code = run_node(argc, arguments);

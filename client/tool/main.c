@@ -2,6 +2,7 @@
 #include "client/tool/bench/bench.h"
 #include "client/tool/commands/commands.h"
 
+#include "base/container_address.h"
 #include "base/file.h"
 #include "base/limits.h"
 #include "base/memory.h"
@@ -20,7 +21,7 @@
 
 #define URL_DEFAULT "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
 
-static const char url_default[] = URL_DEFAULT;
+static char url_default[sizeof "annal://" + ADDRESS_TEXT_BYTES] = URL_DEFAULT;
 
 static const struct tool_command *const commands[] = {
 	&tool_append,    &tool_read,      &tool_tail,       &tool_load,   &tool_event,
@@ -450,6 +451,17 @@ static void help(int *argc, char **argv, struct first_word *first)
 	*argc = first->at + 2;
 }
 
+static void default_to_container_node(void)
+{
+	char text[ADDRESS_TEXT_BYTES];
+	struct address address;
+
+	if (!container_address_read(&address))
+		return;
+	address_format(&address, text);
+	snprintf(url_default, sizeof url_default, "annal://%s", text);
+}
+
 int main(int argc, char **argv)
 {
 	char *environment = getenv("ANNAL_URL");
@@ -462,6 +474,7 @@ int main(int argc, char **argv)
 	char version[64];
 
 	file_fill_standard_streams();
+	default_to_container_node();
 	signal(SIGXFSZ,
 	       SIG_IGN); /* so that a file at its size limit fails in write(), with a message */
 	json_set_alloc_funcs(memory_alloc,

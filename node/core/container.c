@@ -1,5 +1,6 @@
 #include "node/core/container.h"
 
+#include "base/container_address.h"
 #include "base/memory.h"
 #include "base/settings/settings_value.h"
 #include "node/core/kurrent_variables.h"
@@ -41,6 +42,17 @@ int container_check(const struct node_settings *settings, struct error *error)
 				"a KurrentDB volume is unused; mount it at data-dir to keep events",
 				"volume=%s data_dir=%s", volumes[i], settings->data_dir);
 	return kurrent_variables_check(error);
+}
+
+void container_record_address(const struct node_settings *settings)
+{
+	struct error error;
+
+	if (container_is_used() && container_address_write(&settings->client_address, &error) != 0)
+		log_warn("settings",
+			 "cannot record the client address for the health check and the CLI; "
+			 "set TMPDIR to a writable directory",
+			 "reason=\"%s\"", error.message);
 }
 
 static bool names_config(int argc, char **argv)

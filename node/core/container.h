@@ -14,6 +14,8 @@ bool container_is_used(void);
 void container_set_defaults(struct node_settings *settings);
 /* Warns about an unused volume at KurrentDB's path. Returns what kurrent_variables_check returns. */
 int container_check(const struct node_settings *settings, struct error *error);
+/* Records the client address for container_address_read, or logs a warning. */
+void container_record_address(const struct node_settings *settings);
 /*
  * Returns a copy of `argv` that the caller frees. Unless the arguments have --config, the copy names CONTAINER_CONFIG_FILE if
  * that exists.

@@ -1,4 +1,4 @@
-/* `annald --check-ready`: the image's health check. It needs no credentials, and finds the port in the node's settings. */
+/* `annald --check-ready`: the image's health check. It needs no credentials. */
 #ifndef NODE_OFFLINE_READY_CHECK_H
 #define NODE_OFFLINE_READY_CHECK_H
 

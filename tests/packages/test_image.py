@@ -124,6 +124,15 @@ class NodeTest(Case):
         self.assertEqual(reported, {"RUN_PROJECTIONS", "ENABLE_ATOM_PUB_OVER_HTTP"})
         self.assertEqual(re.findall(r" warn .* volume=(\S+)", log_of("node")), ["/var/lib/kurrentdb"])
 
+    def test_the_health_check_and_the_cli_find_the_nodes_port(self):
+        for name, arguments in {
+            "argument": [self.image, "--client-listen", "0.0.0.0:8001"],
+            "kurrent": ["--env=KURRENTDB_INSECURE=true", self.image],
+        }.items():
+            podman("run", "--detach", "--name", name, "--network", "none", "--read-only", *arguments)
+            self.wait_until_healthy(name)
+            podman("exec", name, "annal", "append", "Order-1", "--type", "Inside", "--timeout", "2m")
+
     def test_testcontainers_starts_the_image_in_place_of_kurrentdbs(self):
         environment = {
             "DOCKER_HOST": self.enterContext(docker_api()),

@@ -22,13 +22,14 @@ class ContainerVariablesTest(unittest.TestCase):
         self.flags = [f"--{setting}" for setting in SMALL_SEGMENTS]
         self.flags += [f"--data-dir={self.work}/data", f"--peer-listen=127.0.0.1:{self.base + 101}"]
         self.listen = {"ANNAL_CLIENT_LISTEN": f"127.0.0.1:{self.port}"}
+        self.container = {"ANNAL_CONTAINER": "yes", "TMPDIR": str(self.work)}
 
     def annald(self, variables, *flags):
-        command, variables = [program("annald"), *self.flags, *flags], {"ANNAL_CONTAINER": "yes", **variables}
+        command, variables = [program("annald"), *self.flags, *flags], self.container | variables
         return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False)
 
     def start(self, variables):
-        variables = {"ANNAL_CONTAINER": "yes", "ANNAL_LOG_FORMAT": "json", **variables}
+        variables = {**self.container, "ANNAL_LOG_FORMAT": "json", **variables}
         with open(self.work / "log", "w", encoding="utf-8") as log:
             node = self.enterContext(subprocess.Popen([program("annald"), *self.flags], env=variables, stderr=log))
         self.addCleanup(node.kill)
@@ -125,6 +126,15 @@ class ContainerVariablesTest(unittest.TestCase):
         members = ",".join(f"{n}=127.0.0.1:{self.base + 100 + n}/127.0.0.1:{self.base + n}" for n in (1, 2, 3))
         self.start({**self.listen, "ANNAL_INITIAL_MEMBERS": members})
         self.assertEqual(self.wait_for_check(self.listen, lambda result: "not ready" in result.stderr).returncode, 1)
+
+    def test_the_health_check_finds_a_port_in_the_nodes_arguments(self):
+        overridden = {"ANNAL_CLIENT_LISTEN": f"127.0.0.1:{self.base + 2}"}
+        self.flags.append(f"--client-listen=127.0.0.1:{self.port}")
+        self.start(overridden)
+        self.wait_for_check(overridden)
+        self.flags = []
+        self.assertEqual(self.annald(overridden, "--check-ready").returncode, 0)
+        self.assertEqual(self.annald({}, "--check-ready", f"--client-listen=127.0.0.1:{self.base + 2}").returncode, 1)
 
     def test_the_health_check_needs_no_credentials(self):
         subprocess.run([program("annald"), "--make-cluster-key", self.work / "key"], capture_output=True, check=True)
