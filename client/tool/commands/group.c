@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/limits.h"
+#include "base/mp_tree.h"
 #include "base/time_text.h"
 #include "client/tool/commands/group_run.h"
 #include "client/tool/shared/arguments.h"
@@ -407,9 +408,18 @@ static void show_loss(const struct tool *tool, const struct annal_group_info *in
 			      group->after);
 }
 
+/* Returns whether the error reports a corrupt group, and if so sets the revision that a reset must expect. */
+static bool reports_corruption(const struct annal_error *error, uint64_t *revision)
+{
+	MP_UNPACK(fields, span_of(error->fields.data, error->fields.size));
+
+	return mp_equals(mp_get(fields, "reason"), "corrupt") &&
+	       mp_u64(mp_get(fields, "revision"), revision);
+}
+
 /*
  * Checks that the group exists, and asks for confirmation on a terminal. Returns TOOL_DONE to proceed. A corrupt group cannot be
- * read, but resetting or deleting it is the remedy; its revision is then 0.
+ * read, but resetting or deleting it is the remedy.
  */
 static enum tool_exit confirm_loss(struct tool *tool, const char *question, uint64_t *revision)
 {
@@ -417,11 +427,12 @@ static enum tool_exit confirm_loss(struct tool *tool, const char *question, uint
 	struct annal_groups *found = NULL;
 	enum annal_code code = annal_group_get(tool->client, tool->words[1], 0, 1, &found);
 
-	if (code != ANNAL_OK && code != ANNAL_INTERNAL)
+	if (code != ANNAL_OK && !reports_corruption(annal_client_error(tool->client), revision))
 		return tool_failed(tool->client, "group");
 	const struct annal_group_info *info = code == ANNAL_OK ? &found->items[0] : NULL;
 
-	*revision = info != NULL ? info->revision : 0;
+	if (info != NULL)
+		*revision = info->revision;
 	if (asks)
 		show_loss(tool, info);
 	annal_groups_free(found);
@@ -479,7 +490,7 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 
 		if (confirmed != TOOL_DONE)
 			return confirmed;
-		if (group.if_revision == NULL && confirmed_revision > 0)
+		if (group.if_revision == NULL)
 			group.if_revision = &confirmed_revision;
 	} else if (tool->must_be_new && group_exists(tool->client, group.name)) {
 		tool_complain("group: '%s' already exists; use `annal group put` to change it",
