@@ -3,7 +3,7 @@
 import json
 
 from test_login import LoginCase
-from test_tool import USAGE, Tool
+from test_tool import REFUSED, USAGE, Tool
 
 
 class ToolGrantsTest(Tool, LoginCase):
@@ -38,6 +38,25 @@ class ToolGrantsTest(Tool, LoginCase):
         header, erasure = self.good("erasures", "--export", url=url).lines()
         self.assertEqual(header["cluster_id"], self.cluster[1].call("cluster_status")["cluster_id"])
         self.assertEqual((header["erasures"], erasure["erasure"]), (1, 1))
+
+    def test_a_worker_is_asked_only_for_the_grant_to_read_its_groups_streams(self):
+        self.good("append", "Order-1", "--type", "T")
+        self.good("group", "put", "billing", "--category", "Order", "--lease-ms", "2s")
+        run = ("group", "run", "billing", "--limit", "1", "--", "true")
+        denied = self.bad(REFUSED, ["ACCESS_DENIED", "group's query"], *run, url=self.url_for("checkpoint:billing"))
+        self.assertNotIn("'*'", denied.err)
+        token = self.good("token", "make", "worker", "checkpoint:billing", "read:Order-*").json()["token"]
+        self.good(*run, url=self.url_with(token))
+
+    def test_an_append_says_when_missed_events_are_withheld(self):
+        url = self.url_for("append:*", "read:Order-*")
+        for stream in ("Order-1", "Hidden-1"):
+            self.good("append", stream, "--type", "T")
+        for stream, expected in {"Order-1": (1, False), "Hidden-1": (0, True), "Order-2": (0, False)}.items():
+            version = 5 if stream == "Order-2" else 0
+            arguments = ("append", stream, "--type", "T", "--expect", version, "--missed")
+            result = self.bad(REFUSED, "WRONG_EXPECTED_VERSION", *arguments, url=url)
+            self.assertEqual((len(result.lines()), "grant 'read'" in result.err), expected, result)
 
     def test_the_longest_password_authenticates(self):
         self.good("user", "put", "reader", "reader:*", "--password", "-", stdin=b"/" * 1024)

@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/limits.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
@@ -306,6 +307,11 @@ static void print_missed(const struct tool *tool, const struct annal_error *erro
 		if (!tool_print_event(&printer, &error->events[i]))
 			break;
 	tool_printer_end(&printer);
+	MP_UNPACK(fields, span_of(error->fields.data, error->fields.size));
+
+	if (mp_get(fields, "events") == NULL)
+		tool_complain("note: the node did not return the missed events; --missed requires "
+			      "the grant 'read' for every stream that could conflict");
 }
 
 static enum tool_exit refused(const struct tool *tool, bool missed)
