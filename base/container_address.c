@@ -15,7 +15,8 @@ static void format_path(char path[PATH_MAX])
 
 	(void)stat("/proc/self/ns/mnt", &mounts);
 	snprintf(path, PATH_MAX, "%s/annal-address-%ju",
-		 directory != NULL && directory[0] != '\0' ? directory : "/dev/shm", (uintmax_t)mounts.st_ino);
+		 directory != NULL && directory[0] != '\0' ? directory : "/dev/shm",
+		 (uintmax_t)mounts.st_ino);
 }
 
 int container_address_write(const struct address *listen, struct error *error)

@@ -12,7 +12,7 @@
 #define RATE_BATCHES_PER_SECOND 20u
 #define GIVE_UP_SECONDS         60u
 
-enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE };
+enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE, KEY_MARK_ERASED };
 
 static const struct argp_option options[] = {
 	{"rate", 'r', "N", 0, "Import at most N events per second", 0},
@@ -23,6 +23,7 @@ static const struct argp_option options[] = {
 	{"drop", KEY_DROP, "NAME,...", TOOL_OPTION_ADDS_UP, "Ignore these fields", 0},
 	{"source", KEY_SOURCE, "NAME", 0,
 	 "Treat events without IDs as new, and store them once per NAME", 0},
+	{"mark-erased", KEY_MARK_ERASED, NULL, 0, "Mark the file's erased events as erased", 0},
 	{"give-up", 'g', "DURATION", 0,
 	 "Stop if nothing is acknowledged for this long; a bare number is seconds (default 1m)", 0},
 	{0},
@@ -58,6 +59,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case KEY_SOURCE:
 		arguments->from = argument;
+		return 0;
+	case KEY_MARK_ERASED:
+		arguments->marks_erased = true;
 		return 0;
 	case 'r':
 		arguments->rate = tool_number(state, "--rate", argument, 1, 100000000);
@@ -203,6 +207,8 @@ static void free_import(struct import *import)
 	map_close(&import->append.streams);
 	map_close(&import->renumbered);
 	map_close(&import->readable);
+	buffer_close(&import->marks);
+	map_close(&import->mark_texts);
 	memory_free(import);
 }
 
@@ -226,13 +232,17 @@ static void tell_notes(const struct import *import)
 			      import->with_blanks, import->first_with_blanks);
 	if (import->lines == 0 && import->outcome == TOOL_DONE)
 		tool_complain("import: %s has no events", import->source.name);
-	if (import->erased > 0)
+	if (import->unmarked > 0)
 		tool_complain("import: %" PRIu64
-			      " events were imported without some of their fields, because those "
-			      "fields had been erased before the export; to mark them as erased in "
-			      "this store, "
-			      "repeat those erasures after the last import",
-			      import->erased);
+			      " events were imported without some of their fields, and are not "
+			      "marked as erased; once all files are imported, repeat this import "
+			      "with --mark-erased and the grants `read` and `erase`",
+			      import->unmarked);
+	if (import->unmarkable > 0)
+		tool_complain("import: %" PRIu64
+			      " events are not marked as erased, because they have data, metadata "
+			      "and tags; use `annal erase --fields` to erase one of these fields",
+			      import->unmarkable);
 	if (import->adjusted > 0)
 		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64
 			      " events was not preserved, because %s",
@@ -268,6 +278,9 @@ static void import_source(struct import *import)
 		return;
 	import->acknowledged_ns = clock_monotonic_ns();
 	read_lines(import);
+	import->waiting_since_ns = clock_monotonic_ns();
+	if (import->arguments->marks_erased)
+		import_erased_mark(import);
 	if (import->outcome == TOOL_DONE && import->bad > 0)
 		import->outcome = TOOL_REFUSED;
 	tool_progress_clear();

@@ -71,7 +71,9 @@ static void count_differences(struct import *import, const struct annal_append_r
 		import->adjusted += line->from_zero ||
 				    (line->version != 0 && line->version != version) ||
 				    (line->created_ns != 0 && line->created_ns < import->latest_ns);
-		import->erased += line->erased;
+		if (line->erased)
+			import_erased_add(import, batch->done + i, result->first_position + i,
+					  version);
 		import->latest_ns = MAX(import->latest_ns, line->created_ns);
 	}
 }

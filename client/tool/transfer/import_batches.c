@@ -111,6 +111,19 @@ static bool has_responded(struct import *import, const struct annal_error *outco
 	return false;
 }
 
+bool import_must_repeat(struct import *import, enum annal_code code)
+{
+	struct annal_error outcome = *annal_client_error(import->tool->client);
+
+	outcome.code = code;
+	if (code == ANNAL_OVERLOADED)
+		(void)tool_rate_limit_hit(&outcome);
+	if (has_responded(import, &outcome))
+		return false;
+	import_poll(import, 0);
+	return true;
+}
+
 /* ---- events that are already stored ---- */
 
 /* Marks each new event that precedes a stored event of its stream. Repeated lines do not count. */
@@ -186,7 +199,8 @@ static void compare_next(struct import *import, const struct annal_event *stored
 	}
 	import->duplicates++;
 	import->deleted += is_deleted;
-	import->erased += line->erased && stored != NULL;
+	if (line->erased && stored != NULL)
+		import_erased_add(import, batch->done - 1, stored->position, stored->version);
 	/* Exports of release 0.1 have only microseconds. */
 	import->adjusted += stored != NULL && line->created_ns != 0 &&
 			    line->created_ns / 1000 != stored->created_ns / 1000;

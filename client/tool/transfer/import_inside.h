@@ -47,7 +47,7 @@ struct import_arguments {
 	const char *path;
 	uint64_t rate; /* events per second; 0: unlimited */
 	uint64_t give_up_seconds;
-	bool skip_bad;
+	bool skip_bad, marks_erased;
 	struct tool_fields fields;
 	const char *from; /* --source, or "" */
 };
@@ -70,7 +70,11 @@ struct import {
 		readable;  /* stream name -> whether the client may read it, once that was needed */
 	int64_t latest_ns; /* the log's last timestamp, or 0 until it is needed */
 
-	uint64_t lines, submitted, stored, duplicates, bad, erased;
+	struct buffer marks;   /* the events to mark as erased */
+	struct map mark_texts; /* their stream names and replacement data */
+	uint64_t unmarked, unmarkable;
+
+	uint64_t lines, submitted, stored, duplicates, bad;
 	uint64_t deleted;  /* duplicates that are no longer readable */
 	uint64_t adjusted; /* events that got another timestamp or version than in the file */
 	uint64_t with_blanks, first_with_blanks;   /* names that start or end with a space */
@@ -111,5 +115,14 @@ void import_poll(struct import *import, uint32_t timeout_ms);
 /* Reports a line that cannot be stored, and stops the import unless --skip-bad is set. */
 void import_tell_bad(struct import *import, uint64_t number, const char *message);
 void import_stop(struct import *import, enum tool_exit outcome);
+/* Takes the result of the client's last call. Returns true if the cluster did not respond; the import may then have stopped. */
+bool import_must_repeat(struct import *import, enum annal_code code);
+
+/* ---- import_erased.c ---- */
+
+/* Notes that an erased event of `sending` is stored with the file's content, but is not marked. */
+void import_erased_add(struct import *import, uint32_t index, uint64_t position, uint64_t version);
+/* Marks those events, unless the import has stopped. Call it once, after the last event is stored. */
+void import_erased_mark(struct import *import);
 
 #endif

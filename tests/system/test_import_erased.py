@@ -1,0 +1,93 @@
+"""`annal import --mark-erased` marks the events that its file lists as erased."""
+
+import json
+import uuid
+
+from cluster import Cluster
+from test_login import LoginCase
+from test_tool import REFUSED, Tool
+
+IMPORT = ("import", "--mark-erased")
+
+
+def erased(stream="Order-1", **fields):
+    return {"stream": stream, "type": "T", "id": str(uuid.uuid4()), "erased": True, "tags": [], **fields}
+
+
+class ImportErasedTest(Tool, LoginCase):
+    nodes = 1
+
+    def url_for(self, *grants):
+        token = self.good("token", "make", self.unique(), *grants).json()["token"]
+        return self.cluster.url().replace(self.cluster.token(), token)
+
+    def file_of(self, *lines):
+        return self.file("".join(json.dumps(line) + "\n" for line in lines))
+
+    def marks(self):
+        return [line.get("erased", False) for line in self.good("export").lines()]
+
+    def erasures(self):
+        return self.cluster[1].call("stream_info", {"stream": "$erasures"})["version"]
+
+    def test_remaining_fields_are_kept_and_a_rerun_erases_nothing(self):
+        lines = [erased(), erased(metadata=1, tags=["t"]), erased(data=1, metadata=2), erased(data=1, tags=["t"])]
+        lines += [erased(data=replacement, metadata=2, tags=["t"]) for replacement in "ab"]
+        path = self.file_of(*lines, lines[0])
+        self.assertNotIn("not marked", self.good(*IMPORT, path).err)
+        for line, stored in zip(lines, self.good("export").lines(), strict=True):
+            self.assertEqual({key: stored.get(key) for key in line}, line)
+        before = self.erasures()
+        self.good(*IMPORT, path)
+        self.assertEqual(self.erasures(), before)
+        self.good("erase", "Order-1", "--yes")
+        self.assertFalse(any("data" in line or "metadata" in line for line in self.good("export").lines()))
+
+    def test_streams_share_erasures(self):
+        lines = [erased(f"Order-{number % 99}", erased=number % 9 > 0) for number in range(5000)]
+        self.good(*IMPORT, self.file_of(*lines))
+        self.assertEqual((self.marks(), self.erasures()), ([line["erased"] for line in lines], 2))
+
+    def test_a_rerun_with_the_grant_completes_the_marks_and_keeps_snapshots(self):
+        path = self.file_of(erased(), erased("Order-2"))
+        self.bad(REFUSED, "ACCESS_DENIED", *IMPORT, path, url=self.url_for("writer:*"))
+        self.assertEqual(self.marks(), [False, False])
+        self.cluster[1].call("snapshot_put", {"stream": "Order-1", "version": 1, "type": "S", "data": b"state"})
+        self.good(*IMPORT, path, url=self.url_for("writer:*", "erase:Order-*"))
+        self.assertEqual(self.marks(), [True, True])
+        self.assertIn("b'state'", repr(self.cluster[1].call("snapshot_get", {"stream": "Order-1"})))
+
+    def test_a_cluster_without_erasure_fails_the_marking(self):
+        old = Cluster(1, ["max-feature-level=1"])
+        self.addCleanup(old.close)
+        self.bad(REFUSED, ["cannot mark", "level"], *IMPORT, self.file_of(erased()), url=old.start().url())
+
+    def test_a_history_in_several_files_keeps_its_timestamps(self):
+        plain = Cluster(1)
+        self.addCleanup(plain.close)
+        url, times = plain.start().url(), [f"{year}-01-01T00:00:00.000000Z" for year in (2020, 2021)]
+        paths = [self.file_of(erased(created=time)) for time in times]
+        for path in paths:
+            self.assertIn("--mark-erased", self.good("import", path, url=url).err)
+        for path in paths:
+            self.good(*IMPORT, path, url=url)
+        stored = [(line["created"], line["erased"]) for line in self.good("export", url=url).lines()]
+        self.assertEqual(stored, [(time, True) for time in times])
+
+    def test_a_stopped_import_is_completed_by_a_rerun(self):
+        path = self.file_of(erased(), erased(expected_version=7))
+        self.bad(REFUSED, "not marked", *IMPORT, path)
+        self.bad(REFUSED, [], *IMPORT, path, "--skip-bad")
+        self.assertEqual(self.marks(), [True])
+
+    def test_other_content_with_the_same_id_or_version_is_not_erased(self):
+        line = erased()
+        self.event("Order-1", id=line["id"], data=1)
+        url = self.url_for("writer:*", "erase:Order-*")
+        self.bad(REFUSED, "different content", *IMPORT, "--skip-bad", self.file_of(line, erased(version=1)), url=url)
+        self.assertEqual(self.marks(), [False, True])
+
+    def test_data_that_is_not_a_replacement_stays_out_of_the_erasure(self):
+        path = self.file_of(erased(data="Anna", tags=["t"], user=7))
+        self.bad(REFUSED, "annal erase", *IMPORT, path, "--keep", "user")
+        self.assertEqual(self.marks(), [False])
