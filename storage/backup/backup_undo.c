@@ -176,6 +176,8 @@ struct survey {
 	struct map versions;  /* name of a covered stream → its last version so far */
 	struct map deleted;   /* name of a stream → its undone soft deletes, minus undeletes */
 	struct map shortened; /* those of them that lose events despite the undo */
+	struct map
+		firsts; /* name of a covered stream → its first version that the kept records leave */
 	struct retentions policies; /* those that stay */
 	struct buffer document;     /* the last metadata document, unless it is left out */
 	struct buffer kept[BACKUP_UNDO_MISTAKES]; /* the last matching record before `since` */
@@ -191,6 +193,7 @@ static void follow_version(struct survey *survey, struct span stream, uint64_t b
 		return;
 	uint64_t *version = map_put(&survey->versions, stream, 0);
 
+	(void)map_put(&survey->firsts, stream, survey->has_holes ? 1 : before + 1);
 	if (survey->has_holes && before > *version)
 		survey->visitor->lost(survey->visitor->arg, stream, *version + 1, before);
 	*version = after;
@@ -248,8 +251,14 @@ static void note_snapshot(struct survey *survey, const struct record *record)
 		(void)map_put(&survey->undo->snapshots, stream, record->position);
 }
 
-static void note_shortened(struct survey *survey, struct span stream)
+/* Notes that the versions before `first` are removed. That matters only if one of them was still there. */
+static void note_shortened(struct survey *survey, struct span stream, uint64_t first)
 {
+	uint64_t *known = map_get(&survey->firsts, stream);
+
+	if (known == NULL || first <= *known)
+		return;
+	*known = first;
 	if (is_deleted(survey, stream))
 		(void)map_put(&survey->shortened, stream, 0);
 }
@@ -261,7 +270,17 @@ static void apply_count_limit(struct survey *survey, struct span stream)
 	uint64_t limit = version != NULL ? retentions_max_count(&survey->policies, stream) : 0;
 
 	if (limit > 0 && *version > limit)
-		note_shortened(survey, stream);
+		note_shortened(survey, stream, *version - limit + 1);
+}
+
+static void note_kept_life(struct survey *survey, struct span stream,
+			   const struct life_record *life)
+{
+	if (life->action == LIFE_TRUNCATE)
+		note_shortened(survey, stream, life->first_version);
+	else if (is_covered(survey->undo, stream))
+		*map_put(&survey->firsts, stream, 0) =
+			life->action == LIFE_UNDELETE ? life->first_version : life->version + 1;
 }
 
 /* A limit of 0 stands for the inherited one, and an inherited limit of 0 for none. */
@@ -448,8 +467,8 @@ static void visit_item(void *arg, const struct backup_item *item)
 	if (is_undone) {
 		undo_document(survey, record);
 		report_undone(survey, record);
-	} else if (life_is_stream(record->stream) && life_is_truncations(record->stream)) {
-		note_shortened(survey, life_stream(record->stream));
+	} else if (life_is_stream(record->stream) && life_parse(record, &life) == 0) {
+		note_kept_life(survey, life_stream(record->stream), &life);
 	}
 	note_policy(survey, record, is_undone);
 }
@@ -479,6 +498,7 @@ int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
 		settle_effects(&survey);
 	retentions_close(&survey.policies);
 	map_close(&survey.shortened);
+	map_close(&survey.firsts);
 	buffer_close(&survey.document);
 	buffer_close(&survey.emptied);
 	hidden_close(&survey.erased);

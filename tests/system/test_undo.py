@@ -274,6 +274,32 @@ class UndoTest(FollowCase):
         self.assertEqual([b"deleted" in self.data_of(stream) for stream in streams], [False, False, True])
         self.assertEqual(re.findall(r"deleted events of stream (\S+) do not", output), ["Counted-1", "Truncated-1"])
 
+    def test_a_count_limit_that_removes_no_restored_event_causes_no_warning(self):
+        self.call("retention_put", category="Order", max_count=5)
+        streams = {"Order-1": 3, "Order-2": 4, "Order-recreated": 3}
+        for stream in streams:
+            self.add(stream, b"deleted", 8)
+            if stream == "Order-recreated":
+                self.call("stream_delete", stream=stream)
+            else:
+                self.call("stream_truncate", stream=stream, before=9)
+            self.add(stream, b"deleted", 2)
+        follower = self.start_following()
+        since = self.call("retention_put", category="Order", max_count=1)["position"]
+        for stream, later in streams.items():
+            self.call("stream_delete", stream=stream)
+            self.add(stream, b"later", later)
+            self.call("snapshot_put", stream=stream, version=10 + later, data=b"state")
+        self.catch_up(follower)
+        follower.stop()
+        undo = (follower.directory, "--since", str(since), "--undo", "retention:Order")
+        self.assertNotIn("still removes", annald("restore", *undo, "--dry-run")[1])
+        output = self.restore(*undo, "--undo", "deletion:Order")
+        self.assertEqual([self.data_of(stream).count(b"deleted") for stream in streams], [2, 1, 2])
+        self.assertEqual(re.findall(r"deleted events of stream (\S+) do not", output), ["Order-2"])
+        self.assert_error("NOT_FOUND", self.connect(self.cluster[1]), "snapshot_get", {"stream": "Order-1"})
+        self.assertEqual(self.call("snapshot_get", stream="Order-2")["data"], b"state")
+
 
 class Totals:
     """A read model of the orders."""
