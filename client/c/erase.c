@@ -168,8 +168,8 @@ static bool decode_erasure(struct span answer, struct annal_erasure *erasure)
 	return decoded;
 }
 
-enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
-			    struct annal_erasure *erasure)
+static enum annal_code call_erase(struct annal_client *client, const struct annal_erase *erase,
+				  const char *cursor, struct annal_erasure *erasure)
 {
 	const char *problem = problem_of(erase);
 	struct annal_erasure decoded = {0};
@@ -189,6 +189,10 @@ enum annal_code annal_erase(struct annal_client *client, const struct annal_eras
 	uint32_t count = write_events(&pairs, erase);
 
 	count += write_how(&pairs, erase);
+	if (cursor != NULL) {
+		wire_write_text(&pairs, "unverified_from", cursor);
+		count++;
+	}
 	wire_request_begin(&call->request, "erase", 1u + count, true);
 	uuid7_generate(id);
 	wire_write_bin(&call->request.bytes, "id", (struct annal_bytes){id, sizeof id});
@@ -203,6 +207,21 @@ enum annal_code annal_erase(struct annal_client *client, const struct annal_eras
 	client_observe(client, decoded.position);
 	*erasure = decoded;
 	return ANNAL_OK;
+}
+
+enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
+			    struct annal_erasure *erasure)
+{
+	return call_erase(client, erase, NULL, erasure);
+}
+
+enum annal_code annal_erase_unverified(struct annal_client *client, const struct annal_erase *erase,
+				       const char *cursor, struct annal_erasure *erasure)
+{
+	struct annal_erase listing = *erase;
+
+	listing.dry_run = true;
+	return call_erase(client, &listing, cursor, erasure);
 }
 
 /* ---- annal_erasure_status ---- */

@@ -210,6 +210,23 @@ static bool get_replacement(struct request *request, struct erasure_plan *plan)
 	return (plan->fields & ERASE_DATA) != 0;
 }
 
+/* Requires dry_run, because an older leader would ignore the cursor and erase again. */
+static bool get_cursor(struct request *request, struct erase_write *erase)
+{
+	struct span cursor;
+
+	if (!arguments_find(&request->arguments, "unverified_from", &cursor))
+		return true;
+	if (!request_arg_str(request, "unverified_from", &cursor))
+		return false;
+	if (erase->dry_run && erasure_plan_resume(erase->plan, cursor))
+		return true;
+	request_answer_invalid(request, "unverified_from",
+			       "unverified_from requires dry_run, and must be the next_unverified "
+			       "of a request with the same selection");
+	return false;
+}
+
 static bool get_arguments(struct erase_write *erase)
 {
 	struct request *request = erase->write.request;
@@ -219,7 +236,8 @@ static bool get_arguments(struct erase_write *erase)
 	       request_arg_bool(request, "keep_snapshots", &plan->keeps_snapshots) &&
 	       request_arg_id(request, plan->id) && get_events(request, erase) &&
 	       get_fields(request, plan) && get_replacement(request, plan) &&
-	       request_arg_name(request, "reason", ERASURE_REASON_BYTES_MAX, &plan->reason);
+	       request_arg_name(request, "reason", ERASURE_REASON_BYTES_MAX, &plan->reason) &&
+	       get_cursor(request, erase);
 }
 
 /* ---- the end ---- */

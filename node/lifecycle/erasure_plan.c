@@ -9,6 +9,8 @@
 #include "storage/format/system_record.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define STEP_EVENTS 256u
@@ -18,6 +20,8 @@
 #define LOOK_COST 256u
 /* Bounds the search for unverified snapshots, so that an erasure does not time out in a large store. */
 #define SCANNED_STREAMS_MAX 50000u
+/* A page of their names ends with the step that reaches this size. Pages are large because every request is audited. */
+#define UNVERIFIED_PAGE_BYTES (128 * KIB)
 /* The scope item of the SCOPE_SNAPSHOTS terms; the items of a query come before it. */
 #define SNAPSHOTS_ITEM LIMIT_QUERY_ITEMS
 
@@ -42,6 +46,7 @@ void erasure_plan_close(struct erasure_plan *plan)
 	buffer_close(&plan->missing);
 	map_close(&plan->snapshots);
 	map_close(&plan->unverified);
+	buffer_close(&plan->cursor);
 	buffer_close(&plan->scan.after);
 	buffer_close(&plan->documents);
 	buffer_close(&plan->terms);
@@ -250,7 +255,9 @@ static int check_snapshots(void *arg, struct store *store, struct span stream, b
 	int rc = store_stream_status(store, stream, &status, error);
 
 	event.version = status.recreated_version > 0 ? status.recreated_version : 1;
-	if (rc == 0 && status.first_version > event.version)
+	/* An earlier leader may have collected, and so not found, truncated events that this node still has. */
+	collected = status.first_version > event.version;
+	if (rc == 0 && collected && plan->node == plan->first_node)
 		rc = is_collected(plan, store, stream, event.version, &collected, error);
 	if (rc == 0 && collected && (event.below == 0 || event.below > event.version))
 		rc = find_snapshots(store, &event, &found, &ever, error);
@@ -262,10 +269,10 @@ static int check_snapshots(void *arg, struct store *store, struct span stream, b
 		return add_snapshots(plan, store, &event, error);
 	if (plan->more) /* the request for the last events reports the stream, if it still must */
 		return 0;
-	if (plan->unverified.count < ERASURE_NAMES_TOLD)
+	if (plan->cursor.size == 0 && map_get(&plan->unverified, stream) == NULL) {
 		(void)map_put(&plan->unverified, stream, 1);
-	else if (map_get(&plan->unverified, stream) == NULL)
-		plan->more_unverified = true;
+		plan->unverified_bytes += stream.size;
+	}
 	return 0;
 }
 
@@ -589,6 +596,55 @@ static int add_query_scope(struct erasure_plan *plan, struct store *store, struc
 	return rc;
 }
 
+/* ---- the cursor of the unverified snapshots: "FIRST_NODE:ITEM:NAME:AFTER" ---- */
+
+static void write_cursor(struct erasure_plan *plan)
+{
+	char numbers[48];
+
+	snprintf(numbers, sizeof numbers, "%" PRIu64 ":%" PRIu32 ":%" PRIu32 ":", plan->first_node,
+		 plan->scan.item, plan->scan.name);
+	buffer_append_string(&plan->cursor, numbers);
+	buffer_append_span(&plan->cursor, buffer_span(&plan->scan.after));
+}
+
+static bool take_number(struct span *cursor, uint64_t max, uint64_t *number)
+{
+	size_t i = 0;
+
+	for (*number = 0; i < cursor->size && cursor->data[i] != ':'; i++) {
+		unsigned digit = (unsigned)cursor->data[i] - '0';
+
+		if (digit > 9 || *number > (max - digit) / 10)
+			return false;
+		*number = *number * 10 + digit;
+	}
+	if (i == 0 || i == cursor->size)
+		return false;
+	*cursor = span_of(cursor->data + i + 1, cursor->size - i - 1);
+	return true;
+}
+
+bool erasure_plan_resume(struct erasure_plan *plan, struct span cursor)
+{
+	uint64_t item, name;
+
+	/* An erasure by versions has no list, and its grant need not cover other streams. */
+	if (plan->by == ERASE_BY_VERSIONS || !take_number(&cursor, UINT64_MAX, &plan->first_node) ||
+	    !take_number(&cursor, UINT32_MAX, &item) || !take_number(&cursor, UINT32_MAX, &name) ||
+	    cursor.size > strlen(SYSTEM_SNAPSHOT_PREFIX) + LIMIT_STREAM_NAME_BYTES)
+		return false;
+	if (plan->by != ERASE_BY_QUERY)
+		query_add_item(&plan->query); /* it selects all streams */
+	plan->is_resumed = true;
+	plan->scan = (struct erasure_scan){.query = &plan->query,
+					   .prefix = SYSTEM_SNAPSHOT_PREFIX,
+					   .item = (uint32_t)item,
+					   .name = (uint32_t)name};
+	buffer_append_span(&plan->scan.after, cursor);
+	return erasure_scan_can_resume(&plan->scan);
+}
+
 /* ---- the first step and the last ---- */
 
 /* As snapshot_bytes counts them. */
@@ -640,15 +696,15 @@ static int find_stored(struct erasure_plan *plan, struct store *store, struct er
 
 static int begin(struct erasure_plan *plan, struct store *store, struct error *error)
 {
-	int rc = find_stored(plan, store, error);
+	int rc = plan->is_resumed ? 0 : find_stored(plan, store, error);
 	uint64_t head = store_head(store);
 	struct store_identity identity = {0};
 
 	if (plan->until == 0 || plan->until > head)
 		plan->until = head;
 	plan->left = plan->wanted;
-	plan->stage = PLAN_DOCUMENTS;
-	if (plan->by == ERASE_BY_QUERY && (plan->fields & ERASE_DATA) != 0)
+	plan->stage = plan->is_resumed ? PLAN_SNAPSHOTS : PLAN_DOCUMENTS;
+	if (!plan->is_resumed && plan->by == ERASE_BY_QUERY && (plan->fields & ERASE_DATA) != 0)
 		plan->scan = (struct erasure_scan){.query = &plan->query,
 						   .prefix = SYSTEM_METADATA_PREFIX,
 						   .whole_streams = true};
@@ -658,6 +714,9 @@ static int begin(struct erasure_plan *plan, struct store *store, struct error *e
 	if (rc == 0)
 		rc = store_get_identity(store, &identity, error);
 	memcpy(plan->scope.salt, identity.cluster_id, SCOPE_SALT_BYTES);
+	plan->node = identity.node_id;
+	if (!plan->is_resumed)
+		plan->first_node = plan->node;
 	return rc == 0 ? check_collected(plan, store, error) : rc;
 }
 
@@ -705,11 +764,14 @@ static int step_snapshots(struct erasure_plan *plan, struct store *store, struct
 {
 	int rc = erasure_scan_step(&plan->scan, store, check_snapshots, plan, error);
 	bool is_done = erasure_scan_is_done(&plan->scan);
+	bool is_at_limit = plan->scan.listed >= SCANNED_STREAMS_MAX;
+	bool ends_page = is_at_limit || plan->unverified_bytes >= UNVERIFIED_PAGE_BYTES;
 
-	if (is_done || plan->scan.listed >= SCANNED_STREAMS_MAX) {
-		plan->more_unverified = plan->more_unverified || !is_done;
+	if (ends_page && !is_done && !plan->more && plan->cursor.size == 0)
+		write_cursor(plan);
+	/* An erasure searches beyond a full page, because it may still find snapshots to erase. */
+	if (is_done || (plan->is_resumed ? ends_page : is_at_limit))
 		plan->stage = PLAN_MADE;
-	}
 	return rc;
 }
 

@@ -9,7 +9,8 @@
  * request may cover such events, because a digest allows a guessed name to be confirmed.
  *
  * A query that selects whole streams also covers their metadata documents. Nothing links a collected event to the snapshots that
- * include it, so the plan names the streams whose snapshots it can neither erase nor vouch for.
+ * include it, so the plan names the streams whose snapshots it can neither erase nor vouch for. A long list ends with a cursor,
+ * from which another plan resumes it. That plan erases nothing, and so names the snapshots as they are, whatever became of the events.
  *
  * An erasure that is stored under the id of the request already is told again, as it was decided then.
  *
@@ -53,8 +54,11 @@ struct erasure_plan {
 	struct map snapshots;      /* stream → first version whose snapshots are erased */
 	size_t snapshot_bytes;     /* of their names */
 	uint32_t snapshot_count;
-	struct map unverified; /* streams whose snapshots stay and may include covered events */
-	bool more_unverified;  /* there may be others */
+	struct map unverified;   /* streams whose snapshots stay and may include covered events */
+	size_t unverified_bytes; /* of their names */
+	struct buffer cursor;    /* where that list continues; empty if it is complete */
+	bool is_resumed;
+	uint64_t node, first_node; /* this node, and the one that began the list */
 	struct erasure_scope scope;
 	bool has_scope;               /* the feature level allows one */
 	bool may_have_collected;      /* the cluster may have garbage-collected events */
@@ -76,6 +80,8 @@ struct erasure_plan {
 
 void erasure_plan_init(struct erasure_plan *plan);
 void erasure_plan_close(struct erasure_plan *plan);
+/* Makes the plan only continue a list of unverified snapshots. Returns false if the cursor does not fit the selection. */
+bool erasure_plan_resume(struct erasure_plan *plan, struct span cursor);
 /*
  * One step of bounded length. *again: it is not made yet. 0, or a negative errno with a message; -E2BIG: of events that are
  * named one by one too many streams have snapshots.

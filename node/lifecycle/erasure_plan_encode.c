@@ -32,9 +32,10 @@ void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into)
 	buffer_close(&scope);
 }
 
-static void write_names(struct buffer *into, const char *name, const struct map *names)
+static void write_names(struct buffer *into, const char *name, const struct map *names,
+			uint32_t max)
 {
-	uint32_t told = names->count < ERASURE_NAMES_TOLD ? names->count : ERASURE_NAMES_TOLD;
+	uint32_t told = names->count < max ? names->count : max;
 
 	mp_put_array(into, name, told);
 	for (uint32_t i = 0; i < told; i++)
@@ -43,17 +44,22 @@ static void write_names(struct buffer *into, const char *name, const struct map 
 
 static void write_remains(struct buffer *into, const struct erasure_plan *plan)
 {
-	bool has_unverified = plan->unverified.count > 0 || plan->more_unverified;
+	bool has_unverified =
+		plan->unverified.count > 0 || plan->cursor.size > 0 || plan->is_resumed;
 
 	mp_put_map(into, "remains", has_unverified ? 6 : 4);
-	write_names(into, "streams", &plan->streams);
+	write_names(into, "streams", &plan->streams, ERASURE_NAMES_TOLD);
 	mp_put_u64(into, "stream_count", plan->streams.count);
-	write_names(into, "types", &plan->types);
+	write_names(into, "types", &plan->types, ERASURE_NAMES_TOLD);
 	mp_put_u64(into, "type_count", plan->types.count);
 	if (!has_unverified)
 		return;
-	write_names(into, "unverified_snapshots", &plan->unverified);
-	mp_put_bool(into, "more_unverified", plan->more_unverified);
+	write_names(into, "unverified_snapshots", &plan->unverified, UINT32_MAX);
+	mp_write_string(into, "next_unverified");
+	if (plan->cursor.size > 0)
+		mp_write_str(into, buffer_span(&plan->cursor));
+	else
+		mp_write_nil(into);
 }
 
 uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *into)

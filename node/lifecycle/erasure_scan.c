@@ -58,6 +58,17 @@ static int visit_page(struct erasure_scan *scan, struct store *store, struct spa
 	return rc;
 }
 
+bool erasure_scan_can_resume(const struct erasure_scan *scan)
+{
+	if (erasure_scan_is_done(scan))
+		return false;
+	const struct query_item *item = query_item(scan->query, scan->item);
+
+	if (item->count[QUERY_STREAMS] > 0)
+		return scan->name < item->count[QUERY_STREAMS] && scan->after.size == 0;
+	return scan->name == 0 || scan->name < item->count[QUERY_CATEGORIES];
+}
+
 int erasure_scan_step(struct erasure_scan *scan, struct store *store, erasure_visit *visit,
 		      void *arg, struct error *error)
 {

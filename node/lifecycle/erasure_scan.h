@@ -29,5 +29,7 @@ static inline bool erasure_scan_is_done(const struct erasure_scan *scan)
 /* Visits a bounded number of streams. Returns 0, or a negative errno with a message. */
 int erasure_scan_step(struct erasure_scan *scan, struct store *store, erasure_visit *visit,
 		      void *arg, struct error *error);
+/* Returns whether `item`, `name` and `after`, which may come from a client, are a place in an unfinished scan. */
+bool erasure_scan_can_resume(const struct erasure_scan *scan);
 
 #endif

@@ -170,7 +170,7 @@ enum common_argument {
 	X("erase", method_erase, NEEDS_ERASE,                                                      \
 	  METHOD_BEGINS | METHOD_AUDITED | METHOD_BY_ID | METHOD_RATE_LIMITED, "positions", "ids", \
 	  "stream", "versions", "query", "from", "until", "fields", "replacement", "reason",       \
-	  "keep_snapshots", "dry_run", "id")                                                       \
+	  "keep_snapshots", "dry_run", "unverified_from", "id")                                    \
 	X("retention_get", method_retention_get, NEEDS_READ, METHOD_READS, "stream", "category",   \
 	  "own", "consistency")                                                                    \
 	X("erasure_status", method_erasure_status, NEEDS_ERASE, METHOD_READS, "erasure", "before", \

@@ -5,14 +5,19 @@ from __future__ import annotations
 import json
 import pathlib
 import subprocess
+import sys
 import time
 import uuid
 from typing import Any
 
 from annal_rpc import event
-from cluster import program
+from cluster import ROOT, program
 from stored import files_with
 from test_backup import BackupCase
+
+sys.path.insert(0, str(pathlib.Path(ROOT, "client", "python")))
+
+import annal
 
 TAG = "email:anna@example.org"
 
@@ -134,20 +139,68 @@ class ScopeTest(BackupCase):
         self.export("list")
         self.assertEqual(self.restore("old", "list", [*map(secret, named)]), [secret(stream) for stream in kept])
 
-    def test_a_narrower_query_lists_the_remaining_unverified_snapshots(self) -> None:
-        streams = [f"Cut-{number:03}" for number in range(101)]
-        for stream in streams:
-            self.fill(stream, tags=[TAG])
-            self.call("stream_truncate", stream=stream, before=3)
-        self.collect_garbage()
+    def pages(self, **request: Any) -> list[list[str]]:
+        """Sends an erasure, and returns all pages of its unverified snapshots."""
+        pages = [self.call("erase", **request)["remains"]]
+        while cursor := pages[-1]["next_unverified"]:
+            pages.append(self.call("erase", **request | {"dry_run": True, "unverified_from": cursor})["remains"])
+        return [page["unverified_snapshots"] for page in pages]
 
-        done = self.tool("erase", "--tag", TAG, "--yes", "--output", "json")
-        first = json.loads(done.stdout)
-        self.assertEqual((first["unverified_snapshots"], first["more_unverified"]), (streams[:100], True))
-        self.assertIn("narrower prefixes", done.stderr)
-        for narrower in (["--prefix", "Cut-1"], ["--category", "Cut", "--prefix", "Cut-1"]):
-            rest = json.loads(self.tool("erase", "--tag", TAG, *narrower, "--yes", "--output", "json").stdout)
-            self.assertEqual((rest["unverified_snapshots"], rest["more_unverified"]), (streams[100:], False))
+    def test_all_unverified_snapshots_are_listed(self) -> None:
+        streams = [f"Cut-{number:x>1020}" for number in range(520)]  # the store orders such long names by hash
+        for stream in streams:
+            named = self.fill(stream, tags=[TAG])
+            self.call("stream_truncate", stream=stream, before=3)
+        snapshot_at = {}
+        for stream in ("Emptied-1", "Emptied-2", "Matched-1"):
+            snapshot_at[stream] = self.fill(stream)["positions"][1] + 1
+            self.call("append", stream=stream, events=[event(tags=[TAG] if stream == "Matched-1" else [])])
+            self.call("stream_truncate", stream=stream, before=4 if stream == "Matched-1" else 5)
+        self.call("append", stream="Many-1", events=[event(tags=[TAG]) for _ in range(4100)])
+        self.collect_garbage()
+        wanted, until = sorted([*streams, "Emptied-1", "Emptied-2"]), self.call("ping")["head"]
+
+        for mode, erasures in (("--yes", 2), ("--dry-run", 0)):  # the dry run finds the tags already erased
+            result = json.loads(self.tool("erase", "--tag", TAG, mode, "--output", "json").stdout)
+            self.assertCountEqual(result["unverified_snapshots"], wanted)
+            self.assertEqual((len(result.get("erasures", ())), result["more_unverified"]), (erasures, False))
+        text = self.tool("erase", "--tag", TAG, "--dry-run", "--output", "table").stdout
+        self.assertEqual(sum(stream in text for stream in wanted), len(wanted))
+        with annal.Client(self.cluster.url()) as client:
+            erased = client.erase(annal.query(tags=TAG), until=until)
+        self.assertCountEqual(erased.unverified_snapshots, wanted)
+        self.assertEqual((len(erased.erasures), erased.more_unverified), (1, False))
+        for by in ("ids", "positions"):
+            once = {by: named[by], "id": uuid.uuid4().bytes}
+            pages = self.pages(**once)
+            self.assertCountEqual([name for page in pages for name in page], wanted)
+            self.assertEqual((len(pages), self.pages(**once)), (3, pages))
+
+        # Snapshots after a full page are still erased. Those after the search limit are listed instead.
+        query = [{"categories": ["Cut"], "tags": [TAG]}, {"stream_prefix": "Emptied-1"}]
+        self.assertEqual(self.call("erase", query=query, until=snapshot_at["Emptied-1"])["snapshots"], 1)
+        query = [{"categories": ["C", "Cu"]}] * 60 + [{"categories": ["Emptied"]}]
+        self.assertEqual(self.pages(query=query, until=snapshot_at["Emptied-2"]), [[], ["Emptied-2"]])
+
+    def test_another_leader_continues_the_list_with_streams_that_it_has_not_collected(self) -> None:
+        for stream in ("Cut-1", "Whole-1"):
+            self.fill(stream)
+        self.call("stream_truncate", stream="Cut-1", before=3)
+        for cursor, wanted in (("1:0:0:", []), ("2:0:0:", ["Cut-1"])):
+            self.assertEqual(self.pages(query=[{"tags": [TAG]}], dry_run=True, unverified_from=cursor), [wanted])
+
+    def test_a_cursor_that_does_not_fit_the_request_is_rejected(self) -> None:
+        cursors = ("", 7, "1:0:0", "1::0:", "1:-1:0:", "1:1:0:", "1:0:1:", f"1:{2**32}:0:", "1:0:0:" + "x" * 2000)
+        requests: list[dict[str, Any]] = [
+            *({"positions": [1], "unverified_from": cursor} for cursor in cursors),
+            {"positions": [1], "dry_run": False},
+            {"stream": "Cut-1", "versions": [1]},  # a token for one stream must not list others
+            {"query": [{"streams": ["Cut-1"]}], "unverified_from": "1:0:0:x"},
+        ]
+        connection = self.connect(self.cluster[1])
+        for request in requests:
+            params = {"dry_run": True, "unverified_from": "1:0:0:", **request}
+            self.assert_error("INVALID_ARGUMENT", connection, "erase", params)
 
     def test_snapshots_that_may_include_collected_events_are_named(self) -> None:
         named = {stream: self.fill(stream, tags=[TAG]) for stream in ("Cut-1", "Cut-2", "Whole-1", "Emptied-1")}

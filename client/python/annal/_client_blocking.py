@@ -570,7 +570,7 @@ class Client:
         """Permanently remove the data, metadata and tags of events, or only `fields`, on all nodes.
 
         Select the events by a query and `until`, by `positions`, by `ids`, or by `stream` and `versions`. A dry run
-        only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
+        only reports them, and returns a value for `until`. `replacement` is new data for the events. A call can take
         several requests, and `timeout` applies to each."""
         return run(
             self._client.erase(

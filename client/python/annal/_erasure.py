@@ -30,7 +30,7 @@ class Erasure(NamedTuple):
     To erase the snapshots of such a stream, erase its version 1.
     """
     more_unverified: bool = False
-    """Whether there may be more such streams than are listed."""
+    """Whether that list is incomplete, because an older release became the leader during the call."""
 
 
 class ErasureNode(NamedTuple):
@@ -64,8 +64,8 @@ def _names(answers: Sequence[Mapping[str, Any]], kind: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for answer in answers for name in answer["remains"].get(kind, ())))
 
 
-def read_erasure(answers: Sequence[Mapping[str, Any]]) -> Erasure:
-    """Combine the responses to all requests of one erase() call."""
+def read_erasure(answers: Sequence[Mapping[str, Any]], pages: Sequence[Mapping[str, Any]] = ()) -> Erasure:
+    """Combine the responses to all requests of one erase() call. `pages` only list unverified snapshots."""
     missing = [UUID(bytes=each) if isinstance(each, bytes) else each for each in answers[0].get("missing", ())]
     return Erasure(
         tuple(answer["erasure"] for answer in answers if answer["erasure"] is not None),
@@ -76,8 +76,8 @@ def read_erasure(answers: Sequence[Mapping[str, Any]]) -> Erasure:
         _names(answers, "streams"),
         _names(answers, "types"),
         tuple(missing),
-        _names(answers, "unverified_snapshots"),
-        any(answer["remains"].get("more_unverified") for answer in answers),
+        _names([*answers, *pages], "unverified_snapshots"),
+        any("next_unverified" not in page["remains"] for page in pages),
     )
 
 

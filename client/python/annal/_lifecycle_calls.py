@@ -89,7 +89,7 @@ class LifecycleCalls(Calls):
         """Permanently remove the data, metadata and tags of events, or only `fields`, on all nodes.
 
         Select the events by a query and `until`, by `positions`, by `ids`, or by `stream` and `versions`. A dry run
-        only reports them, and returns a value for `until`. `replacement` is new data for the events. A query can take
+        only reports them, and returns a value for `until`. `replacement` is new data for the events. A call can take
         several requests, and `timeout` applies to each."""
         if query is not None and not isinstance(query, Query):
             raise TypeError(f"invalid query {query!r}: expected a query(); to erase a stream, pass query(streams=…)")
@@ -112,7 +112,11 @@ class LifecycleCalls(Calls):
         while answers[-1].get("next") is not None:
             request |= {"from": answers[-1]["next"], "until": answers[-1]["until"]}
             answers.append(await self._end("erase", request, timeout, "erase"))
-        return read_erasure(answers)
+        pages, last = [], answers[-1]
+        while cursor := last["remains"].get("next_unverified"):
+            last = await self._end("erase", {**request, "dry_run": True, "unverified_from": cursor}, timeout, "erase")
+            pages.append(last)
+        return read_erasure(answers, pages)
 
     async def erasures(
         self,

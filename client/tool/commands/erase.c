@@ -1,10 +1,12 @@
 /* `annal erase`: events lose what they say, after a look at what that would take, and a question. */
 #include "client/tool/commands/commands.h"
 
+#include "base/clock.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
+#include "client/tool/shared/progress.h"
 
 #include <string.h>
 #include <unistd.h>
@@ -176,6 +178,7 @@ struct sum {
 	json_t *erasures;        /* their numbers */
 	json_t *streams, *types; /* objects whose keys are the names */
 	json_t *unverified; /* the same, of streams whose snapshots may include erased events */
+	json_t *cursor;     /* the last response's next_unverified, if it had one */
 	bool more_unverified;
 	json_t *missing;
 };
@@ -187,6 +190,13 @@ static void add_names(json_t *into, const json_t *names)
 
 	json_array_foreach(names, i, name)
 		json_object_set_new(into, json_string_value(name), json_null());
+}
+
+static void add_unverified(struct sum *sum, const json_t *remains)
+{
+	add_names(sum->unverified, json_object_get(remains, "unverified_snapshots"));
+	json_decref(sum->cursor);
+	sum->cursor = json_incref(json_object_get(remains, "next_unverified"));
 }
 
 static void add(struct sum *sum, const struct annal_erasure *erasure)
@@ -205,8 +215,7 @@ static void add(struct sum *sum, const struct annal_erasure *erasure)
 		json_array_append_new(sum->erasures, tool_json_number(erasure->erasure));
 	add_names(sum->streams, json_object_get(remains, "streams"));
 	add_names(sum->types, json_object_get(remains, "types"));
-	add_names(sum->unverified, json_object_get(remains, "unverified_snapshots"));
-	sum->more_unverified |= json_is_true(json_object_get(remains, "more_unverified"));
+	add_unverified(sum, remains);
 	json_decref(remains);
 	if (erasure->missing.size > 0)
 		sum->missing = tool_json_from_msgpack(
@@ -227,6 +236,7 @@ static void drop(struct sum *sum)
 	json_decref(sum->streams);
 	json_decref(sum->types);
 	json_decref(sum->unverified);
+	json_decref(sum->cursor);
 	json_decref(sum->missing);
 }
 
@@ -246,6 +256,41 @@ static enum annal_code erase_all(struct tool *tool, struct annal_erase erase, st
 			erase.until = erasure.until;
 	} while (erasure.next > 0);
 	return ANNAL_OK;
+}
+
+/* Fetches the rest of the unverified snapshots. Sets more_unverified if a request fails or an older leader ignores the cursor. */
+static enum tool_exit list_unverified(struct tool *tool, const struct annal_erase *erase,
+				      struct sum *sum)
+{
+	int64_t show_ms = clock_monotonic_ms() + tool_progress_ms();
+	enum annal_code code = ANNAL_OK;
+	struct annal_erasure page;
+	char text[80];
+
+	if (!json_is_string(sum->cursor))
+		return TOOL_DONE;
+	while (json_is_string(sum->cursor)) {
+		if (clock_monotonic_ms() >= show_ms) {
+			snprintf(text, sizeof text,
+				 "erase: listing unverified snapshots: %zu streams so far",
+				 json_object_size(sum->unverified));
+			tool_progress_show_text(text);
+			show_ms = clock_monotonic_ms() + tool_progress_ms();
+		}
+		code = annal_erase_unverified(tool->client, erase, json_string_value(sum->cursor),
+					      &page);
+		if (code != ANNAL_OK)
+			break;
+		json_t *remains =
+			tool_json_from_msgpack(span_of(page.remains.data, page.remains.size));
+
+		add_unverified(sum, remains);
+		json_decref(remains);
+	}
+	tool_progress_clear();
+	sum->more_unverified = !json_is_null(sum->cursor);
+	return code == ANNAL_OK ? TOOL_DONE
+				: tool_failed(tool->client, "erase: listing unverified snapshots");
 }
 
 /* ---- what is said ---- */
@@ -269,8 +314,8 @@ static void warn_of_snapshots(const struct sum *sum)
 		      "that were garbage-collected, and are not erased. The streams are listed as "
 		      "unverified_snapshots%s. Check each one with annal snapshot get STREAM, and "
 		      "erase its snapshots with annal erase STREAM --versions 1",
-		      sum->more_unverified ? ", but the list is incomplete; to reach the others, "
-					     "erase again by stream or with narrower prefixes"
+		      sum->more_unverified ? ", but the list is incomplete; repeat the command "
+					     "when all nodes are available and upgraded"
 					   : "");
 }
 
@@ -416,6 +461,7 @@ static enum tool_exit run(struct tool *tool)
 				"the metadata, list its versions with annal read '$$NAME', and "
 				"then run annal erase '$$NAME' --versions N,...");
 	} else if (arguments->dry_run) {
+		status = list_unverified(tool, erase, &sum);
 		print(tool, &sum, true);
 	} else if (sum.first_position == 0) {
 		tool_complain("erase: no event matches, so there is nothing to erase");
@@ -426,10 +472,12 @@ static enum tool_exit run(struct tool *tool)
 		erase->until = sum.until; /* what was looked at, and no more */
 		drop(&sum);
 		erase->dry_run = false;
-		if (erase_all(tool, *erase, &sum) == ANNAL_OK)
+		if (erase_all(tool, *erase, &sum) == ANNAL_OK) {
+			status = list_unverified(tool, erase, &sum);
 			print(tool, &sum, false);
-		else
+		} else {
 			status = tool_failed(tool->client, "erase");
+		}
 	}
 	drop(&sum);
 	buffer_close(&arguments->replacement);

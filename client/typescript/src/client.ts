@@ -325,7 +325,7 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Permanently remove the data, metadata and tags of events, or only some of these fields, on all nodes. A query can
+   * Permanently remove the data, metadata and tags of events, or only some of these fields, on all nodes. A call can
    * take several requests, and the timeout applies to each.
    */
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
@@ -335,7 +335,12 @@ export class Client<Events = AnyEvents> {
       const rest = { ...request, from: last.next, until: last.until };
       answers.push(await this.end("erase", rest, options, "erase"));
     }
-    return readErasure(answers);
+    const pages: typeof answers = [];
+    for (let last = answers.at(-1); last.remains.next_unverified; last = pages.at(-1)) {
+      const rest = { ...request, dry_run: true, unverified_from: last.remains.next_unverified };
+      pages.push(await this.end("erase", rest, options, "erase"));
+    }
+    return readErasure(answers, pages);
   }
 
   /** Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed. */

@@ -52,7 +52,7 @@ export interface Erasure {
    * snapshots of such a stream, erase its version 1.
    */
   unverifiedSnapshots: string[];
-  /** Whether there may be more such streams than are listed. */
+  /** Whether that list is incomplete, because an older release became the leader during the call. */
   moreUnverified: boolean;
 }
 
@@ -111,10 +111,10 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   return { ...request, stream: which.stream, versions: whole(which.versions, "a version") };
 }
 
-/** Of all the calls that a query took. */
-export function readErasure(answers: readonly Answer[]): Erasure {
+/** Combines the responses to all requests of one erase() call. `pages` only list unverified snapshots. */
+export function readErasure(answers: readonly Answer[], pages: readonly Answer[] = []): Erasure {
   const sum = (name: string) => answers.reduce((before, answer) => before + answer[name], 0);
-  const names = (kind: string) => [...new Set<string>(answers.flatMap((answer) => answer.remains[kind] ?? []))];
+  const names = (kind: string, of = answers) => [...new Set<string>(of.flatMap((each) => each.remains[kind] ?? []))];
   return {
     erasures: answers.map((answer) => answer.erasure).filter((number) => number !== null),
     events: sum("events"),
@@ -124,8 +124,8 @@ export function readErasure(answers: readonly Answer[]): Erasure {
     streams: names("streams"),
     types: names("types"),
     missing: (answers[0].missing ?? []).map((each: unknown) => (each instanceof Uint8Array ? idFromBytes(each) : each)),
-    unverifiedSnapshots: names("unverified_snapshots"),
-    moreUnverified: answers.some((answer) => answer.remains.more_unverified === true),
+    unverifiedSnapshots: names("unverified_snapshots", [...answers, ...pages]),
+    moreUnverified: pages.some((page) => page.remains.next_unverified === undefined),
   };
 }
 

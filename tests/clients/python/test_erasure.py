@@ -16,8 +16,8 @@ def response(**remains):
 
 
 class ErasureTest(unittest.TestCase):
-    def test_unverified_snapshots_of_any_response_are_reported(self):
+    def test_unverified_snapshots_are_incomplete_if_an_older_leader_ignores_the_cursor(self):
         plain = read_erasure([response()])
         self.assertEqual((plain.unverified_snapshots, plain.more_unverified), ((), False))
-        both = read_erasure([response(unverified_snapshots=["A-1"], more_unverified=True), response()])
-        self.assertEqual((both.unverified_snapshots, both.more_unverified), (("A-1",), True))
+        both = read_erasure([response(unverified_snapshots=["A-1"], next_unverified="cursor")], [response()])
+        self.assertEqual((both.unverified_snapshots, both.more_unverified, both.events), (("A-1",), True, 1))

@@ -4,6 +4,7 @@ const assert = require("node:assert/strict");
 const { dirname, join } = require("node:path");
 const { it } = require("node:test");
 
+const { Client } = require(join(dirname(require.resolve("@annal/client")), "client.js"));
 const { readErasure } = require(join(dirname(require.resolve("@annal/client")), "erasure.js"));
 
 const response = (remains) => ({
@@ -13,9 +14,20 @@ const response = (remains) => ({
   remains: { streams: [], types: [], ...remains },
 });
 
-it("reports the unverified snapshots of any response", () => {
+it("reports incomplete unverified snapshots if an older leader ignores the cursor", () => {
   const plain = readErasure([response()]);
   assert.deepEqual([plain.unverifiedSnapshots, plain.moreUnverified], [[], false]);
-  const both = readErasure([response({ unverified_snapshots: ["A-1"], more_unverified: true }), response()]);
+  const both = readErasure([response({ unverified_snapshots: ["A-1"], next_unverified: "cursor" })], [response()]);
   assert.deepEqual([both.unverifiedSnapshots, both.moreUnverified], [["A-1"], true]);
+});
+
+it("fetches all pages of unverified snapshots with dry runs", async () => {
+  const pages = {
+    first: { unverified_snapshots: ["A-1"], next_unverified: "empty" },
+    empty: { unverified_snapshots: [], next_unverified: "last" },
+    last: { unverified_snapshots: ["A-1", "A-2"], next_unverified: null },
+  };
+  const end = async (_, request) => response(pages[request.dry_run ? request.unverified_from : "first"]);
+  const all = await Client.prototype.erase.call({ end }, { positions: [1] });
+  assert.deepEqual([all.unverifiedSnapshots, all.moreUnverified, all.events], [["A-1", "A-2"], false, 1]);
 });
