@@ -44,7 +44,7 @@ lint: $(LINT_TOOLS)/.complete $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	    -std=c11 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) -fno-caret-diagnostics $(LIBRAFT:%=-isystem %/include)
 
 format: $(LINT_TOOLS)/.complete
-	@git ls-files -z -- '*.c' '*.h' | xargs -0 -r $(LINT_TOOLS)/bin/clang-format -i
+	@git ls-files -z -- '*.c' '*.h' ':!client/annal.h' | xargs -0 -r $(LINT_TOOLS)/bin/clang-format -i
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/ruff format --quiet $(PYTHON_SOURCES))
 	@$(BIOME) check --write
 	@tests/page/lint.sh check --write
