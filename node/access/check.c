@@ -421,7 +421,9 @@ static bool withhold_unreadable(struct request *request, bool is_result, struct 
 	for ((void)mp_read_array(&reader, &count); count > 0; count--) {
 		if (!mp_read_raw(&reader, &event) || record_parse(event, &record) != 0 ||
 		    !grants_allow(&principal->grants, NEEDS_READ, record.stream))
-			return deny(request, NEEDS_READ, "stream", span_of_string("*"));
+			return deny_with_hint(
+				request, NEEDS_READ, "stream", span_of_string("*"),
+				", or for every stream that the group's query matches");
 	}
 	return false;
 }

@@ -196,21 +196,6 @@ static void warn(void *arg, const char *message)
 	tool_complain("%s", message);
 }
 
-/* Reports why the worker stopped. A node names an unreadable event's stream as "*", although a narrower grant is enough. */
-static enum tool_exit report_error(struct annal_client *client, const char *group)
-{
-	const struct annal_error *error = annal_client_error(client);
-
-	if (error->code != ANNAL_ACCESS_DENIED ||
-	    !span_equal_string(span_of(error->stream.data, error->stream.size), "*"))
-		return tool_failed(client, "group");
-	tool_complain("group: %s: the worker requires the grant 'read' for every stream that the "
-		      "group's query matches, such as read:CATEGORY-*; `annal group get %s` shows "
-		      "the query",
-		      annal_code_name(error->code), group);
-	return TOOL_REFUSED;
-}
-
 enum tool_exit group_run(struct annal_client *client, const struct group_run *run)
 {
 	const struct annal_group_options options = {
@@ -231,5 +216,5 @@ enum tool_exit group_run(struct annal_client *client, const struct group_run *ru
 	memory_free((void *)runner.environment);
 	buffer_close(&runner.group_variable);
 	buffer_close(&runner.line);
-	return code == ANNAL_OK ? runner.outcome : report_error(client, run->group);
+	return code == ANNAL_OK ? runner.outcome : tool_failed(client, "group");
 }
