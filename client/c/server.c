@@ -110,12 +110,14 @@ static struct server *learn(struct annal_client *client, struct span address)
 		return server_find(client, &parsed);
 	struct server *server = server_add(client, &parsed);
 
-	if (server == NULL && (server = find_former_member(client)) != NULL) {
+	if (server == NULL) {
+		server = find_former_member(client);
+		if (server == NULL)
+			return NULL;
 		lookup_release(server->lookup);
 		server_init(server, &parsed);
 	}
-	if (server != NULL)
-		server->named_ms = client->now_ms;
+	server->named_ms = client->now_ms;
 	return server;
 }
 
