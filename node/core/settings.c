@@ -63,7 +63,7 @@ static const struct setting rows[] = {
 	       "lowered.",
 	       RELOADS),
 	TEXT("client", "client-listen", client_listen, "127.0.0.1:7001", "HOST:PORT", true,
-	     "The address to listen on for clients. Other nodes also use it to forward requests "
+	     "The listen address for clients. Other nodes also use it to forward requests "
 	     "and catch up."),
 	TEXT("client", "client-advertise", client_advertise, NULL, "HOST:PORT", false,
 	     "The client address to announce to clients and other nodes. Defaults to "
@@ -82,8 +82,11 @@ static const struct setting rows[] = {
 	TEXT("http", "http-origins", http_origins, NULL, "ORIGINS", false,
 	     "Comma-separated origins that may make cross-origin (CORS) requests, such as "
 	     "https://shop.example."),
+	TEXT("http", "trusted-proxies", trusted_proxies, NULL, "ADDRESSES", false,
+	     "Comma-separated IP addresses or CIDR ranges of proxies whose X-Forwarded-For header "
+	     "identifies HTTP and gRPC clients."),
 	TEXT("peer", "peer-listen", peer_listen, "127.0.0.1:7101", "HOST:PORT", true,
-	     "The address to listen on for Raft traffic from other nodes."),
+	     "The listen address for Raft traffic."),
 	TEXT("peer", "peer-advertise", peer_advertise, NULL, "HOST:PORT", false,
 	     "The peer address to announce to other nodes. Defaults to peer-listen."),
 	TEXT("peer", "initial-members", initial_members, NULL, "MEMBERS", false,
@@ -359,7 +362,22 @@ static bool joins(const struct node_settings *settings)
 	snprintf(self, sizeof self, ",%llu=", (unsigned long long)settings->node_id);
 	return settings->initial_members[0] != '\0' &&
 	       strstr(settings->initial_members, self) == NULL &&
-	       strncmp(settings->initial_members, self + 1, strlen(self + 1)) != 0;
+	       !span_begins_with(span_of_string(settings->initial_members),
+				 span_of_string(self + 1));
+}
+
+static int prepare_http(struct node_settings *settings, struct error *error)
+{
+	int status = prepare_list("http-hosts", settings->http_hosts, is_host_name,
+				  "a name such as db1.example, without scheme and port", error);
+
+	if (status == 0)
+		status = prepare_list("http-origins", settings->http_origins, is_origin,
+				      "an origin such as https://shop.example, without a path",
+				      error);
+	if (status == 0)
+		status = proxies_parse(&settings->proxies, settings->trusted_proxies, error);
+	return status;
 }
 
 static int prepare_security(struct node_settings *settings, struct error *error)
@@ -394,12 +412,7 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 
 	drop_blanks(settings->initial_members);
 	if (status == 0)
-		status = prepare_list("http-hosts", settings->http_hosts, is_host_name,
-				      "a name such as db1.example, without scheme and port", error);
-	if (status == 0)
-		status = prepare_list("http-origins", settings->http_origins, is_origin,
-				      "an origin such as https://shop.example, without a path",
-				      error);
+		status = prepare_http(settings, error);
 	if (status == 0)
 		status = judge_name("data-dir", settings->data_dir,
 				    is_data_folder(settings->data_dir), error);

@@ -9,6 +9,7 @@
 #include "base/address.h"
 #include "base/log.h"
 #include "base/settings/settings.h"
+#include "node/core/proxies.h"
 #include "storage/store/store.h"
 
 #define NODE_CLUSTER_NAME "annal" /* the default */
@@ -25,6 +26,7 @@ struct node_settings {
 	uint64_t max_connections;
 	char http_listen[SETTING_TEXT_BYTES]; /* empty: HTTP has no port of its own */
 	char http_hosts[SETTING_TEXT_BYTES], http_origins[SETTING_TEXT_BYTES];
+	char trusted_proxies[SETTING_TEXT_BYTES];
 	char peer_listen[SETTING_TEXT_BYTES];
 	char peer_advertise[SETTING_TEXT_BYTES]; /* never empty once prepared */
 	char initial_members[SETTING_TEXT_BYTES];
@@ -44,6 +46,7 @@ struct node_settings {
 	/* Made from the texts above by node_settings_prepare. */
 	struct address client_address, peer_address; /* to listen on */
 	struct address http_address;                 /* the same, unless http_listen is empty */
+	struct proxies proxies;
 	enum log_level level;
 	/*
 	 * For simulators alone, which do not encrypt; NULL: none. Clients log in, this is the first token, and who says to be

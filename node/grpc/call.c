@@ -64,7 +64,7 @@ bool grpc_probe(struct grpc_call *call, int64_t since_ms)
 
 const char *grpc_peer_name(const struct grpc_call *call)
 {
-	return call->host->peer_name;
+	return call->client[0] != '\0' ? call->client : call->host->peer_name;
 }
 
 /* ---- waiting ---- */

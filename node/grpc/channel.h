@@ -18,6 +18,7 @@
 
 #define GRPC_CALLS                   16384u /* of one connection; each subscription takes one */
 #define GRPC_SESSIONS                16u    /* different credentials in use on one connection */
+#define GRPC_PROXY_SESSIONS          1024u /* pairs of credentials and address from a trusted proxy */
 #define GRPC_CALL_WINDOW_BYTES       (1 * MIB)
 #define GRPC_CONNECTION_WINDOW_BYTES (16 * MIB)
 #define GRPC_INPUT_BYTES             (80 * MIB) /* of one connection */

@@ -18,6 +18,7 @@ void host_init(struct host *host, struct node *node, const char *peer_name,
 	host->node = node;
 	host->wake = wake;
 	snprintf(host->peer_name, sizeof host->peer_name, "%s", peer_name);
+	host->is_proxy = proxies_include(&node->settings.proxies, peer_name);
 	TAILQ_INIT(&host->links);
 	TAILQ_INIT(&host->ready);
 	TAILQ_INIT(&host->drained);
@@ -138,7 +139,7 @@ struct grpc_call *grpc_background_new(const struct grpc_call *like, void *state)
 	static const struct grpc_method no_method = {.path = ""};
 	struct background *background = memory_zeroed(1, sizeof *background);
 
-	host_init(&background->host, like->host->node, like->host->peer_name, wake_background);
+	host_init(&background->host, like->host->node, grpc_peer_name(like), wake_background);
 	uv_idle_init(like->host->node->loop, &background->turn);
 	background->turn.data = background;
 	struct grpc_call *call = call_new(&background->host);

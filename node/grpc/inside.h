@@ -15,6 +15,7 @@
 
 #include "base/hash_table.h"
 #include "base/list.h"
+#include "node/core/proxies.h"
 #include "node/grpc/channel.h"
 #include "node/request/deadline.h"
 
@@ -43,6 +44,7 @@ struct host {
 	uint64_t messages;                /* received so far */
 	size_t input_bytes, output_bytes; /* that all calls hold */
 	int64_t heard_ms;                 /* when the client last sent anything */
+	bool is_proxy;                    /* the peer is one of trusted-proxies */
 	bool needs_ping;
 	bool is_plain_refused;
 	bool working;
@@ -57,6 +59,7 @@ struct grpc_call {
 	struct link *link; /* NULL before the call is routed and after it has ended */
 	int32_t stream_id; /* 0: the HTTP/2 stream is closed, or there never was one */
 	struct buffer path, authorization, requires_leader, connection_name;
+	char client[PROXIES_CLIENT_BYTES]; /* as reported by a trusted proxy, or empty */
 	bool is_post, is_grpc, is_java;
 	bool begun, finished, ended;
 	bool canceled;      /* it finishes after the messages that have already arrived */

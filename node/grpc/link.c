@@ -1,6 +1,6 @@
 /*
- * A link is a session with one set of credentials, shared by the calls of a connection that present them. It logs in with `hello`,
- * sends the calls' requests to the session, and passes responses and notifications back.
+ * A link is a session with one set of credentials and one client address, shared by the calls of a connection that have both.
+ * It logs in with `hello`, sends the calls' requests to the session, and passes responses and notifications back.
  */
 #include "node/grpc/inside.h"
 
@@ -433,7 +433,7 @@ static bool exchange(struct link *link)
 
 /* ---- beginning and end ---- */
 
-static struct link *new_link(struct host *host, struct span authorization)
+static struct link *new_link(struct host *host, struct span authorization, const char *peer_name)
 {
 	struct link *link = memory_zeroed(1, sizeof *link);
 	const struct session_transport transport = {.arg = link,
@@ -443,7 +443,7 @@ static struct link *new_link(struct host *host, struct span authorization)
 						    .dirty = transport_dirty};
 
 	link->host = host;
-	link->session = session_new(host->node, &transport, host->peer_name);
+	link->session = session_new(host->node, &transport, peer_name);
 	session_set_client(link->session, span_of_string("gRPC"));
 	session_usage(link->session)->is_internal = host->service == NULL;
 	buffer_append_span(&link->authorization, authorization);
@@ -493,22 +493,34 @@ bool links_work(struct host *host)
 	return busy;
 }
 
-/* A session whose user or token has been changed or deleted is retired, so that the credentials are checked again. */
-static struct link *find_link(struct host *host, struct span authorization)
+/*
+ * A session whose user or token has been changed or deleted is retired, so that the credentials are checked again. A proxy does
+ * not report that a client has left, so a new address replaces an idle session with the same credentials. Otherwise, former
+ * clients would use up the account's connection limit.
+ */
+static struct link *find_link(struct host *host, struct span authorization, const char *peer_name)
 {
-	struct link *link, *idle = NULL;
+	struct link *link, *idle = NULL, *replaced = NULL;
+	uint32_t limit = host->is_proxy ? GRPC_PROXY_SESSIONS : GRPC_SESSIONS;
 
 	TAILQ_FOREACH (link, &host->links, in_host) {
 		link->retired |= link->authorization.size > 0 && !link->logging_in &&
 				 session_is_stranger(link->session);
-		if (!link->retired && span_equal(buffer_span(&link->authorization), authorization))
-			return link;
+		if (!link->retired &&
+		    span_equal(buffer_span(&link->authorization), authorization)) {
+			if (strcmp(session_peer_name(link->session), peer_name) == 0)
+				return link;
+			if (replaced == NULL && is_idle(link))
+				replaced = link;
+		}
 		if (idle == NULL && is_idle(link))
 			idle = link;
 	}
-	if (host->link_count >= GRPC_SESSIONS && idle != NULL)
+	if (replaced != NULL)
+		free_link(replaced);
+	else if (host->link_count >= GRPC_SESSIONS && idle != NULL)
 		free_link(idle);
-	return host->link_count < GRPC_SESSIONS ? new_link(host, authorization) : NULL;
+	return host->link_count < limit ? new_link(host, authorization, peer_name) : NULL;
 }
 
 bool link_attach(struct grpc_call *call, struct span authorization)
@@ -517,7 +529,7 @@ bool link_attach(struct grpc_call *call, struct span authorization)
 
 	if (host->node->access == NULL)
 		authorization = span_of(NULL, 0);
-	call->link = find_link(host, authorization);
+	call->link = find_link(host, authorization, grpc_peer_name(call));
 	if (call->link == NULL)
 		return false;
 	call->link->calls++;

@@ -261,6 +261,8 @@ static int on_header(nghttp2_session *http2, const nghttp2_frame *frame, const u
 		keep(&call->requires_leader, value, HEADER_BYTES);
 	else if (span_equal_string(name, "connection-name"))
 		keep(&call->connection_name, value, HEADER_BYTES);
+	else if (sink->host.is_proxy && span_equal_string(name, "x-forwarded-for"))
+		proxies_find_client(&sink->host.node->settings.proxies, value, call->client);
 	else if (span_equal_string(name, "grpc-timeout") && parse_timeout_ms(value) >= 0)
 		call_set_deadline(call, parse_timeout_ms(value));
 	return 0;
@@ -292,8 +294,10 @@ static void route(struct stream_sink *sink, struct grpc_call *call)
 			    "the connection string");
 	else if (!link_attach(call, buffer_span(&call->authorization)))
 		grpc_finish(call, GRPC_RESOURCE_EXHAUSTED,
-			    "at most %u different credentials can be in use on one connection",
-			    GRPC_SESSIONS);
+			    "at most %u different %s can be in use on one connection",
+			    sink->host.link_count,
+			    sink->host.is_proxy ? "credentials or client addresses"
+						: "credentials");
 }
 
 static int on_frame(nghttp2_session *http2, const nghttp2_frame *frame, void *arg)

@@ -18,6 +18,7 @@
 #include "node/net/envelope.h"
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
+#include <stdio.h>
 #include <uv.h>
 
 struct translator {
@@ -248,19 +249,43 @@ static void log_in(struct http_exchange *exchange)
 	buffer_close(&hello);
 }
 
-/* Requests of several users may come on one connection, from a proxy. Each user has a session of his own. */
+/* Returns the peer name of the request's client, which may be stored in `client`, or NULL without a trusted proxy. */
+static const char *find_proxied_client(const struct http_exchange *exchange,
+				       char client[PROXIES_CLIENT_BYTES])
+{
+	const struct buffer *header = &exchange->reader.request.forwarded_for;
+
+	if (exchange->proxy[0] == '\0')
+		return NULL;
+	client[0] = '\0';
+	if (header->size > 0)
+		proxies_find_client(&exchange->node->settings.proxies, buffer_span(header), client);
+	return client[0] != '\0' ? client : exchange->proxy;
+}
+
+/*
+ * A proxy sends the requests of several clients on one connection. A login is reused only for the same credentials and address,
+ * so that each address is throttled and audited separately.
+ */
 static void see_to_session(struct http_exchange *exchange)
 {
+	char name[PROXIES_CLIENT_BYTES];
+	const char *client = find_proxied_client(exchange, name);
+	bool same_address =
+		client == NULL || strcmp(client, session_peer_name(exchange->session)) == 0;
 	struct buffer token;
 
 	buffer_init(&token);
 	http_login_token(exchange, &token);
-	if (!exchange->spoilt && span_equal(buffer_span(&token), buffer_span(&exchange->token))) {
+	if (!exchange->spoilt && same_address &&
+	    span_equal(buffer_span(&token), buffer_span(&exchange->token))) {
 		buffer_close(&token);
 		return;
 	}
 	if (exchange->spoilt || exchange->token.size > 0)
 		exchange->session = exchange->way.renew(exchange->way.arg);
+	if (client != NULL)
+		session_set_peer_name(exchange->session, client);
 	exchange->spoilt = false;
 	buffer_close(&exchange->token);
 	exchange->token = token;
@@ -595,6 +620,8 @@ static struct translator *begin(struct node *node, struct session *session,
 	exchange->node = node;
 	exchange->session = session;
 	exchange->way = *way;
+	if (proxies_include(&node->settings.proxies, session_peer_name(session)))
+		snprintf(exchange->proxy, sizeof exchange->proxy, "%s", session_peer_name(session));
 	http_reader_init(&exchange->reader, node->settings.max_message);
 	session_set_client(session, span_of_string("HTTP"));
 	return translator;

@@ -21,6 +21,7 @@
 #include "base/mp.h"
 #include "node/http/reader.h"
 #include "node/http/reply.h"
+#include "node/net/socket.h"
 #include "node/net/translator.h"
 
 #define EXCHANGE_AHEAD_BYTES (64u * 1024u)
@@ -51,6 +52,7 @@ struct http_exchange {
 	struct node *node;
 	struct session *session;
 	struct translator_way way;
+	char proxy[SOCKET_NAME_BYTES]; /* the peer's name if it is a trusted proxy, or empty */
 	enum exchange_state state;
 	struct http_reader reader; /* has the request while it is served */
 	struct buffer ahead;       /* what has come behind it */

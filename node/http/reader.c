@@ -88,7 +88,10 @@ static const char *separator_of(const struct http_reader *reader)
 {
 	if (reader->value == &reader->request.cookie)
 		return "; ";
-	return reader->value == &reader->request.accept ? ", " : NULL;
+	if (reader->value == &reader->request.accept ||
+	    reader->value == &reader->request.forwarded_for)
+		return ", ";
+	return NULL;
 }
 
 static int on_value(http_parser *parser, const char *at, size_t size)

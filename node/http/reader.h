@@ -31,6 +31,7 @@ typedef llhttp_settings_t http_parser_settings;
 	X(cookie, "cookie")                                                                        \
 	X(user_agent, "user-agent")                                                                \
 	X(transfer_encoding, "transfer-encoding")                                                  \
+	X(forwarded_for, "x-forwarded-for")                                                        \
 	X(expect, "expect")                                                                        \
 	X(last_event_id, "last-event-id")
 

@@ -124,7 +124,7 @@ struct session *session_new(struct node *node, const struct session_transport *t
 	session->node = node;
 	session->transport = *transport;
 	session->usage.session = session;
-	snprintf(session->peer_name, sizeof session->peer_name, "%s", peer_name);
+	session_set_peer_name(session, peer_name);
 	buffer_init(&session->in);
 	buffer_init(&session->out);
 	session->input.go_on = on_input_goes_on;
@@ -742,6 +742,11 @@ void session_hold(struct session *session, bool held)
 const char *session_peer_name(const struct session *session)
 {
 	return session->peer_name;
+}
+
+void session_set_peer_name(struct session *session, const char *peer_name)
+{
+	snprintf(session->peer_name, sizeof session->peer_name, "%s", peer_name);
 }
 
 uint64_t session_own_position(const struct session *session)

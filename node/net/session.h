@@ -152,6 +152,8 @@ bool session_has_failed(const struct session *session);
 void session_hold(struct session *session, bool held);
 /* The address that the client comes from, and its port, for logs. */
 const char *session_peer_name(const struct session *session);
+/* Replaces that name with the client address that a trusted proxy reports. */
+void session_set_peer_name(struct session *session, const char *peer_name);
 
 /* The last position written by a request of this session that was forwarded; see node/leader/read_point.h. */
 uint64_t session_own_position(const struct session *session);

@@ -158,6 +158,7 @@ static void what_cannot_be_is_refused_by_name(void **state)
 		{{"data-dir", "/d", "http-origins", "*", NULL}, "http-origins"},
 		{{"data-dir", "/d", "http-hosts", "db1:7001", NULL}, "http-hosts"},
 		{{"data-dir", "/d", "http-hosts", "db1 db2", NULL}, "with commas"},
+		{{"data-dir", "/d", "trusted-proxies", "::1, lb1", NULL}, "'lb1'"},
 		{{"data-dir", "/d", "peer-listen", "[::]:1", NULL}, "peer-advertise"},
 		{{"data-dir", "/d", "client-listen", "127.0.0.1:0", NULL}, "client-advertise"},
 		{{"data-dir", "/d", "election-timeout-ms", "200", "heartbeat-ms", "100", NULL},
