@@ -45,6 +45,7 @@ http {{
         client_max_body_size 0;
         client_body_timeout 24d;
         grpc_ssl_protocols TLSv1.3;
+        grpc_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
         grpc_read_timeout 25s;
         location / {{ grpc_pass {scheme}://{leader}; }}
     }}

@@ -13,6 +13,7 @@ from case import Case
 from cluster import ROOT, Cluster, is_free
 from keys import certificate_of
 from test_http_standards import EventSource
+from test_trusted_proxies import audited_addresses
 
 SERVER_NAME = "events.example.org"
 # tests/system/fetch-nginx.sh unpacks nginx into build/ where it is not installed.
@@ -37,7 +38,7 @@ http {
 class NginxTest(Case):
     @classmethod
     def setUpClass(cls):
-        cls.cluster = Cluster(3, [f"http-hosts={SERVER_NAME}"], secure=True)
+        cls.cluster = Cluster(3, [f"http-hosts={SERVER_NAME}", "trusted-proxies=127.0.0.1"], secure=True)
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
         cls.port = cls.cluster.base_port + 9
@@ -103,6 +104,15 @@ class NginxTest(Case):
         for headers, status in ((self.headers, 200), ({"Host": self.host}, 401)):
             for _ in self.cluster.nodes:
                 self.assertEqual(self.request("POST", "/v1/count", headers=headers)[0].status, status)
+
+    def test_the_audit_log_has_the_address_of_the_client_even_if_it_claims_another(self):
+        connection = self.connect_to_proxy()
+        self.addCleanup(connection.close)
+        connection.source_address = ("127.0.0.9", 0)
+        body = json.dumps({"user": "stranger", "password": "not the password"})
+        connection.request("POST", "/login", body, {"Host": self.host, "X-Forwarded-For": "192.0.2.1"})
+        self.assertEqual(connection.getresponse().status, 401)
+        self.until(lambda: "127.0.0.9:0" in audited_addresses(self.cluster.leader(), "login"))
 
     def test_the_login_of_the_web_ui_holds_on_every_node(self):
         browser = {"Host": self.host, "Origin": f"https://{self.host}"}
