@@ -86,7 +86,7 @@ static int write_new_file(const char *path, mode_t mode, struct span text, const
 	if (file < 0 && errno == EEXIST)
 		return error_set(error, -EEXIST,
 				 "cannot create %s: %s already exists and was not overwritten; "
-				 "choose another file name",
+				 "choose another path",
 				 what, path);
 	if (file < 0)
 		return error_set_errno(error, errno, "cannot create %s", path);

@@ -46,7 +46,8 @@ static unsigned parse_address(struct span text, struct in6_addr *address)
 static bool is_in_range(const struct proxy_range *range, struct in6_addr address)
 {
 	for (unsigned i = range->bits / 8; i < sizeof address; i++)
-		address.s6_addr[i] &= (uint8_t)(i == range->bits / 8 ? 0xff00u >> range->bits % 8 : 0);
+		address.s6_addr[i] &=
+			(uint8_t)(i == range->bits / 8 ? 0xff00u >> range->bits % 8 : 0);
 	return memcmp(&address, &range->first, sizeof address) == 0;
 }
 
@@ -112,7 +113,8 @@ static bool parse_hop(struct span text, struct in6_addr *address)
 	const uint8_t *colon = text.size > 0 ? memrchr(text.data, ':', text.size) : NULL;
 
 	if (colon != NULL &&
-	    parse_number(span_of(colon + 1, text.size - (size_t)(colon + 1 - text.data)), UINT16_MAX, &port))
+	    parse_number(span_of(colon + 1, text.size - (size_t)(colon + 1 - text.data)),
+			 UINT16_MAX, &port))
 		host.size = (size_t)(colon - text.data);
 	if (host.size > 2 && host.data[0] == '[' && host.data[host.size - 1] == ']')
 		return parse_address(span_of(host.data + 1, host.size - 2), address) != 0;
@@ -132,7 +134,8 @@ static void format_client(const struct in6_addr *address, char client[PROXIES_CL
 }
 
 /* Reading from the left gives the same result as searching from the right, and requires no copy of earlier lines. */
-void proxies_find_client(const struct proxies *proxies, struct span line, char client[PROXIES_CLIENT_BYTES])
+void proxies_find_client(const struct proxies *proxies, struct span line,
+			 char client[PROXIES_CLIENT_BYTES])
 {
 	struct in6_addr address;
 	struct span entry;

@@ -25,13 +25,15 @@ struct proxies {
 };
 
 /* Parses the setting's text. Returns 0, or -EINVAL with a message that names the invalid entry. */
-int proxies_parse(struct proxies *proxies, const char text[SETTING_TEXT_BYTES], struct error *error);
+int proxies_parse(struct proxies *proxies, const char text[SETTING_TEXT_BYTES],
+		  struct error *error);
 /* Returns whether a connection comes from a trusted proxy. `peer_name` is "address:port", without brackets. */
 bool proxies_include(const struct proxies *proxies, const char *peer_name);
 /*
  * Updates `client` with one X-Forwarded-For line from a trusted proxy. Start with an empty string, and pass the lines in order.
  * The result is a peer name with port 0, or empty if the connection's own address applies.
  */
-void proxies_find_client(const struct proxies *proxies, struct span line, char client[PROXIES_CLIENT_BYTES]);
+void proxies_find_client(const struct proxies *proxies, struct span line,
+			 char client[PROXIES_CLIENT_BYTES]);
 
 #endif

@@ -34,7 +34,7 @@ class ImportErasedTest(Tool, LoginCase):
         lines = [erased(), erased(metadata=1, tags=["t"]), erased(data=1, metadata=2), erased(data=1, tags=["t"])]
         lines += [erased(data=replacement, metadata=2, tags=["t"]) for replacement in "ab"]
         path = self.file_of(*lines, lines[0])
-        self.assertNotIn("not marked", self.good(*IMPORT, path).err)
+        self.assertIn("6 events were marked", self.good(*IMPORT, path).err)
         for line, stored in zip(lines, self.good("export").lines(), strict=True):
             self.assertEqual({key: stored.get(key) for key in line}, line)
         before = self.erasures()

@@ -57,6 +57,11 @@ class ToolGrantsTest(Tool, LoginCase):
             result = self.bad(REFUSED, "WRONG_EXPECTED_VERSION", *arguments, url=url)
             self.assertEqual((len(result.lines()), "grant 'read'" in result.err), expected, result)
 
+    def test_the_audit_table_names_a_denied_method(self):
+        self.bad(REFUSED, "ACCESS_DENIED", "stream", "delete", "Order-1", url=self.url_for("reader:*"))
+        self.wait_audit("refused", b"Order-1")
+        self.assertRegex(self.good("audit", "-o", "table").out, "ACCESS_DENIED +stream_delete .*Order-1")
+
     def test_the_longest_password_authenticates(self):
         self.good("user", "put", "reader", "reader:*", "--password", "-", stdin=b"/" * 1024)
         self.good("count", url=self.url_with("reader:" + "%2F" * 1024))

@@ -32,12 +32,16 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	return 0;
 }
 
-/* In a table, what it was about is one text. */
+/* Turns `about` into one table cell, which also names the method of a denied request. */
 static void join_about(json_t *row)
 {
+	const char *method = json_string_value(json_object_get(row, "method"));
 	char *text = json_dumps(json_object_get(row, "about"), JSON_COMPACT);
 
-	if (text != NULL)
+	if (method != NULL)
+		json_object_set_new(row, "about",
+				    json_sprintf("%s %s", method, text != NULL ? text : ""));
+	else if (text != NULL)
 		json_object_set_new(row, "about", json_string(text));
 	free(text);
 }

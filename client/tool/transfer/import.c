@@ -23,7 +23,8 @@ static const struct argp_option options[] = {
 	{"drop", KEY_DROP, "NAME,...", TOOL_OPTION_ADDS_UP, "Ignore these fields", 0},
 	{"source", KEY_SOURCE, "NAME", 0,
 	 "Treat events without IDs as new, and store them once per NAME", 0},
-	{"mark-erased", KEY_MARK_ERASED, NULL, 0, "Mark the file's erased events as erased", 0},
+	{"mark-erased", KEY_MARK_ERASED, NULL, 0,
+	 "Restore erasure flags, once all files are imported", 0},
 	{"give-up", 'g', "DURATION", 0,
 	 "Stop if nothing is acknowledged for this long; a bare number is seconds (default 1m)", 0},
 	{0},
@@ -232,6 +233,8 @@ static void tell_notes(const struct import *import)
 			      import->with_blanks, import->first_with_blanks);
 	if (import->lines == 0 && import->outcome == TOOL_DONE)
 		tool_complain("import: %s has no events", import->source.name);
+	if (import->marked > 0)
+		tool_complain("import: %" PRIu64 " events were marked as erased", import->marked);
 	if (import->unmarked > 0)
 		tool_complain("import: %" PRIu64
 			      " events were imported without some of their fields, and are not "
@@ -248,8 +251,8 @@ static void tell_notes(const struct import *import)
 			      " events was not preserved, because %s",
 			      import->adjusted,
 			      import->fields.keeps_times
-				      ? "the store had later events or audit entries, or the file "
-					"skips versions or "
+				      ? "the store had later events, erasures or audit entries, "
+					"or the file skips versions or "
 					"counts them from 0"
 				      : "this cluster cannot preserve them; --keep created,version "
 					"saves the original values in the metadata");

@@ -99,7 +99,11 @@ static enum annal_code erase_next(struct import *import, const struct mark *mark
 		erase.positions = numbers;
 	}
 	*count = erase.count;
-	return annal_erase(import->tool->client, &erase, &erasure);
+	enum annal_code code = annal_erase(import->tool->client, &erase, &erasure);
+
+	if (code == ANNAL_OK)
+		import->marked += erasure.events;
+	return code;
 }
 
 void import_erased_mark(struct import *import)

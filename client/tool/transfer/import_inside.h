@@ -72,7 +72,7 @@ struct import {
 
 	struct buffer marks;   /* the events to mark as erased */
 	struct map mark_texts; /* their stream names and replacement data */
-	uint64_t unmarked, unmarkable;
+	uint64_t marked, unmarked, unmarkable;
 
 	uint64_t lines, submitted, stored, duplicates, bad;
 	uint64_t deleted;  /* duplicates that are no longer readable */

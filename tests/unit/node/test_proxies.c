@@ -37,7 +37,11 @@ static void only_listed_peers_are_trusted(void **state)
 
 static void invalid_ranges_are_rejected(void **state)
 {
-	static const char *const lists[] = {"proxy.example", "*", "10.0.0.1:80", "10.0.0.5/8", "0.0.0.0/", "10.0.0.0/33", "::/129", "::/-1", "::/4294967296", "/8", "::1 ::2", "::1,,::2", "::ffff:10.0.0.0/8"};
+	static const char *const lists[] = {
+		"proxy.example",    "*",           "10.0.0.1:80", "10.0.0.5/8",
+		"0.0.0.0/",         "10.0.0.0/33", "::/129",      "::/-1",
+		"::/4294967296",    "/8",          "::1 ::2",     "::1,,::2",
+		"::ffff:10.0.0.0/8"};
 
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(lists); i++)
