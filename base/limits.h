@@ -78,9 +78,10 @@
 #define LIMIT_FAILED_LOGINS 10u /* in a minute from one address; then answers come late */
 #define LIMIT_LOGIN_LATE_MS 1000u /* by so much */
 #define LIMIT_LOGIN_KNOWN_MS                                                                       \
-	(600u * 1000u)              /* a password that was right is told quickly for so long */
-#define LIMIT_LOGIN_ADDRESSES 1024u /* whose failed logins are counted */
-#define LIMIT_AUDIT_REFUSALS  60u   /* told in a minute by one node */
+	(600u * 1000u)               /* a password that was right is told quickly for so long */
+#define LIMIT_AUDIT_LOGINS    65536u /* pairs of account and address that the audit remembers */
+#define LIMIT_LOGIN_ADDRESSES 1024u  /* whose failed logins are counted */
+#define LIMIT_AUDIT_REFUSALS  60u    /* told in a minute by one node */
 
 /* Reads, subscriptions, catching up. */
 /* Pages that the loop makes itself, without a worker: records and bytes of one, and bytes in one turn of the loop. */

@@ -300,6 +300,7 @@ void access_free(struct access *access)
 	ASSERT(access->stopped);
 	logins_stop(access);
 	buffer_close(&access->audit.entries);
+	map_close(&access->audit.logins);
 	free_unused_principals(access, INT64_MAX);
 	ASSERT(LIST_EMPTY(&access->principals));
 	account_table_close(&access->accounts);

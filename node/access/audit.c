@@ -16,7 +16,7 @@
 #include <stdio.h>
 
 #define MINUTE_MS   60000
-#define HOUR_MS     (60 * MINUTE_MS)
+#define HOUR_MS     (UINT64_C(60) * MINUTE_MS)
 #define WAITING_MAX 1000u /* entries that wait or are promised */
 #define BATCH_BYTES (256 * KIB)
 
@@ -56,9 +56,9 @@ static void write_data(const struct access *access, const struct session *sessio
 	write_pair(&data, "from",
 		   span_of_string(session != NULL ? session_peer_name(session) : ""));
 	buffer_append_span(&data, buffer_span(json));
+	write_pair(&data, "outcome", span_of_string(outcome));
 	time_text_format(time_ns, time);
 	write_pair(&data, "time", span_of_string(time));
-	write_pair(&data, "outcome", span_of_string(outcome));
 	int size =
 		snprintf(end, sizeof end, "\"node\": %" PRIu64 "}", access->node->settings.node_id);
 
@@ -148,14 +148,15 @@ static bool was_told(struct audit_window *audit, const struct session *session, 
 	int size = snprintf(key, sizeof key, "%s %.*s", who,
 			    (int)(port != NULL ? port - from : (ptrdiff_t)strlen(from)), from);
 	uint64_t hash = hash64(key, (size_t)size < sizeof key ? (size_t)size : sizeof key - 1);
-	size_t at = hash % LIMIT_LOGIN_ADDRESSES;
-	bool told_before = audit->logins[at] == hash && now_ms - audit->logins_ms[at] < HOUR_MS;
 
-	if (!told_before) {
-		audit->logins[at] = hash;
-		audit->logins_ms[at] = now_ms;
-	}
-	return told_before;
+	if (audit->logins.count >= LIMIT_AUDIT_LOGINS)
+		map_clear(&audit->logins);
+	uint64_t *due_ms = map_put(&audit->logins, span_of(&hash, sizeof hash), 0);
+
+	if ((uint64_t)now_ms < *due_ms)
+		return true;
+	*due_ms = (uint64_t)now_ms + HOUR_MS;
+	return false;
 }
 
 /* ---- entries ---- */

@@ -2,7 +2,7 @@
  * Creates audit entries for authentication, rejected requests, and requests that change permissions, the cluster or the data that
  * is kept. Each entry is an event with JSON data:
  *
- *   type "login", "refused" or the method; {who, from, about: {some arguments and results}, time, outcome, node}
+ *   type "login", "refused" or the method; {who, from, about: {some arguments and results}, outcome, time, node}
  *
  * Entries wait here until accounts/audit_writer.c stores them in the stream `$audit`. An entry of an audited request is never dropped:
  * the request waits until there is room (node/accounts/admission.h). Rejections, which anyone can cause, are recorded up to a limit
@@ -14,19 +14,19 @@
 #ifndef NODE_AUDIT_H
 #define NODE_AUDIT_H
 
+#include "base/map.h"
 #include "node/request/request.h"
 
 struct access;
 
 struct audit_window {
 	int64_t since_ms;
-	uint32_t refusals;                        /* recorded in this minute */
-	uint64_t omitted;                         /* rejections that no entry mentions yet */
-	uint64_t logins[LIMIT_LOGIN_ADDRESSES];   /* hashes of identity and address ... */
-	int64_t logins_ms[LIMIT_LOGIN_ADDRESSES]; /* ... and when they were recorded */
-	uint32_t count;                           /* entries that wait */
-	uint32_t promised;                        /* audited requests without a response */
-	uint64_t noted;                           /* entries since the start */
+	uint32_t refusals; /* recorded in this minute */
+	uint64_t omitted;  /* rejections that no entry mentions yet */
+	struct map logins; /* hash of identity and address → when its next login is recorded */
+	uint32_t count;    /* entries that wait */
+	uint32_t promised; /* audited requests without a response */
+	uint64_t noted;    /* entries since the start */
 	struct buffer entries; /* one map each: {id, type, data}, like the events of an append */
 	TAILQ_HEAD(, provisional) provisionals; /* one for each promised entry, oldest first */
 	uint64_t begun;                         /* provisional entries since the start */

@@ -31,6 +31,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#define SET_SLOTS    16u /* the slots of `failed` that one address can use */
 #define MINUTE_MS    60000
 #define TOKEN_DIGITS (2 * SECRET_BYTES)
 
@@ -67,15 +68,27 @@ static uint64_t address_of(const struct session *session)
 	return hash64(name, port != NULL ? (size_t)(port - name) : strlen(name));
 }
 
-/* What is counted of this address in this minute. */
+/*
+ * Returns the address's counts for this minute. A new address takes the slot of its set that has the fewest failures, so that
+ * other clients' successful logins do not end a throttle.
+ */
 static struct failed_logins *failures_of(struct access *access, uint64_t address)
 {
-	struct failed_logins *failed = &access->failed[address % LIMIT_LOGIN_ADDRESSES];
+	struct failed_logins *set =
+		&access->failed[address % (LIMIT_LOGIN_ADDRESSES / SET_SLOTS) * SET_SLOTS];
+	struct failed_logins *fewest = set;
 	int64_t now_ms = clock_monotonic_ms();
 
-	if (failed->address != address || now_ms - failed->since_ms > MINUTE_MS)
-		*failed = (struct failed_logins){.address = address, .since_ms = now_ms};
-	return failed;
+	for (struct failed_logins *slot = set; slot < set + SET_SLOTS; slot++) {
+		if (now_ms - slot->since_ms > MINUTE_MS)
+			*slot = (struct failed_logins){0};
+		else if (slot->address == address)
+			return slot;
+		if (slot->count + slot->guesses < fewest->count + fewest->guesses)
+			fewest = slot;
+	}
+	*fewest = (struct failed_logins){.address = address, .since_ms = now_ms};
+	return fewest;
 }
 
 static bool is_late(struct access *access, uint64_t address)

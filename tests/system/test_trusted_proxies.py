@@ -107,6 +107,12 @@ class TrustedProxyTest(ProxyCase):
                     self.assertTrue(request(token, *lines))
                 self.assert_audited("login", ["192.0.2.1", "127.0.0.1", "2001:db8::1", "2001:db8::2"])
 
+    def test_many_alternating_clients_are_audited_once(self):
+        token, addresses = self.new_token(), [f"192.0.2.{number}" for number in range(200)]
+        for address in [*addresses, *addresses, "192.0.2.255"]:
+            self.assertTrue(self.over_http1(token, address))
+        self.assert_audited("login", [*addresses, "192.0.2.255"])
+
     def test_failed_logins_delay_only_their_own_address(self):
         def is_delayed(request, token, address):
             began = time.monotonic()

@@ -133,6 +133,29 @@ static void many_failed_logins_make_the_next_ones_late(void **state)
 	close_world(world);
 }
 
+static void logins_from_other_addresses_do_not_end_a_throttle(void **state)
+{
+	struct world *world = open_world();
+	const struct access *access = world->whole.node.access;
+	struct fake_client *client = connect_client(world);
+	char arguments[160], address[32];
+	uint32_t failures = 0;
+
+	(void)state;
+	call(world, client, "hello", "{token: 'a.b'}");
+	snprintf(arguments, sizeof arguments, "{token: '%s'}", cluster_key_token(world->key));
+	for (uint32_t i = 0; i < 8 * LIMIT_LOGIN_ADDRESSES; i++) {
+		snprintf(address, sizeof address, "[2001:db8::%x]:0", i);
+		session_set_peer_name(client->session, address);
+		assert_says(call(world, client, "hello", arguments), "server");
+	}
+	for (uint32_t i = 0; i < LIMIT_LOGIN_ADDRESSES; i++)
+		failures += access->failed[i].count;
+	assert_int_equal(failures, 1);
+	disconnect(client);
+	close_world(world);
+}
+
 static void many_connections_do_not_guess_faster(void **state)
 {
 	enum { CONNECTIONS = 5 };
@@ -404,6 +427,7 @@ int main(void)
 		cmocka_unit_test(tokens_are_told_once_and_can_be_revoked),
 		cmocka_unit_test(the_audit_tells_logins_changes_and_refusals),
 		cmocka_unit_test(many_failed_logins_make_the_next_ones_late),
+		cmocka_unit_test(logins_from_other_addresses_do_not_end_a_throttle),
 		cmocka_unit_test(many_connections_do_not_guess_faster),
 		cmocka_unit_test(a_password_is_known_for_a_while),
 		cmocka_unit_test(a_password_is_known_even_if_its_client_gave_up),
