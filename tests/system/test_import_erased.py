@@ -32,9 +32,8 @@ class ImportErasedTest(Tool, LoginCase):
 
     def test_remaining_fields_are_kept_and_a_rerun_erases_nothing(self):
         lines = [erased(), erased(metadata=1, tags=["t"]), erased(data=1, metadata=2), erased(data=1, tags=["t"])]
-        lines += [erased(data=replacement, metadata=2, tags=["t"]) for replacement in "ab"]
         path = self.file_of(*lines, lines[0])
-        self.assertIn("6 events were marked", self.good(*IMPORT, path).err)
+        self.assertIn("4 events were marked", self.good(*IMPORT, path).err)
         for line, stored in zip(lines, self.good("export").lines(), strict=True):
             self.assertEqual({key: stored.get(key) for key in line}, line)
         before = self.erasures()
@@ -87,7 +86,14 @@ class ImportErasedTest(Tool, LoginCase):
         self.bad(REFUSED, "different content", *IMPORT, "--skip-bad", self.file_of(line, erased(version=1)), url=url)
         self.assertEqual(self.marks(), [False, True])
 
-    def test_data_that_is_not_a_replacement_stays_out_of_the_erasure(self):
-        path = self.file_of(erased(data="Anna", tags=["t"], user=7))
-        self.bad(REFUSED, "annal erase", *IMPORT, path, "--keep", "user")
+    def test_events_that_cannot_be_read_fail_the_marking(self):
+        path = self.file_of(erased())
+        self.good("import", path)
+        self.bad(REFUSED, "not marked", *IMPORT, path, url=self.url_for("append:*", "erase:*", "read:Other-*"))
+        self.good("stream", "delete", "Order-1")
+        self.bad(REFUSED, "not marked", *IMPORT, path)
+
+    def test_data_never_enters_the_permanent_record_of_an_erasure(self):
+        path = self.file_of(erased(data="Anna", tags=["t"], metadata={}))
+        self.bad(REFUSED, "annal erase", *IMPORT, path)
         self.assertEqual(self.marks(), [False])

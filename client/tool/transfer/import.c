@@ -209,7 +209,7 @@ static void free_import(struct import *import)
 	map_close(&import->renumbered);
 	map_close(&import->readable);
 	buffer_close(&import->marks);
-	map_close(&import->mark_texts);
+	map_close(&import->mark_streams);
 	memory_free(import);
 }
 
@@ -241,10 +241,16 @@ static void tell_notes(const struct import *import)
 			      "marked as erased; once all files are imported, repeat this import "
 			      "with --mark-erased and the grants `read` and `erase`",
 			      import->unmarked);
+	if (import->unreadable_marks > 0 && import->arguments->marks_erased)
+		tool_complain("import: %" PRIu64
+			      " erased events cannot be read, and were not marked; undelete their "
+			      "streams, or get the grant `read` for them",
+			      import->unreadable_marks);
 	if (import->unmarkable > 0)
 		tool_complain("import: %" PRIu64
 			      " events are not marked as erased, because they have data, metadata "
-			      "and tags; use `annal erase --fields` to erase one of these fields",
+			      "and tags; if their data is a replacement, erase them by ID "
+			      "with `annal erase --fields data --replace`",
 			      import->unmarkable);
 	if (import->adjusted > 0)
 		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64

@@ -11,31 +11,25 @@
 #include "client/tool/shared/progress.h"
 #include <stdlib.h>
 
-#define ERASURE_EVENTS    4096u /* the limits of the `erase` method */
-#define REPLACEMENT_BYTES 4096u
+#define ERASURE_EVENTS 4096u /* the limit of the `erase` method */
 
 struct mark {
 	uint64_t position, version;
 	uint32_t field;
-	uint32_t replacement, stream; /* entries of `mark_texts` */
+	uint32_t stream; /* an entry of `mark_streams` */
 };
 
-/* Returns 0 if every erasure would change the event. Metadata comes late because it may hold `original_created`. */
+/*
+ * Returns 0 if no field is absent. The data cannot then serve as a replacement, because that is stored permanently. Metadata
+ * comes last because it may hold `original_created`.
+ */
 static uint32_t choose_field(const struct tool_line *line)
 {
 	if (line->data_size == 0)
 		return ANNAL_ERASE_DATA;
 	if (line->tags_count == 0)
 		return ANNAL_ERASE_TAGS;
-	if (line->metadata_size == 0)
-		return ANNAL_ERASE_METADATA;
-	/* If the file has all fields, the data is a replacement. Other data must stay out of the erasure's permanent record. */
-	return line->has_metadata && line->data_size <= REPLACEMENT_BYTES ? ANNAL_ERASE_DATA : 0;
-}
-
-static uint32_t intern(struct map *texts, struct span text)
-{
-	return (uint32_t)*map_put(texts, text, texts->count);
+	return line->metadata_size == 0 ? ANNAL_ERASE_METADATA : 0;
 }
 
 void import_erased_add(struct import *import, uint32_t index, uint64_t position, uint64_t version)
@@ -44,7 +38,6 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 	const struct tool_line *line = &batch->events[index].line;
 	const char *stream = batch_stream(batch, index);
 	struct mark mark = {.position = position, .version = version, .field = choose_field(line)};
-	size_t size = mark.field == ANNAL_ERASE_DATA ? line->data_size : 0;
 
 	if (mark.field == 0) {
 		import->unmarkable++;
@@ -53,9 +46,8 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 	import->unmarked++;
 	if (!import->arguments->marks_erased)
 		return;
-	mark.stream = intern(&import->mark_texts, span_of(stream, strlen(stream) + 1));
-	mark.replacement =
-		intern(&import->mark_texts, span_of(batch->bytes.data + line->data_at, size));
+	mark.stream = (uint32_t)*map_put(&import->mark_streams, span_of(stream, strlen(stream) + 1),
+					 import->mark_streams.count);
 	buffer_append(&import->marks, &mark, sizeof mark);
 }
 
@@ -66,8 +58,6 @@ static int compare(const void *left, const void *right)
 
 	if (a->field != b->field)
 		return a->field < b->field ? -1 : 1;
-	if (a->replacement != b->replacement)
-		return a->replacement < b->replacement ? -1 : 1;
 	return (a->stream > b->stream) - (a->stream < b->stream);
 }
 
@@ -75,25 +65,22 @@ static int compare(const void *left, const void *right)
 static enum annal_code erase_next(struct import *import, const struct mark *marks, bool by_stream,
 				  size_t *count)
 {
-	const struct map *texts = &import->mark_texts;
-	struct span replacement = map_key(texts, &texts->entries[marks->replacement]);
+	const struct map *streams = &import->mark_streams;
 	uint64_t numbers[ERASURE_EVENTS];
-	struct annal_erase erase = {.fields = marks->field,
-				    .replacement = {replacement.data, replacement.size},
-				    .reason = "imported as erased",
-				    .keep_snapshots = true};
+	struct annal_erase erase = {
+		.fields = marks->field, .reason = "imported as erased", .keep_snapshots = true};
 	struct annal_erasure erasure;
 
 	while (erase.count < import->unmarked && erase.count < ERASURE_EVENTS) {
 		const struct mark *mark = &marks[erase.count];
 
-		if (mark->field != marks->field || mark->replacement != marks->replacement ||
-		    (by_stream && mark->stream != marks->stream))
+		if (mark->field != marks->field || (by_stream && mark->stream != marks->stream))
 			break;
 		numbers[erase.count++] = by_stream ? mark->version : mark->position;
 	}
 	if (by_stream) {
-		erase.stream = (const char *)map_key(texts, &texts->entries[marks->stream]).data;
+		erase.stream =
+			(const char *)map_key(streams, &streams->entries[marks->stream]).data;
 		erase.versions = numbers;
 	} else {
 		erase.positions = numbers;
@@ -133,6 +120,6 @@ void import_erased_mark(struct import *import)
 		}
 		import_poll(import, 0);
 	}
-	if (import->unmarkable > 0 && !import->stop)
+	if (import->unmarkable + import->unreadable_marks > 0 && !import->stop)
 		import_stop(import, TOOL_REFUSED);
 }

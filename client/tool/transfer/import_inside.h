@@ -70,9 +70,10 @@ struct import {
 		readable;  /* stream name -> whether the client may read it, once that was needed */
 	int64_t latest_ns; /* the log's last timestamp, or 0 until it is needed */
 
-	struct buffer marks;   /* the events to mark as erased */
-	struct map mark_texts; /* their stream names and replacement data */
+	struct buffer marks;     /* the events to mark as erased */
+	struct map mark_streams; /* their stream names */
 	uint64_t marked, unmarked, unmarkable;
+	uint64_t unreadable_marks; /* erased in the file, and deleted or forbidden in the store */
 
 	uint64_t lines, submitted, stored, duplicates, bad;
 	uint64_t deleted;  /* duplicates that are no longer readable */

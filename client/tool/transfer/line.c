@@ -589,7 +589,6 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 	if (status == 0)
 		status = take_payload(parts, TOOL_FIELD_METADATA, &line->metadata_at,
 				      &line->metadata_size, bytes, error);
-	line->has_metadata = line->metadata_size > 0;
 	if (status == 0)
 		status = keep_fields(parts, line, bytes, error);
 	if (status == 0)

@@ -32,8 +32,7 @@ struct tool_line {
 	size_t stream_at, type_at; /* zero-terminated */
 	size_t data_at, data_size;
 	size_t metadata_at, metadata_size;
-	bool has_metadata; /* in the file, before --keep adds to it */
-	size_t tags_at;    /* one after the other, each zero-terminated */
+	size_t tags_at; /* one after the other, each zero-terminated */
 	size_t tags_count;
 	bool has_expect;
 	struct annal_expect expect;
