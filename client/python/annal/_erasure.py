@@ -30,7 +30,7 @@ class Erasure(NamedTuple):
     To erase the snapshots of such a stream, erase its version 1.
     """
     more_unverified: bool = False
-    """Whether that list is incomplete, because an older release became the leader during the call."""
+    """Whether that list is incomplete, because a request for it failed or an older release became the leader."""
 
 
 class ErasureNode(NamedTuple):

@@ -9,6 +9,7 @@ from uuid import UUID
 from ._calls import Calls
 from ._codecs import to_bytes
 from ._erasure import Erasure, ErasureStatus, read_erasure, read_erasure_status
+from ._errors import AnnalError
 from ._events import Retention, new_id
 from ._log import log
 from ._query import Query, check_erasable
@@ -114,7 +115,11 @@ class LifecycleCalls(Calls):
             answers.append(await self._end("erase", request, timeout, "erase"))
         pages, last = [], answers[-1]
         while cursor := last["remains"].get("next_unverified"):
-            last = await self._end("erase", {**request, "dry_run": True, "unverified_from": cursor}, timeout, "erase")
+            request |= {"dry_run": True, "unverified_from": cursor}
+            try:
+                last = await self._end("erase", request, timeout, "erase")
+            except AnnalError:  # the erasure has happened, so only its list is reported as incomplete
+                last = {"remains": {}}
             pages.append(last)
         return read_erasure(answers, pages)
 

@@ -14,7 +14,7 @@ import {
   readErasureStatus,
   type ToErase,
 } from "./erasure.js";
-import { CheckpointConflict, NotFound, Timeout, Unsupported } from "./errors.js";
+import { AnnalError, CheckpointConflict, NotFound, Timeout, Unsupported } from "./errors.js";
 import {
   type AnyEvents,
   type Appended,
@@ -338,7 +338,12 @@ export class Client<Events = AnyEvents> {
     const pages: typeof answers = [];
     for (let last = answers.at(-1); last.remains.next_unverified; last = pages.at(-1)) {
       const rest = { ...request, dry_run: true, unverified_from: last.remains.next_unverified };
-      pages.push(await this.end("erase", rest, options, "erase"));
+      try {
+        pages.push(await this.end("erase", rest, options, "erase"));
+      } catch (error) {
+        if (!(error instanceof AnnalError)) throw error;
+        pages.push({ remains: {} }); // the erasure has happened, so only its list is reported as incomplete
+      }
     }
     return readErasure(answers, pages);
   }

@@ -52,7 +52,7 @@ export interface Erasure {
    * snapshots of such a stream, erase its version 1.
    */
   unverifiedSnapshots: string[];
-  /** Whether that list is incomplete, because an older release became the leader during the call. */
+  /** Whether that list is incomplete, because a request for it failed or an older release became the leader. */
   moreUnverified: boolean;
 }
 

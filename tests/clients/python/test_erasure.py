@@ -1,7 +1,10 @@
 """The result of an erasure, which combines the responses to several requests."""
 
+import asyncio
 import unittest
+from unittest import mock
 
+from annal import AsyncClient, Timeout
 from annal._erasure import read_erasure
 
 
@@ -21,3 +24,8 @@ class ErasureTest(unittest.TestCase):
         self.assertEqual((plain.unverified_snapshots, plain.more_unverified), ((), False))
         both = read_erasure([response(unverified_snapshots=["A-1"], next_unverified="cursor")], [response()])
         self.assertEqual((both.unverified_snapshots, both.more_unverified, both.events), (("A-1",), True, 1))
+
+    def test_a_stored_erasure_is_returned_although_a_page_of_its_list_fails(self):
+        responses = [response(unverified_snapshots=["A-1"], next_unverified="cursor"), Timeout("no response")]
+        done = asyncio.run(AsyncClient.erase(mock.Mock(_end=mock.AsyncMock(side_effect=responses)), positions=[1]))
+        self.assertEqual((done.unverified_snapshots, done.more_unverified, done.events), (("A-1",), True, 1))

@@ -4,6 +4,7 @@ const assert = require("node:assert/strict");
 const { dirname, join } = require("node:path");
 const { it } = require("node:test");
 
+const { Timeout } = require("@annal/client");
 const { Client } = require(join(dirname(require.resolve("@annal/client")), "client.js"));
 const { readErasure } = require(join(dirname(require.resolve("@annal/client")), "erasure.js"));
 
@@ -30,4 +31,13 @@ it("fetches all pages of unverified snapshots with dry runs", async () => {
   const end = async (_, request) => response(pages[request.dry_run ? request.unverified_from : "first"]);
   const all = await Client.prototype.erase.call({ end }, { positions: [1] });
   assert.deepEqual([all.unverifiedSnapshots, all.moreUnverified, all.events], [["A-1", "A-2"], false, 1]);
+});
+
+it("returns a stored erasure although a page of its list fails", async () => {
+  const end = async (_, request) => {
+    if (request.dry_run) throw new Timeout("no response");
+    return response({ unverified_snapshots: ["A-1"], next_unverified: "cursor" });
+  };
+  const done = await Client.prototype.erase.call({ end }, { positions: [1] });
+  assert.deepEqual([done.unverifiedSnapshots, done.moreUnverified, done.events], [["A-1"], true, 1]);
 });
