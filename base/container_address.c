@@ -30,7 +30,11 @@ int container_address_write(const struct address *listen, struct error *error)
 		snprintf(local.host, sizeof local.host, "::1");
 	format_path(path);
 	address_format(&local, text);
-	return file_replace(path, span_of_string(text), error);
+	int status = file_replace(path, span_of_string(text), error);
+
+	if (status == 0)
+		(void)chmod(path, 0644); /* for a CLI that runs as another user */
+	return status;
 }
 
 bool container_address_read(struct address *address)
