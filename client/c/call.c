@@ -356,14 +356,6 @@ static bool is_final(const struct annal_error *error)
 	return false;
 }
 
-/* Returns whether the error counts against the node. checkpoint_wait also times out on a healthy one. */
-static bool is_node_unable(const struct call *call, enum annal_code code)
-{
-	return code == ANNAL_NO_LEADER || code == ANNAL_NOT_LEADER || code == ANNAL_NOT_READY ||
-	       code == ANNAL_SHUTTING_DOWN ||
-	       (code == ANNAL_TIMEOUT && (call->needs & FEATURE_CHECKPOINT_WAIT) == 0);
-}
-
 static void refused(struct annal_client *client, struct call *call)
 {
 	const struct annal_error *error = &client->answer_error.public;
@@ -371,8 +363,6 @@ static void refused(struct annal_client *client, struct call *call)
 
 	if (error->code == ANNAL_TIMEOUT && error->outcome_unknown && call->writes)
 		call->maybe_happened = true;
-	if (call->route == CALL_ROUTE_READ && is_node_unable(call, error->code))
-		server_skip(client, server);
 	uint64_t delay = learn_from_refusal(client, server);
 
 	if (!may_try_again(call, error)) {
@@ -400,8 +390,6 @@ static void lost(struct annal_client *client, struct call *call, const char *pro
 	if (call->writes)
 		call->maybe_happened = true;
 	if (call->idempotent) {
-		if (call->attempts > 1)
-			server_skip(client, server);
 		remember_reason(client, call, ANNAL_UNREACHABLE, server->text, problem);
 		wait_again(client, call, 0);
 		return;

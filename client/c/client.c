@@ -120,7 +120,6 @@ static struct annal_client *create(const struct uri *uri, struct error *error)
 	client->jitter_ms = (uint32_t)(random_u64() % JITTER_MS);
 	for (uint32_t i = 0; i < uri->count; i++)
 		server_add(client, &uri->addresses[i]);
-	client->listed_count = client->servers_count;
 	write_hello(client);
 	write_ping(client);
 	return client;
@@ -506,7 +505,6 @@ void client_leave_parent(struct annal_client *client)
 		server_failed(client, server, problem);
 		call_take_back(client, server);
 		server->failures = 0;
-		server->skip_ms = 0;
 		server->retry_ms = client->now_ms;
 	}
 	LIST_FOREACH (subscription, &client->subscriptions, entry)

@@ -88,7 +88,6 @@ struct server {
 	struct call_list in_flight;
 	uint32_t failures; /* in a row */
 	int64_t retry_ms;  /* no connection is tried before */
-	int64_t skip_ms;   /* reads avoid it until then */
 	int64_t busy_ms;   /* since when answers are awaited */
 	bool owes;         /* a request was sent, and nothing has come from the server since */
 	bool silent;       /* it did not answer a call in time, so other servers are asked first */
@@ -105,11 +104,8 @@ struct annal_client {
 	struct tls_trust *trust; /* NULL: connections are not encrypted */
 	struct server servers[ANNAL_NODES_MAX];
 	uint32_t servers_count;
-	uint32_t listed_count;       /* the first servers are those of the URL */
-	struct server *named_leader; /* in the latest hello, including those of subscriptions */
-	struct server *reader;       /* the latest choice for a read, or NULL */
-	struct server *leader;       /* NULL: not known */
-	char cluster[256]; /* name of the cluster, from the first greeting; "": none has come */
+	struct server *leader; /* NULL: not known */
+	char cluster[256];     /* name of the cluster, from the first greeting; "": none has come */
 	char cluster_id
 		[40]; /* from the last greeting; "": a node of the first release does not tell it */
 	int64_t members_ms; /* when to ask for the members again; 0: no node has listed them */
@@ -165,13 +161,10 @@ void server_failed(struct annal_client *client, struct server *server, const cha
  */
 struct server *server_pick(struct annal_client *client, const struct call *call, bool *forward);
 /*
- * Returns the next server for a subscription and moves *cursor there, or NULL if none can be tried
- * now. *tried has a bit for each server to leave out, and is cleared when no other remains.
+ * For subscriptions: the next server that can be tried, from number *cursor on, which is moved
+ * there. NULL: none.
  */
-struct server *server_rotate(struct annal_client *client, uint32_t *cursor, uint32_t *tried);
-static_assert(ANNAL_NODES_MAX <= 32, "a set of servers fits in uint32_t");
-/* Makes reads avoid the server for a while. */
-void server_skip(const struct annal_client *client, struct server *server);
+struct server *server_rotate(struct annal_client *client, uint32_t *cursor);
 /*
  * Begins to connect `link` to the server. 1: its name is still being looked up, so ask again soon;
  * negative with a message: it failed.
@@ -262,9 +255,7 @@ struct annal_subscription {
 	struct link link;
 	struct server *server; /* whose address the link has; NULL: none yet */
 	uint32_t cursor;       /* node to try */
-	uint32_t tried;        /* a bit for each server that was tried in this round */
-	int64_t round_ends_ms;
-	uint32_t failures; /* in a row */
+	uint32_t failures;     /* in a row */
 	int64_t retry_ms;
 	int64_t starving_ms; /* since when the node owes more; 0: there is input that was not handed out yet */
 	int64_t pinged_ms;

@@ -20,7 +20,6 @@
 #define RETRY_MS_MAX   800u
 #define LOOKUP_MS      30000 /* how long an address that was looked up is used */
 #define MEMBERS_MS     1000  /* how often a busy connection asks for the cluster's members */
-#define SKIP_MS        10000 /* how long reads avoid a server that could not serve them */
 /* After these, any node may forward the call: it may know the leader better. */
 #define ATTEMPTS_DIRECT 4u
 
@@ -141,11 +140,6 @@ void server_learn_members(struct annal_client *client, struct span response)
 	for (uint32_t i = 0; i < mp_count(members); i++)
 		if (mp_str(mp_at(members, i), &address))
 			learn(client, address);
-	const msgpack_object *leader = mp_get(map, "leader");
-
-	for (uint32_t i = 0; i < client->servers_count && mp_str(leader, &address); i++)
-		if (span_equal_string(address, client->servers[i].text))
-			client->named_leader = &client->servers[i];
 }
 
 void server_ask_for_members(struct annal_client *client, struct link *link)
@@ -160,11 +154,6 @@ void server_prefer_another(struct annal_client *client, const struct server *ser
 {
 	if (server == &client->servers[client->current])
 		client->current = (client->current + 1) % client->servers_count;
-}
-
-void server_skip(const struct annal_client *client, struct server *server)
-{
-	server->skip_ms = client->now_ms + SKIP_MS;
 }
 
 /* Drops addresses that may be outdated. A lookup in progress continues, because it can outlast a call. */
@@ -199,8 +188,6 @@ void server_failed(struct annal_client *client, struct server *server, const cha
 	link_close(&server->link);
 	server_try_next_address(server, &server->link);
 	server_heard(server); /* no answer is expected any more */
-	if (!server->greeted)
-		server_skip(client, server);
 	server->greeted = false;
 	server->failures++;
 	server->retry_ms = client->now_ms + (delay < RETRY_MS_MAX ? delay : RETRY_MS_MAX);
@@ -278,46 +265,6 @@ static struct server *choose(struct annal_client *client, const struct server *a
 	return silent;
 }
 
-/* Orders the servers for reading. Members that the URL does not list come last, because they may be remote. */
-static uint32_t rank(const struct annal_client *client, const struct server *server)
-{
-	if (server == client->leader)
-		return client->options.read_from == URI_READ_FROM_FOLLOWER ? 1 : 0;
-	if (server < client->servers + client->listed_count)
-		return 0;
-	return server == client->named_leader ? 1 : 2;
-}
-
-static bool lookup_is_slow(const struct annal_client *client, const struct server *server)
-{
-	return server->lookup != NULL && !lookup_is_done(server->lookup) &&
-	       client->now_ms - server->lookup_ms > SLOW_MS;
-}
-
-/*
- * Returns the first responsive server of the best rank that has no bit in `skipped`. After a single
- * failure, its backoff is worth the wait.
- */
-static struct server *best_reader(struct annal_client *client, uint32_t start, uint32_t skipped)
-{
-	struct server *best = NULL;
-	uint32_t least = UINT32_MAX;
-
-	for (uint32_t i = 0; i < client->servers_count; i++) {
-		uint32_t at = (start + i) % client->servers_count;
-		struct server *server = &client->servers[at];
-		bool usable = server_usable(client, server);
-		uint32_t cost = 2 * rank(client, server) + !usable;
-
-		if (cost >= least || (skipped & 1u << at) != 0 || server->silent ||
-		    (!usable && server->failures > 1))
-			continue;
-		best = server;
-		least = cost;
-	}
-	return best;
-}
-
 static bool leader_answers(const struct annal_client *client)
 {
 	return client->leader != NULL && server_usable(client, client->leader) &&
@@ -335,66 +282,42 @@ static struct server *choose_for_leader(struct annal_client *client, const struc
 	return choose(client, client->leader);
 }
 
-static struct server *choose_for_read(struct annal_client *client)
-{
-	uint32_t skipped = 0;
-
-	if (client->options.read_from == URI_READ_FROM_LEADER && leader_answers(client))
-		return client->leader;
-	for (uint32_t i = 0; i < client->servers_count; i++)
-		if (client->servers[i].skip_ms > client->now_ms)
-			skipped |= 1u << i;
-	struct server *server = best_reader(client, client->current, skipped);
-
-	if (server == NULL) { /* all have failed, so start over */
-		for (uint32_t i = 0; i < client->servers_count; i++)
-			client->servers[i].skip_ms = 0;
-		server = best_reader(client, client->current, 0);
-	}
-	if (server == NULL)
-		return choose(client, NULL);
-	return server_usable(client, server) ? server : NULL;
-}
-
 struct server *server_pick(struct annal_client *client, const struct call *call, bool *forward)
 {
-	struct server *server;
+	struct server *server = NULL;
 
 	*forward = true;
-	if (call->route == CALL_ROUTE_LEADER) {
+	if (call->route == CALL_ROUTE_LEADER)
 		server = choose_for_leader(client, call, forward);
-		if (server == NULL)
-			server = choose(client, NULL);
-	} else {
-		/* A backup stays on its node when a better one returns. */
-		if (!call->goes_on || client->reader == NULL)
-			client->reader = choose_for_read(client);
-		server = client->reader;
-	}
+	else if (client->options.read_from == URI_READ_FROM_LEADER)
+		server = leader_answers(client) ? client->leader : choose(client, NULL);
+	else if (client->options.read_from == URI_READ_FROM_FOLLOWER)
+		server = choose(client, client->leader);
+	if (server == NULL)
+		server = choose(client, NULL);
 	if (server != NULL && server->link.state == LINK_CLOSED)
 		open_server(client, server);
 	return server;
 }
 
-struct server *server_rotate(struct annal_client *client, uint32_t *cursor, uint32_t *tried)
+struct server *server_rotate(struct annal_client *client, uint32_t *cursor)
 {
-	uint32_t skipped = *tried;
+	const struct server *avoid =
+		client->options.read_from == URI_READ_FROM_FOLLOWER ? client->leader : NULL;
 
-	for (uint32_t i = 0; i < client->servers_count; i++)
-		if (lookup_is_slow(client, &client->servers[i]))
-			skipped |= 1u << i;
-	struct server *server = best_reader(client, *cursor, skipped);
+	for (int pass = 0; pass < 2; pass++) {
+		for (uint32_t i = 0; i < client->servers_count; i++) {
+			uint32_t at = (*cursor + i) % client->servers_count;
+			struct server *server = &client->servers[at];
 
-	/* Try the silent servers, and then start over. */
-	for (uint32_t i = 0; i < client->servers_count && server == NULL; i++)
-		if ((skipped & 1u << i) == 0 && server_usable(client, &client->servers[i]))
-			server = &client->servers[i];
-	if (server == NULL)
-		*tried = 0;
-	if (server == NULL || !server_usable(client, server))
-		return NULL;
-	*cursor = (uint32_t)(server - client->servers);
-	return server;
+			if ((pass == 0 && (server == avoid || server->silent)) ||
+			    server->retry_ms > client->now_ms)
+				continue;
+			*cursor = at;
+			return server;
+		}
+	}
+	return NULL;
 }
 
 static void greeting_refused(struct annal_client *client, struct server *server, struct span body)
@@ -482,7 +405,6 @@ void server_greeting(struct annal_client *client, struct server *server,
 	server->greeted = true;
 	server->distrusted = false;
 	server->failures = 0;
-	server->skip_ms = 0;
 	server->problem[0] = '\0';
 	server->outsider = false;
 	server_learn_members(client, message->body);

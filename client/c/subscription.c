@@ -18,10 +18,8 @@
 #define DEAD_MS         4000  /* of silence although it was pinged */
 #define LEADERLESS_MS   10000 /* after which a node that hears a leader is looked for again */
 #define OUTAGE_FAILURES 5u    /* beyond one per node; the rests between them add up to a second */
-#define ROUND_MS                                                                                   \
-	30000 /* between fresh starts, so that a node that accepts and then fails is left */
-#define REST_MS_FIRST 20u
-#define REST_MS_MAX   500u
+#define REST_MS_FIRST   20u
+#define REST_MS_MAX     500u
 
 static void subscription_check(const struct annal_subscription *subscription)
 {
@@ -66,11 +64,6 @@ static void lose(struct annal_subscription *subscription, const char *problem)
 	subscription->retry_ms =
 		subscription->client->now_ms + (rest < REST_MS_MAX ? rest : REST_MS_MAX);
 	subscription->cursor++;
-	if (subscription->state == SUBSCRIPTION_LIVE &&
-	    subscription->client->now_ms >= subscription->round_ends_ms) {
-		subscription->round_ends_ms = subscription->client->now_ms + ROUND_MS;
-		subscription->tried = 0;
-	}
 	if (subscription->caught_up ||
 	    (!subscription->outage_told &&
 	     subscription->failures > subscription->client->servers_count + OUTAGE_FAILURES)) {
@@ -196,7 +189,7 @@ static void write_request(struct annal_subscription *subscription, bool marks)
 static void ask(struct annal_subscription *subscription)
 {
 	struct annal_client *client = subscription->client;
-	struct server *server = server_rotate(client, &subscription->cursor, &subscription->tried);
+	struct server *server = server_rotate(client, &subscription->cursor);
 	struct error error;
 
 	if (server == NULL)
@@ -208,7 +201,6 @@ static void ask(struct annal_subscription *subscription)
 		subscription->cursor++;
 		return;
 	}
-	subscription->tried |= 1u << subscription->cursor;
 	move_to(subscription, SUBSCRIPTION_ASKING);
 	subscription->starving_ms = client->now_ms;
 	subscription->pinged_ms = 0;

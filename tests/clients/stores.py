@@ -129,7 +129,6 @@ class Three:
     def __init__(self):
         self.cluster = Cluster(3).start()
         self.struck = []
-        self.proxies = {}
 
     def url(self):
         """The leader first, so that followers of events begin there."""
@@ -138,21 +137,9 @@ class Three:
         return "annal://" + ",".join(node.address for node in [leader, *others]) + "?timeout_ms=50000"
 
     def places(self):
-        """A proxy gives a node another address than the one that it advertises."""
-        leader, follower = self.cluster.leader(), self.cluster.followers()[-1]
-        for node in {leader, follower} - self.proxies.keys():
-            self.proxies[node] = Proxy(node.address)
-        return {
-            "leader": leader.address,
-            "leader_proxy": self.proxies[leader].address,
-            "follower_proxy": self.proxies[follower].address,
-        }
+        return {"leader": self.cluster.leader().address}
 
     def fault(self, name, _step):
-        if name in ("cut", "freeze"):
-            for proxy in self.proxies.values():
-                (proxy.cut if name == "cut" else proxy.flowing.clear)()
-            return
         if name == "heal":
             self.heal()
             return
@@ -184,8 +171,6 @@ class Three:
             time.sleep(0.2)
 
     def heal(self):
-        for proxy in self.proxies.values():
-            proxy.flowing.set()
         for node in self.struck:
             if node.pid() is None:
                 node.restart()
@@ -195,6 +180,4 @@ class Three:
 
     def close(self):
         self.heal()
-        for proxy in self.proxies.values():
-            proxy.close()
         self.cluster.close()

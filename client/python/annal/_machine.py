@@ -17,7 +17,7 @@ with each link in `changed` what the link says: open it, send `out`, close it, r
 from __future__ import annotations
 
 import random
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
@@ -70,7 +70,6 @@ class Machine:
         self.changed: dict[Link, None] = {}
         self.nodes = [Node(self, node) for node in address.nodes[:NODES_MAX]]
         self.leader: Node | None = None
-        self._named_leader: Any = None  # the address in the latest hello, including those of subscriptions
         self.current = 0  # the node that serves when there is a choice
         self.cluster = ""  # its name, when a node has told it
         self.store = ""  # cluster_id: another one after a restore
@@ -88,8 +87,7 @@ class Machine:
 
     def sibling(self) -> Machine:
         """Return a machine for the same cluster and session, with connections of its own."""
-        other = Machine(self.address, self.upcast)
-        other.nodes = [Node(other, node.address) for node in self.nodes]
+        other = Machine(self.address._replace(nodes=tuple(node.address for node in self.nodes)), self.upcast)
         other.cluster, other.store, other.position, other.closed = self.cluster, self.store, self.position, self.closed
         return other
 
@@ -188,7 +186,6 @@ class Machine:
         members = answer.get("other_members") if isinstance(answer, dict) else None
         if isinstance(members, list) and self.address.follow:
             self._members_at = self.now + MEMBERS_SECONDS
-            self._named_leader = answer.get("leader") or self._named_leader
             for address in members:
                 self._learn(address, members)
 
@@ -246,29 +243,6 @@ class Machine:
             silent = silent or node
         return silent
 
-    def _rank(self, node: Node) -> int:
-        """Order the nodes for reading. Members that the URL does not list come last, because they may be remote."""
-        if node is self.leader:
-            return 1 if self.address.read_from == "follower" else 0
-        if node.address in self.address.nodes:
-            return 0
-        return 1 if node.address == self._named_leader else 2
-
-    def best_reader(self, start: int, skipped: Container[Node]) -> Node | None:
-        """Return the first responsive node of the best rank. After a single failure, its backoff is worth the wait."""
-        start %= len(self.nodes)
-        order = self.nodes[start:] + self.nodes[:start]
-        able = (one for one in order if one not in skipped and not one.silent and (one.usable() or one.failures <= 1))
-        return min(able, key=lambda one: (self._rank(one), not one.usable()), default=None)
-
-    def _choose_for_read(self) -> Node | None:
-        node = self.best_reader(self.current, [one for one in self.nodes if one.skipped_until > self.now])
-        if node is None:  # all have failed, so start over
-            for one in self.nodes:
-                one.skipped_until = 0.0
-            node = self.best_reader(self.current, ()) or self._choose(None)
-        return node if node is not None and node.usable() else None
-
     def _leader_answers(self) -> Node | None:
         leader = self.leader
         return leader if leader is not None and leader.usable() and not leader.silent else None
@@ -279,11 +253,12 @@ class Machine:
         if call.to_leader:
             node = self._leader_answers()
             forward = call.attempts >= ATTEMPTS_DIRECT or (node is None and self.leader is not None)
-            node = node or self._choose(self.leader) or self._choose(None)
+            node = node or self._choose(self.leader)
         elif self.address.read_from == "leader":
-            node = self._leader_answers() or self._choose_for_read()
+            node = self._leader_answers() or self._choose(None)
         else:
-            node = self._choose_for_read()
+            node = self._choose(self.leader if self.address.read_from == "follower" else None)
+        node = node or self._choose(None)
         if node is not None and node.link is None:
             node.asked = self.now
             node.link = self.open(node.address, node)
@@ -396,8 +371,6 @@ class Machine:
             call.maybe_happened = True
         if code in ("NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY"):
             self.prefer_another(node)
-            if not call.to_leader and (code != "TIMEOUT" or call.method != "checkpoint_wait"):
-                node.skip()
             if self.leader is node:
                 self.leader = None
         if code == "NOT_LEADER":
@@ -418,8 +391,6 @@ class Machine:
     def call_lost(self, node: Node, call: Call) -> None:
         """Its connection has ended."""
         error = errors.Unavailable(node.describe())
-        if call.attempts > 1:
-            node.skip()
         call.maybe_happened |= call.to_leader
         if call.repeatable:
             self._wait_again(call, error)

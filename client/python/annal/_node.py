@@ -18,7 +18,6 @@ PASSWORD_SECONDS = 3.0  # more for both, while a password is checked: that takes
 PING_SECONDS = 0.5  # of silence while answers are awaited
 DEAD_SECONDS = 2.0  # of silence although it was pinged
 RETRY_SECONDS = (0.025, 0.8)  # before a node is connected to again: first, most
-SKIP_SECONDS = 10.0  # how long reads avoid a node that could not serve them
 
 HELLO, PING, FIRST_CALL = 0, 1, 2  # message ids
 
@@ -108,7 +107,6 @@ class Node(Owner):
         self.in_flight: dict[int, Call] = {}
         self.failures = 0  # in a row
         self.retry_at = 0.0  # not connected to before
-        self.skipped_until = 0.0  # reads avoid it until then
         self.asked = 0.0  # since when an answer is owed
         self.owes = False  # something was sent, and nothing has come since
         self.silent = False  # it owed an answer at the deadline of a call: others are asked first
@@ -118,9 +116,6 @@ class Node(Owner):
 
     def usable(self) -> bool:
         return self.link is not None or self.retry_at <= self.machine.now
-
-    def skip(self) -> None:
-        self.skipped_until = self.machine.now + SKIP_SECONDS
 
     def received(self, message: Sequence[Any]) -> None:
         self.owes = self.silent = False
@@ -153,7 +148,6 @@ class Node(Owner):
         assert self.link is not None
         self.greeted = self.link.greeted = True
         self.failures = 0
-        self.skipped_until = 0.0
         self.problem = ""
         self.untrusted = False
         self.features = frozenset(answer.get("features") or ())
@@ -167,8 +161,6 @@ class Node(Owner):
 
     def failed(self, why: str) -> None:
         machine = self.machine
-        if not self.greeted:
-            self.skip()
         if self.link is not None:
             machine.close(self.link)
             self.link = None
@@ -195,7 +187,6 @@ class Node(Owner):
                 self.failed("no response to the handshake")
             elif now - self.asked > SLOW_SECONDS + more / 3:
                 self.machine.prefer_another(self)
-                self.skip()
             return
         if not self.in_flight and not self.owes:
             return

@@ -18,7 +18,7 @@ from . import _errors as errors
 from ._events import Batch, Event, Life, mark_erased
 from ._link import NOTIFICATION, Link, Owner
 from ._machine import Machine, refuses_everywhere
-from ._node import HELLO, Node, farewell
+from ._node import HELLO, farewell
 
 ASKING_SECONDS = 3.0  # until the node has accepted it
 PING_SECONDS = 1.0  # of silence
@@ -26,7 +26,6 @@ DEAD_SECONDS = 4.0  # of silence although it was pinged
 REST_SECONDS = (0.02, 0.5)  # first, most
 LEADERLESS_PINGS = 3  # the node hears no leader: it may be cut off or removed, and others have newer events
 LEADERLESS_SECONDS = 10.0  # when no node hears one, any will do for so long
-ROUND_SECONDS = 30.0  # between fresh starts, so that a node that accepts and then fails is left
 WARN_SECONDS = (2.0, 30.0)  # without a working node: until the first warning, and between warnings
 
 WINDOW = 8192  # events on their way at most
@@ -66,8 +65,6 @@ class Subscription(Owner):
         self._id: int | None = None  # the node's number for it
         self._live = False
         self._cursor = machine.current
-        self._tried: set[Node] = set()  # in this round
-        self._round_ends = 0.0
         self._failures = 0  # in a row
         self._retry_at = machine.now
         self._since = machine.now  # of asking
@@ -127,9 +124,6 @@ class Subscription(Owner):
         self._retry_at = self.machine.now + min(first * 2 ** min(self._failures, 5), most)
         self._failures += 1
         self._cursor += 1
-        if self._id is not None and self.machine.now >= self._round_ends:
-            self._round_ends = self.machine.now + ROUND_SECONDS
-            self._tried.clear()
         self._id = None
         self._live = False
 
@@ -147,14 +141,12 @@ class Subscription(Owner):
 
     def _ask(self) -> None:
         nodes = self.machine.nodes
-        node = self.machine.best_reader(self._cursor, self._tried)
-        if node is None:  # try the silent nodes, and then start over
-            node = next((one for one in nodes if one not in self._tried and one.usable()), None)
-        if node is None:
-            self._tried.clear()
-        if node is None or not node.usable():
+        order = [nodes[(self._cursor + place) % len(nodes)] for place in range(len(nodes))]
+        usable = [node for node in order if node.retry_at <= self.machine.now]
+        if not usable:
             return
-        self._tried.add(node)
+        avoid = self.machine.leader if self.machine.address.read_from == "follower" else None
+        node = next((one for one in usable if one is not avoid and not one.silent), usable[0])
         self._cursor = nodes.index(node)
         self._since = self._pinged = self.machine.now
         self._consumed = self._leaderless = 0
@@ -170,7 +162,7 @@ class Subscription(Owner):
         elif "erase" in features:
             self.lacks_marks = True
         request["timeout_ms"] = int(ASKING_SECONDS * 1000)
-        if self.machine.address.session and self.machine.position and self._failures <= len(self.machine.nodes):
+        if self.machine.address.session and self.machine.position and self._failures < len(self.machine.nodes):
             # Live means: with what this client has seen, too.
             request["consistency"] = {"at_least": self.machine.position}
         self.machine.write(self._link, self.machine.writer.request(SUBSCRIBE, "subscribe", request))

@@ -70,7 +70,6 @@ export class Machine {
   readonly changed = new Set<Link>();
   readonly nodes: Node[] = [];
   leader: Node | null = null;
-  private namedLeader: unknown = null; // the address in the latest hello, including those of subscriptions
   current = 0; // the node that serves when there is a choice
   store = ""; // cluster_id: another one after a restore
   readonly waiting = new Set<Call>();
@@ -179,7 +178,6 @@ export class Machine {
     const members = answer?.other_members;
     if (!Array.isArray(members) || !this.address.follow) return;
     this.membersAt = this.now + MEMBERS_MS;
-    this.namedLeader = answer?.leader ?? this.namedLeader;
     for (const address of members) this.learn(address, members);
   }
 
@@ -240,34 +238,6 @@ export class Machine {
     return silent;
   }
 
-  /** Orders the nodes for reading. Members that the URL does not list come last, because they may be remote. */
-  private rank(node: Node): number {
-    if (node === this.leader) return this.address.readFrom === "follower" ? 1 : 0;
-    if (this.address.nodes.includes(node.address)) return 0;
-    return node.address === this.namedLeader ? 1 : 2;
-  }
-
-  /** Returns the first responsive node of the best rank. After a single failure, its backoff is worth the wait. */
-  bestReader(start: number, isSkipped: (node: Node) => boolean): Node | null {
-    const cost = (node: Node) => 2 * this.rank(node) + Number(!node.usable());
-    let best: Node | null = null;
-    for (let place = 0; place < this.nodes.length; place++) {
-      const node = this.nodes[(start + place) % this.nodes.length] as Node;
-      if (isSkipped(node) || node.silent || (!node.usable() && node.failures > 1)) continue;
-      if (best === null || cost(node) < cost(best)) best = node;
-    }
-    return best;
-  }
-
-  private chooseForRead(): Node | null {
-    let node = this.bestReader(this.current, (one) => one.skippedUntil > this.now);
-    if (node === null) {
-      for (const one of this.nodes) one.skippedUntil = 0; // all have failed, so start over
-      node = this.bestReader(this.current, () => false) ?? this.choose(null);
-    }
-    return node?.usable() ? node : null;
-  }
-
   private leaderAnswers(): Node | null {
     const leader = this.leader;
     return leader?.usable() && !leader.silent ? leader : null;
@@ -280,12 +250,13 @@ export class Machine {
     if (call.toLeader) {
       node = this.leaderAnswers();
       forward = call.attempts >= ATTEMPTS_DIRECT || (node === null && this.leader !== null);
-      node ??= this.choose(this.leader) ?? this.choose(null);
+      node ??= this.choose(this.leader);
     } else if (this.address.readFrom === "leader") {
-      node = this.leaderAnswers() ?? this.chooseForRead();
+      node = this.leaderAnswers();
     } else {
-      node = this.chooseForRead();
+      node = this.choose(this.address.readFrom === "follower" ? this.leader : null);
     }
+    node ??= this.choose(null);
     if (node !== null && node.link === null) {
       node.asked = this.now;
       node.link = this.open(node.address, node);
@@ -396,7 +367,6 @@ export class Machine {
     const code = error.code;
     if (code === "TIMEOUT" && error.outcomeUnknown && call.toLeader) call.maybeHappened = true;
     if (LEADER_IN_DOUBT.includes(code)) {
-      if (!call.toLeader && (code !== "TIMEOUT" || call.method !== "checkpoint_wait")) node.skip();
       this.preferAnother(node);
       if (this.leader === node) this.leader = null;
     }
@@ -418,7 +388,6 @@ export class Machine {
   /** Its connection has ended. */
   callLost(node: Node, call: Call): void {
     const error = new Unavailable(node.describe());
-    if (call.attempts > 1) node.skip();
     call.maybeHappened ||= call.toLeader;
     if (call.repeatable) this.waitAgain(call, error);
     else call.fail(error);

@@ -11,7 +11,6 @@ export const CLOSED = "the node closed the connection";
 const PING_MS = 500; // of silence while answers are awaited
 const DEAD_MS = 2000; // of silence although it was pinged
 const RETRY_MS = [25, 800] as const; // before a node is connected to again: first, most
-const SKIP_MS = 10_000; // how long reads avoid a node that could not serve them
 
 export const HELLO = 0; // message ids
 export const PING = 1;
@@ -99,7 +98,6 @@ export class Node implements Owner {
   inFlight = new Map<number, Call>();
   failures = 0; // in a row
   retryAt = 0; // not connected to before
-  skippedUntil = 0; // reads avoid it until then
   asked = 0; // since when an answer is owed
   owes = false; // something was sent, and nothing has come since
   silent = false; // it owed an answer at the deadline of a call: others are asked first
@@ -114,10 +112,6 @@ export class Node implements Owner {
 
   usable(): boolean {
     return this.link !== null || this.retryAt <= this.machine.now;
-  }
-
-  skip(): void {
-    this.skippedUntil = this.machine.now + SKIP_MS;
   }
 
   received(message: Message): void {
@@ -147,7 +141,7 @@ export class Node implements Owner {
     this.machine.noteStore(answer.cluster_id);
     this.store = this.machine.store;
     this.greeted = true;
-    this.failures = this.skippedUntil = 0;
+    this.failures = 0;
     this.problem = "";
     this.untrusted = false;
     this.features = new Set(Array.isArray(answer.features) ? answer.features : []);
@@ -164,7 +158,6 @@ export class Node implements Owner {
 
   broken(reason: string): void {
     const machine = this.machine;
-    if (!this.greeted) this.skip();
     const why =
       reason === CLOSED && !this.greeted ? `${CLOSED} before the handshake; check that this is a client port` : reason;
     if (this.link !== null) {
@@ -191,10 +184,7 @@ export class Node implements Owner {
     if (!this.greeted) {
       const more = this.machine.address.greeting.password === undefined ? 0 : PASSWORD_MS;
       if (now - this.asked > GREETING_MS + more) this.broken("no response to the handshake");
-      else if (now - this.asked > SLOW_MS + more / 3) {
-        this.machine.preferAnother(this);
-        this.skip();
-      }
+      else if (now - this.asked > SLOW_MS + more / 3) this.machine.preferAnother(this);
       return;
     }
     if (this.inFlight.size === 0 && !this.owes) return;

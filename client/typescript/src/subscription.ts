@@ -21,7 +21,6 @@ const DEAD_MS = 4000; // of silence although it was pinged
 const REST_MS = [20, 500] as const; // first, most
 const LEADERLESS_PINGS = 3; // the node hears no leader: it may be cut off or removed, and others have newer events
 const LEADERLESS_MS = 10_000; // when no node hears one, any will do for so long
-const ROUND_MS = 30_000; // between fresh starts, so that a node that accepts and then fails is left
 
 const WINDOW = 8192; // events on their way at most
 const BATCH = 1024;
@@ -62,8 +61,6 @@ export class Subscription implements Owner {
   private id: number | null = null; // the node's number for it
   private live = false;
   private cursor: number;
-  private readonly tried = new Set<Node>(); // in this round
-  private roundEnds = 0;
   private failures = 0; // in a row
   private retryAt: number;
   private since: number; // of asking
@@ -151,10 +148,6 @@ export class Subscription implements Owner {
     this.retryAt = this.machine.now + Math.min(REST_MS[0] * 2 ** Math.min(this.failures, 5), REST_MS[1]);
     this.failures += 1;
     this.cursor += 1;
-    if (this.id !== null && this.machine.now >= this.roundEnds) {
-      this.roundEnds = this.machine.now + ROUND_MS;
-      this.tried.clear();
-    }
     this.id = null;
     this.live = false;
   }
@@ -162,12 +155,11 @@ export class Subscription implements Owner {
   private ask(): void {
     const { machine } = this;
     const nodes = machine.nodes;
-    const node =
-      machine.bestReader(this.cursor, (one) => this.tried.has(one)) ??
-      nodes.find((one) => !this.tried.has(one) && one.usable()); // try the silent nodes, and then start over
-    if (node === undefined) this.tried.clear();
-    if (!node?.usable()) return;
-    this.tried.add(node);
+    const order = nodes.map((_, place) => nodes[(this.cursor + place) % nodes.length] as Node);
+    const usable = order.filter((node) => node.retryAt <= machine.now);
+    const avoid = machine.address.readFrom === "follower" ? machine.leader : null;
+    const node = usable.find((one) => one !== avoid && !one.silent) ?? usable[0];
+    if (node === undefined) return;
     this.cursor = nodes.indexOf(node);
     this.since = this.pinged = machine.now;
     this.consumed = this.leaderless = 0;
@@ -189,7 +181,7 @@ export class Subscription implements Owner {
       timeout_ms: ASKING_MS,
     };
     // Live means: with what this client has seen, too.
-    if (machine.address.session && machine.position > 0 && this.failures <= machine.nodes.length)
+    if (machine.address.session && machine.position > 0 && this.failures < machine.nodes.length)
       request.consistency = { at_least: machine.position };
     machine.write(this.link as Link, machine.writer.request(SUBSCRIBE, "subscribe", request));
   }
