@@ -215,6 +215,20 @@ static void refuse_unknown(struct annal_client *client, struct call *call,
 	call_fail(client, call);
 }
 
+/* The node would close the connection, which fails the other calls and leaves this one's outcome unknown. */
+static void reject_oversized(struct annal_client *client, struct call *call,
+			     const struct server *node)
+{
+	size_t size = call->request.bytes.size;
+
+	decode_error_set(&client->answer_error, ANNAL_TOO_LARGE,
+			 "the request was not sent: it has %zu bytes, but %s accepts at most %llu",
+			 size, node->text, (unsigned long long)node->max_message);
+	client->answer_error.public.size = size;
+	client->answer_error.public.limit = node->max_message;
+	call_fail(client, call);
+}
+
 void call_dispatch(struct annal_client *client)
 {
 	struct call *next;
@@ -226,10 +240,13 @@ void call_dispatch(struct annal_client *client)
 		if (call->due_ms > client->now_ms)
 			continue;
 		struct server *server = server_pick(client, call, &forward);
+		bool is_ready = server != NULL && server->greeted;
 
-		if (server != NULL && server->greeted && (call->needs & ~server->features) != 0)
+		if (is_ready && (call->needs & ~server->features) != 0)
 			refuse_unknown(client, call, server);
-		else if (server != NULL && server->greeted)
+		else if (is_ready && call->request.bytes.size > server->max_message)
+			reject_oversized(client, call, server);
+		else if (is_ready)
 			send_call(client, call, server, forward);
 		else if (call->goes_on)
 			call_give_up(client, call, ANNAL_UNREACHABLE,

@@ -84,7 +84,8 @@ struct server {
 	uint32_t turn;         /* selects the address that the next connection tries first */
 	struct link link;
 	bool greeted;
-	unsigned features; /* additions.h */
+	unsigned features;    /* additions.h */
+	uint64_t max_message; /* from its hello */
 	struct call_list in_flight;
 	uint32_t failures; /* in a row */
 	int64_t retry_ms;  /* no connection is tried before */

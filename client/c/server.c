@@ -377,12 +377,14 @@ void server_greeting(struct annal_client *client, struct server *server,
 {
 	struct annal_bytes product = {0}, cluster = {0}, cluster_id = {0}, role = {0}, leader = {0};
 	uint64_t protocol = 0;
-	struct span features = {0};
+	struct span features = {0}, limits = {0};
+	const struct decode_field limit_fields[] = {
+		{"max_message", DECODE_U64, &server->max_message}};
 	const struct decode_field fields[] = {
 		{"server", DECODE_TEXT, &product},   {"features", DECODE_RAW, &features},
 		{"cluster", DECODE_TEXT, &cluster},  {"cluster_id", DECODE_TEXT, &cluster_id},
 		{"protocol", DECODE_U64, &protocol}, {"role", DECODE_TEXT, &role},
-		{"leader", DECODE_TEXT, &leader}};
+		{"leader", DECODE_TEXT, &leader},    {"limits", DECODE_RAW, &limits}};
 
 	server_check(client, server);
 	if (message->failed) {
@@ -402,6 +404,9 @@ void server_greeting(struct annal_client *client, struct server *server,
 		return;
 	note_store(client, cluster_id);
 	server->features = features_decode(features);
+	server->max_message = LIMIT_MESSAGE_BYTES;
+	if (limits.size > 0)
+		(void)DECODE_FIELDS(limits, limit_fields);
 	server->greeted = true;
 	server->distrusted = false;
 	server->failures = 0;

@@ -247,14 +247,24 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 static void take_hello(struct annal_subscription *subscription, struct span hello)
 {
 	char *known = subscription->cluster_id;
-	struct annal_bytes id = {0};
+	const char *expected = subscription->client->cluster;
+	struct annal_bytes id = {0}, cluster = {0};
 	struct span names = {0};
 	const struct decode_field fields[] = {{"cluster_id", DECODE_TEXT, &id},
+					      {"cluster", DECODE_TEXT, &cluster},
 					      {"features", DECODE_RAW, &names}};
 	bool has_id = DECODE_FIELDS(hello, fields) && id.size > 0 &&
 		      id.size < sizeof subscription->cluster_id;
 	unsigned features = features_decode(names);
 
+	if (cluster.size >=
+	    sizeof subscription->client->cluster) /* the client keeps only that much */
+		cluster.size = sizeof subscription->client->cluster - 1;
+	if (known[0] == '\0' && expected[0] != '\0' &&
+	    !span_equal_string(decode_span(cluster), expected)) {
+		lose(subscription, "the node belongs to another cluster");
+		return;
+	}
 	if (has_id && known[0] == '\0')
 		memcpy(known, id.data, id.size);
 	if (subscription->life && (features & FEATURE_SUBSCRIBE_LIFE) == 0) {

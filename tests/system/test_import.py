@@ -356,6 +356,19 @@ class ExactTest(ImportCase):
         self.assertEqual(done.returncode, 0, done.stderr)
 
 
+class SmallMessagesTest(test_tool.Tool, OwnCase):
+    nodes = 1
+    settings = ("max-message=64K", "max-append=32K", "max-event=32K")
+
+    def test_batches_shrink_to_the_message_limit_of_the_node(self):
+        lines = "".join(json.dumps({"stream": f"Order-{number}", "type": "T"}) + "\n" for number in range(4200))
+        self.assertEqual(self.good("import", self.file(lines)).json()["new"], 4200)
+
+    def test_an_oversized_request_is_rejected_without_being_sent(self):
+        append = ("append", "Order-1", "--type", "T", "--data", json.dumps("x" * 70000))
+        self.bad(test_tool.REFUSED, ["TOO_LARGE", "not sent"], *append)
+
+
 class UnjoinedNodeTest(test_tool.Tool, OwnCase):
     nodes = 1
 

@@ -199,6 +199,46 @@ static void checkpoints_are_resumed_behind(void **state)
 	assert_int_equal(script.after[1], 77);
 }
 
+static void serve_count_and_events(struct peer_request *request)
+{
+	if (peer_is(request, "subscribe")) {
+		accept_subscription(request);
+		send_events(request, 1, 2);
+		return;
+	}
+	peer_result(request);
+	mp_write_map(request->out, 2);
+	wire_write_number(request->out, "count", 2);
+	wire_write_number(request->out, "head", 2);
+}
+
+static void a_new_subscription_avoids_a_node_of_another_cluster(void **state)
+{
+	const struct annal_subscribe subscribe = {.stream = "S"};
+	struct annal_subscription *subscription;
+	struct script script = {0};
+	struct annal_bytes result;
+	struct peers peers;
+
+	(void)state;
+	peers_begin(&peers, serve_count_and_events, &script, "timeout_ms=30000");
+	struct annal_client *client = peers_client(&peers);
+
+	assert_int_equal(
+		annal_call(client, ANNAL_TARGET_LEADER, "count", annal_text("\x80"), &result),
+		ANNAL_OK);
+	for (int stranger = 0; stranger < 2; stranger++) {
+		atomic_store(&peers.stranger, stranger);
+		assert_int_equal(annal_subscribe(client, &subscribe, &subscription), ANNAL_OK);
+		expect_events(subscription, 1, 2);
+		assert_string_not_equal(annal_subscription_node(subscription),
+					peers.addresses[stranger]);
+		annal_subscription_free(subscription);
+	}
+	annal_client_free(client);
+	peers_end(&peers);
+}
+
 static void answer_the_end(struct peer_request *request)
 {
 	if (peer_is(request, "subscribe")) {
@@ -527,6 +567,7 @@ int main(void)
 		cmocka_unit_test(each_is_served_however_many_there_are),
 		cmocka_unit_test(a_callback_may_free_one),
 		cmocka_unit_test(it_resumes_without_gap_or_repeat),
+		cmocka_unit_test(a_new_subscription_avoids_a_node_of_another_cluster),
 		cmocka_unit_test(checkpoints_are_resumed_behind),
 		cmocka_unit_test(an_end_for_good_is_told),
 		cmocka_unit_test(nonsense_is_left_for_another_node),
