@@ -151,14 +151,15 @@ class TrustedProxyTest(ProxyCase):
 
     def test_one_grpc_connection_carries_at_most_1024_clients(self):
         def subscribe(number):
-            call = self.channel.call(STREAMS + "Read", "ReadReq", "ReadResp", headers_of(token, [f"2001:db8::{number}"]))
+            headers = headers_of(token, [f"2001:db8::{number}"])
+            call = self.channel.call(STREAMS + "Read", "ReadReq", "ReadResp", headers)
             call.send({"options": {**read_options("Quiet-1", "end"), "subscription": {}}}, last=True)
             return call
 
         token = self.new_token()
         for number in range(1024):
             self.assertEqual(kind(subscribe(number).receive()), "confirmation")
-        with self.assertRaisesRegex(Exception, "RESOURCE_EXHAUSTED"):
+        with self.assertRaisesRegex(GrpcError, "RESOURCE_EXHAUSTED"):
             subscribe(1024).receive()
 
     def test_former_clients_do_not_use_up_a_connection_limit(self):
