@@ -130,8 +130,9 @@ static void print_effect(void *arg, enum backup_undo_effect effect, struct span 
 				   "the restored events, and are discarded"},
 		[BACKUP_UNDO_SNAPSHOTS_PARTIAL] =
 			{"the later snapshots of stream",
-			 "omit its deleted events, but are kept, because a truncation or count "
-			 "limit still removes events of that stream. Undo that too, or replace the "
+			 "omit its deleted events, but are kept, because a truncation or retention "
+			 "policy still removes events of that stream. Undo that too, or replace "
+			 "the "
 			 "snapshots"},
 		[BACKUP_UNDO_POLICY_STRICTER] =
 			{"the undone retention policy of",

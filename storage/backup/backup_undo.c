@@ -176,8 +176,7 @@ struct survey {
 	struct map versions;  /* name of a covered stream → its last version so far */
 	struct map deleted;   /* name of a stream → its undone soft deletes, minus undeletes */
 	struct map shortened; /* those of them that lose events despite the undo */
-	struct map
-		firsts; /* name of a covered stream → its first version that the kept records leave */
+	struct map firsts;    /* name of a covered stream → its first remaining version */
 	struct retentions policies; /* those that stay */
 	struct buffer document;     /* the last metadata document, unless it is left out */
 	struct buffer kept[BACKUP_UNDO_MISTAKES]; /* the last matching record before `since` */
@@ -360,6 +359,21 @@ static void report_emptied(const struct survey *survey)
 	}
 }
 
+/* Returns whether a policy that stays will remove events of the stream, which can leave its snapshots as its only state. */
+static bool will_be_shortened(const struct survey *survey, struct span stream)
+{
+	const struct retentions *policies = &survey->policies;
+	const uint64_t *version = map_get(&survey->versions, stream);
+	const uint64_t *first = map_get(&survey->firsts, stream);
+	uint64_t limit = retentions_max_count(policies, stream);
+
+	if (limit > 0 && version != NULL && first != NULL && *version >= *first + limit)
+		return true;
+	return retentions_get(policies, RETENTION_STREAM, stream).retention.max_age_s > 0 ||
+	       retentions_get(policies, RETENTION_CATEGORY, text_category(stream))
+			       .retention.max_age_s > 0;
+}
+
 static void settle_effects(struct survey *survey)
 {
 	const struct backup_undo_visitor *visitor = survey->visitor;
@@ -372,7 +386,8 @@ static void settle_effects(struct survey *survey)
 				  map_key(shortened, &shortened->entries[i]));
 	for (uint32_t i = 0; i < snapshots->count; i++) {
 		struct span stream = map_key(snapshots, &snapshots->entries[i]);
-		bool is_kept = map_get(shortened, stream) != NULL;
+		bool is_kept =
+			map_get(shortened, stream) != NULL || will_be_shortened(survey, stream);
 
 		if (is_kept)
 			snapshots->entries[i].value = 0;

@@ -274,6 +274,24 @@ class UndoTest(FollowCase):
         self.assertEqual([b"deleted" in self.data_of(stream) for stream in streams], [False, False, True])
         self.assertEqual(re.findall(r"deleted events of stream (\S+) do not", output), ["Counted-1", "Truncated-1"])
 
+    def test_snapshots_stay_if_a_policy_will_remove_their_events(self):
+        policies = {"Aged": {"max_age_s": 3600}, "Counted": {"max_count": 2}}
+        follower = self.start_following()
+        since = self.catch_up(follower) + 1
+        for category, limits in policies.items():
+            stream = f"{category}-1"
+            self.add(stream, b"deleted", 3)
+            self.call("stream_delete", stream=stream)
+            self.add(stream, b"later", 3)
+            self.call("snapshot_put", stream=stream, version=6, data=b"state")
+            self.call("retention_put", category=category, **limits)
+        self.catch_up(follower)
+        follower.stop()
+        output = self.restore(follower.directory, "--since", str(since), "--undo", "deletion:*")
+        for category in policies:
+            self.assertIn(f"snapshots of stream {category}-1 omit", output)
+            self.assertEqual(self.call("snapshot_get", stream=f"{category}-1")["data"], b"state")
+
     def test_a_count_limit_that_removes_no_restored_event_causes_no_warning(self):
         self.call("retention_put", category="Order", max_count=5)
         streams = {"Order-1": 3, "Order-2": 4, "Order-recreated": 3}
