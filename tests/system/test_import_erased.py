@@ -92,6 +92,9 @@ class ImportErasedTest(Tool, LoginCase):
         self.bad(REFUSED, "not marked", *IMPORT, path, url=self.url_for("append:*", "erase:*", "read:Other-*"))
         self.good("stream", "delete", "Order-1")
         self.bad(REFUSED, "not marked", *IMPORT, path)
+        self.good("stream", "undelete", "Order-1")
+        self.good("stream", "truncate", "Order-1", "--before", "2")
+        self.good(*IMPORT, path)
 
     def test_data_never_enters_the_permanent_record_of_an_erasure(self):
         path = self.file_of(erased(data="Anna", tags=["t"], metadata={}))

@@ -241,7 +241,7 @@ static void tell_notes(const struct import *import)
 			      "marked as erased; once all files are imported, repeat this import "
 			      "with --mark-erased and the grants `read` and `erase`",
 			      import->unmarked);
-	if (import->unreadable_marks > 0 && import->arguments->marks_erased)
+	if (import->unreadable_marks > 0)
 		tool_complain("import: %" PRIu64
 			      " erased events cannot be read, and were not marked; undelete their "
 			      "streams, or get the grant `read` for them",

@@ -245,7 +245,8 @@ static void compare_run(struct import *import)
 	while (code == ANNAL_OK && batch->done < end && !import->stop) {
 		bool found = stored != NULL && stored->position == events[batch->done].position;
 
-		import->unreadable_marks += !found && events[batch->done].line.erased;
+		if (!found && events[batch->done].line.erased)
+			import_erased_miss(import, batch_stream(batch, batch->done));
 		compare_next(
 			import, found && !annal_iterator_is_erased(iterator) ? stored : NULL,
 			!found && (!annal_iterator_is_narrowed(iterator) || may_read_next(import)));

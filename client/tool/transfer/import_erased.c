@@ -51,6 +51,17 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 	buffer_append(&import->marks, &mark, sizeof mark);
 }
 
+void import_erased_miss(struct import *import, const char *stream)
+{
+	int64_t until_ns = 0;
+
+	if (!import->arguments->marks_erased)
+		return;
+	enum annal_code code = annal_stream_undelete_until(import->tool->client, stream, &until_ns);
+
+	import->unreadable_marks += code != ANNAL_OK || until_ns != 0;
+}
+
 /* Puts the marks that can share an erasure next to each other. */
 static int compare(const void *left, const void *right)
 {

@@ -123,7 +123,9 @@ bool import_must_repeat(struct import *import, enum annal_code code);
 
 /* Notes that an erased event of `sending` is stored with the file's content, but is not marked. */
 void import_erased_add(struct import *import, uint32_t index, uint64_t position, uint64_t version);
-/* Marks those events, unless the import has stopped. Call it once, after the last event is stored. */
+/* Notes that an erased event is stored but unreadable. That fails the marking, unless the event is permanently deleted. */
+void import_erased_miss(struct import *import, const char *stream);
+/* Marks the events, unless the import has stopped. Call it once, after the last event is stored. */
 void import_erased_mark(struct import *import);
 
 #endif
