@@ -31,6 +31,7 @@
 	X((LIMIT_MEMBERS - 1) * LIMIT_PROPOSE_QUEUE_BYTES, "", "Appends forwarded by other nodes") \
 	X(LIMIT_NODE_UNSENT_BYTES, "", "Unsent responses and notifications")                       \
 	X(LIMIT_NODE_READ_BYTES + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                      \
+	X(LIMIT_AUDIT_LOGINS *UINT64_C(64), "", "Recently audited logins")                         \
 	X(LIMIT_FOLLOWED_BYTES, "", "Subscription queries")                                        \
 	X(LIMIT_GROUPS_BYTES + LIMIT_GROUPS * 4 * LIMIT_GROUP_PARKED_BYTES_PRESSED, "",            \
 	  "Consumer groups, on the leader")                                                        \
