@@ -231,9 +231,11 @@ static void reject_oversized(struct annal_client *client, struct call *call,
 
 void call_dispatch(struct annal_client *client)
 {
+	size_t left = call_count(client); /* callbacks can keep adding calls */
 	struct call *next;
 
-	for (struct call *call = TAILQ_FIRST(&client->waiting); call != NULL; call = next) {
+	for (struct call *call = TAILQ_FIRST(&client->waiting); call != NULL && left > 0;
+	     call = next, left--) {
 		bool forward;
 
 		next = TAILQ_NEXT(call, entry);

@@ -184,6 +184,8 @@ void server_ask_for_members(struct annal_client *client, struct link *link);
 void server_greeting(struct annal_client *client, struct server *server,
 		     const struct decode_message *message);
 void server_check_silence(struct annal_client *client, struct server *server);
+/* Returns whether a hello names the client's cluster, which is the one that the first hello named. */
+bool server_is_of_cluster(struct annal_client *client, struct annal_bytes name);
 /* Notes that a request is sent, which the server must answer however long the call itself waits. */
 void server_asked(struct annal_client *client, struct server *server);
 void server_heard(struct server *server); /* notes that anything has come from the server */

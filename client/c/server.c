@@ -334,6 +334,16 @@ static void greeting_refused(struct annal_client *client, struct server *server,
 	server_failed(client, server, problem);
 }
 
+bool server_is_of_cluster(struct annal_client *client, struct annal_bytes name)
+{
+	char cluster[sizeof client->cluster];
+
+	snprintf(cluster, sizeof cluster, "%.*s", (int)name.size, (const char *)name.data);
+	if (client->cluster[0] == '\0')
+		memcpy(client->cluster, cluster, sizeof cluster);
+	return strcmp(client->cluster, cluster) == 0;
+}
+
 /*
  * An address may have been given to another cluster, which must not get what is meant for this one.
  * True: the connection is closed.
@@ -341,15 +351,12 @@ static void greeting_refused(struct annal_client *client, struct server *server,
 static bool refuse_other_cluster(struct annal_client *client, struct server *server,
 				 struct annal_bytes name)
 {
-	char cluster[sizeof client->cluster], problem[sizeof server->problem];
+	char problem[sizeof server->problem];
 
-	snprintf(cluster, sizeof cluster, "%.*s", (int)name.size, (const char *)name.data);
-	if (client->cluster[0] == '\0')
-		memcpy(client->cluster, cluster, sizeof cluster);
-	if (strcmp(client->cluster, cluster) == 0)
+	if (server_is_of_cluster(client, name))
 		return false;
-	snprintf(problem, sizeof problem, "the node belongs to cluster '%.100s', not to '%.100s'",
-		 cluster, client->cluster);
+	snprintf(problem, sizeof problem, "the node belongs to cluster '%.*s', not to '%.100s'",
+		 name.size < 100 ? (int)name.size : 100, (const char *)name.data, client->cluster);
 	server_failed(client, server, problem);
 	return true;
 }

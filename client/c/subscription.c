@@ -247,7 +247,6 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 static void take_hello(struct annal_subscription *subscription, struct span hello)
 {
 	char *known = subscription->cluster_id;
-	const char *expected = subscription->client->cluster;
 	struct annal_bytes id = {0}, cluster = {0};
 	struct span names = {0};
 	const struct decode_field fields[] = {{"cluster_id", DECODE_TEXT, &id},
@@ -257,11 +256,7 @@ static void take_hello(struct annal_subscription *subscription, struct span hell
 		      id.size < sizeof subscription->cluster_id;
 	unsigned features = features_decode(names);
 
-	if (cluster.size >=
-	    sizeof subscription->client->cluster) /* the client keeps only that much */
-		cluster.size = sizeof subscription->client->cluster - 1;
-	if (known[0] == '\0' && expected[0] != '\0' &&
-	    !span_equal_string(decode_span(cluster), expected)) {
+	if (!server_is_of_cluster(subscription->client, cluster) && known[0] == '\0') {
 		lose(subscription, "the node belongs to another cluster");
 		return;
 	}

@@ -573,6 +573,39 @@ static void many_are_in_flight_and_callbacks_start_more(void **state)
 	peers_end(&peers);
 }
 
+static void append_again(void *arg, enum annal_code code, const struct annal_append_result *result,
+			 const struct annal_error *error)
+{
+	const struct annal_new_event event = {.type = "T"};
+	const struct annal_write write = {.stream = "S", .events = &event, .events_count = 1};
+	const struct annal_append append = {.writes = &write, .writes_count = 1};
+	struct tally *tally = arg;
+
+	(void)result;
+	(void)error;
+	assert_int_equal(code, ANNAL_TOO_LARGE);
+	if (tally->again-- > 0)
+		assert_int_equal(annal_append_async(tally->client, &append, append_again, tally),
+				 ANNAL_OK);
+}
+
+static void a_poll_returns_although_callbacks_repeat_oversized_requests(void **state)
+{
+	struct peers peers;
+
+	(void)state;
+	peers_begin(&peers, answer_uncounted, NULL, "timeout_ms=60000");
+	atomic_store(&peers.max_message, 16);
+	struct tally tally = {.client = peers_client(&peers), .again = 100};
+
+	for (int i = 0; i < 2; i++)
+		append_again(&tally, ANNAL_TOO_LARGE, NULL, NULL);
+	while (annal_in_flight(tally.client) > 0)
+		assert_in_range(annal_poll(tally.client, 1000), 0, 10);
+	annal_client_free(tally.client);
+	peers_end(&peers);
+}
+
 static void count_end(void *arg, enum annal_code code, const struct annal_append_result *result,
 		      const struct annal_error *error)
 {
@@ -738,6 +771,7 @@ int main(void)
 		cmocka_unit_test(reads_never_go_back_in_a_session),
 		cmocka_unit_test(a_session_forgets_a_store_that_is_gone),
 		cmocka_unit_test(many_are_in_flight_and_callbacks_start_more),
+		cmocka_unit_test(a_poll_returns_although_callbacks_repeat_oversized_requests),
 		cmocka_unit_test(freeing_the_client_ends_what_is_in_flight),
 		cmocka_unit_test(nonsense_ends_the_connection_and_nothing_else),
 		cmocka_unit_test(why_a_node_closes_is_told),

@@ -199,17 +199,12 @@ static void checkpoints_are_resumed_behind(void **state)
 	assert_int_equal(script.after[1], 77);
 }
 
-static void serve_count_and_events(struct peer_request *request)
+static void send_two_events(struct peer_request *request)
 {
-	if (peer_is(request, "subscribe")) {
-		accept_subscription(request);
-		send_events(request, 1, 2);
+	if (!peer_is(request, "subscribe"))
 		return;
-	}
-	peer_result(request);
-	mp_write_map(request->out, 2);
-	wire_write_number(request->out, "count", 2);
-	wire_write_number(request->out, "head", 2);
+	accept_subscription(request);
+	send_events(request, 1, 2);
 }
 
 static void a_new_subscription_avoids_a_node_of_another_cluster(void **state)
@@ -217,16 +212,15 @@ static void a_new_subscription_avoids_a_node_of_another_cluster(void **state)
 	const struct annal_subscribe subscribe = {.stream = "S"};
 	struct annal_subscription *subscription;
 	struct script script = {0};
-	struct annal_bytes result;
 	struct peers peers;
 
 	(void)state;
-	peers_begin(&peers, serve_count_and_events, &script, "timeout_ms=30000");
+	peers_begin(&peers, send_two_events, &script, "timeout_ms=30000");
 	struct annal_client *client = peers_client(&peers);
 
-	assert_int_equal(
-		annal_call(client, ANNAL_TARGET_LEADER, "count", annal_text("\x80"), &result),
-		ANNAL_OK);
+	assert_int_equal(annal_subscribe(client, &subscribe, &subscription), ANNAL_OK);
+	expect_events(subscription, 1, 2);
+	annal_subscription_free(subscription);
 	for (int stranger = 0; stranger < 2; stranger++) {
 		atomic_store(&peers.stranger, stranger);
 		assert_int_equal(annal_subscribe(client, &subscribe, &subscription), ANNAL_OK);
