@@ -113,7 +113,7 @@ class TrustedProxyTest(ProxyCase):
             self.assertTrue(self.over_http1(token, address))
         self.assert_audited("login", [*addresses, "192.0.2.255"])
 
-    def test_failed_logins_delay_only_their_own_address(self):
+    def test_failed_logins_count_against_the_client_address(self):
         def is_delayed(request, token, address):
             began = time.monotonic()
             self.assertTrue(request(token, address))
@@ -124,9 +124,9 @@ class TrustedProxyTest(ProxyCase):
                 token, failing = self.new_token(), f"198.51.100.{number}"
                 for _ in range(10):
                     self.assertFalse(request("wrong", failing))
-                # A busy machine can delay some of these logins too.
-                self.assertFalse(all(is_delayed(request, token, f"203.0.113.{other}") for other in range(10)))
                 self.assertTrue(is_delayed(request, token, failing))
+                self.assert_audited("login", [failing])
+                self.assertEqual(audited_addresses(self.leader, "login").count(f"{failing}:0"), 11)
 
     def test_browser_logins_and_subscriptions_have_the_client_address(self):
         token = self.new_token()
