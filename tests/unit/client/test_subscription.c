@@ -324,16 +324,13 @@ static void credit_is_given_for_what_was_taken(void **state)
 
 /* ---- several of one client ---- */
 
-/* One event, and the next one for a credit, so many microseconds later. */
+/* Sends one event, and the next one after a credit. */
 static void send_one_by_one(struct peer_request *request)
 {
-	const useconds_t *pause_us = request->arg;
-
 	if (peer_is(request, "subscribe")) {
 		answer_accepted(request);
 		send_events(request, 1, 1);
 	} else if (peer_is(request, "credit")) {
-		usleep(*pause_us);
 		send_events(request, 2, 2);
 	} else if (peer_is(request, "append")) {
 		peer_appended(request, 1);
@@ -345,11 +342,10 @@ static void each_is_served_however_many_there_are(void **state)
 	const struct annal_subscribe subscribe = {.stream = "S", .window = 1};
 	struct annal_subscription *subscriptions[PEER_CONNECTIONS - 1];
 	size_t count = sizeof subscriptions / sizeof subscriptions[0];
-	useconds_t pause_us = 0;
 	struct peers peers;
 
 	(void)state;
-	peers_begin(&peers, send_one_by_one, &pause_us, "timeout_ms=30000");
+	peers_begin(&peers, send_one_by_one, NULL, "timeout_ms=30000");
 	struct annal_client *client = peers_client(&peers);
 
 	for (size_t i = 0; i < count; i++)
@@ -384,23 +380,25 @@ static void a_callback_may_free_one(void **state)
 	const struct annal_write write = {.stream = "S", .events = &event, .events_count = 1};
 	const struct annal_append append = {.writes = &write, .writes_count = 1};
 	struct annal_subscription *subscription;
-	useconds_t pause_us = 100000;
 	struct annal_item item;
 	struct peers peers;
 
 	(void)state;
-	peers_begin(&peers, send_one_by_one, &pause_us, "timeout_ms=30000");
+	peers_begin(&peers, send_one_by_one, NULL, "timeout_ms=30000");
 	struct annal_client *client = peers_client(&peers);
 
 	assert_int_equal(annal_append(client, &append, NULL), ANNAL_OK);
 	assert_int_equal(annal_subscribe(client, &subscribe, &subscription), ANNAL_OK);
 	expect_events(subscription, 1, 1);
-	/* Its credit goes out, and the append; the answers to both are found together. */
+	/* The nodes wait until the credit and the append are sent, so that one poll finds both responses. */
+	pthread_mutex_lock(&peers_serving);
 	assert_int_equal(annal_subscription_next(subscription, 0, &item), ANNAL_OK);
 	assert_int_equal(item.kind, ANNAL_ITEM_NONE);
 	assert_int_equal(annal_append_async(client, &append, free_it, &subscription), ANNAL_OK);
 	assert_int_equal(annal_poll(client, 0), 0);
-	usleep(3 * pause_us);
+	pthread_mutex_unlock(&peers_serving);
+	while (!peers_are_idle())
+		usleep(1000);
 	while (subscription != NULL)
 		annal_poll(client, 1000);
 	annal_client_free(client);
