@@ -153,11 +153,15 @@ static void add_erasure(void *arg, const struct record *record,
 	buffer_append(&erased->missed, &missed, sizeof missed);
 }
 
+/* Prepares one pass over the records. Lookups consume the indexes, so each pass needs its own call. */
 static void build_indexes(struct backup_erased *erased)
 {
 	uint32_t count = missed_count(erased);
 	struct placed *starts = memory_zeroed((size_t)count + 1, sizeof *starts);
 
+	scope_index_close(&erased->scopes);
+	scope_index_init(&erased->scopes);
+	erased->next_listed = 0;
 	sort(&erased->listed, sizeof(struct placed), compare_positions);
 	for (uint32_t i = 0; i < count; i++)
 		starts[i] = (struct placed){missed_at(erased, i)->scope.from, i};
@@ -312,7 +316,7 @@ static int check_history(struct backup_erased *erased, const struct backup_newer
 			 : backup_compare_history(restored, buffer_span(&erased->anchors),
 						  is_erased_by_foreign, erased, &comparison, error);
 
-	erased->next_listed = 0;
+	build_indexes(erased);
 	erased->summary.proven = comparison.agreed;
 	if (rc == 0 && comparison.differed != 0)
 		return error_set(error, -EINVAL,
