@@ -119,6 +119,21 @@ class ScopeTest(BackupCase):
         self.export("second")  # from the restored cluster, which has another id
         self.assertEqual(self.restore("old", "second", texts), [secret(stream) for stream in kept])
 
+    def test_a_scope_from_a_restored_cluster_applies_although_it_ends_before_the_backup(self) -> None:
+        until = self.fill("Early-1", tags=[TAG])["positions"][1]
+        self.fill("Late-1", tags=[TAG])
+        texts = [secret("Early-1"), secret("Late-1")]
+        self.backup(self.cluster[1], "old")
+        self.export("none")
+        self.assertEqual(self.restore("old", "none", texts), texts)
+        self.call("stream_tombstone", stream="Early-1")
+        self.collect_garbage()
+        self.assertEqual(self.call("erase", query=[{"tags": [TAG]}], until=until)["events"], 0)
+        self.export("list")
+        self.backup(self.cluster[1], "new")
+        for erasures in ("list", "new"):
+            self.assertEqual(self.restore("old", erasures, texts), [secret("Late-1")], erasures)
+
     def test_snapshots_of_collected_events_are_erased(self) -> None:
         erased, kept = ["Stream-1", "Category-1", "Until-1", "Versions-1"], ["Last-1", "Later-1", "Kept-1"]
         named = {stream: self.fill(stream) for stream in erased + kept}
