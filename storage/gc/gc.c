@@ -374,7 +374,9 @@ static int write_all(struct gc *gc)
 		rc = gc_drop_ids(gc);
 	block_reader_close(&gc->ahead);
 	gc_find_empty_pages(gc);
-	gc->state->horizon = gc->state->position;
+	/* During catch-up, the horizon of the peer's holes can lie beyond this store's last position. */
+	if (gc->state->horizon < gc->state->position)
+		gc->state->horizon = gc->state->position;
 	if (gc->erasure != NULL && erased_so_far(gc) == gc->erasure->count &&
 	    hidden_count(gc->pass->hidden) == 0) /* no pass is needed */
 		gc->state->erased = gc->erasure->version;

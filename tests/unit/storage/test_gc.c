@@ -698,6 +698,37 @@ static void a_manifest_before_the_horizon_is_refused(void **state)
 	feed_place_close(&place);
 }
 
+static void a_collection_during_catch_up_keeps_the_horizon_of_the_peer(void **state)
+{
+	static struct history history;
+	struct store_status status;
+	struct feed_place place;
+	struct error error;
+	uint64_t position = 1, hash;
+
+	(void)state;
+	start(&history, true, 1);
+	while (history.count < 200)
+		append_to(&history, 0);
+	feed_place_init(&place, true);
+	struct store *store = feed_store(&place);
+
+	assert_ok(store_ingest_begin(store, &error));
+	store_ingest_horizon(store, 200);
+	pull_page(history.store, store, 100);
+	assert_ok(store_flush(store, &error));
+	gc_all(store);
+	assert_int_equal(store_digest(store, &position, &hash, &error),
+			 -ENOENT); /* it was collected */
+	store_close(store);
+	store = feed_store(&place);
+	store_get_status(store, &status);
+	assert_int_equal(status.horizon, 200);
+	store_close(store);
+	feed_place_close(&place);
+	stop(&history);
+}
+
 static void holes_that_do_not_follow_are_refused(void **state)
 {
 	static struct history history;
@@ -753,6 +784,7 @@ int main(void)
 		cmocka_unit_test(every_commit_may_fail),
 		cmocka_unit_test(checkpoints_alone_cost_nothing_that_grows),
 		cmocka_unit_test(checkpoints_among_events_leave_full_blocks),
+		cmocka_unit_test(a_collection_during_catch_up_keeps_the_horizon_of_the_peer),
 		cmocka_unit_test(holes_that_do_not_follow_are_refused),
 		cmocka_unit_test(a_manifest_before_the_horizon_is_refused),
 		cmocka_unit_test(a_store_that_pulls_what_is_left_becomes_equal),
