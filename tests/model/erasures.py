@@ -3,7 +3,9 @@
 An erasure covers every event that its request describes, whether or not any node still has that event.
 """
 
-from dataclasses import dataclass, replace
+import hashlib
+import struct
+from dataclasses import dataclass, field, replace
 
 import msgpack
 from annal_rpc import CREATED, DATA, STREAM
@@ -11,6 +13,8 @@ from expect import Between, expect, require
 from markers import markers_in
 from outcome import Notice, Rejected
 from state import FIELDS
+
+SCOPE_SNAPSHOTS = 8  # a kind of term in storage/format/erasure_scope.h
 
 
 @dataclass
@@ -20,6 +24,7 @@ class Effect:
     replacement: bytes
     keeps_snapshots: bool
     snapshots: dict  # stream: the first version whose snapshots are erased
+    in_backups: dict = field(default_factory=dict)  # the same, including snapshots that the leader had removed
 
 
 @dataclass
@@ -108,15 +113,27 @@ def first_versions(events):
     return versions
 
 
-def erased_snapshots(state, required, record, now):
+def listed_snapshots(record):
+    return msgpack.unpackb(record[DATA])["snapshots"] if record else ()
+
+
+def scoped_snapshots(state, record):
+    """Returns (stream, version) for the snapshots that an erasure names only by a digest in its scope."""
+    scope = (msgpack.unpackb(record[DATA]).get("scope") if record else None) or b""
+    salt, terms = scope[17:33], struct.iter_unpack("<BHQ16s", scope[33:])
+    names = {hashlib.sha1(salt + name.encode()).digest()[:16]: name for name in state.streams}
+    return [(names[digest], version) for kind, _, version, digest in terms if kind == SCOPE_SNAPSHOTS]
+
+
+def erased_snapshots(state, required, named, now):
     """Returns {stream: version} for the snapshots that an erasure takes: those that are required, and perhaps more.
 
     The cluster cannot tell whether removed events were covered, so it may take further snapshots of their streams.
     """
     versions = dict(required)
-    for name, version in msgpack.unpackb(record[DATA])["snapshots"] if record else ():
+    for name, version in named:
         stream = state.stream(name)
-        beyond = range(version, required.get(name, stream.version + 1))
+        beyond = range(version, versions.get(name, stream.version + 1))
         if any(snapshot.version in beyond and not snapshot.dropped for snapshot in stream.snapshots):
             # To the cluster, a stream that was imported above version 1 looks like one that has lost events.
             is_unsure = stream.events[0].version > 1 or any(state.is_expired(event, now) for event in stream.events)
@@ -142,8 +159,11 @@ def erase(state, params, outcome):
     }
     positions = sorted(event.position for event in events)
     keeps = params.get("keep_snapshots", False)
-    snapshots = {} if keeps else erased_snapshots(state, first_versions(found), outcome.record, outcome.sent)
-    effect = Effect(positions, fields, params.get("replacement", b""), keeps, snapshots)
+    effect = Effect(positions, fields, params.get("replacement", b""), keeps, {})
+    if not keeps:
+        record, now = outcome.record, outcome.sent
+        effect.snapshots = erased_snapshots(state, first_versions(found), listed_snapshots(record), now)
+        effect.in_backups = erased_snapshots(state, effect.snapshots, scoped_snapshots(state, record), now)
     carry_out(state, effect, position, number)
     state.erasures.append(Erasure(status, [effect]))
     state.notices.append(Notice(position, {"what": "erased", "erasure": number}))
@@ -158,16 +178,17 @@ def restore(state, later_erasures, backed_up, records):
     """
     effects = []
     for effect in (effect for erasure in later_erasures for effect in erasure.effects):
-        positions, snapshots = [one for one in effect.positions if one <= state.head], dict(effect.snapshots)
+        positions = [one for one in effect.positions if one <= state.head]
+        snapshots = effect.snapshots | effect.in_backups
         stored = [event for event in map(state.events.get, positions) if not state.is_expired(event, backed_up)]
         for name, version in first_versions(stored).items() if not effect.keeps_snapshots else ():
             snapshots[name] = min(version, snapshots.get(name, version))
-        effects.append(replace(effect, positions=positions, snapshots=snapshots))
+        effects.append(replace(effect, positions=positions, snapshots=snapshots, in_backups={}))
         carry_out(state, effects[-1], state.head, 0)
     for record in records:
         number, position = len(state.erasures) + 1, state.next_position()
         expect({"record": [position, number, "$erasures"]}, {"record": [*record[:CREATED], record[STREAM]]})
-        effects.append(Effect([], [], b"", False, erased_snapshots(state, {}, record, backed_up)))
+        effects.append(Effect([], [], b"", False, erased_snapshots(state, {}, listed_snapshots(record), backed_up)))
         carry_out(state, effects[-1], position, 0)
         state.erasures.append(Erasure({"erasure": number, "position": position}, effects))
         state.notices.append(Notice(position, {"what": "erased", "erasure": number}))
