@@ -92,14 +92,44 @@ class OrderTest(ImportCase):
         self.refuse(lines_of(*events), ":2: out of order")
         self.assertEqual(self.types(stream), "A C")
 
-    def test_an_event_that_ends_up_after_its_distant_successor_fails_every_run(self):
+    def test_an_event_is_not_appended_after_its_distant_successor(self):
+        padding = (b" " * 65535 + b"\n") * 270  # longer than the validated part
+        layouts = {
+            "lines": lambda events: lines_of(*events),
+            "one line": lambda events: json.dumps(events).encode(),
+            "late": lambda events: gzip.compress(lines_of(events[0]) + padding + lines_of(*events[1:])),
+        }
+        for name, encode in layouts.items():
+            with self.subTest(name):
+                stream, (a, b, c, d) = self.events("A", "B", "C", "D")
+                prefix, others = self.interleaved(2100)  # more than one batch
+                for event in (a, b, c, d):
+                    event["id"] = str(uuid.uuid4())
+                self.take(lines_of(a, c))
+                content = encode([a, b, *others, c, d])
+                self.refuse(content, "would be stored after a later event")
+                summary = self.bad(REFUSED, "out of order", "import", "--skip-bad", self.file(content)).json()
+                self.assertEqual((summary["bad"], self.types(stream)), (1, "A C D"))
+                self.assertEqual(self.log(prefix), list(range(2100)))
+
+    def test_a_distant_successor_is_found_behind_a_rejected_event(self):
+        stream, (first, second) = self.events("A", "B")
+        closed, (rejected,) = self.events("T", id=str(uuid.uuid4()))
+        _, others = self.interleaved(2100)
+        first["id"] = str(uuid.uuid4())
+        self.take(lines_of(second, rejected))
+        self.good("stream", "tombstone", closed, "--yes")
+        self.refuse(lines_of(first, rejected, *others, second), ":1: out of order")
+        self.assertEqual(self.types(stream), "B")
+
+    def test_an_event_from_a_pipe_that_ends_up_after_its_distant_successor_fails_every_run(self):
         _, (first, second) = self.events("A", "B")
         _, others = self.interleaved(2100)  # more than one batch
         for event in (first, second):
             event["id"] = str(uuid.uuid4())
         self.take(lines_of(second))
         for _ in range(2):
-            self.bad(REFUSED, ":2102: out of order", "import", self.file(lines_of(first, *others, second)))
+            self.bad(REFUSED, ":2102: out of order", "import", "-", stdin=lines_of(first, *others, second))
 
     def test_a_distant_repetition_is_not_out_of_order(self):
         stream, events = self.events("A", "B", "C")

@@ -125,7 +125,8 @@ static void take_line(struct import *import, struct span text)
 	if (!line->has_id)
 		tool_prescan_derive_id(&import->look, line, batch->bytes.data, text,
 				       tool_order_number(&import->order, stream));
-	event->misordered = tool_order_check(&import->order, line, stream, &error) != 0;
+	event->misordered = tool_order_check(&import->order, line, stream, &error) != 0 ||
+			    import_precedes_stored(import, stream);
 	if (tool_line_has_blanks(line, batch->bytes.data) && import->with_blanks++ == 0)
 		import->first_with_blanks = import->source.line;
 	if (is_full(import))
@@ -208,6 +209,7 @@ static void free_import(struct import *import)
 	map_close(&import->append.streams);
 	map_close(&import->renumbered);
 	map_close(&import->readable);
+	map_close(&import->last_stored);
 	buffer_close(&import->marks);
 	map_close(&import->mark_streams);
 	memory_free(import);
@@ -285,7 +287,9 @@ static void import_source(struct import *import)
 	import->bad = import->outcome == TOOL_DONE ? 0 : import->look.bad_events;
 	if (import->outcome != TOOL_DONE)
 		return;
-	import->acknowledged_ns = clock_monotonic_ns();
+	import_find_insertions(import);
+	import->longest_gap_ns = 0;
+	import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
 	read_lines(import);
 	import->waiting_since_ns = clock_monotonic_ns();
 	if (import->arguments->marks_erased)

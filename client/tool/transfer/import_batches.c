@@ -88,8 +88,7 @@ static void reject_next(struct import *import, const char *code, const char *pro
 	import_tell_bad(import, batch->events[batch->done++].number, message);
 }
 
-/* Returns false if the cluster did not respond. The caller then repeats its step or stops. */
-static bool has_responded(struct import *import, const struct annal_error *outcome)
+bool import_has_responded(struct import *import, const struct annal_error *outcome)
 {
 	uint64_t limit = import->arguments->give_up_seconds;
 	int64_t now_ns = clock_monotonic_ns();
@@ -118,7 +117,7 @@ bool import_must_repeat(struct import *import, enum annal_code code)
 	outcome.code = code;
 	if (code == ANNAL_OVERLOADED)
 		(void)tool_rate_limit_hit(&outcome);
-	if (has_responded(import, &outcome))
+	if (import_has_responded(import, &outcome))
 		return false;
 	import_poll(import, 0);
 	return true;
@@ -162,7 +161,7 @@ static bool probe_until(struct import *import, uint32_t end)
 	tool_probe_all(import->tool->client, &import->probes[batch->done], end - batch->done,
 		       &failure);
 	/* Any other failure recurs when its event is appended. */
-	if (!has_responded(import, &failure))
+	if (!import_has_responded(import, &failure))
 		return false;
 	for (uint32_t i = batch->done; i < end; i++)
 		batch->events[i].position = import->probes[i].position;
@@ -258,7 +257,7 @@ static void compare_run(struct import *import)
 	if (code != ANNAL_OK)
 		outcome = *annal_client_error(client);
 	annal_iterator_free(iterator);
-	if (has_responded(import, &outcome) && code != ANNAL_OK)
+	if (import_has_responded(import, &outcome) && code != ANNAL_OK)
 		reject_next(import, annal_code_name(code), outcome.message);
 }
 
@@ -275,7 +274,7 @@ static void finish_append(struct import *import)
 	append->count = 0;
 	enum annal_code code = append->outcome.code;
 
-	if (!has_responded(import, &append->outcome) || append->retry || import->stop)
+	if (!import_has_responded(import, &append->outcome) || append->retry || import->stop)
 		return;
 	if (code == ANNAL_OK)
 		import->append_limit = MIN(2 * import->append_limit, BATCH_EVENTS);
@@ -287,7 +286,7 @@ static void finish_append(struct import *import)
 		reject_next(import, annal_code_name(code), append->outcome.message);
 }
 
-/* A misordered event is acceptable only as a repetition of one that is stored by now. */
+/* A misordered event is acceptable only if it is stored by now. */
 static void check_misordered(struct import *import)
 {
 	struct batch *batch = import->sending;
@@ -296,7 +295,7 @@ static void check_misordered(struct import *import)
 	while (end < batch->count && batch->events[end].misordered)
 		end++;
 	if (batch->rechecked_until < end) {
-		if (probe_until(import, end))
+		if (probe_until(import, batch->probed_until < end ? batch->count : end))
 			batch->rechecked_until = end;
 		return;
 	}
@@ -337,7 +336,8 @@ static void wait_for_rate(struct import *import)
 
 	while (!import->stop && rate > 0) {
 		int64_t due_ns = (int64_t)((double)import->submitted * 1e9 / rate);
-		int64_t left_ms = (import->begin_ns + due_ns - clock_monotonic_ns()) / 1000000;
+		int64_t left_ms =
+			(import->storing_since_ns + due_ns - clock_monotonic_ns()) / 1000000;
 
 		if (left_ms <= 0)
 			break;
@@ -390,7 +390,7 @@ void import_document(struct import *import)
 				      &is_duplicate, &outcome);
 		if (outcome.code == ANNAL_OVERLOADED)
 			(void)tool_rate_limit_hit(annal_client_error(import->tool->client));
-	} while (!has_responded(import, &outcome));
+	} while (!import_has_responded(import, &outcome));
 	if (outcome.code == ANNAL_OK) {
 		import->duplicates += is_duplicate;
 		import->stored += !is_duplicate;

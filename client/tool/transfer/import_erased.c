@@ -57,9 +57,15 @@ void import_erased_miss(struct import *import, const char *stream)
 
 	if (!import->arguments->marks_erased)
 		return;
-	enum annal_code code = annal_stream_undelete_until(import->tool->client, stream, &until_ns);
+	while (!import->stop) {
+		enum annal_code code =
+			annal_stream_undelete_until(import->tool->client, stream, &until_ns);
 
-	import->unreadable_marks += code != ANNAL_OK || until_ns != 0;
+		if (!import_must_repeat(import, code)) {
+			import->unreadable_marks += code != ANNAL_OK || until_ns != 0;
+			return;
+		}
+	}
 }
 
 /* Puts the marks that can share an erasure next to each other. */

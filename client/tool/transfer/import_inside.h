@@ -67,7 +67,9 @@ struct import {
 	struct tool_probe probes[BATCH_EVENTS];
 	struct map renumbered; /* names of streams whose versions differ from the file's */
 	struct map
-		readable;  /* stream name -> whether the client may read it, once that was needed */
+		readable; /* stream name -> whether the client may read it, once that was needed */
+	/* Stream name -> the value of `lines` at its last stored event that follows a new one. */
+	struct map last_stored;
 	int64_t latest_ns; /* the log's last timestamp, or 0 until it is needed */
 
 	struct buffer marks;     /* the events to mark as erased */
@@ -81,6 +83,7 @@ struct import {
 	uint64_t with_blanks, first_with_blanks;   /* names that start or end with a space */
 	uint64_t known_without_id, first_of_those; /* duplicates among events without an ID */
 	int64_t begin_ns, acknowledged_ns, longest_gap_ns;
+	int64_t storing_since_ns; /* for --rate */
 	int64_t waiting_since_ns; /* for --give-up */
 	int64_t progress_ms;
 	enum tool_exit outcome;
@@ -116,8 +119,17 @@ void import_poll(struct import *import, uint32_t timeout_ms);
 /* Reports a line that cannot be stored, and stops the import unless --skip-bad is set. */
 void import_tell_bad(struct import *import, uint64_t number, const char *message);
 void import_stop(struct import *import, enum tool_exit outcome);
+/* Returns false if the cluster did not respond. The caller then repeats its step or stops. */
+bool import_has_responded(struct import *import, const struct annal_error *outcome);
 /* Takes the result of the client's last call. Returns true if the cluster did not respond; the import may then have stopped. */
 bool import_must_repeat(struct import *import, enum annal_code code);
+
+/* ---- import_insertions.c ---- */
+
+/* Fills in `last_stored` unless the input is a pipe, and rewinds the input. The import may then have stopped. */
+void import_find_insertions(struct import *import);
+/* Returns true if the current line must not be appended, because a later one of its stream is stored. */
+bool import_precedes_stored(const struct import *import, const char *stream);
 
 /* ---- import_erased.c ---- */
 

@@ -69,15 +69,22 @@ void tool_order_appended(struct tool_order *order, struct span stream, uint64_t 
 	*find(&order->positions, stream) = position;
 }
 
-bool tool_order_found(struct tool_order *order, const char *stream, uint64_t position)
+bool tool_order_repeats(struct tool_order *order, uint64_t position)
 {
 	uint64_t index = position / 64, bit = UINT64_C(1) << position % 64;
 	uint64_t *word = map_put(&order->found, span_of(&index, sizeof index), 0);
-	uint64_t *highest = find(&order->positions, span_of_string(stream));
 	bool repeats = (*word & bit) != 0 ||
 		       (order->first_appended != 0 && position >= order->first_appended);
 
 	*word |= bit;
+	return repeats;
+}
+
+bool tool_order_found(struct tool_order *order, const char *stream, uint64_t position)
+{
+	uint64_t *highest = find(&order->positions, span_of_string(stream));
+	bool repeats = tool_order_repeats(order, position);
+
 	if (position < *highest)
 		return repeats;
 	*highest = position;

@@ -24,6 +24,8 @@ int tool_order_check(struct tool_order *order, const struct tool_line *line, con
 		     struct error *error);
 /* Records that events of the stream were appended, none of them before `position`. */
 void tool_order_appended(struct tool_order *order, struct span stream, uint64_t position);
+/* Records the position of a stored line. Returns true if an earlier line was the same event. */
+bool tool_order_repeats(struct tool_order *order, uint64_t position);
 /*
  * Records that a line is already stored. Returns false if the store has it before an earlier line
  * of its stream, unless the line repeats an earlier one.

@@ -12,7 +12,6 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define PROBES 1000u
 /* Ids of a file that are compared: mistakes show in the first ones, and more would cost memory. */
 #define IDS_KEPT 200000u
 
@@ -29,13 +28,12 @@ struct looking {
 	struct map ids; /* id of an event -> hash of its content */
 	/* Hash of a stream's name -> version of its last event that is stored, or NEW. */
 	struct map found;
-	struct pending pending[PROBES];
-	struct tool_probe probes[PROBES];
+	struct pending pending[TOOL_PROBES_TOGETHER];
+	struct tool_probe probes[TOOL_PROBES_TOGETHER];
 	uint32_t probes_count;
 	bool any_without_id, any_there;
 	bool checks_edits_only; /* other errors are reported when the import reaches them */
 	struct annal_error failure;
-	int64_t progress_ms; /* when progress is shown next */
 };
 
 #define NEW UINT64_MAX /* the later events of the stream are not stored yet */
@@ -115,7 +113,8 @@ static int end_probes(struct looking *looking)
 		return 0;
 	if (looking->failure.code == ANNAL_OK &&
 	    (looking->any_there ||
-	     !tool_probe_none(client, looking->probes, looking->probes_count)))
+	     !tool_probe_together(client, looking->probes, looking->probes_count) ||
+	     looking->probes[0].position > 0))
 		tool_probe_all(client, looking->probes, looking->probes_count, &looking->failure);
 	if (looking->failure.code != ANNAL_OK) {
 		tool_progress_clear();
@@ -165,7 +164,7 @@ static int look_at_missing_id(struct looking *looking, struct tool_line *line, s
 	looking->any_without_id = true;
 	tool_prescan_derive_id(looking->look, line, bytes, text, number);
 	add_probe(looking, stream, line->id);
-	return looking->probes_count == PROBES ? end_probes(looking) : 0;
+	return looking->probes_count == TOOL_PROBES_TOGETHER ? end_probes(looking) : 0;
 }
 
 /* ---- lines ---- */
@@ -225,14 +224,14 @@ static int look_at(struct looking *looking, struct span text, struct buffer *byt
 	return line.has_id ? 0 : look_at_missing_id(looking, &line, text, bytes->data);
 }
 
-static void show_progress(struct looking *looking)
+void tool_prescan_show_progress(struct tool_prescan *look)
 {
-	const struct tool_source *source = looking->look->source;
+	const struct tool_source *source = look->source;
 	int64_t now_ms = clock_monotonic_ms();
 
-	if (source->bytes_all == 0 || now_ms < looking->progress_ms)
+	if (source->bytes_all == 0 || now_ms < look->progress_ms)
 		return;
-	looking->progress_ms = now_ms + tool_progress_ms();
+	look->progress_ms = now_ms + tool_progress_ms();
 	tool_progress_show("import: checking", source->bytes_read, source->bytes_all, "byte");
 }
 
@@ -245,7 +244,7 @@ static int look_at_all(struct looking *looking)
 
 	buffer_init(&bytes);
 	while (status == 0 && !tool_interrupted) {
-		show_progress(looking);
+		tool_prescan_show_progress(looking->look);
 		more = tool_source_next(looking->look->source, &text, &error);
 		if (more != 1 || tool_interrupted) /* an interruption can cut the last event off */
 			break;
@@ -284,7 +283,7 @@ enum tool_exit tool_prescan_run(struct tool_prescan *look)
 	struct error error;
 
 	looking->look = look;
-	looking->progress_ms = clock_monotonic_ms() + tool_progress_ms();
+	look->progress_ms = clock_monotonic_ms() + tool_progress_ms();
 	tool_order_init(&looking->order);
 	map_init(&looking->ids);
 	map_init(&looking->found);
@@ -294,6 +293,7 @@ enum tool_exit tool_prescan_run(struct tool_prescan *look)
 	if (status == 0 && looking->any_there && !tool_interrupted &&
 	    !tool_source_is_at_end(look->source))
 		status = look_at_rest(looking);
+	look->has_probed_all = looking->ids.count == 0 && tool_source_is_at_end(look->source);
 	if (tool_source_begin_again(look->source, &error) != 0) {
 		tool_complain("import: %s", error.message);
 		status = -EIO;

@@ -22,6 +22,8 @@ struct tool_prescan {
 	bool skip_bad;    /* lines that are no events are reported later */
 	bool released_ids; /* found out: the file was imported by 0.1.0, whose ids came from line numbers */
 	uint64_t bad_events; /* found */
+	bool has_probed_all; /* the whole input was read, and no event has an ID */
+	int64_t progress_ms; /* when progress is shown next */
 };
 
 /*
@@ -29,6 +31,7 @@ struct tool_prescan {
  * beginning.
  */
 enum tool_exit tool_prescan_run(struct tool_prescan *look);
+void tool_prescan_show_progress(struct tool_prescan *look);
 
 /* Gives an event without an id the one that the look has found to be right. */
 void tool_prescan_derive_id(const struct tool_prescan *look, struct tool_line *line,

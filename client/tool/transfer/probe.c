@@ -2,6 +2,7 @@
 
 #include "base/limits.h"
 #include "base/memory.h"
+#include "client/tool/shared/tool.h"
 #include "client/tool/transfer/rate_limit.h"
 #include <stdio.h>
 
@@ -17,7 +18,7 @@ static void note_failure(struct probe_round *round, const struct annal_error *er
 	struct annal_error *failure = round->failure;
 
 	round->is_limited |= tool_rate_limit_hit(error);
-	if (failure->code != ANNAL_OK)
+	if (failure->code != ANNAL_OK && tool_exit_for(error->code) != TOOL_UNREACHABLE)
 		return;
 	failure->code = error->code;
 	snprintf(failure->message, sizeof failure->message, "%s", error->message);
@@ -71,12 +72,14 @@ enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *p
 		while (annal_in_flight(client) > 0)
 			annal_poll(client, 100);
 	} while (round.is_limited);
-	for (uint32_t i = 0; i < count; i++)
+	for (uint32_t i = 0; i < count; i++) {
+		probes[i].has_failed = probes[i].round != NULL;
 		probes[i].round = NULL;
+	}
 	return failure->code;
 }
 
-bool tool_probe_none(struct annal_client *client, const struct tool_probe *probes, uint32_t count)
+bool tool_probe_together(struct annal_client *client, struct tool_probe *probes, uint32_t count)
 {
 	struct annal_new_event *events = memory_zeroed(count, sizeof *events);
 	struct annal_write *writes = memory_zeroed(count, sizeof *writes);
@@ -90,12 +93,17 @@ bool tool_probe_none(struct annal_client *client, const struct tool_probe *probe
 					     .events = &events[i],
 					     .events_count = 1};
 	}
+	struct annal_append_result result;
 	enum annal_code code;
 
 	do
-		code = annal_append(client, &append, NULL);
+		code = annal_append(client, &append, &result);
 	while (code == ANNAL_OVERLOADED && tool_rate_limit_hit(annal_client_error(client)));
 	memory_free(events);
 	memory_free(writes);
-	return code == ANNAL_WRONG_EXPECTED_VERSION;
+	for (uint32_t i = 0; i < count; i++) {
+		probes[i].position = code == ANNAL_OK ? result.first_position + i : 0;
+		probes[i].has_failed = false;
+	}
+	return code == ANNAL_OK || code == ANNAL_WRONG_EXPECTED_VERSION;
 }

@@ -8,6 +8,8 @@
 
 #include "client/c/annal.h"
 
+#define TOOL_PROBES_TOGETHER 1000u
+
 struct probe_round;
 
 struct tool_probe {
@@ -15,16 +17,21 @@ struct tool_probe {
 	const uint8_t *id;
 	uint64_t position; /* of the stored event; 0 if the stream has no event with this ID */
 	uint64_t version;  /* of the stored event, or otherwise of the stream */
+	bool has_failed;
 	struct probe_round *round; /* private; NULL once the node has responded */
 };
 
 /*
  * Fills in the position and version of each probe. No other request may be in flight. Returns
- * ANNAL_OK, or the first failure, whose code and message are also set in `failure`.
+ * ANNAL_OK, or a failure, whose code and message are also set in `failure`. A failure that a retry can
+ * resolve takes precedence.
  */
 enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *probes,
 			       uint32_t count, struct annal_error *failure);
-/* Checks all probes with one request. Returns true if none of the IDs is stored. */
-bool tool_probe_none(struct annal_client *client, const struct tool_probe *probes, uint32_t count);
+/*
+ * Fills in only the positions, with one request. Returns false unless the IDs are all new, or are
+ * all stored at consecutive positions.
+ */
+bool tool_probe_together(struct annal_client *client, struct tool_probe *probes, uint32_t count);
 
 #endif
