@@ -27,6 +27,7 @@ PAYLOADS = (
     "é\u2028".encode(),
 )
 NAMES = ("a", "b-1", "b-1-2", 'q"\\', "Zoë 😀", "x" * 200)
+PADDING = (b" " * 65535 + b"\n") * 270  # longer than the validated part
 
 
 class OrderTest(ImportCase):
@@ -79,7 +80,7 @@ class OrderTest(ImportCase):
     def test_reversed_versions_are_rejected_after_the_validated_part(self):
         stream, (first, second, third) = self.events("A", "B", "C")
         first.update(version=1, id=str(uuid.uuid4()))
-        content = lines_of(first, {**third, "version": 3}) + (b" " * 65535 + b"\n") * 270
+        content = lines_of(first, {**third, "version": 3}) + PADDING
         content += lines_of(first, {**second, "version": 2})
         summary = self.bad(REFUSED, ":274: out of order", "import", self.file(content)).json()
         self.assertEqual((summary["already_there"], self.types(stream)), (1, "A C"))
@@ -93,11 +94,10 @@ class OrderTest(ImportCase):
         self.assertEqual(self.types(stream), "A C")
 
     def test_an_event_is_not_appended_after_its_distant_successor(self):
-        padding = (b" " * 65535 + b"\n") * 270  # longer than the validated part
         layouts = {
             "lines": lambda events: lines_of(*events),
             "one line": lambda events: json.dumps(events).encode(),
-            "late": lambda events: gzip.compress(lines_of(events[0]) + padding + lines_of(*events[1:])),
+            "late": lambda events: gzip.compress(lines_of(events[0]) + PADDING + lines_of(*events[1:])),
         }
         for name, encode in layouts.items():
             with self.subTest(name):
@@ -119,7 +119,18 @@ class OrderTest(ImportCase):
         first["id"] = str(uuid.uuid4())
         self.take(lines_of(second, rejected))
         self.good("stream", "tombstone", closed, "--yes")
-        self.refuse(lines_of(first, rejected, *others, second), ":1: out of order")
+        self.refuse(lines_of(first, rejected, *others, second), [":1: out of order", "line 2103"])
+        self.assertEqual(self.types(stream), "B")
+
+    def test_a_late_mistake_does_not_hide_a_successor(self):
+        stream, (first, second) = self.events("A", "B", version=1)
+        _, others = self.interleaved(2100)
+        for event in (first, second):
+            event["id"] = str(uuid.uuid4())
+        self.take(lines_of(second))
+        content = lines_of(first, *others) + PADDING * 2 + lines_of(second)
+        self.refuse(content, ":1: out of order")
+        self.refuse(gzip.compress(content)[:-200], "nothing was stored")
         self.assertEqual(self.types(stream), "B")
 
     def test_an_event_from_a_pipe_that_ends_up_after_its_distant_successor_fails_every_run(self):

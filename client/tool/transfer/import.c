@@ -15,7 +15,7 @@
 enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE, KEY_MARK_ERASED };
 
 static const struct argp_option options[] = {
-	{"rate", 'r', "N", 0, "Import at most N events per second", 0},
+	{"rate", 'r', "N", 0, "Once the file is checked, store at most N events per second", 0},
 	{"skip-bad", 's', NULL, 0, "Report and skip invalid lines and events", 0},
 	{"map", KEY_MAP, "NAME=FIELD,...", TOOL_OPTION_ADDS_UP, "Rename fields of the file", 0},
 	{"keep", KEY_KEEP, "NAME,...", TOOL_OPTION_ADDS_UP,
@@ -131,6 +131,14 @@ static void take_line(struct import *import, struct span text)
 		import->first_with_blanks = import->source.line;
 	if (is_full(import))
 		import_submit(import);
+	if (import->lines == import->rejected_index && import_flush(import)) {
+		tool_progress_clear();
+		tool_complain("import: the check of the file ended at line %" PRIu64
+			      ", which the cluster rejected then but accepts now; run the command "
+			      "again to resume",
+			      import->source.line);
+		import_stop(import, TOOL_REFUSED);
+	}
 }
 
 static void read_lines(struct import *import)
@@ -209,7 +217,8 @@ static void free_import(struct import *import)
 	map_close(&import->append.streams);
 	map_close(&import->renumbered);
 	map_close(&import->readable);
-	map_close(&import->last_stored);
+	map_close(&import->successors);
+	map_close(&import->successor_lines);
 	buffer_close(&import->marks);
 	map_close(&import->mark_streams);
 	memory_free(import);
@@ -264,7 +273,9 @@ static void tell_notes(const struct import *import)
 					"counts them from 0"
 				      : "this cluster cannot preserve them; --keep created,version "
 					"saves the original values in the metadata");
-	if (import->outcome == TOOL_INTERRUPTED)
+	if (import->outcome == TOOL_INTERRUPTED && import->lines == 0)
+		tool_complain("import: interrupted; nothing was stored");
+	else if (import->outcome == TOOL_INTERRUPTED)
 		tool_complain("import: %" PRIu64 " events from the first %" PRIu64
 			      " lines are stored; run the same command again to resume without "
 			      "duplicates",
@@ -289,6 +300,10 @@ static void import_source(struct import *import)
 		return;
 	import_find_insertions(import);
 	import->longest_gap_ns = 0;
+	if (tool_interrupted)
+		import_stop(import, TOOL_INTERRUPTED);
+	if (import->stop)
+		return;
 	import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
 	read_lines(import);
 	import->waiting_since_ns = clock_monotonic_ns();

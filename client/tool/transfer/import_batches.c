@@ -136,7 +136,7 @@ static void mark_misordered(struct batch *batch, uint32_t end)
 		const struct batch_event *event = &batch->events[i];
 
 		if (*map_put(&ids, span_of(event->line.id, ANNAL_ID_BYTES), i) == i &&
-		    event->position != 0 && !event->misordered)
+		    event->position != 0)
 			*map_put(&last_stored, span_of_string(batch_stream(batch, i)), 0) = i;
 	}
 	for (uint32_t i = batch->done; i < end; i++) {
@@ -286,6 +286,25 @@ static void finish_append(struct import *import)
 		reject_next(import, annal_code_name(code), append->outcome.message);
 }
 
+static void reject_misordered(struct import *import)
+{
+	const struct batch *batch = import->sending;
+	const uint64_t *line =
+		map_get(&import->successor_lines, span_of_string(batch_stream(batch, batch->done)));
+	char advice[128] = "Sort the file by version", problem[320];
+
+	if (line != NULL && *line >= batch->events[batch->done].number)
+		snprintf(advice, sizeof advice,
+			 "The ID on line %" PRIu64
+			 " is already stored. Move this event after that line without its version",
+			 *line);
+	snprintf(problem, sizeof problem,
+		 "this event would be stored after a later event of its stream. %s, or import the "
+		 "file into a store that contains none of these events",
+		 advice);
+	reject_next(import, "out of order", problem);
+}
+
 /* A misordered event is acceptable only if it is stored by now. */
 static void check_misordered(struct import *import)
 {
@@ -299,9 +318,7 @@ static void check_misordered(struct import *import)
 			batch->rechecked_until = end;
 		return;
 	}
-	reject_next(import, "out of order",
-		    "this event would be stored after a later event of its stream. Sort the file "
-		    "by version, or import it into a store that contains none of these events");
+	reject_misordered(import);
 }
 
 /* Makes progress with the next event of the batch that is being sent. */

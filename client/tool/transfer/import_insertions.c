@@ -2,7 +2,8 @@
  * Finds the streams in which a file lists a new event before a stored one. Appending that event
  * would reorder the stream permanently, and the two can be any distance apart, so this takes a
  * separate pass over the file. The pass reports no invalid lines or rejected events: the import
- * does that when it reaches them.
+ * does that when it reaches them. It ignores --rate, which would delay the first event for as long
+ * as the whole import takes.
  */
 #include "client/tool/transfer/import_inside.h"
 
@@ -15,13 +16,13 @@ struct scanned_event {
 	uint8_t id[ANNAL_ID_BYTES];
 	char stream[LIMIT_STREAM_NAME_BYTES + 1];
 	uint64_t index; /* counted like `lines` in struct import */
+	uint64_t line;
 };
 
 struct scan {
 	struct import *import;
 	struct tool_order order;
 	struct map with_new; /* hashes of the names of streams that have had a new event */
-	bool is_past_stop;   /* the import will stop at an earlier line */
 	struct buffer bytes;
 	uint64_t lines;
 	uint32_t count;
@@ -41,19 +42,31 @@ static bool may_have_events(struct import *import)
 	return !is_empty;
 }
 
-static void note_result(struct scan *scan, const struct tool_probe *probe, uint64_t index)
+static void fail(struct import *import, const char *message)
 {
+	tool_progress_clear();
+	tool_complain("import: %s; nothing was stored", message);
+	import_stop(import, TOOL_REFUSED);
+}
+
+static void note_result(struct scan *scan, const struct tool_probe *probe,
+			const struct scanned_event *event)
+{
+	struct import *import = scan->import;
 	struct span stream = span_of_string(probe->stream);
 	uint64_t hash = checksum64(stream.data, stream.size);
 	struct span key = span_of(&hash, sizeof hash);
 
-	if (probe->has_failed)
-		scan->is_past_stop = !scan->import->arguments->skip_bad;
-	else if (probe->position == 0)
+	if (probe->has_failed) {
+		if (import->rejected_index == 0 && !import->arguments->skip_bad)
+			import->rejected_index = event->index;
+	} else if (probe->position == 0) {
 		map_put(&scan->with_new, key, 0);
-	else if (!tool_order_repeats(&scan->order, probe->position) &&
-		 map_get(&scan->with_new, key) != NULL)
-		*map_put(&scan->import->last_stored, stream, 0) = index;
+	} else if (!tool_order_repeats(&scan->order, probe->position) &&
+		   map_get(&scan->with_new, key) != NULL) {
+		*map_put(&import->successors, stream, 0) = event->index;
+		*map_put(&import->successor_lines, stream, 0) = event->line;
+	}
 }
 
 static void send_probes(struct scan *scan)
@@ -70,8 +83,10 @@ static void send_probes(struct scan *scan)
 		if (import_has_responded(import, &failure))
 			break;
 	}
+	if (failure.code == ANNAL_UNAUTHENTICATED)
+		fail(import, failure.message);
 	for (uint32_t i = 0; i < scan->count; i++)
-		note_result(scan, &import->probes[i], scan->events[i].index);
+		note_result(scan, &import->probes[i], &scan->events[i]);
 	scan->count = 0;
 }
 
@@ -90,13 +105,14 @@ static void scan_line(struct scan *scan, struct span text)
 	const char *stream = (const char *)scan->bytes.data + line.stream_at;
 	uint64_t hash = checksum64(stream, strlen(stream));
 
-	if (scan->is_past_stop && map_get(&scan->with_new, span_of(&hash, sizeof hash)) == NULL)
+	/* The import stops at a rejected event, so later lines matter only as successors. */
+	if (import->rejected_index != 0 &&
+	    map_get(&scan->with_new, span_of(&hash, sizeof hash)) == NULL)
 		return;
 	if (!line.has_id)
 		tool_prescan_derive_id(&import->look, &line, scan->bytes.data, text,
 				       tool_order_number(&scan->order, stream));
-	if (tool_order_check(&scan->order, &line, stream, &error) != 0)
-		return;
+	event->line = import->source.line;
 	memcpy(event->id, line.id, ANNAL_ID_BYTES);
 	snprintf(event->stream, sizeof event->stream, "%s", stream);
 	import->probes[scan->count++] =
@@ -110,16 +126,19 @@ static void scan_file(struct import *import)
 	struct scan *scan = memory_zeroed(1, sizeof *scan);
 	struct error error;
 	struct span text;
+	int status = 0;
 
 	scan->import = import;
 	tool_order_init(&scan->order);
 	while (!import->stop && !tool_interrupted &&
-	       tool_source_next(&import->source, &text, &error) == 1) {
+	       (status = tool_source_next(&import->source, &text, &error)) == 1) {
 		tool_prescan_show_progress(&import->look);
 		if (text.size > 0)
 			scan_line(scan, text);
 	}
-	if (scan->count > 0)
+	if (status < 0 && !tool_interrupted && !import->arguments->skip_bad)
+		fail(import, error.message);
+	else if (scan->count > 0)
 		send_probes(scan);
 	tool_progress_clear();
 	tool_order_close(&scan->order);
@@ -136,15 +155,13 @@ void import_find_insertions(struct import *import)
 	    !may_have_events(import))
 		return;
 	scan_file(import);
-	if (tool_source_begin_again(&import->source, &error) != 0) {
-		tool_complain("import: %s", error.message);
-		import_stop(import, TOOL_REFUSED);
-	}
+	if (tool_source_begin_again(&import->source, &error) != 0)
+		fail(import, error.message);
 }
 
 bool import_precedes_stored(const struct import *import, const char *stream)
 {
-	const uint64_t *last = map_get(&import->last_stored, span_of_string(stream));
+	const uint64_t *last = map_get(&import->successors, span_of_string(stream));
 
 	return last != NULL && import->lines < *last;
 }

@@ -69,8 +69,10 @@ struct import {
 	struct map
 		readable; /* stream name -> whether the client may read it, once that was needed */
 	/* Stream name -> the value of `lines` at its last stored event that follows a new one. */
-	struct map last_stored;
-	int64_t latest_ns; /* the log's last timestamp, or 0 until it is needed */
+	struct map successors;
+	struct map successor_lines; /* stream name -> the line number of that event */
+	uint64_t rejected_index;    /* the value of `lines` at the first failed probe, or 0 */
+	int64_t latest_ns;          /* the log's last timestamp, or 0 until it is needed */
 
 	struct buffer marks;     /* the events to mark as erased */
 	struct map mark_streams; /* their stream names */
@@ -126,7 +128,7 @@ bool import_must_repeat(struct import *import, enum annal_code code);
 
 /* ---- import_insertions.c ---- */
 
-/* Fills in `last_stored` unless the input is a pipe, and rewinds the input. The import may then have stopped. */
+/* Fills in `successors` unless the input is a pipe, and rewinds the input. The import may then have stopped. */
 void import_find_insertions(struct import *import);
 /* Returns true if the current line must not be appended, because a later one of its stream is stored. */
 bool import_precedes_stored(const struct import *import, const char *stream);
