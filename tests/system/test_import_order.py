@@ -122,6 +122,17 @@ class OrderTest(ImportCase):
         self.refuse(lines_of(first, rejected, *others, second), [":1: out of order", "line 2103"])
         self.assertEqual(self.types(stream), "B")
 
+    def test_a_rejected_stream_without_ids_is_skipped_and_named_in_full(self):
+        stream, (first, second) = self.events("A", "B")
+        rejected = {"stream": stream.ljust(255, "x"), "type": "T"}
+        self.take(lines_of(rejected))
+        self.good("stream", "tombstone", rejected["stream"], "--yes")
+        path = self.file(lines_of(rejected, first, rejected, second))
+        for new in (2, 0):
+            words = [":3: STREAM_TOMBSTONED", f"(stream {rejected['stream']})"]
+            summary = self.bad(REFUSED, words, "import", "--skip-bad", path).json()
+            self.assertEqual((summary["new"], summary["bad"], self.types(stream)), (new, 2, "A B"))
+
     def test_a_late_mistake_does_not_hide_a_successor(self):
         stream, (first, second) = self.events("A", "B", version=1)
         _, others = self.interleaved(2100)

@@ -16,7 +16,8 @@ enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE, KEY_MARK_ERASED };
 
 static const struct argp_option options[] = {
 	{"rate", 'r', "N", 0, "Once the file is checked, store at most N events per second", 0},
-	{"skip-bad", 's', NULL, 0, "Report and skip invalid lines and events", 0},
+	{"skip-bad", 's', NULL, 0, "Report and skip invalid lines and events; if any, exit with 1",
+	 0},
 	{"map", KEY_MAP, "NAME=FIELD,...", TOOL_OPTION_ADDS_UP, "Rename fields of the file", 0},
 	{"keep", KEY_KEEP, "NAME,...", TOOL_OPTION_ADDS_UP,
 	 "Move these fields into the event's metadata", 0},
@@ -276,10 +277,10 @@ static void tell_notes(const struct import *import)
 	if (import->outcome == TOOL_INTERRUPTED && import->lines == 0)
 		tool_complain("import: interrupted; nothing was stored");
 	else if (import->outcome == TOOL_INTERRUPTED)
-		tool_complain("import: %" PRIu64 " events from the first %" PRIu64
-			      " lines are stored; run the same command again to resume without "
+		tool_complain("import: %" PRIu64
+			      " events are stored; run the same command again to resume without "
 			      "duplicates",
-			      import->stored + import->duplicates, import->source.line);
+			      import->stored + import->duplicates);
 }
 
 static void import_source(struct import *import)
@@ -361,7 +362,7 @@ const struct tool_command tool_import = {
 	.details = "An event is {\"stream\":TEXT, \"type\":TEXT, \"id\":UUID, \"data\":JSON, "
 		   "\"metadata\":JSON, \"tags\":[TEXT...]}. For a payload that is not JSON, use "
 		   "data_text or data_base64, and likewise for metadata. Events are stored in "
-		   "the order of the file. You can rerun an "
+		   "the order of the file. With the read grant, you can rerun an "
 		   "interrupted import without creating duplicates.\n\n"
 		   "Examples:\n"
 		   "  annal import events.ndjson.zst --rate 5000\n"

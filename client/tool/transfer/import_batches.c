@@ -21,6 +21,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
+#define REJECTION_BYTES  (640 + LIMIT_STREAM_NAME_BYTES)
 #define PROGRESS_TERM_MS 200
 #define PROGRESS_LINE_MS 5000
 
@@ -81,9 +82,9 @@ void import_tell_bad(struct import *import, uint64_t number, const char *message
 static void reject_next(struct import *import, const char *code, const char *problem)
 {
 	struct batch *batch = import->sending;
-	char message[640];
+	char message[REJECTION_BYTES];
 
-	snprintf(message, sizeof message, "%s: %s (stream %.60s)", code, problem,
+	snprintf(message, sizeof message, "%s: %s (stream %s)", code, problem,
 		 batch_stream(batch, batch->done));
 	import_tell_bad(import, batch->events[batch->done++].number, message);
 }
@@ -176,11 +177,11 @@ static void compare_next(struct import *import, const struct annal_event *stored
 	struct batch *batch = import->sending;
 	const struct batch_event *event = &batch->events[batch->done++];
 	const struct tool_line *line = &event->line;
-	char message[512];
+	char message[REJECTION_BYTES];
 
 	if (stored != NULL && !tool_compare_content(line, batch->bytes.data, stored)) {
 		snprintf(message, sizeof message,
-			 "the event %.60s@%" PRIu64
+			 "the event %s@%" PRIu64
 			 " has the same id but different content. If \"id\" identifies an entity "
 			 "and not the event, use --keep id to move it into the metadata",
 			 batch_stream(batch, batch->done - 1), stored->version);
@@ -394,7 +395,7 @@ void import_document(struct import *import)
 	const struct batch *batch = import->filling; /* it keeps its bytes until the next flush */
 	const struct batch_event *document = &batch->events[batch->count];
 	struct annal_error outcome;
-	char message[640];
+	char message[REJECTION_BYTES];
 	bool is_duplicate;
 
 	(void)import_flush(import);
@@ -413,7 +414,7 @@ void import_document(struct import *import)
 		import->stored += !is_duplicate;
 		return;
 	}
-	snprintf(message, sizeof message, "%s: %s (stream %.60s)", annal_code_name(outcome.code),
+	snprintf(message, sizeof message, "%s: %s (stream %s)", annal_code_name(outcome.code),
 		 outcome.message, (const char *)batch->bytes.data + document->line.stream_at);
 	import_tell_bad(import, document->number, message);
 }

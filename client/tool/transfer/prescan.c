@@ -31,7 +31,8 @@ struct looking {
 	struct pending pending[TOOL_PROBES_TOGETHER];
 	struct tool_probe probes[TOOL_PROBES_TOGETHER];
 	uint32_t probes_count;
-	bool any_without_id, any_there;
+	bool knows_ids; /* `released_ids` is decided */
+	bool any_there;
 	bool checks_edits_only; /* other errors are reported when the import reaches them */
 	struct annal_error failure;
 };
@@ -69,10 +70,10 @@ void tool_prescan_derive_id(const struct tool_prescan *look, struct tool_line *l
 
 static int tell_doubt(struct looking *looking, const struct pending *event)
 {
-	char message[ERROR_MESSAGE_BYTES];
+	char message[ERROR_MESSAGE_BYTES + LIMIT_STREAM_NAME_BYTES];
 
 	snprintf(message, sizeof message,
-		 "this event has no id, and stream %.60s already contains some of this file's "
+		 "this event has no id, and stream %s already contains some of this file's "
 		 "events, with other events between or after them. If this is a different file, "
 		 "use --source NAME to import its events as new. If it is an edited copy of an "
 		 "imported file, import only the changed lines, with --source",
@@ -91,6 +92,8 @@ static int judge(struct looking *looking, const struct tool_probe *probe,
 	uint64_t hash = checksum64(stream, strlen(stream));
 	uint64_t *found = map_put(&looking->found, span_of(&hash, sizeof hash), 0);
 
+	if (probe->has_failed)
+		return 0;
 	if (probe->position > 0) {
 		if (*found == NEW || probe->version <= *found)
 			return tell_doubt(looking, event);
@@ -104,6 +107,17 @@ static int judge(struct looking *looking, const struct tool_probe *probe,
 	return 0;
 }
 
+/* With --skip-bad, a stream that rejects appends is reported when the import reaches its events. */
+static void probe_each(struct looking *looking, struct tool_probe *probes, uint32_t count)
+{
+	enum annal_code code =
+		tool_probe_all(looking->look->tool->client, probes, count, &looking->failure);
+
+	if (looking->look->skip_bad &&
+	    (code == ANNAL_ACCESS_DENIED || code == ANNAL_STREAM_TOMBSTONED))
+		looking->failure.code = ANNAL_OK;
+}
+
 static int end_probes(struct looking *looking)
 {
 	struct annal_client *client = looking->look->tool->client;
@@ -115,7 +129,7 @@ static int end_probes(struct looking *looking)
 	    (looking->any_there ||
 	     !tool_probe_together(client, looking->probes, looking->probes_count) ||
 	     looking->probes[0].position > 0))
-		tool_probe_all(client, looking->probes, looking->probes_count, &looking->failure);
+		probe_each(looking, looking->probes, looking->probes_count);
 	if (looking->failure.code != ANNAL_OK) {
 		tool_progress_clear();
 		tool_complain("import: %s: %s; nothing was stored",
@@ -140,8 +154,8 @@ static void add_probe(struct looking *looking, const char *stream, const uint8_t
 }
 
 /*
- * Looks whether the file was imported by release 0.1.0, which made other ids. The first event
- * without an id tells.
+ * Checks whether the file was imported by release 0.1.0, which derived different IDs. The first
+ * event without an ID that can be probed decides this.
  */
 static void look_for_released_ids(struct looking *looking, struct span text, const char *stream)
 {
@@ -149,7 +163,8 @@ static void look_for_released_ids(struct looking *looking, struct span text, con
 	struct tool_probe probe = {.stream = stream, .id = id};
 
 	released_id(text, looking->look->source->line, id);
-	tool_probe_all(looking->look->tool->client, &probe, 1, &looking->failure);
+	probe_each(looking, &probe, 1);
+	looking->knows_ids = !probe.has_failed || looking->failure.code != ANNAL_OK;
 	looking->look->released_ids = probe.position > 0;
 }
 
@@ -159,9 +174,8 @@ static int look_at_missing_id(struct looking *looking, struct tool_line *line, s
 	const char *stream = (const char *)bytes + line->stream_at;
 	uint64_t number = tool_order_number(&looking->order, stream);
 
-	if (!looking->any_without_id && looking->look->from[0] == '\0')
+	if (!looking->knows_ids && looking->look->from[0] == '\0')
 		look_for_released_ids(looking, text, stream);
-	looking->any_without_id = true;
 	tool_prescan_derive_id(looking->look, line, bytes, text, number);
 	add_probe(looking, stream, line->id);
 	return looking->probes_count == TOOL_PROBES_TOGETHER ? end_probes(looking) : 0;
