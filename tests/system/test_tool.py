@@ -700,7 +700,7 @@ class ImportTest(ToolCase):
         self.assertEqual(process.returncode, INTERRUPTED, err)
         stored = json.loads(out)["events"]
         self.assertTrue(0 < stored < 3000, stored)
-        self.assertIn(f"{stored} events from the first", err.decode())
+        self.assertIn(f"import: {stored} events are stored;", err.decode())
         self.assertIn("the same command again to resume", err.decode())
         summary = self.good("import", path).json()
         self.assertEqual((summary["events"], summary["already_there"]), (3000, stored))
