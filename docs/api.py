@@ -4,11 +4,13 @@ import json
 import re
 from collections import Counter
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 Schema = dict[str, Any]
 
 DESCRIPTION_PATH = "node/http/openapi.json"
+METHODS_H = "node/request/methods.h"
+LEVELS_H = "base/format/feature_level.h"
 BLOCK = re.compile(r"(<!-- Generated from openapi\.json: (\w+) -->\n).*?(<!-- End of generated text -->\n)", re.S)
 # The same markers, but around a table that belongs to no method. Its title has several words.
 SUMMARY = re.compile(
@@ -23,6 +25,26 @@ COMMON_PARAMETERS = ("timeout_ms", "forward")
 LARGEST_SHOWN = 2**53
 
 
+class Addition(NamedTuple):
+    """A method, or one of its parameters, that the method table marks with SINCE."""
+
+    method: str
+    parameter: str | None
+    feature: str
+    level: int
+
+
+def read_additions(root: Path) -> list[Addition]:
+    levels = dict(re.findall(r"#define (LEVEL_\w+)[\s\\]+UINT32_C\((\d+)\)", (root / LEVELS_H).read_text("utf-8")))
+    table = (root / METHODS_H).read_text("utf-8").replace("\\\n", " ")
+    return [
+        Addition(row.partition('"')[0], parameter, feature, int(levels[level]))
+        for row in table.split('X("')[1:]
+        for feature, level, parameters in re.findall(r'SINCE\("(\w+)",\s*(\w+),([^)]*)\)', row)
+        for parameter in re.findall(r'"(\w+)"', parameters) or [None]
+    ]
+
+
 class Api:
     def __init__(self, root: Path) -> None:
         self.description: Schema = json.loads((root / DESCRIPTION_PATH).read_text(encoding="utf-8"))
@@ -30,6 +52,7 @@ class Api:
         self.methods: dict[str, Schema] = {post["operationId"]: post for post in posts}
         self.methods.update(self.description["x-protocol-methods"])
         self.error_codes: list[str] = self.description["components"]["schemas"]["ErrorCode"]["enum"]
+        self.additions = read_additions(root)
 
     def resolve(self, schema: Schema) -> Schema:
         """Returns the schema with its reference followed. Keys next to `$ref` override those of the target."""
@@ -68,10 +91,23 @@ class Api:
             return "`{" + ", ".join(marked(name, schema) for name in schema["properties"]) + "}`"
         return str(kind)
 
+    def level_note(self, method: str, parameter: str | None) -> str:
+        level = max((one.level for one in self.additions if one[:2] == (method, parameter)), default=1)
+        return f" Requires feature level {level}." if level > 1 else ""
+
+    def feature_table(self) -> str:
+        features: dict[str, list[str]] = {}
+        for method, parameter, feature, _ in self.additions:
+            features.setdefault(feature, []).append(f"`{parameter}` in `{method}`" if parameter else f"`{method}`")
+        rows = (f"| `{feature}` | {', '.join(features[feature])} |\n" for feature in sorted(features))
+        return "| Feature | Indicates support for |\n|---|---|\n" + "".join(rows)
+
     def rows(self, method: str) -> dict[str, str]:
         """Returns the type and description cells of each parameter."""
         return {
-            name: f"{self.type_text(schema)} | {description_text(schema)}"
+            name: f"{self.type_text(schema)} | {description_text(schema)}{self.level_note(method, name)}".removesuffix(
+                "."
+            )
             for name, schema in self.parameters(method).items()
             if name not in COMMON_PARAMETERS
         }
@@ -127,13 +163,14 @@ class Api:
         grant = self.methods[method]["x-grant"]
         required = f"Grant: `{grant}`." if grant else "No grant is required."
         details = self.methods[method].get("x-grant-details")
-        return table + (f"{required} {details}\n" if details else f"{required}\n")
+        return table + (f"{required} {details}" if details else required) + f"{self.level_note(method, None)}\n"
 
     def with_tables(self, page: str) -> str:
         """Returns the text of a reference page with all generated blocks up to date."""
         summaries = {
             "method index": self.index,
             "common parameters": self.shared_table,
+            "feature names": self.feature_table,
             "status codes": self.status_table,
         }
         page = SUMMARY.sub(lambda block: f"{block[1]}\n{summaries[block[2]]()}\n{block[3]}", page)
@@ -164,4 +201,4 @@ def description_text(schema: Schema) -> str:
         )
     if "x-manual" in schema:
         sentences.append(f"[Details](../{schema['x-manual']}).")
-    return " ".join(sentences).removesuffix(".")
+    return " ".join(sentences)

@@ -12,6 +12,7 @@
 #include "node/metrics/stats.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
+#include "node/request/needs_level.h"
 #include "node/request/unset.h"
 #include "node/subscribe/subscribe.h"
 #include <inttypes.h>
@@ -199,7 +200,8 @@ void dispatch_admitted(struct request *request)
 	struct node *node = request->node;
 
 	if ((node->access != NULL && access_refuses(request)) || refuse_while_stopping(request) ||
-	    (request->method->handle == method_erase && unset_rejects_erasure(request)))
+	    (request->method->handle == method_erase && unset_rejects_erasure(request)) ||
+	    !request_check_levels(request))
 		request_release(request);
 	else if ((request->method->flags & METHOD_READS) == 0 ||
 		 !read_points_await_own_writes(node->read_points, request))

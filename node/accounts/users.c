@@ -18,7 +18,6 @@
 #include "node/access/grants.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 
@@ -411,7 +410,6 @@ static void begin(struct request *request)
 {
 	static const struct write_kind kind = {
 		.bytes = sizeof(struct change),
-		.level = LEVEL_ACCESS,
 		.begin = change_begin,
 		.decided = change_decided,
 		.done = change_done,
@@ -442,8 +440,5 @@ void method_token_revoke(struct request *request)
 
 void method_limit_put(struct request *request)
 {
-	if (request_method_needs_level(request, LEVEL_LIMITS))
-		begin(request);
-	else
-		request_release(request);
+	begin(request);
 }

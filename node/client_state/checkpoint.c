@@ -5,13 +5,11 @@
 #include "node/client_state/checkpoint.h"
 
 #include "base/assert.h"
-#include "base/format/feature_level.h"
 #include "base/text.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
 #include "node/read/system_read.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include "storage/format/system_record.h"
@@ -96,10 +94,7 @@ void method_checkpoint_put(struct request *request)
 {
 	static const struct write_kind kind = {.make = make_put, .decided = put_decided};
 
-	if (request_arg_needs_level(request, "advance", LEVEL_CLAIMS))
-		write_route(request, &kind);
-	else
-		request_release(request);
+	write_route(request, &kind);
 }
 
 static bool make_delete(struct pending_write *write)

@@ -9,7 +9,6 @@
 #include "node/net/error_answer.h"
 #include "node/read/system_read.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include <errno.h>
@@ -440,8 +439,7 @@ static bool get_arguments(struct claim *claim)
 	if (request->method->handle == method_claim_fail)
 		return get_failure(request, &claim->failure);
 	return claim->releases ||
-	       (request_arg_needs_level(request, "at_end", LEVEL_REVISED) &&
-		request_arg_bool(request, "at_end", &claim->starts_at_end) &&
+	       (request_arg_bool(request, "at_end", &claim->starts_at_end) &&
 		request_arg_u64(request, "ttl_ms", 1, LIMIT_TIMEOUT_MS_MAX, &claim->ttl_ms) &&
 		request_arg_required(request, "ttl_ms",
 				     "the time after which the claim expires "
@@ -463,7 +461,6 @@ void method_claim(struct request *request)
 {
 	static const struct write_kind kind = {
 		.bytes = sizeof(struct claim),
-		.level = LEVEL_CLAIMS,
 		.begin = begin,
 		.decided = on_decided,
 		.done = on_done,

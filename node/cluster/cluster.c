@@ -13,6 +13,7 @@
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include "node/request/misspelled.h"
+#include "node/request/needs_level.h"
 
 #define UNREACHABLE_ELECTIONS                                                                      \
 	3 /* election timeouts without a word: the member is told to be unreachable */
@@ -51,39 +52,6 @@ static void write_cluster_id(struct buffer *into, struct node *node)
 	if (known)
 		cluster_id_format(identity.cluster_id, text);
 	write_text_or_nil(into, "cluster_id", known, text);
-}
-
-/* What the first release ignores without an error. A client looks here before it relies on it. */
-static void write_features(struct buffer *into)
-{
-	static const char *const features[] = {"strict",
-					       "subscribe_from",
-					       "positions",
-					       "claim",
-					       "advance",
-					       "checkpoint_wait",
-					       "to",
-					       "last_event",
-					       "on_duplicate",
-					       "created",
-					       "first_version",
-					       "users",
-					       "life",
-					       "backup_read",
-					       "retention",
-					       "subscribe_life",
-					       "erase",
-					       "text",
-					       "subscribe_marks",
-					       "groups",
-					       "metadata",
-					       "backup_follow",
-					       "delay_ms"};
-	uint32_t count = sizeof features / sizeof features[0];
-
-	mp_put_array(into, "features", count);
-	for (uint32_t i = 0; i < count; i++)
-		mp_write_string(into, features[i]);
 }
 
 static void answer(struct request *request, struct buffer *result)
@@ -148,7 +116,7 @@ static void answer_hello(struct request *request)
 	mp_put_u64(&result, "max_level", node->settings.level_highest);
 	if (node->settings.max_feature_level != 0)
 		mp_put_u64(&result, "level_hold", node->settings.max_feature_level);
-	write_features(&result);
+	features_write(&result);
 	write_other_members(&result, request);
 	answer(request, &result);
 }

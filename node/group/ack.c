@@ -2,14 +2,12 @@
 #include "node/group/group.h"
 
 #include "base/clock.h"
-#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/group/journal.h"
 #include "node/leader/route.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/pending_write.h"
 
 #include <inttypes.h>
@@ -284,10 +282,7 @@ static void ack_here(struct request *request)
 
 void method_group_ack(struct request *request)
 {
-	if (request_method_needs_level(request, LEVEL_GROUPS))
-		route_to_leader(request, ack_here);
-	else
-		request_release(request);
+	route_to_leader(request, ack_here);
 }
 
 /* ---- append with ack ---- */

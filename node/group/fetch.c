@@ -13,13 +13,11 @@
 
 #include "base/clock.h"
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "node/access/quota.h"
 #include "node/leader/route.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 
 #include <errno.h>
 
@@ -451,8 +449,7 @@ void method_group_fetch(struct request *request)
 {
 	struct fetch_arguments arguments;
 
-	if (!request_method_needs_level(request, LEVEL_GROUPS) ||
-	    !get_arguments(request, &arguments) || quota_rejects_subscription(request)) {
+	if (!get_arguments(request, &arguments) || quota_rejects_subscription(request)) {
 		request_release(request);
 		return;
 	}

@@ -10,7 +10,6 @@
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/request/query_decode.h"
 
 #include <inttypes.h>
@@ -20,14 +19,6 @@
 #define PAGE_MAX     1000u
 /* A page of group_list ends once it is this large. */
 #define LIST_BYTES (256 * KIB)
-
-static void route_group_method(struct request *request, void (*here)(struct request *request))
-{
-	if (request_method_needs_level(request, LEVEL_GROUPS))
-		route_to_leader(request, here);
-	else
-		request_release(request);
-}
 
 /* Returns the group of the request. Returns NULL if it has taken the reference instead; `is_valid` covers the other arguments. */
 static struct group *open_group(struct request *request, bool is_valid,
@@ -299,15 +290,11 @@ static void put_here(struct request *request)
 void method_group_put(struct request *request)
 {
 	struct query query;
-	uint64_t delay_ms = 0;
 	bool is_given = false;
 
 	query_init(&query);
 	bool valid = query_from_request(request, &query, &is_given) &&
-		     (!is_given || access_may_read_all_of(request, &query)) &&
-		     request_method_needs_level(request, LEVEL_GROUPS) &&
-		     request_arg_u64(request, "delay_ms", 0, LIMIT_GROUP_DELAY_MS, &delay_ms) &&
-		     (delay_ms == 0 || request_arg_needs_level(request, "delay_ms", LEVEL_REVISED));
+		     (!is_given || access_may_read_all_of(request, &query));
 
 	query_close(&query);
 	if (valid)
@@ -348,7 +335,7 @@ static void delete_here(struct request *request)
 
 void method_group_delete(struct request *request)
 {
-	route_group_method(request, delete_here);
+	route_to_leader(request, delete_here);
 }
 
 static uint32_t unpark(struct group_table *table, const struct buffer *given, bool is_all,
@@ -391,7 +378,7 @@ static void unpark_here(struct request *request)
 
 void method_group_unpark(struct request *request)
 {
-	route_group_method(request, unpark_here);
+	route_to_leader(request, unpark_here);
 }
 
 /* ---- group_get, group_list ---- */
@@ -517,7 +504,7 @@ static void get_here(struct request *request)
 
 void method_group_get(struct request *request)
 {
-	route_group_method(request, get_here);
+	route_to_leader(request, get_here);
 }
 
 static int compare_names(const void *left, const void *right)
@@ -601,5 +588,5 @@ static void list_here(struct request *request)
 
 void method_group_list(struct request *request)
 {
-	route_group_method(request, list_here);
+	route_to_leader(request, list_here);
 }

@@ -12,7 +12,6 @@
  */
 #include "base/assert.h"
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
@@ -474,7 +473,6 @@ void method_erase(struct request *request)
 {
 	static const struct write_kind kind = {
 		.bytes = sizeof(struct erase_write),
-		.level = LEVEL_ENDS,
 		.begin = begin,
 		.refused = end_proposal,
 		.decided = decided,

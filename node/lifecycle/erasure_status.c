@@ -5,7 +5,6 @@
  */
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/backup/backup.h"
@@ -13,7 +12,6 @@
 #include "node/core/core.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "storage/format/erasure.h"
 #include "storage/format/erasure_scope.h"
 
@@ -310,8 +308,7 @@ void method_erasure_status(struct request *request)
 	struct erasure_inquiry *inquiry;
 	uint64_t erasure = 0, before = 0, limit = LIMIT_DEFAULT;
 
-	if (!request_method_needs_level(request, LEVEL_ENDS) ||
-	    !request_arg_u64(request, "erasure", 1, UINT64_MAX, &erasure) ||
+	if (!request_arg_u64(request, "erasure", 1, UINT64_MAX, &erasure) ||
 	    !request_arg_u64(request, "before", 1, UINT64_MAX, &before) ||
 	    !request_arg_u64(request, "limit", 1, LIMIT_MAX, &limit)) {
 		request_release(request);

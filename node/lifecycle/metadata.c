@@ -3,11 +3,9 @@
  * and a truncation or deletion.
  */
 #include "base/assert.h"
-#include "base/format/feature_level.h"
 #include "node/group/groups.h"
 #include "node/lifecycle/stream_lifecycle.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append.h"
 #include "node/write/append_decode.h"
 #include "node/write/write_line.h"
@@ -179,16 +177,8 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 
 void method_metadata_put(struct request *request)
 {
-	static const struct write_kind kind = {.bytes = sizeof(struct policy_write),
-					       .level = LEVEL_METADATA,
-					       .make = make_item,
-					       .decided = decided};
+	static const struct write_kind kind = {
+		.bytes = sizeof(struct policy_write), .make = make_item, .decided = decided};
 
-	if (request_arg_needs_level(request, "truncate_before", LEVEL_REVISED) &&
-	    request_arg_needs_level(request, "if_revision", LEVEL_REVISED) &&
-	    request_arg_needs_level(request, "delete", LEVEL_REVISED) &&
-	    request_arg_needs_level(request, "expected_stream_version", LEVEL_REVISED))
-		write_route(request, &kind);
-	else
-		request_release(request);
+	write_route(request, &kind);
 }

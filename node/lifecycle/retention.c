@@ -4,7 +4,6 @@
  * as node/read/read_job.h says.
  */
 #include "base/assert.h"
-#include "base/format/feature_level.h"
 #include "base/text.h"
 #include "node/group/groups.h"
 #include "node/lifecycle/document.h"
@@ -159,7 +158,6 @@ static void put_done(struct proposal *proposal, enum proposal_result result)
 void method_retention_put(struct request *request)
 {
 	static const struct write_kind kind = {.bytes = sizeof(struct policy_write),
-					       .level = LEVEL_ENDS,
 					       .make = make_put,
 					       .refused = note_stored_limit,
 					       .decided = put_decided,

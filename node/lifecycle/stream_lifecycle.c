@@ -5,10 +5,8 @@
 #include "node/lifecycle/stream_lifecycle.h"
 
 #include "base/assert.h"
-#include "base/format/feature_level.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append.h"
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
@@ -170,14 +168,9 @@ void method_stream_life(struct request *request)
 {
 	static const struct write_kind kind = {
 		.bytes = sizeof(struct life_write),
-		.level = LEVEL_LIFE,
 		.make = make_item,
 		.decided = decided,
 	};
 
-	if (action_of(request) != LIFE_TOMBSTONE ||
-	    request_arg_needs_level(request, "unwritten", LEVEL_REVISED))
-		write_route(request, &kind);
-	else
-		request_release(request);
+	write_route(request, &kind);
 }

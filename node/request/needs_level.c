@@ -1,8 +1,20 @@
 #include "node/request/needs_level.h"
 
+#include "base/format/feature_level.h"
 #include "node/core/core.h"
 #include "node/request/methods.h"
 #include <stdio.h>
+
+/* The method table: each method is followed by its features. */
+static const struct row {
+	const char *method, *feature;
+	uint32_t level;
+	const char *const *arguments;
+} rows[] = {
+#define X(name, ...)               {.method = name},
+#define SINCE(feature, level, ...) {NULL, feature, level, (const char *const[]){__VA_ARGS__, NULL}},
+	METHODS_AND_FEATURES(X, SINCE){.method = ""}};
+#define ROW_COUNT (sizeof rows / sizeof rows[0])
 
 /* The level counts once it is applied here: one that is only proposed may be taken back. */
 #define WHEN                                                                                       \
@@ -34,34 +46,69 @@ static bool defer_while_behind(struct request *request, uint32_t level)
 	return true;
 }
 
-bool request_method_needs_level(struct request *request, uint32_t level)
+bool request_refuse_level(struct request *request, const char *name, uint32_t level)
 {
+	const char *method = request->method->name;
 	uint32_t now = store_level(request->node->store);
 	char message[256];
 
-	if (now >= level)
-		return true;
 	if (defer_while_behind(request, level))
 		return false;
-	snprintf(message, sizeof message, "'%s' requires " WHEN, request->method->name, level, now);
+	if (name != NULL) {
+		request_answer_invalid(request, name, "%s requires " WHEN, name, level, now);
+		return false;
+	}
+	snprintf(message, sizeof message, "'%s' requires " WHEN, method, level, now);
 	request_answer_error_about(request, STATUS_UNKNOWN_METHOD, message, "method",
-				   span_of_string(request->method->name));
+				   span_of_string(method));
 	return false;
 }
 
-bool request_refuse_level(struct request *request, const char *name, uint32_t level)
+/* Released clients send a `delay_ms` of 0 at any level, and an older leader is right to ignore it. */
+static bool is_used(const struct request *request, const char *name)
 {
-	if (defer_while_behind(request, level))
-		return false;
-	request_answer_invalid(request, name, "%s requires " WHEN, name, level,
-			       store_level(request->node->store));
-	return false;
+	uint64_t value;
+
+	if (strcmp(name, "delay_ms") == 0 && arguments_find_u64(&request->arguments, name, &value))
+		return value != 0;
+	return arguments_given(&request->arguments, name);
 }
 
-bool request_arg_needs_level(struct request *request, const char *name, uint32_t level)
+bool request_check_levels(struct request *request)
 {
 	uint32_t now = store_level(request->node->store);
+	const struct row *row = rows;
 
-	return now >= level || !arguments_given(&request->arguments, name) ||
-	       request_refuse_level(request, name, level);
+	if (now >= LEVEL_HIGHEST)
+		return true;
+	while (row->method == NULL || strcmp(row->method, request->method->name) != 0)
+		row++;
+	while ((++row)->feature != NULL) {
+		if (row->level > now && row->arguments[0] == NULL)
+			return request_refuse_level(request, NULL, row->level);
+		for (const char *const *name = row->arguments; row->level > now && *name != NULL;
+		     name++)
+			if (is_used(request, *name))
+				return request_refuse_level(request, *name, row->level);
+	}
+	return true;
+}
+
+void features_write(struct buffer *into)
+{
+	/* These belong to no row: the handshake itself, a validation rule and a result field. */
+	const char *names[3 + ROW_COUNT] = {"strict", "positions", "last_event"};
+	uint32_t count = 3;
+
+	for (size_t i = 0; i < ROW_COUNT; i++) {
+		bool is_new = rows[i].feature != NULL;
+
+		for (uint32_t j = 0; is_new && j < count; j++)
+			is_new = strcmp(names[j], rows[i].feature) != 0;
+		if (is_new)
+			names[count++] = rows[i].feature;
+	}
+	mp_put_array(into, "features", count);
+	for (uint32_t i = 0; i < count; i++)
+		mp_write_string(into, names[i]);
 }

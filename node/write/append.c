@@ -26,7 +26,6 @@
 #include "base/memory.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
 #include "node/write/append_history.h"
@@ -69,21 +68,6 @@ static void add_unseen(struct work *work);
 
 /* ---- from the request to the proposal: loop ---- */
 
-/* An older leader would pass over it in silence. */
-static bool is_too_early(struct request *request)
-{
-	uint32_t level = store_level(request->node->store);
-
-	if (level < LEVEL_REVISED && !request_arg_needs_level(request, "alias", LEVEL_REVISED))
-		return true;
-	if (level < LEVEL_GROUPS && !request_arg_needs_level(request, "ack", LEVEL_GROUPS))
-		return true;
-	return level < LEVEL_HISTORY &&
-	       (!request_arg_needs_level(request, "on_duplicate", LEVEL_CLAIMS) ||
-		!request_arg_needs_level(request, "created", LEVEL_CLAIMS) ||
-		!append_history_is_known(request));
-}
-
 void method_append(struct request *request)
 {
 	static const struct write_kind kind = {
@@ -96,7 +80,7 @@ void method_append(struct request *request)
 	};
 
 	ASSERT(request->references == 1);
-	if (is_too_early(request))
+	if (store_level(request->node->store) < LEVEL_HISTORY && !append_history_is_known(request))
 		request_release(request);
 	else
 		write_route(request, &kind);

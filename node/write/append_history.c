@@ -95,8 +95,6 @@ static bool has_times(const struct request *request)
 
 bool append_history_is_known(struct request *request)
 {
-	if (!request_arg_needs_level(request, "first_version", LEVEL_HISTORY))
-		return false;
 	if (has_first_versions(request))
 		return request_refuse_level(request, "writes[].first_version", LEVEL_HISTORY);
 	return !has_times(request) || request_refuse_level(request, "created", LEVEL_HISTORY);

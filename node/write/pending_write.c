@@ -7,7 +7,6 @@
 #include "base/memory.h"
 #include "node/leader/route.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_answer.h"
 #include "node/write/write_line.h"
 #include <inttypes.h>
@@ -104,10 +103,7 @@ static void begin_here(struct request *request)
 void write_route(struct request *request, const struct write_kind *kind)
 {
 	request->write_kind = kind;
-	if (kind->level == 0 || request_method_needs_level(request, kind->level))
-		route_to_leader(request, begin_here);
-	else
-		request_release(request);
+	route_to_leader(request, begin_here);
 }
 
 void write_route_again(struct pending_write *write)

@@ -26,8 +26,7 @@ struct pending_write;
 
 struct write_kind {
 	size_t bytes; /* of the struct that begins with a struct pending_write; 0: there is no more to it */
-	size_t unset;   /* of them, at the end, which are not zeroed */
-	uint32_t level; /* the feature level that the method requires; 0: none */
+	size_t unset; /* of them, at the end, which are not zeroed */
 	/* Starts the write on the leader. NULL: make() builds the item, and write_line.h says when it is proposed. */
 	void (*begin)(struct pending_write *write);
 	/* Builds write->item. Returns false if it rejects the request; the error may be sent later. */

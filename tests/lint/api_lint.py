@@ -12,9 +12,8 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "docs"))
 
 import client_tables  # noqa: E402
-from api import BLOCK, DESCRIPTION_PATH, Api  # noqa: E402
+from api import BLOCK, DESCRIPTION_PATH, METHODS_H, Api  # noqa: E402
 
-METHODS_H = "node/request/methods.h"
 PROTOCOL = "docs/reference/protocol.md"
 # Only a node that is catching up may send it.
 NODE_PARAMETERS = {"raw"}
@@ -37,7 +36,7 @@ def method_table(root):
     """Returns the grant, flags and parameters of each public method."""
     text = read(root, METHODS_H).replace("\\\n", " ")
     append_names = re.search(r"#define APPEND_ARGUMENT_NAMES(.*)", text)[1]
-    table = re.search(r"#define METHOD_TABLE\(X\)(.*)", text)[1].replace("APPEND_ARGUMENT_NAMES", append_names)
+    table = re.search(r"#define METHODS_AND_FEATURES(.*)", text)[1].replace("APPEND_ARGUMENT_NAMES", append_names)
     return {
         name: (None if needs == "NOTHING" else needs.lower(), flags, re.findall(r'"(\w+)"', parameters))
         for name, needs, flags, parameters in re.findall(r'X\("(\w+)",\s*\w+,\s*NEEDS_(\w+),([^,]*),([^)]*)\)', table)
@@ -47,6 +46,9 @@ def method_table(root):
 def check_methods(root, api):
     table = method_table(root)
     yield from differences(METHODS_H, "method", table, api.methods)
+    for method, parameter, feature, _ in api.additions:
+        if parameter is not None and parameter not in table[method][2]:
+            yield f"{METHODS_H}: the feature {feature} names {parameter}, which is not a parameter of {method}"
     for name in sorted(table.keys() & api.methods.keys()):
         grant, flags, parameters = table[name]
         writes = "METHOD_BEGINS" in flags and "METHOD_READS" not in flags and name not in BEGIN_WITHOUT_WRITING

@@ -15,6 +15,8 @@ CHANGES = [
     (METHODS_H, '"max_version"', '"top_version"', "top_version"),
     (METHODS_H, "method_count, NEEDS_READ", "method_count, NEEDS_OPERATE", "x-grant"),
     (METHODS_H, "method_ping, NEEDS_NOTHING, 0", "method_ping, NEEDS_NOTHING, METHOD_BEGINS", "x-write"),
+    (METHODS_H, 'LEVEL_REVISED, "at_end"', 'LEVEL_REVISED, "at_ends"', "at_ends"),
+    (METHODS_H, 'LEVEL_REVISED, "at_end"', 'LEVEL_LIMITS, "at_end"', "make docs"),
     ("base/format/status_code.h", "X(CLAIM_HELD", "X(LEASE_HELD", "LEASE_HELD"),
     ("node/http/reply.c", "[STATUS_CLAIM_HELD] = 409", "[STATUS_CLAIM_HELD] = 423", "423"),
     ("node/http/reply.c", "[STATUS_TIMEOUT] = 504", "[STATUS_TIMEOUT] = 503", "TIMEOUT"),
@@ -32,7 +34,7 @@ CHANGES = [
 class ApiLintTest(unittest.TestCase):
     def test_each_change_is_found(self):
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for pattern in (*SOURCES, PYTHON_ERRORS, TYPESCRIPT_ERRORS):
+        for pattern in (*SOURCES, "base/format/feature_level.h", PYTHON_ERRORS, TYPESCRIPT_ERRORS):
             for path in ROOT.glob(pattern):
                 copy = root / path.relative_to(ROOT)
                 copy.parent.mkdir(parents=True, exist_ok=True)
