@@ -1,22 +1,8 @@
-/*
- * Queries as a person types them:
- *
- *   query  item [; item]…                ANY item must fit the event; `all`: every event
- *   item   part [white space part]…      ALL parts must fit
- *   part   name=value[,value]…
- *   name   type, category, stream, prefix: ONE of the values must fit; tag: ALL of them. If a name comes again, its
- *          values are added.
- *   value  plain text; blanks around it do not count. White space and the characters , ; " \ = ( ) | * must stand in "…"
- *          or '…', or behind a \
- *
- *   type=OrderPlaced,OrderPaid tag=customer:7; category=Refund
- *
- * In the protocol an item has one prefix, so an item with several becomes several items.
- */
+/* A typed query (base/format/query_text.h) in the form that libannal takes. */
 #ifndef CLIENT_TOOL_QUERY_H
 #define CLIENT_TOOL_QUERY_H
 
-#include "base/error.h"
+#include "base/format/query_text.h"
 #include "client/c/annal.h"
 
 #define TOOL_QUERY_SYNTAX                                                                          \
@@ -28,12 +14,11 @@
 	"Example: 'type=OrderPlaced,OrderPaid tag=customer:7; category=Refund'"
 
 enum tool_query_part {
-	TOOL_QUERY_TYPE,
-	TOOL_QUERY_TAG,
-	TOOL_QUERY_CATEGORY,
-	TOOL_QUERY_STREAM,
-	TOOL_QUERY_PREFIX,
-	TOOL_QUERY_PARTS,
+	TOOL_QUERY_TYPE = QUERY_TEXT_TYPE,
+	TOOL_QUERY_TAG = QUERY_TEXT_TAG,
+	TOOL_QUERY_CATEGORY = QUERY_TEXT_CATEGORY,
+	TOOL_QUERY_STREAM = QUERY_TEXT_STREAM,
+	TOOL_QUERY_PREFIX = QUERY_TEXT_PREFIX,
 };
 
 struct tool_query;
