@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "base/text.h"
 #include "node/core/core.h"
 #include "node/net/error_answer.h"
 #include "node/net/input_budget.h"
@@ -49,9 +50,9 @@ struct span grpc_header(const struct grpc_call *call, const char *name)
 	return buffer_span(&call->connection_name);
 }
 
-bool grpc_is_from_java(const struct grpc_call *call)
+enum grpc_library grpc_library_of(const struct grpc_call *call)
 {
-	return call->is_java;
+	return call->library;
 }
 
 bool grpc_probe(struct grpc_call *call, int64_t since_ms)
@@ -259,6 +260,19 @@ void grpc_finish_ok(struct grpc_call *call)
 	stream_respond(call);
 }
 
+static void add_details(struct grpc_call *call, enum grpc_status status, char *text)
+{
+	if (status == GRPC_OK || call->method == NULL || call->method->add_details == NULL ||
+	    (call->trailers.size > 0 &&
+	     memmem(call->trailers.data, call->trailers.size, GRPC_DETAILS_TRAILER,
+		    sizeof GRPC_DETAILS_TRAILER) != NULL))
+		return;
+	/* A long message may have been cut within a character. */
+	for (size_t size = strlen(text); !text_is_utf8(span_of(text, size));)
+		text[--size] = '\0';
+	call->method->add_details(call, status, text);
+}
+
 void grpc_finish(struct grpc_call *call, enum grpc_status status, const char *format, ...)
 {
 	char number[8], text[STATUS_TEXT_BYTES];
@@ -269,6 +283,7 @@ void grpc_finish(struct grpc_call *call, enum grpc_status status, const char *fo
 	va_start(arguments, format);
 	vsnprintf(text, sizeof text, format, arguments);
 	va_end(arguments);
+	add_details(call, status, text);
 	snprintf(number, sizeof number, "%d", (int)status);
 	grpc_trailer(call, "grpc-status", span_of_string(number));
 	grpc_trailer(call, "grpc-message", span_of_string(text));

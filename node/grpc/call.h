@@ -50,6 +50,11 @@ enum grpc_method_flag {
 	GRPC_ACKNOWLEDGES = 16,
 };
 
+/* The client's gRPC library, according to its user agent. */
+enum grpc_library { GRPC_LIBRARY_OTHER, GRPC_LIBRARY_JAVA, GRPC_LIBRARY_DOTNET, GRPC_LIBRARY_NODE };
+
+#define GRPC_DETAILS_TRAILER "grpc-status-details-bin"
+
 typedef void grpc_callback(struct grpc_call *call);
 
 /* All callbacks except message() may be NULL. */
@@ -63,6 +68,8 @@ struct grpc_method {
 	void (*message)(struct grpc_call *call, struct span message);
 	grpc_callback *input_ended;
 	grpc_callback *end; /* not called for a call that was rejected before begin() */
+	/* Can add GRPC_DETAILS_TRAILER to an error that lacks it. Runs within grpc_finish, even before begin(). The text is UTF-8. */
+	void (*add_details)(struct grpc_call *call, enum grpc_status status, const char *text);
 };
 
 /* ---- the call ---- */
@@ -74,8 +81,7 @@ const struct grpc_method *grpc_method_of(const struct grpc_call *call);
 bool grpc_is_finished(const struct grpc_call *call);
 /* Returns the value of a request header, or an empty span. Only "requires-leader" and "connection-name" are kept. */
 struct span grpc_header(const struct grpc_call *call, const char *name);
-/* Returns whether the user agent is gRPC's Java library. */
-bool grpc_is_from_java(const struct grpc_call *call);
+enum grpc_library grpc_library_of(const struct grpc_call *call);
 /* Returns whether the client has sent anything after a monotonic time. If it has not, it is sent a PING. */
 bool grpc_probe(struct grpc_call *call, int64_t since_ms);
 const char *grpc_peer_name(const struct grpc_call *call);

@@ -60,7 +60,8 @@ struct grpc_call {
 	int32_t stream_id; /* 0: the HTTP/2 stream is closed, or there never was one */
 	struct buffer path, authorization, requires_leader, connection_name;
 	char client[PROXIES_CLIENT_BYTES]; /* as reported by a trusted proxy, or empty */
-	bool is_post, is_grpc, is_java;
+	enum grpc_library library;
+	bool is_post, is_grpc;
 	bool begun, finished, ended;
 	bool canceled;      /* it finishes after the messages that have already arrived */
 	bool is_background; /* it lasts until grpc_background_free */

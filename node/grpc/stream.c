@@ -233,6 +233,16 @@ static void keep(struct buffer *into, struct span value, size_t bytes_max)
 	buffer_append(into, value.data, value.size < bytes_max ? value.size : bytes_max);
 }
 
+static enum grpc_library library_of(struct span agent)
+{
+	if (span_begins_with(agent, span_of_string("grpc-java")))
+		return GRPC_LIBRARY_JAVA;
+	if (span_begins_with(agent, span_of_string("grpc-dotnet")))
+		return GRPC_LIBRARY_DOTNET;
+	return span_begins_with(agent, span_of_string("grpc-node")) ? GRPC_LIBRARY_NODE
+								    : GRPC_LIBRARY_OTHER;
+}
+
 static int on_header(nghttp2_session *http2, const nghttp2_frame *frame, const uint8_t *name_bytes,
 		     size_t name_size, const uint8_t *value_bytes, size_t value_size, uint8_t flags,
 		     void *arg)
@@ -254,7 +264,7 @@ static int on_header(nghttp2_session *http2, const nghttp2_frame *frame, const u
 		call->is_grpc = span_equal_string(value, "application/grpc") ||
 				span_equal_string(value, "application/grpc+proto");
 	else if (span_equal_string(name, "user-agent"))
-		call->is_java = span_begins_with(value, span_of_string("grpc-java"));
+		call->library = library_of(value);
 	else if (span_equal_string(name, "authorization"))
 		keep(&call->authorization, value, AUTHORIZATION_BYTES);
 	else if (span_equal_string(name, "requires-leader"))

@@ -329,7 +329,7 @@ static bool redirects_java(struct grpc_call *call)
 	struct error error;
 	char port[8];
 
-	if (!grpc_is_from_java(call) || status->role == REPLICA_LEADER ||
+	if (grpc_library_of(call) != GRPC_LIBRARY_JAVA || status->role == REPLICA_LEADER ||
 	    address_parse(status->leader_address, &leader, &error) != 0)
 		return false;
 	snprintf(port, sizeof port, "%u", (unsigned)leader.port);
