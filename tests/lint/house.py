@@ -26,7 +26,7 @@ LINES = {
         "subscribe", "backup", "cluster", "accounts", "group", "lifecycle", "metrics", "grpc", "kurrent", "http",
         "offline", TOP,
     ],
-    "client": ["c", "tool/shared", "tool/transfer", "tool/commands", "tool/bench", "tool", TOP],
+    "client": ["c", "tool/shared", "tool/transfer", "tool/backup", "tool/commands", "tool/bench", "tool", TOP],
 }  # fmt: skip
 DOORS = {
     "storage": ["storage/*.h", "storage/store/store.h", "storage/gc/expiry.h", "storage/backup/backup.h",

@@ -3,9 +3,9 @@
 
 #include "base/clock.h"
 #include "base/text.h"
-#include "client/tool/commands/backup_folder.h"
-#include "client/tool/commands/backup_follow.h"
-#include "client/tool/commands/backup_output.h"
+#include "client/tool/backup/backup_folder.h"
+#include "client/tool/backup/backup_follow.h"
+#include "client/tool/backup/backup_output.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/child.h"
 #include "client/tool/shared/output.h"

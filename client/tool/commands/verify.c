@@ -5,7 +5,7 @@
 #include "base/format/backup_file.h"
 #include "base/time_text.h"
 #include "base/uuid.h"
-#include "client/tool/commands/verify_directory.h"
+#include "client/tool/backup/verify_directory.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>

@@ -1,4 +1,4 @@
-#include "client/tool/commands/backup_remote.h"
+#include "client/tool/backup/backup_remote.h"
 
 #include "base/file.h"
 #include "base/memory.h"

@@ -1,4 +1,4 @@
-#include "client/tool/commands/backup_patrol.h"
+#include "client/tool/backup/backup_patrol.h"
 
 #include "base/clock.h"
 

@@ -1,4 +1,4 @@
-#include "client/tool/commands/backup_archive.h"
+#include "client/tool/backup/backup_archive.h"
 
 #include "base/clock.h"
 #include "base/file.h"

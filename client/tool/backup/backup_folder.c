@@ -1,4 +1,4 @@
-#include "client/tool/commands/backup_folder.h"
+#include "client/tool/backup/backup_folder.h"
 
 #include "base/format/backup_file.h"
 #include "base/memory.h"

@@ -1,4 +1,4 @@
-#include "client/tool/commands/verify_directory.h"
+#include "client/tool/backup/verify_directory.h"
 
 #include "base/clock.h"
 #include "base/format/backup_dir.h"

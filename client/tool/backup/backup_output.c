@@ -1,4 +1,4 @@
-#include "client/tool/commands/backup_output.h"
+#include "client/tool/backup/backup_output.h"
 
 #include "base/clock.h"
 #include "base/limits.h"

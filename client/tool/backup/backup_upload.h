@@ -2,7 +2,7 @@
 #ifndef CLIENT_TOOL_BACKUP_UPLOAD_H
 #define CLIENT_TOOL_BACKUP_UPLOAD_H
 
-#include "client/tool/commands/backup_archive.h"
+#include "client/tool/backup/backup_archive.h"
 
 struct backup_upload_options {
 	char upload[PATH_MAX], remove[PATH_MAX]; /* the programs; empty: not given */

@@ -2,7 +2,7 @@
 #ifndef CLIENT_TOOL_BACKUP_FOLLOW_H
 #define CLIENT_TOOL_BACKUP_FOLLOW_H
 
-#include "client/tool/commands/backup_upload.h"
+#include "client/tool/backup/backup_upload.h"
 #include "client/tool/shared/tool.h"
 
 struct backup_follow_options {

@@ -12,14 +12,14 @@
  *   another cluster, no grant   exit: waiting would not help
  *   killed                      the next start discards the partial files and continues after the last complete one
  */
-#include "client/tool/commands/backup_follow.h"
+#include "client/tool/backup/backup_follow.h"
 
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/thread.h"
-#include "client/tool/commands/backup_archive.h"
-#include "client/tool/commands/backup_patrol.h"
-#include "client/tool/commands/backup_source.h"
+#include "client/tool/backup/backup_archive.h"
+#include "client/tool/backup/backup_patrol.h"
+#include "client/tool/backup/backup_source.h"
 
 #include <errno.h>
 #include <inttypes.h>

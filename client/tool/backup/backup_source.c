@@ -1,12 +1,12 @@
-#include "client/tool/commands/backup_source.h"
+#include "client/tool/backup/backup_source.h"
 
 #include "base/clock.h"
 #include "base/format/backup_sums.h"
 #include "base/hex.h"
 #include "base/mp.h"
 #include "base/mp_tree.h"
-#include "client/tool/commands/backup_output.h"
-#include "client/tool/commands/direct_file.h"
+#include "client/tool/backup/backup_output.h"
+#include "client/tool/backup/direct_file.h"
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/progress.h"
 

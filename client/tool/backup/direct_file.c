@@ -1,8 +1,8 @@
-#include "client/tool/commands/direct_file.h"
+#include "client/tool/backup/direct_file.h"
 
 #include "base/limits.h"
 #include "base/memory.h"
-#include "client/tool/commands/backup_output.h"
+#include "client/tool/backup/backup_output.h"
 
 #include <errno.h>
 #include <fcntl.h>

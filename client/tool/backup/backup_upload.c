@@ -8,13 +8,13 @@
  *   file lost or corrupt      skip it; the follower takes a new full backup if the remote chain needed that file
  *   killed                    the next start repeats the commands that had not finished (backup_remote.h)
  */
-#include "client/tool/commands/backup_upload.h"
+#include "client/tool/backup/backup_upload.h"
 
 #include "base/clock.h"
 #include "base/hex.h"
 #include "base/memory.h"
 #include "base/thread.h"
-#include "client/tool/commands/backup_remote.h"
+#include "client/tool/backup/backup_remote.h"
 #include "client/tool/shared/child.h"
 #include "client/tool/shared/tool.h"
 

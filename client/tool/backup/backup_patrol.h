@@ -6,7 +6,7 @@
 #ifndef CLIENT_TOOL_BACKUP_PATROL_H
 #define CLIENT_TOOL_BACKUP_PATROL_H
 
-#include "client/tool/commands/backup_archive.h"
+#include "client/tool/backup/backup_archive.h"
 
 struct backup_patrol {
 	int64_t list_due_ms, read_due_ms;
