@@ -22,13 +22,15 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path[:0] = [HERE, os.path.join(ROOT, "tests", "system")]
 
-import test_protocol  # noqa: E402
 from annal_rpc import RpcError  # noqa: E402
 from cluster import program  # noqa: E402
 from forked import Forked  # noqa: E402
 from group_faults import GroupFaultsTest  # noqa: E402
 from pages import LANGUAGES, PagesTest  # noqa: E402
 from stores import One, Secure, Three  # noqa: E402
+
+# isort: split
+import test_protocol  # noqa: E402 (from a directory that `cluster` adds to the path)
 
 ANY = "…"
 ANSWER_SECONDS = 60

@@ -10,7 +10,7 @@ import os
 import sys
 
 PAGE = "docs/reference/limits.md"
-TESTS = ("tests/system/test_*.py", "tests/limits/test_*.py")
+TESTS = ("tests/system/*/test_*.py", "tests/limits/test_*.py")
 
 
 def rows_of(page):

@@ -11,7 +11,8 @@ from pages import ROOT
 from runbook_case import DATA, PLACES, PRIMARY, RunbookCase, follows
 
 # isort: split
-import test_last_write  # from tests/system
+import cluster  # noqa: F401 (makes the system tests importable)
+import test_last_write
 
 
 class MembersTest(RunbookCase):

@@ -1,6 +1,7 @@
 """A cluster of its own for a test: own folder, own free ports, run by cluster/local.sh."""
 
 import contextlib
+import glob
 import os
 import random
 import re
@@ -16,6 +17,12 @@ import time
 from annal_rpc import REQUEST_SECONDS, RESPONSE_SECONDS, Connection, ConnectionLost, NoAnswer, RpcError
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+# The tests are arranged in one directory for each feature, and import each other by module name.
+FEATURES = {
+    os.path.basename(directory): directory
+    for directory in sorted({os.path.dirname(path) for path in glob.glob(f"{ROOT}/tests/system/*/test_*.py")})
+}
+sys.path += FEATURES.values()
 SCRIPT = os.path.join(ROOT, "cluster", "local.sh")
 # Below the ports that the kernel gives to outgoing connections.
 PORT_FIRST, PORT_LAST = 20000, 32000

@@ -2,6 +2,7 @@
 
 import uuid
 
+import cluster  # noqa: F401 (makes the test modules importable)
 from grpc_client import STREAMS
 from test_grpc import GrpcCase
 

@@ -1,5 +1,5 @@
 # system: every method, bad input and the life of a cluster, against real processes.
-#         TESTS='test_append test_reads.ReadAllTest' runs these alone.
+#         TESTS='erasure test_append test_reads.ReadAllTest' runs that feature's directory, module and class alone.
 # failover: clients and subscribers while nodes are killed, frozen and restarted; then the checker.
 #         ARGS='--seconds 600 --nodes 5 --seed 7'
 PYTHON ?= /usr/bin/python3

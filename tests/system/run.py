@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the system tests: all of test_*.py, or those named (`test_append`, `test_append.AppendTest`, …).
+"""Runs the system tests: all, or those of a feature, module or class (`erasure`, `test_append.AppendTest`, …).
 
 The tests mostly wait for nodes, so several worker processes take them from one queue. Prints a line for each test,
 then the failures, the slowest classes and the totals.
@@ -11,20 +11,25 @@ import argparse
 import collections
 import itertools
 import multiprocessing
-import os
 import signal
 import sys
 import time
 import unittest
 from collections.abc import Iterator
 from multiprocessing.connection import Connection, wait
+from pathlib import Path
 from types import FrameType
 from typing import Any
 
 from case import OwnCase, SharedCase, close_shared_clusters
+from cluster import FEATURES
 
-HERE = os.path.dirname(os.path.abspath(__file__))
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
+
+
+def modules_of(name: str) -> list[str]:
+    """Returns the test modules of a feature's directory. Any other name stands for itself."""
+    return sorted(path.stem for path in Path(FEATURES[name]).glob("test_*.py")) if name in FEATURES else [name]
 
 
 def tests_of(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
@@ -170,10 +175,10 @@ def run(queue: Queue, jobs: int) -> Totals:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--jobs", type=int, default=1, help="number of worker processes (default: 1)")
-    parser.add_argument("names", nargs="*", metavar="TEST")
+    parser.add_argument("names", nargs="*", metavar="TEST", help="features: " + ", ".join(FEATURES))
     options = parser.parse_args()
     loader, begun = unittest.defaultTestLoader, time.monotonic()
-    suite = loader.loadTestsFromNames(options.names) if options.names else loader.discover(HERE, pattern="test_*.py")
+    suite = loader.loadTestsFromNames([module for name in options.names or FEATURES for module in modules_of(name)])
     totals = run(Queue(batches_of(suite)), options.jobs)
     totals.report(time.monotonic() - begun)
     return 0 if totals.run and not totals.problems else 1

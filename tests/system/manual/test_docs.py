@@ -48,13 +48,10 @@ class DocsTest(unittest.TestCase):
 
     def system_test_names(self):
         """test_file, test_file.Class and test_file.Class.test_name of all system tests."""
-        folder = os.path.join(ROOT, "tests", "system")
-        for name in os.listdir(folder):
-            module, ending = os.path.splitext(name)
-            if ending != ".py":
-                continue
+        for path in Path(ROOT, "tests", "system").rglob("*.py"):
+            module = path.stem
             yield module
-            with open(os.path.join(folder, name), encoding="utf-8") as file:
+            with open(path, encoding="utf-8") as file:
                 for part in ast.parse(file.read()).body:
                     if isinstance(part, ast.ClassDef):
                         yield f"{module}.{part.name}"

@@ -1,13 +1,12 @@
 """The rules for published benchmark results: a clean build, three rounds, and medians with their range."""
 
-import os
 import pathlib
 import subprocess
 import sys
 import tempfile
 import unittest
 
-BENCH = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "bench")
+BENCH = str(pathlib.Path(__file__).resolve().parents[2] / "bench")
 
 
 def evaluate(expression, *arguments):

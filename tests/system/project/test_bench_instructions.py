@@ -8,7 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-PEERS = Path(__file__).resolve().parents[1] / "bench" / "peers"
+PEERS = Path(__file__).resolve().parents[2] / "bench" / "peers"
 PROFILE = """\
 events: Ir
 summary: 127

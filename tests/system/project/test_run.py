@@ -9,7 +9,7 @@ import sys
 import time
 import unittest
 
-RUNNER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "run.py")
+RUNNER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "run.py")
 
 
 class EndedRunTest(unittest.TestCase):
