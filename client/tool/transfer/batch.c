@@ -1,9 +1,9 @@
 #include "client/tool/transfer/batch.h"
 
 #include "base/limits.h"
+#include "base/map.h"
 #include "base/memory.h"
 #include "client/tool/transfer/line.h"
-#include "client/tool/transfer/order.h"
 #include "client/tool/transfer/source.h"
 #include <errno.h>
 
@@ -15,6 +15,7 @@ struct tool_batch {
 	const char **tags; /* of all events */
 	struct annal_write writes[LIMIT_APPEND_EVENTS];
 	size_t writes_count;
+	struct map versions; /* stream name -> the state of tool_line_check_version() */
 };
 
 void tool_batch_free(struct tool_batch *batch)
@@ -22,12 +23,25 @@ void tool_batch_free(struct tool_batch *batch)
 	if (batch == NULL)
 		return;
 	buffer_close(&batch->bytes);
+	map_close(&batch->versions);
 	memory_free(batch->tags);
 	memory_free(batch);
 }
 
-static int read_lines(struct tool_batch *batch, struct tool_source *source,
-		      struct tool_order *order, struct error *error)
+static int take_line(struct tool_batch *batch, struct span text, struct error *error)
+{
+	struct tool_line *line = &batch->lines[batch->count++];
+	int status = tool_line_parse(text, NULL, line, &batch->bytes, error);
+
+	if (status != 0)
+		return status;
+	const char *stream = (const char *)batch->bytes.data + line->stream_at;
+
+	return tool_line_check_version(line, stream,
+				       map_put(&batch->versions, span_of_string(stream), 0), error);
+}
+
+static int read_lines(struct tool_batch *batch, struct tool_source *source, struct error *error)
 {
 	struct error problem;
 	struct span text;
@@ -41,15 +55,9 @@ static int read_lines(struct tool_batch *batch, struct tool_source *source,
 					 "%s exceeds the limit of %u events per append; use `annal "
 					 "import` instead",
 					 source->name, LIMIT_APPEND_EVENTS);
-		if (tool_line_parse(text, NULL, &batch->lines[batch->count], &batch->bytes,
-				    &problem) != 0 ||
-		    tool_order_check(order, &batch->lines[batch->count],
-				     (const char *)batch->bytes.data +
-					     batch->lines[batch->count].stream_at,
-				     &problem) != 0)
+		if (take_line(batch, text, &problem) != 0)
 			return error_set(error, -EINVAL, "%s:%llu: %s", source->name,
 					 (unsigned long long)source->line, problem.message);
-		batch->count++;
 		if (batch->bytes.size > LIMIT_MESSAGE_BYTES)
 			return error_set(error, -EINVAL,
 					 "batch file %s is too large for one append; use `annal "
@@ -105,15 +113,11 @@ int tool_batch_read(struct tool_batch **into, const char *path, struct error *er
 {
 	struct tool_batch *batch = memory_zeroed(1, sizeof *batch);
 	struct tool_source source;
-	struct tool_order order;
-
-	tool_order_init(&order);
 	int status = tool_source_open(&source, path, error);
 
 	buffer_init(&batch->bytes);
 	if (status == 0)
-		status = read_lines(batch, &source, &order, error);
-	tool_order_close(&order);
+		status = read_lines(batch, &source, error);
 	tool_source_close(&source);
 	if (status != 0) {
 		tool_batch_free(batch);

@@ -1,4 +1,8 @@
-/* `annal import`: parses the lines of a file into batches, which import_batches.c stores. */
+/*
+ * `annal import`: reads its input in parts, and each part twice. The first pass checks the lines
+ * (import_check.c), and the second stores them (import_batches.c). A file is a single part. A part
+ * of a pipe is kept in memory, and ends early if the pipe pauses, so that its events do not wait.
+ */
 #include "client/tool/transfer/import_inside.h"
 
 #include "base/clock.h"
@@ -11,6 +15,9 @@
 
 #define RATE_BATCHES_PER_SECOND 20u
 #define GIVE_UP_SECONDS         60u
+#define FIRST_PART_BYTES        (16 * MIB) /* a mistake in it stops the import before anything is stored */
+#define FIRST_PAUSE_MS          1000
+#define PAUSE_MS                20
 
 enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE, KEY_MARK_ERASED };
 
@@ -91,78 +98,122 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	}
 }
 
-/* ---- lines ---- */
+/* ---- the two passes ---- */
 
-static bool is_full(const struct import *import)
+/* Precedes each line in the spool. */
+struct spooled {
+	uint64_t number;
+	size_t size;
+};
+
+/* Returns true if the input may have another part. */
+static bool check_part(struct import *import)
 {
-	const struct batch *batch = import->filling;
-	uint64_t rate = import->arguments->rate;
-
-	return batch->count == BATCH_EVENTS || batch->bytes.size >= BATCH_BYTES ||
-	       (rate > 0 && batch->count >= rate / RATE_BATCHES_PER_SECOND);
-}
-
-static void take_line(struct import *import, struct span text)
-{
-	struct batch *batch = import->filling;
-	struct batch_event *event = &batch->events[batch->count];
-	struct tool_line *line = &event->line;
-	struct error error;
-
-	import->lines++;
-	*event = (struct batch_event){.number = import->source.line};
-	if (tool_line_parse(text, &import->fields, line, &batch->bytes, &error) != 0) {
-		if (!import->arguments->skip_bad)
-			import_flush(import);
-		import_tell_bad(import, import->source.line, error.message);
-		return;
-	}
-	if (line->is_document) {
-		import_document(import);
-		return;
-	}
-	const char *stream = batch_stream(batch, batch->count++);
-
-	if (!line->has_id)
-		tool_prescan_derive_id(&import->look, line, batch->bytes.data, text,
-				       tool_order_number(&import->order, stream));
-	event->misordered = tool_order_check(&import->order, line, stream, &error) != 0 ||
-			    import_precedes_stored(import, stream);
-	if (tool_line_has_blanks(line, batch->bytes.data) && import->with_blanks++ == 0)
-		import->first_with_blanks = import->source.line;
-	if (is_full(import))
-		import_submit(import);
-	if (import->lines == import->rejected_index && import_flush(import)) {
-		tool_progress_clear();
-		tool_complain("import: the check of the file ended at line %" PRIu64
-			      ", which the cluster rejected then but accepts now; run the command "
-			      "again to resume",
-			      import->source.line);
-		import_stop(import, TOOL_REFUSED);
-	}
-}
-
-static void read_lines(struct import *import)
-{
+	struct tool_source *source = &import->source;
+	bool is_first = import->check.part == 0;
+	size_t bytes = 0;
 	struct error error;
 	struct span text;
 	int status = 1;
 
-	import->source.on_idle = import_flush;
-	import->source.idle_arg = import;
-	/* An interruption can truncate the last line. */
-	while (!import->stop && (status = tool_source_next(&import->source, &text, &error)) == 1 &&
-	       !tool_interrupted) {
-		if (text.size > 0)
-			take_line(import, text);
-		if (import->lines % 64 == 0)
-			import_poll(import, 0);
+	buffer_clear(&import->spool);
+	source->pause_ms = 0;
+	while (!import->stop && bytes < (is_first ? FIRST_PART_BYTES : BATCH_BYTES)) {
+		status = tool_source_next(source, &text, &error);
+		if (tool_interrupted) /* which can truncate the last line */
+			import_stop(import, TOOL_INTERRUPTED);
+		if (status != 1 || import->stop)
+			break;
+		if (text.size == 0)
+			continue;
+		import_check_line(import, text, source->line);
+		if (source->bytes_all > 0)
+			continue;
+		buffer_append(&import->spool, &(struct spooled){source->line, text.size},
+			      sizeof(struct spooled));
+		buffer_append_span(&import->spool, text);
+		bytes += text.size;
+		source->pause_ms = is_first ? FIRST_PAUSE_MS : PAUSE_MS;
 	}
-	import_poll(import, 0);
-	if (import_flush(import) && status < 0) {
-		tool_progress_clear();
-		tool_complain("import: %s", error.message);
-		import_stop(import, TOOL_REFUSED);
+	import_check_flush(import);
+	tool_progress_clear();
+	if (status < 0 && (status != -EAGAIN || bytes == 0) && !import->stop)
+		import_fail(import, error.message);
+	return status != 0;
+}
+
+static void store_line(struct import *import, struct span text, uint64_t number)
+{
+	const struct batch_event *event = import_check_admit(import, text, number);
+	struct batch *batch = import->filling;
+	uint64_t rate = import->arguments->rate;
+
+	if (import->lines[IMPORT_STORING] % 64 == 0)
+		import_poll(import, 0);
+	if (event == NULL)
+		return;
+	if (event->line.is_document) {
+		import_document(import);
+		return;
+	}
+	batch->count++;
+	if (tool_line_has_blanks(&event->line, batch->bytes.data) && import->with_blanks++ == 0)
+		import->first_with_blanks = number;
+	if (batch_is_full(batch) || (rate > 0 && batch->count >= rate / RATE_BATCHES_PER_SECOND))
+		import_submit(import);
+}
+
+static void store_spool(struct import *import)
+{
+	struct spooled line;
+
+	for (size_t at = 0; at < import->spool.size && !import->stop; at += line.size) {
+		memcpy(&line, import->spool.data + at, sizeof line);
+		at += sizeof line;
+		store_line(import, span_of(import->spool.data + at, line.size), line.number);
+	}
+}
+
+static void store_file(struct import *import)
+{
+	struct error error;
+	struct span text;
+	int status = tool_source_rewind(&import->source, &error);
+
+	while (status >= 0 && !import->stop && !tool_interrupted &&
+	       import->lines[IMPORT_STORING] < import->lines[IMPORT_CHECKING]) {
+		status = tool_source_next(&import->source, &text, &error);
+		if (status == 0)
+			status = error_set(&error, -EIO, IMPORT_CHANGED);
+		else if (status == 1 && text.size > 0 && !tool_interrupted)
+			store_line(import, text, import->source.line);
+	}
+	if (status < 0 && !tool_interrupted)
+		import_fail(import, error.message);
+}
+
+static void import_parts(struct import *import)
+{
+	for (bool has_more = true; has_more && !import->stop; import->check.part++) {
+		has_more = check_part(import);
+		if (import->stop)
+			return;
+		if (import->check.part == 0) {
+			import->longest_gap_ns = 0;
+			import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
+		}
+		if (import->check.part == 0 && has_more && import->check.found_without_id)
+			tool_complain(
+				"import: warning: %s starts with events without IDs that are "
+				"already stored. It is a pipe, so an edit after line %" PRIu64
+				" can store events twice; import from a file to check all of it",
+				import->source.name, import->source.line);
+		if (import->source.bytes_all > 0)
+			store_file(import);
+		else
+			store_spool(import);
+		import_poll(import, 0);
+		import_flush(import);
 	}
 }
 
@@ -191,35 +242,23 @@ static struct import *new_import(struct tool *tool, const struct import_argument
 	import->filling = &import->batches[0];
 	import->sending = &import->batches[1];
 	import->append_limit = BATCH_EVENTS;
-	buffer_init(&import->filling->bytes);
-	buffer_init(&import->sending->bytes);
-	map_init(&import->append.streams);
-	map_init(&import->renumbered);
-	map_init(&import->readable);
 	import->begin_ns = clock_monotonic_ns();
 	import->progress_ms = import->begin_ns / 1000000;
-	tool_order_init(&import->order);
 	import->fields = arguments->fields;
 	import->fields.takes_documents = true;
-	import->look = (struct tool_prescan){.tool = tool,
-					     .source = &import->source,
-					     .fields = &import->fields,
-					     .from = arguments->from,
-					     .skip_bad = arguments->skip_bad};
 	return import;
 }
 
 static void free_import(struct import *import)
 {
 	tool_source_close(&import->source);
-	tool_order_close(&import->order);
+	buffer_close(&import->spool);
+	import_check_close(&import->check);
 	buffer_close(&import->filling->bytes);
 	buffer_close(&import->sending->bytes);
 	map_close(&import->append.streams);
 	map_close(&import->renumbered);
 	map_close(&import->readable);
-	map_close(&import->successors);
-	map_close(&import->successor_lines);
 	buffer_close(&import->marks);
 	map_close(&import->mark_streams);
 	memory_free(import);
@@ -243,7 +282,7 @@ static void tell_notes(const struct import *import)
 			      " events have a stream name, type or tag that starts or ends with a "
 			      "space (first at line %" PRIu64 "); the spaces were not removed",
 			      import->with_blanks, import->first_with_blanks);
-	if (import->lines == 0 && import->outcome == TOOL_DONE)
+	if (import->lines[IMPORT_STORING] == 0 && import->outcome == TOOL_DONE)
 		tool_complain("import: %s has no events", import->source.name);
 	if (import->marked > 0)
 		tool_complain("import: %" PRIu64 " events were marked as erased", import->marked);
@@ -274,7 +313,7 @@ static void tell_notes(const struct import *import)
 					"counts them from 0"
 				      : "this cluster cannot preserve them; --keep created,version "
 					"saves the original values in the metadata");
-	if (import->outcome == TOOL_INTERRUPTED && import->lines == 0)
+	if (import->outcome == TOOL_INTERRUPTED && import->lines[IMPORT_STORING] == 0)
 		tool_complain("import: interrupted; nothing was stored");
 	else if (import->outcome == TOOL_INTERRUPTED)
 		tool_complain("import: %" PRIu64
@@ -295,18 +334,8 @@ static void import_source(struct import *import)
 	}
 	import->source.interrupted = &tool_interrupted;
 	import_inspect_cluster(import);
-	import->outcome = tool_prescan_run(&import->look);
-	import->bad = import->outcome == TOOL_DONE ? 0 : import->look.bad_events;
-	if (import->outcome != TOOL_DONE)
-		return;
-	import_find_insertions(import);
-	import->longest_gap_ns = 0;
-	if (tool_interrupted)
-		import_stop(import, TOOL_INTERRUPTED);
-	if (import->stop)
-		return;
-	import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
-	read_lines(import);
+	import_check_begin(import);
+	import_parts(import);
 	import->waiting_since_ns = clock_monotonic_ns();
 	if (import->arguments->marks_erased)
 		import_erased_mark(import);

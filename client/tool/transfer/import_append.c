@@ -113,10 +113,8 @@ static void on_response(void *arg, enum annal_code code, const struct annal_appe
 		for (uint32_t i = 0; i < append->count; i++)
 			batch->events[batch->done + i].position = result->first_position + i;
 	} else {
-		for (uint32_t i = 0; i < append->writes_count; i++)
-			tool_order_appended(&import->order,
-					    span_of_string(append->writes[i].stream),
-					    result->first_position);
+		if (import->first_appended == 0)
+			import->first_appended = result->first_position;
 		count_differences(import, result);
 		import->stored += append->count;
 		batch->done += append->count;
@@ -128,7 +126,7 @@ static bool fits(const struct import *import, const struct batch_event *event, c
 {
 	const struct import_append *append = &import->append;
 
-	return append->count < import->append_limit && event->position == 0 && !event->misordered &&
+	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
 	       (event->line.created_ns == 0) == (append->created_ns[0] == 0) &&
 	       (!event->line.has_expect ||
 		map_get(&append->streams, span_of_string(stream)) == NULL);

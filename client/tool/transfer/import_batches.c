@@ -18,10 +18,10 @@
 #include "client/tool/transfer/documents.h"
 #include "client/tool/transfer/rate_limit.h"
 #include <inttypes.h>
+#include <stdarg.h>
 #include <sys/param.h>
 #include <unistd.h>
 
-#define REJECTION_BYTES  (640 + LIMIT_STREAM_NAME_BYTES)
 #define PROGRESS_TERM_MS 200
 #define PROGRESS_LINE_MS 5000
 
@@ -69,8 +69,22 @@ void import_poll(struct import *import, uint32_t timeout_ms)
 	import_stop(import, TOOL_INTERRUPTED);
 }
 
-void import_tell_bad(struct import *import, uint64_t number, const char *message)
+void import_fail(struct import *import, const char *message)
 {
+	tool_progress_clear();
+	tool_complain("import: %s%s", message,
+		      import->submitted == 0 ? "; nothing was stored" : "");
+	import_stop(import, TOOL_REFUSED);
+}
+
+void import_tell_bad(struct import *import, uint64_t number, const char *format, ...)
+{
+	char message[ERROR_MESSAGE_BYTES + 256 + LIMIT_STREAM_NAME_BYTES];
+	va_list values;
+
+	va_start(values, format);
+	vsnprintf(message, sizeof message, format, values);
+	va_end(values);
 	tool_progress_clear();
 	tool_complain("%s:%" PRIu64 ": %s", import->source.name, number, message);
 	import->bad++;
@@ -78,15 +92,21 @@ void import_tell_bad(struct import *import, uint64_t number, const char *message
 		import_stop(import, TOOL_REFUSED);
 }
 
+void import_tell_rejected(struct import *import, uint64_t number, enum annal_code code,
+			  const char *message, const char *stream)
+{
+	import_tell_bad(import, number, "%s: %s (stream %s)", annal_code_name(code), message,
+			stream);
+}
+
 /* Reports the next event of the batch as bad, and skips it. */
-static void reject_next(struct import *import, const char *code, const char *problem)
+static void reject_next(struct import *import, enum annal_code code, const char *message)
 {
 	struct batch *batch = import->sending;
-	char message[REJECTION_BYTES];
 
-	snprintf(message, sizeof message, "%s: %s (stream %s)", code, problem,
-		 batch_stream(batch, batch->done));
-	import_tell_bad(import, batch->events[batch->done++].number, message);
+	import_tell_rejected(import, batch->events[batch->done].number, code, message,
+			     batch_stream(batch, batch->done));
+	batch->done++;
 }
 
 bool import_has_responded(struct import *import, const struct annal_error *outcome)
@@ -126,30 +146,6 @@ bool import_must_repeat(struct import *import, enum annal_code code)
 
 /* ---- events that are already stored ---- */
 
-/* Marks each new event that precedes a stored event of its stream. Repeated lines do not count. */
-static void mark_misordered(struct batch *batch, uint32_t end)
-{
-	struct map ids, last_stored;
-
-	map_init(&ids);
-	map_init(&last_stored);
-	for (uint32_t i = 0; i < end; i++) {
-		const struct batch_event *event = &batch->events[i];
-
-		if (*map_put(&ids, span_of(event->line.id, ANNAL_ID_BYTES), i) == i &&
-		    event->position != 0)
-			*map_put(&last_stored, span_of_string(batch_stream(batch, i)), 0) = i;
-	}
-	for (uint32_t i = batch->done; i < end; i++) {
-		struct batch_event *event = &batch->events[i];
-		uint64_t *last = map_get(&last_stored, span_of_string(batch_stream(batch, i)));
-
-		event->misordered |= event->position == 0 && last != NULL && *last > i;
-	}
-	map_close(&ids);
-	map_close(&last_stored);
-}
-
 /* Finds the positions of the stored events before `end`. Returns false if it must be repeated. */
 static bool probe_until(struct import *import, uint32_t end)
 {
@@ -166,7 +162,6 @@ static bool probe_until(struct import *import, uint32_t end)
 		return false;
 	for (uint32_t i = batch->done; i < end; i++)
 		batch->events[i].position = import->probes[i].position;
-	mark_misordered(batch, end);
 	batch->probed_until = MAX(batch->probed_until, end);
 	return true;
 }
@@ -177,24 +172,14 @@ static void compare_next(struct import *import, const struct annal_event *stored
 	struct batch *batch = import->sending;
 	const struct batch_event *event = &batch->events[batch->done++];
 	const struct tool_line *line = &event->line;
-	char message[REJECTION_BYTES];
 
 	if (stored != NULL && !tool_compare_content(line, batch->bytes.data, stored)) {
-		snprintf(message, sizeof message,
-			 "the event %s@%" PRIu64
-			 " has the same id but different content. If \"id\" identifies an entity "
-			 "and not the event, use --keep id to move it into the metadata",
-			 batch_stream(batch, batch->done - 1), stored->version);
-		import_tell_bad(import, event->number, message);
-		return;
-	}
-	if (!tool_order_found(&import->order, batch_stream(batch, batch->done - 1),
-			      event->position)) {
-		batch->done--;
-		reject_next(
-			import, "out of order",
-			"this event is already stored, ahead of an event that precedes it in the "
-			"file. Import the file into a store that contains none of these events");
+		import_tell_bad(
+			import, event->number,
+			"the event %s@%" PRIu64
+			" has the same id but different content. If \"id\" identifies an entity "
+			"and not the event, use --keep id to move it into the metadata",
+			batch_stream(batch, batch->done - 1), stored->version);
 		return;
 	}
 	import->duplicates++;
@@ -259,7 +244,7 @@ static void compare_run(struct import *import)
 		outcome = *annal_client_error(client);
 	annal_iterator_free(iterator);
 	if (import_has_responded(import, &outcome) && code != ANNAL_OK)
-		reject_next(import, annal_code_name(code), outcome.message);
+		reject_next(import, code, outcome.message);
 }
 
 /* ---- batches ---- */
@@ -284,42 +269,25 @@ static void finish_append(struct import *import)
 	else if (count > 1)
 		import->append_limit = count / 2;
 	else
-		reject_next(import, annal_code_name(code), append->outcome.message);
+		reject_next(import, code, append->outcome.message);
 }
 
-static void reject_misordered(struct import *import)
-{
-	const struct batch *batch = import->sending;
-	const uint64_t *line =
-		map_get(&import->successor_lines, span_of_string(batch_stream(batch, batch->done)));
-	char advice[128] = "Sort the file by version", problem[320];
-
-	if (line != NULL && *line >= batch->events[batch->done].number)
-		snprintf(advice, sizeof advice,
-			 "The ID on line %" PRIu64
-			 " is already stored. Move this event after that line without its version",
-			 *line);
-	snprintf(problem, sizeof problem,
-		 "this event would be stored after a later event of its stream. %s, or import the "
-		 "file into a store that contains none of these events",
-		 advice);
-	reject_next(import, "out of order", problem);
-}
-
-/* A misordered event is acceptable only if it is stored by now. */
-static void check_misordered(struct import *import)
+/* A held event is acceptable only if it is stored by now. */
+static void check_held(struct import *import)
 {
 	struct batch *batch = import->sending;
 	uint32_t end = batch->done;
 
-	while (end < batch->count && batch->events[end].misordered)
+	while (end < batch->count && batch->events[end].is_held)
 		end++;
 	if (batch->rechecked_until < end) {
 		if (probe_until(import, batch->probed_until < end ? batch->count : end))
 			batch->rechecked_until = end;
 		return;
 	}
-	reject_misordered(import);
+	import_check_reject_held(import, batch->events[batch->done].number,
+				 batch_stream(batch, batch->done));
+	batch->done++;
 }
 
 /* Makes progress with the next event of the batch that is being sent. */
@@ -329,8 +297,8 @@ static void step(struct import *import)
 
 	if (next->position != 0)
 		compare_run(import);
-	else if (next->misordered)
-		check_misordered(import);
+	else if (next->is_held)
+		check_held(import);
 	else
 		import_append_start(import);
 }
@@ -381,13 +349,10 @@ void import_submit(struct import *import)
 		step(import);
 }
 
-bool import_flush(void *arg)
+void import_flush(struct import *import)
 {
-	struct import *import = arg;
-
 	import_submit(import);
 	finish_batch(import);
-	return !import->stop;
 }
 
 void import_document(struct import *import)
@@ -395,10 +360,9 @@ void import_document(struct import *import)
 	const struct batch *batch = import->filling; /* it keeps its bytes until the next flush */
 	const struct batch_event *document = &batch->events[batch->count];
 	struct annal_error outcome;
-	char message[REJECTION_BYTES];
 	bool is_duplicate;
 
-	(void)import_flush(import);
+	import_flush(import);
 	import->waiting_since_ns = clock_monotonic_ns();
 	do {
 		import_poll(import, 0);
@@ -414,7 +378,6 @@ void import_document(struct import *import)
 		import->stored += !is_duplicate;
 		return;
 	}
-	snprintf(message, sizeof message, "%s: %s (stream %s)", annal_code_name(outcome.code),
-		 outcome.message, (const char *)batch->bytes.data + document->line.stream_at);
-	import_tell_bad(import, document->number, message);
+	import_tell_rejected(import, document->number, outcome.code, outcome.message,
+			     (const char *)batch->bytes.data + document->line.stream_at);
 }

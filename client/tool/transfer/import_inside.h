@@ -3,8 +3,8 @@
 #define CLIENT_TOOL_TRANSFER_IMPORT_INSIDE_H
 
 #include "base/limits.h"
-#include "client/tool/transfer/order.h"
-#include "client/tool/transfer/prescan.h"
+#include "base/map.h"
+#include "client/tool/transfer/line.h"
 #include "client/tool/transfer/probe.h"
 #include "client/tool/transfer/source.h"
 #include "client/tool/transfer/transfer.h"
@@ -12,11 +12,17 @@
 #define BATCH_EVENTS 2048u
 #define BATCH_BYTES  (1 * MIB)
 
+#define IMPORT_CHANGED "the file changed during the import; run the command again to resume"
+
+enum import_pass { IMPORT_CHECKING, IMPORT_STORING, IMPORT_PASSES };
+
 struct batch_event {
 	struct tool_line line;
-	uint64_t number;   /* of the line in the file */
+	uint8_t line_id[ANNAL_ID_BYTES]; /* the ID if DERIVE_FROM_LINE is chosen later */
+	uint64_t number;   /* of the line in the file, which can hold several events */
+	uint64_t index;    /* among the input's events, from 1 */
 	uint64_t position; /* of the stored event with this ID, once that is known */
-	bool misordered;   /* appending it would put it after a later event of its stream */
+	bool is_held;      /* it must not be appended, so it is rejected unless it is stored */
 };
 
 /* Consecutive events of the file. */
@@ -52,12 +58,26 @@ struct import_arguments {
 	const char *from; /* --source, or "" */
 };
 
+struct import_check {
+	struct map stream_offsets; /* hash of a stream's name -> offset in `streams` */
+	struct buffer streams;
+	struct map ids;           /* ID -> hash of the event's content */
+	struct map positions;     /* the set of the stored events that the input lists */
+	struct map skipped, held; /* sets of indexes */
+	/* How events without an ID get one. Release 0.1 used the text and number of the line. */
+	enum { DERIVE_UNDECIDED, DERIVE_FROM_CONTENT, DERIVE_FROM_LINE } derivation;
+	uint32_t part;         /* how many parts of the input have been stored */
+	bool is_store_empty;   /* at the start, so nothing needs a probe */
+	bool found_without_id; /* an event without an ID was already stored */
+	int64_t progress_ms;   /* when progress is shown next */
+};
+
 struct import {
 	struct tool *tool;
 	const struct import_arguments *arguments;
 	struct tool_source source;
-	struct tool_prescan look;
-	struct tool_order order;
+	struct buffer spool; /* the lines of a pipe's current part */
+	struct import_check check;
 	struct tool_fields fields; /* keeps_times: the cluster can preserve times and versions */
 
 	struct batch batches[2];
@@ -68,18 +88,16 @@ struct import {
 	struct map renumbered; /* names of streams whose versions differ from the file's */
 	struct map
 		readable; /* stream name -> whether the client may read it, once that was needed */
-	/* Stream name -> the value of `lines` at its last stored event that follows a new one. */
-	struct map successors;
-	struct map successor_lines; /* stream name -> the line number of that event */
-	uint64_t rejected_index;    /* the value of `lines` at the first failed probe, or 0 */
-	int64_t latest_ns;          /* the log's last timestamp, or 0 until it is needed */
+	uint64_t first_appended; /* the position of the first event that was appended, or 0 */
+	int64_t latest_ns;       /* the log's last timestamp, or 0 until it is needed */
 
 	struct buffer marks;     /* the events to mark as erased */
 	struct map mark_streams; /* their stream names */
 	uint64_t marked, unmarked, unmarkable;
 	uint64_t unreadable_marks; /* erased in the file, and deleted or forbidden in the store */
 
-	uint64_t lines, submitted, stored, duplicates, bad;
+	uint64_t lines[IMPORT_PASSES]; /* that each pass has read, except blank ones */
+	uint64_t submitted, stored, duplicates, bad;
 	uint64_t deleted;  /* duplicates that are no longer readable */
 	uint64_t adjusted; /* events that got another timestamp or version than in the file */
 	uint64_t with_blanks, first_with_blanks;   /* names that start or end with a space */
@@ -98,6 +116,11 @@ static inline const char *batch_stream(const struct batch *batch, uint32_t index
 	return (const char *)batch->bytes.data + batch->events[index].line.stream_at;
 }
 
+static inline bool batch_is_full(const struct batch *batch)
+{
+	return batch->count == BATCH_EVENTS || batch->bytes.size >= BATCH_BYTES;
+}
+
 /* ---- import_append.c ---- */
 
 /* Sets `fields.keeps_times`. */
@@ -112,26 +135,40 @@ void import_append_start(struct import *import);
 
 /* Finishes the previous batch, and starts to send the one that is being filled. */
 void import_submit(struct import *import);
-/* Stores all events that have been read. Takes a `struct import`; returns false if it has stopped. */
-bool import_flush(void *arg);
+/* Stores all events that have been read. */
+void import_flush(struct import *import);
 /* Stores all events that have been read, and then the metadata document that was parsed after them. */
 void import_document(struct import *import);
 /* Lets the client send and receive, notices an interruption, and shows progress. */
 void import_poll(struct import *import, uint32_t timeout_ms);
 /* Reports a line that cannot be stored, and stops the import unless --skip-bad is set. */
-void import_tell_bad(struct import *import, uint64_t number, const char *message);
+void import_tell_bad(struct import *import, uint64_t number, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
+void import_tell_rejected(struct import *import, uint64_t number, enum annal_code code,
+			  const char *message, const char *stream);
+/* Reports a problem that --skip-bad cannot skip, and stops the import. */
+void import_fail(struct import *import, const char *message);
 void import_stop(struct import *import, enum tool_exit outcome);
 /* Returns false if the cluster did not respond. The caller then repeats its step or stops. */
 bool import_has_responded(struct import *import, const struct annal_error *outcome);
 /* Takes the result of the client's last call. Returns true if the cluster did not respond; the import may then have stopped. */
 bool import_must_repeat(struct import *import, enum annal_code code);
 
-/* ---- import_insertions.c ---- */
+/* ---- import_check.c ---- */
 
-/* Fills in `successors` unless the input is a pipe, and rewinds the input. The import may then have stopped. */
-void import_find_insertions(struct import *import);
-/* Returns true if the current line must not be appended, because a later one of its stream is stored. */
-bool import_precedes_stored(const struct import *import, const char *stream);
+void import_check_begin(struct import *import);
+void import_check_close(struct import_check *check);
+/* Takes the next line of the checking pass. It uses `filling`, so nothing may be waiting to be stored. */
+void import_check_line(struct import *import, struct span text, uint64_t number);
+/* Finishes checking the lines taken so far, and reports the bad ones. */
+void import_check_flush(struct import *import);
+/*
+ * Parses the next line of the storing pass into the next place of `filling`, but does not count it
+ * there. Returns NULL if the line was rejected.
+ */
+struct batch_event *import_check_admit(struct import *import, struct span text, uint64_t number);
+/* Reports a held event that is not stored. */
+void import_check_reject_held(struct import *import, uint64_t number, const char *name);
 
 /* ---- import_erased.c ---- */
 

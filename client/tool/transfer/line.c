@@ -11,6 +11,7 @@
 #include "client/tool/shared/json.h"
 #include "client/tool/shared/tool.h"
 #include <errno.h>
+#include <inttypes.h>
 
 #define WANTED   "expected {\"stream\":...,\"type\":...,\"data\":...}"
 #define KEPT_MAX 32u
@@ -630,6 +631,30 @@ int tool_line_parse(struct span text, const struct tool_fields *fields, struct t
 	if (status != 0)
 		bytes->size = before;
 	return status;
+}
+
+int tool_line_check_version(const struct tool_line *line, const char *stream, uint64_t *next,
+			    struct error *error)
+{
+	if (line->version == 0 && !line->from_zero)
+		return 0;
+	if (line->version + 1 == *next)
+		return error_set(
+			error, -EINVAL,
+			"version %" PRIu64
+			" of stream %.60s occurs twice in the input. If the \"version\" field is "
+			"not the stream version, use --keep version to move it into the metadata",
+			line->version, stream);
+	if (line->version < *next)
+		return error_set(
+			error, -EINVAL,
+			"events are out of order: version %" PRIu64
+			" of stream %.60s comes after version %" PRIu64
+			". If the file lists the newest events first, reverse it with tac; "
+			"otherwise sort it: jq -s -c 'sort_by(.version)[]' FILE | annal import -",
+			line->version, stream, *next - 1);
+	*next = line->version + 1;
+	return 0;
 }
 
 bool tool_line_has_blanks(const struct tool_line *line, const uint8_t *bytes)

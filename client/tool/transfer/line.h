@@ -49,6 +49,13 @@ struct tool_line {
 int tool_line_parse(struct span text, const struct tool_fields *fields, struct tool_line *line,
 		    struct buffer *bytes, struct error *error);
 
+/*
+ * Returns -EINVAL if an earlier line of the stream had the same or a higher version. `next` is the
+ * stream's state, which starts at 0: the highest version so far, plus one.
+ */
+int tool_line_check_version(const struct tool_line *line, const char *stream, uint64_t *next,
+			    struct error *error);
+
 /* The event that a line stands for. It points into `line`, `bytes` and `tags`, which has room for the line's tags. */
 void tool_line_event(const struct tool_line *line, const uint8_t *bytes,
 		     struct annal_new_event *event, const char **tags);

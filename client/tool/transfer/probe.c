@@ -13,10 +13,13 @@ struct probe_round {
 	bool is_limited;
 };
 
-static void note_failure(struct probe_round *round, const struct annal_error *error)
+static void note_failure(struct tool_probe *probe, const struct annal_error *error)
 {
+	struct probe_round *round = probe->round;
 	struct annal_error *failure = round->failure;
 
+	probe->code = error->code;
+	snprintf(probe->message, sizeof probe->message, "%s", error->message);
 	round->is_limited |= tool_rate_limit_hit(error);
 	if (failure->code != ANNAL_OK && tool_exit_for(error->code) != TOOL_UNREACHABLE)
 		return;
@@ -34,10 +37,11 @@ static void on_response(void *arg, enum annal_code code, const struct annal_appe
 		probe->version = result->version;
 	} else if (code == ANNAL_WRONG_EXPECTED_VERSION && error->violations_count > 0) {
 		probe->version = error->violations[0].actual;
-	} else if (code != ANNAL_EVENT_ID_CONFLICT) {
-		note_failure(probe->round, error);
+	} else {
+		note_failure(probe, error);
 		return;
 	}
+	probe->code = ANNAL_OK;
 	probe->round = NULL;
 }
 
@@ -51,7 +55,7 @@ static void send_probe(struct annal_client *client, struct tool_probe *probe)
 	const struct annal_append append = {.writes = &write, .writes_count = 1};
 
 	if (annal_append_async(client, &append, on_response, probe) != ANNAL_OK)
-		note_failure(probe->round, annal_client_error(client));
+		note_failure(probe, annal_client_error(client));
 }
 
 enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *probes,
@@ -72,10 +76,8 @@ enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *p
 		while (annal_in_flight(client) > 0)
 			annal_poll(client, 100);
 	} while (round.is_limited);
-	for (uint32_t i = 0; i < count; i++) {
-		probes[i].has_failed = probes[i].round != NULL;
+	for (uint32_t i = 0; i < count; i++)
 		probes[i].round = NULL;
-	}
 	return failure->code;
 }
 
@@ -101,9 +103,7 @@ bool tool_probe_together(struct annal_client *client, struct tool_probe *probes,
 	while (code == ANNAL_OVERLOADED && tool_rate_limit_hit(annal_client_error(client)));
 	memory_free(events);
 	memory_free(writes);
-	for (uint32_t i = 0; i < count; i++) {
-		probes[i].position = code == ANNAL_OK ? result.first_position + i : 0;
-		probes[i].has_failed = false;
-	}
+	for (uint32_t i = 0; i < count && code == ANNAL_OK; i++)
+		probes[i].position = result.first_position + i;
 	return code == ANNAL_OK || code == ANNAL_WRONG_EXPECTED_VERSION;
 }

@@ -8,16 +8,15 @@
 
 #include "client/c/annal.h"
 
-#define TOOL_PROBES_TOGETHER 1000u
-
 struct probe_round;
 
 struct tool_probe {
 	const char *stream;
 	const uint8_t *id;
-	uint64_t position; /* of the stored event; 0 if the stream has no event with this ID */
-	uint64_t version;  /* of the stored event, or otherwise of the stream */
-	bool has_failed;
+	uint64_t position;    /* of the stored event; 0 if the stream has no event with this ID */
+	uint64_t version;     /* of the stored event, or otherwise of the stream */
+	enum annal_code code; /* not ANNAL_OK if the probe failed */
+	char message[512];
 	struct probe_round *round; /* private; NULL once the node has responded */
 };
 
@@ -29,7 +28,7 @@ struct tool_probe {
 enum annal_code tool_probe_all(struct annal_client *client, struct tool_probe *probes,
 			       uint32_t count, struct annal_error *failure);
 /*
- * Fills in only the positions, with one request. Returns false unless the IDs are all new, or are
+ * Fills in only the positions of new probes, with one request. Returns false unless the IDs are all new, or are
  * all stored at consecutive positions.
  */
 bool tool_probe_together(struct annal_client *client, struct tool_probe *probes, uint32_t count);

@@ -1,6 +1,5 @@
 #include "client/tool/transfer/source.h"
 
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/json/scan.h"
 #include "base/limits.h"
@@ -13,10 +12,7 @@
 
 #define CHUNK_BYTES    (256 * KIB)
 #define LINE_BYTES_MAX (4 * LIMIT_EVENT_BYTES) /* JSON may be longer than what it says */
-#define LOOK_BYTES     (16 * MIB)
-#define SILENCE_MS     1000
-#define IDLE_MS        20
-#define HEAD_BYTES     (64 * KIB) /* looked at to know what it is */
+#define HEAD_BYTES     (64 * KIB)              /* looked at to know what it is */
 
 static bool is_interrupted(const struct tool_source *source)
 {
@@ -25,33 +21,14 @@ static bool is_interrupted(const struct tool_source *source)
 
 /* ---- bytes ---- */
 
-static bool is_readable(const struct tool_source *source, int timeout_ms)
-{
-	struct pollfd poll_fd = {.fd = source->fd, .events = POLLIN};
-
-	return source->bytes_all > 0 || poll(&poll_fd, 1, timeout_ms) != 0;
-}
-
-/*
- * While looking, the file is not read to its end if it is a pipe whose writer pauses: the events
- * that have come should not wait.
- */
-static bool is_silent(struct tool_source *source)
-{
-	source->silent = source->looking && !is_readable(source, SILENCE_MS);
-	return source->silent;
-}
-
 /* Reads more bytes of the file. 1; 0 at its end; negative with a message. */
 static int read_more(struct tool_source *source, struct error *error)
 {
+	struct pollfd input = {.fd = source->fd, .events = POLLIN};
 	ssize_t got;
 
-	if (is_silent(source))
-		return 0;
-	if (source->on_idle != NULL && !is_readable(source, IDLE_MS) &&
-	    !source->on_idle(source->idle_arg))
-		return -ECANCELED;
+	if (source->pause_ms > 0 && poll(&input, 1, source->pause_ms) <= 0)
+		return error_set(error, -EAGAIN, "%s has paused", source->name);
 	do
 		got = read(source->fd, buffer_reserve(&source->raw, CHUNK_BYTES), CHUNK_BYTES);
 	while (got < 0 && errno == EINTR && !is_interrupted(source));
@@ -93,10 +70,8 @@ static int unpack_some(struct tool_source *source, struct error *error)
 /* Appends more text. 1; 0 if nothing is left; negative with a message. */
 static int more_text(struct tool_source *source, struct error *error)
 {
-	if (!source->looking) {
-		buffer_consume(&source->text, source->taken);
-		source->taken = 0;
-	}
+	buffer_consume(&source->text, source->taken);
+	source->taken = 0;
 	if (source->raw.size == 0 && !source->end && !source->unpack.more) {
 		int status = read_more(source, error);
 
@@ -108,7 +83,7 @@ static int more_text(struct tool_source *source, struct error *error)
 
 		return status < 0 ? status : 1;
 	}
-	if (source->silent || is_interrupted(source))
+	if (is_interrupted(source))
 		return 0;
 	if (source->unpack.open || source->packed.size > 0)
 		return error_set(error, -EIO, "%s is truncated: %s", source->name,
@@ -222,28 +197,8 @@ void tool_source_close(struct tool_source *source)
 	close_buffers(source);
 }
 
-void tool_source_look(struct tool_source *source)
-{
-	ASSERT(source->line == 0 && source->taken == 0);
-	source->looking = true;
-}
-
-bool tool_source_is_at_end(const struct tool_source *source)
-{
-	return source->end && source->raw.size == 0 && !source->unpack.more &&
-	       source->taken == source->text.size;
-}
-
-bool tool_source_look_to_end(struct tool_source *source)
-{
-	if (source->bytes_all == 0)
-		return false;
-	source->looking = false;
-	return true;
-}
-
 /* The seek is relative, because stdin can be a file that was already partly read. */
-static int read_again(struct tool_source *source, struct error *error)
+int tool_source_rewind(struct tool_source *source, struct error *error)
 {
 	const volatile sig_atomic_t *interrupted = source->interrupted;
 
@@ -255,22 +210,6 @@ static int read_again(struct tool_source *source, struct error *error)
 
 	source->interrupted = interrupted;
 	return status;
-}
-
-int tool_source_begin_again(struct tool_source *source, struct error *error)
-{
-	if (!source->looking)
-		return read_again(source, error);
-	source->looking = source->silent = source->in_array = false;
-	source->taken = source->searched = 0;
-	source->line = source->lines_taken = 0;
-	return 0;
-}
-
-/* Whether looking ends here, because enough text is kept. */
-static bool has_looked(const struct tool_source *source)
-{
-	return source->looking && (source->silent || source->text.size >= LOOK_BYTES);
 }
 
 static int too_long(const struct tool_source *source, uint64_t line, struct error *error)
@@ -330,11 +269,11 @@ static int next_line(struct tool_source *source, struct span *line, struct error
 		source->searched = size;
 		if (size > LINE_BYTES_MAX)
 			return too_long(source, source->line + 1, error);
-		int status = has_looked(source) ? 0 : more_text(source, error);
+		int status = more_text(source, error);
 
 		if (status < 0)
 			return status;
-		if (status == 0 && (size == 0 || has_looked(source)))
+		if (status == 0 && size == 0)
 			return 0;
 		if (status == 0) {
 			hand_out(source, size, size, line);
@@ -417,14 +356,13 @@ static int next_value(struct tool_source *source, struct span *value, struct err
 		 */
 		int status = 1;
 
-		while (status == 1 && !has_looked(source) &&
-		       source->text.size - source->taken <= 2 * size)
+		while (status == 1 && source->text.size - source->taken <= 2 * size)
 			status = more_text(source, error);
-		if (status < 0)
+		bool has_grown = source->text.size - source->taken > size;
+
+		if (status < 0 && (status != -EAGAIN || !has_grown))
 			return status;
-		if (has_looked(source))
-			return 0;
-		if (status == 0 && source->text.size - source->taken == size)
+		if (status == 0 && !has_grown)
 			return end_values(source, size > 0, error);
 	}
 }

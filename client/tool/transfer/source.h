@@ -23,9 +23,7 @@ struct tool_source {
 	const char *name; /* for messages */
 	int fd;
 	const volatile sig_atomic_t *interrupted; /* set: the file ends here; NULL: never */
-	/* If set, called before waiting for a pipe that has paused. Returns false to stop reading. */
-	bool (*on_idle)(void *arg);
-	void *idle_arg;
+	int pause_ms; /* if set, how long tool_source_next() waits for a pipe before it returns -EAGAIN */
 	bool end;            /* of the file */
 	uint64_t line;       /* where the event begins that was handed out last */
 	uint64_t bytes_read; /* of the file */
@@ -40,8 +38,6 @@ struct tool_source {
 	enum tool_source_form form;
 	bool in_array;
 	uint64_t lines_taken; /* newlines in the text that was taken; of values */
-	bool looking;         /* see tool_source_look() */
-	bool silent;          /* while looking: nothing has come for a while */
 };
 
 /* "-" is stdin. 0, or negative with a message; -EINVAL: it is a file of another kind, which the message names. */
@@ -51,13 +47,7 @@ void tool_source_close(struct tool_source *source);
  * message that names the file, and the line. */
 int tool_source_next(struct tool_source *source, struct span *text, struct error *error);
 
-bool tool_source_is_at_end(const struct tool_source *source);
-
-/* Starts a first pass, whose text stays in memory. The pass ends after about 16 MiB, or when a pipe pauses for a second. */
-void tool_source_look(struct tool_source *source);
-/* Lets the first pass continue to the end of a regular file. Returns false for a pipe, which cannot be read twice. */
-bool tool_source_look_to_end(struct tool_source *source);
-/* Returns to the first event after the first pass. Returns 0, or a negative code with a message. */
-int tool_source_begin_again(struct tool_source *source, struct error *error);
+/* Returns to the first event of a file whose `bytes_all` is known. Returns 0, or a negative code with a message. */
+int tool_source_rewind(struct tool_source *source, struct error *error);
 
 #endif

@@ -27,7 +27,7 @@ PAYLOADS = (
     "é\u2028".encode(),
 )
 NAMES = ("a", "b-1", "b-1-2", 'q"\\', "Zoë 😀", "x" * 200)
-PADDING = (b" " * 65535 + b"\n") * 270  # longer than the validated part
+PADDING = (b" " * 65535 + b"\n") * 270  # longer than the first part of a pipe
 
 
 class OrderTest(ImportCase):
@@ -77,13 +77,48 @@ class OrderTest(ImportCase):
                     event.update(version=version, position=position)
                 self.refuse(lines_of(*events), [":2: ", f"version {versions[1]} of"])
 
-    def test_reversed_versions_are_rejected_after_the_validated_part(self):
+    def large(self):
+        """Returns events of another stream that fill the first part of a pipe."""
+        return self.events(*["Large"] * 33, data="x" * 2**19)[1]
+
+    def test_a_file_is_checked_to_its_end_and_a_pipe_part_by_part(self):
         stream, (first, second, third) = self.events("A", "B", "C")
         first.update(version=1, id=str(uuid.uuid4()))
-        content = lines_of(first, {**third, "version": 3}) + PADDING
-        content += lines_of(first, {**second, "version": 2})
-        summary = self.bad(REFUSED, ":274: out of order", "import", self.file(content)).json()
-        self.assertEqual((summary["already_there"], self.types(stream)), (1, "A C"))
+        content = lines_of(first, {**third, "version": 3}, *self.large(), first, {**second, "version": 2})
+        self.refuse(content, ":37: events are out of order")
+        self.bad(REFUSED, ":37: events are out of order", "import", "-", stdin=content)
+        self.assertEqual(self.types(stream), "A C")
+
+    def test_skip_bad_skips_a_repeated_version_wherever_it_is(self):
+        for padding in (b"", PADDING):
+            for with_ids in (False, True):
+                stream, events = self.events("A", "B", "C")
+                for event, version in zip(events, (1, 1, 2)):
+                    event.update(version=version, id=str(uuid.uuid4()) if with_ids else None)
+                path = self.file(lines_of(events[0]) + padding + lines_of(*events[1:]))
+                for new in (2, 0):
+                    summary = self.bad(REFUSED, "occurs twice", "import", "--skip-bad", path).json()
+                    self.assertEqual((summary["new"], summary["bad"], self.types(stream)), (new, 1, "A C"))
+
+    def test_skip_bad_stores_nothing_of_a_file_that_cannot_be_read_to_its_end(self):
+        stream, (first, second) = self.events("A", "B")
+        for event in (first, second):
+            event["id"] = str(uuid.uuid4())
+        self.take(lines_of(second))
+        content = gzip.compress(lines_of(first) + PADDING * 2 + lines_of(second))[:-200]
+        self.refuse(content, ["is truncated", "nothing was stored"], "--skip-bad")
+        self.assertEqual(self.types(stream), "B")
+
+    def test_a_repetition_with_a_version_is_recognized_among_very_many_ids(self):
+        other = test_tool.Other(self)
+        events = [
+            {"stream": "S", "type": "T", "version": number, "id": str(uuid.UUID(int=number))}
+            for number in range(1, 200004)
+        ]
+        late = {**events[-2], "id": str(uuid.uuid4())}
+        path = self.file(lines_of(*events, *events[-2:], late))
+        summary = self.bad(REFUSED, ":200006: out of order", "import", path, url=other.url).json()
+        self.assertEqual((summary["new"], summary["already_there"]), (200003, 2))
 
     def test_an_event_is_not_appended_after_its_successor(self):
         stream, events = self.events("A", "B", "C")
@@ -119,7 +154,9 @@ class OrderTest(ImportCase):
         first["id"] = str(uuid.uuid4())
         self.take(lines_of(second, rejected))
         self.good("stream", "tombstone", closed, "--yes")
-        self.refuse(lines_of(first, rejected, *others, second), [":1: out of order", "line 2103"])
+        content = lines_of(first, rejected, *others, second)
+        self.refuse(content, ":2: STREAM_TOMBSTONED")
+        self.bad(REFUSED, [":1: out of order", "line 2103"], "import", "--skip-bad", self.file(content))
         self.assertEqual(self.types(stream), "B")
 
     def test_a_rejected_stream_without_ids_is_skipped_and_named_in_full(self):
@@ -146,12 +183,13 @@ class OrderTest(ImportCase):
 
     def test_an_event_from_a_pipe_that_ends_up_after_its_distant_successor_fails_every_run(self):
         _, (first, second) = self.events("A", "B")
-        _, others = self.interleaved(2100)  # more than one batch
         for event in (first, second):
             event["id"] = str(uuid.uuid4())
         self.take(lines_of(second))
+        self.bad(REFUSED, ":1: out of order", "import", "-", stdin=lines_of(first, second))
+        content = lines_of(first, *self.large(), second)
         for _ in range(2):
-            self.bad(REFUSED, ":2102: out of order", "import", "-", stdin=lines_of(first, *others, second))
+            self.bad(REFUSED, ":35: out of order", "import", "-", stdin=content)
 
     def test_a_distant_repetition_is_not_out_of_order(self):
         stream, events = self.events("A", "B", "C")

@@ -1,0 +1,397 @@
+/*
+ * The validator of `annal import`. It sees every line before the line is stored: all of a file, or
+ * one part of a pipe at a time. Probes tell it which IDs are stored, and it keeps one state per
+ * stream. It rejects a line that is no event, that the cluster rejects, that reuses an ID, or that
+ * would leave its stream in another order than the input has.
+ *
+ * The ID of an event without one is derived from its content and its number in its stream, so an
+ * unchanged or extended file finds its events again. If a stream has only some of these events, and
+ * others between or after them, the file was edited or is a different one. Only the user knows
+ * which, so the import stops even with --skip-bad.
+ */
+#include "client/tool/transfer/import_inside.h"
+
+#include "base/bytes.h"
+#include "base/checksum.h"
+#include "base/clock.h"
+#include "client/tool/shared/progress.h"
+#include <inttypes.h>
+#include <sys/param.h>
+
+/* A reused ID shows among the first events, and remembering all IDs would take too much memory. */
+#define IDS_KEPT 200000u
+
+struct stream {
+	uint64_t without_id[IMPORT_PASSES]; /* events without an ID that each pass has read */
+	uint64_t next_version;              /* see tool_line_check_version() */
+	uint64_t position;                  /* of the last line that is stored */
+	uint64_t version;                   /* likewise, while `must_continue` is set */
+	uint64_t new_line; /* the first line after that one that is not stored, or 0 */
+	uint64_t successor_index, successor_line; /* the last stored line that follows a new one */
+	uint32_t new_part;                        /* the part of the input that has `new_line` */
+	bool must_continue; /* events without IDs are stored, and no new line has followed yet */
+	bool has_new_without_id;
+};
+
+/* The result is valid until the next call. Names are hashed, because there may be many long ones. */
+static struct stream *find_stream(struct import_check *check, const char *name)
+{
+	uint64_t hash = checksum64(name, strlen(name));
+	uint64_t offset =
+		*map_put(&check->stream_offsets, span_of(&hash, sizeof hash), check->streams.size);
+
+	if (offset == check->streams.size)
+		buffer_append(&check->streams, &(struct stream){0}, sizeof(struct stream));
+	return (void *)(check->streams.data + offset);
+}
+
+/* A set of numbers is a map from number / 64 to a word of bits. */
+static bool set_has(const struct map *set, uint64_t number)
+{
+	const uint64_t *word = map_get(set, span_of(&(uint64_t){number / 64}, sizeof number));
+
+	return word != NULL && (*word >> number % 64 & 1) != 0;
+}
+
+static void set_add(struct map *set, uint64_t number)
+{
+	*map_put(set, span_of(&(uint64_t){number / 64}, sizeof number), 0) |= UINT64_C(1)
+									      << number % 64;
+}
+
+void import_check_begin(struct import *import)
+{
+	const struct annal_read read = {.from = LIMIT_POSITION - 1,
+					.consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
+	struct import_check *check = &import->check;
+	struct annal_page *page = NULL;
+
+	check->is_store_empty =
+		annal_read(import->tool->client, &read, &page) == ANNAL_OK && page->head == 0;
+	annal_page_free(page);
+	if (check->is_store_empty || import->arguments->from[0] != '\0')
+		check->derivation = DERIVE_FROM_CONTENT;
+	check->progress_ms = clock_monotonic_ms() + tool_progress_ms();
+}
+
+void import_check_close(struct import_check *check)
+{
+	map_close(&check->stream_offsets);
+	buffer_close(&check->streams);
+	map_close(&check->ids);
+	map_close(&check->positions);
+	map_close(&check->skipped);
+	map_close(&check->held);
+}
+
+static void derive_line_id(struct span text, uint64_t line, uint8_t id[ANNAL_ID_BYTES])
+{
+	bytes_set_be64(id, checksum64_seeded(text.data, text.size, line));
+	bytes_set_be64(id + 8, checksum64_seeded(text.data, text.size, ~line));
+	id[6] = (uint8_t)((id[6] & 0x0f) | 0x80);
+	id[8] = (uint8_t)((id[8] & 0x3f) | 0x80);
+}
+
+/* Parses a line into the next place of `filling`, but does not count it there. Returns NULL if it is invalid. */
+static struct batch_event *parse(struct import *import, enum import_pass pass, struct span text,
+				 uint64_t number, struct error *error)
+{
+	struct import_check *check = &import->check;
+	struct batch *batch = import->filling;
+	struct batch_event *event = &batch->events[batch->count];
+
+	*event = (struct batch_event){.number = number, .index = ++import->lines[pass]};
+	if (tool_line_parse(text, &import->fields, &event->line, &batch->bytes, error) != 0)
+		return NULL;
+	if (event->line.has_id)
+		return event;
+	if (check->derivation == DERIVE_FROM_LINE) {
+		derive_line_id(text, number, event->line.id);
+		return event;
+	}
+	if (check->derivation == DERIVE_UNDECIDED)
+		derive_line_id(text, number, event->line_id);
+	struct stream *stream = find_stream(check, batch_stream(batch, batch->count));
+
+	tool_line_derive_id(&event->line, batch->bytes.data, ++stream->without_id[pass],
+			    import->arguments->from);
+	return event;
+}
+
+/* ---- what is stored ---- */
+
+/* Fills in the first `count` probes. `try_together` allows a result without versions. */
+static void probe(struct import *import, uint32_t count, bool try_together)
+{
+	struct annal_client *client = import->tool->client;
+	struct annal_error failure = {0};
+
+	if (try_together && tool_probe_together(client, import->probes, count))
+		return;
+	import->waiting_since_ns = clock_monotonic_ns();
+	do
+		tool_probe_all(client, import->probes, count, &failure);
+	while (!import_has_responded(import, &failure) && !import->stop && !tool_interrupted);
+	if (tool_interrupted)
+		import_stop(import, TOOL_INTERRUPTED);
+	else if (failure.code == ANNAL_UNAUTHENTICATED)
+		import_fail(import, failure.message);
+}
+
+/*
+ * Finds out whether release 0.1 imported this file, by probing up to `most` events without IDs. The
+ * first one that can be probed decides.
+ */
+static void choose_derivation(struct import *import, uint32_t most)
+{
+	struct import_check *check = &import->check;
+	struct batch *batch = import->filling;
+	uint32_t count = 0;
+
+	if (check->derivation != DERIVE_UNDECIDED || import->stop)
+		return;
+	for (uint32_t i = 0; i < batch->count && count < most; i++)
+		if (!batch->events[i].line.has_id)
+			import->probes[count++] = (struct tool_probe){
+				.stream = batch_stream(batch, i), .id = batch->events[i].line_id};
+	probe(import, count, false);
+	for (uint32_t i = 0; i < count && check->derivation == DERIVE_UNDECIDED; i++)
+		if (import->probes[i].code == ANNAL_OK)
+			check->derivation = import->probes[i].position > 0 ? DERIVE_FROM_LINE
+									   : DERIVE_FROM_CONTENT;
+	for (uint32_t i = 0; i < batch->count && check->derivation == DERIVE_FROM_LINE; i++)
+		if (!batch->events[i].line.has_id)
+			memcpy(batch->events[i].line.id, batch->events[i].line_id, ANNAL_ID_BYTES);
+}
+
+/* The versions of stored events are needed only if some of those events have no ID. */
+static void probe_batch(struct import *import)
+{
+	const struct batch *batch = import->filling;
+	bool needs_versions = import->check.found_without_id, lacks_ids = false;
+
+	choose_derivation(import, 1);
+	choose_derivation(import, BATCH_EVENTS);
+	for (uint32_t i = 0; i < batch->count; i++) {
+		import->probes[i] = (struct tool_probe){.stream = batch_stream(batch, i),
+							.id = batch->events[i].line.id};
+		lacks_ids |= !batch->events[i].line.has_id;
+	}
+	if (import->stop)
+		return;
+	probe(import, batch->count, !needs_versions);
+	if (lacks_ids && import->probes[0].position > 0 && import->probes[0].version == 0)
+		probe(import, batch->count, false);
+}
+
+/* ---- the rules ---- */
+
+/* Returns whether an earlier line has this event's ID, and sets `differs` if it has other content. */
+static bool repeats_id(struct import_check *check, const struct tool_line *line,
+		       const uint8_t *bytes, bool *differs)
+{
+	struct span id = span_of(line->id, ANNAL_ID_BYTES);
+	const uint64_t *earlier = map_get(&check->ids, id);
+	struct tool_line digest = *line;
+
+	if (earlier == NULL && check->ids.count == IDS_KEPT)
+		return false;
+	digest.has_id = false;
+	tool_line_derive_id(&digest, bytes, 0, "");
+	*differs =
+		*map_put(&check->ids, id, bytes_be64(digest.id + 8)) != bytes_be64(digest.id + 8);
+	return earlier != NULL;
+}
+
+static void reject_reused_id(struct import *import, const struct batch_event *event)
+{
+	char id[ANNAL_ID_TEXT_BYTES];
+
+	annal_id_format(event->line.id, id);
+	import_tell_bad(import, event->number,
+			"an earlier event has the same id %s but different content. If \"id\" "
+			"identifies an entity and not the event, use --keep id to move it into the "
+			"metadata",
+			id);
+}
+
+static void reject_edited(struct import *import, uint64_t number, const char *name)
+{
+	import_tell_bad(
+		import, number,
+		"this event has no id, and stream %s already contains some of this file's "
+		"events, with other events between or after them. If this is a different file, "
+		"use --source NAME to import its events as new. If it is an edited copy of an "
+		"imported file, import only the changed lines, with --source",
+		name);
+	import_stop(import, TOOL_REFUSED);
+}
+
+void import_check_reject_held(struct import *import, uint64_t number, const char *name)
+{
+	uint64_t successor = find_stream(&import->check, name)->successor_line;
+	char advice[128] = "Sort the file by version";
+
+	if (successor >= number)
+		snprintf(advice, sizeof advice,
+			 "The ID on line %" PRIu64
+			 " is already stored. Move this event after that line without its version",
+			 successor);
+	import_tell_bad(import, number,
+			"out of order: this event would be stored after a later event of its "
+			"stream. %s, or import the file into a store that contains none of these "
+			"events (stream %s)",
+			advice, name);
+}
+
+/* Returns false if the line is rejected. */
+static bool check_stored(struct import *import, struct stream *stream,
+			 const struct batch_event *event, const struct tool_probe *probe)
+{
+	import->check.found_without_id |= !event->line.has_id;
+	if (!event->line.has_id && (stream->has_new_without_id ||
+				    (stream->must_continue && probe->version <= stream->version))) {
+		reject_edited(import, event->number, probe->stream);
+		return false;
+	}
+	if (stream->new_line != 0) {
+		stream->successor_index = event->index;
+		stream->successor_line = event->number;
+		if (!import->arguments->skip_bad)
+			import_check_reject_held(import, stream->new_line, probe->stream);
+		stream->new_line = 0;
+	}
+	if (probe->position < stream->position && !import->stop) {
+		import_tell_bad(
+			import, event->number,
+			"out of order: this event is already stored, ahead of an event that "
+			"precedes it in the file. Import the file into a store that "
+			"contains none of these events (stream %s)",
+			probe->stream);
+		return false;
+	}
+	stream->position = probe->position;
+	stream->version = probe->version;
+	stream->must_continue |= !event->line.has_id;
+	return !import->stop;
+}
+
+static void check_new(struct import *import, struct stream *stream, const struct batch_event *event,
+		      const struct tool_probe *probe)
+{
+	if (!event->line.has_id && stream->must_continue && probe->version > stream->version)
+		reject_edited(import, event->number, probe->stream);
+	stream->must_continue = false;
+	stream->has_new_without_id |= !event->line.has_id;
+	if (stream->new_line == 0)
+		stream->new_line = event->number;
+	stream->new_part = import->check.part;
+}
+
+/* Returns false if the line is rejected. */
+static bool check_event(struct import *import, const struct batch_event *event,
+			const struct tool_probe *probe)
+{
+	struct import_check *check = &import->check;
+	const struct tool_line *line = &event->line;
+	struct stream *stream = find_stream(check, probe->stream);
+	bool differs = false, is_stored = probe->position > 0;
+	bool repeats =
+		line->has_id && repeats_id(check, line, import->filling->bytes.data, &differs);
+	struct error error;
+
+	/* With --skip-bad, the earlier line may be skipped, so the stored content decides. */
+	if (differs && !import->arguments->skip_bad) {
+		reject_reused_id(import, event);
+		return false;
+	}
+	if (probe->code != ANNAL_OK) {
+		import_tell_rejected(import, event->number, probe->code, probe->message,
+				     probe->stream);
+		return false;
+	}
+	/* The new lines of earlier parts have been appended by now. */
+	if (stream->new_line != 0 && stream->new_part < check->part) {
+		stream->position = MAX(stream->position, import->first_appended);
+		stream->new_line = 0;
+	}
+	if (is_stored) {
+		repeats =
+			set_has(&check->positions, probe->position) ||
+			(import->first_appended != 0 && probe->position >= import->first_appended);
+		set_add(&check->positions, probe->position);
+	}
+	if (is_stored && !repeats && !check_stored(import, stream, event, probe))
+		return false;
+	if (tool_line_check_version(line, probe->stream, &stream->next_version, &error) == 0) {
+		if (!is_stored && !repeats)
+			check_new(import, stream, event, probe);
+	} else if (repeats || (line->has_id && check->ids.count == IDS_KEPT)) {
+		set_add(&check->held, event->index);
+	} else {
+		import_tell_bad(import, event->number, "%s", error.message);
+		return false;
+	}
+	return true;
+}
+
+/* ---- the two passes ---- */
+
+void import_check_flush(struct import *import)
+{
+	struct import_check *check = &import->check;
+	const struct tool_source *source = &import->source;
+	struct batch *batch = import->filling;
+	struct tool_probe unprobed = {0};
+
+	if (!check->is_store_empty && batch->count > 0)
+		probe_batch(import);
+	for (uint32_t i = 0; i < batch->count && !import->stop; i++) {
+		unprobed.stream = batch_stream(batch, i);
+		if (!check_event(import, &batch->events[i],
+				 check->is_store_empty ? &unprobed : &import->probes[i]))
+			set_add(&check->skipped, batch->events[i].index);
+	}
+	batch->count = 0;
+	buffer_clear(&batch->bytes);
+	if (source->bytes_all > 0 && clock_monotonic_ms() >= check->progress_ms) {
+		check->progress_ms = clock_monotonic_ms() + tool_progress_ms();
+		tool_progress_show("import: checking", source->bytes_read, source->bytes_all,
+				   "byte");
+	}
+}
+
+void import_check_line(struct import *import, struct span text, uint64_t number)
+{
+	struct batch *batch = import->filling;
+	struct error error;
+	const struct batch_event *event = parse(import, IMPORT_CHECKING, text, number, &error);
+
+	/* The node checks the order of metadata documents. */
+	batch->count += event != NULL && !event->line.is_document;
+	if (batch_is_full(batch) || (event == NULL && !import->arguments->skip_bad))
+		import_check_flush(import);
+	if (event == NULL && !import->stop) {
+		import_tell_bad(import, number, "%s", error.message);
+		set_add(&import->check.skipped, import->lines[IMPORT_CHECKING]);
+	}
+}
+
+struct batch_event *import_check_admit(struct import *import, struct span text, uint64_t number)
+{
+	struct import_check *check = &import->check;
+	struct error error;
+	struct batch_event *event = parse(import, IMPORT_STORING, text, number, &error);
+
+	if (set_has(&check->skipped, import->lines[IMPORT_STORING]))
+		return NULL;
+	if (event == NULL) {
+		import_fail(import, IMPORT_CHANGED);
+		return NULL;
+	}
+	const char *name = batch_stream(import->filling, import->filling->count);
+
+	event->is_held = set_has(&check->held, event->index) ||
+			 event->index < find_stream(check, name)->successor_index;
+	return event;
+}
