@@ -87,7 +87,6 @@ struct replica_options {
 	void (*changed)(void *arg);
 	/*
 	 * Supplies the time of the next commands. If it returns false, proposals wait for replica_retry_proposals().
-	 * NULL: this node's wall clock.
 	 */
 	bool (*stamp)(void *arg, int64_t *time_ns);
 	/* Records first…last have joined the tail (visible to reads since before this call). */

@@ -20,7 +20,6 @@
 #include "raft/replica_inside.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/memory.h"
 #include "raft/format/configuration.h"
 
@@ -265,15 +264,6 @@ static void take_applied(struct replica *replica)
 
 /* ---- the turn ---- */
 
-/* Sets the time of the next commands. Returns false if they have to wait. */
-static bool stamp(struct replica *replica)
-{
-	if (replica->options.stamp != NULL)
-		return replica->options.stamp(replica->options.arg, &replica->propose.time_ns);
-	replica->propose.time_ns = clock_realtime_ns();
-	return true;
-}
-
 void replica_retry_proposals(struct replica *replica)
 {
 	replica->work |= WORK_PROPOSE;
@@ -285,7 +275,8 @@ static void propose(struct replica *replica)
 {
 	struct wal *wal = replica->instance->io.wal;
 
-	if (replica->propose.queue.count > 0 && !stamp(replica))
+	if (replica->propose.queue.count > 0 &&
+	    !replica->options.stamp(replica->options.arg, &replica->propose.time_ns))
 		return;
 	/* No item was encoded for a higher level than this. */
 	replica->propose.level = replica_level(replica);

@@ -152,7 +152,8 @@ static uint64_t propose_marker(struct replica *replica)
 	uint64_t index = raft_last_index(&replica->instance->raft) + 1;
 
 	ASSERT(payload != NULL);
-	command_header_write(payload + PAYLOAD_HEADER_BYTES, COMMAND_TERM, 0, clock_realtime_ns());
+	command_header_write(payload + PAYLOAD_HEADER_BYTES, COMMAND_TERM, 0,
+			     replica->propose.time_ns);
 	command_header_set_level(payload + PAYLOAD_HEADER_BYTES, replica_level(replica));
 	if (replica_submit(replica, NULL, payload, COMMAND_HEADER_BYTES) == 0)
 		return index;

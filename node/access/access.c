@@ -147,7 +147,8 @@ const char *access_bootstrap_problem(const struct access *access)
 {
 	int64_t until = access->accounts.admin_until;
 
-	if (access->options.first_again || until == 0 || until <= clock_realtime_ns())
+	if (access->options.first_again || until == 0 ||
+	    until <= cluster_clock_ns(&access->node->clock))
 		return NULL;
 	return "is disabled because there is an administrator: authenticate as an administrator, "
 	       "or start the node with --reset-login";
@@ -223,7 +224,7 @@ uint64_t access_position(struct access *access)
 void principal_end_if_expired(struct principal *principal)
 {
 	if (principal->expires != 0 && !principal_has_ended(principal) &&
-	    principal->expires <= clock_realtime_ns())
+	    principal->expires <= cluster_clock_ns(&principal->access->node->clock))
 		end_principal(principal, "has expired");
 }
 

@@ -227,7 +227,9 @@ static const char *problem_of(const struct login *login)
 	}
 	int64_t expires = account_of(login)->account.expires;
 
-	return expires != 0 && expires <= clock_realtime_ns() ? "has expired" : NULL;
+	return expires != 0 && expires <= cluster_clock_ns(&login->access->node->clock)
+		       ? "has expired"
+		       : NULL;
 }
 
 /*

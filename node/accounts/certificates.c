@@ -66,7 +66,8 @@ static bool is_insecure(const struct node *node)
 
 static int64_t days_left(const struct node *node)
 {
-	int64_t left_s = tls_identity_ends_s(node->identity) - (int64_t)time(NULL);
+	int64_t left_s =
+		tls_identity_ends_s(node->identity) - cluster_clock_ns(&node->clock) / 1000000000;
 
 	return left_s > 0 ? left_s / DAY_S : 0;
 }

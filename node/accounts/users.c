@@ -9,7 +9,6 @@
  * that stream is still at the version that the worker saw, so two changes at once never lose one.
  */
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/tls/secret.h"
@@ -122,7 +121,7 @@ static bool get_expires(struct request *request, int64_t *expires)
 	if (!request_arg_u64(request, "expires", 1, INT64_MAX, &value))
 		return false;
 	*expires = (int64_t)value;
-	if (value == 0 || *expires > clock_realtime_ns())
+	if (value == 0 || *expires > cluster_clock_ns(&request->node->clock))
 		return true;
 	request_answer_invalid(
 		request, "expires",

@@ -499,7 +499,7 @@ static bool is_this_cluster(struct request *request, struct span cluster_id)
 /* Responds to a confirmation, or to a request for an increment that would be empty. */
 static bool has_increment(struct request *request, const struct wanted *wanted)
 {
-	const struct backup_made made = {.at_ns = clock_realtime_ns(),
+	const struct backup_made made = {.at_ns = cluster_clock_ns(&request->node->clock),
 					 .position = wanted->after,
 					 .is_chain = true,
 					 .first = wanted->after};

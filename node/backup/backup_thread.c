@@ -2,7 +2,6 @@
 #include "node/backup/backup_job.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/log.h"
 #include "base/thread.h"
 #include "storage/format/erasure.h"
@@ -261,7 +260,7 @@ void *backup_thread_run(void *arg)
 		if (rc != -ECANCELED)
 			job->error = error;
 	}
-	job->made = (struct backup_made){.at_ns = clock_realtime_ns(),
+	job->made = (struct backup_made){.at_ns = cluster_clock_ns(&job->node->clock),
 					 .position = job->progress.position};
 	if (rc == 0 && !job->is_increment)
 		backup_save_history(job->node->backup, &job->made);

@@ -94,11 +94,12 @@ static struct claim_state *state_of(const struct claim *claim)
 
 /* ---- answers ---- */
 
-static void write_expires(struct buffer *into, uint64_t until_ms)
+static void write_expires(const struct claim *claim, struct buffer *into, uint64_t until_ms)
 {
 	int64_t left_ms = (int64_t)until_ms - clock_monotonic_ms();
 
-	mp_put_i64(into, "expires", clock_realtime_ns() + left_ms * NS_OF_MS);
+	mp_put_i64(into, "expires",
+		   cluster_clock_ns(&claim->write.request->node->clock) + left_ms * NS_OF_MS);
 }
 
 /* The claim holds from now on for its ttl. */
@@ -114,7 +115,7 @@ static void answer_holder(struct claim *claim)
 		mp_put_bool(answer, "recreated", true);
 	mp_put_u64(answer, "epoch", claim->epoch);
 	mp_put_u64(answer, "position", claim->position);
-	write_expires(answer, state->until_ms);
+	write_expires(claim, answer, state->until_ms);
 	mp_put_u64(answer, "log_position", claim->epoch);
 	claim->write.code = STATUS_OK;
 	write_answer(&claim->write);
@@ -131,7 +132,7 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 		 (int)claim->stored_holder_bytes, (const char *)claim->stored_holder);
 	error_answer_begin(answer, 3, STATUS_CLAIM_HELD, message);
 	mp_put_str(answer, "holder", span_of(claim->stored_holder, claim->stored_holder_bytes));
-	write_expires(answer, until_ms);
+	write_expires(claim, answer, until_ms);
 	mp_put_u64(answer, "retry_after_ms", left_ms > 0 ? (uint64_t)left_ms : 0);
 	claim->write.code = STATUS_CLAIM_HELD;
 	write_answer(&claim->write);
@@ -169,7 +170,7 @@ static void answer_state(struct claim *claim)
 	if (is_held) {
 		mp_put_str(answer, "holder",
 			   span_of(claim->stored_holder, claim->stored_holder_bytes));
-		write_expires(answer, state->until_ms);
+		write_expires(claim, answer, state->until_ms);
 		mp_put_bool(answer, "renewed", state->is_renewed);
 	}
 	if (has_failed)

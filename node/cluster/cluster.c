@@ -2,7 +2,6 @@
  * What a node says of itself and of its cluster: hello, ping, cluster_status (docs/reference/protocol.md). The handlers
  * are declared in node/request/methods.h.
  */
-#include "base/clock.h"
 #include "base/text.h"
 #include "base/version.h"
 #include "node/access/access.h"
@@ -149,9 +148,13 @@ void method_ping(struct request *request)
 	const struct replica_status *status = node_replica_status(node);
 
 	bool is_corrupt = store_is_corrupt(node->store);
+	struct cluster_time now = cluster_clock_now(&node->clock);
+	bool has_time = now.is_confirmed && node->clock.count > 0;
 
-	mp_write_map(&result, 5u + status->disk_full + is_corrupt);
-	mp_put_i64(&result, "time", clock_realtime_ns());
+	mp_write_map(&result, 5u + status->disk_full + is_corrupt + has_time);
+	mp_put_i64(&result, "time", cluster_clock_own_ns());
+	if (has_time)
+		mp_put_i64(&result, "cluster_time", now.ns);
 	mp_put_u64(&result, "head", store_head(node->store));
 	mp_put_u64(&result, "last_event", store_last_event(node->store));
 	mp_put_string(&result, "role", replica_role_name(status->role));

@@ -87,8 +87,21 @@ static void warn_of_silence(const struct leader_contact *contact,
 
 static void compare_clocks(struct leader_contact *contact, const struct replica_status *status)
 {
+	const struct cluster_clock *clock = &contact->node->clock;
+	int64_t ahead_ns = cluster_clock_log_ahead_ns(clock, clock->log_ns);
+
 	if (contact->ticks < contact->next_clock_warning)
 		return;
+	if (ahead_ns > 0 && cluster_clock_now(clock).is_confirmed) {
+		contact->next_clock_warning = contact->ticks + WARN_AGAIN;
+		log_warn(
+			"contact",
+			"the log's last timestamp is in the future, so a clock was ahead or is now "
+			"behind. Until that time, new events get this timestamp, and their timers "
+			"and "
+			"age limits are late",
+			"ahead_s=%lld", (long long)(ahead_ns / 1000000000));
+	}
 	for (uint32_t i = 0; i < status->member_count; i++) {
 		uint64_t id = status->members[i].id;
 		const struct member_report *report =

@@ -5,6 +5,7 @@
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
+#include "node/cluster/dispute_log.h"
 #include "node/core/core.h"
 #include "node/request/request.h"
 
@@ -57,6 +58,7 @@ struct member_monitor {
 	int64_t unconfirmed_since_ms; /* 0: the cluster's time was confirmed when it was last needed */
 	int64_t unconfirmed_own_ns; /* this node's wall clock minus its monotonic clock at that time */
 	bool is_delaying_writes;
+	struct dispute_log disputes;
 };
 
 /* ---- pings ---- */
@@ -87,7 +89,10 @@ static int64_t least_clock_offset_ns(const struct monitored *member, int64_t mem
 static void update_clock(struct member_monitor *monitor)
 {
 	struct cluster_clock *clock = &monitor->node->clock;
+	struct store_status store;
 
+	store_get_status(monitor->node->store, &store);
+	clock->log_ns = store.created;
 	clock->other_voters = clock->count = 0;
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
 		const struct monitored *member = &monitor->members[slot];
@@ -96,13 +101,19 @@ static void update_clock(struct member_monitor *monitor)
 		if (member->is_voter && member->has_clock)
 			clock->readings[clock->count++] = member->clock;
 	}
+	cluster_clock_publish(clock);
 	if (monitor->is_delaying_writes && !monitor->node->stopping)
 		replica_retry_proposals(monitor->node->replica);
 	monitor->is_delaying_writes = false;
 }
 
-static void take_clock(struct monitored *member, int64_t member_ns)
+/* `agreed_ns` is the cluster's time as the member has confirmed it, or 0. */
+static void take_clock(struct monitored *member, int64_t member_ns, int64_t agreed_ns)
 {
+	struct cluster_clock *clock = &member->monitor->node->clock;
+
+	if (clock->agreed_ns == 0 && agreed_ns > 0)
+		clock->agreed_ns = agreed_ns - clock_monotonic_ns();
 	member->report.clock_offset_ns = least_clock_offset_ns(member, member_ns);
 	member->has_clock = true;
 	member->clock =
@@ -119,6 +130,7 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	struct member_report report = {.received_ms = clock_monotonic_ms(), .is_current = true};
 	MP_UNPACK(pong, value);
 	uint64_t time_ns;
+	int64_t agreed_ns = 0;
 
 	member->ping_in_flight = false;
 	member->report.is_current = false;
@@ -130,8 +142,9 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	report.disk_full = mp_get(pong, "disk_full") != NULL;
 	report.is_corrupt = mp_get(pong, "corrupt") != NULL;
 	member->report = report;
+	(void)mp_i64(mp_get(pong, "cluster_time"), &agreed_ns);
 	if (mp_u64(mp_get(pong, "time"), &time_ns) && time_ns <= INT64_MAX)
-		take_clock(member, (int64_t)time_ns);
+		take_clock(member, (int64_t)time_ns, agreed_ns);
 }
 
 static void disconnect(struct monitored *member)
@@ -149,7 +162,7 @@ static void send_ping(const struct node *node, struct monitored *member)
 		member->client = peer_client_new(node->loop, node->identity, member->address);
 	member->ping_in_flight = true;
 	member->rounds_waited = 0;
-	member->sent_wall_ns = clock_realtime_ns();
+	member->sent_wall_ns = cluster_clock_own_ns();
 	member->sent_monotonic_ns = clock_monotonic_ns();
 	member->ping.done = on_pong;
 	peer_client_call(member->client, &member->ping, "ping", MP_EMPTY_MAP);
@@ -194,22 +207,31 @@ static void follow_membership(struct member_monitor *monitor, const struct repli
 	update_clock(monitor);
 }
 
-void member_monitor_changed(struct member_monitor *monitor)
+/* Asks the voters whose clocks have not been read since this node started or its own clock jumped. */
+static void ask_for_clocks(struct member_monitor *monitor, int64_t own_ns)
 {
-	if (monitor->node->replica != NULL)
-		follow_membership(monitor, node_replica_status(monitor->node));
+	for (uint32_t slot = 0; slot < LIMIT_MEMBERS && !monitor->node->stopping; slot++) {
+		struct monitored *member = &monitor->members[slot];
+
+		if (member->is_voter && !member->ping_in_flight &&
+		    (!member->has_clock ||
+		     llabs(member->clock.own_ns - own_ns) > CLUSTER_CLOCK_TOLERANCE_NS))
+			send_ping(monitor->node, member);
+	}
 }
 
-bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns)
+void member_monitor_changed(struct member_monitor *monitor)
 {
-	struct cluster_time now = cluster_clock_now(&monitor->node->clock);
+	if (monitor->node->replica == NULL)
+		return;
+	follow_membership(monitor, node_replica_status(monitor->node));
+	ask_for_clocks(monitor, cluster_clock_own_ns() - clock_monotonic_ns());
+}
 
-	*time_ns = now.ns;
-	if (now.is_confirmed) {
-		monitor->unconfirmed_since_ms = 0;
-		return true;
-	}
-	int64_t own_ns = clock_realtime_ns() - clock_monotonic_ns();
+/* Returns false once the wait for a confirmed time is over. */
+static bool waits_for_clocks(struct member_monitor *monitor)
+{
+	int64_t own_ns = cluster_clock_own_ns() - clock_monotonic_ns();
 
 	/* Each jump of this node's clock gets its own wait, however long ago the previous one began. */
 	if (monitor->unconfirmed_since_ms == 0 ||
@@ -218,10 +240,21 @@ bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns)
 		monitor->unconfirmed_own_ns = own_ns;
 	}
 	if (clock_monotonic_ms() - monitor->unconfirmed_since_ms >= CLOCK_WAIT_MS)
+		return false;
+	ask_for_clocks(monitor, own_ns);
+	return true;
+}
+
+bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns)
+{
+	struct cluster_time now = cluster_clock_now(&monitor->node->clock);
+
+	*time_ns = now.ns;
+	if (now.is_confirmed)
+		monitor->unconfirmed_since_ms = 0;
+	if ((now.is_confirmed || !waits_for_clocks(monitor)) &&
+	    dispute_log_note(&monitor->disputes, &now))
 		return true;
-	for (uint32_t slot = 0; slot < LIMIT_MEMBERS && !monitor->node->stopping; slot++)
-		if (monitor->members[slot].is_voter && !monitor->members[slot].ping_in_flight)
-			send_ping(monitor->node, &monitor->members[slot]);
 	monitor->is_delaying_writes = true;
 	return false;
 }
@@ -407,6 +440,7 @@ struct member_monitor *member_monitor_new(struct node *node, void (*on_round)(st
 
 	monitor->node = node;
 	monitor->on_round = on_round;
+	monitor->disputes.node = node;
 	uv_timer_init(node->loop, &monitor->timer);
 	uv_timer_start(&monitor->timer, on_timer, MEMBER_MONITOR_ROUND_MS / 2,
 		       MEMBER_MONITOR_ROUND_MS);
@@ -419,5 +453,6 @@ void member_monitor_free(struct member_monitor *monitor)
 		end_poll(monitor->polls, true);
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++)
 		disconnect(&monitor->members[slot]);
+	dispute_log_close(&monitor->disputes);
 	node_free_with_timer(monitor, &monitor->timer);
 }

@@ -64,7 +64,8 @@ void member_monitor_free(struct member_monitor *monitor);
 void member_monitor_changed(struct member_monitor *monitor);
 /*
  * Sets `time_ns` to the time for the leader's next command. Returns false if the command must wait for the other voters' clocks,
- * which happens after a start and after this node's clock has jumped. The monitor then calls replica_retry_proposals().
+ * which happens after a start and after this node's clock has jumped. The monitor then calls replica_retry_proposals(). After a
+ * true result, the node's list of clock disputes is up to date.
  */
 bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns);
 

@@ -11,7 +11,8 @@
 
 #define NS_PER_MS 1000000
 /* How often the leader asks again while the cluster's clock is unconfirmed. */
-#define CLOCK_POLL_MS 20
+#define CLOCK_POLL_MS   20
+#define DISPUTE_POLL_MS 200
 
 /* Returns the latest timestamp that is due at `now_ns`. It is never negative, so a timestamp of 0 is always due. */
 static int64_t horizon_at(const struct group *group, int64_t now_ns)
@@ -20,7 +21,9 @@ static int64_t horizon_at(const struct group *group, int64_t now_ns)
 
 	if (delay_ns == 0)
 		return INT64_MAX;
-	return now_ns > delay_ns ? now_ns - delay_ns : 0;
+	if (now_ns <= delay_ns)
+		return 0;
+	return clock_disputes_horizon(&group->groups->node->clock.disputes, now_ns - delay_ns);
 }
 
 void group_update_horizon(struct group *group)
@@ -48,7 +51,12 @@ static int64_t wait_for(const struct group *group, int64_t created)
 		return INT64_MAX;
 	if (group->horizon_ns == 0)
 		return CLOCK_POLL_MS;
-	return (created - group->horizon_ns - 1) / NS_PER_MS + 1;
+	int64_t wait_ms = (created - group->horizon_ns - 1) / NS_PER_MS + 1;
+	bool is_disputed =
+		clock_disputes_horizon(&group->groups->node->clock.disputes, created) < created;
+
+	/* The horizon stands still just before a dispute, so the distance says too little. */
+	return is_disputed && wait_ms < DISPUTE_POLL_MS ? DISPUTE_POLL_MS : wait_ms;
 }
 
 int64_t group_delay_wait_ms(const struct group *group)

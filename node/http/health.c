@@ -1,6 +1,5 @@
 #include "node/http/health.h"
 
-#include "base/clock.h"
 #include "base/json/write.h"
 #include "node/core/core.h"
 #include <inttypes.h>
@@ -93,7 +92,7 @@ static void check_applied(struct checks *checks, struct node *node,
 		return;
 	}
 	uint64_t furthest = replica_furthest_head(status, store.head);
-	int64_t behind_ms = (clock_realtime_ns() - store.created) / 1000000;
+	int64_t behind_ms = (cluster_clock_ns(&node->clock) - store.created) / 1000000;
 
 	snprintf(reason, sizeof reason, "at position %" PRIu64 " of %" PRIu64, store.head,
 		 furthest);

@@ -281,12 +281,12 @@ static void write_process(struct buffer *into, struct node *node)
 	begin(into, "annal_build_info", "gauge", "Always 1");
 	buffer_append_format(into, "annal_build_info{version=\"%s\"} 1\n", version_text());
 	gauge(into, "process_start_time_seconds", "Unix time at which the process started",
-	      (double)(clock_realtime_ns() / 1000000 - up_ms) / 1000);
+	      (double)(cluster_clock_own_ns() / 1000000 - up_ms) / 1000);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
 		gauge(into, "process_max_fds", "Limit on open files and connections",
 		      (double)files.rlim_cur);
 	gauge(into, "annal_clock_seconds", "This node's clock, as Unix time",
-	      (double)clock_realtime_ns() / 1e9);
+	      (double)cluster_clock_own_ns() / 1e9);
 	if (node->identity != NULL)
 		gauge(into, "annal_tls_certificate_expiry_timestamp_seconds",
 		      "Unix time at which the first certificate in use expires",

@@ -6,6 +6,7 @@
 #include "base/list.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
+#include "node/core/core.h"
 #include "node/kurrent/calls.h"
 
 #define DETAIL_URL(name) "type.googleapis.com/event_store.client." name
@@ -348,7 +349,8 @@ static int64_t clamp(int64_t value, int64_t least, int64_t most)
 	return value < least ? least : value > most ? most : value;
 }
 
-static void take_deadline(struct kurrent_append *append, const kurrent_WriteOptions *options)
+static void take_deadline(const struct node *node, struct kurrent_append *append,
+			  const kurrent_WriteOptions *options)
 {
 	const kurrent_Time *time = options->has_deadline_duration ? &options->deadline_duration
 								  : &options->deadline_time;
@@ -357,7 +359,7 @@ static void take_deadline(struct kurrent_append *append, const kurrent_WriteOpti
 	if (!options->has_deadline_duration && !options->has_deadline_time)
 		return;
 	if (!options->has_deadline_duration)
-		left_ms -= clock_realtime_ns() / 1000000;
+		left_ms -= cluster_clock_ns(&node->clock) / 1000000;
 	if (left_ms <= 0)
 		append_fail(
 			append, STATUS_TIMEOUT,
@@ -392,7 +394,7 @@ static struct batch_item *item_of(struct grpc_call *call, const kurrent_BatchApp
 	LIST_INSERT_HEAD(&batch->incomplete, item, entry);
 	batch->incomplete_count++;
 	take_options(&item->append, &request->options);
-	take_deadline(&item->append, &request->options);
+	take_deadline(grpc_node(call), &item->append, &request->options);
 	if (item->append.stream_count == 0 && name.size <= 4 * (size_t)LIMIT_STREAM_NAME_BYTES)
 		buffer_append_span(&item->rejected_name, name);
 	return item;

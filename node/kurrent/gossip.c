@@ -1,6 +1,5 @@
 #include "node/kurrent/gossip.h"
 
-#include "base/clock.h"
 #include "base/json/write.h"
 #include "base/uuid.h"
 #include "node/cluster/member_monitor.h"
@@ -108,7 +107,7 @@ static void read_gossip(struct grpc_call *call, struct span request)
 			.instance_id = {.has_structured = true,
 					.structured = {(int64_t)bytes_be64(member->id),
 						       (int64_t)bytes_be64(member->id + 8)}},
-			.time_stamp = clock_realtime_ns() / 100,
+			.time_stamp = cluster_clock_ns(&grpc_node(call)->clock) / 100,
 			.state = (int32_t)member->state,
 			.is_alive = member->is_alive,
 			.has_http_end_point = true,
@@ -155,7 +154,7 @@ void kurrent_gossip_write_json(struct buffer *into, struct node *node)
 {
 	struct gossip_member members[LIMIT_MEMBERS];
 	uint32_t count = list_members(node, members);
-	time_t seconds = clock_realtime_ns() / 1000000000;
+	time_t seconds = cluster_clock_ns(&node->clock) / 1000000000;
 	char now[32] = "";
 	struct tm parts;
 

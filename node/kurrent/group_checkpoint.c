@@ -5,7 +5,6 @@
 #include "node/kurrent/group.h"
 #include "node/kurrent/reader.h"
 
-#include "base/clock.h"
 #include "node/core/core.h"
 
 #include <inttypes.h>
@@ -93,7 +92,7 @@ static void send_checkpoint(struct grpc_call *call, int64_t place)
 				      .type = span_of_string("$SubscriptionCheckpoint"),
 				      .revision = (uint64_t)place,
 				      .position = reader->head,
-				      .created_ns = clock_realtime_ns(),
+				      .created_ns = cluster_clock_ns(&grpc_node(call)->clock),
 				      .is_json = true};
 
 	kurrent_group_format_place(&reader->group, place, text);

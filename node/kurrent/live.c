@@ -1,18 +1,18 @@
 /* The part of a catch-up subscription that follows the core's notifications. */
 #include "node/kurrent/reader.h"
 
-#include "base/clock.h"
 #include "base/mp_tree.h"
 #include "node/access/quota.h"
+#include "node/core/core.h"
 #include "node/kurrent/errors.h"
 
 #define NS_PER_S 1000000000
 
 /* ---- messages ---- */
 
-static kurrent_Time now(void)
+static kurrent_Time now(struct grpc_call *call)
 {
-	int64_t ns = clock_realtime_ns();
+	int64_t ns = cluster_clock_ns(&grpc_node(call)->clock);
 
 	return (kurrent_Time){.seconds = ns / NS_PER_S, .nanos = (int32_t)(ns % NS_PER_S)};
 }
@@ -43,7 +43,7 @@ static void send_checkpoint(struct grpc_call *call, uint64_t position)
 				      .checkpoint = {.commit_position = position,
 						     .prepare_position = position,
 						     .has_timestamp = true,
-						     .timestamp = now()}});
+						     .timestamp = now(call)}});
 }
 
 void reader_pass(struct grpc_call *call, uint64_t position)
@@ -73,7 +73,7 @@ static void send_caught_up(struct grpc_call *call)
 	grpc_send(call, kurrent_ReadResp_fields,
 		  &(kurrent_ReadResp){.has_caught_up = true,
 				      .caught_up = {.has_timestamp = true,
-						    .timestamp = now(),
+						    .timestamp = now(call),
 						    .has_stream_revision =
 							    !is_all && reader->last_revision >= 0,
 						    .stream_revision = reader->last_revision,
@@ -101,7 +101,7 @@ void reader_send_tombstone(struct grpc_call *call, uint64_t position)
 				      .type = span_of_string("$streamDeleted"),
 				      .revision = INT64_MAX,
 				      .position = position,
-				      .created_ns = clock_realtime_ns()};
+				      .created_ns = cluster_clock_ns(&grpc_node(call)->clock)};
 
 	uuid5_of_name(name_space, event.stream, event.id);
 	reader_send_event(call, &event);

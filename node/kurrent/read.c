@@ -1,7 +1,6 @@
 /* Streams.Read: its options, and the pages of reads and of subscriptions that are catching up. */
 #include "node/kurrent/reader.h"
 
-#include "base/clock.h"
 #include "base/mp_tree.h"
 #include "node/core/core.h"
 #include "node/kurrent/errors.h"
@@ -226,7 +225,7 @@ static void send_placeholder_if_owed(struct grpc_call *call, struct reader *read
 				      .type = span_of_string("$placeholder"),
 				      .data = span_of_string("{}"),
 				      .position = reader->backward ? head : reader->start,
-				      .created_ns = clock_realtime_ns(),
+				      .created_ns = cluster_clock_ns(&grpc_node(call)->clock),
 				      .is_json = true};
 
 	if (events.size == 0 && !reader->page_is_last && !is_at_place)
@@ -329,7 +328,8 @@ static void on_retention(struct grpc_call *call, void *arg, bool failed, struct 
 	}
 	(void)mp_u64(mp_get(policy, "head"), &reader->head);
 	if (mp_i64(mp_get(policy, "max_age_s"), &max_age_s) && max_age_s > 0)
-		reader->oldest_ns = clock_realtime_ns() - max_age_s * NS_PER_S;
+		reader->oldest_ns =
+			cluster_clock_ns(&grpc_node(call)->clock) - max_age_s * NS_PER_S;
 	reader_fetch(call);
 }
 

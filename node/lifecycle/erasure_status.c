@@ -4,7 +4,6 @@
  * The node polls the members with `$erased`, and then reads the stream `$erasures` on a worker.
  */
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/backup/backup.h"
@@ -55,7 +54,7 @@ static void look_at_self(struct node *node, struct erased *erased)
 	*erased = (struct erased){.head = store.head,
 				  .number = store.erased,
 				  .scrubbed = store.scrubbed,
-				  .at_ns = clock_realtime_ns(),
+				  .at_ns = cluster_clock_ns(&node->clock),
 				  .backups = *backup.history};
 }
 

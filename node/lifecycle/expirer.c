@@ -151,6 +151,7 @@ static void look(struct expirer *expirer)
 		uv_timer_start(&expirer->timer, on_tick, CLOCK_RETRY_MS, TICK_MS);
 		return;
 	}
+	expiry_set_disputes(expirer->expiry, &expirer->node->clock.disputes);
 	expirer->busy = true;
 	expirer->next = 0;
 	buffer_clear(&expirer->items);

@@ -118,7 +118,7 @@ struct candidate {
 	uint8_t name[LIMIT_STREAM_NAME_BYTES];
 };
 
-static void add_consumer(struct store *store, struct sample *found,
+static void add_consumer(struct store *store, int64_t now_ns, struct sample *found,
 			 const struct candidate *candidate)
 {
 	struct span name = span_of(candidate->name, candidate->size);
@@ -128,7 +128,6 @@ static void add_consumer(struct store *store, struct sample *found,
 
 	int64_t since_ns =
 		last > candidate->position ? first_unseen(store, candidate->position) : 0;
-	int64_t now_ns = clock_realtime_ns();
 
 	/* Later events that were deleted or have expired are no lag. */
 	if (since_ns != 0) {
@@ -185,7 +184,7 @@ static void add_candidates(struct store *store, const struct name_page *page,
 	}
 }
 
-static void look_at_consumers(struct store *store, struct sample *found)
+static void look_at_consumers(struct store *store, int64_t now_ns, struct sample *found)
 {
 	struct name_range range = {.kind = NAMES_STREAMS,
 				   .prefix = span_of_string(SYSTEM_CHECKPOINT_PREFIX),
@@ -206,7 +205,7 @@ static void look_at_consumers(struct store *store, struct sample *found)
 		buffer_clear(&page.text);
 	}
 	for (size_t i = 0; i < kept; i++)
-		add_consumer(store, found,
+		add_consumer(store, now_ns, found,
 			     (const struct candidate *)(const void *)candidates.data + i);
 	found->left_out = total - found->count;
 	buffer_close(&candidates);
@@ -224,7 +223,8 @@ static void run(struct work *work)
 	sampler->next.id_bytes = store_id_bytes(sampler->node->store);
 	look_at_process(&sampler->next);
 	if (sampler->with_consumers)
-		look_at_consumers(sampler->node->store, &sampler->next);
+		look_at_consumers(sampler->node->store, cluster_clock_ns(&sampler->node->clock),
+				  &sampler->next);
 	sampler->next.known = true;
 	node_post(sampler->node, &sampler->post);
 }

@@ -73,7 +73,7 @@ static int read_rest(struct read_job *job, struct store *store, struct snapshot_
 	uint32_t pairs = result_marks(job, store, &page);
 
 	write_snapshot(&page.records, latest);
-	pairs += result_state(&page.records, &status);
+	pairs += result_state(job, &page.records, &status);
 
 	result_place(&page.records, &page);
 	result_page_end(job, &page, 5 + pairs);

@@ -3,7 +3,6 @@
 #include "node/request/methods.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/text.h"
 
 #include <errno.h>
@@ -69,7 +68,7 @@ static int run_names(struct read_job *job, struct store *store)
 
 	buffer_init(&page.entries);
 	buffer_init(&page.text);
-	job->names.now = clock_realtime_ns();
+	job->names.now = cluster_clock_ns(&job->request->node->clock);
 	int rc = store_list_names(store, &job->names, &page, &job->error);
 
 	if (rc == 0)

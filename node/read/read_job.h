@@ -103,7 +103,7 @@ void result_narrowed(struct buffer *into); /* 1 pair */
 /* `erased`, if it was asked for; returns the number of pairs. Before any other pair. */
 uint32_t result_marks(const struct read_job *job, struct store *store, struct page *page);
 void result_place(struct buffer *into, const struct page *page); /* 3 pairs */
-uint32_t result_state(struct buffer *into,
+uint32_t result_state(const struct read_job *job, struct buffer *into,
 		      const struct stream_status *status); /* returns the number of pairs: 3 or 4 */
 
 #endif

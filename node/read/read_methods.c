@@ -3,7 +3,6 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/clock.h"
 #include "base/mp_packer.h"
 #include "base/text.h"
 #include "node/access/access.h"
@@ -49,18 +48,25 @@ void result_place(struct buffer *into, const struct page *page)
 	mp_put_u64(into, "head", page->head);
 }
 
-/* The store judges by the time of its last record, which stands still while nothing is written. */
-static bool can_undelete(const struct stream_status *status)
+/* An undelete gets the later of the cluster's time and the log's last timestamp. */
+static bool can_undelete(const struct node *node, const struct stream_status *status)
 {
-	return status->undelete_until != 0 && status->undelete_until >= clock_realtime_ns();
+	struct store_status store;
+
+	if (status->undelete_until == 0)
+		return false;
+	store_get_status(node->store, &store);
+	return status->undelete_until >= store.created &&
+	       status->undelete_until >= cluster_clock_ns(&node->clock);
 }
 
-uint32_t result_state(struct buffer *into, const struct stream_status *status)
+uint32_t result_state(const struct read_job *job, struct buffer *into,
+		      const struct stream_status *status)
 {
 	mp_put_string(into, "state", stream_state_name(status->state));
 	mp_put_u64(into, "version", status->version);
 	mp_put_u64(into, "first_version", status->first_version);
-	if (!can_undelete(status))
+	if (!can_undelete(job->request->node, status))
 		return 3;
 	mp_put_i64(into, "undelete_until", status->undelete_until);
 	return 4;
@@ -94,7 +100,7 @@ static void end_stream_page(struct read_job *job, struct store *store, struct pa
 	page_end_cut(job, page, PAGE_RECORDS);
 	uint32_t pairs = result_marks(job, store, page);
 
-	pairs += result_state(&page->records, status);
+	pairs += result_state(job, &page->records, status);
 
 	result_place(&page->records, page);
 	result_page_end(job, page, 4 + pairs);
@@ -261,7 +267,7 @@ static int run_info(struct read_job *job, struct store *store)
 	if (rc != 0)
 		return rc;
 	mp_write_map(result, 4);
-	uint32_t pairs = 4 + result_state(result, &status);
+	uint32_t pairs = 4 + result_state(job, result, &status);
 
 	result->data[0] = (uint8_t)(0x80u | (pairs + (status.recreated_version > 0)));
 	if (status.recreated_version > 0)

@@ -42,9 +42,9 @@ bool decode_created(struct decode *decode, struct span raw)
 {
 	struct mp_reader reader = mp_reader_of(raw);
 	struct buffer *times = &decode->decoder->text;
+	static const struct cluster_clock own;
 	const struct cluster_clock *clock = decode->decoder->clock;
-	int64_t now = clock != NULL ? cluster_clock_now(clock).latest_ns : clock_realtime_ns(),
-		created;
+	int64_t now = cluster_clock_now(clock != NULL ? clock : &own).latest_ns, created;
 	uint32_t count = 1;
 
 	if (mp_read_type(&reader) == MP_TYPE_ARRAY) {

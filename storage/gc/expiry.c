@@ -52,6 +52,7 @@ struct expiry {
 	int64_t crowded_ms; /* until then the truncations so far have their time */
 	/* of a look */
 	int64_t now, now_ms;
+	struct clock_disputes disputes;
 	struct buffer *items, *places;
 };
 
@@ -290,11 +291,17 @@ static void wait_for(const struct expiry *expiry, struct aged *aged, int64_t cre
 		aged->due = expires;
 }
 
+/* Returns the latest timestamp that has expired. */
+static int64_t cutoff_of(const struct expiry *expiry, const struct aged *aged)
+{
+	return clock_disputes_horizon(&expiry->disputes, expiry->now - aged->age);
+}
+
 static int look_at_stream(struct expiry *expiry, struct aged *aged, struct span stream,
 			  struct error *error)
 {
 	const struct read_range range = {.limit = 1, .bytes_max = 1};
-	int64_t cutoff = expiry->now - aged->age, created = expiry->now;
+	int64_t cutoff = cutoff_of(expiry, aged), created = expiry->now;
 	struct stream_status status;
 	struct page page = {0};
 
@@ -355,7 +362,7 @@ static int look_at_category(struct expiry *expiry, struct aged *aged, struct spa
 	int rc = 0;
 
 	if (aged->cutoff == 0)
-		aged->cutoff = expiry->now - aged->age;
+		aged->cutoff = cutoff_of(expiry, aged);
 	query_init(&query);
 	query_add_item(&query);
 	query_add_name(&query, QUERY_CATEGORIES, category);
@@ -389,6 +396,11 @@ static int look_at(struct expiry *expiry, struct aged *aged, struct error *error
 static bool is_due(const struct expiry *expiry, const struct aged *aged)
 {
 	return aged->due <= expiry->now && aged->due_ms <= expiry->now_ms;
+}
+
+void expiry_set_disputes(struct expiry *expiry, const struct clock_disputes *disputes)
+{
+	expiry->disputes = *disputes;
 }
 
 int expiry_look(struct expiry *expiry, int64_t now, int64_t now_ms, struct buffer *items,

@@ -17,6 +17,7 @@
 #ifndef STORAGE_GC_EXPIRY_H
 #define STORAGE_GC_EXPIRY_H
 
+#include "storage/format/clock_record.h"
 #include "storage/store/store.h"
 
 #define EXPIRY_STREAMS 64u /* of one look */
@@ -33,6 +34,8 @@ struct expiry *expiry_new(struct store *store, uint64_t audit_age_s);
 void expiry_free(struct expiry *expiry);
 /* Another node may have proposed something in the meantime, or not all items have been decided: everything is looked at anew. */
 void expiry_forget(struct expiry *expiry);
+/* Sets the periods whose events may be younger than their timestamps, for the next looks. */
+void expiry_set_disputes(struct expiry *expiry, const struct clock_disputes *disputes);
 /*
  * Looks for what is old at `now` (ns since 1970); `now_ms` is of the monotonic clock. Appends items, and where each is (struct
  * expiry_item). *more: a part is left for the next look.

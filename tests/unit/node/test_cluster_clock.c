@@ -47,14 +47,66 @@ static void one_wrong_clock_of_three_or_more_has_no_effect(void **state)
 			}
 }
 
-static void of_two_clocks_the_earlier_one_counts(void **state)
+/* Returns the time on a node that is off by `own_ns`, and knows one other clock of three. */
+static struct cluster_time time_of_two(struct cluster_clock *clock, int64_t own_ns,
+				       int64_t other_ns)
 {
-	struct cluster_clock clock = {.other_voters = 2};
+	clock->other_voters = 2;
+	clock->count = 0;
+	add(clock, other_ns, own_ns);
+	return cluster_clock_at(clock, NOW + own_ns, MONOTONIC);
+}
+
+static void of_two_clocks_the_one_nearer_to_the_agreed_time_counts(void **state)
+{
+	struct cluster_clock clock = {.agreed_ns = BASE + SECOND};
 
 	(void)state;
-	add(&clock, 0, MONTH);
-	assert_int_equal(cluster_clock_at(&clock, NOW + MONTH, MONOTONIC).ns, NOW);
-	assert_int_equal(cluster_clock_at(&clock, NOW - MONTH, MONOTONIC).ns, NOW - MONTH);
+	for (int64_t error_ns = -30 * SECOND; error_ns <= 30 * SECOND; error_ns += 60 * SECOND) {
+		assert_int_equal(time_of_two(&clock, error_ns, 0).ns, NOW);
+		assert_int_equal(time_of_two(&clock, 0, error_ns).ns, NOW);
+		assert_true(time_of_two(&clock, 0, error_ns).is_confirmed);
+	}
+}
+
+static void a_clock_that_is_far_behind_the_log_does_not_count(void **state)
+{
+	struct cluster_clock clock = {.log_ns = NOW - 7200 * SECOND};
+
+	(void)state;
+	assert_int_equal(time_of_two(&clock, -MONTH, 0).ns, NOW);
+	assert_int_equal(time_of_two(&clock, 0, -MONTH).ns, NOW);
+	assert_true(time_of_two(&clock, 0, -MONTH).is_confirmed);
+	clock.log_ns = NOW + 10 * SECOND;
+	assert_int_equal(time_of_two(&clock, 0, MONTH).ns, NOW);
+}
+
+static void in_a_dispute_the_earlier_clock_counts(void **state)
+{
+	struct cluster_clock clock = {.log_ns = NOW - 2 * MONTH};
+
+	(void)state;
+	assert_int_equal(time_of_two(&clock, MONTH, 0).ns, NOW);
+	assert_int_equal(time_of_two(&clock, 0, MONTH).latest_ns, NOW);
+	struct cluster_time time = time_of_two(&clock, 0, -MONTH);
+
+	assert_int_equal(time.ns, NOW - MONTH);
+	assert_int_equal(time.dispute_ns, MONTH);
+	assert_false(time.is_confirmed);
+}
+
+static void disputed_timestamps_count_as_late_as_they_can_be(void **state)
+{
+	struct clock_disputes disputes = {1, {{.from_ns = 100, .until_ns = 200, .error_ns = 30}}};
+
+	(void)state;
+	assert_int_equal(clock_disputes_horizon(&disputes, 99), 99);
+	assert_int_equal(clock_disputes_horizon(&disputes, 129), 99);
+	assert_int_equal(clock_disputes_horizon(&disputes, 130), 100);
+	assert_int_equal(clock_disputes_horizon(&disputes, 199), 169);
+	assert_int_equal(clock_disputes_horizon(&disputes, 200), 200);
+	disputes.list[0].until_ns = CLOCK_DISPUTE_OPEN;
+	assert_int_equal(clock_disputes_horizon(&disputes, 129), 129);
 }
 
 static void a_jump_of_the_own_clock_needs_new_readings(void **state)
@@ -104,7 +156,10 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_single_voter_uses_its_own_clock),
 		cmocka_unit_test(one_wrong_clock_of_three_or_more_has_no_effect),
-		cmocka_unit_test(of_two_clocks_the_earlier_one_counts),
+		cmocka_unit_test(of_two_clocks_the_one_nearer_to_the_agreed_time_counts),
+		cmocka_unit_test(a_clock_that_is_far_behind_the_log_does_not_count),
+		cmocka_unit_test(in_a_dispute_the_earlier_clock_counts),
+		cmocka_unit_test(disputed_timestamps_count_as_late_as_they_can_be),
 		cmocka_unit_test(a_jump_of_the_own_clock_needs_new_readings),
 		cmocka_unit_test(small_differences_and_slow_round_trips_change_nothing),
 		cmocka_unit_test(a_slow_round_trip_does_not_put_a_corrected_clock_ahead),

@@ -18,7 +18,8 @@ static void an_event_that_follows_fire_waits_for_its_whole_delay(void **state)
 {
 	struct group_definition definition = {.settings.delay_ms = DELAY_MS};
 	struct group_table table = {.definition = &definition, .fired = 1};
-	struct groups groups = {.read_clock = read_clock};
+	static struct node node;
+	struct groups groups = {.node = &node, .read_clock = read_clock};
 	struct group group = {.groups = &groups, .table = &table, .pending_ns = NOW_NS};
 
 	(void)state;

@@ -204,6 +204,13 @@ static inline void cluster_open_store(struct cluster_node *node)
 	node->told_position = 0;
 }
 
+static inline bool cluster_stamp(void *arg, int64_t *time_ns)
+{
+	(void)arg;
+	*time_ns = clock_realtime_ns();
+	return true;
+}
+
 static inline struct replica_options cluster_options(struct cluster_node *node)
 {
 	struct replica_options options = {
@@ -224,6 +231,7 @@ static inline struct replica_options cluster_options(struct cluster_node *node)
 		.applied = cluster_on_applied,
 		.pull = cluster_on_pull,
 		.fail = cluster_on_fail,
+		.stamp = cluster_stamp,
 	};
 	struct error error;
 

@@ -1,0 +1,137 @@
+#include "node/cluster/dispute_log.h"
+
+#include "base/clock.h"
+#include "base/container_of.h"
+#include "base/format/feature_level.h"
+#include "base/log.h"
+#include "node/core/core.h"
+#include "node/read/system_read.h"
+#include "storage/format/record.h"
+
+#include <errno.h>
+
+static bool load(struct dispute_log *log, uint64_t term)
+{
+	struct page page = {0};
+	struct stream_status status;
+	struct record record;
+	struct error error;
+	int rc = system_read_last(log->node->store, CLOCK_DISPUTES_STREAM, span_of_string(""),
+				  &page, &status, &error);
+
+	log->node->clock.disputes.count = 0;
+	if (rc == 0 && page.count > 0 && record_parse(buffer_span(&page.records), &record) == 0)
+		clock_disputes_parse(record.data, &log->node->clock.disputes);
+	buffer_close(&page.records);
+	if (rc != 0 && rc != -ENOENT) {
+		log_error("clock", "cannot read the list of clock disputes", "reason=\"%s\"",
+			  error.message);
+		return false;
+	}
+	log->term = term;
+	log->lowest_ns = 0;
+	log->is_unsaved = false;
+	return true;
+}
+
+static void on_decided(struct proposal *proposal, const struct outcome *outcome)
+{
+	(void)proposal, (void)outcome; /* the item expects nothing, so it is always stored */
+}
+
+static void on_done(struct proposal *proposal, enum proposal_result result)
+{
+	struct dispute_log *log = CONTAINER_OF(proposal, struct dispute_log, proposal);
+
+	log->is_saving = false;
+	log->is_unsaved |= result != PROPOSAL_DECIDED;
+}
+
+static void save(struct dispute_log *log)
+{
+	/* In a cluster with older members, the list lasts only as long as the term. */
+	if (log->is_saving || store_level(log->node->store) < LEVEL_REVISED)
+		return;
+	buffer_clear(&log->item);
+	clock_disputes_write_item(&log->node->clock.disputes, &log->item);
+	log->proposal = (struct proposal){.item = buffer_span(&log->item),
+					  .uses_reserve = true,
+					  .decided = on_decided,
+					  .done = on_done};
+	log->is_saving = replica_propose(log->node->replica, &log->proposal) == PROPOSE_ACCEPTED;
+	log->is_unsaved = !log->is_saving;
+}
+
+static void open_dispute(struct dispute_log *log, const struct cluster_time *now)
+{
+	struct clock_disputes *disputes = &log->node->clock.disputes;
+
+	if (disputes->count == CLOCK_DISPUTES_MAX)
+		memmove(disputes->list, disputes->list + 1,
+			--disputes->count * sizeof disputes->list[0]);
+	disputes->list[disputes->count++] =
+		(struct clock_dispute){.from_ns = now->ns, .until_ns = CLOCK_DISPUTE_OPEN};
+	log->lowest_ns = INT64_MAX;
+	log_warn("clock",
+		 "the voters' clocks disagree, and no majority shows which is right, so events get "
+		 "the earlier time; correct the wrong clock, or start the missing voter",
+		 "difference_ms=%lld", (long long)(now->dispute_ns / 1000000));
+}
+
+static void continue_dispute(struct dispute_log *log, struct clock_dispute *dispute,
+			     const struct cluster_time *now)
+{
+	int64_t offset_ns = now->ns - clock_monotonic_ns();
+
+	if (log->lowest_ns != 0 && offset_ns < log->lowest_ns)
+		log->lowest_ns = offset_ns;
+	if (now->dispute_ns <= dispute->error_ns)
+		return;
+	dispute->error_ns = now->dispute_ns + CLUSTER_CLOCK_TOLERANCE_NS;
+	log->is_unsaved = true;
+}
+
+static void close_dispute(struct dispute_log *log, struct clock_dispute *dispute, int64_t now_ns)
+{
+	dispute->until_ns = now_ns;
+	if (log->lowest_ns != 0 &&
+	    now_ns - clock_monotonic_ns() <= log->lowest_ns + CLUSTER_CLOCK_TOLERANCE_NS)
+		log->node->clock.disputes.count--;
+	log->is_unsaved = true;
+}
+
+static struct clock_dispute *find_open(struct clock_disputes *disputes)
+{
+	bool is_open = disputes->count > 0 &&
+		       disputes->list[disputes->count - 1].until_ns == CLOCK_DISPUTE_OPEN;
+
+	return is_open ? &disputes->list[disputes->count - 1] : NULL;
+}
+
+bool dispute_log_note(struct dispute_log *log, const struct cluster_time *now)
+{
+	struct clock_disputes *disputes = &log->node->clock.disputes;
+	uint64_t term = replica_term(log->node->replica);
+
+	if (term != log->term && (!replica_is_ready(log->node->replica) || !load(log, term)))
+		return false;
+	if (now->dispute_ns > 0 && find_open(disputes) == NULL) {
+		if (log->is_saving)
+			return false;
+		open_dispute(log, now);
+	}
+	struct clock_dispute *open = find_open(disputes);
+
+	if (open != NULL && now->dispute_ns > 0)
+		continue_dispute(log, open, now);
+	else if (open != NULL && now->is_confirmed)
+		close_dispute(log, open, now->ns);
+	if (log->is_unsaved)
+		save(log);
+	return true;
+}
+
+void dispute_log_close(struct dispute_log *log)
+{
+	buffer_close(&log->item);
+}
