@@ -115,6 +115,8 @@ TOOL: list[tuple[str, str]] = [
     ("checkpoint claim moved first --ttl 600", ""),
     ("checkpoint claim moved second", ""),
     ("checkpoint release moved first", ""),
+    ("checkpoint claim late first --at-end", ""),
+    ("import - --mark-erased", '{"stream":"Marked-1","type":"T","erased":true}\n'),
     (
         "import - --map name=stream --drop color --keep created --source other",
         '{"name":"Mapped-1","type":"T","color":"red","created":"2020-01-01T00:00:00Z"}\n',
@@ -156,7 +158,12 @@ TOOL: list[tuple[str, str]] = [
     ("limit list", ""),
     ("limit delete token limited", ""),
     ("limit put user nobody --connections 2", ""),
+    ("token make renewed --replaces limited", ""),
+    ("token revoke renewed", ""),
     ("token revoke limited", ""),
+    ("group put timer --category Order --delay 15m", ""),
+    ("group get timer", ""),
+    ("ready --node 1", ""),
     ("compact --node 1", ""),
     ("compact --cancel", ""),
     ("ready --write", ""),
@@ -181,7 +188,8 @@ COMMON = {"--help", "--usage", "--version", "--output", "--timeout", "--url"}
 # They kill and restart nodes, or need their folders.
 UNTRIED = {
     "bench": {"--backup-dir", "--cluster-dir", "--file", "--kill", "--restart", "--times"},
-    "backup": {"--follow", "--every", "--full-every"},  # it runs until it is stopped; test_services.py has it
+    # It runs until it is stopped; test_services.py and test_timers.py have it.
+    "backup": {"--follow", "--every", "--full-every", "--name", "--upload", "--remove", "--upload-timeout"},
     "erasures": {"--erasures"},  # not a flag of this command: its help text mentions it
 }
 
@@ -334,6 +342,8 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("group_delete", {"group": "method"}),
     ("metadata_put", {"stream": "Grouped-1", "data": b"{}", "max_age_s": 9999, "max_count": 5, "id": b"e" * 16}),
     ("metadata_put", {"stream": "Grouped-1", "data": b"{}", "expected_version": 0}),
+    ("metadata_put", {"stream": "Grouped-1", "data": b"{}", "truncate_before": 1, "expected_stream_version": "any"}),
+    ("group_put", {"group": "delayed", "query": QUERY, "delay_ms": 900000}),
     ("read_stream", {"stream": "$$Grouped-1"}),
     ("checkpoint_wait", {"consumer": "billing", "position": 1}),
     ("stream_truncate", {"stream": "Method-1", "before": 2, "expected_version": 2, "id": b"t" * 16}),
@@ -425,6 +435,8 @@ SETTINGS: dict[str, tuple[str, str]] = {
     "auto-join": ("no", "perhaps"),  # the node of the tests is the only member
     "allow-tls12": ("yes", "perhaps"),
     "kurrent-acl": ("ignore", "perhaps"),
+    "trusted-proxies": ("127.73.4.0/24", "nobody"),
+    "uncompressed-bytes": ("1G", "much"),
 }
 
 

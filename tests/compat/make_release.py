@@ -26,11 +26,13 @@ import http_cases
 from client_apis import python_api_of, typescript_api_of
 from kept import to_json
 from nodes import ROOT, Addresses, make_cluster, run_tool
+from read_models import write_read_models
 from reads import all_reads, answer_of
 from release import Release, compressed
 from release_build import source_of
 from secure import write_secure
 from services import write_grpc, write_services
+from timers import write_timers
 
 
 def show(name: str, path: str) -> str:
@@ -182,7 +184,7 @@ def main() -> int:
     release = Release(arguments.name)
     os.makedirs(release.folder, exist_ok=True)
     addresses = Addresses()
-    for write in (write_data, write_cases, write_secure, write_services, write_grpc):
+    for write in (write_data, write_cases, write_secure, write_services, write_grpc, write_timers, write_read_models):
         with tempfile.TemporaryDirectory(prefix="annal-release-") as work:
             write(release, arguments.build, work)
     addresses.close()

@@ -12,6 +12,12 @@ services.tar.zst   the data directory of a killed node with groups, subscription
 continuous.tar.zst a continuous backup of that node
 services.json      the work that its groups have left, reads, and running hashes
 grpc.ndjson        gRPC requests to that node, and their responses
+timers.tar.zst     the data directory of a node with timers and compressed records
+uploaded.tar.zst   a continuous backup of that node, its upload program, and the uploaded copy
+timers.json        the timers that are due or pending, and the running hash
+compressed.ndjson.zst  a read of the compressed records
+models.tar.zst     the data directory of a node that four read models have followed
+databases.tar.zst  their tables and bookmarks: an SQLite file and a PostgreSQL dump
 annal.h            the C header
 python.ndjson      the Python API
 typescript.ndjson  the TypeScript API

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
 import tempfile
 import unittest
 from typing import Any
 
-from nodes import Addresses, annal_rpc
+from nodes import Addresses, annal_rpc, cluster_module, program
 from release import Release
 
 
@@ -39,3 +40,24 @@ class ReleasedCase(unittest.TestCase):
         cluster = release.unpack_cluster(parent)
         self.addCleanup(cluster.stop)
         return cluster
+
+    def start_node(self, release: Release, archive: str) -> Any:
+        """Returns the running cluster of one node that the archive holds."""
+        cluster = release.unpack_cluster(tempfile.mkdtemp(dir=self.work), archive)
+        self.addCleanup(cluster.stop)
+        cluster.start().wait_writable()
+        return cluster
+
+    def restore(self, directory: str, *options: str) -> Any:
+        """Returns a running node."""
+        cluster = cluster_module.Cluster(1, cluster_module.SMALL_SEGMENTS, tempfile.mkdtemp(dir=self.work))
+        self.addCleanup(cluster.stop)
+        node = cluster.start()[1]
+        node.stop()
+        node.wipe()
+        command = [program("annald"), "restore", directory, "--data", node.data, "--config", node.conf, *options]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        node.restart()
+        cluster.wait_writable()
+        return node

@@ -23,7 +23,7 @@ from shape import differences
 ALLOWED = ("timeout_ms=20000", "read_from=any", "session=on", "follow=on", "client=uses%20all")
 URL_OPTIONS = "?" + "&".join([*ALLOWED, "user=u", "password=p", "token=t"])
 # The C programs, each with the feature level of the first release that can compile it.
-PROGRAMS = {"uses_all": 1, "uses_level_9": 9, "uses_level_13": 13}
+PROGRAMS = {"uses_all": 1, "uses_level_9": 9, "uses_level_13": 13, "uses_level_14": 14}
 
 
 def programs_of(release: Release) -> list[str]:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
 import tempfile
 from contextlib import closing
 from typing import Any
 
 import grpc_cases
-from nodes import annal_rpc, cluster_module, digest_at, program
+from nodes import annal_rpc, digest_at
 from reads import answer_of, holds
 from release import Release, releases_with
 from released_case import ReleasedCase
@@ -17,35 +16,15 @@ from shape import differences
 
 
 class ServicesTest(ReleasedCase):
-    def start(self, release: Release) -> Any:
-        cluster = release.unpack_cluster(tempfile.mkdtemp(dir=self.work), "services.tar.zst")
-        self.addCleanup(cluster.stop)
-        cluster.start().wait_writable()
-        return cluster
-
     def continuous_backup(self, release: Release) -> str:
         directory = tempfile.mkdtemp(dir=self.work)
         release.unpack("continuous.tar.zst", directory)
         return directory
 
-    def restore(self, directory: str, *options: str) -> Any:
-        """Returns a running node."""
-        cluster = cluster_module.Cluster(1, cluster_module.SMALL_SEGMENTS, tempfile.mkdtemp(dir=self.work))
-        self.addCleanup(cluster.stop)
-        node = cluster.start()[1]
-        node.stop()
-        node.wipe()
-        command = [program("annald"), "restore", directory, "--data", node.data, "--config", node.conf, *options]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        self.assertEqual(done.returncode, 0, done.stderr)
-        node.restart()
-        cluster.wait_writable()
-        return node
-
     def test_the_work_in_a_data_directory_continues(self) -> None:
         for release in releases_with("services.json"):
             with self.subTest(release.name):
-                cluster = self.start(release)
+                cluster = self.start_node(release, "services.tar.zst")
                 self.check_node(release.read("services.json"), cluster[1])
                 cluster.stop()
 
@@ -65,7 +44,7 @@ class ServicesTest(ReleasedCase):
     def test_a_continuous_backup_continues_after_the_upgrade(self) -> None:
         for release in releases_with("services.json"):
             with self.subTest(release.name):
-                cluster, directory = self.start(release), self.continuous_backup(release)
+                cluster, directory = self.start_node(release, "services.tar.zst"), self.continuous_backup(release)
                 before = follower_module.files(directory, "increment")
                 follower = follower_module.Follower(directory, cluster.url(), "--every", "100ms")
                 self.addCleanup(follower.kill)
@@ -81,7 +60,7 @@ class ServicesTest(ReleasedCase):
 
     def test_grpc_responses(self) -> None:
         for release in releases_with("grpc.ndjson"):
-            cluster = self.start(release)
+            cluster = self.start_node(release, "services.tar.zst")
             with closing(grpc.Channel.to(cluster[1])) as channel:
                 for number, case in enumerate(release.lines("grpc.ndjson"), 1):
                     with self.subTest(release.name, line=number, method=case["method"]):
