@@ -10,7 +10,7 @@
 #define NODE_CLUSTER_DISPUTE_LOG_H
 
 #include "node/core/cluster_clock.h"
-#include "raft/commit/proposal.h"
+#include "raft/replica.h"
 
 struct node;
 
