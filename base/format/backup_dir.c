@@ -81,7 +81,9 @@ void backup_dir_standard_path(const char *dir, bool is_increment, uint64_t after
 void backup_dir_path(const struct backup_dir *dir, const struct backup_entry *entry,
 		     char path[PATH_MAX])
 {
-	if (entry->name != NULL)
+	if (dir->is_file)
+		snprintf(path, PATH_MAX, "%s", dir->path);
+	else if (entry->name != NULL)
 		snprintf(path, PATH_MAX, "%s/%s", dir->path, entry->name);
 	else
 		backup_dir_standard_path(dir->path, entry->is_increment, entry->after,
@@ -384,6 +386,17 @@ int backup_dir_list(struct backup_dir *dir, const char *path, struct error *erro
 	if (!is_original(path))
 		backup_dir_fit_state(dir);
 	return 0;
+}
+
+void backup_dir_of_file(struct backup_dir *dir, const char *path,
+			const struct backup_header *header)
+{
+	struct backup_entry *entry = memory_zeroed(1, sizeof *entry);
+
+	*entry =
+		(struct backup_entry){.name = memory_copy_string(path), .state = BACKUP_ENTRY_GOOD};
+	take_header(entry, header);
+	*dir = (struct backup_dir){.path = path, .entries = entry, .count = 1, .is_file = true};
 }
 
 void backup_dir_close(struct backup_dir *dir)

@@ -63,6 +63,7 @@ struct backup_dir {
 	struct backup_entry
 		*entries; /* by position; a full backup follows an increment that ends with it */
 	size_t count;
+	bool is_file; /* `path` is a single backup file, which is the only entry */
 	bool has_state; /* otherwise `state` is zero, except that inspecting sets its cluster ID to the most common one */
 	struct backup_dir_state state;
 	char *mismatch; /* a warning if this is a copy whose state was adjusted to its files, or NULL */
@@ -72,6 +73,9 @@ struct backup_dir {
 
 /* List the directory, which a follower may be writing to. Opens only files with other names. Close it in any case. */
 int backup_dir_list(struct backup_dir *dir, const char *path, struct error *error);
+/* Makes a listing whose only entry is the file with this header. */
+void backup_dir_of_file(struct backup_dir *dir, const char *path,
+			const struct backup_header *header);
 void backup_dir_close(struct backup_dir *dir);
 /* Compares two struct backup_entry in the order of a listing, as qsort() requires. */
 int backup_dir_compare_entries(const void *a, const void *b);
@@ -126,7 +130,7 @@ struct backup_plan {
 	const struct backup_entry *full, *target;
 	int64_t time_ns; /* when the target was current */
 	uint64_t increments;
-	const struct backup_entry *reading; /* private */
+	const struct backup_entry *reading; /* the file that its reader has reached */
 	char path[PATH_MAX];                /* private */
 };
 

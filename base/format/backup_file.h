@@ -64,6 +64,8 @@
 #include "base/limits.h"
 #include "base/span.h"
 
+#include <stdio.h>
+
 #define BACKUP_NAME_BYTES       64 /* of a continuous backup, in the metrics */
 #define BACKUP_CLUSTER_ID_BYTES 16
 
@@ -110,6 +112,9 @@ int backup_file_cluster_name(const char *path, char *name, size_t size, struct e
 struct backup_reader;
 
 int backup_reader_open(struct backup_reader **reader, const char *path, struct error *error);
+/* Reads from a borrowed stream, which may be a pipe. `name` is for messages. */
+int backup_reader_open_stream(struct backup_reader **reader, FILE *stream, const char *name,
+			      struct error *error);
 /*
  * Makes the reader continue with increments of the same cluster, as if they were part of its file. next() returns the path of
  * the next increment, or NULL after the last. Items that earlier files covered are skipped, but a hole may begin among them.

@@ -15,6 +15,7 @@
 
 struct backup_reader {
 	int file;
+	FILE *stream; /* read instead of the file, or NULL */
 	char *path;
 	struct backup_report report; /* file_bytes: as the file system says */
 	struct backup_chain chain;
@@ -31,8 +32,10 @@ struct backup_reader {
 static int read_up_to(struct backup_reader *reader, uint8_t *into, size_t wanted, size_t *size,
 		      struct error *error)
 {
-	*size = 0;
-	while (*size < wanted) {
+	*size = reader->stream != NULL ? fread(into, 1, wanted, reader->stream) : 0;
+	if (reader->stream != NULL && ferror(reader->stream))
+		return error_set_errno(error, errno, "cannot read %s", reader->path);
+	while (reader->stream == NULL && *size < wanted) {
 		ssize_t got = read(reader->file, into + *size, wanted - *size);
 
 		if (got < 0 && errno == EINTR)
@@ -50,7 +53,8 @@ static int read_up_to(struct backup_reader *reader, uint8_t *into, size_t wanted
 static int cut_off(const struct backup_reader *reader, struct error *error, const char *where)
 {
 	return error_set(error, -EBADMSG, "%s is truncated: it ends at byte %" PRIu64 ", %s",
-			 reader->path, reader->report.file_bytes, where);
+			 reader->path,
+			 reader->stream != NULL ? reader->at : reader->report.file_bytes, where);
 }
 
 static int read_exactly(struct backup_reader *reader, uint8_t *into, size_t wanted,
@@ -101,14 +105,16 @@ static int open_file(struct backup_reader *reader, struct error *error)
 	return read_header(reader, error);
 }
 
-int backup_reader_open(struct backup_reader **into, const char *path, struct error *error)
+int backup_reader_open_stream(struct backup_reader **into, FILE *stream, const char *name,
+			      struct error *error)
 {
 	struct backup_reader *reader = memory_zeroed(1, sizeof *reader);
 
-	reader->path = memory_copy_string(path);
-	buffer_init(&reader->packed);
-	buffer_init(&reader->content);
-	int rc = open_file(reader, error);
+	reader->path = memory_copy_string(name);
+	reader->file = -1;
+	reader->stream = stream;
+	reader->report.file_bytes = UINT64_MAX; /* a stream's size is unknown */
+	int rc = stream != NULL ? read_header(reader, error) : open_file(reader, error);
 
 	if (rc != 0) {
 		backup_reader_close(reader);
@@ -116,6 +122,11 @@ int backup_reader_open(struct backup_reader **into, const char *path, struct err
 	}
 	*into = reader;
 	return 0;
+}
+
+int backup_reader_open(struct backup_reader **reader, const char *path, struct error *error)
+{
+	return backup_reader_open_stream(reader, NULL, path, error);
 }
 
 void backup_reader_continue(struct backup_reader *reader, const char *(*next)(void *arg), void *arg)

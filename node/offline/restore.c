@@ -49,24 +49,19 @@ static const char usage[] =
 
 struct restore {
 	const char *file;
-	bool is_directory;
-	struct backup_dir dir;
+	struct backup_dir dir; /* a single file is its only entry */
 	struct backup_until until;
 	struct backup_plan plan;
 	bool join, is_dry_run;
-	struct backup_newer newer;
-	struct backup_dir newer_dir; /* if `newer` is a directory */
-	struct backup_plan newer_plan;
+	struct backup_survey survey;
+	bool is_surveyed;
 	struct backup_undo undo;
-	struct backup_erased *erased;
 	struct node_settings settings;
-	struct backup_reader *reader;
 	struct backup_header header; /* of the last file */
 	struct store *store;
 	struct offline *offline; /* NULL: joining */
 	struct manifest manifest;
 	int64_t began_ms, printed_ms;
-	struct backup_contents contents;
 };
 
 static void print_header(const struct restore *restore)
@@ -110,7 +105,7 @@ static void print_plan(const struct restore *restore)
 /* Restoring to a point after a mistaken policy would let the new cluster delete the same events again. */
 static void warn_of_age_limits(const struct restore *restore)
 {
-	const struct map *ages = &restore->contents.policy_ages;
+	const struct map *ages = &restore->survey.policy_ages;
 	uint64_t count = 0, shortest_s = 0;
 	struct span stream = {0}, name;
 	enum retention_kind kind;
@@ -126,7 +121,7 @@ static void warn_of_age_limits(const struct restore *restore)
 	}
 	if (count == 0 || !retention_is_stream(stream, &kind, &name))
 		return;
-	uint64_t position = *map_get(&restore->contents.policy_positions, stream);
+	uint64_t position = *map_get(&restore->survey.policy_positions, stream);
 
 	time_text_format_duration(shortest_s * 1000, age);
 	fprintf(stderr,
@@ -136,7 +131,7 @@ static void warn_of_age_limits(const struct restore *restore)
 		count, age, kind == RETENTION_CATEGORY ? "category" : "stream", (int)name.size,
 		(const char *)name.data);
 	/* --until would drop the later events that an undo is meant to keep. */
-	if (!restore->is_directory)
+	if (restore->dir.is_file)
 		fprintf(stderr, "a backup from before position %" PRIu64 " instead\n", position);
 	else if (restore->undo.count > 0)
 		fprintf(stderr, "with --undo retention:%.*s --since %" PRIu64 " instead\n",
@@ -147,62 +142,55 @@ static void warn_of_age_limits(const struct restore *restore)
 
 static void print_erasures(const struct restore *restore)
 {
-	const struct backup_erased_summary *summary = backup_erased_summary(restore->erased);
-	const struct backup_plan *newer = restore->newer.plan;
-	char time[40];
+	const struct backup_newer *newer = &restore->survey.newer;
+	const bool is_older = newer->is_list && newer->position < restore->header.position;
 
-	if (newer != NULL) {
-		time_text_format(newer->time_ns, time);
-		printf("%s: has the erasures and revocations up to position %" PRIu64 " at %s\n",
-		       restore->newer.path, newer->target->position, time);
-	}
 	printf("%s: erasures made after the %s: %" PRIu32 "\n",
-	       restore->is_directory ? restore->file : restore->newer.path,
-	       restore->is_directory ? "restore point" : "backup", summary->missed);
+	       restore->dir.is_file ? newer->path : restore->file,
+	       restore->dir.is_file ? "backup" : "restore point", restore->survey.missed);
 	fflush(stdout);
-	if (summary->is_older)
+	if (is_older)
 		fprintf(stderr,
 			"annald: warning: %s is older than the backup. If anything was erased "
 			"after "
 			"the backup, restore again with a newer list\n",
-			restore->newer.path);
-	if (summary->is_foreign && !summary->is_older && summary->proven < restore->header.position)
+			newer->path);
+	if (newer->is_foreign && !is_older && newer->proven < restore->header.position)
 		fprintf(stderr,
 			"annald: warning: %s is from another cluster, whose log is proven to equal "
 			"the "
 			"backup up to position %" PRIu64 ". If they split after that, it lacks the "
 			"erasures of the cluster that made the backup\n",
-			restore->newer.path, summary->proven);
-	if (summary->missed > 0 && restore->header.level < LEVEL_ENDS)
+			newer->path, newer->proven);
+	if (restore->survey.missed > 0 && restore->header.level < LEVEL_ENDS)
 		fprintf(stderr,
 			"annald: warning: erasures raise the feature level from %" PRIu64
 			" to %" PRIu32 "\n",
 			restore->header.level, LEVEL_ENDS);
-	if (summary->lacks_count)
+	if (newer->lacks_count)
 		fprintf(stderr,
 			"annald: warning: %s was written by an earlier version and does not state "
 			"its "
 			"length, so missing lines at its end cannot be detected\n",
-			restore->newer.path);
+			newer->path);
 }
 
 static void report_contents(const struct restore *restore)
 {
-	const struct backup_erased_summary *summary =
-		restore->erased != NULL ? backup_erased_summary(restore->erased) : NULL;
+	const struct buffer *accounts = &restore->survey.accounts.report;
 
 	fflush(stdout);
 	warn_of_age_limits(restore);
-	if (summary != NULL && summary->accounts.size > 0)
-		printf("%.*s", (int)summary->accounts.size, (const char *)summary->accounts.data);
+	if (accounts->size > 0)
+		printf("%.*s", (int)accounts->size, (const char *)accounts->data);
 	fflush(stdout);
-	if (restore->contents.has_accounts && (summary == NULL || summary->lacks_accounts))
+	if (restore->survey.has_accounts && !restore->survey.knows_accounts)
 		fprintf(stderr,
 			"annald: warning: later changes to users and tokens are missing from the "
 			"backup, so revoked tokens and old passwords may be valid again; check "
 			"`annal "
 			"token list` and `annal user list`\n");
-	if ((restore->contents.has_accounts || restore->contents.has_audit) &&
+	if ((restore->survey.has_accounts || restore->survey.has_audit) &&
 	    (restore->settings.cluster_key_file[0] == '\0' || restore->settings.allow_plain))
 		fprintf(stderr,
 			"annald: warning: the backup is of a cluster with authentication, but with "
@@ -212,38 +200,31 @@ static void report_contents(const struct restore *restore)
 			"allow-plain\n");
 }
 
-static void on_progress(void *arg, const struct backup_progress *progress)
+static void print_progress(struct restore *restore, const char *what, uint64_t position)
 {
-	struct restore *restore = arg;
+	const uint64_t wanted = restore->header.position;
 	int64_t now = clock_monotonic_ms();
 
-	backup_contents_note(&restore->contents, &restore->undo, progress->items);
 	if (now - restore->printed_ms < PROGRESS_MS)
 		return;
 	restore->printed_ms = now;
-	printf("position %" PRIu64 " of %" PRIu64 " (%" PRIu64 " %%)\n", progress->position,
-	       progress->wanted,
-	       progress->wanted == 0 ? 100 : progress->position * 100 / progress->wanted);
+	printf("%s %" PRIu64 " of %" PRIu64 " (%" PRIu64 " %%)\n", what, position, wanted,
+	       wanted == 0 ? 100 : position * 100 / wanted);
 	fflush(stdout);
 }
 
-/* Reads what a restore would store, to find corruption and print the same warnings. */
-static int preview(struct restore *restore, struct error *error)
+static void on_surveyed(void *arg, uint64_t position)
 {
-	struct backup_progress done = {.wanted = restore->header.position};
-	int status;
+	print_progress(arg, "checking position", position);
+}
 
-	while ((status = backup_reader_next(restore->reader, &done.items, error)) == 0 &&
-	       done.items.size > 0) {
-		done.position = restore->contents.position;
-		on_progress(restore, &done);
-		backup_undo_preview(&restore->undo, done.items);
-	}
-	if (status != 0 || restore->join)
-		return status;
-	restore_undo_warn_of_ids(&restore->undo, NULL);
-	report_contents(restore);
-	return 0;
+static void on_restored(void *arg, const struct backup_progress *progress)
+{
+	struct restore *restore = arg;
+
+	if (!restore->is_surveyed)
+		backup_survey_note(&restore->survey, progress->items);
+	print_progress(restore, "position", progress->position);
 }
 
 static void offline_options_of(const struct restore *restore, struct offline_options *options)
@@ -305,22 +286,25 @@ static int finish(struct restore *restore, struct error *error)
 
 static int fill(struct restore *restore, struct error *error)
 {
-	int status = 0;
+	struct backup_reader *reader = NULL;
+	int status = backup_plan_open(&restore->plan, &reader, error);
 
 	backup_manifest(&restore->header, &restore->manifest);
-	if (!restore->join)
+	if (status == 0 && !restore->join)
 		status = begin_cluster(restore, error);
 	if (status == 0)
 		status = open_store(restore, error);
 	if (status == 0)
-		status = backup_restore(restore->store, restore->reader, &restore->manifest,
-					restore->erased, on_progress, restore, error);
+		status = backup_restore(restore->store, reader, &restore->manifest,
+					&restore->survey, on_restored, restore, error);
 	if (status == 0)
 		restore_undo_warn_of_ids(&restore->undo, restore->store);
 	if (status == 0 && !restore->join)
 		report_contents(restore);
 	if (status == 0)
 		status = finish(restore, error);
+	if (reader != NULL)
+		backup_reader_close(reader);
 	if (restore->store != NULL)
 		store_close(restore->store);
 	if (restore->offline != NULL)
@@ -371,22 +355,6 @@ static void print_done(const struct restore *restore)
 		       settings->peer_advertise, settings->cluster_name);
 }
 
-static int check_header(const struct restore *restore, struct error *error)
-{
-	if (restore->header.is_increment && !restore->is_directory)
-		return error_set(error, -EINVAL,
-				 "%s is an increment, which cannot be restored by itself; pass its "
-				 "directory, with --until %" PRIu64,
-				 restore->file, restore->header.position);
-	if (restore->join && restore->header.node_id == restore->settings.node_id)
-		return error_set(error, -EINVAL,
-				 "node-id %" PRIu64
-				 " belongs to the node that made the backup; to join the cluster, "
-				 "choose a node ID that has never been used in it",
-				 restore->settings.node_id);
-	return 0;
-}
-
 static void explain_range(const struct restore *restore, struct error *error)
 {
 	const struct backup_entry *first = backup_dir_next_point(&restore->dir, NULL);
@@ -401,32 +369,35 @@ static void explain_range(const struct restore *restore, struct error *error)
 			restore->file, first->position, time);
 }
 
-/* Returns false, and rejects the plan's full backup, if it is corrupt and an older one could replace it. */
-static bool keeps_full(struct backup_dir *dir, const struct backup_plan *plan)
+/* Returns true, and rejects the plan's full backup, if the survey could not read it and an older one can replace it. */
+static bool falls_back(struct backup_survey *survey, struct backup_dir *dir,
+		       const struct backup_plan *plan, const struct error *error)
 {
-	struct backup_entry *full = &dir->entries[plan->full - dir->entries];
-	struct backup_report report;
-	char path[PATH_MAX];
-	struct error error;
-
-	backup_dir_path(dir, full, path);
-	if (backup_dir_next_point(dir, NULL) == full ||
-	    backup_file_verify(path, NULL, NULL, &report, &error) == 0)
-		return true;
-	fprintf(stderr, "annald: warning: %s; trying an older full backup\n", error.message);
-	backup_entry_reject(full, BACKUP_ENTRY_BAD, error.message);
-	return false;
+	if (survey->unreadable != plan->full || backup_dir_next_point(dir, NULL) == plan->full)
+		return false;
+	fprintf(stderr, "annald: warning: %s; trying an older full backup\n", error->message);
+	backup_entry_reject(&dir->entries[plan->full - dir->entries], BACKUP_ENTRY_BAD,
+			    error->message);
+	return true;
 }
 
-static int choose_files(struct backup_plan *plan, struct backup_dir *dir,
-			const struct backup_until *until, struct error *error)
+static bool is_directory(const char *path)
 {
-	int status;
+	struct stat file;
 
-	do
-		status = backup_plan_make(plan, dir, until, error);
-	while (status == 0 && !keeps_full(dir, plan));
-	return status;
+	return stat(path, &file) == 0 && S_ISDIR(file.st_mode);
+}
+
+static int read_header(const char *path, struct backup_header *header, struct error *error)
+{
+	struct backup_reader *reader = NULL;
+	int status = backup_reader_open(&reader, path, error);
+
+	if (status != 0)
+		return status;
+	*header = *backup_reader_header(reader);
+	backup_reader_close(reader);
+	return 0;
 }
 
 /* Lists a directory, and warns of its unusable files. */
@@ -445,57 +416,65 @@ static int inspect_directory(struct backup_dir *dir, const char *path, struct er
 	return 0;
 }
 
-static int open_directory(struct restore *restore, struct error *error)
+static int list_directory(struct restore *restore, struct error *error)
 {
 	struct backup_dir *dir = &restore->dir;
-	char path[PATH_MAX];
 	int status = inspect_directory(dir, restore->file, error);
+	const struct backup_entry *oldest = backup_dir_next_point(dir, NULL);
+
+	if (status != 0 || restore->undo.count == 0 || oldest == NULL)
+		return status;
+	backup_undo_choose_files(&restore->undo, dir);
+	if (backup_dir_next_point(dir, NULL) != NULL)
+		return 0;
+	return error_set(error, -EBADMSG,
+			 "undoing requires a full backup from before --since; the earliest "
+			 "value that this directory allows is --since %" PRIu64,
+			 oldest->position + 1);
+}
+
+static int list_file(struct restore *restore, struct error *error)
+{
+	int status = read_header(restore->file, &restore->header, error);
 
 	if (status != 0)
 		return status;
-	const struct backup_entry *oldest = backup_dir_next_point(dir, NULL);
+	backup_dir_of_file(&restore->dir, restore->file, &restore->header);
+	if (!restore->header.is_increment)
+		return 0;
+	return error_set(error, -EINVAL,
+			 "%s is an increment, which cannot be restored by itself; pass its "
+			 "directory, with --until %" PRIu64,
+			 restore->file, restore->header.position);
+}
 
-	if (restore->undo.count > 0)
-		backup_undo_choose_files(&restore->undo, dir);
-	if (oldest != NULL && backup_dir_next_point(dir, NULL) == NULL)
-		return error_set(error, -EBADMSG,
-				 "undoing requires a full backup from before --since; the earliest "
-				 "value that this directory allows is --since %" PRIu64,
-				 oldest->position + 1);
-	status = choose_files(&restore->plan, dir, &restore->until, error);
+static int make_plan(struct restore *restore, struct error *error)
+{
+	char path[PATH_MAX];
+	int status = backup_plan_make(&restore->plan, &restore->dir, &restore->until, error);
+
 	if (status == -ERANGE)
 		explain_range(restore, error);
 	if (status != 0)
 		return status == -ERANGE || status == -EDOM ? -EINVAL : -EBADMSG;
-	backup_dir_path(dir, restore->plan.target, path);
-	status = backup_file_peek(path, &restore->header, error);
-	return status != 0 ? status : backup_plan_open(&restore->plan, &restore->reader, error);
-}
-
-static int open_file(struct restore *restore, struct error *error)
-{
-	int status = backup_reader_open(&restore->reader, restore->file, error);
-
+	backup_dir_path(&restore->dir, restore->plan.target, path);
+	status = read_header(path, &restore->header, error);
+	if (status == 0 && restore->join && restore->header.node_id == restore->settings.node_id)
+		return error_set(error, -EINVAL,
+				 "node-id %" PRIu64
+				 " belongs to the node that made the backup; to join the cluster, "
+				 "choose a node ID that has never been used in it",
+				 restore->settings.node_id);
 	if (status == 0)
-		restore->header = *backup_reader_header(restore->reader);
+		(restore->dir.is_file ? print_header : print_plan)(restore);
 	return status;
 }
 
 /* Plans to read a directory to its end. Fails if a file that the plan leaves out could be newer than that end. */
-static int choose_all_files(struct backup_plan *plan, struct backup_dir *dir, struct error *error)
+static int plan_newer(struct backup_plan *plan, const struct backup_dir *dir, struct error *error)
 {
 	const struct backup_until end = {.position = UINT64_MAX, .time_ns = INT64_MAX};
-
-	for (size_t i = 0; i < dir->count; i++) {
-		const struct backup_entry *entry = &dir->entries[i];
-
-		/* These have no known place in the sequence. Among plain files, an unrecognized one may be a truncated backup. */
-		if (entry->state == BACKUP_ENTRY_FOREIGN ||
-		    (entry->state == BACKUP_ENTRY_UNRELATED && !dir->has_state) ||
-		    (entry->state == BACKUP_ENTRY_BAD && entry->name != NULL))
-			return error_set(error, -EBADMSG, "%s", entry->problem);
-	}
-	int status = choose_files(plan, dir, &end, error);
+	int status = backup_plan_make(plan, dir, &end, error);
 
 	/* The plan's error would advise --until, which does not apply to this directory. */
 	if (status != 0 && plan->target != NULL)
@@ -503,49 +482,75 @@ static int choose_all_files(struct backup_plan *plan, struct backup_dir *dir, st
 	return status;
 }
 
-/* Prepares to read what --erasures names, if that is a directory. */
-static int plan_newer(struct restore *restore, struct error *error)
+/* These files have no known place in the sequence. Among plain files, an unrecognized one may be a truncated backup. */
+static int check_places(const struct backup_dir *dir, struct error *error)
 {
-	const char *path = restore->newer.path;
-	struct stat file;
+	for (size_t i = 0; i < dir->count; i++) {
+		const struct backup_entry *entry = &dir->entries[i];
 
-	if (path == NULL || stat(path, &file) != 0 || !S_ISDIR(file.st_mode))
-		return 0;
-	restore->newer.plan = &restore->newer_plan;
-	if (inspect_directory(&restore->newer_dir, path, error) == 0 &&
-	    choose_all_files(&restore->newer_plan, &restore->newer_dir, error) == 0)
-		return 0;
-	error_prefix(error, "--erasures requires a complete directory of one cluster, a newer "
-			    "backup file, or a list from `annal erasures --export`");
-	return -EINVAL;
+		if (entry->state == BACKUP_ENTRY_FOREIGN ||
+		    (entry->state == BACKUP_ENTRY_UNRELATED && !dir->has_state) ||
+		    (entry->state == BACKUP_ENTRY_BAD && entry->name != NULL))
+			return error_set(error, -EBADMSG, "%s", entry->problem);
+	}
+	return 0;
 }
 
-/* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
-static int load_erasures(struct restore *restore, struct error *error)
+static int survey_newer_directory(struct backup_survey *survey, struct error *error)
 {
-	const uint64_t hold = restore->settings.max_feature_level;
-	int status = plan_newer(restore, error);
+	struct backup_plan plan;
+	struct backup_dir dir;
+	char time[40];
+	int status = inspect_directory(&dir, survey->newer.path, error);
 
+	if (status == 0)
+		status = check_places(&dir, error);
+	while (status == 0 && (status = plan_newer(&plan, &dir, error)) == 0 &&
+	       (status = backup_survey_newer(survey, &plan, error)) != 0 &&
+	       falls_back(survey, &dir, &plan, error))
+		status = 0;
+	if (status == 0) {
+		time_text_format(plan.time_ns, time);
+		printf("%s: has the erasures and revocations up to position %" PRIu64 " at %s\n",
+		       dir.path, plan.target->position, time);
+	} else if (status != -EINVAL) {
+		error_prefix(error, "--erasures requires a complete directory of one cluster, a "
+				    "newer backup file, or a list from `annal erasures --export`");
+	}
+	backup_dir_close(&dir);
+	return status;
+}
+
+/* Reads the backup once, unless it is a single file that is restored unchanged. */
+static int survey(struct restore *restore, struct error *error)
+{
+	struct backup_survey *survey = &restore->survey;
+	const uint64_t hold = restore->settings.max_feature_level;
+	const char *newer = survey->newer.path;
+	int status = 0;
+
+	/* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
+	if (!restore->join && (newer != NULL || !restore->dir.is_file))
+		survey->erased = backup_erased_new();
+	if (newer != NULL && is_directory(newer))
+		status = survey_newer_directory(survey, error) == 0 ? 0 : -EINVAL;
+	else if (newer != NULL)
+		status = backup_survey_newer(survey, NULL, error);
 	if (status != 0)
-		return status;
-	if (restore->is_directory && !restore->join)
-		status = backup_erased_gather(&restore->plan, &restore->newer, &restore->erased,
-					      error);
-	else if (restore->newer.path != NULL)
-		status = backup_erased_read(&restore->newer, restore->file, &restore->header,
-					    &restore->erased, error);
-	if (status != 0 || restore->erased == NULL)
-		return status;
-	if (restore->undo.count > 0)
-		backup_erased_add_undo(restore->erased, &restore->undo);
-	if (hold != 0 && hold < LEVEL_ENDS && restore->header.level < LEVEL_ENDS &&
-	    backup_erased_summary(restore->erased)->missed > 0)
+		return restore->dir.is_file ? -EINVAL : status;
+	restore->is_surveyed = restore->is_dry_run || newer != NULL || !restore->dir.is_file;
+	while (status == 0 && restore->is_surveyed &&
+	       (status = backup_survey_run(survey, &restore->dir, error)) != 0 &&
+	       falls_back(survey, &restore->dir, &restore->plan, error))
+		status = make_plan(restore, error);
+	if (status == 0 && hold != 0 && hold < LEVEL_ENDS && restore->header.level < LEVEL_ENDS &&
+	    survey->missed > 0)
 		return error_set(error, -EINVAL,
 				 "erasures require feature level %" PRIu32
 				 ", but max-feature-level is %" PRIu64
 				 "; raise or remove that setting",
 				 LEVEL_ENDS, hold);
-	return 0;
+	return status;
 }
 
 /* A setting overrides the backup's name. An unreadable name is no error here, because the restore reads the same frame. */
@@ -555,10 +560,8 @@ static void choose_cluster_name(struct restore *restore)
 	char path[PATH_MAX], name[SETTING_TEXT_BYTES];
 	struct error error;
 
-	if (restore->is_directory)
-		backup_dir_path(&restore->dir, restore->plan.full, path);
-	(void)backup_file_cluster_name(restore->is_directory ? path : restore->file, name,
-				       sizeof name, &error);
+	backup_dir_path(&restore->dir, restore->plan.full, path);
+	(void)backup_file_cluster_name(path, name, sizeof name, &error);
 	if (strcmp(setting, UNNAMED) == 0)
 		snprintf(setting, SETTING_TEXT_BYTES, "%s",
 			 name[0] != '\0' ? name : NODE_CLUSTER_NAME);
@@ -566,29 +569,18 @@ static void choose_cluster_name(struct restore *restore)
 		printf("%s: cluster-name changes from %s to %s\n", restore->file, name, setting);
 }
 
-/* After the loss of a cluster, neither a missing file nor a list of erasures may be obtainable. */
 static int reject(const struct restore *restore, int status, const struct error *error)
 {
-	if (!restore->is_directory || status == -EINVAL)
-		return subcommand_complain(NODE_EXIT_USAGE, error->message);
 	int code = subcommand_complain(subcommand_exit_of(status == -ENODATA ? -EBADMSG : status),
 				       error->message);
 
+	/* After the loss of a cluster, neither a missing file nor a list of erasures may be obtainable. */
 	if (status == -ENODATA)
 		fprintf(stderr,
 			"annald: if both are lost, copy the backup files before the lost one to a "
-			"new "
-			"directory, without the file `state`. Restore that directory, and then "
+			"new directory, without the file `state`. Restore that directory, and then "
 			"repeat the later erasures yourself\n");
-	return code;
-}
-
-static int give_up(const struct restore *restore, int status, struct error *error)
-{
-	error_prefix(error, "%s is unusable: remove it", restore->settings.data_dir);
-	int code = subcommand_complain(subcommand_exit_of(status), error->message);
-
-	if (restore->is_directory && status == -EBADMSG)
+	else if (status == -EBADMSG && restore->survey.unreadable != NULL && !restore->dir.is_file)
 		fprintf(stderr,
 			"annald: `annal verify %s` shows what can be restored with --until\n",
 			restore->file);
@@ -603,36 +595,31 @@ static int run(struct restore *restore)
 
 	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	if (status == 0)
-		status = restore->is_directory ? open_directory(restore, &error)
-					       : open_file(restore, &error);
-	if (status != 0)
-		return subcommand_complain(subcommand_exit_of(status), error.message);
-	status = check_header(restore, &error);
+		status = is_directory(restore->file) ? list_directory(restore, &error)
+						     : list_file(restore, &error);
 	if (status == 0)
-		status = load_erasures(restore, &error);
-	if (status != 0)
-		return reject(restore, status, &error);
-	if (restore->is_directory)
-		print_plan(restore);
-	else
-		print_header(restore);
-	if (restore->erased != NULL)
+		status = make_plan(restore, &error);
+	if (status == 0)
+		status = survey(restore, &error);
+	if (status == 0 && restore->survey.erased != NULL)
 		print_erasures(restore);
-	choose_cluster_name(restore);
-	if (restore->undo.count > 0)
+	if (status == 0 && restore->undo.count > 0)
 		status = restore_undo_report(&restore->undo, &restore->plan, &error);
 	if (status != 0)
 		return reject(restore, status, &error);
+	choose_cluster_name(restore);
 	if (restore->is_dry_run) {
-		status = preview(restore, &error);
-		if (status != 0)
-			return subcommand_complain(subcommand_exit_of(status), error.message);
+		restore_undo_warn_of_ids(&restore->undo, NULL);
+		if (!restore->join)
+			report_contents(restore);
 		printf("dry run: nothing was created\n");
 		return NODE_EXIT_OK;
 	}
 	status = make(restore, &error);
-	if (status != 0)
-		return give_up(restore, status, &error);
+	if (status != 0) {
+		error_prefix(&error, "%s is unusable: remove it", restore->settings.data_dir);
+		return subcommand_complain(subcommand_exit_of(status), error.message);
+	}
 	print_done(restore);
 	return NODE_EXIT_OK;
 }
@@ -640,20 +627,18 @@ static int run(struct restore *restore)
 /* `text` is the value of --until, or NULL. */
 static int take_until(struct restore *restore, const char *text, struct error *error)
 {
-	struct stat backup;
-	bool exists = stat(restore->file, &backup) == 0;
+	const bool is_file = access(restore->file, F_OK) == 0 && !is_directory(restore->file);
 
-	restore->is_directory = exists && S_ISDIR(backup.st_mode);
 	restore->until = (struct backup_until){
 		.position = UINT64_MAX, .time_ns = INT64_MAX, .now_ns = clock_realtime_ns()};
-	if (restore->undo.count > 0 && (restore->join || (exists && !restore->is_directory)))
+	if (restore->undo.count > 0 && (restore->join || is_file))
 		return error_set(
 			error, -EINVAL,
 			"--undo requires the directory of a continuous backup, and cannot be "
 			"combined with --join");
 	if (text == NULL)
 		return 0;
-	if (exists && !restore->is_directory)
+	if (is_file)
 		return error_set(error, -EINVAL,
 				 "--until requires the directory of a continuous backup, but %s is "
 				 "a single file",
@@ -668,7 +653,8 @@ static int take_until(struct restore *restore, const char *text, struct error *e
 
 int restore_command(int argc, char **argv)
 {
-	struct restore restore = {0};
+	struct restore restore = {
+		.survey = {.plan = &restore.plan, .progress = on_surveyed, .arg = &restore}};
 	struct error error;
 
 	if (subcommand_help(argc, argv, usage))
@@ -683,11 +669,12 @@ int restore_command(int argc, char **argv)
 	restore.join = subcommand_take_flag(&argc, argv, "--join");
 	restore.is_dry_run = subcommand_take_flag(&argc, argv, "--dry-run");
 	restore.undo.is_preview = restore.is_dry_run;
-	restore.newer.is_trusted = subcommand_take_flag(&argc, argv, "--trust-erasures");
-	restore.newer.path = subcommand_take_value(&argc, argv, "--erasures");
+	restore.survey.undo = restore.undo.count > 0 ? &restore.undo : NULL;
+	restore.survey.newer.is_trusted = subcommand_take_flag(&argc, argv, "--trust-erasures");
+	restore.survey.newer.path = subcommand_take_value(&argc, argv, "--erasures");
 	if (take_until(&restore, subcommand_take_value(&argc, argv, "--until"), &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
-	if (restore.join && restore.newer.path != NULL)
+	if (restore.join && restore.survey.newer.path != NULL)
 		return subcommand_complain(NODE_EXIT_USAGE,
 					   "--erasures is only for a new cluster: a joining node "
 					   "receives the erasures from the other members");
@@ -707,13 +694,8 @@ int restore_command(int argc, char **argv)
 					   "to create, even if the configuration sets data-dir");
 	int code = run(&restore);
 
-	backup_erased_free(restore.erased);
+	backup_survey_close(&restore.survey);
 	backup_undo_close(&restore.undo);
-	map_close(&restore.contents.policy_ages);
-	map_close(&restore.contents.policy_positions);
-	if (restore.reader != NULL)
-		backup_reader_close(restore.reader);
 	backup_dir_close(&restore.dir);
-	backup_dir_close(&restore.newer_dir);
 	return code;
 }

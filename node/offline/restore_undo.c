@@ -46,27 +46,6 @@ static int add_mistake(struct backup_undo *undo, const char *text, struct error 
 			 text);
 }
 
-int restore_undo_take_options(struct backup_undo *undo, int *argc, char **argv, struct error *error)
-{
-	const char *text;
-	int rc = 0;
-
-	while (rc == 0 && (text = subcommand_take_value(argc, argv, "--undo")) != NULL)
-		rc = add_mistake(undo, text, error);
-	if (rc == 0)
-		rc = subcommand_check_repeated(*argc, argv, error);
-	if (rc != 0)
-		return rc;
-	text = subcommand_take_value(argc, argv, "--since");
-	if ((text != NULL) != (undo->count > 0))
-		return error_set(error, -EINVAL,
-				 "--undo and --since require each other; --since is a time or a "
-				 "position just before the mistake");
-	return text == NULL ? 0
-			    : restore_parse_point("--since", text, &undo->since_position,
-						  &undo->since_ns, error);
-}
-
 /* Names come from clients, so their control characters must not reach the terminal. */
 static void print_name(FILE *file, struct span name)
 {
@@ -90,10 +69,7 @@ static void print_record(const char *verb, const struct record *record, const ch
 
 static void print_undone(void *arg, const struct record *record, const char *what, struct span name)
 {
-	uint64_t *first = arg;
-
-	if (*first == 0)
-		*first = record->position;
+	(void)arg;
 	print_record("undo", record, what, name);
 	putchar('\n');
 }
@@ -158,6 +134,30 @@ static void print_effect(void *arg, enum backup_undo_effect effect, struct span 
 	fprintf(stderr, " %s\n", texts[effect].after);
 }
 
+int restore_undo_take_options(struct backup_undo *undo, int *argc, char **argv, struct error *error)
+{
+	static const struct backup_undo_visitor printer = {print_undone, print_kept, print_lost,
+							   print_effect, NULL};
+	const char *text;
+	int rc = 0;
+
+	undo->visitor = &printer;
+	while (rc == 0 && (text = subcommand_take_value(argc, argv, "--undo")) != NULL)
+		rc = add_mistake(undo, text, error);
+	if (rc == 0)
+		rc = subcommand_check_repeated(*argc, argv, error);
+	if (rc != 0)
+		return rc;
+	text = subcommand_take_value(argc, argv, "--since");
+	if ((text != NULL) != (undo->count > 0))
+		return error_set(error, -EINVAL,
+				 "--undo and --since require each other; --since is a time or a "
+				 "position just before the mistake");
+	return text == NULL ? 0
+			    : restore_parse_point("--since", text, &undo->since_position,
+						  &undo->since_ns, error);
+}
+
 void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store)
 {
 	const struct backup_reused_id *reused = (const void *)undo->reused.data;
@@ -176,7 +176,7 @@ void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *stor
 					      : "will be readable unless otherwise deleted");
 	if (undo->unchecked_from != 0)
 		fprintf(stderr,
-			"annald: warning: too many events follow --since, so only the restore "
+			"annald: warning: the streams have too many events, so only the restore "
 			"will check those from position %" PRIu64 " on for reused IDs\n",
 			undo->unchecked_from);
 }
@@ -184,11 +184,9 @@ void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *stor
 int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan,
 			struct error *error)
 {
-	uint64_t first = 0;
-	const struct backup_undo_visitor visitor = {print_undone, print_kept, print_lost,
-						    print_effect, &first};
-	int rc = backup_undo_survey(undo, plan, &visitor, error);
+	int rc = 0;
 
+	backup_undo_end(undo);
 	fflush(stdout);
 	for (uint32_t i = 0; rc == 0 && i < undo->count; i++)
 		if (!undo->mistakes[i].is_found)
@@ -206,6 +204,6 @@ int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan
 		       " or later may have skipped older events while they were hidden; reset it "
 		       "to "
 		       "a position that it had handled by then, or to 0\n",
-		       plan->target->position, first);
+		       plan->target->position, undo->first);
 	return rc;
 }

@@ -2,11 +2,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "storage/backup/backup_erased.h"
-#include "storage/backup/backup_items.h"
 #include "storage/format/hole.h"
-#include "storage/format/retention_record.h"
-#include "storage/format/system_record.h"
 #include "storage/store/store_inside.h"
 #include "storage/tables/tables.h"
 
@@ -226,66 +222,36 @@ void backup_manifest(const struct backup_header *header, struct manifest *manife
 }
 
 int backup_restore(struct store *store, struct backup_reader *reader, struct manifest *manifest,
-		   struct backup_erased *erased,
+		   struct backup_survey *survey,
 		   void (*progress)(void *arg, const struct backup_progress *progress), void *arg,
 		   struct error *error)
 {
+	struct backup_erased *erased = survey != NULL ? survey->erased : NULL;
+	struct backup_undo *undo = survey != NULL ? survey->undo : NULL;
 	struct backup_progress done = {.wanted = manifest->position};
-	struct buffer left;
-	struct span items;
-	uint64_t hash = 0;
 
 	ASSERT(store_head(store) == 0);
-	const bool filters = erased != NULL && !backup_erased_is_empty(erased);
-	struct backup_undo *undo = filters ? backup_erased_undo(erased) : NULL;
-
-	buffer_init(&left);
 	store_ingest_expect(store, manifest);
 	int rc = store_ingest_begin(store, error);
 
 	while (rc == 0) {
-		rc = backup_reader_next(reader, &items, error);
-		if (rc != 0 || items.size == 0)
+		rc = backup_reader_next(reader, &done.items, error);
+		if (rc != 0 || done.items.size == 0)
 			break;
-		buffer_clear(&left);
-		if (filters) {
-			backup_leave_out(items, erased, &hash, &left);
-			items = buffer_span(&left);
-		}
-		rc = undo != NULL ? backup_undo_ingest(undo, store, items, error)
-				  : store_ingest(store, items, error);
-		done.items = items;
+		if (erased != NULL)
+			done.items = backup_erased_filter(erased, done.items);
+		rc = undo != NULL ? backup_undo_ingest(undo, store, done.items, error)
+				  : store_ingest(store, done.items, error);
 		done.position = store_head(store);
 		done.bytes = backup_reader_bytes(reader);
 		if (rc == 0 && progress != NULL)
 			progress(arg, &done);
 	}
-	buffer_close(&left);
+	if (undo != NULL) /* the backup's last record may have been left out */
+		manifest->created = store->contents.head.created;
 	if (rc == 0 && erased != NULL)
-		rc = backup_add_later(store, erased, manifest, error);
+		rc = backup_erased_append(erased, store, manifest, error);
+	if (rc == 0 && erased != NULL)
+		rc = later_accounts_apply(&survey->accounts, store, manifest, error);
 	return rc != 0 ? rc : store_ingest_end(store, manifest, error);
-}
-
-void backup_contents_note(struct backup_contents *contents, const struct backup_undo *undo,
-			  struct span items)
-{
-	struct backup_item item = {0};
-	const struct record *record = &item.record;
-	struct retention retention;
-	enum retention_kind kind;
-	struct span name;
-
-	while (backup_item_next(&items, &item)) {
-		contents->position = item.last;
-		if (item.is_hole || record->stream.data[0] != '$')
-			continue;
-		contents->has_accounts |= span_extends(record->stream, SYSTEM_USER_PREFIX) ||
-					  span_extends(record->stream, SYSTEM_TOKEN_PREFIX);
-		contents->has_audit |= span_equal_string(record->stream, SYSTEM_AUDIT_STREAM);
-		if (!retention_is_stream(record->stream, &kind, &name) ||
-		    backup_undo_selects(undo, record) || retention_parse(record, &retention) != 0)
-			continue;
-		*map_put(&contents->policy_ages, record->stream, 0) = retention.max_age_s;
-		*map_put(&contents->policy_positions, record->stream, 0) = record->position;
-	}
 }

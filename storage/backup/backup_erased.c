@@ -1,41 +1,21 @@
-/*
- * Applies erasures to a backup that was made before them, while it is restored.
- *
- *   1. Load the missed erasures from a list (erased_list.h) or from a newer backup. A restore from a directory also loads
- *      them from the files that follow its full backup. Later backup files supply account changes too (later_accounts.h).
- *   2. Filter the records in position order. An event is erased if an erasure lists its position or its scope matches.
- *      A list's running hashes must first prove that it has the backup's history, up to the last event that it would erase.
- *   3. Append the erasures to the restored log, so that the new cluster reports and exports them. Erasures that are
- *      in the restored increments are part of that log already.
- */
-#include "storage/backup/backup.h"
+#include "storage/backup/backup_erased.h"
 
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/format/seal.h"
-#include "base/map.h"
 #include "base/memory.h"
 #include "base/uuid.h"
-#include "storage/backup/backup_erased.h"
 #include "storage/backup/backup_items.h"
-#include "storage/backup/erased_list.h"
-#include "storage/backup/later_accounts.h"
 #include "storage/backup/scope_index.h"
 #include "storage/backup/snapshot_floors.h"
-#include "storage/format/anchor.h"
 #include "storage/format/system_record.h"
-#include "storage/store/store.h"
 #include "storage/tables/erasures.h"
 
-#include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
-
-#define COUNT_UNKNOWN UINT64_MAX
 
 /* An erasure that came after the full backup. */
 struct missed {
-	uint64_t position; /* of its record */
+	uint64_t position, number; /* of its record */
 	int64_t created;
 	struct erasure_record erasure; /* its spans point into `bytes` */
 	struct erasure_scope scope;    /* without terms if the erasure has no scope */
@@ -52,21 +32,15 @@ struct placed {
 };
 
 struct backup_erased {
-	uint64_t end; /* last position of the backup that is restored */
-	/* While loading: the erasures up to this position are known, and so many exist up to there. */
-	uint64_t known_position, known_count;
-	struct backup_erased_summary summary;
+	uint64_t end;         /* last position of the backup that is restored */
 	struct buffer missed; /* struct missed, oldest first */
 	struct buffer listed; /* struct placed, ascending: the positions that they list */
 	size_t next_listed;
 	struct scope_index scopes;
 	struct snapshot_floors snapshots; /* by stream name */
 	struct buffer candidates; /* uint32_t: indexes of the erasures that may cover an event */
-	struct buffer emptied, scratch;
-	struct buffer anchors; /* of the list or newer backup */
-	struct later_accounts accounts;
-	struct backup_undo *undo; /* or NULL */
-	int64_t last_created;     /* of the last record that was not left out */
+	struct buffer emptied, scratch, filtered;
+	uint64_t hash; /* running hash after the items that were filtered */
 };
 
 static struct missed *missed_at(const struct backup_erased *erased, size_t index)
@@ -106,7 +80,7 @@ static void copy_spans(struct missed *missed)
 {
 	struct erasure_record *erasure = &missed->erasure;
 	struct span *spans[] = {&erasure->replacement, &erasure->reason, &erasure->snapshots,
-				&erasure->scope};
+				&erasure->scope, &erasure->packed};
 	size_t offset = 0;
 
 	for (size_t i = 0; i < sizeof spans / sizeof spans[0]; i++)
@@ -115,56 +89,127 @@ static void copy_spans(struct missed *missed)
 		spans[i]->data = spans[i]->size > 0 ? missed->bytes.data + offset : NULL;
 		offset += spans[i]->size;
 	}
-	erasure->packed = (struct span){0};
 }
 
-static void add_erasure(void *arg, const struct record *record,
-			const struct erasure_record *erasure)
+struct backup_erased *backup_erased_new(void)
 {
-	struct backup_erased *erased = arg;
-	struct span positions = erasure->packed;
-	struct span streams = erasure->snapshots;
-	struct missed missed = {
-		.position = record->position, .created = record->created, .erasure = *erasure};
-	struct placed placed = {.missed = missed_count(erased)};
-	struct span stream;
-	uint64_t version;
+	return memory_zeroed(1, sizeof(struct backup_erased));
+}
 
-	if (record->position <= erased->known_position) /* loaded, or applied to the full backup */
+static void close_missed(struct missed *missed)
+{
+	buffer_close(&missed->bytes);
+	buffer_close(&missed->positions);
+	buffer_close(&missed->snapshot);
+}
+
+void backup_erased_free(struct backup_erased *erased)
+{
+	if (erased == NULL)
 		return;
-	erased->summary.missed += record->position > erased->end;
+	for (uint32_t i = 0; i < missed_count(erased); i++)
+		close_missed(missed_at(erased, i));
+	buffer_close(&erased->missed);
+	buffer_close(&erased->listed);
+	scope_index_close(&erased->scopes);
+	snapshot_floors_close(&erased->snapshots);
+	buffer_close(&erased->candidates);
+	buffer_close(&erased->emptied);
+	buffer_close(&erased->scratch);
+	buffer_close(&erased->filtered);
+	memory_free(erased);
+}
+
+void backup_erased_add(struct backup_erased *erased, const struct record *record,
+		       const struct erasure_record *erasure, bool is_foreign)
+{
+	struct missed missed = {.position = record->position,
+				.number = record->version,
+				.created = record->created,
+				.erasure = *erasure,
+				.is_foreign = is_foreign};
+
 	copy_spans(&missed);
 	/* A list does not name the streams of the snapshots, so they are found through the events. */
 	if (!erasure_scope_parse(missed.erasure.scope, &missed.scope))
 		missed.scope.with_snapshots = erasure->snapshot_count > 0;
 	if (erasure->snapshots.size == 0)
 		missed.erasure.snapshot_count = 0;
-	if (missed.scope.until > erased->end)
-		missed.scope.until = erased->end;
 	if (missed.scope.until > record->position)
 		missed.scope.until = record->position;
-	while (erasure_next_position(&positions, &placed.position) &&
-	       placed.position <= erased->end) {
-		buffer_append(&erased->listed, &placed, sizeof placed);
-		buffer_append(&missed.positions, &placed.position, sizeof placed.position);
-	}
-	while (erasure_next_snapshots(&streams, &stream, &version))
-		snapshot_floors_add(&erased->snapshots, stream, version, record->position);
 	buffer_append(&erased->missed, &missed, sizeof missed);
 }
 
-/* Prepares one pass over the records. Lookups consume the indexes, so each pass needs its own call. */
-static void build_indexes(struct backup_erased *erased)
+/* Foreign erasures come last. Of two copies, the longer one comes first, because a list omits reasons and stream names. */
+static int compare_missed(const void *a, const void *b)
 {
-	uint32_t count = missed_count(erased);
+	const struct missed *left = a, *right = b;
+
+	if (left->is_foreign != right->is_foreign)
+		return left->is_foreign ? 1 : -1;
+	if (left->position != right->position)
+		return compare_positions(a, b);
+	return (left->bytes.size < right->bytes.size) - (left->bytes.size > right->bytes.size);
+}
+
+/* Another cluster shares the history only up to the restored position, so all its later erasures are new. */
+static void drop_applied(struct backup_erased *erased, uint64_t applied)
+{
+	uint64_t last[2] = {applied, erased->end}; /* by is_foreign */
+	uint32_t kept = 0;
+
+	sort(&erased->missed, sizeof(struct missed), compare_missed);
+	for (uint32_t i = 0; i < missed_count(erased); i++) {
+		struct missed *missed = missed_at(erased, i);
+
+		if (missed->position <= last[missed->is_foreign]) {
+			close_missed(missed);
+			continue;
+		}
+		last[missed->is_foreign] = missed->position;
+		*missed_at(erased, kept++) = *missed;
+	}
+	erased->missed.size = kept * sizeof(struct missed);
+}
+
+static void index_listed(struct backup_erased *erased, uint32_t index)
+{
+	struct missed *missed = missed_at(erased, index);
+	struct span positions = missed->erasure.packed, streams = missed->erasure.snapshots, stream;
+	struct placed placed = {.missed = index};
+	uint64_t version;
+
+	buffer_clear(&missed->positions);
+	while (erasure_next_position(&positions, &placed.position) &&
+	       placed.position <= erased->end) {
+		buffer_append(&erased->listed, &placed, sizeof placed);
+		buffer_append(&missed->positions, &placed.position, sizeof placed.position);
+	}
+	while (erasure_next_snapshots(&streams, &stream, &version))
+		snapshot_floors_add(&erased->snapshots, stream, version, missed->position);
+}
+
+uint32_t backup_erased_prepare(struct backup_erased *erased, uint64_t applied, uint64_t end)
+{
+	erased->end = end;
+	drop_applied(erased, applied);
+	uint32_t count = missed_count(erased), later = 0;
 	struct placed *starts = memory_zeroed((size_t)count + 1, sizeof *starts);
 
 	scope_index_close(&erased->scopes);
 	scope_index_init(&erased->scopes);
+	buffer_clear(&erased->listed);
 	erased->next_listed = 0;
+	for (uint32_t i = 0; i < count; i++) {
+		struct missed *missed = missed_at(erased, i);
+
+		if (missed->scope.until > end)
+			missed->scope.until = end;
+		index_listed(erased, i);
+		starts[i] = (struct placed){missed->scope.from, i};
+		later += missed->position > end;
+	}
 	sort(&erased->listed, sizeof(struct placed), compare_positions);
-	for (uint32_t i = 0; i < count; i++)
-		starts[i] = (struct placed){missed_at(erased, i)->scope.from, i};
 	qsort(starts, count, sizeof *starts, compare_positions);
 	for (uint32_t i = count; i > 0; i--) {
 		const struct missed *missed = missed_at(erased, starts[i - 1].missed);
@@ -173,372 +218,15 @@ static void build_indexes(struct backup_erased *erased)
 				missed->position);
 	}
 	memory_free(starts);
+	return later;
 }
 
-/* The file or directory that --erasures names. */
-struct source {
-	const char *path;
-	struct backup_erased *erased;
-	const uint8_t *restored_id; /* the cluster that is restored */
-	const uint8_t *cluster_id;  /* the cluster that wrote the file */
-	bool is_foreign;            /* the two differ */
-	uint64_t position, count;   /* the end of its log, and the erasures up to there */
-	/* Of a backup: its last item that the older backup can have, and the next position to anchor. */
-	uint64_t common_last, common_hash, next_anchor;
-};
-
-/* Another cluster shares the history only up to the restored position, so all its later erasures are new. */
-static void add_from_source(void *arg, const struct record *record,
-			    const struct erasure_record *erasure)
+uint64_t backup_erased_count(const struct backup_erased *erased, uint64_t applied)
 {
-	struct source *source = arg;
-	struct backup_erased *erased = source->erased;
-	const uint64_t known = erased->known_position;
-	const bool is_foreign =
-		memcmp(source->cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0;
-	const uint32_t index = missed_count(erased);
-
-	if (is_foreign)
-		erased->known_position = erased->end;
-	add_erasure(erased, record, erasure);
-	if (missed_count(erased) > index)
-		missed_at(erased, index)->is_foreign = is_foreign;
-	erased->known_position = known;
-	source->count = record->version;
-}
-
-static int read_list(struct source *source, struct error *error)
-{
-	struct backup_erased *erased = source->erased;
-	struct erased_list list = {
-		.anchors = &erased->anchors, .take = add_from_source, .arg = source};
-
-	source->cluster_id = list.cluster_id;
-	int rc = erased_list_read(source->path, &list, error);
-
-	source->cluster_id = NULL;
-	source->is_foreign = memcmp(list.cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0;
-	source->position = list.position;
-	erased->summary.is_older = list.position < erased->end;
-	erased->summary.lacks_count = !list.has_count;
-	return rc;
-}
-
-static void visit_newer(void *arg, const struct backup_item *item)
-{
-	struct source *source = arg;
-	struct erasure_record erasure;
-
-	if (!item->is_hole && erasure_parse(&item->record, &erasure) == 0)
-		add_from_source(source, &item->record, &erasure);
-	if (!item->is_hole)
-		later_accounts_note(&source->erased->accounts, &item->record);
-	if (item->last > source->erased->end)
-		return;
-	source->common_last = item->last;
-	source->common_hash = item->hash;
-	if (item->last >= source->next_anchor) {
-		anchor_encode(item->last, item->hash, &source->erased->anchors);
-		source->next_anchor = item->last + item->last / 64 + 1;
-	}
-}
-
-/* `plan` is NULL for a single file. */
-static int read_newer_backup(struct source *source, struct backup_plan *plan, struct error *error)
-{
-	struct backup_reader *reader;
-	int rc = plan != NULL ? backup_plan_open(plan, &reader, error)
-			      : backup_reader_open(&reader, source->path, error);
-
-	if (rc == -EBADMSG)
-		error_prefix(error,
-			     "expected a list from `annal erasures --export`, or a newer backup");
-	if (rc != 0)
-		return rc;
-	const struct backup_header *header = backup_reader_header(reader);
-
-	source->cluster_id = header->cluster_id;
-	source->is_foreign = memcmp(header->cluster_id, source->restored_id, CLUSTER_ID_BYTES) != 0;
-	source->position = plan != NULL ? plan->target->position : header->position;
-	if (header->is_increment)
-		rc = error_set(
-			error, -EINVAL,
-			"%s is an increment, which does not contain all erasures; pass its "
-			"directory, a newer full backup, or a list from `annal erasures --export`",
-			source->path);
-	else if (source->position < source->erased->end)
-		rc = error_set(error, -EINVAL,
-			       "%s is not newer than the backup to restore, so it cannot contain "
-			       "the erasures made after that backup; pass a newer backup, or a "
-			       "list from `annal erasures --export`",
-			       source->path);
-	else
-		rc = backup_items_visit(reader, visit_newer, source, error);
-	anchor_encode(source->common_last, source->common_hash, &source->erased->anchors);
-	if (source->position > source->erased->known_position)
-		source->erased->summary.lacks_accounts = false;
-	source->cluster_id = NULL;
-	backup_reader_close(reader);
-	return rc;
-}
-
-static void find_candidates(struct backup_erased *erased, const struct record *event);
-
-static bool is_erased_by_foreign(void *arg, const struct record *record)
-{
-	struct backup_erased *erased = arg;
-
-	if (!erased->summary.is_foreign || !system_is_erasable_stream(record->stream))
-		return false;
-	find_candidates(erased, record);
-	const uint32_t *candidates = (const uint32_t *)(void *)erased->candidates.data;
-
-	for (size_t i = 0; i < erased->candidates.size / sizeof *candidates; i++) {
-		const struct missed *missed = missed_at(erased, candidates[i] / 2);
-
-		if (missed->is_foreign &&
-		    (candidates[i] % 2 == 0 || erasure_scope_matches(&missed->scope, record)))
-			return true;
-	}
-	return false;
-}
-
-/*
- * Erasures from another history would erase the wrong events. Equal cluster IDs are proof enough unless a running hash differs,
- * as it can after a copy of a data directory was started. `restored` reads what is being restored.
- */
-static int check_history(struct backup_erased *erased, const struct backup_newer *newer,
-			 struct backup_reader *restored, struct error *error)
-{
-	struct backup_comparison comparison = {0};
-	int rc = erased->anchors.size == 0
-			 ? 0
-			 : backup_compare_history(restored, buffer_span(&erased->anchors),
-						  is_erased_by_foreign, erased, &comparison, error);
-
-	build_indexes(erased);
-	erased->summary.proven = comparison.agreed;
-	if (rc == 0 && comparison.differed != 0)
-		return error_set(error, -EINVAL,
-				 "%s lists the erasures of another cluster: its log differs from "
-				 "the backup at position %" PRIu64
-				 "; use an erasure list from the cluster that made the backup, or "
-				 "restore an earlier backup",
-				 newer->path, comparison.differed);
-	if (rc != 0 || !erased->summary.is_foreign || newer->is_trusted ||
-	    (comparison.agreed > 0 && comparison.marked <= comparison.agreed))
-		return rc;
-	return error_set(error, -EINVAL,
-			 "%s lists the erasures of another cluster, and cannot prove that its log "
-			 "equals the backup after position %" PRIu64
-			 ", so the wrong events might be erased. If that cluster was restored from "
-			 "this backup or a later one, pass --trust-erasures",
-			 newer->path, comparison.agreed);
-}
-
-/* Loads the erasures of a list or a newer backup. */
-static int read_source(struct backup_erased *erased, const struct backup_newer *newer,
-		       const uint8_t *restored_id, struct error *error)
-{
-	struct source source = {.path = newer->path, .erased = erased, .restored_id = restored_id};
-	int rc = newer->plan == NULL && erased_list_is_one(newer->path)
-			 ? read_list(&source, error)
-			 : read_newer_backup(&source, newer->plan, error);
-
-	erased->summary.is_foreign = source.is_foreign;
-	if (!source.is_foreign && source.position > erased->known_position) {
-		erased->known_position = source.position;
-		erased->known_count = source.count;
-	}
-	return rc;
-}
-
-static struct backup_erased *new_erased(uint64_t full_position, uint64_t end)
-{
-	struct backup_erased *erased = memory_zeroed(1, sizeof *erased);
-
-	scope_index_init(&erased->scopes);
-	snapshot_floors_init(&erased->snapshots);
-	erased->known_position = full_position;
-	erased->known_count = COUNT_UNKNOWN;
-	erased->end = erased->accounts.end = end;
-	erased->summary.lacks_accounts = true;
-	return erased;
-}
-
-int backup_erased_read(const struct backup_newer *newer, const char *backup,
-		       const struct backup_header *header, struct backup_erased **result,
-		       struct error *error)
-{
-	struct backup_reader *restored;
-
-	*result = new_erased(header->position, header->position);
-	int rc = read_source(*result, newer, header->cluster_id, error);
-
-	if (rc == 0)
-		rc = backup_reader_open(&restored, backup, error);
-	if (rc != 0)
-		return rc;
-	build_indexes(*result);
-	rc = check_history(*result, newer, restored, error);
-	backup_reader_close(restored);
-	return rc;
-}
-
-static void visit_entry(void *arg, const struct backup_item *item)
-{
-	struct backup_erased *erased = arg;
-	struct erasure_record erasure;
-
-	if (item->is_hole || erasure_parse(&item->record, &erasure) != 0)
-		return;
-	add_erasure(erased, &item->record, &erasure);
-	erased->known_count = item->record.version;
-}
-
-/* Loads the erasures of a file that continues the known positions. */
-static int read_entry(struct backup_erased *erased, const struct backup_dir *dir,
-		      const struct backup_entry *entry, struct error *error)
-{
-	struct backup_reader *reader;
-	char path[PATH_MAX];
-
-	backup_dir_path(dir, entry, path);
-	int rc = backup_reader_open(&reader, path, error);
-
-	if (rc != 0)
-		return rc;
-	erased->known_count = entry->erasures;
-	rc = backup_items_visit(reader, visit_entry, erased, error);
-	erased->known_position = entry->position;
-	backup_reader_close(reader);
-	return rc;
-}
-
-/* Reads only the increments whose headers count more erasures than are known. Equal counts also bridge missing files. */
-static int read_increments(struct backup_erased *erased, const struct backup_dir *dir,
-			   struct error *error)
-{
-	int rc = 0;
-
-	for (size_t i = 0; rc == 0 && i < dir->count; i++) {
-		const struct backup_entry *entry = &dir->entries[i];
-
-		if (!entry->is_increment || entry->state != BACKUP_ENTRY_GOOD ||
-		    entry->position <= erased->known_position)
-			continue;
-		if (entry->erasures == erased->known_count)
-			erased->known_position = entry->position;
-		else if (entry->after <= erased->known_position)
-			rc = read_entry(erased, dir, entry, error);
-	}
-	return rc;
-}
-
-/* Where increments are missing, the newest full backup helps: it has every erasure up to its position. */
-static int read_directory(struct backup_erased *erased, const struct backup_plan *plan,
-			  struct error *error)
-{
-	const struct backup_entry *newest = backup_dir_newest(plan->dir, false);
-	int rc = read_increments(erased, plan->dir, error);
-
-	if (rc != 0 || backup_dir_last_position(plan->dir) <= erased->known_position)
-		return rc;
-	if (newest->position > erased->known_position || erased->known_count == COUNT_UNKNOWN)
-		rc = read_entry(erased, plan->dir, newest, error);
-	return rc != 0 ? rc : read_increments(erased, plan->dir, error);
-}
-
-static int check_complete(const struct backup_erased *erased, const struct backup_dir *dir,
-			  struct error *error)
-{
-	uint64_t count = dir->state.erasures;
-
-	/* The header of a truncated file counts too: a copy that was interrupted has an older state file, or none. */
-	for (size_t i = 0; i < dir->count; i++)
-		if (dir->entries[i].erasures > count &&
-		    memcmp(dir->entries[i].cluster_id, dir->state.cluster_id, CLUSTER_ID_BYTES) ==
-			    0)
-			count = dir->entries[i].erasures;
-	if (erased->known_count == COUNT_UNKNOWN || count <= erased->known_count)
-		return 0;
-	(void)backup_dir_check_continues(dir, erased->known_position, error);
-	error_prefix(error,
-		     "cannot apply erasure %" PRIu64 "; put the file back, or pass a list from "
-		     "`annal erasures --export` with --erasures",
-		     erased->known_count + 1);
-	return -ENODATA;
-}
-
-int backup_erased_gather(const struct backup_plan *plan, const struct backup_newer *newer,
-			 struct backup_erased **result, struct error *error)
-{
-	struct backup_erased *erased = new_erased(plan->full->position, plan->target->position);
-	struct backup_plan again = *plan;
-	struct backup_reader *restored;
-	int rc = read_directory(erased, plan, error);
-
-	*result = erased;
-	erased->summary.lacks_accounts = !later_accounts_read(&erased->accounts, plan->dir);
-	if (rc == 0 && newer->path != NULL) {
-		rc = read_source(erased, newer, plan->full->cluster_id, error);
-		if (rc == 0)
-			rc = read_increments(erased, plan->dir, error);
-	}
-	if (rc == 0)
-		rc = check_complete(erased, plan->dir, error);
-	if (rc == 0)
-		build_indexes(erased);
-	if (rc != 0 || newer->path == NULL)
-		return rc;
-	rc = backup_plan_open(&again, &restored, error);
-	if (rc != 0)
-		return rc;
-	rc = check_history(erased, newer, restored, error);
-	backup_reader_close(restored);
-	return rc;
-}
-
-void backup_erased_add_undo(struct backup_erased *erased, struct backup_undo *undo)
-{
-	erased->undo = undo;
-}
-
-const struct backup_erased_summary *backup_erased_summary(const struct backup_erased *erased)
-{
-	return &erased->summary;
-}
-
-struct backup_undo *backup_erased_undo(const struct backup_erased *erased)
-{
-	return erased->undo;
-}
-
-bool backup_erased_is_empty(const struct backup_erased *erased)
-{
-	return missed_count(erased) == 0 && erased->undo == NULL;
-}
-
-void backup_erased_free(struct backup_erased *erased)
-{
-	if (erased == NULL)
-		return;
-	for (uint32_t i = 0; i < missed_count(erased); i++) {
-		buffer_close(&missed_at(erased, i)->bytes);
-		buffer_close(&missed_at(erased, i)->positions);
-		buffer_close(&missed_at(erased, i)->snapshot);
-	}
-	buffer_close(&erased->missed);
-	buffer_close(&erased->listed);
-	scope_index_close(&erased->scopes);
-	snapshot_floors_close(&erased->snapshots);
-	buffer_close(&erased->candidates);
-	buffer_close(&erased->emptied);
-	buffer_close(&erased->scratch);
-	buffer_close(&erased->anchors);
-	buffer_close(&erased->summary.accounts);
-	later_accounts_close(&erased->accounts);
-	memory_free(erased);
+	for (uint32_t i = 0; i < missed_count(erased); i++)
+		applied += !missed_at(erased, i)->is_foreign &&
+			   missed_at(erased, i)->number == applied + 1;
+	return applied;
 }
 
 /* ---- 2. filtering ---- */
@@ -564,6 +252,23 @@ static void find_candidates(struct backup_erased *erased, const struct record *e
 			buffer_append(&erased->candidates, &candidate, sizeof candidate);
 	}
 	sort(&erased->candidates, sizeof(uint32_t), compare_u32);
+}
+
+bool backup_erased_is_foreign(struct backup_erased *erased, const struct record *record)
+{
+	if (!system_is_erasable_stream(record->stream))
+		return false;
+	find_candidates(erased, record);
+	const uint32_t *candidates = (const uint32_t *)(void *)erased->candidates.data;
+
+	for (size_t i = 0; i < erased->candidates.size / sizeof *candidates; i++) {
+		const struct missed *missed = missed_at(erased, candidates[i] / 2);
+
+		if (missed->is_foreign &&
+		    (candidates[i] % 2 == 0 || erasure_scope_matches(&missed->scope, record)))
+			return true;
+	}
+	return false;
 }
 
 /* Apply one erasure. *event then points into erased->emptied. */
@@ -617,23 +322,19 @@ static void filter_snapshot(struct backup_erased *erased, const struct record *r
 
 	if (by_event < place.snapshot_from)
 		place.snapshot_from = by_event;
-	if (erased->undo != NULL && backup_undo_takes_snapshot(erased->undo, record))
-		place.snapshot_from = 1;
 	if (place.snapshot_from != UINT64_MAX && erasure_takes(&place, record->bytes))
 		erasure_empty(record, ERASE_ALL, span_of(NULL, 0), &erased->emptied);
 }
 
-void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t *hash,
-		      struct buffer *into)
+struct span backup_erased_filter(struct backup_erased *erased, struct span items)
 {
-	struct backup_item item = {.hash = *hash};
+	struct backup_item item = {.hash = erased->hash};
+	struct buffer *into = &erased->filtered;
 
-	for (; backup_item_next(&items, &item); *hash = item.hash) {
-		if (!item.is_hole && erased->undo != NULL &&
-		    backup_undo_leave_out(erased->undo, &item.record, *hash, item.hash, into))
-			continue;
-		if (!item.is_hole)
-			erased->last_created = item.record.created;
+	if (missed_count(erased) == 0)
+		return items;
+	buffer_clear(into);
+	while (backup_item_next(&items, &item)) {
 		buffer_clear(&erased->emptied);
 		if (!item.is_hole && system_is_erasable_stream(item.record.stream))
 			filter_event(erased, item.record);
@@ -645,6 +346,8 @@ void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t 
 		else
 			buffer_append_span(into, item.bytes);
 	}
+	erased->hash = item.hash;
+	return buffer_span(into);
 }
 
 /* ---- 3. appending the erasures ---- */
@@ -695,6 +398,7 @@ static void seal_missed(struct missed *missed, uint64_t *version, struct manifes
 		erasure.snapshot_count = 1;
 	}
 	erasure.scope = buffer_span(&scope);
+	erasure.packed = (struct span){0};
 	erasure.positions = (const uint64_t *)(void *)missed->positions.data;
 	for (;; erasure.positions += erasure.count) {
 		erasure.count =
@@ -707,15 +411,13 @@ static void seal_missed(struct missed *missed, uint64_t *version, struct manifes
 	buffer_close(&scope);
 }
 
-int backup_add_later(struct store *store, struct backup_erased *erased, struct manifest *manifest,
-		     struct error *error)
+int backup_erased_append(struct backup_erased *erased, struct store *store,
+			 struct manifest *manifest, struct error *error)
 {
 	struct stream_status status;
 	struct buffer sealed;
 	int rc = store_stream_status(store, span_of_string(ERASURE_STREAM), &status, error);
 
-	if (erased->undo != NULL) /* the backup's last record may have been left out */
-		manifest->created = erased->last_created;
 	buffer_init(&sealed);
 	for (uint32_t i = 0; rc == 0 && i < missed_count(erased); i++) {
 		if (missed_at(erased, i)->position <= erased->end)
@@ -725,7 +427,5 @@ int backup_add_later(struct store *store, struct backup_erased *erased, struct m
 		rc = store_ingest(store, buffer_span(&sealed), error);
 	}
 	buffer_close(&sealed);
-	return rc != 0 ? rc
-		       : later_accounts_apply(&erased->accounts, store, manifest,
-					      &erased->summary.accounts, error);
+	return rc;
 }

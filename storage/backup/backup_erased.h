@@ -1,20 +1,39 @@
-/* Applies later erasures and account changes during a restore (backup.h). One thread at a time. */
+/*
+ * Applies erasures to a backup that was made before them, while it is restored. One thread at a time.
+ *
+ *   1. The survey (backup_survey.h) adds the erasures that it finds, in any order and possibly more than once.
+ *   2. The restore filters the records in position order. An event is erased if an erasure lists its position or its scope matches.
+ *   3. The restore appends the erasures to the log, so that the new cluster reports and exports them. Erasures that are in the
+ *      restored increments are part of that log already.
+ */
 #ifndef STORAGE_BACKUP_BACKUP_ERASED_H
 #define STORAGE_BACKUP_BACKUP_ERASED_H
 
+#include "storage/format/erasure.h"
 #include "storage/store/store.h"
 
 struct backup_erased;
 
-/* Returns the mistakes to undo, or NULL. */
-struct backup_undo *backup_erased_undo(const struct backup_erased *erased);
-/* Returns true if the items need not be filtered. */
-bool backup_erased_is_empty(const struct backup_erased *erased);
-/* Append the items of a backup without what was erased. *hash: the running hash before them, and then after them. */
-void backup_leave_out(struct span items, struct backup_erased *erased, uint64_t *hash,
-		      struct buffer *into);
-/* Once the store has the manifest's records, append those of the erasures and account changes, and advance the manifest. */
-int backup_add_later(struct store *store, struct backup_erased *erased, struct manifest *manifest,
-		     struct error *error);
+struct backup_erased *backup_erased_new(void);
+void backup_erased_free(struct backup_erased *erased); /* accepts NULL */
+
+/* Copies an erasure. A foreign one was made by another cluster than the one that is restored. */
+void backup_erased_add(struct backup_erased *erased, const struct record *record,
+		       const struct erasure_record *erasure, bool is_foreign);
+/*
+ * Prepares one pass over the records up to `end`, and drops the erasures up to `applied`, which the full backup has. Returns how
+ * many erasures follow `end`.
+ */
+uint32_t backup_erased_prepare(struct backup_erased *erased, uint64_t applied, uint64_t end);
+/* Returns up to which number the cluster's own erasures are known without a gap, if the full backup has `applied` of them. */
+uint64_t backup_erased_count(const struct backup_erased *erased, uint64_t applied);
+
+/* Returns whether a foreign erasure covers the next record of a pass. */
+bool backup_erased_is_foreign(struct backup_erased *erased, const struct record *record);
+/* Returns the next items of a pass without what was erased. They are valid until the next call. */
+struct span backup_erased_filter(struct backup_erased *erased, struct span items);
+/* Once the store has the manifest's records, appends those of the later erasures, and advances the manifest. */
+int backup_erased_append(struct backup_erased *erased, struct store *store,
+			 struct manifest *manifest, struct error *error);
 
 #endif

@@ -1,4 +1,4 @@
-/* Reading the items of a backup one by one, and comparing its history with that of another log. */
+/* Reading the items of a backup one by one. */
 #ifndef STORAGE_BACKUP_BACKUP_ITEMS_H
 #define STORAGE_BACKUP_BACKUP_ITEMS_H
 
@@ -20,21 +20,11 @@ bool backup_item_next(struct span *items, struct backup_item *item);
 /* Append a sealed record after the manifest's last one, with the manifest's time, and advance the manifest. */
 void backup_item_append(const struct record_fields *fields, uint64_t version,
 			struct manifest *manifest, struct buffer *into);
-/* Call visit() for every remaining item of the reader. Returns 0 or the reader's error. */
-int backup_items_visit(struct backup_reader *reader,
-		       void (*visit)(void *arg, const struct backup_item *item), void *arg,
+
+typedef void backup_visitor(void *arg, const struct backup_item *item);
+
+/* Calls visit() for every remaining item, and closes the reader. Returns 0 or the reader's error. */
+int backup_items_visit(struct backup_reader *reader, backup_visitor *visit, void *arg,
 		       struct error *error);
-
-struct backup_comparison {
-	uint64_t agreed;   /* highest position at which the running hashes are equal; 0: none */
-	uint64_t differed; /* lowest position at which they differ; 0: none */
-	uint64_t
-		marked; /* highest position of a record for which is_marked() returned true; 0: none */
-};
-
-/* Read all remaining items and compare them with encoded anchors (format/anchor.h). Anchors inside holes are skipped. */
-int backup_compare_history(struct backup_reader *reader, struct span anchors,
-			   bool (*is_marked)(void *arg, const struct record *record), void *arg,
-			   struct backup_comparison *comparison, struct error *error);
 
 #endif

@@ -2,13 +2,14 @@
 
 #include "base/format/seal.h"
 #include "base/map.h"
+#include "base/memory.h"
 #include "base/text.h"
-#include "storage/backup/backup_items.h"
 #include "storage/format/erasure.h"
 #include "storage/format/hole.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
+#include "storage/tables/erasures.h"
 #include "storage/tables/hidden.h"
 #include "storage/tables/retentions.h"
 
@@ -72,28 +73,26 @@ bool backup_undo_selects(const struct backup_undo *undo, const struct record *re
 	return is_undone;
 }
 
-bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
-			   uint64_t hash_before, uint64_t hash_after, struct buffer *into)
+/* Appends the item, or what replaces it. */
+static void rewrite(const struct backup_undo *undo, const struct backup_item *item,
+		    struct buffer *into)
 {
-	if (!backup_undo_selects(undo, record))
-		return false;
-	hole_encode(&(struct hole){record->position, record->position, hash_before, hash_after},
-		    buffer_reserve(into, HOLE_BYTES));
-	into->size += HOLE_BYTES;
-	return true;
-}
+	const struct record *record = &item->record;
+	struct buffer emptied = {0};
 
-bool backup_undo_takes_snapshot(const struct backup_undo *undo, const struct record *record)
-{
-	return is_affected(&undo->snapshots, record, SYSTEM_SNAPSHOT_PREFIX);
-}
-
-void backup_undo_close(struct backup_undo *undo)
-{
-	buffer_close(&undo->reused);
-	map_close(&undo->documents);
-	map_close(&undo->snapshots);
-	map_close(&undo->later_ids);
+	if (!item->is_hole && backup_undo_selects(undo, record)) {
+		hole_encode(&(struct hole){item->last, item->last, undo->hash, item->hash},
+			    buffer_reserve(into, HOLE_BYTES));
+		into->size += HOLE_BYTES;
+	} else if (!item->is_hole &&
+		   is_affected(&undo->snapshots, record, SYSTEM_SNAPSHOT_PREFIX) &&
+		   erasure_takes(&(struct erased_place){item->last, 1}, record->bytes)) {
+		erasure_empty(record, ERASE_ALL, span_of(NULL, 0), &emptied);
+		seal_write_emptied(into, buffer_span(&emptied), item->hash, seal_date(item->bytes));
+	} else {
+		buffer_append_span(into, item->bytes);
+	}
+	buffer_close(&emptied);
 }
 
 static int note_reused(struct backup_undo *undo, struct store *store, const struct record *event,
@@ -115,41 +114,24 @@ static int note_reused(struct backup_undo *undo, struct store *store, const stru
 int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct span items,
 		       struct error *error)
 {
-	const uint8_t *pending = items.data;
-	struct backup_item item = {0};
+	struct backup_item item = {.hash = undo->hash};
+	struct buffer pending = {0};
 	int rc = 0;
 
-	while (rc == 0 && backup_item_next(&items, &item)) {
-		if (item.is_hole || item.record.stream.data[0] == '$' ||
-		    !is_since(undo, &item.record))
-			continue;
-		rc = store_ingest(store, span_of(pending, (size_t)(item.bytes.data - pending)),
-				  error);
-		pending = item.bytes.data;
-		if (rc == 0)
-			rc = note_reused(undo, store, &item.record, error);
+	for (; rc == 0 && backup_item_next(&items, &item); undo->hash = item.hash) {
+		if (!item.is_hole && item.record.stream.data[0] != '$' &&
+		    is_since(undo, &item.record)) {
+			rc = store_ingest(store, buffer_span(&pending), error);
+			buffer_clear(&pending);
+			if (rc == 0)
+				rc = note_reused(undo, store, &item.record, error);
+		}
+		rewrite(undo, &item, &pending);
 	}
-	return rc != 0 ? rc
-		       : store_ingest(store, span_of(pending, (size_t)(items.data - pending)),
-				      error);
-}
-
-void backup_undo_preview(struct backup_undo *undo, struct span items)
-{
-	struct backup_item item = {0};
-
-	while (undo->later_ids.count > 0 && backup_item_next(&items, &item)) {
-		if (item.is_hole || !is_covered(undo, item.record.stream))
-			continue;
-		const uint64_t *later =
-			map_get(&undo->later_ids, span_of(item.record.id, UUID_BYTES));
-
-		if (later == NULL || *later <= item.record.position)
-			continue;
-		const struct backup_reused_id reused = {item.record.position, *later};
-
-		buffer_append(&undo->reused, &reused, sizeof reused);
-	}
+	if (rc == 0)
+		rc = store_ingest(store, buffer_span(&pending), error);
+	buffer_close(&pending);
+	return rc;
 }
 
 void backup_undo_choose_files(const struct backup_undo *undo, struct backup_dir *dir)
@@ -226,6 +208,8 @@ static void report_undone(struct survey *survey, const struct record *record)
 {
 	struct life_record life;
 
+	if (survey->undo->first == 0)
+		survey->undo->first = record->position;
 	report(survey, record, survey->visitor->undone);
 	if (!life_is_stream(record->stream) || life_parse(record, &life) != 0)
 		return;
@@ -436,17 +420,23 @@ static void undo_document(struct survey *survey, const struct record *undone)
 
 static void note_id(struct backup_undo *undo, const struct record *record)
 {
-	if (!undo->is_preview || !is_since(undo, record))
+	const struct span id = span_of(record->id, UUID_BYTES);
+	const uint64_t *earlier = map_get(&undo->ids, id);
+
+	if (earlier != NULL && is_since(undo, record))
+		buffer_append(&undo->reused, &(struct backup_reused_id){*earlier, record->position},
+			      sizeof(struct backup_reused_id));
+	if (!undo->is_preview || !is_covered(undo, record->stream))
 		return;
-	if (undo->later_ids.count < BACKUP_UNDO_PREVIEW_IDS)
-		*map_put(&undo->later_ids, span_of(record->id, UUID_BYTES), 0) = record->position;
+	if (undo->ids.count < BACKUP_UNDO_PREVIEW_IDS)
+		*map_put(&undo->ids, id, 0) = record->position;
 	else if (undo->unchecked_from == 0)
 		undo->unchecked_from = record->position;
 }
 
-static void visit_item(void *arg, const struct backup_item *item)
+void backup_undo_visit(struct backup_undo *undo, const struct backup_item *item)
 {
-	struct survey *survey = arg;
+	struct survey *survey = undo->survey;
 	const struct record *record = &item->record;
 	struct life_record life;
 	bool is_undone = false;
@@ -488,36 +478,46 @@ static void visit_item(void *arg, const struct backup_item *item)
 	note_policy(survey, record, is_undone);
 }
 
-int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
-		       const struct backup_undo_visitor *visitor, struct error *error)
+void backup_undo_begin(struct backup_undo *undo, uint64_t full_position)
 {
-	struct survey survey = {
-		.undo = undo, .visitor = visitor, .full_position = plan->full->position};
-	struct backup_plan again = *plan;
-	struct backup_reader *reader;
-	int rc = backup_plan_open(&again, &reader, error);
+	backup_undo_close(undo);
+	undo->survey = memory_zeroed(1, sizeof *undo->survey);
+	*undo->survey = (struct survey){
+		.undo = undo, .visitor = undo->visitor, .full_position = full_position};
+}
 
-	if (rc != 0)
-		return rc;
-	rc = backup_items_visit(reader, visit_item, &survey, error);
-	backup_reader_close(reader);
-	for (uint32_t i = 0; i < undo->count; i++) {
-		struct record kept;
+void backup_undo_end(struct backup_undo *undo)
+{
+	struct survey *survey = undo->survey;
+	struct record kept;
 
-		if (rc == 0 && survey.kept[i].size > 0 &&
-		    record_parse(buffer_span(&survey.kept[i]), &kept) == 0)
-			report(&survey, &kept, visitor->kept);
-		buffer_close(&survey.kept[i]);
-	}
-	if (rc == 0)
-		settle_effects(&survey);
-	retentions_close(&survey.policies);
-	map_close(&survey.shortened);
-	map_close(&survey.firsts);
-	buffer_close(&survey.document);
-	buffer_close(&survey.emptied);
-	hidden_close(&survey.erased);
-	map_close(&survey.versions);
-	map_close(&survey.deleted);
-	return rc;
+	for (uint32_t i = 0; i < undo->count; i++)
+		if (survey->kept[i].size > 0 &&
+		    record_parse(buffer_span(&survey->kept[i]), &kept) == 0)
+			report(survey, &kept, undo->visitor->kept);
+	settle_effects(survey);
+}
+
+void backup_undo_close(struct backup_undo *undo)
+{
+	struct survey *survey = undo->survey;
+
+	if (survey == NULL)
+		return;
+	buffer_close(&undo->reused);
+	map_close(&undo->documents);
+	map_close(&undo->snapshots);
+	map_close(&undo->ids);
+	for (uint32_t i = 0; i < undo->count; i++)
+		buffer_close(&survey->kept[i]);
+	retentions_close(&survey->policies);
+	map_close(&survey->shortened);
+	map_close(&survey->firsts);
+	buffer_close(&survey->document);
+	buffer_close(&survey->emptied);
+	hidden_close(&survey->erased);
+	map_close(&survey->versions);
+	map_close(&survey->deleted);
+	memory_free(survey);
+	undo->survey = NULL;
 }

@@ -13,7 +13,7 @@
 
 #include "base/format/backup_dir.h"
 #include "base/map.h"
-#include "storage/format/record.h"
+#include "storage/backup/backup_items.h"
 #include "storage/store/store.h"
 
 #define BACKUP_UNDO_MISTAKES    64
@@ -29,19 +29,23 @@ struct backup_undo {
 	struct backup_mistake {
 		enum backup_mistake_kind kind;
 		struct span name; /* of a stream or a category, or "*" for all */
-		bool is_found;    /* set by backup_undo_survey */
+		bool is_found;    /* set by the survey */
 	} mistakes[BACKUP_UNDO_MISTAKES];
 	uint32_t count;
 	/* Records before either of these are kept. */
 	uint64_t since_position;
 	int64_t since_ns;
+	uint64_t first;       /* the position of the first mistake, set by the survey */
 	struct buffer reused; /* struct backup_reused_id, set by the restore or its preview */
-	/* Set by backup_undo_survey: stream name → the first position that is affected, or 0. */
+	/* Set by the survey: stream name → the first position that is affected, or 0. */
 	struct map documents, snapshots;
-	/* A preview has no store to look up IDs in, so its survey collects those from `since` on. */
+	/* A preview has no store to look up IDs in, so its survey collects those of the covered streams. */
 	bool is_preview;
-	struct map later_ids;    /* ID → its last position */
+	struct map ids;          /* ID → its last position */
 	uint64_t unchecked_from; /* the first position that did not fit, or 0 */
+	const struct backup_undo_visitor *visitor;
+	struct survey *survey;
+	uint64_t hash; /* running hash after the items that were ingested */
 };
 
 /* An event was appended with the ID of a deleted one. Both can be readable after the restore. */
@@ -77,20 +81,14 @@ struct backup_undo_visitor {
 
 /* Reject the full backups of an inspected directory that may lack the hidden events. */
 void backup_undo_choose_files(const struct backup_undo *undo, struct backup_dir *dir);
-/* Read the plan's files, and report what a restore will do. */
-int backup_undo_survey(struct backup_undo *undo, const struct backup_plan *plan,
-		       const struct backup_undo_visitor *visitor, struct error *error);
+/* A survey begins, visits every item, and ends. It reports what the restore will do to the visitor. */
+void backup_undo_begin(struct backup_undo *undo, uint64_t full_position);
+void backup_undo_visit(struct backup_undo *undo, const struct backup_item *item);
+void backup_undo_end(struct backup_undo *undo);
 bool backup_undo_selects(const struct backup_undo *undo, const struct record *record);
-/* If the record is selected, append a hole with the running hashes around it, and return true. */
-bool backup_undo_leave_out(const struct backup_undo *undo, const struct record *record,
-			   uint64_t hash_before, uint64_t hash_after, struct buffer *into);
-/* Returns whether a record of a snapshot stream is to be emptied. */
-bool backup_undo_takes_snapshot(const struct backup_undo *undo, const struct record *record);
-void backup_undo_close(struct backup_undo *undo);
-/* Ingest filtered items, and note the IDs that are used again. */
+/* Ingests the next items without the mistakes, and notes the IDs that are used again. */
 int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct span items,
 		       struct error *error);
-/* After a preview's survey, note the events of affected streams whose IDs are used again. */
-void backup_undo_preview(struct backup_undo *undo, struct span items);
+void backup_undo_close(struct backup_undo *undo);
 
 #endif

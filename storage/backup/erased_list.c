@@ -31,13 +31,6 @@ struct text {
 	uint64_t line; /* the number of the last line that was returned */
 };
 
-static void text_close(struct text *text)
-{
-	fclose(text->file);
-	buffer_close(&text->raw);
-	buffer_close(&text->decoded);
-}
-
 /* Returns 1, 0 at the end of the file, or a negative errno. */
 static int decode_chunk(struct text *text, struct error *error)
 {
@@ -89,25 +82,6 @@ static int next_line(struct text *text, struct span *line, struct error *error)
 		if (line->size > 0)
 			return 1;
 	}
-}
-
-bool erased_list_is_one(const char *path)
-{
-	struct text text = {.file = fopen(path, "re")};
-	struct error error;
-
-	if (text.file == NULL)
-		return false;
-	bool is_list = decode_chunk(&text, &error) == 1 && text.decoded.size > 0;
-
-	if (is_list) {
-		const uint8_t *end = text.decoded.data + text.decoded.size;
-		const uint8_t *first = scan_space(text.decoded.data, end);
-
-		is_list = first < end && *first == '{';
-	}
-	text_close(&text);
-	return is_list;
 }
 
 /* ---- values ---- */
@@ -331,15 +305,12 @@ static int read_lines(struct text *text, const char *path, struct erased_list *l
 	return rc;
 }
 
-int erased_list_read(const char *path, struct erased_list *list, struct error *error)
+int erased_list_read(FILE *file, const char *path, struct erased_list *list, struct error *error)
 {
-	struct text text = {.file = fopen(path, "re")};
-
-	if (text.file == NULL)
-		return error_set(error, -errno, "cannot read the erasure list %s: %s", path,
-				 strerror(errno));
+	struct text text = {.file = file};
 	int rc = read_lines(&text, path, list, error);
 
-	text_close(&text);
+	buffer_close(&text.raw);
+	buffer_close(&text.decoded);
 	return rc;
 }

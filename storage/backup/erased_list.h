@@ -24,6 +24,8 @@
 #include "storage/format/erasure.h"
 #include "storage/format/manifest.h"
 
+#include <stdio.h>
+
 struct erased_list {
 	/* Set by the caller. take() is called for each erasure; only version, position and time of the record are set. */
 	void (*take)(void *arg, const struct record *record, const struct erasure_record *erasure);
@@ -37,9 +39,7 @@ struct erased_list {
 	uint64_t count;
 };
 
-/* Returns true if the file starts like a list. */
-bool erased_list_is_one(const char *path);
 /* Returns 0, or a negative errno with a message that names the file. -EBADMSG: the list is malformed or incomplete. */
-int erased_list_read(const char *path, struct erased_list *list, struct error *error);
+int erased_list_read(FILE *file, const char *path, struct erased_list *list, struct error *error);
 
 #endif

@@ -19,7 +19,7 @@ static struct record record_at(const struct later_accounts *accounts, uint64_t o
 
 void later_accounts_note(struct later_accounts *accounts, const struct record *record)
 {
-	if (record->position <= accounts->end || !system_is_access_stream(record->stream))
+	if (!system_is_access_stream(record->stream))
 		return;
 	uint64_t *offset = map_put(&accounts->latest, record->stream, UINT64_MAX);
 
@@ -33,51 +33,6 @@ void later_accounts_note(struct later_accounts *accounts, const struct record *r
 	}
 	*offset = accounts->records.size;
 	buffer_append_span(&accounts->records, record->bytes);
-}
-
-static void visit_item(void *arg, const struct backup_item *item)
-{
-	if (!item->is_hole)
-		later_accounts_note(arg, &item->record);
-}
-
-static bool read_entry(struct later_accounts *accounts, const struct backup_dir *dir,
-		       const struct backup_entry *entry)
-{
-	struct backup_reader *reader;
-	char path[PATH_MAX];
-	struct error error;
-
-	backup_dir_path(dir, entry, path);
-	if (backup_reader_open(&reader, path, &error) != 0)
-		return false;
-	int rc = backup_items_visit(reader, visit_item, accounts, &error);
-
-	backup_reader_close(reader);
-	return rc == 0;
-}
-
-bool later_accounts_read(struct later_accounts *accounts, const struct backup_dir *dir)
-{
-	const struct backup_entry *full = backup_dir_newest(dir, false);
-	uint64_t reached = accounts->end, last_unread = 0;
-
-	for (size_t i = 0; i < dir->count; i++) {
-		const struct backup_entry *entry = &dir->entries[i];
-
-		if (!entry->is_increment || entry->state != BACKUP_ENTRY_GOOD ||
-		    entry->position <= reached || !read_entry(accounts, dir, entry))
-			continue;
-		if (entry->after > reached)
-			last_unread = entry->after;
-		reached = entry->position;
-	}
-	if (backup_dir_last_position(dir) > reached)
-		last_unread = backup_dir_last_position(dir);
-	/* A full backup has the latest record of every account up to its position. */
-	return last_unread == 0 ||
-	       (full->position > accounts->end && read_entry(accounts, dir, full) &&
-		full->position >= last_unread);
 }
 
 /* Sets *version to that of the account's stream, or to 0 if the account does not exist or is deleted. */
@@ -144,15 +99,15 @@ static int apply_record(const struct record *record, struct store *store, struct
 	return rc;
 }
 
-int later_accounts_apply(const struct later_accounts *accounts, struct store *store,
-			 struct manifest *manifest, struct buffer *report, struct error *error)
+int later_accounts_apply(struct later_accounts *accounts, struct store *store,
+			 struct manifest *manifest, struct error *error)
 {
 	int rc = 0;
 
 	for (uint32_t i = 0; rc == 0 && i < accounts->latest.count; i++) {
 		const struct record record = record_at(accounts, accounts->latest.entries[i].value);
 
-		rc = apply_record(&record, store, manifest, report, error);
+		rc = apply_record(&record, store, manifest, &accounts->report, error);
 	}
 	return rc;
 }
@@ -161,4 +116,5 @@ void later_accounts_close(struct later_accounts *accounts)
 {
 	map_close(&accounts->latest);
 	buffer_close(&accounts->records);
+	buffer_close(&accounts->report);
 }

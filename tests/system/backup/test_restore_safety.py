@@ -54,6 +54,22 @@ class RestoreTest(RestoreCase):
             code, output = self.try_restore("old", "--erasures", self.path("list"))
             self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
 
+    def test_a_list_or_a_newer_backup_can_come_from_a_pipe(self):
+        position = self.add("Customer-1", b"<secret>")
+        self.backup(self.cluster[1], "old")
+        self.call("erase", positions=[position])
+        self.export_erasures("list")
+        self.backup(self.cluster[1], "new")
+        script = '"$0" restore old --data restored --erasures <(head -c "$1" "$2")'
+        for name in ("list", "new"):
+            for size, code in (("0", USAGE), ("-9", USAGE), ("-0", 0)):
+                shutil.rmtree(self.path("restored"), ignore_errors=True)
+                command = ["bash", "-c", script, program("annald"), size, name]
+                done = subprocess.run(command, cwd=self.path(""), capture_output=True, text=True, check=False)
+                self.assertEqual((done.returncode, os.path.exists(self.path("restored"))), (code, code == 0), done)
+            self.assertIn("erasures made after the backup: 1", done.stdout)
+            self.assertEqual(files_with(self.path("restored"), b"<secret>"), [])
+
     def test_a_continuous_backup_supplies_its_erasures_only_if_it_is_complete(self):
         secrets = [b"<erased in the full backup>", b"<erased in an increment>"]
         first, second = (self.add("Customer-1", secret) for secret in secrets)
