@@ -2,6 +2,7 @@
 #include "client/c/client.h"
 
 #include "client/c/additions.h"
+#include "client/c/session.h"
 
 /*
  * A call with the route that the target asks for; NULL with the error set. A call to the leader is
@@ -35,7 +36,8 @@ enum annal_code annal_call(struct annal_client *client, enum annal_target target
 		return ANNAL_MISUSE;
 	if (strlen(method) > LIMIT_METHOD_NAME_BYTES ||
 	    (params.size > 0 && !is_one_value(decode_span(params))) ||
-	    !wire_generic(&call->request, method, decode_span(params), &timeout_ms)) {
+	    !wire_generic(&call->request, method, decode_span(params),
+			  session_position_for(client, method), &timeout_ms)) {
 		call_abandon(client, call);
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
 				   "invalid request: params must be a single MessagePack map, and "
@@ -44,9 +46,11 @@ enum annal_code annal_call(struct annal_client *client, enum annal_target target
 	}
 	enum annal_code code = call_run(client, call, timeout_ms, &answer);
 
-	if (code == ANNAL_OK)
-		*result = decode_bytes(answer);
-	return code;
+	if (code != ANNAL_OK)
+		return code;
+	session_observe_result(client, method, answer);
+	*result = decode_bytes(answer);
+	return ANNAL_OK;
 }
 
 /* A method without parameters. */

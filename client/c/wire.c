@@ -491,7 +491,7 @@ static bool take_timeout(struct mp_reader *params, uint32_t *timeout_ms)
 }
 
 bool wire_generic(struct wire_request *request, const char *method, struct span params,
-		  uint32_t *timeout_ms)
+		  uint64_t at_least, uint32_t *timeout_ms)
 {
 	struct mp_reader reader = mp_reader_of(params);
 	struct mp_reader count_reader;
@@ -502,12 +502,17 @@ bool wire_generic(struct wire_request *request, const char *method, struct span 
 		return false;
 	count_reader = reader;
 	for (uint32_t i = 0; i < pairs; i++) {
+		struct mp_reader key = count_reader;
+
+		if (mp_read_str(&key, &raw) && span_equal_string(raw, "consistency"))
+			at_least = 0;
 		if (take_timeout(&count_reader, timeout_ms))
 			timeouts++;
 		else if (!mp_read_raw(&count_reader, &raw) || !mp_read_skip(&count_reader))
 			return false;
 	}
-	wire_request_begin(request, method, pairs - timeouts, false);
+	wire_request_begin(request, method, pairs - timeouts + (at_least > 0), false);
+	wire_write_consistency(request, ANNAL_CONSISTENCY_SESSION, at_least);
 	for (uint32_t i = 0; i < pairs; i++) {
 		if (take_timeout(&reader, timeout_ms))
 			continue;

@@ -57,10 +57,12 @@ struct wire_read_more {
 /* `query` is the encoded query of the read; if it is empty, read->query is encoded. `more` may be NULL. */
 void wire_read_with(struct wire_request *request, const struct annal_read *read, struct span query,
 		    uint64_t at_least, const struct wire_read_more *more);
-/* `params`: a msgpack map that a scanner has passed, or empty; a timeout_ms in it is left out.
- * False when it is something else. */
+/*
+ * Encodes any method. `params` is a map that a scanner has accepted, or empty; otherwise, returns false. Its timeout_ms
+ * is moved into `timeout_ms`. `at_least` applies unless the map has its own `consistency`.
+ */
 bool wire_generic(struct wire_request *request, const char *method, struct span params,
-		  uint32_t *timeout_ms);
+		  uint64_t at_least, uint32_t *timeout_ms);
 
 /* NULL when the append can be encoded, else what is wrong, as a sentence. */
 const char *wire_append_problem(const struct annal_append *append);

@@ -6,6 +6,7 @@
 #include "base/file.h"
 #include "base/limits.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
 #include "base/version.h"
 #include "client/tool/alias.h"
@@ -400,6 +401,27 @@ static enum tool_exit find_somebody(const struct tool *tool)
 	return outcome;
 }
 
+/*
+ * Each command is a new client, so a follower would not wait for the writes of earlier commands. The session therefore
+ * starts at the leader's head. If no node responds, the command itself reports that.
+ */
+static void start_session_at_leader(const struct tool *tool)
+{
+	struct annal_bytes pong;
+	uint64_t head;
+
+	if (strstr(tool->url, "read_from=follower") == NULL &&
+	    strstr(tool->url, "read_from=any") == NULL)
+		return;
+	if (annal_call(tool->client, ANNAL_TARGET_LEADER, "ping", (struct annal_bytes){0}, &pong) !=
+	    ANNAL_OK)
+		return;
+	MP_UNPACK(fields, span_of(pong.data, pong.size));
+
+	if (mp_u64(mp_get(fields, "head"), &head))
+		annal_client_observe(tool->client, head);
+}
+
 static enum tool_exit run_command(struct tool *tool, const struct command_line *line)
 {
 	const char *options = tool->command->client_options;
@@ -414,6 +436,8 @@ static enum tool_exit run_command(struct tool *tool, const struct command_line *
 		tool->client = tool_connect(tool, tool->url, options != NULL ? options : "");
 		if (tool->client == NULL)
 			return TOOL_USAGE;
+		if (options == NULL)
+			start_session_at_leader(tool);
 	}
 	enum tool_exit status = alias_prefer_stream(line, tool);
 

@@ -7,6 +7,7 @@ timeouts, so several run at once."""
 
 import argparse
 import concurrent.futures
+import functools
 import glob
 import io
 import json
@@ -26,6 +27,7 @@ from annal_rpc import RpcError  # noqa: E402
 from cluster import program  # noqa: E402
 from forked import Forked  # noqa: E402
 from group_faults import GroupFaultsTest  # noqa: E402
+from own_writes import OwnWritesTest  # noqa: E402
 from pages import LANGUAGES, PagesTest  # noqa: E402
 from stores import One, Secure, Three  # noqa: E402
 
@@ -274,6 +276,8 @@ def jobs_of(client, seed):
         yield [ProtocolTest(client)]
     if client != "http":
         yield [GroupFaultsTest(client, *CLIENTS[client], seed)]
+        ways = ["through_functions", "through_call"] if client in LIBRARIES else ["through_commands"]
+        yield [OwnWritesTest(client, functools.partial(Client, client), way) for way in ways]
     if client in LANGUAGES:
         yield [PagesTest(client)]
     if client == "python":

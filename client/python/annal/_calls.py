@@ -64,5 +64,7 @@ class Calls:
         try:
             await self._call(method, params, timeout, writes=True)
         except errors.NotFound as error:
-            if not error.outcome_unknown:  # else an earlier attempt has done it
+            if not error.outcome_unknown:
                 raise
+            # An earlier attempt has succeeded at an unknown position, so later reads must include the leader's head.
+            await self._call("ping", {}, timeout, writes=True)

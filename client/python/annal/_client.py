@@ -47,6 +47,7 @@ from ._machine import Machine
 from ._process import Process
 from ._query import Names, Query, check_query, name_list
 from ._read_model import Projection, ReadModel
+from ._session import READS
 from ._writes import expect_of, to_writes
 
 URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
@@ -180,7 +181,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         if not isinstance(method, str) or not method.isascii():
             raise TypeError(f"invalid method {method!r}: expected the name of a protocol method")
         request = {**params, "timeout_ms": None}  # each attempt sets its own
-        return await self._call(method, request, timeout, writes=write, repeatable=not write, needs=needs)
+        in_session = method in READS and params.get("consistency") is None
+        return await self._call(
+            method, request, timeout, writes=write, repeatable=not write, in_session=in_session, needs=needs
+        )
 
     # ---- append ----
 
@@ -602,8 +606,17 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     async def checkpoint_wait(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
         """Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns
-        the checkpoint's position, or raises Timeout. Nodes without the `checkpoint_wait` feature are polled every 20
-        ms."""
+        the checkpoint's position, or raises Timeout. If this client has registered the read model, the model's own
+        database must include the event too."""
+        _, deadline = self._left(timeout)
+        reached = await self._wait_for_checkpoint(consumer, position, timeout)
+        model = self._consumers.get(consumer)
+        if isinstance(model, Projection):
+            await model.wait_for_bookmark(min(position, reached), deadline)
+        return reached
+
+    async def _wait_for_checkpoint(self, consumer: str, position: int, timeout: float | None) -> int:
+        """Nodes without the `checkpoint_wait` feature are polled."""
         seconds, deadline = self._left(timeout)
         request = {"consumer": consumer, "position": position}
         try:

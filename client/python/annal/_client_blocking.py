@@ -362,8 +362,8 @@ class Client:
 
     def checkpoint_wait(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
         """Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns
-        the checkpoint's position, or raises Timeout. Nodes without the `checkpoint_wait` feature are polled every 20
-        ms."""
+        the checkpoint's position, or raises Timeout. If this client has registered the read model, the model's own
+        database must include the event too."""
         return run(self._client.checkpoint_wait(consumer, position, timeout=timeout))
 
     def checkpoint_delete(self, consumer: str, *, timeout: float | None = None) -> None:

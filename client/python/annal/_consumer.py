@@ -429,7 +429,19 @@ class SingleConsumer(Consumer):
         until = self.io.now() + delay
         while action == "retry" and self.io.now() < until and await self._sleep(SLEEP_SECONDS):
             await self._tend()
+        if action == "retry" and event is not None and not self.stopping and await self._is_outdated(event):
+            raise Restart  # a new subscription has the event's current state
         return action == "skip"
+
+    async def _is_outdated(self, event: Event) -> bool:
+        """Return whether an event was deleted or erased after its delivery."""
+        at = event.position
+        try:
+            return [found async for found in self.store.read(self.query, after=at - 1, to=at, consistency=at)] != [
+                event
+            ]
+        except errors.Unavailable:
+            return False
 
     async def _report(self, error: Exception, event: Event | None) -> None:
         """Report only the error's class, because its message may contain personal data. A reported position invites

@@ -28,6 +28,7 @@ from ._link import BAD_MESSAGE, RESPONSE, Link, Owner, Writer
 from ._node import FIRST_CALL, HELLO, PING, Call, Node
 from ._places import Places
 from ._secure import CLOSED, Untrusted
+from ._session import written_position
 
 if TYPE_CHECKING:
     from ._subscription import Subscription
@@ -363,7 +364,7 @@ class Machine:
     def _observe(self, method: str, result: Any) -> None:
         if isinstance(result, dict):
             self.observe(result.get("head"))
-            self.observe(result.get("position" if method == "append" else "log_position"))
+            self.observe(written_position(method, result))
 
     def _refused(self, node: Node, call: Call, error: errors.AnnalError) -> None:
         code = error.code

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import math
 import re
 import sys
 from collections import deque
@@ -39,6 +40,7 @@ BOOKMARK = re.compile(r"(\w*):\d+:(\d+)(?::(\[.*\]))?")  # older releases stored
 UNFINISHED = "unfinished"
 OPEN_SECONDS = 5.0  # after which an SQLite transaction that nothing writes to counts as left open
 TURN_SECONDS = 0.005  # between checks while another transaction uses the model
+POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
 
 _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 
@@ -116,13 +118,15 @@ class Projection(SingleConsumer):
     # ---- the application's database ----
 
     @asynccontextmanager
-    async def _transaction(self) -> AsyncIterator[Any]:
+    async def _transaction(self, deadline: float = math.inf) -> AsyncIterator[Any]:
         turn = object()
         self._turns.append(turn)
         outer = _own_turn.get()
         _own_turn.set(turn)
         try:
             while self._turns[0] is not turn:
+                if self.io.now() >= deadline:
+                    raise TimeoutError("another transaction is using the model")
                 await self.io.sleep(TURN_SECONDS)
             failure = None
             async with AsyncExitStack() as stack:
@@ -177,8 +181,8 @@ class Projection(SingleConsumer):
                 f"save() of read model '{self.name}' did not replace the bookmark; check that the bookmark row exists"
             )
 
-    async def _stored_bookmark(self) -> str:
-        async with self._transaction() as tx:
+    async def _stored_bookmark(self, deadline: float = math.inf) -> str:
+        async with self._transaction(deadline) as tx:
             return await self._load(tx)
 
     def _bookmark_at(self, position: int) -> str:
@@ -357,6 +361,27 @@ class Projection(SingleConsumer):
 
     def _moved(self, position: int) -> Restart:
         return super()._moved(position) if position else Restart()  # a rebuild sets the checkpoint to 0
+
+    # ---- calls of the application ----
+
+    async def wait_for_bookmark(self, position: int, deadline: float) -> None:
+        """Wait until this program's database includes `position`. The checkpoint cannot tell: it may describe a
+        database that was lost or restored, or that of another instance."""
+        while position and not (self.running and self._subscription is not None and self.done >= position):
+            try:
+                found = BOOKMARK.fullmatch(await self._stored_bookmark(deadline))
+            except Exception as error:
+                problem = f"its bookmark cannot be loaded: {error!r}"
+            else:
+                reached = int(found[2]) if found and found[1] == self.io.machine.store else 0
+                if reached >= position:
+                    return
+                problem = (
+                    f"its database is at position {reached}; check that the active instance uses the same database"
+                )
+            if self.io.now() >= deadline:
+                raise errors.Timeout(f"read model '{self.name}' did not reach position {position} in time: {problem}")
+            await self.io.sleep(POLL_SECONDS)
 
     async def rebuild(self) -> None:
         if _own_turn.get() in tuple(self._turns):

@@ -9,9 +9,12 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Coroutine, Iterator, Mapping
 from contextlib import contextmanager
+from typing import Any, overload
 
+from ._blocking import run
+from ._client import AsyncClient
 from ._client_blocking import Client
 from ._errors import AnnalError, NotFound, Unavailable
 
@@ -136,14 +139,25 @@ def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def fire_timers(store: Client, group: str, *, timeout: float = 30.0) -> None:
+@overload
+def fire_timers(store: Client, group: str, *, timeout: float = 30.0) -> None: ...
+@overload
+def fire_timers(store: AsyncClient, group: str, *, timeout: float = 30.0) -> Coroutine[Any, Any, None]: ...
+def fire_timers(store: Client | AsyncClient, group: str, *, timeout: float = 30.0) -> Coroutine[Any, Any, None] | None:
     """Make the pending events of a group with a delay due now, and wait until its workers have handled them. Later
     events, such as the handler's own, keep their delay. A worker must be running or starting. Raises AnnalError if an
-    event is parked or time runs out."""
-    deadline, head, has_fired = time.monotonic() + timeout, store.head(), False
+    event is parked or time runs out. With an AsyncClient, await the result."""
+    if isinstance(store, AsyncClient):
+        return _fire_timers(store, group, timeout)
+    run(_fire_timers(store._client, group, timeout))
+    return None
+
+
+async def _fire_timers(store: AsyncClient, group: str, timeout: float) -> None:
+    deadline, head, has_fired = time.monotonic() + timeout, await store.head(), False
     while True:
         try:
-            status = store.group_get(group, limit=1)
+            status = await store.group_get(group, limit=1)
         except NotFound:
             problem = "it does not exist; start its worker"
         else:
@@ -152,9 +166,9 @@ def fire_timers(store: Client, group: str, *, timeout: float = 30.0) -> None:
             for parked in status.parked_events:
                 raise AnnalError(f"group {group!r} has parked event {parked.position}: {parked.reason}")
             if status.delay_ms > 0 and not has_fired:
-                store.call("group_put", {"group": group, "fire": True}, write=True)
+                await store.call("group_put", {"group": group, "fire": True}, write=True)
                 has_fired = True
             problem = f"{status.waiting} events are waiting and {status.leased} are leased; check its worker"
         if time.monotonic() > deadline:
             raise AnnalError(f"the timers of group {group!r} did not fire within {timeout} s: {problem}")
-        time.sleep(POLL_SECONDS)
+        await store._io.sleep(POLL_SECONDS)

@@ -65,6 +65,7 @@ import { type FollowOptions, follow, type ReadOptions, read, readOne } from "./r
 import { RenewalThread } from "./renewal-thread.js";
 import { type Answer, type Consistency, EACH, type Options, type Params, Requests, unlessMissing } from "./requests.js";
 import { Consumers } from "./runner.js";
+import { READS } from "./session.js";
 import { warn } from "./warnings.js";
 
 const URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
@@ -131,7 +132,8 @@ export class Client<Events = AnyEvents> {
   ): Promise<Answer> {
     refuseUnknown(options, [...EACH, "write", "needs"], "call()");
     const { write = false, needs } = options;
-    return this.requests.send(method, params, options, { toLeader: write, repeatable: !write, needs });
+    const inSession = READS.has(method) && (params?.consistency ?? null) === null;
+    return this.requests.send(method, params, options, { toLeader: write, repeatable: !write, inSession, needs });
   }
 
   // ---- append ----
@@ -567,10 +569,21 @@ export class Client<Events = AnyEvents> {
 
   /**
    * Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns the
-   * checkpoint's position, or throws Timeout. Nodes without the `checkpoint_wait` feature are polled every 20 ms.
+   * checkpoint's position, or throws Timeout. If this client has registered the read model, the model's own database
+   * must include the event too.
    */
   async checkpointWait(consumer: string, position: number, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "checkpointWait()");
+    const [, deadline] = this.requests.deadlineOf(options);
+    const reached = await this.waitForCheckpoint(consumer, position, options);
+    const model = this.consumers.find(consumer);
+    if (model instanceof ReadModelConsumer)
+      await model.waitForBookmark(Math.min(position, reached), deadline, options.signal);
+    return reached;
+  }
+
+  /** Nodes without the `checkpoint_wait` feature are polled. */
+  private async waitForCheckpoint(consumer: string, position: number, options: Options): Promise<number> {
     const [ms, deadline] = this.requests.deadlineOf(options);
     const request = { consumer, position: wholeNumber(position, "position") };
     try {
@@ -650,7 +663,9 @@ export class Client<Events = AnyEvents> {
     try {
       await this.requests.send(method, params, options, { toLeader: true, needs });
     } catch (error) {
-      if (!(error instanceof NotFound && error.outcomeUnknown)) throw error; // else an earlier attempt has done it
+      if (!(error instanceof NotFound && error.outcomeUnknown)) throw error;
+      // An earlier attempt has succeeded at an unknown position, so later reads must include the leader's head.
+      await this.requests.send("ping", {}, options, { toLeader: true });
     }
   }
 }

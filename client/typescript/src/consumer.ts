@@ -9,7 +9,7 @@
  * the checkpoint requires that it is still there.
  */
 
-import { inspect } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
 import { Claim, type ReportedFailure } from "./claim.js";
 import type { Client } from "./client.js";
 import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js";
@@ -116,6 +116,11 @@ export abstract class Consumer extends Runner {
         throw error;
       }
     }
+  }
+
+  /** Whether this instance is the active one, so that `done` is its own progress. */
+  protected get isFollowing(): boolean {
+    return this.subscription !== undefined;
   }
 
   private async follow(): Promise<void> {
@@ -312,6 +317,14 @@ export abstract class Consumer extends Runner {
       await this.pause(until - io.now());
       await this.checkIn();
     }
+    if (event && (await this.isOutdated(event))) throw new Interrupted(); // a new subscription has its current state
     return action;
+  }
+
+  /** Returns whether an event was deleted or erased after its delivery. */
+  private async isOutdated(event: StoredEvent): Promise<boolean> {
+    const [found] = await this.readRange(this.query, event.position - 1, event.position);
+    const content = (one: StoredEvent) => [Buffer.from(one.dataBytes), Buffer.from(one.metadataBytes), one.tags];
+    return !found || (found.erased === true && !isDeepStrictEqual(content(found), content(event)));
   }
 }

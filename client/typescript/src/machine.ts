@@ -31,6 +31,7 @@ import {
 import { Link, type Owner, Writer } from "./link.js";
 import { type Call, FIRST_CALL, HELLO, Node, PING } from "./node.js";
 import { EventReader } from "./reader.js";
+import { writtenPosition } from "./session.js";
 import type { Subscription } from "./subscription.js";
 
 const BACKOFF_MS = [10, 400] as const; // before a call is sent again
@@ -360,7 +361,7 @@ export class Machine {
     if (typeof result !== "object" || result === null) return;
     const answer = result as Record<string, unknown>;
     this.observe(answer.head);
-    this.observe(method === "append" ? answer.position : answer.log_position);
+    this.observe(writtenPosition(method, answer));
   }
 
   private refused(node: Node, call: Call, error: AnnalError): void {

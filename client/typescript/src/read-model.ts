@@ -18,13 +18,14 @@ import { types } from "node:util";
 import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions, Fatal } from "./consumer.js";
 import { blamesDatabase } from "./database-errors.js";
-import { CheckpointConflict, OtherStore } from "./errors.js";
+import { CheckpointConflict, OtherStore, Timeout } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
 import { matches, type Query, queryFromWire, queryToWire, withinStream } from "./query.js";
 import { describeEvent, Interrupted } from "./runner.js";
 import { reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
+const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
 const BOOKMARK = /^(?:([0-9a-f]*):(\d+):(\d+)(?::(\[.*\]))?)?$/s; // older releases stored no query
 export const UNFINISHED = "unfinished";
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
@@ -483,6 +484,41 @@ export class ReadModelConsumer extends Consumer {
 
   protected override moved(position: number): never {
     return position === 0 ? this.startOver() : super.moved(position); // a rebuild sets the checkpoint to 0
+  }
+
+  // ---- calls of the application ----
+
+  /**
+   * Waits until this program's database includes `position`. The checkpoint cannot tell: it may describe a database
+   * that was lost or restored, or that of another instance.
+   */
+  async waitForBookmark(position: number, deadline: number, signal: AbortSignal | undefined): Promise<void> {
+    const { io, machine } = this.requests;
+    let problem = "its database is busy";
+    let loading: Promise<void> | undefined;
+    let isReached = position === 0;
+    const load = async () => {
+      const [, store, , at = "0"] = BOOKMARK.exec(await this.storedBookmark()) ?? [];
+      const reached = store === machine.store ? Number(at) : 0;
+      isReached = reached >= position;
+      problem = `its database is at position ${reached}; check that the active instance uses the same database`;
+    };
+    const note = (error: unknown) => {
+      problem = `its bookmark cannot be loaded: ${reasonOf(error)}`;
+    };
+    while (!isReached && !(this.isFollowing && this.done >= position)) {
+      signal?.throwIfAborted();
+      if (io.now() >= deadline)
+        throw new Timeout(`read model '${this.name}' did not reach position ${position} in time: ${problem}`);
+      loading ??= load()
+        .catch(note)
+        .finally(() => {
+          loading = undefined;
+        });
+      const pause = io.sleep(POLL_MS);
+      await Promise.race([loading, pause]);
+      if (!isReached) await pause;
+    }
   }
 
   async rebuild(): Promise<void> {

@@ -141,8 +141,12 @@ export class Consumers {
     this.byName.set(consumer.name, consumer);
   }
 
+  find(name: string): Runner | undefined {
+    return this.byName.get(name);
+  }
+
   get(name: string): Runner {
-    const consumer = this.byName.get(name);
+    const consumer = this.find(name);
     if (!consumer) throw new TypeError(`process, group or read model '${name}' not found`);
     return consumer;
   }

@@ -324,6 +324,18 @@ class AsyncioTest(GroupCase):
 
 
 class TimersTest(GroupCase):
+    def test_fire_timers_works_with_an_async_client(self):
+        async def work():
+            async with annal.AsyncClient(self.url) as store:
+                store.group(self.name, self.query, delay_ms=LONG_MS)(lambda event: new(self.output, "T", event.data))
+                running = asyncio.create_task(store.run())
+                await testing.fire_timers(store, self.name, timeout=PATIENCE)
+            await running
+
+        self.append(1)
+        asyncio.run(work())
+        self.assertEqual(self.outputs(), [1])
+
     def test_fire_timers_leaves_the_timers_that_its_handler_starts(self) -> None:
         self.store.group_put(self.name, self.query, delay_ms=LONG_MS)
         self.append(1, 10)

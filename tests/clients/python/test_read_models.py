@@ -53,6 +53,14 @@ class ReadModelTest(NodeCase):
             running.result(PATIENCE)
             self.store.checkpoint_put(self.name, checkpoint, epoch=self.store.checkpoint_get(self.name).epoch)
 
+    def test_a_wait_trusts_only_the_database_of_a_registered_model(self):
+        in_thread(self.register().run)
+        last = self.charge("a", 1)
+        self.register().checkpoint_wait(self.name, last)
+        self.path += ".other"
+        with self.assertRaises(annal.Timeout):
+            self.register().checkpoint_wait(self.name, last, timeout=2)
+
     def test_its_checkpoint_passes_unmatched_events(self):
         in_thread(self.register().run)
         self.store.checkpoint_wait(self.name, self.charge("a", 1))

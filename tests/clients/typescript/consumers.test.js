@@ -227,6 +227,18 @@ describe("a read model", () => {
   }
   const reaches = (model, values) => until(() => String(model.values) === String(values));
 
+  it("is awaited in the database of the client that has registered it", async () => {
+    const model = new Model();
+    const { worker } = start(model);
+    const last = await test.put([1]);
+    const [sharing, other] = [test.connect(), test.connect()];
+    await worker.checkpointWait(test.name, last);
+    sharing.readModel(test.name, query(), model);
+    await sharing.checkpointWait(test.name, last);
+    other.readModel(test.name, query(), new Model());
+    await assert.rejects(other.checkpointWait(test.name, last, { timeoutMs: 2000 }), annal.Timeout);
+  });
+
   it("continues from its bookmark, whatever the checkpoint says", async () => {
     const model = new Model();
     const first = start(model);

@@ -165,17 +165,17 @@ static void parameters_of_any_method_are_passed_on(void **state)
 	wire_write_number(&params, "timeout_ms", 99);
 	wire_write_text(&params, "b", "x");
 	wire_request_init(&request);
-	assert_true(wire_generic(&request, "any", buffer_span(&params), &timeout_ms));
+	assert_true(wire_generic(&request, "any", buffer_span(&params), 0, &timeout_ms));
 	assert_int_equal(timeout_ms, 99);
 	wire_request_patch(&request, 1, 2, true);
 	assert_request(&request, "[0,1,\"any\",[{\"timeout_ms\":2,\"a\":1,\"b\":\"x\"}]]");
 	for (size_t size = 1; size < params.size; size++) {
 		struct span cut = unit_exact(params.data, size);
 
-		assert_false(wire_generic(&request, "any", cut, &timeout_ms));
+		assert_false(wire_generic(&request, "any", cut, 0, &timeout_ms));
 		unit_free_exact(cut);
 	}
-	assert_true(wire_generic(&request, "any", (struct span){0}, &timeout_ms));
+	assert_true(wire_generic(&request, "any", (struct span){0}, 0, &timeout_ms));
 	wire_request_close(&request);
 	buffer_close(&params);
 }
