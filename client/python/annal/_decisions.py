@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from . import _errors as errors
 from ._codecs import JSON_SCALARS, Codec, codec_of, from_bytes, is_same, to_bytes
 from ._events import Appended, Condition, Event, event_list
-from ._fold_type import fold_type, is_default
+from ._fold_type import bytecode_fold_type, fold_type, is_default
 from ._query import Query
 
 if TYPE_CHECKING:
@@ -158,7 +158,7 @@ class Update:
         if not snapshot:
             if (self.stream, "partial") not in self.notes and await self._is_truncated(first_version, deadline):
                 self._warn("partial", f"no snapshot was loaded, so the state lacks the events before {first_version}")
-        elif snapshot["type"] != self.snapshot_type or not self._restore(snapshot):
+        elif not self._is_own(snapshot["type"]) or not self._restore(snapshot):
             # A snapshot without a type was stored by the application or an earlier release, for any default fold.
             if await self._is_truncated(first_version, deadline):
                 self._restore_unverified(snapshot, first_version)
@@ -209,6 +209,11 @@ class Update:
             )
         self.type_to_store = found
         self._warn("unverified", f"its snapshot may be of another fold; if it is not, pass snapshot_type={found!r}")
+
+    def _is_own(self, snapshot_type: str) -> bool:
+        return snapshot_type == self.snapshot_type or (
+            self.has_default_type and snapshot_type == bytecode_fold_type(self.fold)
+        )
 
     def _restore(self, snapshot: dict[str, Any]) -> bool:
         try:
