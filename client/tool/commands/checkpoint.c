@@ -107,7 +107,10 @@ static enum tool_exit run_get(struct tool *tool, const char *consumer)
 
 	if (annal_checkpoint_get(tool->client, consumer, &info) != ANNAL_OK)
 		return tool_failed(tool->client, "checkpoint");
-	tool_print_object(tool, consumer_as_json(tool->client, &info, &claims_unavailable));
+	json_t *objects = consumers_as_json(tool->client, &info, 1, &claims_unavailable);
+
+	tool_print_object(tool, json_incref(json_array_get(objects, 0)));
+	json_decref(objects);
 	return TOOL_DONE;
 }
 
@@ -130,9 +133,12 @@ static enum tool_exit run_list(struct tool *tool, struct annal_list *list)
 			tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
 		annal_checkpoints_free(last);
 		last = page;
-		for (size_t i = 0; i < page->count; i++)
-			tool_rows_print(&rows, consumer_as_json(tool->client, &page->items[i],
-								&claims_unavailable));
+		json_t *objects = consumers_as_json(tool->client, page->items, page->count,
+						    &claims_unavailable);
+
+		for (size_t i = 0; i < json_array_size(objects); i++)
+			tool_rows_print(&rows, json_incref(json_array_get(objects, i)));
+		json_decref(objects);
 		if (page->end)
 			break;
 		list->after = page->next; /* points into the page, which is kept */

@@ -2,9 +2,11 @@
 #include "client/tool/commands/consumers.h"
 
 #include "base/format/import_checkpoint.h"
+#include "base/memory.h"
 #include "base/mp.h"
 #include "base/time_text.h"
 #include "client/tool/commands/commands.h"
+#include "client/tool/shared/calls.h"
 #include "client/tool/shared/output.h"
 
 #include <inttypes.h>
@@ -38,50 +40,76 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 
 /* ---- single consumers ---- */
 
+/* The checkpoint of a PostgreSQL import is not a position in this log. */
+static bool has_lag(const struct annal_checkpoint_info *info)
+{
+	return !span_extends(span_of(info->consumer.data, info->consumer.size),
+			     IMPORT_CHECKPOINT_PREFIX);
+}
+
+/* Reads the first event after each checkpoint that is before `last`. A page can end before it finds one. */
+static void read_next_events(struct annal_client *client, const struct annal_checkpoint_info *infos,
+			     struct tool_call *calls, size_t count, uint64_t last)
+{
+	for (bool has_more = true; has_more;) {
+		has_more = false;
+		for (size_t i = 0; i < count; i++) {
+			const struct annal_page *page = &calls[i].page;
+			uint64_t from = page->next > 0 ? page->next : infos[i].position + 1;
+
+			if (!has_lag(&infos[i]) || infos[i].position >= last ||
+			    calls[i].error.code != ANNAL_OK || page->count > 0 || page->end)
+				continue;
+			tool_call_read(&calls[i], &(struct annal_read){.from = from, .limit = 1});
+			has_more = true;
+		}
+		tool_calls_run(client, calls, count);
+	}
+}
+
 /*
- * Adds the consumer's lag as the metrics define it: the distance to the last event, and the age of
+ * Adds each consumer's lag as the metrics define it: the distance to the last event, and the age of
  * the first event after the checkpoint. A value that this node or account cannot provide is left out.
  */
-static void add_lag(struct annal_client *client, uint64_t position, json_t *object)
+static void add_lags(struct annal_client *client, const struct annal_checkpoint_info *infos,
+		     json_t *objects)
 {
-	const struct annal_read read = {.from = position + 1, .limit = 1, .max_bytes = 1};
-	const struct annal_event *next = NULL;
+	size_t count = json_array_size(objects);
 	struct annal_pong pong = {0};
 	uint64_t last;
 
 	if (annal_last_event(client, &last) != ANNAL_OK)
 		return;
-	struct annal_iterator *iterator = annal_iterate(client, &read);
-	bool known = position >= last || (annal_iterator_next(iterator, &next) == ANNAL_OK &&
-					  !annal_iterator_is_narrowed(iterator) &&
-					  annal_ping(client, &pong) == ANNAL_OK);
-	int64_t age_ns = next != NULL ? pong.time_ns - next->created_ns : 0;
+	struct tool_call *calls = memory_zeroed(count, sizeof *calls);
 
-	/* Later events that were deleted or have expired are no lag. */
-	json_object_set_new(object, "lag",
-			    tool_json_number(known && next == NULL ? 0 : last - position));
-	if (known)
-		json_object_set_new(object, "lag_seconds",
-				    json_integer(age_ns > 0 ? age_ns / 1000000000 : 0));
-	annal_iterator_free(iterator);
+	read_next_events(client, infos, calls, count, last);
+	bool has_time = annal_ping(client, &pong) == ANNAL_OK;
+
+	for (size_t i = 0; i < count; i++) {
+		json_t *object = json_array_get(objects, i);
+		bool has_next = calls[i].page.count > 0;
+		bool known = calls[i].error.code == ANNAL_OK && !calls[i].is_narrowed &&
+			     (has_time || !has_next);
+		int64_t age_ns = has_next ? pong.time_ns - calls[i].first.created_ns : 0;
+
+		if (!has_lag(&infos[i]))
+			continue;
+		/* Later events that were deleted or have expired are no lag. */
+		json_object_set_new(
+			object, "lag",
+			tool_json_number(known && !has_next ? 0 : last - infos[i].position));
+		if (known)
+			json_object_set_new(object, "lag_seconds",
+					    json_integer(age_ns > 0 ? age_ns / 1000000000 : 0));
+	}
+	tool_calls_free(calls, count);
 }
 
-/* Returns false if the request fails. */
-static bool add_claim(struct annal_client *client, json_t *object)
+/* A call that was not made stands for a consumer without a claim. */
+static void add_claim(const struct tool_call *call, json_t *object)
 {
-	struct buffer params;
-	struct annal_bytes result;
-
-	buffer_init(&params);
-	mp_write_map(&params, 1);
-	mp_put_string(&params, "consumer", json_string_value(json_object_get(object, "consumer")));
-	enum annal_code code = annal_call(client, ANNAL_TARGET_LEADER, "claim_get",
-					  (struct annal_bytes){params.data, params.size}, &result);
-
-	buffer_close(&params);
-	if (code != ANNAL_OK)
-		return false;
-	json_t *claim = tool_json_from_msgpack(span_of(result.data, result.size));
+	json_t *claim =
+		call->method != NULL ? tool_json_from_msgpack(buffer_span(&call->result)) : NULL;
 	json_t *holder = json_object_get(claim, "holder"),
 	       *failure = json_object_get(claim, "failure");
 
@@ -89,35 +117,60 @@ static bool add_claim(struct annal_client *client, json_t *object)
 	if (failure != NULL)
 		json_object_set(object, "failure", failure);
 	json_decref(claim);
-	return true;
 }
 
-json_t *consumer_as_json(struct annal_client *client, const struct annal_checkpoint_info *info,
-			 bool *claims_unavailable)
+static void add_claims(struct annal_client *client, const struct annal_checkpoint_info *infos,
+		       json_t *objects, bool *unavailable)
 {
+	size_t count = json_array_size(objects);
+	struct tool_call *calls = memory_zeroed(count, sizeof *calls);
+
+	for (size_t i = 0; i < count && !*unavailable; i++) {
+		if (infos[i].epoch == 0) /* a claim would have raised the epoch */
+			continue;
+		struct buffer *params = tool_call_leader(&calls[i], "claim_get");
+
+		mp_write_map(params, 1);
+		mp_put_str(params, "consumer",
+			   span_of(infos[i].consumer.data, infos[i].consumer.size));
+	}
+	tool_calls_run(client, calls, count);
+	for (size_t i = 0; i < count; i++) {
+		const struct annal_error *error = &calls[i].error;
+
+		if (error->code == ANNAL_OK && (infos[i].epoch == 0 || calls[i].method != NULL))
+			add_claim(&calls[i], json_array_get(objects, i));
+		else if (!*unavailable)
+			tool_complain("note: the holders of claims are unknown: %s",
+				      error->code == ANNAL_UNKNOWN_METHOD
+					      ? "the cluster is not fully upgraded"
+					      : error->message);
+		*unavailable |= error->code != ANNAL_OK;
+	}
+	tool_calls_free(calls, count);
+}
+
+json_t *consumers_as_json(struct annal_client *client, const struct annal_checkpoint_info *infos,
+			  size_t count, bool *claims_unavailable)
+{
+	json_t *objects = json_array();
 	char updated[40];
 
-	time_text_format(info->updated_ns, updated);
-	json_t *object =
-		json_pack("{s:s%, s:o, s:o, s:s}", "consumer", info->consumer.data,
-			  info->consumer.size, "position", tool_json_number(info->position),
-			  "epoch", tool_json_number(info->epoch), "updated", updated);
+	for (size_t i = 0; i < count; i++) {
+		const struct annal_checkpoint_info *info = &infos[i];
 
-	if (!span_extends(span_of(info->consumer.data, info->consumer.size),
-			  IMPORT_CHECKPOINT_PREFIX))
-		add_lag(client, info->position, object);
-	if (info->epoch == 0) { /* a claim would have raised the epoch */
-		json_object_set_new(object, "holder", json_null());
-	} else if (!*claims_unavailable && !add_claim(client, object)) {
-		const struct annal_error *error = annal_client_error(client);
-
-		*claims_unavailable = true;
-		tool_complain("note: the holders of claims are unknown: %s",
-			      error->code == ANNAL_UNKNOWN_METHOD
-				      ? "the cluster is not fully upgraded"
-				      : error->message);
+		time_text_format(info->updated_ns, updated);
+		json_array_append_new(
+			objects,
+			json_pack("{s:s%, s:o, s:o, s:s}", "consumer", info->consumer.data,
+				  info->consumer.size, "position", tool_json_number(info->position),
+				  "epoch", tool_json_number(info->epoch), "updated", updated));
 	}
-	return object;
+	if (count > 0) {
+		add_lags(client, infos, objects);
+		add_claims(client, infos, objects, claims_unavailable);
+	}
+	return objects;
 }
 
 static void print_single(struct tool_rows *rows, json_t *object)
@@ -148,10 +201,12 @@ static enum annal_code print_singles(struct annal_client *client, struct annal_l
 
 	while (page != NULL) {
 		struct annal_checkpoints *next = NULL;
+		json_t *objects =
+			consumers_as_json(client, page->items, page->count, &claims_unavailable);
 
-		for (size_t i = 0; i < page->count; i++)
-			print_single(rows, consumer_as_json(client, &page->items[i],
-							    &claims_unavailable));
+		for (size_t i = 0; i < json_array_size(objects); i++)
+			print_single(rows, json_incref(json_array_get(objects, i)));
+		json_decref(objects);
 		list.after = page->next;
 		if (!page->end)
 			code = annal_checkpoint_list(client, &list, &next);

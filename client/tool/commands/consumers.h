@@ -5,11 +5,11 @@
 #include "client/tool/shared/tool.h"
 
 /*
- * Returns a checkpoint with its lag, the holder of its claim (null if there is none), and the failure that the holder has
+ * Returns an array with each checkpoint's lag, the holder of its claim (null if there is none), and the failure that the holder has
  * reported. A value that the cluster or the account cannot provide is left out. `claims_unavailable` starts as false; once a
- * request for a claim has failed, it prevents further requests, each of which might wait for the timeout.
+ * request for a claim has failed, it prevents further requests, which might wait for the timeout again.
  */
-json_t *consumer_as_json(struct annal_client *client, const struct annal_checkpoint_info *info,
-			 bool *claims_unavailable);
+json_t *consumers_as_json(struct annal_client *client, const struct annal_checkpoint_info *infos,
+			  size_t count, bool *claims_unavailable);
 
 #endif

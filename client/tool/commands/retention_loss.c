@@ -2,63 +2,116 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
+#include "base/map.h"
+#include "base/memory.h"
 #include "base/text.h"
+#include "client/tool/shared/calls.h"
 #include "client/tool/shared/progress.h"
 #include "client/tool/shared/tool.h"
 
 #include <inttypes.h>
 
-/* Counts the events of a stream that are older than `max_age_s`. */
-static enum annal_code count_expired(struct annal_client *client, const char *stream,
-				     const struct annal_stream_info *info, uint64_t max_age_s,
-				     uint64_t *expired)
+/* One stream, under the limits that would apply to it. */
+struct member {
+	char name[LIMIT_STREAM_NAME_BYTES + 1];
+	uint64_t max_age_s, max_count;
+	uint64_t first_version, count;
+	uint64_t expired; /* events that are older than `max_age_s` */
+	uint64_t from;    /* where to look for the first event that is not; 0: it is known */
+	const char *names[1];
+	struct annal_query_item item;
+	struct annal_query query;
+};
+
+/* Sets `from` for each stream that has events and an age limit. Most of them have the same limit. */
+static enum annal_code find_cutoffs(struct annal_client *client, struct member *members,
+				    size_t count)
 {
-	const struct annal_query_item item = {.streams = {&stream, 1}};
-	const struct annal_query query = {&item, 1};
-	struct annal_read read = {.query = &query, .limit = 1};
 	int64_t now_ns = clock_realtime_ns();
-	struct annal_page *page;
+	enum annal_code code = ANNAL_OK;
+	struct map cutoffs = {0};
 
-	*expired = 0;
-	if (max_age_s == 0 || max_age_s >= (uint64_t)now_ns / 1000000000)
-		return ANNAL_OK;
-	enum annal_code code =
-		annal_position_at(client, now_ns - (int64_t)max_age_s * 1000000000, &read.from);
+	for (struct member *member = members; member < members + count && code == ANNAL_OK;
+	     member++) {
+		if (member->count == 0 || member->max_age_s == 0 ||
+		    member->max_age_s >= (uint64_t)now_ns / 1000000000)
+			continue;
+		uint64_t *cutoff =
+			map_put(&cutoffs, span_of(&member->max_age_s, sizeof member->max_age_s), 0);
 
-	*expired = info->count;
-	for (bool done = false; code == ANNAL_OK && !done;) {
-		code = annal_read(client, &read, &page);
-		if (code != ANNAL_OK)
-			break;
-		if (page->count > 0 && page->events[0].version - info->first_version < info->count)
-			*expired = page->events[0].version - info->first_version;
-		done = page->count > 0 || page->end;
-		read.from = page->next;
-		annal_page_free(page);
+		if (*cutoff == 0)
+			code = annal_position_at(
+				client, now_ns - (int64_t)member->max_age_s * 1000000000, cutoff);
+		member->from = *cutoff;
+		member->expired = member->count;
+		member->names[0] = member->name;
+		member->item.streams = (struct annal_strings){member->names, 1};
+		member->query = (struct annal_query){&member->item, 1};
+	}
+	map_close(&cutoffs);
+	return code;
+}
+
+static void note_first_kept(struct tool_call *call, const struct annal_page *page)
+{
+	struct member *member = call->arg;
+
+	if (page->count > 0 && page->events[0].version - member->first_version < member->count)
+		member->expired = page->events[0].version - member->first_version;
+	member->from = page->count > 0 || page->end ? 0 : page->next;
+}
+
+static enum annal_code count_expired(struct annal_client *client, struct member *members,
+				     struct tool_call *calls, size_t count)
+{
+	enum annal_code code = find_cutoffs(client, members, count);
+
+	for (bool has_more = true; has_more && code == ANNAL_OK;) {
+		for (size_t i = 0; i < count; i++) {
+			if (members[i].from == 0)
+				continue;
+			tool_call_read(&calls[i], &(struct annal_read){.query = &members[i].query,
+								       .from = members[i].from,
+								       .limit = 1});
+			calls[i].on_page = note_first_kept;
+			calls[i].arg = &members[i];
+		}
+		tool_calls_run(client, calls, count);
+		has_more = false;
+		for (size_t i = 0; i < count && code == ANNAL_OK; i++) {
+			has_more |= members[i].from != 0;
+			code = members[i].from != 0 ? tool_call_code(&calls[i]) : ANNAL_OK;
+		}
 	}
 	return code;
 }
 
-/* Adds one stream under the limits that would apply to it. */
-static enum annal_code add_stream(struct annal_client *client, const char *stream,
-				  const struct annal_retention *limits, struct retention_loss *loss)
+static enum annal_code add_streams(struct annal_client *client, struct member *members,
+				   struct tool_call *calls, size_t count,
+				   struct retention_loss *loss)
 {
-	struct annal_stream_info info;
-	uint64_t lost = 0;
-	enum annal_code code = annal_stream_info(client, stream, &info);
+	for (size_t i = 0; i < count; i++)
+		tool_call_stream(&calls[i], "stream_info", members[i].name);
+	tool_calls_run(client, calls, count);
+	for (size_t i = 0; i < count; i++) {
+		if (calls[i].error.code == ANNAL_STREAM_NOT_FOUND)
+			continue;
+		if (calls[i].error.code != ANNAL_OK)
+			return tool_call_code(&calls[i]);
+		members[i].first_version = tool_call_number(&calls[i], "first_version");
+		members[i].count = tool_call_number(&calls[i], "count");
+		loss->streams++;
+	}
+	enum annal_code code = count_expired(client, members, calls, count);
 
-	if (code == ANNAL_STREAM_NOT_FOUND)
-		return ANNAL_OK;
-	if (code == ANNAL_OK && info.count > 0)
-		code = count_expired(client, stream, &info, limits->max_age_s, &lost);
-	if (code != ANNAL_OK)
-		return code;
-	if (limits->max_count > 0 && info.count - lost > limits->max_count)
-		lost = info.count - limits->max_count;
-	loss->streams++;
-	loss->events += info.count;
-	loss->lost += lost;
-	return ANNAL_OK;
+	for (const struct member *member = members; member < members + count; member++) {
+		bool is_too_long = member->max_count > 0 &&
+				   member->count - member->expired > member->max_count;
+
+		loss->events += member->count;
+		loss->lost += is_too_long ? member->count - member->max_count : member->expired;
+	}
+	return code;
 }
 
 /* A limit that the stream's policy leaves open is inherited from its category. */
@@ -74,31 +127,47 @@ static enum annal_code find_for_stream(struct annal_client *client, const char *
 	enum annal_code code =
 		name.size > 0 ? annal_retention_get(client, NULL, category, &limits) : ANNAL_OK;
 
-	if (policy->max_age_s > 0)
-		limits.max_age_s = policy->max_age_s;
-	if (policy->max_count > 0)
-		limits.max_count = policy->max_count;
-	return code == ANNAL_OK ? add_stream(client, stream, &limits, loss) : code;
+	struct member member = {
+		.max_age_s = policy->max_age_s > 0 ? policy->max_age_s : limits.max_age_s,
+		.max_count = policy->max_count > 0 ? policy->max_count : limits.max_count};
+	struct tool_call *call = memory_zeroed(1, sizeof *call);
+
+	snprintf(member.name, sizeof member.name, "%s", stream);
+	if (code == ANNAL_OK)
+		code = add_streams(client, &member, call, 1, loss);
+	tool_calls_free(call, 1);
+	return code;
 }
 
-/* A limit of the stream that differs from the category's `current` one is its own, and stays. */
-static enum annal_code add_member(struct annal_client *client, struct annal_bytes name,
-				  const struct annal_retention *current,
-				  const struct annal_retention *policy, struct retention_loss *loss)
+/* A limit of a stream that differs from the category's `current` one is its own, and stays. */
+static enum annal_code add_page(struct annal_client *client, const struct annal_names *names,
+				const struct annal_retention *current,
+				const struct annal_retention *policy, struct retention_loss *loss)
 {
-	char stream[LIMIT_STREAM_NAME_BYTES + 1];
-	struct annal_retention limits;
+	struct member *members = memory_zeroed(names->count, sizeof *members);
+	struct tool_call *calls = memory_zeroed(names->count, sizeof *calls);
+	enum annal_code code = ANNAL_OK;
 
-	tool_copy_text(stream, sizeof stream, name);
-	enum annal_code code = annal_retention_get(client, stream, NULL, &limits);
+	for (size_t i = 0; i < names->count; i++) {
+		tool_copy_text(members[i].name, sizeof members[i].name, names->items[i].name);
+		tool_call_stream(&calls[i], "retention_get", members[i].name);
+	}
+	tool_calls_run(client, calls, names->count);
+	for (size_t i = 0; i < names->count && code == ANNAL_OK; i++) {
+		uint64_t max_age_s = tool_call_number(&calls[i], "max_age_s");
+		uint64_t max_count = tool_call_number(&calls[i], "max_count");
 
-	if (code != ANNAL_OK)
-		return code;
-	if (limits.max_age_s == current->max_age_s)
-		limits.max_age_s = policy->max_age_s;
-	if (limits.max_count == current->max_count)
-		limits.max_count = policy->max_count;
-	return add_stream(client, stream, &limits, loss);
+		members[i].max_age_s =
+			max_age_s == current->max_age_s ? policy->max_age_s : max_age_s;
+		members[i].max_count =
+			max_count == current->max_count ? policy->max_count : max_count;
+		code = tool_call_code(&calls[i]);
+	}
+	if (code == ANNAL_OK)
+		code = add_streams(client, members, calls, names->count, loss);
+	tool_calls_free(calls, names->count);
+	memory_free(members);
+	return code;
 }
 
 static void show_progress(const struct retention_loss *loss)
@@ -125,12 +194,11 @@ static enum annal_code find_for_category(struct annal_client *client, const char
 		names = NULL;
 		code = annal_list_streams(client, &list, &names);
 		annal_names_free(previous);
-		for (size_t i = 0; code == ANNAL_OK && i < names->count; i++) {
-			code = add_member(client, names->items[i].name, &current, policy, loss);
-			if (clock_monotonic_ms() >= show_ms) {
-				show_progress(loss);
-				show_ms = clock_monotonic_ms() + tool_progress_ms();
-			}
+		if (code == ANNAL_OK && names->count > 0)
+			code = add_page(client, names, &current, policy, loss);
+		if (clock_monotonic_ms() >= show_ms) {
+			show_progress(loss);
+			show_ms = clock_monotonic_ms() + tool_progress_ms();
 		}
 		if (code == ANNAL_OK)
 			list.after = names->next;

@@ -2,14 +2,14 @@
 
 #include "base/format/feature_level.h"
 #include "base/limits.h"
-#include "base/mp.h"
+#include "base/memory.h"
 #include "base/mp_tree.h"
-#include "client/tool/shared/marked.h"
+#include "client/tool/shared/calls.h"
 #include <inttypes.h>
+#include <sys/param.h>
 
 #define PREFIX_BYTES (sizeof TOOL_DOCUMENT_PREFIX - 1)
-
-/* ---- export ---- */
+#define PAGE_BYTES   (256 * KIB)
 
 static enum annal_code list_streams(struct annal_client *client, struct tool_documents *documents)
 {
@@ -66,165 +66,129 @@ void tool_documents_include(struct tool_documents *documents, struct annal_bytes
 		*map_put(&documents->streams, name, 1) = 1;
 }
 
-/* Leaves `policy` empty if the stream has never had a policy of its own. */
-static enum annal_code describe_policy(struct annal_client *client, const char *stream,
-				       struct buffer *policy)
-{
-	struct annal_retention retention = {0};
-	enum annal_code code = annal_retention_get(client, stream, NULL, &retention);
+/* One stream whose documents are being exported. */
+struct exported {
+	char name[PREFIX_BYTES + LIMIT_STREAM_NAME_BYTES + 1];
+	uint64_t last; /* the version of its last document; 0: it has none, or all have been read */
+	struct buffer policy; /* empty if the stream has never had a policy of its own */
+	struct buffer lines;
+	uint64_t count;
+	enum tool_payload how;
+};
 
-	if (code != ANNAL_OK || retention.revision == 0)
-		return code;
-	if (!span_equal_string(span_of(retention.from.data, retention.from.size), "stream"))
-		retention.max_age_s = retention.max_count = 0;
-	buffer_append_format(policy, "{\"max_age_s\":%" PRIu64 ",\"max_count\":%" PRIu64 "}",
-			     retention.max_age_s, retention.max_count);
+static void describe_policy(const struct tool_call *call, struct buffer *policy)
+{
+	MP_UNPACK(result, buffer_span(&call->result));
+	bool is_own = mp_equals(mp_get(result, "from"), "stream");
+
+	if (tool_call_number(call, "revision") != 0)
+		buffer_append_format(policy,
+				     "{\"max_age_s\":%" PRIu64 ",\"max_count\":%" PRIu64 "}",
+				     is_own ? tool_call_number(call, "max_age_s") : 0,
+				     is_own ? tool_call_number(call, "max_count") : 0);
+}
+
+static void write_lines(struct tool_call *call, const struct annal_page *page)
+{
+	struct exported *stream = call->arg;
+
+	for (size_t i = 0; i < page->count && page->events[i].version <= stream->last; i++) {
+		struct annal_event document = page->events[i];
+
+		if (document.version == stream->last)
+			document.metadata =
+				(struct annal_bytes){stream->policy.data, stream->policy.size};
+		tool_event_line(&stream->lines, &document, stream->how);
+		if (annal_page_is_erased(page, document.position))
+			tool_mark_erased(&stream->lines);
+		buffer_append(&stream->lines, "\n", 1);
+		stream->count++;
+	}
+	if (page->end || page->next > stream->last)
+		stream->last = 0;
+}
+
+/* Finds the last document of each stream whose call is due, and then the policies of those that have one. */
+static enum annal_code find_last(struct annal_client *client, struct exported *streams,
+				 struct tool_call *calls, uint32_t count)
+{
+	tool_calls_run(client, calls, count);
+	for (uint32_t i = 0; i < count; i++) {
+		enum annal_code code = tool_call_code(&calls[i]);
+
+		/* Only a node that has no documents denies this to a reader of the stream. */
+		if (code != ANNAL_OK && code != ANNAL_STREAM_NOT_FOUND &&
+		    code != ANNAL_ACCESS_DENIED)
+			return code;
+		streams[i].last = calls[i].first.version;
+		if (streams[i].last > 0)
+			tool_call_stream(&calls[i], "retention_get",
+					 streams[i].name + PREFIX_BYTES);
+	}
+	tool_calls_run(client, calls, count);
+	for (uint32_t i = 0; i < count; i++) {
+		if (streams[i].last == 0)
+			continue;
+		if (calls[i].error.code != ANNAL_OK)
+			return tool_call_code(&calls[i]);
+		describe_policy(&calls[i], &streams[i].policy);
+	}
 	return ANNAL_OK;
 }
 
-/* Finds the version of the last document, or 0 if there is none. */
-static enum annal_code find_last(struct annal_client *client, const char *name, uint64_t *version)
+static enum annal_code read_documents(struct annal_client *client, struct exported *streams,
+				      struct tool_call *calls, uint32_t count)
 {
-	const struct annal_read read = {.stream = name, .backward = true, .limit = 1};
-	struct annal_page *page = NULL;
-	enum annal_code code = annal_read(client, &read, &page);
-
-	*version = code == ANNAL_OK && page->count > 0 ? page->events[0].version : 0;
-	annal_page_free(page);
-	/* Only a node that has no documents denies this to a reader of the stream. */
-	return code == ANNAL_STREAM_NOT_FOUND || code == ANNAL_ACCESS_DENIED ? ANNAL_OK : code;
-}
-
-static enum annal_code write_lines(struct annal_client *client, const char *name, uint64_t last,
-				   enum tool_payload how, struct buffer *into, uint64_t *count)
-{
-	struct annal_iterator *iterator = NULL;
-	const struct annal_event *event = NULL;
-	struct buffer policy = {0};
-	enum annal_code code = describe_policy(client, name + PREFIX_BYTES, &policy);
-
-	if (code == ANNAL_OK)
-		code = tool_iterate_marked(client, &(struct annal_read){.stream = name}, false,
-					   &iterator, &event);
-	for (; code == ANNAL_OK && event != NULL && event->version <= last;
-	     code = annal_iterator_next(iterator, &event)) {
-		struct annal_event document = *event;
-
-		if (event->version == last)
-			document.metadata = (struct annal_bytes){policy.data, policy.size};
-		tool_event_line(into, &document, how);
-		if (annal_iterator_is_erased(iterator))
-			tool_mark_erased(into);
-		buffer_append(into, "\n", 1);
-		++*count;
+	for (bool has_more = true; has_more;) {
+		has_more = false;
+		for (uint32_t i = 0; i < count; i++) {
+			if (streams[i].last == 0)
+				continue;
+			if (calls[i].error.code != ANNAL_OK)
+				return tool_call_code(&calls[i]);
+			tool_call_read(&calls[i], &(struct annal_read){.stream = streams[i].name,
+								       .from = calls[i].page.next,
+								       .max_bytes = PAGE_BYTES});
+			calls[i].on_page = write_lines;
+			calls[i].arg = &streams[i];
+			has_more = true;
+		}
+		tool_calls_run(client, calls, count);
 	}
-	annal_iterator_free(iterator);
-	buffer_close(&policy);
-	return code;
+	return ANNAL_OK;
 }
 
 enum annal_code tool_documents_export(struct annal_client *client,
-				      const struct tool_documents *documents, uint32_t entry,
+				      const struct tool_documents *documents, uint32_t first,
 				      enum tool_payload how, struct buffer *into, uint64_t *count)
 {
-	const struct map_entry *stream = &documents->streams.entries[entry];
-	char name[PREFIX_BYTES + LIMIT_STREAM_NAME_BYTES + 1];
-	uint64_t last;
+	uint32_t entries = MIN(documents->streams.count - first, TOOL_DOCUMENT_STREAMS);
+	struct exported *streams = memory_zeroed(entries, sizeof *streams);
+	struct tool_call *calls = memory_zeroed(entries, sizeof *calls);
 
-	if (stream->value == 0)
-		return ANNAL_OK;
-	snprintf(name, sizeof name, TOOL_DOCUMENT_PREFIX "%.*s", (int)stream->key_size,
-		 (const char *)documents->streams.arena.data + stream->key_offset);
-	enum annal_code code = find_last(client, name, &last);
+	for (uint32_t i = 0; i < entries; i++) {
+		const struct map_entry *entry = &documents->streams.entries[first + i];
+		struct span name = map_key(&documents->streams, entry);
 
-	return last > 0 ? write_lines(client, name, last, how, into, count) : code;
-}
-
-/* ---- import ---- */
-
-/* The expected version keeps an old document from replacing one that the store got in another way. */
-static bool write_params(const struct tool_line *line, const uint8_t *bytes, struct buffer *params)
-{
-	json_int_t max_age_s = 0, max_count = 0;
-	json_t *policy =
-		json_loadb((const char *)bytes + line->metadata_at, line->metadata_size, 0, NULL);
-	bool has_policy = json_unpack(policy, "{s:I, s:I!}", "max_age_s", &max_age_s, "max_count",
-				      &max_count) == 0;
-
-	json_decref(policy);
-	mp_write_map(params, has_policy ? 6 : 4);
-	mp_put_string(params, "stream", (const char *)bytes + line->stream_at + PREFIX_BYTES);
-	mp_put_bin(params, "id", span_of(line->id, ANNAL_ID_BYTES));
-	mp_put_bin(params, "data", span_of(bytes + line->data_at, line->data_size));
-	mp_put_u64(params, "expected_version", line->version - 1);
-	if (has_policy) {
-		mp_put_i64(params, "max_age_s", max_age_s);
-		mp_put_i64(params, "max_count", max_count);
+		snprintf(streams[i].name, sizeof streams[i].name, TOOL_DOCUMENT_PREFIX "%.*s",
+			 (int)name.size, (const char *)name.data);
+		streams[i].how = how;
+		if (entry->value != 0)
+			tool_call_read(&calls[i], &(struct annal_read){.stream = streams[i].name,
+								       .backward = true,
+								       .limit = 1});
 	}
-	return has_policy || line->metadata_size == 0;
-}
+	enum annal_code code = find_last(client, streams, calls, entries);
 
-/* A document that was stored without the policy that it carries now is reported as a conflict. */
-static enum annal_code check_stored(struct annal_client *client, const struct tool_line *line,
-				    const char *name, bool *is_stored)
-{
-	const struct annal_read read = {.stream = name,
-					.from = line->version,
-					.limit = 1,
-					.consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
-	struct annal_page *page = NULL;
-	enum annal_code code = annal_read(client, &read, &page);
-
-	*is_stored = code == ANNAL_OK && page->count > 0 &&
-		     memcmp(page->events[0].id, line->id, ANNAL_ID_BYTES) == 0;
-	annal_page_free(page);
+	if (code == ANNAL_OK)
+		code = read_documents(client, streams, calls, entries);
+	for (uint32_t i = 0; i < entries; i++) {
+		buffer_append_span(into, buffer_span(&streams[i].lines));
+		*count += streams[i].count;
+		buffer_close(&streams[i].lines);
+		buffer_close(&streams[i].policy);
+	}
+	tool_calls_free(calls, entries);
+	memory_free(streams);
 	return code;
-}
-
-static void set_outcome(struct annal_error *outcome, enum annal_code code, const char *message)
-{
-	*outcome = (struct annal_error){.code = code};
-	snprintf(outcome->message, sizeof outcome->message, "%s", message);
-}
-
-static void put(struct annal_client *client, struct span params, bool *is_duplicate,
-		struct annal_error *outcome)
-{
-	struct annal_bytes result;
-	enum annal_code code = annal_call(client, ANNAL_TARGET_LEADER, "metadata_put",
-					  (struct annal_bytes){params.data, params.size}, &result);
-
-	set_outcome(outcome, code, code == ANNAL_OK ? "" : annal_client_error(client)->message);
-	if (code == ANNAL_WRONG_EXPECTED_VERSION)
-		set_outcome(outcome, code,
-			    "the stream's metadata in the store differs from that in the file; use "
-			    "--skip-bad to keep the stored metadata");
-	if (code != ANNAL_OK)
-		return;
-	MP_UNPACK(map, span_of(result.data, result.size));
-
-	(void)mp_bool(mp_get(map, "duplicate"), is_duplicate);
-}
-
-void tool_documents_import(struct annal_client *client, const struct tool_line *line,
-			   const uint8_t *bytes, bool *is_duplicate, struct annal_error *outcome)
-{
-	struct buffer params = {0};
-
-	*is_duplicate = false;
-	if (!write_params(line, bytes, &params))
-		set_outcome(
-			outcome, ANNAL_INVALID_ARGUMENT,
-			"the \"metadata\" of a metadata document must have exactly the integers "
-			"\"max_age_s\" and \"max_count\"");
-	else
-		put(client, buffer_span(&params), is_duplicate, outcome);
-	buffer_close(&params);
-	if (outcome->code != ANNAL_EVENT_ID_CONFLICT)
-		return;
-	enum annal_code code =
-		check_stored(client, line, (const char *)bytes + line->stream_at, is_duplicate);
-
-	if (*is_duplicate || tool_exit_for(code) == TOOL_UNREACHABLE)
-		set_outcome(outcome, code, annal_client_error(client)->message);
 }

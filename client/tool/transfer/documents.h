@@ -9,6 +9,8 @@
 #include "client/tool/shared/output.h"
 #include "client/tool/transfer/line.h"
 
+#define TOOL_DOCUMENT_STREAMS 500u
+
 /* The streams whose documents an export includes. Starts zeroed; close `streams` with map_close. */
 struct tool_documents {
 	struct map streams; /* name -> 1 if it is included */
@@ -21,13 +23,12 @@ enum annal_code tool_documents_find(struct annal_client *client, const char *str
 				    bool is_filtered, struct tool_documents *documents);
 /* Notes that an event of this stream is being exported. */
 void tool_documents_include(struct tool_documents *documents, struct annal_bytes stream);
-/* Appends the lines for an entry of `streams`, if it is included, and adds their number to `count`. */
+/*
+ * Appends the lines for up to TOOL_DOCUMENT_STREAMS entries of `streams`, from `first` on, and adds
+ * their number to `count`.
+ */
 enum annal_code tool_documents_export(struct annal_client *client,
-				      const struct tool_documents *documents, uint32_t entry,
+				      const struct tool_documents *documents, uint32_t first,
 				      enum tool_payload how, struct buffer *into, uint64_t *count);
-
-/* Stores the document of a line, unless it is already stored. Sets `outcome` in every case. */
-void tool_documents_import(struct annal_client *client, const struct tool_line *line,
-			   const uint8_t *bytes, bool *is_duplicate, struct annal_error *outcome);
 
 #endif

@@ -121,7 +121,7 @@ static enum annal_code write_documents(struct annal_client *client, struct sink 
 
 	for (uint32_t i = 0;
 	     i < sink->documents.streams.count && code == ANNAL_OK && *written && !tool_interrupted;
-	     i++) {
+	     i += TOOL_DOCUMENT_STREAMS) {
 		code = tool_documents_export(client, &sink->documents, i, sink->how, &sink->text,
 					     &sink->document_count);
 		*written = sink->text.size < CHUNK_BYTES || write_out(sink, false);

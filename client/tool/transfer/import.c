@@ -144,7 +144,7 @@ static bool check_part(struct import *import)
 
 static void store_line(struct import *import, struct span text, uint64_t number)
 {
-	const struct batch_event *event = import_check_admit(import, text, number);
+	struct batch_event *event = import_check_admit(import, text, number);
 	struct batch *batch = import->filling;
 	uint64_t rate = import->arguments->rate;
 
@@ -152,10 +152,8 @@ static void store_line(struct import *import, struct span text, uint64_t number)
 		import_poll(import, 0);
 	if (event == NULL)
 		return;
-	if (event->line.is_document) {
-		import_document(import);
-		return;
-	}
+	event->size = batch->bytes.size - event->line.stream_at;
+	batch->has_held |= event->is_held;
 	batch->count++;
 	if (tool_line_has_blanks(&event->line, batch->bytes.data) && import->with_blanks++ == 0)
 		import->first_with_blanks = number;
@@ -242,6 +240,7 @@ static struct import *new_import(struct tool *tool, const struct import_argument
 	import->filling = &import->batches[0];
 	import->sending = &import->batches[1];
 	import->append_limit = BATCH_EVENTS;
+	import->calls = memory_zeroed(BATCH_EVENTS, sizeof *import->calls);
 	import->begin_ns = clock_monotonic_ns();
 	import->progress_ms = import->begin_ns / 1000000;
 	import->fields = arguments->fields;
@@ -258,7 +257,8 @@ static void free_import(struct import *import)
 	buffer_close(&import->sending->bytes);
 	map_close(&import->append.streams);
 	map_close(&import->renumbered);
-	map_close(&import->readable);
+	map_close(&import->ids);
+	tool_calls_free(import->calls, BATCH_EVENTS);
 	buffer_close(&import->marks);
 	map_close(&import->mark_streams);
 	memory_free(import);

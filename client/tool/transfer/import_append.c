@@ -1,5 +1,5 @@
 /*
- * Builds one append of `annal import` from consecutive events of many streams, and records its
+ * Builds one append of `annal import` from the next new events of many streams, and records its
  * result. A new stream starts at the version in the file. If the stream has other events, or the
  * file skips versions, its events get the next free versions and are counted as adjusted.
  */
@@ -45,37 +45,42 @@ static int64_t read_latest(struct annal_client *client)
 	return latest_ns;
 }
 
-static void count_differences(struct import *import, const struct annal_append_result *result)
+static void note_appended(struct import *import, const struct annal_append_result *result)
 {
-	const struct import_append *append = &import->append;
-	const struct batch *batch = import->sending;
+	struct import_append *append = &import->append;
+	struct batch *batch = import->sending;
 	int64_t highest_ns = 0;
 
 	/* Replaces each stream's number of events with its version before the append. */
 	for (size_t i = 0; i < result->versions_count; i++) {
 		struct annal_bytes name = result->versions[i].stream;
-		uint64_t *entry = map_get(&append->streams, span_of(name.data, name.size));
+		const uint64_t *write = map_get(&append->streams, span_of(name.data, name.size));
 
-		if (entry != NULL)
-			*entry = result->versions[i].version - *entry;
+		if (write != NULL)
+			append->counts[*write] =
+				result->versions[i].version - append->counts[*write];
 	}
 	for (uint32_t i = 0; i < append->count; i++)
 		highest_ns = MAX(highest_ns, append->created_ns[i]);
 	if (result->created_ns > highest_ns) /* the log was already later than all of them */
 		import->latest_ns = result->created_ns;
 	for (uint32_t i = 0; i < append->count; i++) {
-		const struct tool_line *line = &batch->events[batch->done + i].line;
-		struct span stream = span_of_string(batch_stream(batch, batch->done + i));
-		uint64_t version = ++*map_get(&append->streams, stream);
+		uint32_t index = append->indexes[i];
+		const struct tool_line *line = &batch->events[index].line;
+		struct span stream = span_of_string(batch_stream(batch, index));
+		uint64_t version = ++append->counts[*map_get(&append->streams, stream)];
 
+		batch->events[index].match = MATCH_SETTLED;
 		import->adjusted += line->from_zero ||
 				    (line->version != 0 && line->version != version) ||
 				    (line->created_ns != 0 && line->created_ns < import->latest_ns);
 		if (line->erased)
-			import_erased_add(import, batch->done + i, result->first_position + i,
-					  version);
+			import_erased_add(import, index, result->first_position + i, version);
 		import->latest_ns = MAX(import->latest_ns, line->created_ns);
 	}
+	if (import->first_appended == 0)
+		import->first_appended = result->first_position;
+	import->stored += append->count;
 }
 
 /* Notes the streams that are not at the file's versions. Returns true if that was the only cause. */
@@ -109,35 +114,80 @@ static void on_response(void *arg, enum annal_code code, const struct annal_appe
 		append->retry =
 			tool_rate_limit_hit(error) ||
 			(code == ANNAL_WRONG_EXPECTED_VERSION && learn_renumbered(import, error));
-	} else if (result->duplicate) {
-		for (uint32_t i = 0; i < append->count; i++)
-			batch->events[batch->done + i].position = result->first_position + i;
-	} else {
-		if (import->first_appended == 0)
-			import->first_appended = result->first_position;
-		count_differences(import, result);
-		import->stored += append->count;
-		batch->done += append->count;
+		return;
 	}
+	for (uint32_t i = 0; i < append->count; i++)
+		batch->events[append->indexes[i]].position = result->first_position + i;
+	if (!result->duplicate)
+		note_appended(import, result);
 }
 
-/* The node checks only the first expectation of a stream, and takes times for all events or none. */
-static bool fits(const struct import *import, const struct batch_event *event, const char *stream)
+/*
+ * The node checks only the first expectation of a stream. Returns whether the expectation of a later
+ * event follows from that one, after narrowing it to a version if necessary.
+ */
+static bool merge_expectation(struct import_append *append, struct annal_expect later,
+			      const char *stream)
 {
-	const struct import_append *append = &import->append;
+	const uint64_t *write = later.kind == ANNAL_EXPECT_ANY
+					? NULL
+					: map_get(&append->streams, span_of_string(stream));
 
-	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
-	       (event->line.created_ns == 0) == (append->created_ns[0] == 0) &&
-	       (!event->line.has_expect ||
-		map_get(&append->streams, span_of_string(stream)) == NULL);
+	if (write == NULL || later.kind == ANNAL_EXPECT_STREAM_EXISTS)
+		return true;
+	if (later.kind == ANNAL_EXPECT_NO_STREAM || later.version < append->counts[*write])
+		return false;
+	struct annal_expect *first = &append->writes[*write].expect;
+	uint64_t before = later.version - append->counts[*write];
+
+	if (append->first_versions[*write] != 0)
+		return append->first_versions[*write] == before + 1;
+	if (first->kind == ANNAL_EXPECT_ANY ||
+	    (first->kind == ANNAL_EXPECT_NO_STREAM && before == 0))
+		*first = (struct annal_expect){ANNAL_EXPECT_VERSION, before};
+	return first->kind == ANNAL_EXPECT_VERSION && first->version == before;
 }
 
-static void add_event(struct import *import, const struct tool_line *line, const char *stream)
+/* The node takes timestamps for all events of an append or for none. */
+static bool try_to_fit(struct import *import, uint32_t index)
 {
 	struct import_append *append = &import->append;
-	uint32_t index = append->count++, write = append->writes_count;
-	bool is_first = ++*map_put(&append->streams, span_of_string(stream), 0) == 1;
+	const struct batch_event *event = &import->sending->events[index];
 
+	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
+	       event->original == NULL && !event->line.is_document &&
+	       (event->line.created_ns == 0) == (append->created_ns[0] == 0) &&
+	       merge_expectation(append, event->line.expect, batch_stream(import->sending, index));
+}
+
+/* Returns whether this event needs no append and cannot stop the import, so that later ones need not wait for it. */
+static bool can_pass(const struct import *import, const struct batch_event *event)
+{
+	const struct batch *batch = import->sending;
+	const struct batch_event *original = event->original;
+	bool skip_bad = import->arguments->skip_bad;
+
+	if (event->position != 0)
+		return skip_bad ||
+		       (event->match != MATCH_DIFFERENT && event->match != MATCH_FAILED);
+	if (original == NULL || original->is_held || original < &batch->events[batch->done])
+		return event->is_held && skip_bad;
+	return event->size == original->size &&
+	       memcmp(batch->bytes.data + event->line.stream_at,
+		      batch->bytes.data + original->line.stream_at, event->size) == 0;
+}
+
+static void add_event(struct import *import, uint32_t at)
+{
+	struct import_append *append = &import->append;
+	const struct tool_line *line = &import->sending->events[at].line;
+	const char *stream = batch_stream(import->sending, at);
+	uint32_t index = append->count++, write = append->writes_count;
+	uint64_t first = *map_put(&append->streams, span_of_string(stream), write);
+	bool is_first = first == write;
+
+	append->counts[first] = is_first ? 1 : append->counts[first] + 1;
+	append->indexes[index] = at;
 	tool_line_event(line, import->sending->bytes.data, &append->events[index],
 			&append->tags[(size_t)index * LIMIT_TAGS]);
 	append->created_ns[index] = line->created_ns;
@@ -149,10 +199,11 @@ static void add_event(struct import *import, const struct tool_line *line, const
 			     line->version <= LIMIT_FIRST_VERSION &&
 			     map_get(&import->renumbered, span_of_string(stream)) == NULL;
 
-	append->writes[write] = (struct annal_write){.stream = stream,
-						     .expect = line->expect,
-						     .events = &append->events[index],
-						     .events_count = 1};
+	append->writes[write] =
+		(struct annal_write){.stream = stream,
+				     .expect = is_first ? line->expect : (struct annal_expect){0},
+				     .events = &append->events[index],
+				     .events_count = 1};
 	append->first_versions[write] = keeps_version ? line->version : 0;
 	append->writes_count++;
 }
@@ -163,15 +214,18 @@ void import_append_start(struct import *import)
 	struct import_append *append = &import->append;
 	const struct batch *batch = import->sending;
 	struct annal_append_options options = {.size = sizeof options};
-	uint32_t at = batch->done;
 
 	append->count = append->writes_count = 0;
 	append->retry = false;
 	map_clear(&append->streams);
-	do {
-		add_event(import, &batch->events[at].line, batch_stream(batch, at));
-		at++;
-	} while (at < batch->count && fits(import, &batch->events[at], batch_stream(batch, at)));
+	add_event(import, batch->done);
+	for (uint32_t at = batch->done + 1; at < batch->count; at++) {
+		if (can_pass(import, &batch->events[at]))
+			continue;
+		if (!try_to_fit(import, at))
+			break;
+		add_event(import, at);
+	}
 	if (append->created_ns[0] != 0 && import->latest_ns == 0)
 		import->latest_ns = read_latest(client);
 	if (import->fields.keeps_times) {

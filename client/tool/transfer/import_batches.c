@@ -5,17 +5,14 @@
  * Usually a batch is one append. The other cases are:
  *
  *   no leader, timeout    The append is repeated. Its IDs prevent duplicates.
- *   some IDs are stored   Probes find those events. They are read and compared with the file,
- *                         because an equal ID does not prove an equal event. The rest are appended.
+ *   some IDs are stored   Probes find those events, and import_stored.c compares them with the file.
+ *                         The rest are appended together.
  *   an event is rejected  The append is halved until it contains only that event.
  */
 #include "client/tool/transfer/import_inside.h"
 
 #include "base/clock.h"
-#include "client/tool/shared/marked.h"
 #include "client/tool/shared/progress.h"
-#include "client/tool/transfer/compare.h"
-#include "client/tool/transfer/documents.h"
 #include "client/tool/transfer/rate_limit.h"
 #include <inttypes.h>
 #include <stdarg.h>
@@ -99,16 +96,6 @@ void import_tell_rejected(struct import *import, uint64_t number, enum annal_cod
 			stream);
 }
 
-/* Reports the next event of the batch as bad, and skips it. */
-static void reject_next(struct import *import, enum annal_code code, const char *message)
-{
-	struct batch *batch = import->sending;
-
-	import_tell_rejected(import, batch->events[batch->done].number, code, message,
-			     batch_stream(batch, batch->done));
-	batch->done++;
-}
-
 bool import_has_responded(struct import *import, const struct annal_error *outcome)
 {
 	uint64_t limit = import->arguments->give_up_seconds;
@@ -131,123 +118,43 @@ bool import_has_responded(struct import *import, const struct annal_error *outco
 	return false;
 }
 
-bool import_must_repeat(struct import *import, enum annal_code code)
+void import_call_all(struct import *import, uint32_t count)
 {
-	struct annal_error outcome = *annal_client_error(import->tool->client);
+	for (bool is_due = count > 0; is_due && !import->stop; import_poll(import, 0)) {
+		const struct annal_error *failure = NULL, success = {0};
 
-	outcome.code = code;
-	if (code == ANNAL_OVERLOADED)
-		(void)tool_rate_limit_hit(&outcome);
-	if (import_has_responded(import, &outcome))
-		return false;
-	import_poll(import, 0);
-	return true;
+		tool_calls_run(import->tool->client, import->calls, count);
+		for (uint32_t i = 0; i < count; i++)
+			if (import->calls[i].is_due &&
+			    !tool_rate_limit_hit(failure = &import->calls[i].error))
+				break;
+		is_due = !import_has_responded(import, failure != NULL ? failure : &success);
+	}
 }
 
-/* ---- events that are already stored ---- */
+/* ---- batches ---- */
 
-/* Finds the positions of the stored events before `end`. Returns false if it must be repeated. */
-static bool probe_until(struct import *import, uint32_t end)
+/* Finds the positions of the stored events, up to the next metadata document. */
+static void probe_batch(struct import *import)
 {
 	struct batch *batch = import->sending;
 	struct annal_error failure;
+	uint32_t end = batch->done;
 
-	for (uint32_t i = batch->done; i < end; i++)
-		import->probes[i] = (struct tool_probe){.stream = batch_stream(batch, i),
-							.id = batch->events[i].line.id};
+	for (; end < batch->count && !batch->events[end].line.is_document; end++)
+		import->probes[end] = (struct tool_probe){.stream = batch_stream(batch, end),
+							  .id = batch->events[end].line.id};
 	tool_probe_all(import->tool->client, &import->probes[batch->done], end - batch->done,
 		       &failure);
 	/* Any other failure recurs when its event is appended. */
 	if (!import_has_responded(import, &failure))
-		return false;
-	for (uint32_t i = batch->done; i < end; i++)
-		batch->events[i].position = import->probes[i].position;
-	batch->probed_until = MAX(batch->probed_until, end);
-	return true;
-}
-
-/* Compares the next event of the batch with `stored`, which is NULL if it was deleted or erased. */
-static void compare_next(struct import *import, const struct annal_event *stored, bool is_deleted)
-{
-	struct batch *batch = import->sending;
-	const struct batch_event *event = &batch->events[batch->done++];
-	const struct tool_line *line = &event->line;
-
-	if (stored != NULL && !tool_compare_content(line, batch->bytes.data, stored)) {
-		import_tell_bad(
-			import, event->number,
-			"the event %s@%" PRIu64
-			" has the same id but different content. If \"id\" identifies an entity "
-			"and not the event, use --keep id to move it into the metadata",
-			batch_stream(batch, batch->done - 1), stored->version);
 		return;
-	}
-	import->duplicates++;
-	import->deleted += is_deleted;
-	if (line->erased && stored != NULL)
-		import_erased_add(import, batch->done - 1, stored->position, stored->version);
-	/* Exports of release 0.1 have only microseconds. */
-	import->adjusted += stored != NULL && line->created_ns != 0 &&
-			    line->created_ns / 1000 != stored->created_ns / 1000;
-	if (!line->has_id && import->known_without_id++ == 0)
-		import->first_of_those = event->number;
+	for (uint32_t i = batch->done; i < end; i++)
+		if (batch->events[i].position == 0)
+			batch->events[i].position = import->probes[i].position;
+	batch->probed_until = end;
+	batch->has_new_positions = true;
 }
-
-/* Returns whether the client may read the next event's stream. If so, a narrowed read omits that event only if it was deleted. */
-static bool may_read_next(struct import *import)
-{
-	const char *stream = batch_stream(import->sending, import->sending->done);
-	const uint64_t *known = map_get(&import->readable, span_of_string(stream));
-	const struct annal_read read = {.stream = stream, .limit = 1};
-	struct annal_page *page = NULL;
-
-	if (known != NULL)
-		return *known != 0;
-	enum annal_code code = annal_read(import->tool->client, &read, &page);
-
-	annal_page_free(page);
-	if (tool_exit_for(code) == TOOL_UNREACHABLE || code == ANNAL_UNAUTHENTICATED)
-		return false;
-	return *map_put(&import->readable, span_of_string(stream), code != ANNAL_ACCESS_DENIED) !=
-	       0;
-}
-
-/* Reads and compares the next events, as far as they are stored at consecutive positions. */
-static void compare_run(struct import *import)
-{
-	struct annal_client *client = import->tool->client;
-	struct batch *batch = import->sending;
-	const struct batch_event *events = batch->events;
-	struct annal_read read = {.from = events[batch->done].position, .limit = 1};
-	struct annal_iterator *iterator;
-	const struct annal_event *stored;
-	uint32_t end = batch->done + 1;
-
-	for (; end < batch->count && events[end].position == read.from + read.limit; end++)
-		read.limit++;
-	enum annal_code code = tool_iterate_marked(client, &read, false, &iterator, &stored);
-
-	while (code == ANNAL_OK && batch->done < end && !import->stop) {
-		bool found = stored != NULL && stored->position == events[batch->done].position;
-
-		if (!found && events[batch->done].line.erased)
-			import_erased_miss(import, batch_stream(batch, batch->done));
-		compare_next(
-			import, found && !annal_iterator_is_erased(iterator) ? stored : NULL,
-			!found && (!annal_iterator_is_narrowed(iterator) || may_read_next(import)));
-		if (found && batch->done < end)
-			code = annal_iterator_next(iterator, &stored);
-	}
-	struct annal_error outcome = {0};
-
-	if (code != ANNAL_OK)
-		outcome = *annal_client_error(client);
-	annal_iterator_free(iterator);
-	if (import_has_responded(import, &outcome) && code != ANNAL_OK)
-		reject_next(import, code, outcome.message);
-}
-
-/* ---- batches ---- */
 
 static void finish_append(struct import *import)
 {
@@ -262,45 +169,75 @@ static void finish_append(struct import *import)
 
 	if (!import_has_responded(import, &append->outcome) || append->retry || import->stop)
 		return;
-	if (code == ANNAL_OK)
+	if (code == ANNAL_OK) {
 		import->append_limit = MIN(2 * import->append_limit, BATCH_EVENTS);
-	else if (code == ANNAL_EVENT_ID_CONFLICT && batch->probed_until < batch->done + count)
-		probe_until(import, batch->count);
-	else if (count > 1)
+		batch->has_new_positions = true;
+	} else if (code == ANNAL_EVENT_ID_CONFLICT &&
+		   batch->probed_until <= append->indexes[count - 1]) {
+		probe_batch(import);
+	} else if (count > 1) {
 		import->append_limit = count / 2;
-	else
-		reject_next(import, code, append->outcome.message);
+	} else {
+		import_tell_rejected(import, batch->events[batch->done].number, code,
+				     append->outcome.message, batch_stream(batch, batch->done));
+		batch->done++;
+	}
 }
 
-/* A held event is acceptable only if it is stored by now. */
-static void check_held(struct import *import)
+/* Passes the next events as far as their outcome is known, in the order of the file. */
+static void settle(struct import *import)
 {
 	struct batch *batch = import->sending;
-	uint32_t end = batch->done;
 
-	while (end < batch->count && batch->events[end].is_held)
-		end++;
-	if (batch->rechecked_until < end) {
-		if (probe_until(import, batch->probed_until < end ? batch->count : end))
-			batch->rechecked_until = end;
-		return;
+	for (; batch->done < batch->count && !import->stop; batch->done++) {
+		const struct batch_event *event = &batch->events[batch->done];
+
+		if (event->match == MATCH_SETTLED)
+			continue;
+		if (event->match != MATCH_UNKNOWN)
+			import_stored_settle(import, batch->done);
+		else if (event->is_held && batch->done < batch->probed_until)
+			import_check_reject_held(import, event->number,
+						 batch_stream(batch, batch->done));
+		else
+			return;
 	}
-	import_check_reject_held(import, batch->events[batch->done].number,
-				 batch_stream(batch, batch->done));
-	batch->done++;
 }
 
-/* Makes progress with the next event of the batch that is being sent. */
+/* Makes progress with the batch that is being sent. */
 static void step(struct import *import)
 {
-	const struct batch_event *next = &import->sending->events[import->sending->done];
+	struct batch *batch = import->sending;
 
-	if (next->position != 0)
-		compare_run(import);
-	else if (next->is_held)
-		check_held(import);
+	if (batch->has_new_positions)
+		import_stored_compare(import);
+	batch->has_new_positions = false;
+	settle(import);
+	if (batch->done == batch->count || import->stop)
+		return;
+	if (batch->events[batch->done].line.is_document)
+		import_documents(import);
+	else if (batch->has_held && batch->probed_until <= batch->done)
+		probe_batch(import);
 	else
 		import_append_start(import);
+}
+
+/* An append must not contain an ID twice, so a repeated event takes the position of its original. */
+static void find_originals(struct import *import)
+{
+	struct batch *batch = import->sending;
+
+	map_clear(&import->ids);
+	for (uint32_t i = 0; i < batch->count; i++) {
+		struct batch_event *event = &batch->events[i];
+		uint32_t first = (uint32_t)*map_put(&import->ids,
+						    span_of(event->line.id, ANNAL_ID_BYTES), i);
+
+		if (first != i && !event->line.is_document &&
+		    strcmp(batch_stream(batch, first), batch_stream(batch, i)) == 0)
+			event->original = &batch->events[first];
+	}
 }
 
 static void finish_batch(struct import *import)
@@ -336,12 +273,14 @@ void import_submit(struct import *import)
 	struct batch *finished = import->sending;
 
 	finish_batch(import);
-	finished->count = finished->done = finished->probed_until = finished->rechecked_until = 0;
+	finished->count = finished->done = finished->probed_until = 0;
+	finished->has_held = finished->has_new_positions = false;
 	buffer_clear(&finished->bytes);
 	import->sending = import->filling;
 	import->filling = finished;
 	if (import->sending->count == 0)
 		return;
+	find_originals(import);
 	wait_for_rate(import);
 	import->submitted += import->sending->count;
 	import->waiting_since_ns = clock_monotonic_ns();
@@ -353,31 +292,4 @@ void import_flush(struct import *import)
 {
 	import_submit(import);
 	finish_batch(import);
-}
-
-void import_document(struct import *import)
-{
-	const struct batch *batch = import->filling; /* it keeps its bytes until the next flush */
-	const struct batch_event *document = &batch->events[batch->count];
-	struct annal_error outcome;
-	bool is_duplicate;
-
-	import_flush(import);
-	import->waiting_since_ns = clock_monotonic_ns();
-	do {
-		import_poll(import, 0);
-		if (import->stop)
-			return;
-		tool_documents_import(import->tool->client, &document->line, batch->bytes.data,
-				      &is_duplicate, &outcome);
-		if (outcome.code == ANNAL_OVERLOADED)
-			(void)tool_rate_limit_hit(annal_client_error(import->tool->client));
-	} while (!import_has_responded(import, &outcome));
-	if (outcome.code == ANNAL_OK) {
-		import->duplicates += is_duplicate;
-		import->stored += !is_duplicate;
-		return;
-	}
-	import_tell_rejected(import, document->number, outcome.code, outcome.message,
-			     (const char *)batch->bytes.data + document->line.stream_at);
 }

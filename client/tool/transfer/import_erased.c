@@ -8,28 +8,30 @@
  */
 #include "client/tool/transfer/import_inside.h"
 
+#include "base/mp.h"
 #include "client/tool/shared/progress.h"
 #include <stdlib.h>
 
-#define ERASURE_EVENTS 4096u /* the limit of the `erase` method */
+#define ERASURE_EVENTS    4096u /* the limit of the `erase` method */
+#define ERASURES_TOGETHER 256u
 
 struct mark {
 	uint64_t position, version;
-	uint32_t field;
+	enum tool_field field;
 	uint32_t stream; /* an entry of `mark_streams` */
 };
 
 /*
- * Returns 0 if no field is absent. The data cannot then serve as a replacement, because that is stored permanently. Metadata
+ * Returns TOOL_FIELD_UNKNOWN if no field is absent. The data cannot then serve as a replacement, because that is stored permanently. Metadata
  * comes last because it may hold `original_created`.
  */
-static uint32_t choose_field(const struct tool_line *line)
+static enum tool_field choose_field(const struct tool_line *line)
 {
 	if (line->data_size == 0)
-		return ANNAL_ERASE_DATA;
+		return TOOL_FIELD_DATA;
 	if (line->tags_count == 0)
-		return ANNAL_ERASE_TAGS;
-	return line->metadata_size == 0 ? ANNAL_ERASE_METADATA : 0;
+		return TOOL_FIELD_TAGS;
+	return line->metadata_size == 0 ? TOOL_FIELD_METADATA : TOOL_FIELD_UNKNOWN;
 }
 
 void import_erased_add(struct import *import, uint32_t index, uint64_t position, uint64_t version)
@@ -39,7 +41,7 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 	const char *stream = batch_stream(batch, index);
 	struct mark mark = {.position = position, .version = version, .field = choose_field(line)};
 
-	if (mark.field == 0) {
+	if (mark.field == TOOL_FIELD_UNKNOWN) {
 		import->unmarkable++;
 		return;
 	}
@@ -49,23 +51,6 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 	mark.stream = (uint32_t)*map_put(&import->mark_streams, span_of(stream, strlen(stream) + 1),
 					 import->mark_streams.count);
 	buffer_append(&import->marks, &mark, sizeof mark);
-}
-
-void import_erased_miss(struct import *import, const char *stream)
-{
-	int64_t until_ns = 0;
-
-	if (!import->arguments->marks_erased)
-		return;
-	while (!import->stop) {
-		enum annal_code code =
-			annal_stream_undelete_until(import->tool->client, stream, &until_ns);
-
-		if (!import_must_repeat(import, code)) {
-			import->unreadable_marks += code != ANNAL_OK || until_ns != 0;
-			return;
-		}
-	}
 }
 
 /* Puts the marks that can share an erasure next to each other. */
@@ -78,64 +63,69 @@ static int compare(const void *left, const void *right)
 	return (a->stream > b->stream) - (a->stream < b->stream);
 }
 
-/* Sends one erasure for the first of the remaining marks, and sets `count` to the number that it covers. */
-static enum annal_code erase_next(struct import *import, const struct mark *marks, bool by_stream,
-				  size_t *count)
+/* Prepares one erasure for the first of `count` marks. Returns the number that it covers. */
+static uint32_t prepare_erasure(const struct import *import, const struct mark *marks,
+				uint64_t count, bool by_stream, struct tool_call *call)
 {
 	const struct map *streams = &import->mark_streams;
-	uint64_t numbers[ERASURE_EVENTS];
-	struct annal_erase erase = {
-		.fields = marks->field, .reason = "imported as erased", .keep_snapshots = true};
-	struct annal_erasure erasure;
+	struct buffer *params = tool_call_leader(call, "erase");
+	uint32_t covered = 1;
 
-	while (erase.count < import->unmarked && erase.count < ERASURE_EVENTS) {
-		const struct mark *mark = &marks[erase.count];
+	while (covered < count && covered < ERASURE_EVENTS &&
+	       marks[covered].field == marks->field &&
+	       (!by_stream || marks[covered].stream == marks->stream))
+		covered++;
+	mp_write_map(params, by_stream ? 5 : 4);
+	mp_put_string(params, "reason", "imported as erased");
+	mp_put_bool(params, "keep_snapshots", true);
+	mp_put_array(params, "fields", 1);
+	mp_write_string(params, tool_field_names[marks->field]);
+	if (by_stream)
+		mp_put_string(
+			params, "stream",
+			(const char *)map_key(streams, &streams->entries[marks->stream]).data);
+	mp_put_array(params, by_stream ? "versions" : "positions", covered);
+	for (uint32_t i = 0; i < covered; i++)
+		mp_write_u64(params, by_stream ? marks[i].version : marks[i].position);
+	return call->index = covered;
+}
 
-		if (mark->field != marks->field || (by_stream && mark->stream != marks->stream))
-			break;
-		numbers[erase.count++] = by_stream ? mark->version : mark->position;
+static void settle_erasure(struct import *import, const struct tool_call *call)
+{
+	if (call->error.code == ANNAL_OK || call->error.code == ANNAL_NOT_FOUND) {
+		import->marked += tool_call_number(call, "events");
+		import->unmarked -= call->index;
+	} else if (!import->stop) {
+		tool_progress_clear();
+		tool_complain("import: cannot mark events as erased: %s: %s",
+			      annal_code_name(call->error.code), call->error.message);
+		import_stop(import, TOOL_REFUSED);
 	}
-	if (by_stream) {
-		erase.stream =
-			(const char *)map_key(streams, &streams->entries[marks->stream]).data;
-		erase.versions = numbers;
-	} else {
-		erase.positions = numbers;
-	}
-	*count = erase.count;
-	enum annal_code code = annal_erase(import->tool->client, &erase, &erasure);
-
-	if (code == ANNAL_OK)
-		import->marked += erasure.events;
-	return code;
 }
 
 void import_erased_mark(struct import *import)
 {
 	struct mark *marks = (void *)import->marks.data;
+	uint64_t all = import->unmarked;
 	bool by_stream = false;
 
-	if (import->unmarked > 0)
-		qsort(marks, import->unmarked, sizeof *marks, compare);
+	if (all > 0)
+		qsort(marks, all, sizeof *marks, compare);
 	while (import->unmarked > 0 && !import->stop) {
-		size_t count;
-		enum annal_code code = erase_next(import, marks, by_stream, &count);
+		uint64_t at = all - import->unmarked;
+		uint32_t count = 0;
 
-		if (import_must_repeat(import, code))
-			continue;
-		if (code == ANNAL_OK || code == ANNAL_NOT_FOUND) {
-			marks += count;
-			import->unmarked -= count;
-		} else if (code == ANNAL_ACCESS_DENIED && !by_stream) {
+		while (at < all && count < (by_stream ? ERASURES_TOGETHER : 1))
+			at += prepare_erasure(import, &marks[at], all - at, by_stream,
+					      &import->calls[count++]);
+		import_call_all(import, count);
+		if (import->calls[0].error.code == ANNAL_ACCESS_DENIED && !by_stream) {
 			by_stream = true;
-		} else {
-			tool_progress_clear();
-			tool_complain("import: cannot mark events as erased: %s: %s",
-				      annal_code_name(code),
-				      annal_client_error(import->tool->client)->message);
-			import_stop(import, TOOL_REFUSED);
+			continue;
 		}
-		import_poll(import, 0);
+		for (uint32_t i = 0; i < count; i++)
+			if (!import->calls[i].is_due)
+				settle_erasure(import, &import->calls[i]);
 	}
 	if (import->unmarkable + import->unreadable_marks > 0 && !import->stop)
 		import_stop(import, TOOL_REFUSED);

@@ -4,6 +4,7 @@
 
 #include "base/limits.h"
 #include "base/map.h"
+#include "client/tool/shared/calls.h"
 #include "client/tool/transfer/line.h"
 #include "client/tool/transfer/probe.h"
 #include "client/tool/transfer/source.h"
@@ -16,31 +17,56 @@
 
 enum import_pass { IMPORT_CHECKING, IMPORT_STORING, IMPORT_PASSES };
 
+/* What the store has under the ID of an event of the file. */
+enum import_match {
+	MATCH_UNKNOWN, /* nothing, or it has not been read yet */
+	MATCH_SETTLED, /* the event was sent and has been counted or reported */
+	MATCH_SAME,
+	MATCH_ERASED,
+	MATCH_ABSENT, /* a read omitted it, for one of the next three reasons */
+	MATCH_DELETED,
+	MATCH_RECOVERABLE, /* deleted, but its stream can be undeleted */
+	MATCH_FORBIDDEN,
+	MATCH_DIFFERENT,
+	MATCH_FAILED, /* see `read_failure` */
+};
+
 struct batch_event {
 	struct tool_line line;
 	uint8_t line_id[ANNAL_ID_BYTES]; /* the ID if DERIVE_FROM_LINE is chosen later */
 	uint64_t number;   /* of the line in the file, which can hold several events */
 	uint64_t index;    /* among the input's events, from 1 */
 	uint64_t position; /* of the stored event with this ID, once that is known */
-	bool is_held;      /* it must not be appended, so it is rejected unless it is stored */
+	uint64_t version;  /* likewise, once it has been read */
+	size_t size;       /* of its bytes in the batch, from the stream's name on */
+	const struct batch_event
+		*original; /* the batch's first event with this ID and stream, if that is another */
+	enum import_match match;
+	bool has_other_time; /* than the stored event */
+	bool is_held;        /* it must not be appended, so it is rejected unless it is stored */
 };
 
 /* Consecutive events of the file. */
 struct batch {
 	struct buffer bytes;
 	uint32_t count;
-	uint32_t done;            /* events that were stored, found or rejected */
-	uint32_t probed_until;    /* the IDs before this index were probed */
-	uint32_t rechecked_until; /* likewise, after all earlier events were stored */
+	uint32_t done;         /* events that were stored, found or rejected */
+	uint32_t probed_until; /* the IDs before this index were probed */
+	bool has_held;
+	bool has_new_positions;          /* some events may not have been compared yet */
+	struct annal_error read_failure; /* only the code and the message */
 	struct batch_event events[BATCH_EVENTS];
 };
 
-/* The append of the first `count` events of the batch that are not done. */
+/* The append of the next new events of the batch. */
 struct import_append {
 	uint32_t count;             /* 0: there is no append */
 	struct annal_error outcome; /* only the code and the message */
 	bool retry;                 /* the next attempt will not request the versions that failed */
-	struct map streams;         /* name -> its number of events */
+	struct map streams;         /* name -> its first write */
+	uint32_t indexes[BATCH_EVENTS]; /* of the events in the batch */
+	uint64_t counts
+		[BATCH_EVENTS]; /* for a stream's first write, the stream's number of events */
 	uint32_t writes_count;
 	struct annal_write writes[BATCH_EVENTS];
 	struct annal_new_event events[BATCH_EVENTS];
@@ -85,9 +111,9 @@ struct import {
 	struct import_append append;
 	uint32_t append_limit; /* lowered while searching for a rejected event */
 	struct tool_probe probes[BATCH_EVENTS];
-	struct map renumbered; /* names of streams whose versions differ from the file's */
-	struct map
-		readable; /* stream name -> whether the client may read it, once that was needed */
+	struct map renumbered;   /* names of streams whose versions differ from the file's */
+	struct tool_call *calls; /* BATCH_EVENTS of them */
+	struct map ids;          /* of `sending` -> the first index */
 	uint64_t first_appended; /* the position of the first event that was appended, or 0 */
 	int64_t latest_ns;       /* the log's last timestamp, or 0 until it is needed */
 
@@ -127,7 +153,7 @@ static inline bool batch_is_full(const struct batch *batch)
 void import_inspect_cluster(struct import *import);
 /*
  * Starts to append as many of the next events of `sending` as fit in one append, but at least one.
- * The response sets the outcome. If it succeeds, the events are done or have their positions.
+ * The response sets the outcome. If it succeeds, the events have their positions.
  */
 void import_append_start(struct import *import);
 
@@ -137,8 +163,6 @@ void import_append_start(struct import *import);
 void import_submit(struct import *import);
 /* Stores all events that have been read. */
 void import_flush(struct import *import);
-/* Stores all events that have been read, and then the metadata document that was parsed after them. */
-void import_document(struct import *import);
 /* Lets the client send and receive, notices an interruption, and shows progress. */
 void import_poll(struct import *import, uint32_t timeout_ms);
 /* Reports a line that cannot be stored, and stops the import unless --skip-bad is set. */
@@ -151,8 +175,8 @@ void import_fail(struct import *import, const char *message);
 void import_stop(struct import *import, enum tool_exit outcome);
 /* Returns false if the cluster did not respond. The caller then repeats its step or stops. */
 bool import_has_responded(struct import *import, const struct annal_error *outcome);
-/* Takes the result of the client's last call. Returns true if the cluster did not respond; the import may then have stopped. */
-bool import_must_repeat(struct import *import, enum annal_code code);
+/* Runs the first `count` of `calls` until the cluster has responded to each, or the import stops. */
+void import_call_all(struct import *import, uint32_t count);
 
 /* ---- import_check.c ---- */
 
@@ -170,12 +194,22 @@ struct batch_event *import_check_admit(struct import *import, struct span text, 
 /* Reports a held event that is not stored. */
 void import_check_reject_held(struct import *import, uint64_t number, const char *name);
 
+/* ---- import_documents.c ---- */
+
+/* Settles the next metadata document of `sending`, and those of other streams that follow it. */
+void import_documents(struct import *import);
+
+/* ---- import_stored.c ---- */
+
+/* Sets the match of each event of `sending` that has a position, unless the import stops. */
+void import_stored_compare(struct import *import);
+/* Counts or reports an event of `sending` according to its match. */
+void import_stored_settle(struct import *import, uint32_t index);
+
 /* ---- import_erased.c ---- */
 
 /* Notes that an erased event of `sending` is stored with the file's content, but is not marked. */
 void import_erased_add(struct import *import, uint32_t index, uint64_t position, uint64_t version);
-/* Notes that an erased event is stored but unreadable. That fails the marking, unless the event is permanently deleted. */
-void import_erased_miss(struct import *import, const char *stream);
 /* Marks the events, unless the import has stopped. Call it once, after the last event is stored. */
 void import_erased_mark(struct import *import);
 

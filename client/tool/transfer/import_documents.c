@@ -1,0 +1,121 @@
+/*
+ * Stores the stream metadata documents of an import (documents.h). Documents of different streams
+ * are sent together. A stream's next document is sent only when the one before it has an outcome.
+ */
+#include "client/tool/transfer/import_inside.h"
+
+#include "base/mp_tree.h"
+
+#define PREFIX_BYTES (sizeof TOOL_DOCUMENT_PREFIX - 1)
+
+/* The expected version keeps an old document from replacing one that the store got in another way. */
+static bool write_params(const struct tool_line *line, const uint8_t *bytes, struct buffer *params)
+{
+	json_int_t max_age_s = 0, max_count = 0;
+	json_t *policy =
+		json_loadb((const char *)bytes + line->metadata_at, line->metadata_size, 0, NULL);
+	bool has_policy = json_unpack(policy, "{s:I, s:I!}", "max_age_s", &max_age_s, "max_count",
+				      &max_count) == 0;
+
+	json_decref(policy);
+	mp_write_map(params, has_policy ? 6 : 4);
+	mp_put_string(params, "stream", (const char *)bytes + line->stream_at + PREFIX_BYTES);
+	mp_put_bin(params, "id", span_of(line->id, ANNAL_ID_BYTES));
+	mp_put_bin(params, "data", span_of(bytes + line->data_at, line->data_size));
+	mp_put_u64(params, "expected_version", line->version - 1);
+	if (has_policy) {
+		mp_put_i64(params, "max_age_s", max_age_s);
+		mp_put_i64(params, "max_count", max_count);
+	}
+	return has_policy || line->metadata_size == 0;
+}
+
+/* Prepares the next document of each stream, up to the next event. Returns their number. */
+static uint32_t prepare_puts(struct import *import)
+{
+	struct batch *batch = import->sending;
+	struct map streams = {0};
+	uint32_t count = 0;
+
+	for (uint32_t i = batch->done;
+	     i < batch->count && batch->events[i].line.is_document && !import->stop; i++) {
+		struct batch_event *document = &batch->events[i];
+
+		if (document->match == MATCH_SETTLED ||
+		    *map_put(&streams, span_of_string(batch_stream(batch, i)), i) != i)
+			continue;
+		document->match = MATCH_SETTLED;
+		if (write_params(&document->line, batch->bytes.data,
+				 tool_call_leader(&import->calls[count], "metadata_put")))
+			import->calls[count++].index = i;
+		else
+			import_tell_rejected(
+				import, document->number, ANNAL_INVALID_ARGUMENT,
+				"the \"metadata\" of a metadata document must have exactly the "
+				"integers \"max_age_s\" and \"max_count\"",
+				batch_stream(batch, i));
+	}
+	map_close(&streams);
+	return count;
+}
+
+static void note_if_stored(struct tool_call *call, const struct annal_page *page)
+{
+	struct batch_event *document = call->arg;
+
+	if (page->count > 0 && memcmp(page->events[0].id, document->line.id, ANNAL_ID_BYTES) == 0)
+		document->position = page->events[0].position;
+}
+
+/* A document that was stored without the policy that it carries now gives a conflict, so read it. */
+static void prepare_read(struct batch *batch, struct tool_call *call)
+{
+	uint32_t index = call->index;
+
+	tool_call_read(call, &(struct annal_read){.stream = batch_stream(batch, index),
+						  .from = batch->events[index].line.version,
+						  .limit = 1,
+						  .consistency = ANNAL_CONSISTENCY_LINEARIZABLE});
+	call->on_page = note_if_stored;
+	call->arg = &batch->events[index];
+	call->index = index;
+}
+
+static void settle(struct import *import, const struct tool_call *call)
+{
+	const struct batch_event *document = &import->sending->events[call->index];
+	const char *stream = batch_stream(import->sending, call->index);
+	MP_UNPACK(result, buffer_span(&call->result));
+	bool is_duplicate = document->position != 0;
+
+	(void)mp_bool(mp_get(result, "duplicate"), &is_duplicate);
+	if (is_duplicate)
+		import->duplicates++;
+	else if (call->method == NULL)
+		import_tell_rejected(import, document->number, ANNAL_EVENT_ID_CONFLICT,
+				     "another record has the ID of this metadata document", stream);
+	else if (call->error.code == ANNAL_OK)
+		import->stored++;
+	else
+		import_tell_rejected(
+			import, document->number, call->error.code,
+			call->error.code == ANNAL_WRONG_EXPECTED_VERSION
+				? "the stream's metadata in the store differs from that in "
+				  "the file; use --skip-bad to keep the stored metadata"
+				: call->error.message,
+			stream);
+}
+
+void import_documents(struct import *import)
+{
+	uint32_t count = prepare_puts(import);
+
+	import_call_all(import, count);
+	for (uint32_t i = 0; i < count; i++)
+		if (import->calls[i].error.code == ANNAL_EVENT_ID_CONFLICT)
+			prepare_read(import->sending, &import->calls[i]);
+	import_call_all(import, count);
+	for (uint32_t i = 0; i < count; i++)
+		if (!import->calls[i].is_due)
+			settle(import, &import->calls[i]);
+}
