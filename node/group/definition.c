@@ -24,50 +24,92 @@ static bool has_names_of(const struct span *names, uint32_t count, const struct 
 	return true;
 }
 
-static bool items_are_alike(const struct query *a, const struct query_item *a_item,
-			    const struct query *b, const struct query_item *b_item)
+/* Returns whether each part of `wide` accepts whatever the same part of `narrow` does. */
+static bool item_includes(const struct query *a, const struct query_item *wide,
+			  const struct query *b, const struct query_item *narrow)
 {
 	for (enum query_part part = 0; part < QUERY_PARTS; part++) {
-		const struct span *a_names = query_item_names(a, a_item, part);
-		const struct span *b_names = query_item_names(b, b_item, part);
+		const struct span *a_names = query_item_names(a, wide, part);
+		const struct span *b_names = query_item_names(b, narrow, part);
+		uint32_t a_count = wide->count[part], b_count = narrow->count[part];
 
-		if (!has_names_of(a_names, a_item->count[part], b_names, b_item->count[part]) ||
-		    !has_names_of(b_names, b_item->count[part], a_names, a_item->count[part]))
+		/* An event needs all of an item's tags, but only one of its other names. */
+		if (part == QUERY_TAGS && !has_names_of(b_names, b_count, a_names, a_count))
+			return false;
+		if (part != QUERY_TAGS && a_count > 0 &&
+		    (b_count == 0 || !has_names_of(a_names, a_count, b_names, b_count)))
 			return false;
 	}
-	return span_equal(a_item->prefix, b_item->prefix);
+	return span_begins_with(narrow->prefix, wide->prefix);
 }
 
-static bool has_items_of(const struct query *query, const struct query *other)
+static bool includes_item(const struct query *query, const struct query *other,
+			  const struct query_item *item)
 {
-	for (uint32_t at = 0; at < query_item_count(other); at++) {
-		uint32_t i = 0;
-
-		while (i < query_item_count(query) &&
-		       !items_are_alike(query, query_item(query, i), other, query_item(other, at)))
-			i++;
-		if (i == query_item_count(query))
-			return false;
-	}
-	return true;
+	for (uint32_t i = 0; i < query_item_count(query); i++)
+		if (item_includes(query, query_item(query, i), other, item))
+			return true;
+	return query_is_all(query);
 }
 
-bool group_queries_are_alike(struct span a, struct span b)
+bool group_query_includes(struct span wide, struct span narrow)
 {
 	struct query first, second;
 	struct error error;
 
-	if (span_equal(a, b))
+	if (span_equal(wide, narrow))
 		return true;
 	query_init(&first);
 	query_init(&second);
-	bool is_alike = query_parse(a, &first, &error) == 0 &&
-			query_parse(b, &second, &error) == 0 && has_items_of(&first, &second) &&
-			has_items_of(&second, &first);
+	bool includes = query_parse(wide, &first, &error) == 0 &&
+			query_parse(narrow, &second, &error) == 0 &&
+			(query_is_all(&first) || !query_is_all(&second));
 
+	for (uint32_t i = 0; includes && i < query_item_count(&second); i++)
+		includes = includes_item(&first, &second, query_item(&second, i));
 	query_close(&first);
 	query_close(&second);
-	return is_alike;
+	return includes;
+}
+
+bool group_queries_are_alike(struct span a, struct span b)
+{
+	return group_query_includes(a, b) && group_query_includes(b, a);
+}
+
+/* Adds the item without the types for which `old` includes it, unless `old` includes all of it. */
+static void subtract_item(const struct query *query, const struct query_item *item,
+			  const struct query *old, struct query *into)
+{
+	const struct span *types = query_item_names(query, item, QUERY_TYPES);
+	bool is_added = item->count[QUERY_TYPES] == 0 && !includes_item(old, query, item);
+
+	if (is_added)
+		query_add_item(into);
+	for (uint32_t i = 0; i < item->count[QUERY_TYPES]; i++) {
+		struct query_item of_type = *item;
+
+		of_type.first[QUERY_TYPES] += i;
+		of_type.count[QUERY_TYPES] = 1;
+		if (includes_item(old, query, &of_type))
+			continue;
+		if (!is_added)
+			query_add_item(into);
+		is_added = true;
+		query_add_name(into, QUERY_TYPES, types[i]);
+	}
+	for (enum query_part part = QUERY_TAGS; is_added && part < QUERY_PARTS; part++)
+		for (uint32_t i = 0; i < item->count[part]; i++)
+			query_add_name(into, part, query_item_names(query, item, part)[i]);
+	if (is_added && item->prefix.size > 0)
+		query_set_prefix(into, item->prefix);
+}
+
+bool group_query_subtract(const struct query *query, const struct query *old, struct query *into)
+{
+	for (uint32_t i = 0; i < query_item_count(query); i++)
+		subtract_item(query, query_item(query, i), old, into);
+	return query_is_all(query) ? !query_is_all(old) : query_item_count(into) > 0;
 }
 
 bool group_settings_select_alike(const struct group_settings *a, const struct group_settings *b)

@@ -40,8 +40,15 @@ struct group_definition {
 };
 
 struct group_settings group_settings_default(void);
-/* Compares encoded queries as sets of items and names, because each worker may list them in another order. */
+/* Returns whether each item of the encoded query `narrow` has an item in `wide` that matches at least the same events. */
+bool group_query_includes(struct span wide, struct span narrow);
+/* Returns whether each includes the other, because each worker may list items and names in another order. */
 bool group_queries_are_alike(struct span a, struct span b);
+/*
+ * Builds a query that matches all events that match `query` but not `old`, and possibly others. Returns false if there can be no
+ * such event. `into` must be empty, and borrows from `query`.
+ */
+bool group_query_subtract(const struct query *query, const struct query *old, struct query *into);
 /* Returns whether both select the same events with the same keys. */
 bool group_settings_select_alike(const struct group_settings *a, const struct group_settings *b);
 bool group_settings_are_equal(const struct group_settings *a, const struct group_settings *b);

@@ -7,6 +7,7 @@
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/access/access.h"
+#include "node/group/earlier.h"
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
@@ -41,12 +42,21 @@ static bool can_abandon(const struct group *group)
 
 /* ---- group_put ---- */
 
+/* What happens to the earlier events that only a wider query matches. */
+enum widening { WIDEN_NOT, WIDEN_DELIVER, WIDEN_SKIP };
+
 struct put {
 	struct group_settings settings;
 	struct buffer query; /* encoded, if it was given */
 	uint64_t after;
-	bool resets;
+	bool resets, is_from_end;
+	enum widening widening;
+	struct group_survey *survey;
+	bool has_counted;
+	struct group_earlier earlier;
 };
+
+static void resume_put(struct request *request, struct group_survey *survey);
 
 static bool get_query(struct request *request, struct put *put)
 {
@@ -108,7 +118,7 @@ static bool get_metadata(struct request *request, struct span *metadata)
 	       request_arg_check(request, "metadata", "must be bin or str of at most 4 KiB");
 }
 
-static bool get_after(struct request *request, uint64_t *after)
+static bool get_after(struct request *request, uint64_t *after, bool *is_end)
 {
 	uint64_t head = store_head(request->node->store);
 	struct span raw;
@@ -118,7 +128,8 @@ static bool get_after(struct request *request, uint64_t *after)
 	MP_UNPACK(value, raw);
 
 	*after = head;
-	if (!mp_equals(value, "end") && !mp_whole(value, after))
+	*is_end = mp_equals(value, "end");
+	if (!*is_end && !mp_whole(value, after))
 		return request_arg_check(request, "after", "must be a position or \"end\"");
 	if (*after > head)
 		groups_reject_if_leading(request, "after",
@@ -127,6 +138,23 @@ static bool get_after(struct request *request, uint64_t *after)
 					 "; the store may have been restored or recreated",
 					 *after, head);
 	return *after <= head;
+}
+
+static bool get_widening(struct request *request, struct put *put)
+{
+	struct span raw;
+
+	if (!arguments_find(&request->arguments, "widen", &raw))
+		return true;
+	MP_UNPACK(value, raw);
+
+	put->widening = mp_equals(value, "deliver") ? WIDEN_DELIVER
+			: mp_equals(value, "skip")  ? WIDEN_SKIP
+						    : WIDEN_NOT;
+	if (put->widening == WIDEN_NOT)
+		return request_arg_check(request, "widen", "must be \"deliver\" or \"skip\"");
+	return request_arg_check(request, "widen",
+				 put->resets ? "cannot be combined with reset" : NULL);
 }
 
 /* Starts from the settings in `put`, so that omitted arguments keep their values. */
@@ -142,7 +170,8 @@ static bool get_put(struct request *request, struct put *put)
 	return request_arg_u64(request, "delay_ms", 0, LIMIT_GROUP_DELAY_MS,
 			       &put->settings.delay_ms) &&
 	       get_query(request, put) && get_key(request, &put->settings) &&
-	       get_metadata(request, &put->settings.metadata) && get_after(request, &put->after);
+	       get_metadata(request, &put->settings.metadata) &&
+	       get_after(request, &put->after, &put->is_from_end) && get_widening(request, put);
 }
 
 static bool check_revision(struct request *request, const struct group *group, uint64_t revision)
@@ -190,10 +219,79 @@ static void replace_table(struct group *group, struct group_table *table)
 	group_set_table(group, table);
 }
 
-/* Returns false if it rejects the request. The error may be sent later, once leadership is confirmed. */
+/* Returns false if the request has to wait for the count. */
+static bool count_earlier(struct request *request, struct group_definition *old, struct put *put,
+			  uint64_t until)
+{
+	put->has_counted = group_count_earlier(request, &put->survey, old, put->settings.query,
+					       until, resume_put, &put->earlier);
+	return put->has_counted;
+}
+
+static void reject_wider_query(struct request *request, const struct group_earlier *earlier)
+{
+	struct buffer error = {0};
+	char message[320];
+
+	snprintf(message, sizeof message,
+		 "query is wider than the group's, and matches %" PRIu64
+		 " earlier event%s that the group has passed over; to change it, set 'widen' to "
+		 "\"deliver\" or \"skip\", which says what happens to such events",
+		 earlier->count, earlier->count == 1 ? "" : "s");
+	error_answer_begin(&error, 2, STATUS_INVALID_ARGUMENT, message);
+	mp_put_string(&error, "argument", "query");
+	mp_put_u64(&error, "earlier_events", earlier->count);
+	groups_respond_if_leading(request_hold(request), &error, true);
+}
+
+/* Checks another query or key for a group that keeps its progress. Returns false if the request is rejected or has to wait. */
+static bool check_widening(struct request *request, struct group *group, struct put *put)
+{
+	struct group_definition *old = group->table->definition;
+	struct group_settings with_old_query = put->settings;
+
+	with_old_query.query = old->settings.query;
+	if (!group_query_includes(put->settings.query, old->settings.query)) {
+		groups_reject_if_leading(
+			request, "query",
+			"query lacks a part of the group's query, so it cannot be "
+			"changed unless 'reset' is set, which discards the group's "
+			"progress");
+		return false;
+	}
+	if (!group_settings_select_alike(&old->settings, &with_old_query)) {
+		groups_reject_if_leading(request, "key",
+					 "key cannot be changed unless 'reset' is set, which "
+					 "discards the group's progress");
+		return false;
+	}
+	group_update_cursor(group);
+	if (!count_earlier(request, old, put, group->table->cursor))
+		return false;
+	if (put->widening == WIDEN_NOT)
+		reject_wider_query(request, &put->earlier);
+	return put->widening != WIDEN_NOT;
+}
+
+/* Takes the reference to the definition. */
+static void widen(struct group *group, struct group_definition *definition, const struct put *put)
+{
+	struct group_table *table = group->table;
+
+	group_leave_head(group);
+	group->pending_ns = 0;
+	if (put->widening == WIDEN_SKIP || put->earlier.count == 0) {
+		group_table_redefine(table, definition, clock_monotonic_ms());
+		return;
+	}
+	group->table = NULL; /* the new table takes it */
+	replace_table(group, group_table_new_wider(definition, table, put->earlier.first));
+}
+
+/* Returns false if the request is rejected or has to wait. An error may be sent later, once leadership is confirmed. */
 static bool apply_put(struct request *request, struct group *group, struct put *put)
 {
-	const struct group_definition *old =
+	struct group_definition *old =
 		group->table != NULL ? group->table->definition : group->salvaged;
 	uint64_t revision = old != NULL ? old->revision : 0;
 
@@ -204,25 +302,23 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 
 	if (keeps_progress && group_settings_are_equal(&old->settings, &put->settings))
 		return true;
-	if (keeps_progress && !group_settings_select_alike(&old->settings, &put->settings)) {
-		const char *name = group_queries_are_alike(old->settings.query, put->settings.query)
-					   ? "key"
-					   : "query";
+	bool widens =
+		keeps_progress && !group_settings_select_alike(&old->settings, &put->settings);
+	bool may_skip = old != NULL && put->resets && !put->is_from_end &&
+			!group_query_includes(old->settings.query, put->settings.query);
 
-		groups_reject_if_leading(request, name,
-					 "%s cannot be changed unless 'reset' is set, which "
-					 "discards the group's progress",
-					 name);
-		return false;
-	}
-	if (group_refuses_change(request, false))
+	if ((widens && !check_widening(request, group, put)) ||
+	    (may_skip && !count_earlier(request, old, put, put->after)) ||
+	    group_refuses_change(request, false))
 		return false;
 	struct group_definition *definition = group_definition_new(&put->settings, revision + 1);
 
 	ASSERT(definition != NULL);
 	request->maybe_proposed = true;
 	group->journal.needs_snapshot = true;
-	if (keeps_progress)
+	if (widens)
+		widen(group, definition, put);
+	else if (keeps_progress)
 		group_table_redefine(group->table, definition, clock_monotonic_ms());
 	else
 		replace_table(group,
@@ -231,14 +327,31 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 	return true;
 }
 
+static void warn_of_skipped(const struct put *put, struct buffer *warning)
+{
+	if (put->earlier.count == 0 || put->widening == WIDEN_DELIVER)
+		return;
+	buffer_append_format(warning,
+			     "%sthe group skips %" PRIu64
+			     " earlier event%s that only its new query matches, the first at "
+			     "position %" PRIu64 "; to deliver all events from there on, reset the "
+			     "group to start after position %" PRIu64,
+			     warning->size > 0 ? ". Also, " : "", put->earlier.count,
+			     put->earlier.count == 1 ? "" : "s", put->earlier.first,
+			     put->earlier.first - 1);
+}
+
 static void respond_to_put(struct request *request, struct group *group, const struct put *put)
 {
 	struct buffer result = {0}, warning = {0};
 
 	/* Only a client that gave the query is known to have the grant to read its streams. */
 	group_warn_of_retention(group, put->query.size > 0, &warning);
-	mp_write_map(&result, 2u + (warning.size > 0));
+	warn_of_skipped(put, &warning);
+	mp_write_map(&result, 2u + put->has_counted + (warning.size > 0));
 	mp_put_u64(&result, "revision", group->table->definition->revision);
+	if (put->has_counted)
+		mp_put_u64(&result, "earlier_events", put->earlier.count);
 	if (warning.size > 0)
 		mp_put_str(&result, "warning", buffer_span(&warning));
 	buffer_close(&warning);
@@ -247,12 +360,16 @@ static void respond_to_put(struct request *request, struct group *group, const s
 
 static void put_here(struct request *request)
 {
+	resume_put(request, NULL);
+}
+
+static void decide_put(struct request *request, struct put *put)
+{
 	struct groups *groups = request->node->groups;
-	struct put put = {0};
 	bool fires = false;
 	struct span name;
 
-	if (!groups_get_name(request, &name) || !request_arg_bool(request, "reset", &put.resets) ||
+	if (!groups_get_name(request, &name) || !request_arg_bool(request, "reset", &put->resets) ||
 	    !request_arg_bool(request, "fire", &fires)) {
 		request_release(request);
 		return;
@@ -269,7 +386,7 @@ static void put_here(struct request *request)
 				     "the limit of 1024 groups; delete a group first");
 		request_release(request);
 	} else if (group != NULL && group->state == GROUP_CORRUPT &&
-		   !(put.resets && can_abandon(group))) {
+		   !(put->resets && can_abandon(group))) {
 		group_answer_corrupt(request, group);
 		request_release(request);
 	} else if (group == NULL ||
@@ -277,13 +394,21 @@ static void put_here(struct request *request)
 		/* A new group continues the journal of a deleted one with the same name. */
 		group_await_load(group != NULL ? group : groups_add(groups, name), request,
 				 put_here);
-	} else if (apply_put(request, group, &put)) {
+	} else if (apply_put(request, group, put)) {
 		if (fires)
 			group_fire(group);
-		respond_to_put(request, group, &put);
+		respond_to_put(request, group, put);
 	} else {
 		request_release(request);
 	}
+}
+
+static void resume_put(struct request *request, struct group_survey *survey)
+{
+	struct put put = {.survey = survey};
+
+	decide_put(request, &put);
+	group_survey_free(put.survey);
 	buffer_close(&put.query);
 }
 

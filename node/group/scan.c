@@ -44,6 +44,10 @@ static uint32_t room_of(const struct group *group)
 /* Returns false, and leaves the cursor before the event, if it is not due or the table has no room. */
 static bool add_event(struct group *group, const struct record *record)
 {
+	if (group->table->former != NULL && group_table_was_done(group->table, record)) {
+		group->table->cursor = record->position;
+		return true;
+	}
 	bool is_due =
 		record->created <= group->horizon_ns || record->position <= group->table->fired;
 
@@ -237,6 +241,10 @@ static void add_scanned(struct group *group, const struct scan *scan)
 	uint64_t scanned = scan->page.end ? scan->page.head : scan->page.next - 1;
 	struct record record;
 
+	if (!span_equal(scan->definition->settings.query, table->definition->settings.query))
+		return; /* the query was widened meanwhile */
+	/* The next leader will not know the former table, so it should not have to scan these positions again. */
+	table->must_save |= table->former != NULL;
 	/* Events beyond the first one that is not due are read in vain, so a page is about twice as long as the last useful one. */
 	group->pending_ns = 0;
 	for (group->page_events = 0; next_event(&records, &record); group->page_events += 2)
@@ -260,7 +268,8 @@ static void add_refilled(struct group *group, const struct scan *scan)
 	while (next_event(&records, &record) && record.position <= table->cursor) {
 		const struct group_event event = group_event_of(table, &record);
 
-		if (query_matches(&table->definition->query, &record))
+		if (query_matches(&table->definition->query, &record) &&
+		    !group_table_was_done(table, &record))
 			(void)group_table_add(table, &event);
 	}
 	group_table_end_refill(table, buffer_span(&scan->stream), next, scan->page.end);
@@ -393,6 +402,7 @@ void group_scan(struct group *group)
 {
 	struct group_table *table = group->table;
 
+	group_table_release_former(table);
 	if (!group->is_reading && group_review(group))
 		return;
 	const struct group_key *refill = TAILQ_FIRST(&table->to_refill);

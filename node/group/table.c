@@ -400,6 +400,17 @@ void group_table_add_scanned(struct group_table *table, const struct group_event
 	review_again(table, key);
 }
 
+bool group_table_is_done(const struct group_table *table, const struct record *record)
+{
+	if (record->position > table->cursor || !query_matches(&table->definition->query, record) ||
+	    group_table_find(table, record->position) != NULL)
+		return false;
+	const struct group_key *key =
+		find_key(table, group_definition_key(table->definition, record));
+
+	return key == NULL || key->bookmark == 0 || record->position < key->bookmark;
+}
+
 bool group_table_is_halted(const struct group_table *table)
 {
 	return table->parked_count >= table->definition->settings.options.max_parked;
@@ -622,12 +633,10 @@ struct group_table *group_table_new(struct group_definition *definition,
 	return table;
 }
 
-void group_table_free(struct group_table *table)
+static void free_one(struct group_table *table)
 {
 	struct group_key *key;
 
-	if (table == NULL)
-		return;
 	while ((key = TAILQ_FIRST(&table->keys)) != NULL) {
 		struct group_lease *lease = key->lease;
 
@@ -651,6 +660,16 @@ void group_table_free(struct group_table *table)
 	memory_free(table);
 }
 
+void group_table_free(struct group_table *table)
+{
+	while (table != NULL) {
+		struct group_table *former = table->former;
+
+		free_one(table);
+		table = former;
+	}
+}
+
 void group_table_redefine(struct group_table *table, struct group_definition *definition,
 			  int64_t now_ms)
 {
@@ -665,10 +684,15 @@ void group_table_redefine(struct group_table *table, struct group_definition *de
 
 uint64_t group_table_bytes(const struct group_table *table)
 {
-	return table->entries.count * (sizeof(struct group_entry) + ALLOCATION_OVERHEAD_BYTES) +
-	       table->leases_by_name.count *
-		       (sizeof(struct group_lease) + 2 * (size_t)LIMIT_GROUP_LABEL_BYTES) +
-	       table->key_bytes + table->reason_bytes + table->changed_positions.capacity;
+	uint64_t bytes = 0;
+
+	for (; table != NULL; table = table->former)
+		bytes += table->entries.count *
+				 (sizeof(struct group_entry) + ALLOCATION_OVERHEAD_BYTES) +
+			 table->leases_by_name.count * (sizeof(struct group_lease) +
+							2 * (size_t)LIMIT_GROUP_LABEL_BYTES) +
+			 table->key_bytes + table->reason_bytes + table->changed_positions.capacity;
+	return bytes;
 }
 
 /* Counts the entries of a key that are neither leased nor parked. */

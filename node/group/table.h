@@ -106,6 +106,8 @@ struct group_table {
 	struct group_limits limits;
 	uint64_t cursor;
 	uint64_t fired; /* `fire` has made the events up to this position due; not stored */
+	/* The table before the query was widened, until the scan has caught up with it again. Owned, constant and not stored. */
+	struct group_table *former;
 	struct hash_table entries, keys_by_name, leases_by_name;
 	struct group_keys keys, parked, to_refill, to_review, suspended;
 	struct buffer ready, suspects;    /* heaps of keys, by the position of their first entry */
@@ -142,11 +144,24 @@ extern const struct group_limits group_default_limits;
 struct group_table *group_table_new(struct group_definition *definition,
 				    const struct group_limits *limits, uint64_t cursor);
 void group_table_free(struct group_table *table); /* accepts NULL */
-/* Changes the options. Takes the reference to the definition, which must select the same events. */
+/* Changes the options, or widens the query after the cursor. Takes the reference to the definition, which must keep the key. */
 void group_table_redefine(struct group_table *table, struct group_definition *definition,
 			  int64_t now_ms);
 /* Asserts the invariants. Takes time proportional to the table's size. */
 void group_table_check(const struct group_table *table);
+
+/* ---- former.c: widening the query ---- */
+
+/*
+ * Returns a table that starts at the position `first`, or at the oldest event that is not done in `former`. Takes `former`, and
+ * the reference to the definition.
+ */
+struct group_table *group_table_new_wider(struct group_definition *definition,
+					  struct group_table *former, uint64_t first);
+/* Returns whether the event was done before the query was widened, so that it must not be added. */
+bool group_table_was_done(const struct group_table *table, const struct record *record);
+/* Frees the former tables once no scan or refill can find an event that was done in them. */
+void group_table_release_former(struct group_table *table);
 
 /* ---- adding events ---- */
 
@@ -186,6 +201,8 @@ void group_table_drop(struct group_table *table, uint64_t position);
 /* ---- inspection ---- */
 
 struct group_entry *group_table_find(const struct group_table *table, uint64_t position);
+/* Returns whether the event matches the table's query and is done. */
+bool group_table_is_done(const struct group_table *table, const struct record *record);
 /* A halted group has too many parked events, and neither scans nor leases. */
 bool group_table_is_halted(const struct group_table *table);
 uint64_t group_table_bytes(const struct group_table *table);

@@ -160,9 +160,10 @@ enum common_argument {
 	  METHOD_BEGINS | METHOD_USES_RESERVE | METHOD_RATE_LIMITED, "consumer")                   \
 	X("group_put", method_group_put, NEEDS_CHECKPOINT, METHOD_BEGINS | METHOD_RATE_LIMITED,    \
 	  "group", "query", "key", "after", "lease_ms", "max_attempts", "retry_ms", "max_parked",  \
-	  "delay_ms", "fire", "metadata", "reset", "if_revision")                                  \
+	  "delay_ms", "fire", "metadata", "reset", "widen", "if_revision")                         \
 	SINCE("groups", LEVEL_GROUPS, NULL)                                                        \
 	SINCE("delay_ms", LEVEL_REVISED, "delay_ms")                                               \
+	SINCE("widen", LEVEL_FIRST, "widen")                                                       \
 	SINCE("delay_ms", LEVEL_FIRST, "fire")                                                     \
 	X("group_get", method_group_get, NEEDS_CHECKPOINT,                                         \
 	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_OBSERVES, "group", "after", "limit",           \
