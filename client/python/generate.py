@@ -30,9 +30,11 @@ class Client:
     """
 
     def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = {{}}, types: EventTypes = (),
-                 metadata: MetadataHook | None = None) -> None:
+                 metadata: MetadataHook | None = None, renamed: Mapping[str, Renamed] = {{}},
+                 strict_types: bool | Names = False) -> None:
         """{init}"""
-        self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, _io=BlockingIo)
+        self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, renamed=renamed,
+                                   strict_types=strict_types, _io=BlockingIo)
 
     def __enter__(self) -> Client:
         return self

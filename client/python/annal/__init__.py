@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from ._client import AsyncClient, MetadataHook
 from ._client_blocking import Client
 from ._codecs import Codec, EventTypes, Upcast
+from ._consumer import ConsumerStatus
 from ._erasure import Erasure, ErasureNode, ErasureStatus
 from ._errors import (
     AccessDenied,
@@ -32,6 +33,7 @@ from ._errors import (
     TooLarge,
     Unauthenticated,
     Unavailable,
+    UnknownEventType,
     Unsupported,
     Violation,
     WrongExpectedVersion,
@@ -52,8 +54,9 @@ from ._events import (
     new_id,
 )
 from ._group_types import Ack, Acked, Failure, GroupMember, GroupStatus, Lease, Output, Park, ParkedEvent
-from ._query import Query, query
+from ._query import Names, Query, query
 from ._read_model import ReadModel
+from ._registry import Envelope, Renamed, with_envelope
 from ._sql_models import AsyncPostgresModel, PostgresModel, SqliteModel
 
 __version__ = "0.4.0.dev0"
@@ -65,13 +68,19 @@ def connect(
     upcast: Mapping[str, Upcast] = {},
     types: EventTypes = (),
     metadata: MetadataHook | None = None,
+    renamed: Mapping[str, Renamed] = {},
+    strict_types: bool | Names = False,
 ) -> Client:
     """Return a client for the cluster at `url`, such as annal://HOST:PORT,…
 
     The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast` maps event types to functions that
     convert old data to its current form. `types` registers the classes that `event.data` returns. `metadata` is called
-    for each append, and returns keys to add to the events' metadata."""
-    return Client(url, upcast=upcast, types=types, metadata=metadata)
+    for each append, and returns keys to add to the events' metadata.
+
+    `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With `strict_types`,
+    update(), decide() and the consumers raise UnknownEventType for an event whose type is not registered. It is True,
+    or a list of further known types."""
+    return Client(url, upcast=upcast, types=types, metadata=metadata, renamed=renamed, strict_types=strict_types)
 
 
 __all__ = [
@@ -99,6 +108,8 @@ __all__ = [
     "Codec",
     "Condition",
     "ConditionFailed",
+    "ConsumerStatus",
+    "Envelope",
     "Erasure",
     "ErasureNode",
     "ErasureStatus",
@@ -117,6 +128,7 @@ __all__ = [
     "Query",
     "ReadModel",
     "Refused",
+    "Renamed",
     "Retention",
     "Snapshot",
     "SqliteModel",
@@ -127,6 +139,7 @@ __all__ = [
     "TooLarge",
     "Unauthenticated",
     "Unavailable",
+    "UnknownEventType",
     "Unsupported",
     "Upcast",
     "Violation",
@@ -135,6 +148,7 @@ __all__ = [
     "new",
     "new_id",
     "query",
+    "with_envelope",
 ]
 
 

@@ -9,6 +9,7 @@ from ._events import Event, mark_erased
 from ._io import Io
 from ._machine import Machine
 from ._node import Call
+from ._registry import Registry
 
 TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
 
@@ -16,6 +17,7 @@ TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
 class Calls:
     _machine: Machine
     _io: Io
+    _registry: Registry
 
     def _left(self, timeout: float | None) -> tuple[float, float]:
         """Seconds, and when they are over."""

@@ -18,8 +18,8 @@ from uuid import UUID
 from . import _address, _consumer, _decisions
 from . import _errors as errors
 from ._asyncio import AsyncioIo
-from ._codecs import EventTypes, Registry, Upcast, to_bytes
-from ._consumer import Consumer, OnError, Start
+from ._codecs import EventTypes, Upcast, to_bytes
+from ._consumer import Consumer, ConsumerStatus, OnError, Start
 from ._events import (
     Appended,
     Batch,
@@ -40,14 +40,16 @@ from ._events import (
 )
 from ._group import Group
 from ._group_calls import GroupCalls
-from ._group_types import Ack, GroupKey
+from ._group_types import Ack, GroupKey, Widen
 from ._io import Io
 from ._lifecycle_calls import LifecycleCalls
 from ._machine import Machine
 from ._process import Process
 from ._query import Names, Query, check_query, name_list
 from ._read_model import Projection, ReadModel
+from ._registry import Registry, Renamed
 from ._session import READS
+from ._turns import Queues
 from ._writes import expect_of, to_writes
 
 URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
@@ -64,12 +66,12 @@ HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
 
 
-def _target(what: None | str | Query) -> dict[str, Any]:
+def _target(what: None | str | Query, registry: Registry) -> dict[str, Any]:
     if isinstance(what, str):
         return {"stream": what}
     if what is not None and not isinstance(what, Query):
         raise TypeError(f"invalid argument {what!r}: expected a stream name or a query created with query()")
-    return {"query": "all" if what is None else what.to_wire()}
+    return {"query": "all" if what is None else registry.expand(what).to_wire()}
 
 
 class AsyncClient(GroupCalls, LifecycleCalls):
@@ -88,11 +90,17 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         upcast: Mapping[str, Upcast] = {},
         types: EventTypes = (),
         metadata: MetadataHook | None = None,
+        renamed: Mapping[str, Renamed] = {},
+        strict_types: bool | Names = False,
         _io: Callable[[Machine], Io] | None = None,
     ) -> None:
         """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
         maps event types to functions that convert old data to its current form. `types` registers the classes that
-        `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata."""
+        `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata.
+
+        `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With
+        `strict_types`, update(), decide() and the consumers raise UnknownEventType for an event whose type is not
+        registered. It is True, or a list of further known types."""
         address = _address.parse(url or _address.of_environment(os.environ) or URL_DEFAULT)
         if metadata is not None and not callable(metadata):
             raise TypeError(f"invalid metadata hook {metadata!r}: expected a function that returns a dict")
@@ -102,7 +110,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             )
         if address.trust is not None:
             _ = address.trust.context  # loading a large bundle is slow, and must not count against a call's timeout
-        self._registry = Registry(types, upcast)
+        self._registry = Registry(types, upcast, renamed, strict_types)
+        self._queues = Queues()
         self._metadata = metadata
         self._machine = Machine(address, self._registry.decoders)
         self._io = (_io or AsyncioIo)(self._machine)
@@ -232,7 +241,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         request: dict[str, Any] = {
             "writes": writes or None,
             "checks": [*unwritten, *checks] or None,
-            "condition": condition_list(condition) if condition is not None else None,
+            "condition": condition_list(condition, self._registry) if condition is not None else None,
             "checkpoint": checkpoint.to_wire() if checkpoint is not None else None,
         }
         if not writes and all(part is None for part in request.values()):
@@ -280,9 +289,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
         After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
         conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
-        None if `decision` returns no event."""
+        None if `decision` returns no event. Calls of this client that conflict take turns, and raise Timeout if their
+        turn does not come in time."""
         check_query(query)
-        return await _decisions.decide(self, query, decision, timeout)
+        return await _decisions.decide(self, self._registry.expand(query), decision, timeout)
 
     async def update(
         self,
@@ -339,7 +349,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         if (to is not None and to <= after) or (limit is not None and limit <= 0):
             return
         left = limit
-        request = {**_target(what), "from": to if backward else after + 1}
+        request = {**_target(what, self._registry), "from": to if backward else after + 1}
         request["direction"] = "backward" if backward else None
         request |= {"marks": marks or None, "erased": "skip" if skip_erased else None}
         while True:
@@ -375,7 +385,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     async def count(self, query: Query | None = None, *, timeout: float | None = None) -> int:
         """Return the number of matching events."""
-        answer = await self._read("count", _target(query), None, timeout)
+        answer = await self._read("count", _target(query, self._registry), None, timeout)
         return int(answer["count"])
 
     async def head(self, *, timeout: float | None = None) -> int:
@@ -439,7 +449,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         whole_number(after, "after")
         if (life or skip_erased) and isinstance(what, str):
             what = Query(({"streams": [what]},))
-        target = _target(what)
+        target = _target(what, self._registry)
         if life:
             target["life"] = True
         if skip_erased:
@@ -468,7 +478,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
         event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
         a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
-        return self._decorator(Process(self, name, query, on_error, start))
+        return self._decorator(Process(self, name, self._registry.expand(query), on_error, start))
 
     def group(
         self,
@@ -485,6 +495,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         retry_ms: int | None = None,
         max_parked: int | None = None,
         delay_ms: int | None = None,
+        widen: Widen | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a worker of a consumer group, which run() creates if necessary. All
         workers share the matching events. Events with the same `key` are handled one at a time, in order.
@@ -500,8 +511,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
         other options are as in group_put(). With `create=False`, run() raises NotFound if the group does not exist."""
         options = {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
-        definition = {"key": key, "delay_ms": delay_ms, **options}
-        return self._decorator(Group(self, name, query, start, create, concurrency, member, definition))
+        definition = {"key": key, "delay_ms": delay_ms, "widen": widen, **options}
+        return self._decorator(
+            Group(self, name, self._registry.expand(query), start, create, concurrency, member, definition)
+        )
 
     def _decorator(self, consumer: Process | Group) -> Callable[[HandlerT], HandlerT]:
         def register(handler: HandlerT) -> HandlerT:
@@ -509,7 +522,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
                 raise TypeError(f"invalid handler {handler!r} for {consumer}: expected a function")
             consumer.check_callable(handler, "handler")
             self._register(consumer)
-            consumer.handler = handler
+            consumer.handler = self._registry.checking(handler)
             if consumer.start == "end":
                 self._unplaced.add(consumer)
             return handler
@@ -522,7 +535,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
         to the checkpoint `name`. One instance works while the others wait. If the store was restored, the consumer
         stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
-        self._register(Projection(self, name, query, model, on_error))
+        self._register(Projection(self, name, self._registry.expand(query), model, on_error))
 
     async def rebuild(self, name: str) -> None:
         """Empty a registered read model, so that its running instance, or the next one, applies all events again.
@@ -552,6 +565,12 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         for consumer in chosen:
             consumer.begin()
         await _consumer.run_all(self, chosen)
+
+    def consumer_status(self) -> dict[str, ConsumerStatus]:
+        """Return, by name, whether each registered consumer is running, and otherwise the error that has stopped it.
+        This sends no request, so it suits a health check. A consumer that waits for its claim or for the cluster, or
+        that retries an event, is running."""
+        return {name: ConsumerStatus(one.running, one.error) for name, one in list(self._consumers.items())}
 
     def stop(self) -> None:
         """Make run() return after the current events. Safe to call from any thread and from signal handlers."""

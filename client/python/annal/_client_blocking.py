@@ -11,7 +11,7 @@ from uuid import UUID
 from ._blocking import BlockingIo, iterate, run
 from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, State
 from ._codecs import EventTypes, Upcast
-from ._consumer import OnError, Start
+from ._consumer import ConsumerStatus, OnError, Start
 from ._erasure import Erasure, ErasureStatus
 from ._events import (
     Appended,
@@ -26,9 +26,10 @@ from ._events import (
     Snapshot,
     StreamInfo,
 )
-from ._group_types import Ack, Acked, Failure, GroupKey, GroupStatus, Lease
+from ._group_types import Ack, Acked, Failure, GroupKey, GroupStatus, Lease, Widen
 from ._query import Names, Query
 from ._read_model import ReadModel
+from ._registry import Renamed
 
 
 class Client:
@@ -47,11 +48,25 @@ class Client:
         upcast: Mapping[str, Upcast] = {},
         types: EventTypes = (),
         metadata: MetadataHook | None = None,
+        renamed: Mapping[str, Renamed] = {},
+        strict_types: bool | Names = False,
     ) -> None:
         """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
         maps event types to functions that convert old data to its current form. `types` registers the classes that
-        `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata."""
-        self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, _io=BlockingIo)
+        `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata.
+
+        `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With
+        `strict_types`, update(), decide() and the consumers raise UnknownEventType for an event whose type is not
+        registered. It is True, or a list of further known types."""
+        self._client = AsyncClient(
+            url,
+            upcast=upcast,
+            types=types,
+            metadata=metadata,
+            renamed=renamed,
+            strict_types=strict_types,
+            _io=BlockingIo,
+        )
 
     def __enter__(self) -> Client:
         return self
@@ -126,7 +141,8 @@ class Client:
 
         After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
         conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
-        None if `decision` returns no event."""
+        None if `decision` returns no event. Calls of this client that conflict take turns, and raise Timeout if their
+        turn does not come in time."""
         return run(self._client.decide(query, decision, timeout=timeout))
 
     def update(
@@ -284,6 +300,7 @@ class Client:
         retry_ms: int | None = None,
         max_parked: int | None = None,
         delay_ms: int | None = None,
+        widen: Widen | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a worker of a consumer group, which run() creates if necessary. All
         workers share the matching events. Events with the same `key` are handled one at a time, in order.
@@ -311,6 +328,7 @@ class Client:
             retry_ms=retry_ms,
             max_parked=max_parked,
             delay_ms=delay_ms,
+            widen=widen,
         )
 
     def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
@@ -331,6 +349,12 @@ class Client:
         fails logs the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends
         the program after the current events; a second signal ends it immediately."""
         run(self._client.run(*names))
+
+    def consumer_status(self) -> dict[str, ConsumerStatus]:
+        """Return, by name, whether each registered consumer is running, and otherwise the error that has stopped it.
+        This sends no request, so it suits a health check. A consumer that waits for its claim or for the cluster, or
+        that retries an event, is running."""
+        return self._client.consumer_status()
 
     def stop(self) -> None:
         """Make run() return after the current events. Safe to call from any thread and from signal handlers."""
@@ -408,6 +432,7 @@ class Client:
         delay_ms: int | None = None,
         metadata: bytes | None = None,
         reset: bool = False,
+        widen: Widen | None = None,
         if_revision: int | None = None,
         timeout: float | None = None,
     ) -> int:
@@ -415,7 +440,10 @@ class Client:
 
         A new group needs `query`, and starts after the position `after`, by default at the beginning of the log.
         `reset` starts an existing group there again, and discards its leases and parked events. Only a reset can change
-        `query` or `key`. WrongExpectedVersion is raised if the group is not at `if_revision`; 0 means no group.
+        `key` or narrow `query`. WrongExpectedVersion is raised if the group is not at `if_revision`; 0 means no group.
+
+        A wider query requires `widen`, which says whether to "deliver" or "skip" the earlier events that only the new
+        query matches. Otherwise InvalidArgument is raised, with their number in `fields["earlier_events"]`.
 
         A lease expires after `lease_ms` (30,000) unless it is renewed. A failed event is retried after `retry_ms`
         (1,000), which doubles up to six times, and is parked after `max_attempts` (10; 0 means never). The group halts
@@ -435,6 +463,7 @@ class Client:
                 delay_ms=delay_ms,
                 metadata=metadata,
                 reset=reset,
+                widen=widen,
                 if_revision=if_revision,
                 timeout=timeout,
             )

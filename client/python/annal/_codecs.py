@@ -69,6 +69,7 @@ def to_json(value: Any) -> Any:
 
 
 _ENCODER = json.JSONEncoder(default=to_json, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_scan = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
 
 
 def to_bytes(value: Any) -> bytes:
@@ -84,6 +85,14 @@ def from_bytes(value: bytes, owner: object, what: str) -> Any:
     """Parse a payload as JSON. `what` and `owner` name it in the error."""
     if not value:
         return None
+    try:
+        # For a small payload, most of the time of json.loads() goes into detecting the encoding and whitespace.
+        text = value.decode()
+        data, end = _scan(text, 0)
+        if end == len(text):
+            return data
+    except (ValueError, StopIteration):
+        pass
     try:
         return json.loads(value)
     except ValueError:
@@ -339,79 +348,18 @@ def _part_difference(pairs: Iterable[tuple[Any, Any]]) -> str | None:
     return None
 
 
-def _check_unchanged(given: Any, decoded: Any) -> None:
+def check_unchanged(given: Any, decoded: Any) -> None:
     """Raise ValueError unless a dataclass or model is read back as it is, or as an unrelated class with its fields."""
     kind: type = type(given)
+    names = _field_names(kind)
+    if names is None:
+        return
     if kind is not type(decoded) and isinstance(given, type(decoded)):
         found = _difference(given, decoded)
     else:
-        found = _field_difference(given, decoded, _field_names(kind) or ())
+        found = _field_difference(given, decoded, names)
     if found:
         raise ValueError(
             f"{kind.__name__}{found}; use values of the declared types, tell the classes of a union apart by their"
             " fields, and make each field's encoding reversible, or register a Codec"
         )
-
-
-class Mismatch(ValueError):
-    """A codec has rejected an event's data. The codec's own error is the cause."""
-
-
-def _decode_event(decode: Upcast, data: Any) -> Any:
-    try:
-        return decode(data)
-    except Exception as error:
-        raise Mismatch(str(error)) from error
-
-
-def _chain(upcast: Upcast, decode: Upcast, data: Any) -> Any:
-    return decode(upcast(data))
-
-
-class Registry:
-    """A client's event types: their names, codecs and upcasters."""
-
-    def __init__(self, given: EventTypes, upcast: Mapping[str, Upcast]) -> None:
-        if not isinstance(given, Iterable) or isinstance(given, str):
-            raise TypeError(f"invalid types {given!r}: expected a list of classes, or a mapping from names to classes")
-        pairs = given.items() if isinstance(given, Mapping) else [(getattr(one, "__name__", ""), one) for one in given]
-        self.codecs: dict[str, Codec] = {}
-        self.names: dict[type, str] = {}
-        self._custom: set[str] = set()  # the types with a Codec, which decides by itself what to keep
-        self._parsers: dict[str, Callable[[bytes], Any]] = {}  # for the types that decode bytes directly
-        decoders = dict(upcast)
-        for name, kind in pairs:
-            if not isinstance(name, str) or not name:
-                raise TypeError(
-                    f"cannot derive an event type name from {kind!r}; pass 'types' as a mapping from names to classes"
-                )
-            if name in self.codecs:
-                raise ValueError(
-                    f"the types argument contains two classes named {name}; use a mapping to name them differently"
-                )
-            codec = self.codecs[name] = codec_of(kind, f"types[{name!r}]")
-            decode = partial(_decode_event, codec.decode)
-            decoders[name] = partial(_chain, upcast[name], decode) if name in upcast else decode
-            if isinstance(kind, Codec):
-                self._custom.add(name)
-            elif hasattr(kind, "model_validate_json") and name not in upcast:
-                self._parsers[name] = kind.model_validate_json
-            if is_model(kind):
-                self.names.setdefault(kind, name)
-        self.decoders: Mapping[str, Upcast] = decoders if self.codecs else upcast
-        """By event type, the function that turns parsed JSON into `event.data`."""
-
-    def encode(self, name: str, data: Any) -> bytes:
-        """Encode an event's data. Raises an error if a registered type would not be read back as it is."""
-        codec = self.codecs.get(name)
-        if codec is None or isinstance(data, (bytes, bytearray, memoryview)):
-            return to_bytes(data)
-        encoded = to_bytes(codec.encode(data))
-        try:
-            parse = self._parsers.get(name)
-            decoded = parse(encoded) if parse else self.decoders[name](from_bytes(encoded, name, "data"))
-            if _field_names(type(data)) is not None and name not in self._custom:  # type: ignore[arg-type, unused-ignore]
-                _check_unchanged(data, decoded)
-        except (TypeError, ValueError, LookupError, ArithmeticError) as error:
-            raise ValueError(f"the data does not match the registered type {name}: {error}") from error
-        return encoded

@@ -20,7 +20,7 @@ import os
 from collections.abc import Awaitable, Sequence
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable, Literal, Union
+from typing import TYPE_CHECKING, Any, Callable, Literal, NamedTuple, Union
 
 from . import _errors as errors
 from ._claim import RELEASE_SECONDS, Claim
@@ -46,6 +46,14 @@ REST_SECONDS = 0.2  # after a call that no node responded to
 RETRY_SECONDS = (0.1, 30.0)  # the first and the longest delay before a retry
 
 current: ContextVar[Consumer | None] = ContextVar("annal consumer", default=None)
+
+
+class ConsumerStatus(NamedTuple):
+    """The state of a process, group or read model in this client."""
+
+    running: bool
+    error: BaseException | None
+    """What has stopped it. None while it runs, before run(), and after stop()."""
 
 
 class Restart(Exception):
@@ -118,6 +126,7 @@ class Consumer:
         self.rebuilt = False  # since this instance last loaded its bookmark
         self.cluster_id = ""  # of the store that the positions belong to
         self._running_in = 0  # a process ID, because a forked child does not inherit the run
+        self.error: BaseException | None = None  # that has ended the last run
         self._logged: Exception | None = None
         self._stopped_by: str | None = None  # the cause that finish() has to report
 
@@ -174,13 +183,14 @@ class Consumer:
     async def run(self) -> None:
         self.check_idle()  # two calls of run() can both be accepted before either starts
         self._running_in = os.getpid()
-        self._stopped_by = None
+        self._stopped_by = self.error = None
         current.set(self)
         try:
             await self._work()
         except (Exception, SystemExit) as error:
             if self.stopping and isinstance(error, errors.Closed):
                 return
+            self.error = error
             if error is not self._logged:
                 log.error("%s stopped: %r", self, error)
                 if not isinstance(error, SystemExit) or error.code:
@@ -455,7 +465,7 @@ class SingleConsumer(Consumer):
     async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
         if isinstance(error, errors.Unavailable):  # the handler used the store during an outage
             return "retry"
-        if isinstance(error, NeedsAsyncClient):
+        if isinstance(error, (NeedsAsyncClient, errors.UnknownEventType)):  # only another program can go on
             return "stop"
         action = self.on_error
         if callable(action):

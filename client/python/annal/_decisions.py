@@ -9,38 +9,81 @@ from __future__ import annotations
 import copy
 import json
 import logging
-from collections.abc import Awaitable, Sequence
+import random
+from collections.abc import Awaitable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Callable
 
 from . import _errors as errors
 from ._codecs import JSON_SCALARS, Codec, codec_of, from_bytes, is_same, to_bytes
 from ._events import Appended, Condition, Event, event_list
 from ._fold_type import bytecode_fold_type, fold_type, is_default
-from ._query import Query
+from ._query import Query, matches
+from ._turns import Turn
 
 if TYPE_CHECKING:
     from ._client import AsyncClient
 
 LAST_ATTEMPT = 0.1  # no new attempt starts with less than this share of the timeout left
+BACKOFF_SHARE = 0.05  # of the timeout: the longest pause between two attempts
+BACKOFF_MAX = 1024
 OLD_LEADER_SECONDS = 60  # before a leader that rejected a state check is sent another
 NOTES_MAX = 4096
 
 log = logging.getLogger("annal")
+_random = random.SystemRandom()  # differs between forked processes, and leaves the application's generator alone
 
 
 async def _retry(
-    store: AsyncClient, timeout: float | None, attempt: Callable[[float], Awaitable[Appended | None]]
+    store: AsyncClient,
+    target: str | Query,
+    timeout: float | None,
+    attempt: Callable[[float], Awaitable[Appended | None]],
 ) -> Appended | None:
-    """Call attempt(deadline) until it ends without a conflict."""
+    """Call attempt(deadline) until it ends without a conflict. `target` is the stream or the query that it reads."""
+    io = store._io
     seconds, deadline = store._left(timeout)
-    while True:
-        try:
-            return await attempt(deadline)
-        except _Conflict as conflict:
-            error = conflict.error
-        store.observe(max([error.fields.get("position", 0), *(event.position for event in error.events)]))
-        if store._io.now() > deadline - seconds * LAST_ATTEMPT:
-            raise error
+    last_start = deadline - seconds * LAST_ATTEMPT
+    store._queues = store._queues.current(io)
+    turn = Turn(store._queues, io)
+    key = turn.contended(_queue_keys(target))
+    appended: Appended | None = None
+    error: errors.AnnalError | None = None
+    backoff = 1.0  # in multiples of the time that an attempt takes
+    try:
+        while True:
+            begun = io.now()
+            if key is not None and not turn.is_taken:
+                if not await turn.take(key, seconds / 2, last_start):
+                    raise error or errors.Timeout(
+                        f"this client's other decisions on {target} took all of {seconds:g} s; nothing was appended"
+                    )
+                # Otherwise, a long queue would admit only calls that have no time left to read.
+                deadline, begun = deadline + io.now() - begun, io.now()
+            try:
+                appended = await attempt(deadline)
+                return appended
+            except _Conflict as conflict:
+                error = conflict.error
+            store.observe(max([error.fields.get("position", 0), *(event.position for event in error.events)]))
+            if io.now() > last_start:
+                raise error
+            if turn.is_taken:  # so the winner is probably another client, which no queue holds back
+                backoff = min(2 * backoff, BACKOFF_MAX)
+                longest = min((io.now() - begun) * backoff, seconds * BACKOFF_SHARE, 1.0, last_start - io.now())
+                await io.sleep(_random.uniform(0, max(longest, 0)))
+            key = next(_queue_keys(target, error.events), repr(target))
+    finally:
+        turn.end(appended is not None)
+
+
+def _queue_keys(target: str | Query, conflicts: Sequence[Event] = ()) -> Iterator[str]:
+    """Yield a key for the stream, or for each query item that matches the first of the conflicts, if there are any."""
+    if not isinstance(target, Query) or not target.items:
+        yield repr(target)
+        return
+    for item in target.items:
+        if all(matches(Query((item,)), one.stream, one.stored_type, one.tags) for one in conflicts[:1]):
+            yield repr(item)
 
 
 class _Conflict(Exception):
@@ -75,6 +118,14 @@ async def _read_page(store: AsyncClient, method: str, request: dict[str, Any], d
     return await store._read(method, request, None, max(deadline - store._io.now(), 0.001))
 
 
+def known_events(store: AsyncClient, page: dict[str, Any]) -> list[Event]:
+    """Return the events of a page. With strict_types, raises UnknownEventType unless all their types are registered."""
+    events = store._events(page)
+    for event in events if store._registry.is_strict else ():
+        store._registry.check_known(event)
+    return events
+
+
 async def decide(
     store: AsyncClient, query: Query, decision: Callable[[list[Event]], Any], timeout: float | None
 ) -> Appended | None:
@@ -85,12 +136,12 @@ async def decide(
             page = await _read_page(store, "read_all", request, deadline)
             if page.get("narrowed"):
                 raise errors.narrowed("decide()")
-            events += store._events(page)
+            events += known_events(store, page)
             if page["end"]:
                 return await _append(store, decision(events), None, Condition(query, page["head"]), (), timeout)
             request["from"] = page["next"]
 
-    return await _retry(store, timeout, attempt)
+    return await _retry(store, query, timeout, attempt)
 
 
 def _canonical(data: Any) -> str:
@@ -141,7 +192,7 @@ class Update:
                 await self._store_snapshot(snapshot, timeout)
             return appended
 
-        return await _retry(self.store, timeout, attempt)
+        return await _retry(self.store, self.stream, timeout, attempt)
 
     async def _load(self, deadline: float) -> bool:
         """Compute the state. Returns False if events were deleted between two pages."""
@@ -167,8 +218,10 @@ class Update:
                 if page.get("first_version", 1) != first_version:
                     return False
         while True:
-            for event in self.store._events(page):
-                self.state, self.folded = self.fold(self.state, event), event.version
+            events, state, fold = known_events(self.store, page), self.state, self.fold
+            for event in events:
+                state = fold(state, event)
+            self.state, self.folded = state, events[-1].version if events else self.folded
             if page["end"]:
                 self.version = page["version"]
                 return True

@@ -232,6 +232,20 @@ class OtherStore(AnnalError):
     code = "OTHER_STORE"
 
 
+class UnknownEventType(AnnalError):
+    """With strict_types, a decision or a consumer has met an event whose type is not registered."""
+
+    code = "UNKNOWN_EVENT_TYPE"
+
+    @property
+    def type(self) -> str:
+        return self._text("type")
+
+    @property
+    def position(self) -> int:
+        return self._int("position")
+
+
 class Closed(AnnalError):
     """The client is closed."""
 

@@ -9,9 +9,10 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, NamedTuple, Union
 from uuid import UUID
 
-from ._codecs import Mismatch, Registry, Upcast, from_bytes, is_model, to_json
+from ._codecs import Upcast, from_bytes, is_model, to_json
 from ._codecs import to_bytes as to_bytes
 from ._query import Names, Query, check_query, name_list
+from ._registry import Decoder, Envelope, Mismatch, Registry
 
 Expected = Union[int, str]
 """A version, "any", "no_stream" or "stream_exists"."""
@@ -29,6 +30,7 @@ class Event:
     def __init__(self, raw: Sequence[Any], upcast: Mapping[str, Upcast] = {}) -> None:
         self._raw = raw
         self._upcast = upcast
+        self._data: Any = ...  # until it is decoded
 
     @classmethod
     def of(
@@ -58,10 +60,15 @@ class Event:
 
     def __getstate__(self) -> tuple[None, dict[str, Any]]:
         """Pickle the decoded data instead of the client's upcasters and codecs, which often cannot be pickled."""
-        state = {"_raw": self._raw, "_upcast": {}, "_erased": self.erased, "_attempt": self.attempt}
-        if self.type in self._upcast or hasattr(self, "_data"):
+        renamed = {} if self.type == self.stored_type else {self.stored_type: Decoder(None, type=self.type)}
+        state = {"_raw": self._raw, "_upcast": renamed, "_erased": self.erased, "_attempt": self.attempt}
+        if self.stored_type in self._upcast or self._data is not ...:
             state["_data"] = self.data
         return None, state
+
+    def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
+        for name, value in {"_data": ..., **state[1]}.items():
+            setattr(self, name, value)
 
     @property
     def position(self) -> int:
@@ -97,20 +104,29 @@ class Event:
 
     @property
     def type(self) -> str:
+        """The current name of the event's type, even if the event is stored under a former one."""
+        stored: str = self._raw[5]
+        if stored not in self._upcast:
+            return stored
+        decode = self._upcast[stored]
+        return decode.type or stored if type(decode) is Decoder else stored
+
+    @property
+    def stored_type(self) -> str:
+        """The name under which the event is stored."""
         return self._raw[5]  # type: ignore[no-any-return]
 
     @property
     def data(self) -> Any:
         """The data, parsed as JSON and passed through the type's upcaster and codec. None if it was erased."""
-        try:
+        if self._data is not ...:
             return self._data
-        except AttributeError:
-            pass
-        value = from_bytes(self._raw[6], self, "data")
-        decode = self._upcast.get(self._raw[5])
+        raw = self._raw
+        value = from_bytes(raw[6], self, "data")
+        decode = self._upcast.get(raw[5])
         if decode is not None and not (value is None and self.erased):
             try:
-                value = decode(value)
+                value = decode(value, Envelope(raw[5], raw[7])) if type(decode) is Decoder else decode(value)
             except Exception as error:
                 # Replacement data need not fit the type, and empty data may be erased without a flag that says so.
                 if value is not None and not self.erased:
@@ -118,7 +134,7 @@ class Event:
                         raise
                     where = f"at position {self.position} (stream {self.stream}, version {self.version})"
                     raise ValueError(f"cannot decode the data of {self.type} {where}: {error}") from error.__cause__
-        self._data: Any = value
+        self._data = value
         return value
 
     @property
@@ -278,15 +294,16 @@ class NewEvent:
 
     def to_wire(self, registry: Registry | None = None, defaults: Mapping[str, Any] | None = None) -> dict[str, Any]:
         """Encode the event with a client's event types and the result of its metadata hook."""
-        if registry is None or not registry.codecs:
+        metadata = with_defaults(self.metadata, defaults) if defaults else self.metadata
+        encoded = None if metadata is None else to_bytes(metadata)
+        if registry is None or not (registry.codecs or registry.written):
             name, data = self.type, to_bytes(self.data)
         else:
             name = registry.names.get(self._class, self.type) if self._class else self.type
-            data = registry.encode(name, self.data)
+            name, data = registry.encode(name, self.data, encoded or b"")
         event: dict[str, Any] = {"type": name, "data": data, "id": self.drawn_id().bytes}
-        metadata = with_defaults(self.metadata, defaults) if defaults else self.metadata
-        if metadata is not None:
-            event["metadata"] = to_bytes(metadata)
+        if encoded is not None:
+            event["metadata"] = encoded
         if self.tags:
             event["tags"] = self.tags
         return event
@@ -348,14 +365,15 @@ class Condition(NamedTuple):
 Conditions = Union[Query, Condition, Iterable[Union[Query, Condition]]]
 
 
-def condition_list(conditions: Conditions) -> list[dict[str, Any]]:
+def condition_list(conditions: Conditions, registry: Registry) -> list[dict[str, Any]]:
     if isinstance(conditions, (Query, Condition, Mapping)) or not isinstance(conditions, Iterable):
         conditions = [conditions]  # type: ignore[list-item]
     conditions = list(conditions)
     for one in conditions:
         if not isinstance(one, (Query, Condition)):
             raise TypeError(f"{one!r} is not a condition: expected a query() or Condition(query, after)")
-    return [(Condition(one) if isinstance(one, Query) else one).to_wire() for one in conditions]
+    listed = [Condition(one) if isinstance(one, Query) else one for one in conditions]
+    return [Condition(registry.expand(one.fail_if), one.after).to_wire() for one in listed]
 
 
 class Appended(NamedTuple):

@@ -156,7 +156,7 @@ class Group(Consumer):
 
     def _check_matches(self, event: Event) -> None:
         """After a reset with another query, this handler would acknowledge events that it was not written for."""
-        if not matches(self.query, event.stream, event.type, event.tags) and not event.erased:
+        if not matches(self.query, event.stream, event.stored_type, event.tags) and not event.erased:
             raise errors.InvalidArgument(
                 f"{self} delivered {describe(event)}, which does not match this worker's {self.query}; "
                 "the group was reset with another query",
@@ -248,6 +248,7 @@ class Group(Consumer):
             if held.ended:
                 raise self._lost(event)
             self._check_matches(event)
+            self.store._registry.check_known(event)  # stops the worker, so that a newer one gets the event
             handled += 1
             if not await self._handle(held, event):
                 failed_keys.add(key)

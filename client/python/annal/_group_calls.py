@@ -10,7 +10,7 @@ from typing import Any, Literal
 from . import _errors as errors
 from ._calls import Calls
 from ._events import new_id, whole_number
-from ._group_types import Acked, Failure, GroupKey, GroupStatus, Lease, read_status, shorten
+from ._group_types import Acked, Failure, GroupKey, GroupStatus, Lease, Widen, read_status, shorten
 from ._log import log
 from ._node import Call
 from ._query import Query, check_query
@@ -35,6 +35,7 @@ class GroupCalls(Calls):
         delay_ms: int | None = None,
         metadata: bytes | None = None,
         reset: bool = False,
+        widen: Widen | None = None,
         if_revision: int | None = None,
         timeout: float | None = None,
     ) -> int:
@@ -42,7 +43,10 @@ class GroupCalls(Calls):
 
         A new group needs `query`, and starts after the position `after`, by default at the beginning of the log.
         `reset` starts an existing group there again, and discards its leases and parked events. Only a reset can change
-        `query` or `key`. WrongExpectedVersion is raised if the group is not at `if_revision`; 0 means no group.
+        `key` or narrow `query`. WrongExpectedVersion is raised if the group is not at `if_revision`; 0 means no group.
+
+        A wider query requires `widen`, which says whether to "deliver" or "skip" the earlier events that only the new
+        query matches. Otherwise InvalidArgument is raised, with their number in `fields["earlier_events"]`.
 
         A lease expires after `lease_ms` (30,000) unless it is renewed. A failed event is retried after `retry_ms`
         (1,000), which doubles up to six times, and is parked after `max_attempts` (10; 0 means never). The group halts
@@ -51,11 +55,13 @@ class GroupCalls(Calls):
         No event is delivered until `delay_ms` (0) after it was created. A new delay applies at once."""
         if query is not None:
             check_query(query)
+            query = self._registry.expand(query)
         request: dict[str, Any] = {"group": name, "query": query and query.to_wire(), "key": key, "after": after}
         request |= {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
         request |= {"delay_ms": delay_ms, "metadata": metadata, "reset": reset, "if_revision": if_revision}
+        request["widen"] = widen
         repeatable = not reset and if_revision is None
-        needs = "groups" if delay_ms is None else "delay_ms"
+        needs = "widen" if widen is not None else "groups" if delay_ms is None else "delay_ms"
         left, deadline = self._left(timeout)
         while True:
             try:

@@ -12,6 +12,8 @@ from ._query import Query
 
 GroupKey = Union[Literal["stream", "none"], Mapping[str, str]]
 """What orders a group's events: "stream", "none", or {"tag": prefix} for an event's first tag with that prefix."""
+Widen = Literal["deliver", "skip"]
+"""What happens to the earlier events that only a group's wider query matches."""
 
 REASON_BYTES_MAX = 200
 

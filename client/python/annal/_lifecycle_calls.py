@@ -102,7 +102,7 @@ class LifecycleCalls(Calls):
         request: dict[str, Any] = {name: list(each) for name, each in lists.items() if each is not None}
         if query is not None:
             check_erasable(query)
-            request["query"] = query.to_wire()
+            request["query"] = self._registry.expand(query).to_wire()
         if ids is not None:
             request["ids"] = [event_id.bytes if isinstance(event_id, UUID) else event_id for event_id in ids]
         if replacement is not None:

@@ -340,7 +340,7 @@ class Projection(SingleConsumer):
         async for event in self.store.read(self.query, to=position, consistency=position):
             if self.stopping:
                 raise Restart
-            if not matches(old, event.stream, event.type, event.tags):
+            if not matches(old, event.stream, event.stored_type, event.tags):
                 raise ValueError(
                     f"the query of read model '{self.name}' has changed, and now matches earlier events, such as"
                     f" {describe(event)}; call rebuild({self.name!r}) to apply them"
@@ -495,6 +495,7 @@ class Projection(SingleConsumer):
             until = now() + STORE_SECONDS
             for event in events:
                 try:
+                    self.store._registry.check_known(event)
                     await result_of(apply(tx, event))
                 except Exception as error:
                     self._at_fault = None if await self._database_failed(tx, error) else event

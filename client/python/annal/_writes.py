@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ._codecs import Registry
 from ._events import Expected, NewEvent
+from ._registry import Registry
 
 EXPECTATIONS = ("any", "no_stream", "stream_exists")
 

@@ -1,4 +1,4 @@
-"""A temporary store for tests: `with annal.testing.node() as url: store = annal.connect(url)`."""
+"""Helpers for tests: a temporary store from node(), decisions without one from given(), and fire_timers()."""
 
 from __future__ import annotations
 
@@ -17,6 +17,9 @@ from ._blocking import run
 from ._client import AsyncClient
 from ._client_blocking import Client
 from ._errors import AnnalError, NotFound, Unavailable
+from ._given import AsyncGiven as AsyncGiven
+from ._given import Given as Given
+from ._given import given as given
 
 START_SECONDS = 60.0
 POLL_SECONDS = 0.01

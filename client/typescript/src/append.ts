@@ -21,6 +21,7 @@ import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
 import { isBytes, serializable, toBytes } from "./payload.js";
 import { nameList, queryToWire } from "./query.js";
 import { checkReadBack } from "./read-back.js";
+import type { Registry } from "./registry.js";
 import type { Answer, Options, Params, Requests } from "./requests.js";
 
 const EXPECTATIONS: readonly unknown[] = ["any", "no_stream", "stream_exists"];
@@ -52,7 +53,7 @@ interface Write {
 }
 
 /** An event with its final stream and ID. */
-interface ReadyEvent {
+export interface ReadyEvent {
   stream: string;
   id: string;
   wire: { type: string; data: Uint8Array; id: Uint8Array; metadata?: Uint8Array; tags?: string[] };
@@ -144,15 +145,16 @@ function expectOf(writes: readonly Write[], expect: Expectations): Params[] {
   return checks;
 }
 
-function conditionToWire(condition: Condition): Params {
+function conditionToWire(condition: Condition, registry: Registry): Params {
   refuseUnknown(condition, ["failIf", "after"], "a condition");
-  return { fail_if: queryToWire(condition.failIf), after: wholeNumber(condition.after ?? 0, "after") };
+  return { fail_if: queryToWire(registry.expand(condition.failIf)), after: wholeNumber(condition.after ?? 0, "after") };
 }
 
-function requestOf(ready: readonly ReadyEvent[], { expect, condition = [], checkpoint, ack }: AppendOptions): Params {
+function requestOf(ready: readonly ReadyEvent[], options: AppendOptions, registry: Registry): Params {
+  const { expect, condition = [], checkpoint, ack } = options;
   const writes = writesOf(ready);
   const checks = expect === undefined ? [] : expectOf(writes, expect);
-  const conditions = (Array.isArray(condition) ? condition : [condition]).map(conditionToWire);
+  const conditions = (Array.isArray(condition) ? condition : [condition]).map((one) => conditionToWire(one, registry));
   if (writes.length + checks.length + conditions.length === 0 && !checkpoint) {
     throw new TypeError("invalid append: expected at least one event, check, condition or checkpoint");
   }
@@ -181,6 +183,7 @@ export class Appender {
   readonly preparations: ((timeoutMs: number | undefined) => Promise<void>)[] = [];
   private preparing: Promise<void> | undefined;
   private validated = Promise.resolve();
+  readonly registry: Registry;
 
   constructor(
     readonly requests: Requests,
@@ -188,6 +191,7 @@ export class Appender {
   ) {
     if (hook !== undefined && typeof hook !== "function")
       throw new TypeError("invalid metadata hook: expected a function");
+    this.registry = requests.machine.reader.registry;
   }
 
   private sharedMetadata(): object | undefined {
@@ -202,25 +206,32 @@ export class Appender {
     const own = hasTags ? nameList(event.tags as string[], "tags") : [];
     const tags = [...own, ...moreTags.filter((tag) => !own.includes(tag))];
     const stream = event.stream ?? tags[0]?.replace(":", "-") ?? `event-${id}`;
-    const codec = this.requests.machine.reader.codecs.get(event.type);
+    const { registry } = this;
+    const codec = registry.codecs.get(registry.currentName(event.type));
     const data = encode(codec && isBytes(event.data) ? undefined : codec, event.data);
-    const wire: ReadyEvent["wire"] = { type: event.type, data, id: idToBytes(id) };
+    const wire: ReadyEvent["wire"] = { type: registry.writtenName(event.type), data, id: idToBytes(id) };
     const metadata = withDefaults(event.metadata, shared);
     if (metadata !== undefined && metadata !== null) wire.metadata = toBytes(metadata);
     if (tags.length > 0) wire.tags = tags;
     return { stream, id, wire };
   }
 
+  /** Returns the events as they would be stored. */
+  encode(events: readonly NewEvent[], tags: readonly string[] = []): ReadyEvent[] {
+    const shared = events.length > 0 ? this.sharedMetadata() : undefined;
+    return idsOf(events).map((id, index) => this.prepare(events[index] as NewEvent, id, shared, tags));
+  }
+
   /** Decodes the data as a reader would, so that no event is stored that would be read back differently. */
-  private async validate(events: readonly NewEvent[], ready: readonly ReadyEvent[]): Promise<void> {
-    const { codecs, upcasters } = this.requests.machine.reader;
+  async validate(events: readonly NewEvent[], ready: readonly ReadyEvent[]): Promise<void> {
+    const { registry } = this;
     const waiting: Promise<unknown>[] = [];
     try {
       for (const [index, { stream, wire }] of ready.entries()) {
-        const codec = codecs.get(wire.type);
+        const codec = registry.codecs.get(registry.currentName(wire.type));
         if (!codec) continue;
         const what = `the data of ${wire.type} for ${stream}`;
-        const upcaster = upcasters.get(wire.type);
+        const upcaster = registry.upcasterOf(wire.type, wire.metadata);
         const check = checkReadBack({ data: events[index]?.data, bytes: wire.data, what, codec, upcaster });
         if (check) waiting.push(check);
       }
@@ -235,11 +246,10 @@ export class Appender {
     options: AppendOptions,
     { tags = [], store, checks }: Internal = {},
   ): Promise<Appended> {
-    const shared = events.length > 0 ? this.sharedMetadata() : undefined;
-    const ready = idsOf(events).map((id, index) => this.prepare(events[index] as NewEvent, id, shared, tags));
-    const request = requestOf(ready, options);
+    const ready = this.encode(events, tags);
+    const request = requestOf(ready, options, this.registry);
     if (checks) request.checks = [...((request.checks ?? []) as Params[]), ...checks];
-    if (this.requests.machine.reader.codecs.size > 0) await this.inOrder(this.validate(events, ready));
+    if (this.registry.codecs.size > 0) await this.inOrder(this.validate(events, ready));
     let answer: Answer;
     try {
       if (this.preparations.length > 0) await this.runPreparations(options);

@@ -62,9 +62,10 @@ import { type Names, nameList, type Query, queryParam } from "./query.js";
 import { type ReadModel, ReadModelConsumer } from "./read-model.js";
 import { EventReader } from "./reader.js";
 import { type FollowOptions, follow, type ReadOptions, read, readOne } from "./reads.js";
+import { Registry, type Renamed } from "./registry.js";
 import { RenewalThread } from "./renewal-thread.js";
 import { type Answer, type Consistency, EACH, type Options, type Params, Requests, unlessMissing } from "./requests.js";
-import { Consumers } from "./runner.js";
+import { type ConsumerStatus, Consumers } from "./runner.js";
 import { READS } from "./session.js";
 import { warn } from "./warnings.js";
 
@@ -86,13 +87,15 @@ export class Client<Events = AnyEvents> {
   /** @internal */
   readonly appender: Appender;
   private readonly requests: Requests;
+  private readonly registry: Registry;
   private readonly consumers = new Consumers();
   private renewals: RenewalThread | undefined;
 
   /** @internal */
-  constructor(url: string, { upcast, types, metadata }: ConnectOptions) {
-    this.requests = new Requests(new Machine(parseAddress(url), new EventReader(upcast, types), warn));
-    this.appender = new Appender(this.requests, metadata);
+  constructor(url: string, options: ConnectOptions) {
+    this.registry = new Registry(options);
+    this.requests = new Requests(new Machine(parseAddress(url), new EventReader(this.registry), warn));
+    this.appender = new Appender(this.requests, options.metadata);
   }
 
   /** Stop the consumers and store their progress. Then close all connections, ending any calls and subscriptions. */
@@ -164,7 +167,8 @@ export class Client<Events = AnyEvents> {
    *
    * After a conflict, the events are read again and `decision` is called again. ConditionFailed is thrown if the
    * conflicts continue until the timeout. Each read and append has its own timeout, so a slow decision is still stored.
-   * Returns null if `decision` returns no event.
+   * Returns null if `decision` returns no event. Calls of this client that conflict take turns, and throw Timeout if
+   * their turn does not come in time.
    */
   async decide<const Asking extends Query<TypeOf<Events>>>(
     query: Asking,
@@ -172,7 +176,7 @@ export class Client<Events = AnyEvents> {
     options: Options = {},
   ): Promise<Appended | null> {
     refuseUnknown(options, EACH, "decide()");
-    return decide(this.appender, query, decision as never, options);
+    return decide(this.appender, this.registry.expand(query), decision as never, options);
   }
 
   /**
@@ -200,7 +204,7 @@ export class Client<Events = AnyEvents> {
     what?: string | Asking,
     options: ReadOptions = {},
   ): AsyncGenerator<StoredEvent<Events, Asked<Events, Asking>>, void, undefined> {
-    return read(this.requests, what, options) as never;
+    return read(this.requests, this.registry.expand(what), options) as never;
   }
 
   /** Return one event by position, by ID, or by stream and version. Throws NotFound if there is none. */
@@ -214,7 +218,7 @@ export class Client<Events = AnyEvents> {
   /** Return the number of matching events. */
   async count(query?: Query<TypeOf<Events>>, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "count()");
-    return (await this.requests.query("count", queryParam(query), options)).count;
+    return (await this.requests.query("count", queryParam(this.registry.expand(query)), options)).count;
   }
 
   /** Return the store's last position. Use follow(…, { after: await head() }) to receive only new events. */
@@ -332,6 +336,7 @@ export class Client<Events = AnyEvents> {
    */
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
     const request = eraseToWire(which, how);
+    request.query &&= this.registry.expand(request.query);
     const answers = [await this.end("erase", request, options, "erase")];
     for (let last = answers[0]; (last?.next ?? null) !== null; last = answers.at(-1)) {
       const rest = { ...request, from: last.next, until: last.until };
@@ -398,7 +403,7 @@ export class Client<Events = AnyEvents> {
     what?: string | Asking,
     options: FollowOptions = {},
   ): AsyncGenerator<Batch<StoredEvent<Events, Asked<Events, Asking>>>, void, undefined> {
-    return follow(this.requests, what, options) as never;
+    return follow(this.requests, this.registry.expand(what), options) as never;
   }
 
   // ---- consumers ----
@@ -418,7 +423,13 @@ export class Client<Events = AnyEvents> {
     options: ProcessOptions<StoredEvent<Events, Asked<Events, Asking>>> = {},
   ): void {
     refuseUnknown(options, ["onError", "start"], "process()");
-    const process = new Process(this as never, name, query, handler as never, options as ProcessOptions);
+    const process = new Process(
+      this as never,
+      name,
+      this.registry.expand(query),
+      this.registry.checking(handler as never),
+      options as ProcessOptions,
+    );
     this.consumers.add(process);
     if (options.start === "end") this.appender.preparations.push((ms) => process.placeBeforeAppend(ms));
   }
@@ -440,7 +451,14 @@ export class Client<Events = AnyEvents> {
     options: GroupOptions = {},
   ): void {
     this.renewals ??= new RenewalThread(this.requests.machine);
-    const worker = new GroupWorker(this as never, name, query, handler as never, options, this.renewals);
+    const worker = new GroupWorker(
+      this as never,
+      name,
+      this.registry.expand(query),
+      handler as never,
+      options,
+      this.renewals,
+    );
     this.consumers.add(worker);
     if (options.start === "end") this.appender.preparations.push((ms) => worker.createBeforeAppend(ms));
   }
@@ -459,7 +477,9 @@ export class Client<Events = AnyEvents> {
     options: ConsumerOptions<StoredEvent<Events, Asked<Events, Asking>> | undefined> = {},
   ): void {
     refuseUnknown(options, ["onError"], "readModel()");
-    this.consumers.add(new ReadModelConsumer(this as never, name, query, model as never, options as never));
+    this.consumers.add(
+      new ReadModelConsumer(this as never, name, this.registry.expand(query), model as never, options as never),
+    );
   }
 
   /**
@@ -480,6 +500,15 @@ export class Client<Events = AnyEvents> {
   async run(options: { names?: readonly string[]; signal?: AbortSignal } = {}): Promise<void> {
     refuseUnknown(options, ["names", "signal"], "run()");
     await this.consumers.run(options.names, options.signal);
+  }
+
+  /**
+   * Return, by name, whether each registered consumer is running, and otherwise the error that has stopped it. This
+   * sends no request, so it suits a health check. A consumer that waits for its claim or for the cluster, or that retries
+   * an event, is running.
+   */
+  consumerStatus(): Record<string, ConsumerStatus> {
+    return this.consumers.status();
   }
 
   /** Make run() return after the current events, with the consumers' progress stored. */
@@ -681,6 +710,13 @@ export interface ConnectOptions<Events = AnyEvents> {
    * caller's asynchronous context. An event's own keys take precedence.
    */
   metadata?: MetadataHook | undefined;
+  /** Gives types their former names. Events under those names are read as the current type, and match its queries. */
+  renamed?: { [Type in TypeOf<Events>]?: Renamed } | undefined;
+  /**
+   * Makes update(), decide() and the consumers throw UnknownEventType for an event whose type is not in `types` or
+   * `renamed`. It is true, or a list of further known types.
+   */
+  strictTypes?: boolean | readonly string[] | undefined;
 }
 
 /**
@@ -700,6 +736,6 @@ export function connect(to: string | ConnectOptions = {}, more?: unknown): unkno
     );
   }
   const options = typeof to === "string" ? { url: to } : to;
-  refuseUnknown(options, ["url", "upcast", "types", "metadata"], "connect()");
+  refuseUnknown(options, ["url", "upcast", "types", "metadata", "renamed", "strictTypes"], "connect()");
   return new Client(options.url || urlOfEnvironment(process.env) || URL_DEFAULT, options);
 }

@@ -12,7 +12,7 @@
 import { inspect, isDeepStrictEqual } from "node:util";
 import { Claim, type ReportedFailure } from "./claim.js";
 import type { Client } from "./client.js";
-import { CheckpointConflict, Closed, OtherStore, Unavailable } from "./errors.js";
+import { CheckpointConflict, Closed, OtherStore, Unavailable, UnknownEventType } from "./errors.js";
 import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "./events.js";
 import { checkEncodable } from "./options.js";
 import { type Query, queryToWire } from "./query.js";
@@ -274,6 +274,7 @@ export abstract class Consumer extends Runner {
 
   private async chooseAction(error: unknown, event: StoredEvent | undefined, attempt: number): Promise<FailureAction> {
     if (error instanceof Unavailable) return "retry";
+    if (error instanceof UnknownEventType) return "stop"; // only a newer instance can go on
     const { onError } = this;
     const action = typeof onError === "function" ? await onError(error, event as never, attempt) : onError;
     if (!ACTIONS.includes(action)) {

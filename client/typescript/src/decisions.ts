@@ -15,16 +15,20 @@ import {
   ConditionFailed,
   InvalidArgument,
   StreamDeleted,
+  Timeout,
   WrongExpectedVersion,
 } from "./errors.js";
 import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
-import { type Query, queryToWire } from "./query.js";
+import { matches, type Query, queryToWire } from "./query.js";
 import { type Answer, type Options, type Params, type Requests, unlessMissing } from "./requests.js";
+import { Turn } from "./turns.js";
 import { reasonOf, warn } from "./warnings.js";
 
 const NARROWED = "decide() needs all matching events, but this account is not allowed to read some of them";
+const BACKOFF_SHARE = 0.05; // of the timeout: the longest pause between two attempts
+const BACKOFF_MAX = 1024;
 const OLD_LEADER_MS = 60_000; // before a leader that rejected a state check is sent another
 const NOTES_MAX = 4096;
 const DEFAULT_TYPE_PREFIX = "fold:";
@@ -67,29 +71,70 @@ async function appendChecked(
   return appender.append(events, options);
 }
 
-/** Runs `attempt` until its append does not conflict, or the timeout has passed. `attempt` reads until `deadline`. */
+/** Returns a key for the stream, or for each query item that matches the conflicting event, if there is one. */
+function queueKeys(target: string | Query, conflict?: StoredEvent): string[] {
+  if (typeof target === "string") return [JSON.stringify(target)];
+  const items = [target].flat().filter((item) => !conflict || matches(item, conflict));
+  return items.map((item) => JSON.stringify(queryToWire(item)));
+}
+
+/**
+ * Runs `attempt` until its append does not conflict, or the timeout has passed. `attempt` reads `target`, which is a
+ * stream or a query, until `deadline`.
+ */
 async function untilStored(
   appender: Appender,
+  target: string | Query,
   options: Options,
   attempt: (deadline: number) => Promise<[made: Made, guard: AppendOptions, checks?: Params[]]>,
 ): Promise<Appended | null> {
   const { io, machine } = appender.requests;
   const [ms, deadline] = appender.requests.deadlineOf(options);
-  for (;;) {
-    const [made, guard, checks = []] = await attempt(io.now() + ms);
-    const events = eventList(made);
-    if (events.length === 0) return null;
-    try {
-      // The append gets a full timeout. With only the remainder, it could be stored but not confirmed.
-      return await appendChecked(appender, events, { ...options, ...guard }, checks);
-    } catch (error) {
-      const conflict = error instanceof ConditionFailed || error instanceof WrongExpectedVersion;
-      // After an unknown outcome, a second decision could be stored in addition to the first.
-      if (!conflict || error.outcomeUnknown || io.now() >= deadline) throw error;
-      machine.observe(error.fields.position);
-      machine.observe(error.events.at(-1)?.position);
+  const turn = new Turn(appender.requests, options.signal);
+  let key = turn.contended(() => queueKeys(target));
+  let appended: Appended | null = null;
+  let conflict: AnnalError | undefined;
+  let backoff = 1; // in multiples of the time that an attempt takes
+  try {
+    for (;;) {
+      if (key !== undefined && !turn.isTaken && !(await turn.take(key, ms / 2, deadline)))
+        throw (
+          conflict ?? new Timeout(`this client's other decisions on ${key} took all of ${ms} ms; nothing was appended`)
+        );
+      const begunAt = io.now();
+      const [made, guard, checks = []] = await attempt(begunAt + ms);
+      const events = eventList(made);
+      if (events.length === 0) return null;
+      try {
+        // The append gets a full timeout. With only the remainder, it could be stored but not confirmed.
+        appended = await appendChecked(appender, events, { ...options, ...guard }, checks);
+        return appended;
+      } catch (error) {
+        const isConflict = error instanceof ConditionFailed || error instanceof WrongExpectedVersion;
+        // After an unknown outcome, a second decision could be stored in addition to the first.
+        if (!isConflict || error.outcomeUnknown || io.now() >= deadline) throw error;
+        conflict = error;
+      }
+      machine.observe(conflict.fields.position);
+      machine.observe(conflict.events.at(-1)?.position);
+      if (turn.isTaken) {
+        // The winner is probably another client, which no queue holds back.
+        backoff = Math.min(2 * backoff, BACKOFF_MAX);
+        const longest = Math.min((io.now() - begunAt) * backoff, ms * BACKOFF_SHARE, 1000, deadline - io.now());
+        await turn.pause(Math.random() * Math.max(longest, 0));
+      }
+      key = queueKeys(target, conflict.events[0])[0] ?? JSON.stringify(target);
     }
+  } finally {
+    turn.end(appended !== null);
   }
+}
+
+/** Returns the events of a page. With `strictTypes`, throws UnknownEventType unless all their types are registered. */
+export async function knownEvents(requests: Requests, page: Answer): Promise<StoredEvent[]> {
+  const events = await requests.events(page);
+  for (const event of events) requests.machine.reader.registry.checkKnown(event);
+  return events;
 }
 
 export function decide(
@@ -99,13 +144,13 @@ export function decide(
   options: Options,
 ): Promise<Appended | null> {
   const { requests } = appender;
-  return untilStored(appender, options, async (deadline) => {
+  return untilStored(appender, query, options, async (deadline) => {
     const request: Params = { query: queryToWire(query) };
     const events: StoredEvent[] = [];
     for (;;) {
       const page = await requests.query("read_all", request, requests.left(options, deadline));
       if (page.narrowed) throw new AccessDenied(NARROWED, { needs: "read" });
-      for (const event of await requests.events(page)) events.push(event);
+      for (const event of await knownEvents(requests, page)) events.push(event);
       if (page.end)
         return [await decision(events), { condition: { failIf: query, after: exact(page.head, "the head") } }];
       request.from = wholeNumber(page.next, "next");
@@ -127,7 +172,7 @@ interface Folded {
 }
 
 /** Copies the initial state, which `fold` may modify. Only a codec can copy a class instance. */
-async function initialState({ initial, snapshotCodec: codec }: AnyFold): Promise<unknown> {
+export async function initialState({ initial, snapshotCodec: codec }: AnyFold): Promise<unknown> {
   if (codec) {
     try {
       const copy = await decodeBytes(codec, encode(codec, initial), "the initial state");
@@ -235,7 +280,7 @@ async function foldStream(
     }
   }
   for (;;) {
-    for (const event of await requests.events(page))
+    for (const event of await knownEvents(requests, page))
       [result.state, result.folded] = [fold(result.state, event), event.version];
     if (page.end) return { ...result, version: exact(page.version, "the version") };
     page = await read(page.next);
@@ -298,7 +343,7 @@ export async function update(
   const { snapshotEvery = 0, snapshotCodec } = how;
   if (snapshotCodec !== undefined) checkCodec(snapshotCodec, "snapshotCodec");
   let snapshot: Params | undefined;
-  const appended = await untilStored(appender, options, async (deadline) => {
+  const appended = await untilStored(appender, stream, options, async (deadline) => {
     let found: Folded | null = null;
     while (found === null) found = await foldStream(requests, stream, how, () => requests.left(options, deadline));
     const { state, version, folded, restored, isLive, type } = found;

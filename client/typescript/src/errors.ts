@@ -214,6 +214,18 @@ export class OtherStore extends AnnalError {
   static override readonly code: string = "OTHER_STORE";
 }
 
+/** With `strictTypes`, a decision or a consumer has met an event whose type is not registered. */
+export class UnknownEventType extends AnnalError {
+  /** @internal */
+  static override readonly code: string = "UNKNOWN_EVENT_TYPE";
+  get type(): string {
+    return this.text("type");
+  }
+  get position(): number {
+    return this.number("position");
+  }
+}
+
 /** The client is closed. */
 export class Closed extends AnnalError {
   /** @internal */

@@ -47,7 +47,10 @@ export interface EventOf<Type extends string, Data> {
   readonly stream: string;
   /** The part of the stream name before the first "-". */
   readonly category: string;
+  /** The current name of the event's type, even if the event is stored under a former one. */
   readonly type: Type;
+  /** The name under which the event is stored. Copies omit it. */
+  readonly storedType?: string;
   /** The data, parsed as JSON and passed through the type's upcaster and codec. null if it is empty. */
   readonly data: Data;
   /** The data as stored. It shares memory with the rest of its page, so copy it if you keep it for long. */

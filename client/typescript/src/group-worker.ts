@@ -284,6 +284,7 @@ export class GroupWorker extends Runner {
 
   private async handle(event: Delivered, lease: HeldLease): Promise<void> {
     const { handler } = this;
+    this.client.appender.registry.checkKnown(event); // stops the worker, so that a newer one gets the event
     let made: readonly NewEvent[] = [];
     try {
       const output = outputOf(await handler(event));

@@ -21,7 +21,7 @@ const READ = { needs: "groups" };
 const WRITE = { needs: "groups", toLeader: true };
 
 /** @internal */
-export const SETTINGS = ["key", "leaseMs", "maxAttempts", "retryMs", "maxParked", "delayMs"];
+export const SETTINGS = ["key", "leaseMs", "maxAttempts", "retryMs", "maxParked", "delayMs", "widen"];
 
 /** Which events stay in order: those of a stream, none, or those whose first tag with this prefix is the same. */
 export type GroupKey = "stream" | "none" | { tag: string };
@@ -39,10 +39,15 @@ export interface GroupSettings {
   maxParked?: number | undefined;
   /** No event is delivered until this long after it was created. A new delay applies at once. The default is 0. */
   delayMs?: number | undefined;
+  /**
+   * Allows a wider query, and says what happens to the earlier events that only the new query matches. Without it, a
+   * wider query throws InvalidArgument, with their number in `fields.earlier_events`.
+   */
+  widen?: "deliver" | "skip" | undefined;
 }
 
 export interface GroupPutOptions<Type extends string = string> extends GroupSettings, Options {
-  /** Required to create the group. Changing the query or the key requires `reset`. */
+  /** Required to create the group. Changing the key or narrowing the query requires `reset`. */
   query?: Query<Type> | undefined;
   /** The position after which a new or reset group starts. The default is 0. */
   after?: number | "end" | undefined;
@@ -190,7 +195,7 @@ export function ackToWire(ack: Ack): Params {
 /** @internal */
 export function putToWire(group: string, options: GroupPutOptions): Params {
   refuseUnknown(options, [...EACH, ...SETTINGS, "query", "after", "metadata", "reset", "ifRevision"], "groupPut()");
-  const { query, key, after, metadata, reset } = options;
+  const { query, key, after, metadata, reset, widen } = options;
   return {
     group,
     query: query === undefined ? undefined : queryToWire(query),
@@ -203,6 +208,7 @@ export function putToWire(group: string, options: GroupPutOptions): Params {
     delay_ms: optional(options.delayMs, "delayMs"),
     metadata: metadata === undefined ? undefined : toBytes(metadata),
     reset,
+    widen,
     if_revision: optional(options.ifRevision, "ifRevision"),
   };
 }
@@ -236,9 +242,10 @@ function readStatus(answer: Answer): GroupStatus {
 /** @internal */
 export async function putGroup(requests: Requests, group: string, options: GroupPutOptions): Promise<number> {
   const request = putToWire(group, options);
+  if (options.query !== undefined) request.query = queryToWire(requests.machine.reader.registry.expand(options.query));
   // A second reset would discard new progress, and a second check would fail because of the first attempt.
   const repeatable = !options.reset && options.ifRevision === undefined;
-  const needs = options.delayMs === undefined ? "groups" : "delay_ms";
+  const needs = options.widen ? "widen" : options.delayMs === undefined ? "groups" : "delay_ms";
   const [, deadline] = requests.deadlineOf(options);
   for (let attempt = options; ; attempt = requests.left(options, deadline)) {
     try {

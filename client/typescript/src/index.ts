@@ -35,6 +35,7 @@ export {
   TooLarge,
   Unauthenticated,
   Unavailable,
+  UnknownEventType,
   Unsupported,
   type Violation,
   WrongExpectedVersion,
@@ -85,7 +86,9 @@ export type { ProcessOptions } from "./process.js";
 export type { Names, Query, QueryItem } from "./query.js";
 export type { ReadModel } from "./read-model.js";
 export type { FollowOptions, ReadOptions } from "./reads.js";
+export { type Envelope, type Renamed, withEnvelope } from "./registry.js";
 export type { Consistency, Options } from "./requests.js";
+export type { ConsumerStatus } from "./runner.js";
 export {
   type PostgresConnection,
   type PostgresPool,

@@ -1,5 +1,6 @@
 /** Event queries: `{ types: "OrderPlaced", tags: ["customer:7"] }`. */
 
+import type { StoredEvent } from "./events.js";
 import { refuseUnknown } from "./options.js";
 
 /** One name, or several. */
@@ -95,10 +96,11 @@ function allows(names: Names | undefined, name: string): boolean {
 }
 
 /** @internal */
-export function matches(query: Query, event: { type: string; stream: string; tags: readonly string[] }): boolean {
+export function matches(query: Query, event: Pick<StoredEvent, "type" | "storedType" | "stream" | "tags">): boolean {
   return withinStream(query, event.stream).some(
     ({ types, tags }) =>
-      allows(types, event.type) && (!tags || nameList(tags, "").every((tag) => event.tags.includes(tag))),
+      allows(types, event.storedType ?? event.type) &&
+      (!tags || nameList(tags, "").every((tag) => event.tags.includes(tag))),
   );
 }
 

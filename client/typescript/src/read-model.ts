@@ -239,6 +239,7 @@ export class ReadModelConsumer extends Consumer {
   }
 
   private apply(transaction: unknown, event: StoredEvent): unknown {
+    this.client.appender.registry.checkKnown(event);
     const isOmitted = this.hasDefaultForget && event.erased && event.dataBytes.length === 0;
     return isOmitted ? undefined : this.model.apply(transaction, event);
   }

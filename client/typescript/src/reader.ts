@@ -5,17 +5,17 @@
  * events, and the other fields of that event, stay usable.
  */
 
-import { type Codec, checkCodec, decode } from "./codecs.js";
+import { decode } from "./codecs.js";
 import type { EventOf, RawEvent, StoredEvent } from "./events.js";
 import { idFromBytes } from "./ids.js";
-import { entriesOf, exact } from "./options.js";
+import { exact } from "./options.js";
 import { NOT_JSON, notJson, parseJson } from "./payload.js";
-
-type Upcaster = (data: unknown) => unknown;
+import { Registry } from "./registry.js";
 
 /**
  * The fields are own properties, so copies have them. `createdNs` is inherited, because JSON.stringify() would reject a
- * copy with a bigint. So are the methods: non-enumerable own properties would cost a tenth of the read throughput.
+ * copy with a bigint. So are `storedType` and the methods: non-enumerable own properties would cost a tenth of the read
+ * throughput.
  */
 class Event implements EventOf<string, unknown> {
   readonly position: number;
@@ -25,7 +25,8 @@ class Event implements EventOf<string, unknown> {
   readonly id: string;
   readonly stream: string;
   readonly category: string;
-  readonly type: string;
+  type: string;
+  readonly #storedType: string;
   data: unknown;
   readonly dataBytes: Uint8Array;
   readonly metadata: unknown;
@@ -41,7 +42,7 @@ class Event implements EventOf<string, unknown> {
     this.id = idFromBytes(raw[3]);
     this.stream = raw[4];
     this.category = category;
-    this.type = raw[5];
+    this.type = this.#storedType = raw[5];
     this.data = parseJson(raw[6]);
     this.dataBytes = raw[6];
     this.metadata = parseJson(raw[7]);
@@ -52,6 +53,10 @@ class Event implements EventOf<string, unknown> {
 
   get createdNs(): bigint {
     return this.#createdNs;
+  }
+
+  get storedType(): string {
+    return this.#storedType;
   }
 
   toString(): string {
@@ -86,8 +91,6 @@ const BINARY_DATA = binary("data");
 const BINARY_METADATA = binary("metadata");
 
 export class EventReader {
-  readonly codecs: ReadonlyMap<string, Codec>;
-  readonly upcasters: ReadonlyMap<string, Upcaster | undefined>;
   private readonly converts: boolean;
   /** The validations of asynchronous schemas, by event. */
   private validations: WeakMap<object, Promise<void>> | undefined;
@@ -97,11 +100,8 @@ export class EventReader {
   private createdNs = 0n;
   private createdMs = 0;
 
-  constructor(upcasters: object = {}, codecs: object = {}) {
-    this.upcasters = new Map(entriesOf<Upcaster>(upcasters, "upcast"));
-    this.codecs = new Map(entriesOf<Codec>(codecs, "types"));
-    for (const [type, codec] of this.codecs) checkCodec(codec, `types.${type}`);
-    this.converts = this.upcasters.size + this.codecs.size > 0;
+  constructor(readonly registry = new Registry({})) {
+    this.converts = !registry.isEmpty;
   }
 
   /** Returns the events. `erased` lists the positions of erased ones. Call settle() before handing them out. */
@@ -127,6 +127,7 @@ export class EventReader {
       this.createdMs = Number(this.createdNs / 1_000_000n);
     }
     const event = new Event(raw, this.category, this.createdNs, this.createdMs, erased);
+    if (this.converts) event.type = this.registry.currentName(event.type);
     if (event.metadata === NOT_JSON) Object.defineProperty(event, "metadata", BINARY_METADATA);
     if (event.data === NOT_JSON) Object.defineProperty(event, "data", BINARY_DATA);
     else if (this.converts && !(erased && event.dataBytes.length === 0)) this.convert(event);
@@ -134,8 +135,8 @@ export class EventReader {
   }
 
   private convert(event: Event): void {
-    const upcaster = this.upcasters.get(event.type);
-    const codec = this.codecs.get(event.type);
+    const upcaster = this.registry.upcasterOf(event.storedType, event.metadataBytes);
+    const codec = this.registry.codecs.get(event.type);
     try {
       if (upcaster) event.data = upcaster(event.data);
       if (codec) event.data = decode(codec, event.data, `the data of ${event}`);

@@ -26,7 +26,16 @@ export function causeOf(error: unknown): string {
   return error instanceof OtherStore ? `${classOf(error)} (the store was restored or replaced)` : classOf(error);
 }
 
+/** The state of a process, group or read model in this client. */
+export interface ConsumerStatus {
+  running: boolean;
+  /** What has stopped it. Undefined while it runs, before run(), and after stop(). */
+  error: unknown;
+}
+
 export abstract class Runner {
+  /** The error that has ended the last run. */
+  error: unknown;
   /** The promise of run(), until the consumer has ended. */
   running: Promise<void> | undefined;
   /** Called after a rebuild, so that an active run() can restart this consumer if it has failed. */
@@ -57,6 +66,7 @@ export abstract class Runner {
 
   run(): Promise<void> {
     this.stopping = this.rebuilt = false;
+    this.error = undefined;
     this.running ??= this.runUntilStopped();
     return this.running;
   }
@@ -79,6 +89,9 @@ export abstract class Runner {
           await this.finish();
         }
       } while (!this.stopping); // run() was called again meanwhile
+    } catch (error) {
+      this.error = error;
+      throw error;
     } finally {
       this.running = undefined;
     }
@@ -134,6 +147,11 @@ export class Consumers {
 
   get running(): boolean {
     return [...this.byName.values()].some((consumer) => consumer.running);
+  }
+
+  status(): Record<string, ConsumerStatus> {
+    const all = [...this.byName.values()];
+    return Object.fromEntries(all.map(({ name, running, error }) => [name, { running: running !== undefined, error }]));
   }
 
   add(consumer: Runner): void {

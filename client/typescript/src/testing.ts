@@ -1,4 +1,4 @@
-/** A temporary store for tests: `await using node = await startNode(); const store = connect(node.url);` */
+/** Helpers for tests: a temporary store from startNode(), decisions without one from given(), and fireTimers(). */
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,6 +11,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseAddress } from "./address.js";
 import { type Client, connect } from "./client.js";
 import { AnnalError, NotFound, Unavailable } from "./errors.js";
+
+export { type Given, given } from "./given.js";
 
 const START_MS = 60_000;
 const POLL_MS = 10;

@@ -1,0 +1,211 @@
+"""A client's event types: their classes, upcasters and former names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple
+
+from ._codecs import Codec, EventTypes, Upcast, check_unchanged, codec_of, from_bytes, is_model, to_bytes
+from ._errors import UnknownEventType
+from ._log import visible
+from ._query import Names, Query, name_list
+
+if TYPE_CHECKING:
+    from ._events import Event
+
+
+class Renamed(NamedTuple):
+    """The other names of an event type, for connect(renamed=…)."""
+
+    former: Names
+    """The names under which earlier events are stored."""
+    write: str
+    """The name under which this client stores new events: a former one, until every reader knows the current one."""
+
+
+class Envelope:
+    """What an upcaster from with_envelope() learns about an event, besides its data."""
+
+    __slots__ = ("_metadata", "type")
+
+    def __init__(self, type: str, metadata_bytes: bytes) -> None:
+        self.type = type
+        """The type as it is stored, which can be a former name."""
+        self._metadata = metadata_bytes
+
+    @property
+    def metadata(self) -> Any:
+        """The metadata, parsed as JSON. None if it is empty or is not JSON."""
+        try:
+            return from_bytes(self._metadata, self.type, "metadata")
+        except ValueError:
+            return None
+
+
+class Decoder:
+    """Converts the data of an event whose envelope is needed, or whose type has another name now."""
+
+    __slots__ = ("decode", "type", "upcast")
+
+    def __init__(
+        self, upcast: Callable[[Any, Envelope], Any] | None, decode: Upcast | None = None, type: str | None = None
+    ) -> None:
+        self.upcast = upcast
+        self.decode = decode
+        self.type = type
+
+    def __call__(self, data: Any, envelope: Envelope | None = None) -> Any:
+        if self.upcast is not None:
+            data = self.upcast(data, envelope or Envelope("", b""))
+        return data if self.decode is None else self.decode(data)
+
+
+def with_envelope(upcast: Callable[[Any, Envelope], Any]) -> Upcast:
+    """Return an upcaster that receives (data, envelope), and so can tell versions apart by `envelope.type` and
+    `envelope.metadata`."""
+    if not callable(upcast):
+        raise TypeError(f"invalid upcaster {upcast!r}: expected a function of (data, envelope)")
+    return Decoder(upcast)
+
+
+class Mismatch(ValueError):
+    """A codec has rejected an event's data. The codec's own error is the cause."""
+
+
+def _decode_event(decode: Upcast, data: Any) -> Any:
+    try:
+        return decode(data)
+    except Exception as error:
+        raise Mismatch(str(error)) from error
+
+
+def _chain(upcast: Upcast, decode: Upcast, data: Any) -> Any:
+    return decode(upcast(data))
+
+
+class Registry:
+    def __init__(
+        self,
+        given: EventTypes,
+        upcast: Mapping[str, Upcast],
+        renamed: Mapping[str, Renamed] = {},
+        strict: bool | Names = False,
+    ) -> None:
+        self.codecs: dict[str, Codec] = {}
+        self.names: dict[type, str] = {}
+        self.written: dict[str, str] = {}
+        """By the current name of a renamed type, the name to store."""
+        self._custom: set[str] = set()  # the types with a Codec, which decides by itself what to keep
+        self._parsers: dict[str, Callable[[bytes], Any]] = {}  # for the types that decode bytes directly
+        self._all_names: dict[str, list[str]] = {}  # by each name of a renamed type
+        self._decoders = dict(upcast)
+        self._add_types(given, upcast)
+        if not isinstance(renamed, Mapping):
+            raise TypeError(f"invalid renamed {renamed!r}: expected {{type: annal.Renamed(former, write)}}")
+        for name, other_names in renamed.items():
+            self._add_former_names(name, other_names)
+        self.decoders: Mapping[str, Upcast] = self._decoders if self.codecs or renamed else upcast
+        """By stored type, the function that turns parsed JSON into `event.data`."""
+        self.is_strict = strict is not False
+        self._known = {*self.codecs, *renamed, *(() if isinstance(strict, bool) else name_list(strict, "strict_types"))}
+        if self.is_strict and not self._known:
+            raise ValueError("strict_types would reject every event; register the types, or pass a list of their names")
+
+    def _add_types(self, given: EventTypes, upcast: Mapping[str, Upcast]) -> None:
+        if not isinstance(given, Iterable) or isinstance(given, str):
+            raise TypeError(f"invalid types {given!r}: expected a list of classes, or a mapping from names to classes")
+        pairs = given.items() if isinstance(given, Mapping) else [(getattr(one, "__name__", ""), one) for one in given]
+        for name, kind in pairs:
+            if not isinstance(name, str) or not name:
+                raise TypeError(
+                    f"cannot derive an event type name from {kind!r}; pass 'types' as a mapping from names to classes"
+                )
+            if name in self.codecs:
+                raise ValueError(
+                    f"the types argument contains two classes named {name}; use a mapping to name them differently"
+                )
+            codec = self.codecs[name] = codec_of(kind, f"types[{name!r}]")
+            decode, first = partial(_decode_event, codec.decode), upcast.get(name)
+            if isinstance(first, Decoder):
+                self._decoders[name] = Decoder(first.upcast, decode)
+            else:
+                self._decoders[name] = decode if first is None else partial(_chain, first, decode)
+            if isinstance(kind, Codec):
+                self._custom.add(name)
+            elif hasattr(kind, "model_validate_json") and first is None:
+                self._parsers[name] = kind.model_validate_json
+            if is_model(kind):
+                self.names.setdefault(kind, name)
+
+    def _add_former_names(self, name: str, renamed: Renamed) -> None:
+        if not isinstance(name, str) or not name or not isinstance(renamed, Renamed):
+            raise TypeError(f"invalid renamed[{name!r}]: expected annal.Renamed(former, write) for the current name")
+        names = [name, *name_list(renamed.former, f"renamed[{name!r}].former")]
+        if renamed.write not in names:
+            raise ValueError(f"invalid renamed[{name!r}].write {renamed.write!r}: expected one of {names}")
+        for one in names:
+            if one in self._all_names:
+                raise ValueError(f"{one} occurs twice in 'renamed'; list all former names under the current name")
+            self._all_names[one] = names
+        self.written[name] = renamed.write
+        current = self._decoders.get(name)
+        upcast, decode = (current.upcast, current.decode) if isinstance(current, Decoder) else (None, current)
+        for former in names[1:]:
+            if former in self._decoders:
+                raise ValueError(f"{former} is a former name of {name}; register its class and upcaster as {name}")
+            self._decoders[former] = Decoder(upcast, decode, name)
+
+    def expand(self, query: Query) -> Query:
+        """Return a query that lists all names of each renamed type. An invalid argument is left to its caller."""
+        if not self._all_names or not isinstance(query, Query):
+            return query
+        items = [dict(item) for item in query.items]
+        for item in items:
+            if "types" in item:
+                names = (one for name in item["types"] for one in self._all_names.get(name, (name,)))
+                item["types"] = list(dict.fromkeys(names))
+        return Query(tuple(items), query._unset)
+
+    def check_known(self, event: Event) -> None:
+        """With strict_types, raise UnknownEventType unless the event's type is registered."""
+        if self.is_strict and event.type not in self._known:
+            raise UnknownEventType(
+                visible(
+                    f"the type {event.type} of the event at position {event.position} (stream {event.stream}, version"
+                    f" {event.version}) is not registered; add it to 'types', 'renamed' or 'strict_types'"
+                ),
+                {"type": event.type, "position": event.position, "stream": event.stream},
+            )
+
+    def checking(self, handler: Callable[[Event], Any]) -> Callable[[Event], Any]:
+        """Return a handler that calls check_known() first."""
+
+        def checked(event: Event) -> Any:
+            self.check_known(event)
+            return handler(event)
+
+        return checked if self.is_strict else handler
+
+    def encode(self, name: str, data: Any, metadata: bytes = b"") -> tuple[str, bytes]:
+        """Return the type and the data to store. Raises an error if a registered type would not be read back as it
+        is."""
+        stored = self.written.get(name, name)
+        name = self._all_names[name][0] if name in self._all_names else name
+        codec = self.codecs.get(name)
+        if codec is None or isinstance(data, (bytes, bytearray, memoryview)):
+            return stored, to_bytes(data)
+        encoded = to_bytes(codec.encode(data))
+        try:
+            parse, decode = self._parsers.get(name), self._decoders[name]
+            if parse:
+                decoded = parse(encoded)
+            elif isinstance(decode, Decoder):
+                decoded = decode(from_bytes(encoded, name, "data"), Envelope(stored, metadata))
+            else:
+                decoded = decode(from_bytes(encoded, name, "data"))
+            if name not in self._custom:
+                check_unchanged(data, decoded)
+        except (TypeError, ValueError, LookupError, ArithmeticError) as error:
+            raise ValueError(f"the data does not match the registered type {name}: {error}") from error
+        return stored, encoded

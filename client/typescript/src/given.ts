@@ -1,0 +1,105 @@
+/** Tests of decisions without a server: given these events, expect those. */
+
+import { AssertionError } from "node:assert";
+import { inspect, isDeepStrictEqual } from "node:util";
+import { type Appender, eventList, type ReadyEvent } from "./append.js";
+import type { Client } from "./client.js";
+import { type Fold, initialState, knownEvents } from "./decisions.js";
+import type { AnyEvents, Appended, Made, NewEvent, NewEvents, RawEvent, StoredEvent } from "./events.js";
+import { NOT_JSON, parseJson, serializable } from "./payload.js";
+import { matches, type Query, queryToWire } from "./query.js";
+
+/** Stands in for a client in code that calls decide() or update(). Timeouts and snapshots have no effect. */
+export interface Given<Events = AnyEvents> extends Pick<Client<Events>, "decide" | "update"> {
+  /**
+   * Throws an AssertionError unless the decisions since the last expect() have appended exactly these events. It
+   * compares streams, types, data and tags, and the metadata of expected events that have some.
+   */
+  expect(events?: NewEvents<Events>): void;
+}
+
+function payload(bytes: Uint8Array = new Uint8Array()): unknown {
+  const value = parseJson(bytes);
+  return value === NOT_JSON ? Uint8Array.from(bytes) : value;
+}
+
+class History {
+  private readonly log: RawEvent[] = [];
+  private readonly versions = new Map<string, number>();
+  private unchecked: ReadyEvent[] = [];
+
+  constructor(
+    private readonly appender: Appender,
+    events: readonly NewEvent[],
+  ) {
+    this.add(appender.encode(events)); // without validation, because the data may have an earlier form
+  }
+
+  async decide(query: Query, decision: (events: StoredEvent[]) => Made | Promise<Made>): Promise<Appended | null> {
+    const { appender } = this;
+    const expanded = appender.registry.expand(query);
+    queryToWire(expanded); // rejects an invalid query, as the client does
+    const events = this.log.filter((raw) => matches(expanded, { stream: raw[4], type: raw[5], tags: raw[8] }));
+    const made = eventList(await decision(await knownEvents(appender.requests, { events })));
+    if (made.length === 0) return null;
+    const ready = appender.encode(made);
+    await appender.validate(made, ready);
+    this.unchecked.push(...ready);
+    return this.add(ready);
+  }
+
+  update(
+    stream: string,
+    how: Fold<unknown, StoredEvent>,
+    decision: (state: unknown) => Made | Promise<Made>,
+  ): Promise<Appended | null> {
+    return this.decide({ streams: stream }, async (events) => {
+      let state = await initialState(how);
+      for (const event of events) state = how.fold(state, event);
+      return decision(state);
+    });
+  }
+
+  expect(events: NewEvents = []): void {
+    const wanted = eventList(events);
+    const compared = ({ stream, id, wire }: ReadyEvent, index: number) => ({
+      // An event without a stream and tags gets a stream that is named after its ID.
+      ...(stream !== `event-${id}` && { stream }),
+      type: this.appender.registry.currentName(wire.type),
+      data: payload(wire.data),
+      tags: [...new Set(wire.tags)].sort(),
+      ...(wanted[index]?.metadata !== undefined && { metadata: payload(wire.metadata) }),
+    });
+    const [actual, expected] = [this.unchecked.map(compared), this.appender.encode(wanted).map(compared)];
+    this.unchecked = [];
+    if (isDeepStrictEqual(actual, expected)) return;
+    const shown = (list: object[]) => (list.length > 0 ? inspect(list, { depth: null }) : "no events");
+    const message = `expected ${shown(expected)}\nbut the decision appended ${shown(actual)}`;
+    throw new AssertionError({ message, actual, expected, operator: "deepStrictEqual" });
+  }
+
+  private add(events: readonly ReadyEvent[]): Appended {
+    const firstPosition = this.log.length + 1;
+    const versions = new Map<string, number>();
+    let version = 0;
+    for (const { stream, wire } of events) {
+      const { id, type, data, metadata = new Uint8Array(), tags = [] } = wire;
+      version = (this.versions.get(stream) ?? 0) + 1;
+      this.versions.set(stream, version);
+      versions.set(stream, version);
+      this.log.push([this.log.length + 1, version, 0n, id, stream, type, data, metadata, tags]);
+    }
+    const result = { firstPosition, position: this.log.length, version, versions: Object.fromEntries(versions) };
+    return serializable({ ...result, duplicate: false, createdNs: 0n });
+  }
+}
+
+/**
+ * Return a stand-in for `store` that holds these events in memory. Call its decide() or update(), and then expect(). A
+ * decision receives only the events that match its query or stream. `store` supplies the event types, upcasters and
+ * former names, and opens no connection.
+ */
+export function given<Events>(store: Client<Events>, events: NewEvents<Events> | NewEvents = []): Given<Events> {
+  if (!store?.appender) throw new TypeError("invalid store: expected a client, as in given(connect(), events)");
+  return new History(store.appender, eventList(events as Made)) as never;
+}

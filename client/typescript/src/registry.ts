@@ -1,0 +1,137 @@
+/** A client's event types: their codecs, upcasters and former names. */
+
+import { inspect } from "node:util";
+import { type Codec, checkCodec } from "./codecs.js";
+import { UnknownEventType } from "./errors.js";
+import type { StoredEvent } from "./events.js";
+import { entriesOf, isRecord, refuseUnknown } from "./options.js";
+import { NOT_JSON, parseJson } from "./payload.js";
+import { type Names, nameList, type QueryItem } from "./query.js";
+import { visible } from "./warnings.js";
+
+/** The other names of an event type. */
+export interface Renamed {
+  /** The names under which earlier events are stored. */
+  former: Names;
+  /** The name under which this client stores new events: a former one, until every reader knows the current one. */
+  write: string;
+}
+
+/** What an upcaster from withEnvelope() learns about an event, besides its data. */
+export interface Envelope {
+  /** The type as it is stored, which can be a former name. */
+  readonly type: string;
+  /** The metadata, parsed as JSON. null if it is empty or is not JSON. */
+  // biome-ignore lint/suspicious/noExplicitAny: whatever the writer put there
+  readonly metadata: any;
+}
+
+type Upcaster = (data: unknown, envelope?: Envelope) => unknown;
+
+// Other upcasters get no second argument, because they may have an optional parameter with another meaning.
+const wantEnvelope = new WeakSet<object>();
+
+/** Returns an upcaster that receives (data, envelope), and so can tell versions apart by their type and metadata. */
+// biome-ignore lint/suspicious/noExplicitAny: earlier forms have no type any more
+export function withEnvelope<Data>(upcast: (data: any, envelope: Envelope) => Data): (data: any) => Data {
+  if (typeof upcast !== "function")
+    throw new TypeError(`invalid upcaster ${inspect(upcast)}: expected a function of (data, envelope)`);
+  const upcaster = (data: unknown, envelope: Envelope = { type: "", metadata: null }) => upcast(data, envelope);
+  wantEnvelope.add(upcaster);
+  return upcaster;
+}
+
+interface RegistryOptions {
+  upcast?: object | undefined;
+  types?: object | undefined;
+  renamed?: object | undefined;
+  strictTypes?: boolean | Names | undefined;
+}
+
+export class Registry {
+  /** By current name. */
+  readonly codecs: ReadonlyMap<string, Codec>;
+  private readonly upcasters: ReadonlyMap<string, Upcaster | undefined>;
+  /** By each name of a renamed type, all of its names. The current one comes first. */
+  private readonly allNames = new Map<string, readonly [string, ...string[]]>();
+  private readonly written = new Map<string, string>();
+  /** Undefined without `strictTypes`. */
+  private readonly known: ReadonlySet<string> | undefined;
+
+  constructor({ upcast = {}, types = {}, renamed = {}, strictTypes = false }: RegistryOptions) {
+    this.upcasters = new Map(entriesOf<Upcaster>(upcast, "upcast"));
+    this.codecs = new Map(entriesOf<Codec>(types, "types"));
+    for (const [type, codec] of this.codecs) checkCodec(codec, `types.${type}`);
+    for (const [type, names] of entriesOf<Renamed>(renamed, "renamed")) this.addFormerNames(type, names);
+    if (strictTypes === false) return;
+    const listed = strictTypes === true ? [] : nameList(strictTypes, "strictTypes");
+    this.known = new Set([...this.codecs.keys(), ...this.written.keys(), ...listed]);
+    if (this.known.size === 0)
+      throw new TypeError("strictTypes would reject every event; register the types, or pass a list of their names");
+  }
+
+  private addFormerNames(type: string, renamed: Renamed): void {
+    refuseUnknown(renamed, ["former", "write"], `renamed.${type}`);
+    const names = [type, ...nameList(renamed.former, `renamed.${type}.former`)] as const;
+    if (!names.includes(renamed.write))
+      throw new TypeError(
+        `invalid renamed.${type}.write ${inspect(renamed.write)}: expected one of ${names.join(", ")}`,
+      );
+    for (const name of names) {
+      if (this.allNames.has(name))
+        throw new TypeError(`${name} occurs twice in 'renamed'; list all former names under the current name`);
+      if (name !== type && (this.codecs.has(name) || this.upcasters.has(name)))
+        throw new TypeError(`${name} is a former name of ${type}; register its codec and upcaster as ${type}`);
+      this.allNames.set(name, names);
+    }
+    this.written.set(type, renamed.write);
+  }
+
+  get isEmpty(): boolean {
+    return this.upcasters.size + this.codecs.size + this.allNames.size === 0;
+  }
+
+  currentName(type: string): string {
+    return this.allNames.get(type)?.[0] ?? type;
+  }
+
+  writtenName(type: string): string {
+    return this.written.get(type) ?? type;
+  }
+
+  /** Returns the function that converts the data of an event with this stored type and metadata, if there is one. */
+  upcasterOf(type: string, metadataBytes: Uint8Array | undefined): ((data: unknown) => unknown) | undefined {
+    const upcaster = this.upcasters.get(this.currentName(type));
+    if (!upcaster || !wantEnvelope.has(upcaster)) return upcaster;
+    const metadata = metadataBytes ? parseJson(metadataBytes) : null;
+    return (data) => upcaster(data, { type, metadata: metadata === NOT_JSON ? null : metadata });
+  }
+
+  /** Returns a query that lists all names of each renamed type. An invalid argument is left to its caller. */
+  expand<Given>(query: Given): Given {
+    if (this.allNames.size === 0) return query;
+    if (Array.isArray(query)) return query.map((item) => this.expand(item)) as Given;
+    const { types } = (isRecord(query) ? query : {}) as QueryItem;
+    if (types === undefined) return query;
+    const names = nameList(types, "types").flatMap((name) => this.allNames.get(name) ?? name);
+    return { ...query, types: [...new Set(names)] };
+  }
+
+  /** Returns a handler that calls checkKnown() first. An invalid argument is left to its caller. */
+  checking<Result>(handler: (event: StoredEvent) => Result): (event: StoredEvent) => Result {
+    if (!this.known || typeof handler !== "function") return handler;
+    return (event) => {
+      this.checkKnown(event);
+      return handler(event);
+    };
+  }
+
+  /** With `strictTypes`, throws UnknownEventType unless the event's type is registered. */
+  checkKnown(event: StoredEvent): void {
+    if (!this.known || this.known.has(event.type)) return;
+    const { type, position, stream, version } = event;
+    const what = `the type ${type} of the event at position ${position} (stream ${stream}, version ${version})`;
+    const message = visible(`${what} is not registered; add it to 'types', 'renamed' or 'strictTypes'`);
+    throw new UnknownEventType(message, { type, position, stream });
+  }
+}

@@ -1,0 +1,128 @@
+"""Concurrent decisions take about two attempts each, and queuing them makes no call fail or hang."""
+
+import asyncio
+import threading
+from unittest import mock
+
+from support import PATIENCE, NodeCase, in_thread
+
+import annal
+from annal import new, query
+
+CALLS = 60
+
+
+class ContentionTest(NodeCase):
+    def setUp(self):
+        super().setUp()
+        self.attempts = []
+
+    def next_event(self, count):
+        self.attempts.append(count)
+        return new(self.stream, "T", count, tags=self.name)
+
+    def update(self, store, decision=None, **options):
+        return store.update(self.stream, lambda count, _: count + 1, decision or self.next_event, 0, **options)
+
+    def decide(self, store, number=0):
+        wanted = query(tags=f"own:{number}") | query(tags=self.name)
+        return store.decide(wanted, lambda events: self.next_event(len(events)))
+
+    def check(self, attempts_max=2 * CALLS):
+        self.assertEqual([event.data for event in self.store.read(self.stream)], list(range(CALLS)))
+        self.assertLessEqual(len(self.attempts), attempts_max)
+
+    def gather(self, call, clients=1):
+        async def run():
+            stores = [annal.AsyncClient(self.url) for _ in range(clients)]
+            try:
+                return await asyncio.gather(*(call(stores[number % clients], number) for number in range(CALLS)))
+            finally:
+                self.assertFalse(any(store._queues.by_key for store in stores))
+                await asyncio.gather(*(store.close() for store in stores))
+
+        return asyncio.run(run())
+
+    def in_threads(self, call):
+        for future in [in_thread(lambda number=number: call(self.store, number)) for number in range(CALLS)]:
+            future.result(PATIENCE)
+
+    def test_updates_of_tasks(self):
+        self.gather(lambda store, _: self.update(store))
+        self.check()
+
+    def test_updates_of_threads(self):
+        self.in_threads(lambda store, _: self.update(store))
+        self.check()
+
+    def test_overlapping_decisions_of_tasks(self):
+        self.gather(self.decide)
+        self.check()
+
+    def test_overlapping_decisions_of_threads(self):
+        self.in_threads(self.decide)
+        self.check()
+
+    def test_separate_clients_back_off(self):
+        self.gather(lambda store, _: self.update(store), clients=CALLS)
+        self.check(attempts_max=CALLS * CALLS // 4)  # half of what it takes if all losers retry at once
+
+    def test_decisions_that_only_read_run_in_parallel_again(self):
+        running, most = 0, 0
+
+        async def decision(count):
+            nonlocal running, most
+            if count == 0:
+                return self.next_event(count)
+            running += 1
+            most = max(most, running)
+            await asyncio.sleep(0.02)
+            running -= 1
+
+        self.gather(lambda store, _: self.update(store, decision))
+        self.assertGreater(most, 1)
+
+    def holding_the_turn(self, inside):
+        """Runs inside() in a decision that has lost a conflict, and so has the stream's turn."""
+
+        def decision(count):
+            if count == 0:
+                self.append(0)
+                return self.next_event(count)
+            return inside()
+
+        return self.update(self.store, decision)
+
+    def test_a_decision_can_wait_for_another_call_on_its_stream(self):
+        inner = lambda: self.update(self.store, timeout=2) and None  # noqa: E731
+        self.holding_the_turn(lambda: in_thread(inner).result(PATIENCE))
+        self.assertEqual(self.store.count(self.query), 2)
+
+    def test_a_call_whose_turn_does_not_come_times_out_without_deciding(self):
+        def inside():
+            with mock.patch("annal._decisions.LAST_ATTEMPT", 0.9), self.assertRaises(annal.Timeout) as failed:
+                self.update(self.store, self.fail, timeout=1)
+            self.assertFalse(failed.exception.outcome_unknown)
+
+        self.holding_the_turn(inside)
+        self.assertFalse(self.store._client._queues.by_key)
+
+    def test_a_canceled_or_failing_call_passes_its_turn_on(self):
+        has_conflicted = threading.Event()
+
+        async def call(store, number):
+            def decision(count):
+                if count:
+                    has_conflicted.set()
+                    if number % 3 == 1:
+                        raise KeyError(number)
+                return self.next_event(count)
+
+            task = asyncio.ensure_future(self.update(store, decision))
+            while number % 3 == 2 and not has_conflicted.is_set():
+                await asyncio.sleep(0.001)
+            if number % 3 == 2:
+                task.cancel()
+            return (await asyncio.gather(task, return_exceptions=True))[0]
+
+        self.assertEqual({type(result) for result in self.gather(call)[::3]}, {annal.Appended})

@@ -1,0 +1,186 @@
+"""Former names, strict types, upcasters with an envelope, and the status of consumers."""
+
+import os
+import pickle
+import tempfile
+from dataclasses import dataclass
+
+from support import PATIENCE, NodeCase, in_thread
+
+import annal
+from annal import Renamed, new, query
+
+
+@dataclass
+class Reserved:
+    seat: int
+
+
+class Seen(annal.SqliteModel):
+    schema = "CREATE TABLE IF NOT EXISTS seen (position INTEGER PRIMARY KEY, stream TEXT, version INTEGER)"
+    tables = ["seen"]
+
+    def apply(self, tx, event):
+        tx.execute("INSERT INTO seen VALUES (?, ?, ?)", (event.position, event.stream, event.version))
+
+
+class EvolutionCase(NodeCase):
+    def renaming(self, write="Reserved", **options):
+        return self.connect(types=[Reserved], renamed={"Reserved": Renamed("Held", write)}, **options)
+
+    def model(self):
+        return Seen(os.path.join(self.enterContext(tempfile.TemporaryDirectory()), "seen.db"))
+
+    def of_type(self, name):
+        return query(streams=self.stream, types=name)
+
+
+class RenameTest(EvolutionCase):
+    def test_the_written_name_is_explicit_and_both_are_read_as_the_current_type(self):
+        for write in "Held", "Reserved":
+            self.renaming(write).append(new(self.stream, Reserved(1)))
+        self.assertEqual([event.type for event in self.store.read(self.stream)], ["Held", "Reserved"])
+        events = list(self.renaming().read(self.stream))
+        for copies in events, pickle.loads(pickle.dumps(events)):
+            found = [(event.type, event.stored_type, event.data) for event in copies]
+            self.assertEqual(found, [("Reserved", "Held", Reserved(1)), ("Reserved", "Reserved", Reserved(1))])
+
+    def test_every_query_matches_all_names(self):
+        self.store.append(new(self.stream, name, {"seat": 1}) for name in ("Held", "Other", "Reserved"))
+        store = self.renaming()
+        for wanted in map(self.of_type, ("Held", "Reserved")):
+            decided = []
+            store.decide(wanted, decided.extend)
+            followed = next(batch for batch in store.follow(wanted) if batch)
+            erased = store.erase(wanted, dry_run=True).events
+            counts = [len(list(store.read(wanted))), store.count(wanted), len(decided), len(followed), erased]
+            self.assertEqual(counts, [2] * 5)
+        store.group_put(self.name, self.of_type("Reserved"))
+        self.assertEqual(len(store.group_fetch(self.name).events), 2)
+
+    def test_an_event_under_the_former_name_fails_a_condition_and_repeats_a_decision(self):
+        store, seen = self.renaming(), []
+
+        def decision(events):
+            seen.append(len(events))
+            if not events:
+                self.store.append(new(self.stream, "Held", {"seat": 1}))
+                return new(self.stream, Reserved(1))
+
+        self.assertEqual((store.decide(self.of_type("Reserved"), decision), seen), (None, [0, 1]))
+        with self.assertRaises(annal.ConditionFailed) as failed:
+            store.append(new(self.stream, Reserved(1)), condition=self.of_type("Reserved"))
+        self.assertEqual(failed.exception.events[0].type, "Reserved")
+
+    def test_consumers_get_all_names_and_a_read_model_needs_no_rebuild(self):
+        old, model, handled = self.connect(), self.model(), []
+        old.read_model(self.name, self.of_type("Held"), model)
+        running = in_thread(old.run)
+        old.checkpoint_wait(self.name, old.append(new(self.stream, "Held", {"seat": 1})).position)
+        old.stop()
+        running.result(PATIENCE)
+        store = self.renaming(strict_types=True)
+        store.read_model(self.name, self.of_type("Reserved"), model)
+        store.process("p" + self.name, self.of_type("Reserved"))(handled.append)
+        store.group("g" + self.name, self.of_type("Reserved"))(handled.append)
+        running = in_thread(store.run)
+        store.checkpoint_wait(self.name, store.append(new(self.stream, Reserved(2))).position)
+        self.until(lambda: len(handled) == 4)
+        store.stop()
+        running.result(PATIENCE)
+        self.assertEqual(sorted(event.data.seat for event in handled), [1, 1, 2, 2])
+
+    def test_ambiguous_names_are_rejected(self):
+        for error, options in [
+            (TypeError, {"renamed": {"A": "B"}}),
+            (ValueError, {"renamed": {"A": Renamed("B", "C")}}),
+            (ValueError, {"renamed": {"A": Renamed("B", "A"), "B": Renamed("C", "B")}}),
+            (ValueError, {"renamed": {"A": Renamed("Reserved", "A")}, "types": [Reserved]}),
+            (ValueError, {"renamed": {"A": Renamed("B", "A")}, "upcast": {"B": dict}}),
+            (ValueError, {"strict_types": True}),
+        ]:
+            self.assertRaises(error, annal.connect, **options)
+
+    def test_a_worker_widens_its_group_only_on_request(self):
+        self.store.append(new(self.stream, "Reserved", {"seat": 1}))
+        self.store.group_put(self.name, self.of_type("Held"), after="end")
+        store, handled = self.renaming(), []
+        with self.assertRaises(annal.InvalidArgument) as failed:
+            store.group_put(self.name, self.of_type("Reserved"))
+        self.assertEqual(failed.exception.fields["earlier_events"], 1)
+        store.group(self.name, self.of_type("Reserved"), widen="deliver")(lambda e: handled.append(e) or store.stop())
+        in_thread(store.run).result(PATIENCE)
+        self.assertEqual([event.data for event in handled], [Reserved(1)])
+
+
+class UpcastTest(EvolutionCase):
+    def test_an_upcaster_sees_the_stored_type_and_the_metadata_when_reading_and_appending(self):
+        seen = []
+        upcast = annal.with_envelope(lambda data, one: seen.append((one.type, one.metadata)) or data)
+        self.store.append(new(self.stream, "Held", {"seat": 1}, metadata=b"\xff"))
+        store = self.renaming(upcast={"Reserved": upcast}, metadata=lambda: {"v": 2})
+        store.append(new(self.stream, Reserved(2)))
+        self.assertEqual([event.data for event in store.read(self.stream)], [Reserved(1), Reserved(2)])
+        self.assertEqual(seen, [("Reserved", {"v": 2}), ("Held", None), ("Reserved", {"v": 2})])
+
+    def test_another_upcaster_gets_only_the_data(self):
+        self.store.append(new(self.stream, "Held", 2))
+        store = self.renaming(upcast={"Reserved": lambda data, factor=10: {"seat": data * factor}})
+        self.assertEqual(next(store.read(self.stream)).data, Reserved(20))
+
+    def test_every_form_of_json_is_parsed(self):
+        payloads = [b" 1 ", b"[1]\n", '"é"'.encode("utf-16"), b"1\x00", b"\xef\xbb\xbf2"]
+        self.assertEqual([annal.Event.of("T", one).data for one in payloads], [1, [1], "é", 1, 2])
+        for payload in b"1 2", b"{", b"\xff", b" ":
+            self.assertRaises(ValueError, getattr, annal.Event.of("T", payload), "data")
+
+
+class StrictTest(EvolutionCase):
+    def setUp(self):
+        super().setUp()
+        self.known = self.append(1)
+        self.unknown = self.store.append(new(self.stream, "Surprise")).position
+        self.strict = self.connect(strict_types=["T"])
+
+    def assert_names_the_event(self, error):
+        self.assertIsInstance(error, annal.UnknownEventType)
+        self.assertEqual((error.type, error.position), ("Surprise", self.unknown))
+        self.assertIn("Surprise", str(error))
+
+    def test_decisions_fail_but_reads_do_not(self):
+        for call in (
+            lambda: self.strict.decide(self.query, self.fail),
+            lambda: self.strict.update(self.stream, lambda *_: 0, self.fail, 0),
+        ):
+            self.assert_names_the_event(in_thread(call).exception(PATIENCE))
+        self.assertEqual(len(list(self.strict.read(self.stream))), 2)
+
+    def test_consumers_stop_before_the_event_whatever_their_policy(self):
+        handled, names = [], [kind + self.name for kind in "pmg"]
+        self.strict.process(names[0], self.query, on_error="skip")(handled.append)
+        self.strict.read_model(names[1], self.query, self.model(), on_error="skip")
+        self.strict.group(names[2], self.query, max_attempts=1)(handled.append)
+        self.assert_names_the_event(in_thread(self.strict.run).exception(PATIENCE))
+        for status in self.strict.consumer_status().values():
+            self.assert_names_the_event(status.error)
+        self.assertEqual([event.position for event in handled], [self.known] * 2)
+        self.assertEqual([self.store.checkpoint_get(name).position for name in names[:2]], [self.known] * 2)
+        left = self.store.group_fetch(names[2]).events
+        self.assertEqual([(event.position, event.attempt) for event in left], [(self.unknown, 1)])
+
+
+class StatusTest(EvolutionCase):
+    def test_a_consumer_that_has_failed_is_reported_while_the_others_run(self):
+        store, failing, working = self.store, "f" + self.name, "w" + self.name
+        store.process(failing, self.query)(lambda event: 1 / 0)
+        store.group(working, self.query)(lambda event: None)
+        self.assertEqual(store.consumer_status(), {failing: (False, None), working: (False, None)})
+        running = in_thread(store.run)
+        self.until(lambda: store.consumer_status() == {failing: (True, None), working: (True, None)})
+        self.append(1)
+        self.until(lambda: not store.consumer_status()[failing].running)
+        self.assertIsInstance(store.consumer_status()[failing].error, ZeroDivisionError)
+        self.assertTrue(store.consumer_status()[working].running)
+        store.stop()
+        running.exception(PATIENCE)
+        self.assertEqual(store.consumer_status()[working], (False, None))

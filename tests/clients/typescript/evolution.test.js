@@ -1,0 +1,236 @@
+/** Former names, strict types, upcasters with an envelope, the status of consumers, and given(). */
+
+const assert = require("node:assert/strict");
+const { describe, it } = require("node:test");
+const annal = require("@annal/client");
+const { given } = require("@annal/client/testing");
+const { all, until, useNode } = require("./fixture.js");
+
+const test = useNode();
+const ofType = (types) => ({ streams: test.stream, types });
+const event = (type, data) => ({ stream: test.stream, type, data });
+const renaming = (write = "Reserved", options = {}) =>
+  test.connect({ renamed: { Reserved: { former: "Held", write } }, ...options });
+
+function memoryModel(applied) {
+  let bookmark = "";
+  return {
+    async transaction(work) {
+      const [before, count] = [bookmark, applied.length];
+      await work().catch((error) => {
+        [bookmark, applied.length] = [before, count];
+        throw error;
+      });
+    },
+    load: () => bookmark,
+    save(_, old, next) {
+      if (bookmark !== old) return false;
+      bookmark = next;
+      return true;
+    },
+    apply: (_, one) => applied.push(one),
+    forget() {},
+    reset() {},
+  };
+}
+
+describe("a renamed type", () => {
+  it("is written under an explicit name, and read under the current one", async () => {
+    for (const write of ["Held", "Reserved"]) await renaming(write).append(event("Reserved", 1));
+    const types = { Reserved: { encode: String, decode: (json) => `seat ${json}` } };
+    const events = await all(renaming("Held", { types }).read(test.stream));
+    assert.deepEqual(
+      events.map((one) => `${one.storedType} ${{ ...one }.type} ${one.data}`),
+      ["Held Reserved seat 1", "Reserved Reserved seat 1"],
+    );
+  });
+
+  it("matches all of its names in every query", async () => {
+    await test.put([0]);
+    await test.store.append([event("Held"), event("Reserved")]);
+    const store = renaming();
+    for (const query of [ofType("Held"), [ofType(["Reserved"])]]) {
+      const counts = [(await all(store.read(query))).length, await store.count(query)];
+      await store.decide(query, (events) => void counts.push(events.length));
+      counts.push((await store.erase({ query }, { dryRun: true })).events);
+      for await (const { events } of store.follow(query)) if (events.length > 0 && counts.push(events.length)) break;
+      assert.deepEqual(counts, [2, 2, 2, 2, 2]);
+    }
+    await store.groupPut(test.name, { query: ofType("Reserved") });
+    assert.equal((await store.groupFetch(test.name)).events.length, 2);
+  });
+
+  it("fails a condition under its former name", async () => {
+    await test.store.append(event("Held"));
+    const appending = renaming().append(event("Reserved"), { condition: { failIf: ofType("Reserved") } });
+    await assert.rejects(
+      appending,
+      (error) => error.code === "CONDITION_FAILED" && error.events[0].type === "Reserved",
+    );
+  });
+
+  it("reaches all consumers, without a rebuild, and widens a group only on request", async () => {
+    const [old, store, handled] = [test.connect(), renaming("Reserved", { strictTypes: true }), []];
+    const model = memoryModel(handled);
+    old.readModel(test.name, ofType("Held"), model);
+    let running = old.run();
+    await old.checkpointWait(test.name, (await old.append(event("Held", 1))).position);
+    old.stop();
+    await running;
+    store.readModel(test.name, ofType("Reserved"), model);
+    running = store.run();
+    await store.checkpointWait(test.name, (await store.append(event("Reserved", 2))).position);
+    const group = `g${test.name}`;
+    await old.groupPut(group, { query: ofType("Held"), after: "end" });
+    await assert.rejects(store.groupPut(group, { query: ofType("Reserved") }), (e) => e.fields.earlier_events === 1);
+    store.process(`p${test.name}`, ofType("Reserved"), (one) => void handled.push(one));
+    store.group(group, ofType("Reserved"), (one) => void handled.push(one), { widen: "deliver" });
+    const more = store.run({ names: [`p${test.name}`, group] });
+    await until(() => handled.length === 5);
+    store.stop();
+    await Promise.all([running, more]);
+    assert.deepEqual(handled.map(({ data }) => data).sort(), [1, 1, 2, 2, 2]);
+  });
+
+  it("must be unambiguous", () => {
+    const A = { former: "B", write: "A" };
+    for (const options of [
+      { renamed: { A: "B" } },
+      { renamed: { A: { former: "B" } } },
+      { renamed: { A, B: { former: "C", write: "B" } } },
+      { renamed: { A }, upcast: { B: String } },
+      { strictTypes: true },
+    ])
+      assert.throws(() => annal.connect(options), TypeError);
+  });
+});
+
+describe("an upcaster", () => {
+  it("can see the stored type and the metadata", async () => {
+    await test.store.append([
+      { ...event("Held"), metadata: new Uint8Array([255]) },
+      { ...event("Reserved"), metadata: { v: 2 } },
+    ]);
+    const store = renaming("Held", { upcast: { Reserved: annal.withEnvelope((_, envelope) => envelope) } });
+    assert.deepEqual(
+      (await all(store.read(test.stream))).map(({ data }) => data),
+      [
+        { type: "Held", metadata: null },
+        { type: "Reserved", metadata: { v: 2 } },
+      ],
+    );
+  });
+
+  it("otherwise gets only the data", async () => {
+    await test.store.append(event("Held", 2));
+    const [read] = await all(renaming("Held", { upcast: { Reserved: (...got) => got } }).read(test.stream));
+    assert.deepEqual(read.data, [2]);
+  });
+});
+
+describe("strictTypes", () => {
+  it("fails decisions and stops consumers before an unknown event, whatever their policy", async () => {
+    const known = await test.put([1]);
+    const { position } = await test.store.append(event("Surprise"));
+    const isNamed = (error) =>
+      error instanceof annal.UnknownEventType && error.type === "Surprise" && error.position === position;
+    const [store, query, handled] = [test.connect({ strictTypes: ["T"] }), { streams: test.stream }, []];
+    await assert.rejects(store.decide(query, assert.fail), isNamed);
+    await assert.rejects(store.update(test.stream, { initial: 0, fold: () => 0 }, assert.fail), isNamed);
+    assert.equal((await all(store.read(query))).length, 2);
+    const [process, model, group] = ["p", "m", "g"].map((kind) => kind + test.name);
+    store.process(process, query, (one) => void handled.push(one.position), { onError: "skip" });
+    store.readModel(model, query, memoryModel([]), { onError: "skip" });
+    store.group(group, query, (one) => void handled.push(one.position), { maxAttempts: 1 });
+    await assert.rejects(store.run(), isNamed);
+    assert.ok(Object.values(store.consumerStatus()).every(({ error }) => isNamed(error)));
+    assert.deepEqual(handled, [known, known]);
+    for (const name of [process, model]) assert.equal((await store.checkpointGet(name)).position, known);
+    const [left] = (await store.groupFetch(group)).events;
+    assert.deepEqual([left.position, left.attempt], [position, 1]);
+  });
+});
+
+describe("consumerStatus()", () => {
+  it("reports a consumer that has failed while the others run", async () => {
+    const { store, name, stream } = test;
+    const error = new RangeError("failed");
+    store.process(`f${name}`, { streams: stream }, () => Promise.reject(error));
+    store.group(name, { streams: stream }, () => {});
+    assert.deepEqual(store.consumerStatus()[name], { running: false, error: undefined });
+    const running = assert.rejects(store.run(), error);
+    await test.put([1]);
+    await until(() => !store.consumerStatus()[`f${name}`].running);
+    const expected = { [`f${name}`]: { running: false, error }, [name]: { running: true, error: undefined } };
+    assert.deepEqual(store.consumerStatus(), expected);
+    store.stop();
+    await running;
+  });
+});
+
+describe("given()", () => {
+  const sold = (seat) => ({ stream: `Sale-${seat}`, type: "Reserved", data: { seat }, tags: `seat:${seat}` });
+  const sell = (store, seat, tag = "seat") =>
+    store.decide({ types: "Reserved", tags: `${tag}:${seat}` }, (events) => (events.length > 0 ? null : sold(seat)));
+
+  it("shows a decision the given events and its own, so a wrong tag fails", async () => {
+    const store = given(renaming(), { ...sold(1), type: "Held" });
+    for (const seat of [1, 2, 2]) await sell(store, seat);
+    store.expect(sold(2));
+    await sell(store, 1, "saet");
+    assert.throws(() => store.expect([]), /no events.*Sale-1/s);
+  });
+
+  it("fails on each difference in the result", async () => {
+    for (const wrong of [{ stream: "S" }, { type: "T" }, { data: { seat: 3 } }, { tags: "t" }, { metadata: {} }]) {
+      const store = given(test.store);
+      await sell(store, 2);
+      assert.throws(() => store.expect({ ...sold(2), ...wrong }), assert.AssertionError);
+    }
+  });
+
+  it("folds one stream, and rejects unknown types", async () => {
+    const history = [sold(1), sold(2), sold(1), { stream: "C", type: "Surprise" }];
+    const store = given(renaming("Held", { strictTypes: true }), history);
+    const how = { initial: 0, fold: (count) => count + 1 };
+    await store.update("Sale-1", how, sold);
+    store.expect(sold(2));
+    await assert.rejects(store.update("C", how, assert.fail), annal.UnknownEventType);
+  });
+
+  it("selects what the server selects for generated queries", async () => {
+    let seed = 64;
+    const below = (limit) => {
+      seed = (seed * 48271) % 2147483647;
+      return seed % limit;
+    };
+    const pick = (values) => values[below(values.length)];
+    const some = (values, count) => [...new Set(Array.from({ length: count }, () => pick(values)))];
+    const streams = ["A", "A-", "A-1", "A-12", "A-1-2", "AB-1", "a-1", "B-1", "-1", "É-1"];
+    const names = {
+      types: ["T", "t", "TT", "Held", "Reserved"],
+      tags: ["x", "x:1", "x:12", "y", "é"],
+      categories: ["A", "AB", "a", "B", "É", "C"],
+      streams,
+    };
+    const events = Array.from({ length: 200 }, (_, data) => {
+      return { stream: pick(streams), type: pick(names.types), data, tags: some(names.tags, below(4)) };
+    });
+    const item = () => {
+      const parts = Object.entries(names).filter(() => below(3) === 0);
+      const streamPrefix = below(3) === 0 ? pick(["A", "A-", "A-1", "É"]) : undefined;
+      return { ...Object.fromEntries(parts.map(([part, values]) => [part, some(values, 1 + below(2))])), streamPrefix };
+    };
+    const store = renaming();
+    const { firstPosition } = await store.append(events);
+    const [standIn, sizes] = [given(store, events), new Set()];
+    const shown = ({ stream, version, type, data }) => [stream, version, type, data];
+    for (let round = 0; round < 500; round++) {
+      const query = Array.from({ length: 1 + below(3) }, item);
+      const served = (await all(store.read(query, { after: firstPosition - 1 }))).map(shown);
+      await standIn.decide(query, (selected) => assert.deepEqual(selected.map(shown), served, JSON.stringify(query)));
+      sizes.add(served.length);
+    }
+    assert.ok(sizes.size > 50);
+  });
+});
