@@ -16,7 +16,7 @@ import unittest
 
 from cluster import ROOT, Cluster, program
 
-PAGES = ("exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups", "timers")
+PAGES = ("exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups", "timers", "changing")
 # By client: the column of its code in a table, and how a block of it begins.
 LANGUAGES = {"python": (1, "python"), "typescript": (2, "ts")}
 PRINTED = re.compile(r"(?:print|console\.log)\(.*?\).*?(?:#|//) (.+)$", re.M)
