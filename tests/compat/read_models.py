@@ -1,4 +1,4 @@
-"""The SQL read models of a release continue from their bookmarks: in Python and TypeScript, in SQLite and PostgreSQL."""
+"""A release's SQL read models continue from their bookmarks: in Python and TypeScript, in SQLite and PostgreSQL."""
 
 from __future__ import annotations
 

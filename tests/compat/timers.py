@@ -1,4 +1,4 @@
-"""A node with timers and compressed records, as a release stores it, and its continuous backup with an uploaded copy."""
+"""A node with timers and compressed records, as a release stores it, and its uploaded continuous backup."""
 
 from __future__ import annotations
 

@@ -48,8 +48,10 @@ int main(int argc, char **argv)
 	WRITES(claim, annal_claim_at_end(client, name, "uses", 60000, &claim.it));
 	MUST(claim.it.position >= result.position);
 	create_timer(&query);
-	WRITES(erasure, annal_erase_unverified(client, &erase, name, &erasure.it));
-	MUST(erasure.it.erasure == 0);
+	WRITES(erasure, annal_erase(client, &erase, &erasure.it));
+	MUST(erasure.it.events == 1);
+	MUST(annal_erase_unverified(client, &erase, "no cursor", &erasure.it) ==
+	     ANNAL_INVALID_ARGUMENT);
 	annal_client_free(client);
 	return 0;
 }
