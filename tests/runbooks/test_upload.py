@@ -82,7 +82,7 @@ class UploadTest(BackupsCase):
         return sorted(path.name for path in self.path("db1", DIRECTORY).glob("[!.]*"))
 
     def remote_files(self):
-        return sorted(self.shell("db1", f"{RCLONE} lsf vault:$CLUSTER_ID").split())
+        return sorted(self.shell("db1", f"{RCLONE} lsf vault:$COPY").split())
 
     @follows(
         CONTINUOUS,
@@ -105,12 +105,14 @@ class UploadTest(BackupsCase):
         self.write()
         upload.step()  # for a directory that has files
         self.until(lambda: "the remote copy is current" in self.said())
+        self.variables["COPY"] = self.shell("db1", f"{RCLONE} lsf -R --dirs-only vault:").split()[-1].rstrip("/")
         oldest = self.remote_files()[0]
 
         # An outage, during which a removal must fail too.
         self.kill_storage()
         self.assert_not_current()
-        remove = "env ANNAL_CLUSTER_ID=$CLUSTER_ID RCLONE_LOW_LEVEL_RETRIES=1 RCLONE_RETRIES=1 /etc/annal/remove"
+        ids = "ANNAL_CLUSTER_ID=$CLUSTER_ID ANNAL_BACKUP_ID=${COPY#*/}"
+        remove = f"env {ids} RCLONE_LOW_LEVEL_RETRIES=1 RCLONE_RETRIES=1 /etc/annal/remove"
         self.shell("db1", f"! {remove} {oldest}")
         self.start_storage()
         self.await_current()
@@ -154,7 +156,7 @@ class UploadTest(BackupsCase):
 
         self.lose_the_cluster()
         shutil.rmtree(self.path("db1", DIRECTORY))
-        self.assertIn(self.variables["CLUSTER_ID"], self.shell("db1", f"{RCLONE} lsd vault:"))
+        self.assertEqual(self.variables["COPY"].split("/")[0], self.variables["CLUSTER_ID"])
         upload.finish()
         verify.finish()
         self.assertEqual(self.errors, "")

@@ -20,6 +20,7 @@
 #include "client/tool/backup/backup_archive.h"
 #include "client/tool/backup/backup_patrol.h"
 #include "client/tool/backup/backup_source.h"
+#include "client/tool/shared/child.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -431,6 +432,7 @@ enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow
 	enum tool_exit outcome;
 	struct error error;
 
+	tool_child_reap_orphans();
 	follower->options = options;
 	follower->increments.name = "an increment";
 	follower->full.name = "a full backup";

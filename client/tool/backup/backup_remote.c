@@ -2,9 +2,12 @@
 
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/random.h"
+#include "client/tool/shared/tool.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
@@ -174,14 +177,60 @@ static int drop_marks(const struct backup_remote *remote, const char *dir, const
 	return remote->count > 0 ? file_sync_parent(path, error) : 0;
 }
 
+/* Reads the file `target`. A missing or unreadable one leaves the values as they are. */
+static bool read_target(const char *path, uint32_t *id, uint64_t *program_hash)
+{
+	FILE *file = fopen(path, "re");
+	char line[64], *rest;
+	bool has_line = file != NULL && fgets(line, sizeof line, file) != NULL;
+
+	if (file != NULL)
+		fclose(file);
+	if (has_line) {
+		*id = (uint32_t)strtoul(line, &rest, 16);
+		*program_hash = strtoull(rest, NULL, 16);
+	}
+	return has_line;
+}
+
+/* The marks are kept as started, so that the files still expire if the destination is the same after all. */
+static int bind_program(struct backup_remote *remote, const char *dir, uint64_t program_hash,
+			struct error *error)
+{
+	uint64_t recorded = program_hash; /* release 0.4 recorded none */
+	char path[PATH_MAX], line[64];
+
+	snprintf(path, sizeof path, "%s" RECORD "/target", dir);
+	remote->id = (uint32_t)random_u64();
+	if (read_target(path, &remote->id, &recorded) && recorded == program_hash)
+		return 0;
+	if (recorded != program_hash)
+		tool_complain(
+			"backup: the upload program has changed, so all files are uploaded again");
+	for (size_t i = 0; recorded != program_hash && i < remote->count; i++) {
+		if (remote->files[i].mark != BACKUP_MARK_DONE)
+			continue;
+		int rc = backup_remote_mark(dir, &remote->files[i], BACKUP_MARK_STARTED, error);
+
+		if (rc != 0)
+			return rc;
+		remote->files[i].mark = BACKUP_MARK_STARTED;
+	}
+	snprintf(line, sizeof line, "%08" PRIx32 " %016" PRIx64 "\n", remote->id, program_hash);
+	return file_replace(path, span_of_string(line), error);
+}
+
 int backup_remote_bind(struct backup_remote *remote, const char *dir,
-		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], struct error *error)
+		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], uint64_t program_hash,
+		       struct error *error)
 {
 	struct backup_dir_state state = {0};
 	struct backup_dir record;
 	char path[PATH_MAX];
 	int rc = make_directories(dir, error);
 
+	if (rc == 0)
+		rc = bind_program(remote, dir, program_hash, error);
 	if (rc != 0)
 		return rc;
 	snprintf(path, sizeof path, "%s" RECORD, dir);

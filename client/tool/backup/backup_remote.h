@@ -3,6 +3,7 @@
  *
  *   .upload/started/NAME   an empty file: an upload or a removal has begun, so the remote file may or may not exist
  *   .upload/done/NAME      an empty file: the remote file is complete
+ *   .upload/target         "ID HASH" in hexadecimal: this directory's random ID, and the hash of the upload program
  *   .upload/state          the state file that describes the remote copy, and names the cluster that the marks belong to
  *
  * The marks outlive the local files, so a remote file expires even if its original was pruned during an outage, or was lost.
@@ -27,15 +28,21 @@ struct backup_remote {
 	struct backup_remote_file *files; /* ordered as in struct backup_dir */
 	size_t count;
 	uint64_t keep; /* chains; 0: all */
+	uint32_t
+		id; /* tells this directory's remote copy from others of the same cluster; set by backup_remote_bind() */
 };
 
 /* Read the names of the local files and the marks. Close the record in any case. */
 int backup_remote_open(struct backup_remote *remote, const char *dir, uint64_t keep,
 		       struct error *error);
 void backup_remote_close(struct backup_remote *remote);
-/* Drop all marks unless they belong to this cluster, because another cluster's files have the same names. Call it before marking. */
+/*
+ * Drop all marks unless they belong to this cluster, because another cluster's files have the same names. If the upload program
+ * has changed, its destination may be another one, so no file counts as uploaded any longer. Call it before marking.
+ */
 int backup_remote_bind(struct backup_remote *remote, const char *dir,
-		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], struct error *error);
+		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], uint64_t program_hash,
+		       struct error *error);
 /* Returns the entry with the kind and positions of `file`, which is added if necessary. Invalidates other entries' addresses. */
 struct backup_remote_file *backup_remote_entry(struct backup_remote *remote,
 					       const struct backup_remote_file *file);

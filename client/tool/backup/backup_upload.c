@@ -4,7 +4,7 @@
  *   recent   uploads a batch of increments that continue the newest remote chain, and then the state file
  *   bulk     uploads full backups and older increments, and then removes expired files
  *
- *   command fails or hangs    kill its process group, and try again with growing pauses and time limits
+ *   command fails or hangs    end its process group, and try again with growing pauses and time limits
  *   file lost or corrupt      skip it; the follower takes a new full backup if the remote chain needed that file
  *   killed                    the next start repeats the commands that had not finished (backup_remote.h)
  */
@@ -26,8 +26,11 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 #define CLUSTER_VARIABLE "ANNAL_CLUSTER_ID="
+#define BACKUP_VARIABLE  "ANNAL_BACKUP_ID="
+#define GRACE_MS         5000 /* between SIGTERM and SIGKILL */
 #define POLL_MS          50
 #define PAUSE_MS_FIRST   250
 #define PAUSE_MS_MAX     30000
@@ -53,6 +56,7 @@ struct lane {
 struct backup_upload {
 	const struct backup_upload_options *options;
 	struct backup_archive *archive;
+	uint64_t program_hash; /* of the upload program at the start */
 	atomic_bool is_stopping;
 	pthread_mutex_t mutex; /* guards the fields below */
 	pthread_cond_t changed;
@@ -70,7 +74,23 @@ struct backup_upload {
 
 /* ---- commands: called without the mutex ---- */
 
-/* Waits for the command, and kills it and its descendants at the time limit. */
+/* SIGTERM comes first, so that the command can abort a multipart upload, which the storage would keep forever. */
+static void end_command(pid_t process)
+{
+	int64_t end_ms = clock_monotonic_ms() + GRACE_MS;
+
+	kill(-process, SIGTERM);
+	while (clock_monotonic_ms() < end_ms) {
+		if (waitpid(process, NULL, WNOHANG) != 0)
+			return; /* closing the lifeline kills its descendants */
+		usleep(POLL_MS * 1000);
+	}
+	kill(-process, SIGKILL);
+	while (waitpid(process, NULL, 0) < 0 && errno == EINTR)
+		continue;
+}
+
+/* Waits for the command, and ends it and its descendants at the time limit. */
 static int await_command(struct lane *lane, pid_t process, int64_t limit_ms)
 {
 	int64_t began_ms = clock_monotonic_ms();
@@ -81,9 +101,7 @@ static int await_command(struct lane *lane, pid_t process, int64_t limit_ms)
 		int64_t waited_ms = clock_monotonic_ms() - began_ms;
 
 		if (waited_ms >= limit_ms || atomic_load(&lane->upload->is_stopping)) {
-			kill(-process, SIGKILL);
-			while (waitpid(process, NULL, 0) < 0 && errno == EINTR)
-				continue;
+			end_command(process);
 			lane->timeouts = MIN(lane->timeouts + 1, DOUBLINGS_MAX);
 			return error_set(&lane->error, -ETIMEDOUT,
 					 "killed after %" PRId64 " ms (--upload-timeout)",
@@ -104,8 +122,8 @@ static int await_command(struct lane *lane, pid_t process, int64_t limit_ms)
 static int run_command(struct lane *lane, const char *program, char *argument, uint64_t bytes,
 		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES])
 {
-	char name[PATH_MAX], variable[64] = CLUSTER_VARIABLE;
-	char *const arguments[] = {name, argument, NULL}, *const variables[] = {variable};
+	char name[PATH_MAX], variable[64] = CLUSTER_VARIABLE, backup[64];
+	char *const arguments[] = {name, argument, NULL}, *const variables[] = {variable, backup};
 	uint64_t limit_ms = (lane->upload->options->timeout_ms + bytes / MIB * 1000)
 			    << lane->timeouts;
 	sig_atomic_t process = 0;
@@ -113,7 +131,8 @@ static int run_command(struct lane *lane, const char *program, char *argument, u
 
 	snprintf(name, sizeof name, "%s", program);
 	hex_format(span_of(cluster_id, BACKUP_CLUSTER_ID_BYTES), variable + strlen(variable));
-	char **environment = tool_child_environment(variables, 1);
+	snprintf(backup, sizeof backup, BACKUP_VARIABLE "%08" PRIx32, lane->upload->remote.id);
+	char **environment = tool_child_environment(variables, 2);
 	const struct tool_child child = {.path = program,
 					 .arguments = arguments,
 					 .environment = environment,
@@ -343,7 +362,8 @@ static int take_step(struct lane *lane)
 				 upload->archive->path);
 	if (!upload->is_bound)
 		rc = backup_remote_bind(&upload->remote, upload->archive->path,
-					upload->local.cluster_id, &lane->error);
+					upload->local.cluster_id, upload->program_hash,
+					&lane->error);
 	upload->is_bound = rc == 0;
 	return rc == 0 ? lane->step(lane) : rc;
 }
@@ -378,6 +398,22 @@ static void *run_lane(void *arg)
 
 /* ---- the interface ---- */
 
+/* Returns a hash of the program's content, which names the destination, or of its path if it cannot be read. */
+static uint64_t hash_program(const char *path)
+{
+	FILE *file = fopen(path, "re");
+	uint64_t hash = 0;
+	char block[4096];
+
+	if (file == NULL)
+		return XXH3_64bits(path, strlen(path));
+	for (size_t size;
+	     !feof(file) && !ferror(file) && (size = fread(block, 1, sizeof block, file)) > 0;)
+		hash = XXH3_64bits_withSeed(block, size, hash);
+	fclose(file);
+	return hash;
+}
+
 int backup_upload_start(struct backup_upload **started, const struct backup_upload_options *options,
 			struct backup_archive *archive, uint64_t keep, struct error *error)
 {
@@ -392,6 +428,7 @@ int backup_upload_start(struct backup_upload **started, const struct backup_uplo
 	}
 	upload->options = options;
 	upload->archive = archive;
+	upload->program_hash = hash_program(options->upload);
 	upload->local = archive->state;
 	upload->local.last = archive->end.position;
 	upload->batch = upload->local;

@@ -208,6 +208,7 @@ enum tool_exit group_run(struct annal_client *client, const struct group_run *ru
 			      run->command[0]);
 		return TOOL_USAGE;
 	}
+	tool_child_reap_orphans();
 	build_environment(&runner);
 	catch_signals(client);
 	enum annal_code code = annal_group_run_with(client, run->group, handle, &runner, &options);

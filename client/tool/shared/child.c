@@ -119,3 +119,33 @@ int tool_child_start(const struct tool_child *child, volatile sig_atomic_t *proc
 	pthread_sigmask(SIG_SETMASK, &mask, NULL);
 	return error;
 }
+
+/* Waits for one signal. Ends the process once `worker` has ended. */
+static void serve_as_init(pid_t worker, const sigset_t *signals)
+{
+	siginfo_t info;
+	int status;
+
+	if (sigwaitinfo(signals, &info) < 0)
+		return;
+	/* A terminal's signals reach the worker anyway, and a second one would end it at once. */
+	if (info.si_signo != SIGCHLD && info.si_code != SI_KERNEL)
+		kill(worker, info.si_signo);
+	for (pid_t ended; (ended = waitpid(-1, &status, WNOHANG)) > 0;)
+		if (ended == worker)
+			_exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
+}
+
+void tool_child_reap_orphans(void)
+{
+	sigset_t all, mask;
+
+	if (getpid() != 1)
+		return;
+	signal(SIGCHLD, SIG_DFL);
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &mask);
+	for (pid_t worker = fork(); worker > 0;)
+		serve_as_init(worker, &all);
+	pthread_sigmask(SIG_SETMASK, &mask, NULL);
+}

@@ -26,5 +26,10 @@ bool tool_child_find(const char *name, char path[PATH_MAX]);
 char **tool_child_environment(char *const *variables, size_t count);
 /* Sets *process, to 0 after a failure, before this thread can handle a signal. Returns 0 or an errno value. */
 int tool_child_start(const struct tool_child *child, volatile sig_atomic_t *process);
+/*
+ * Process 1 of a container inherits the orphans of the user's programs. There, this function returns in a new process, and
+ * the old one only collects orphans and passes on signals. Call it before any thread starts.
+ */
+void tool_child_reap_orphans(void);
 
 #endif

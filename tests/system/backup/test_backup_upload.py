@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -19,10 +20,11 @@ cd "$(dirname "$0")" || exit
 action=${0##*/} name=${1##*/}
 call="$action $name"
 affects() { pattern=$(cat "$1" 2>/dev/null) && case $call in $pattern) echo "$1 $call" >>calls ;; *) false ;; esac; }
-hang() { sleep 3600 & echo "$$ $!" >>hung; wait; exit 1; }
+hang() { trap 'echo "$call" >>terminated; exit 1' TERM; sleep 3600 & echo "$$ $!" >>hung; wait; exit 1; }
 [ $# = 1 ] && ! affects fail || exit 7
 affects hang && hang
 mkdir -p "$ANNAL_CLUSTER_ID"
+echo "$ANNAL_BACKUP_ID" >>ids
 case $action in
 upload) cp "$1" "part$$" && mv "part$$" "$ANNAL_CLUSTER_ID/$name" || exit ;;
 remove) rm -f "$ANNAL_CLUSTER_ID/$1" ;;
@@ -42,6 +44,10 @@ def is_running(process):
         return Path(f"/proc/{process}/stat").read_text().rsplit(") ", 1)[1][0] != "Z"
     except (FileNotFoundError, ProcessLookupError):
         return False
+
+
+def children_of(process):
+    return [int(child) for child in Path(f"/proc/{process}/task/{process}/children").read_text().split()]
 
 
 class UploadTest(FollowCase):
@@ -138,6 +144,7 @@ class UploadTest(FollowCase):
         self.fault("hang", "upload increment*")
         self.assert_not_confirmed(follower)
         self.until(lambda: len(self.lines("hung")) >= 2, seconds=120)
+        self.assertTrue(self.lines("terminated"))
         self.fault("hang")
         self.await_current(follower)
         self.until(lambda: not any(is_running(one) for line in self.lines("hung") for one in line.split()))
@@ -233,6 +240,42 @@ class UploadTest(FollowCase):
         subprocess.run(command, check=True, capture_output=True)
         self.assertTrue(files_with(self.remote, b"<private>"))
         self.assertFalse(files_with(data, b"<private>"))
+
+    def test_each_directory_has_its_own_lasting_id(self):
+        programs = ("--upload", str(self.storage / "upload"))
+        for name in ("first", "first", "second"):
+            follower = self.follow(*programs, name=f"{self.name} {name}")
+            self.grow(follower)
+            self.assertEqual(follower.stop(), 0, follower.said())
+        self.assertEqual([len(one) for one in set(self.lines("ids"))], [8, 8])
+
+    def test_a_changed_program_receives_every_file_again(self):
+        follower = self.upload()
+        self.catch_up(follower)
+        self.grow(follower)
+        self.assertEqual(follower.stop(), 0, follower.said())
+        shutil.rmtree(self.remote)
+        self.remote.mkdir()
+        (self.storage / "upload").write_text(STORAGE + "# another destination\n")
+        follower.start()
+        self.assert_mirrored(follower)
+
+    def test_process_1_collects_orphans_and_stops_on_sigterm(self):
+        namespace = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
+        if subprocess.run([*namespace, "true"], check=False).returncode != 0:
+            self.skipTest("this system does not allow user namespaces")
+        (self.storage / "upload").write_text(STORAGE + "(true &)\n")
+        follower = self.upload()
+        follower.kill()
+        follower.command[:0] = namespace
+        follower.start()
+        for _ in range(5):
+            self.grow(follower)
+            self.await_current(follower)
+        (first,) = children_of(follower.process.pid)
+        self.until(lambda: all(is_running(child) for child in children_of(first)))
+        os.kill(first, signal.SIGTERM)
+        self.assertEqual(follower.process.wait(120), 0, follower.said())
 
     def test_a_replaced_directory_is_uploaded_too(self):
         follower = self.upload()
