@@ -56,3 +56,24 @@ size_t visible_append(struct buffer *into, struct span text)
 	}
 	return count;
 }
+
+void visible_append_json(struct buffer *into, struct span json)
+{
+	size_t from = 0;
+
+	for (size_t i = 0, size; i < json.size; i += size) {
+		uint32_t character;
+		bool is_valid;
+
+		size = 1;
+		if (json.data[i] < 0x7f) /* JSON has escaped these already, except as white space */
+			continue;
+		size = read_character(json.data + i, json.size - i, &character, &is_valid);
+		if (!is_valid || !is_control(character))
+			continue;
+		buffer_append(into, json.data + from, i - from);
+		buffer_append_format(into, "\\u%04x", character);
+		from = i + size;
+	}
+	buffer_append(into, json.data + from, json.size - from);
+}

@@ -9,5 +9,7 @@
  * characters appended.
  */
 size_t visible_append(struct buffer *into, struct span text);
+/* Appends JSON with the same characters escaped, which does not change its meaning. */
+void visible_append_json(struct buffer *into, struct span json);
 
 #endif

@@ -30,6 +30,7 @@
 #include "node/cluster/divergence.h"
 #include "node/cluster/leader_contact.h"
 #include "node/cluster/level_watch.h"
+#include "node/cluster/member_file.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/data_dir.h"
 #include "node/core/page_pool.h"
@@ -130,6 +131,7 @@ static void on_changed(void *arg)
 	read_points_role_changed(node->read_points);
 	notifier_role_changed(node->notifier);
 	level_watch_check(node);
+	member_file_update(node);
 }
 
 static bool on_stamp(void *arg, int64_t *time_ns)

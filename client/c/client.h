@@ -107,6 +107,7 @@ struct annal_client {
 	uint32_t servers_count;
 	struct server *leader; /* NULL: not known */
 	char cluster[256];     /* name of the cluster, from the first greeting; "": none has come */
+	bool keeps_cluster_id; /* even an address of the URL must have cluster_id */
 	char cluster_id
 		[40]; /* from the last greeting; "": a node of the first release does not tell it */
 	int64_t members_ms; /* when to ask for the members again; 0: no node has listed them */

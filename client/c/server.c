@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "client/c/additions.h"
+#include "client/c/same_cluster.h"
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -345,18 +346,44 @@ bool server_is_of_cluster(struct annal_client *client, struct annal_bytes name)
 }
 
 /*
- * An address may have been given to another cluster, which must not get what is meant for this one.
- * True: the connection is closed.
+ * An advertised address can lead to another cluster with the same name, as behind a mapped port. So only an address of the
+ * URL can bring a new cluster ID, which is the case after a restore.
  */
+static bool may_have_id(const struct annal_client *client, const struct server *server,
+			struct annal_bytes id)
+{
+	bool is_listed =
+		server < client->servers + client->options.count && !client->keeps_cluster_id;
+
+	return is_listed || id.size == 0 || client->cluster_id[0] == '\0' ||
+	       span_equal_string(decode_span(id), client->cluster_id);
+}
+
+void client_keep_to_cluster_of(struct annal_client *client, const struct annal_client *other)
+{
+	memcpy(client->cluster_id, other->cluster_id, sizeof client->cluster_id);
+	client->keeps_cluster_id = true;
+}
+
+/* Closes the connection and returns true if the node belongs to another cluster, which must not get this one's requests. */
 static bool refuse_other_cluster(struct annal_client *client, struct server *server,
-				 struct annal_bytes name)
+				 struct annal_bytes name, struct annal_bytes id)
 {
 	char problem[sizeof server->problem];
 
-	if (server_is_of_cluster(client, name))
+	if (!server_is_of_cluster(client, name))
+		snprintf(problem, sizeof problem,
+			 "the node belongs to cluster '%.*s', not to '%.100s'",
+			 name.size < 100 ? (int)name.size : 100, (const char *)name.data,
+			 client->cluster);
+	else if (!may_have_id(client, server, id))
+		snprintf(problem, sizeof problem,
+			 "the node has the cluster ID %.*s, not %s; check the members' "
+			 "client-advertise setting",
+			 id.size < 40 ? (int)id.size : 40, (const char *)id.data,
+			 client->cluster_id);
+	else
 		return false;
-	snprintf(problem, sizeof problem, "the node belongs to cluster '%.*s', not to '%.100s'",
-		 name.size < 100 ? (int)name.size : 100, (const char *)name.data, client->cluster);
 	server_failed(client, server, problem);
 	return true;
 }
@@ -407,7 +434,7 @@ void server_greeting(struct annal_client *client, struct server *server,
 		server_failed(client, server, "the node does not support protocol version 1");
 		return;
 	}
-	if (refuse_other_cluster(client, server, cluster))
+	if (refuse_other_cluster(client, server, cluster, cluster_id))
 		return;
 	note_store(client, cluster_id);
 	server->features = features_decode(features);

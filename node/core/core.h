@@ -99,6 +99,7 @@ struct node {
 	uint64_t applied_position; /* what applied() has told last; 0: nothing yet */
 	struct cluster_clock clock;
 	int64_t started_ms;
+	uint64_t member_file_hash; /* private to node/cluster/member_file.c */
 	bool stopping;
 	bool is_polling_levels; /* private to node/cluster/level_watch.c */
 	bool leaderless; /* no leader heard for long; node/cluster/leader_contact.c says so */

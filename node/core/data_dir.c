@@ -28,29 +28,38 @@ static void path_in(const char *dir, const char *name, char path[PATH_BYTES])
 	ASSERT(size > 0 && size < PATH_BYTES);
 }
 
-/* Names that the top folder of a fresh volume has. */
+/* A new volume may have hidden entries that cannot be deleted, such as .snapshot or .zfs. */
 static bool is_of_volume(const char *name)
 {
-	return strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0;
+	return name[0] == '.' || strcmp(name, "lost+found") == 0;
 }
 
-/* 0: the folder is empty, or holds the data of a node. */
+/* Gets the name of an entry that a new volume would not have, or "". Returns true if the directory has a node's data. */
+static bool scan_entries(DIR *opened, char other[NAME_MAX + 1])
+{
+	bool is_ours = false;
+
+	other[0] = '\0';
+	for (const struct dirent *entry; (entry = readdir(opened)) != NULL;) {
+		if (!is_of_volume(entry->d_name))
+			snprintf(other, NAME_MAX + 1, "%s", entry->d_name);
+		is_ours |=
+			strcmp(entry->d_name, "lock") == 0 || strcmp(entry->d_name, "store") == 0;
+	}
+	return is_ours;
+}
+
+/* Returns 0 if the directory is empty or holds the data of a node. */
 static int check_entries(const char *dir, DIR *opened, struct error *error)
 {
-	struct dirent *entry;
-	bool empty = true, ours = false;
+	char other[NAME_MAX + 1];
 
-	while ((entry = readdir(opened)) != NULL) {
-		if (is_of_volume(entry->d_name))
-			continue;
-		empty = false;
-		ours |= strcmp(entry->d_name, "lock") == 0 || strcmp(entry->d_name, "store") == 0;
-	}
-	if (empty || ours)
+	if (scan_entries(opened, other) || other[0] == '\0')
 		return 0;
-	return error_set(
-		error, -EEXIST,
-		"%s is not empty and is not an annald data directory; use an empty directory", dir);
+	return error_set(error, -EEXIST,
+			 "%s is not empty and is not an annald data directory: it contains '%s'; "
+			 "use an empty directory",
+			 dir, other);
 }
 
 static int lock_file(const char *path, int flags, int *lock_fd, struct error *error)
@@ -240,21 +249,20 @@ int data_dir_lock_to_read(const char *path, int *lock_fd, struct error *error)
 int data_dir_check_empty(const char *path, struct error *error)
 {
 	DIR *opened = opendir(path);
-	struct dirent *entry;
-	bool empty = true;
+	char other[NAME_MAX + 1];
 
 	if (opened == NULL && errno == ENOENT)
 		return 0;
 	if (opened == NULL)
 		return error_set_errno(error, errno, "cannot read the data directory %s", path);
-	while ((entry = readdir(opened)) != NULL)
-		empty &= is_of_volume(entry->d_name);
+	(void)scan_entries(opened, other);
 	closedir(opened);
-	return empty ? 0
-		     : error_set(error, -ENOTEMPTY,
-				 "%s is not empty; use a directory that is empty or does not exist "
-				 "yet",
-				 path);
+	if (other[0] == '\0')
+		return 0;
+	return error_set(error, -ENOTEMPTY,
+			 "%s is not empty: it contains '%s'; use a directory that is empty or does "
+			 "not exist yet",
+			 path, other);
 }
 
 /* The new folder's name is on disk when this returns: without it a power cut would take all that is in the folder. */

@@ -5,6 +5,7 @@
  *   DIR/cluster   the name of the cluster, so that a node is not started for another one by mistake
  *   DIR/store     the tables (LMDB)
  *   DIR/raft, DIR/hardstate, DIR/peers   the replica's
+ *   DIR/members   the members' client addresses, for --print-connection (node/cluster/member_file.h)
  *   DIR/joining   exists while the node replaces a member (node/cluster/auto_join.h)
  *   DIR/diverged  exists if the node's log differs from the majority's, and says how; no node starts on it
  *   DIR/corrupt   exists if a node has found corruption in the store; a node starts on it, but is not ready

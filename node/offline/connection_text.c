@@ -2,6 +2,7 @@
 
 #include "base/tls/authority.h"
 #include "base/tls/cluster_key.h"
+#include "node/cluster/member_file.h"
 #include "node/core/core.h"
 #include <ctype.h>
 #include <errno.h>
@@ -86,10 +87,13 @@ static void add_members(struct buffer *known, const char *members)
 	}
 }
 
+/* Lists the members that the node knows, or those of its settings if it has not joined a cluster yet. */
 static void write_addresses(const struct node_settings *settings, struct buffer *into)
 {
 	struct buffer known;
 
+	if (settings->initial_members[0] != '\0' && member_file_read(settings->data_dir, into))
+		return;
 	buffer_init(&known);
 	buffer_append(&known, ",", 1);
 	add_members(&known, settings->initial_members);

@@ -118,7 +118,7 @@ static void *ask_node(void *arg)
 	struct annal_server server;
 	struct annal_pong pong;
 
-	struct annal_client *client = tool_connect_to(
+	struct annal_client *client = tool_connect_to_any_cluster(
 		row->tool, row->address,
 		row->tool->timeout_ms > 0 ? TOOL_ONE_NODE : TOOL_ONE_NODE TOOL_SOON);
 	bool responds = client != NULL && annal_ping(client, &pong) == ANNAL_OK;

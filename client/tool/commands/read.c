@@ -291,12 +291,15 @@ static void print_part(const char *name, struct annal_bytes value)
 /* Prints the whole payload, under its name in JSON: data, data_text or data_base64. */
 static void print_payload(const char *name, struct annal_bytes payload)
 {
-	struct buffer text;
+	struct buffer json, text;
 
 	if (payload.size == 0)
 		return;
+	buffer_init(&json);
 	buffer_init(&text);
-	tool_json_payload(&text, name, payload, TOOL_PAYLOAD_SHOWN);
+	tool_json_payload(&json, name, payload, TOOL_PAYLOAD_SHOWN);
+	visible_append_json(&text, buffer_span(&json));
+	buffer_close(&json);
 	const uint8_t *colon = memchr(text.data, ':', text.size);
 	size_t head = (size_t)(colon - text.data);
 

@@ -13,7 +13,7 @@
 #define GRANTS_MAX     64
 #define PASSWORD_BYTES 1024
 
-enum { KEY_PASSWORD = 256, KEY_EXPIRES, KEY_REPLACES };
+enum { KEY_PASSWORD = 256, KEY_EXPIRES, KEY_REPLACES, KEY_RAW };
 
 struct arguments {
 	const char *grants[GRANTS_MAX];
@@ -21,6 +21,7 @@ struct arguments {
 	struct buffer password; /* of --password; empty: it is asked for when it is needed */
 	int64_t expires_ns;     /* 0: never */
 	const char *replaces;
+	bool raw;
 	json_t *limits; /* of the replaced token; NULL: none */
 };
 
@@ -41,6 +42,7 @@ static const struct argp_option token_options[] = {
 	 "With `make`: copy the limits of this token, and its grants if none are given. It stays "
 	 "valid until you revoke it",
 	 0},
+	{"raw", KEY_RAW, NULL, 0, "With `make`: print only the token", 0},
 	{0},
 };
 
@@ -130,6 +132,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 	case KEY_EXPIRES:
 		arguments->expires_ns = take_expires(state, argument);
 		return 0;
+	case KEY_RAW:
+		arguments->raw = true;
+		return 0;
 	case KEY_REPLACES:
 		arguments->replaces = argument;
 		return 0;
@@ -142,7 +147,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		/* Only the first verb takes grants and options. */
 		if (tool->verb != tool->command->verbs &&
 		    (arguments->grants_count > 0 || arguments->password.size > 0 ||
-		     arguments->expires_ns != 0 || arguments->replaces != NULL))
+		     arguments->expires_ns != 0 || arguments->replaces != NULL || arguments->raw))
 			tool_want_usage(state, tool->verb);
 		return 0;
 	default:
@@ -289,6 +294,11 @@ static enum tool_exit change(struct tool *tool, const char *method, const char *
 	if (code != ANNAL_OK) {
 		json_decref(result);
 		return tool_failed(tool->client, tool->command->name);
+	}
+	if (arguments->raw) {
+		printf("%s\n", json_string_value(json_object_get(result, "token")));
+		json_decref(result);
+		return TOOL_DONE;
 	}
 	if (json_object_get(result, "token") == NULL) {
 		json_decref(result);

@@ -95,7 +95,7 @@ static bool start(struct annal_client *client, struct tool_call *call)
 	if (sent == NULL)
 		return false;
 	if (call->to_leader) {
-		(void)wire_generic(&sent->request, call->method, buffer_span(&call->params),
+		(void)wire_generic(&sent->request, call->method, buffer_span(&call->params), 0,
 				   &timeout_ms);
 	} else {
 		read_begin(client, sent, call->method, 1);

@@ -41,32 +41,6 @@ void tool_print_cell(FILE *file, struct annal_bytes text, int width)
 	buffer_close(&cell);
 }
 
-/*
- * Escapes DEL and U+0080 to U+009F, which some terminals obey. In JSON they can only stand in
- * strings.
- */
-void tool_json_visible(struct buffer *into, struct span json)
-{
-	size_t from = 0;
-
-	for (size_t i = 0; i < json.size; i++) {
-		uint8_t byte = json.data[i];
-		size_t size = byte == 0x7f                                                   ? 1
-			      : byte == 0xc2 && i + 1 < json.size && json.data[i + 1] < 0xa0 ? 2
-											     : 0;
-		char escape[8];
-
-		if (size == 0)
-			continue;
-		buffer_append(into, json.data + from, i - from);
-		snprintf(escape, sizeof escape, "\\u%04x", json.data[i + size - 1]);
-		buffer_append(into, escape, 6);
-		from = i + size;
-		i += size - 1;
-	}
-	buffer_append(into, json.data + from, json.size - from);
-}
-
 void tool_print_json(const json_t *value, size_t flags)
 {
 	struct buffer text;
@@ -74,7 +48,7 @@ void tool_print_json(const json_t *value, size_t flags)
 
 	buffer_init(&text);
 	if (json != NULL)
-		tool_json_visible(&text, span_of_string(json));
+		visible_append_json(&text, span_of_string(json));
 	if (text.size > 0)
 		fwrite(text.data, 1, text.size, stdout);
 	memory_free(json);

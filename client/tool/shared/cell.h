@@ -15,8 +15,6 @@
  */
 void tool_cell(struct buffer *into, struct annal_bytes text, int width);
 void tool_print_cell(FILE *file, struct annal_bytes text, int width);
-/* Appends JSON in a form that a terminal does not obey, with the same meaning. */
-void tool_json_visible(struct buffer *into, struct span json);
 void tool_print_json(const json_t *value, size_t flags); /* `flags` are those of jansson */
 
 #endif

@@ -16,7 +16,7 @@ static void append_on_one_line(struct buffer *into, struct span json)
 {
 	size_t begin = into->size;
 
-	tool_json_visible(into, json);
+	visible_append_json(into, json);
 	for (size_t i = begin; i < into->size; i++)
 		if (into->data[i] == '\n' || into->data[i] == '\r')
 			into->data[i] = ' ';

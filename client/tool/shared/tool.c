@@ -2,6 +2,7 @@
 #include "client/tool/shared/tool.h"
 
 #include "base/limits.h"
+#include "client/c/same_cluster.h"
 #include "client/tool/shared/cell.h"
 
 #include <inttypes.h>
@@ -239,8 +240,8 @@ bool tool_next_address(struct span *addresses, char address[ANNAL_ADDRESS_BYTES]
 	return true;
 }
 
-struct annal_client *tool_connect_to(const struct tool *tool, const char *address,
-				     const char *options)
+struct annal_client *tool_connect_to_any_cluster(const struct tool *tool, const char *address,
+						 const char *options)
 {
 	const char *first = (const char *)tool_url_addresses(tool).data;
 	char url[4096];
@@ -248,4 +249,14 @@ struct annal_client *tool_connect_to(const struct tool *tool, const char *addres
 	snprintf(url, sizeof url, "%.*s%s%s", (int)(first - tool->url), tool->url, address,
 		 first + strcspn(first, "?"));
 	return tool_connect(tool, url, options);
+}
+
+struct annal_client *tool_connect_to(const struct tool *tool, const char *address,
+				     const char *options)
+{
+	struct annal_client *client = tool_connect_to_any_cluster(tool, address, options);
+
+	if (client != NULL && tool->client != NULL)
+		client_keep_to_cluster_of(client, tool->client);
+	return client;
 }

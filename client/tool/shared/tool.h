@@ -101,9 +101,12 @@ void tool_list_violations(const struct annal_error *error);
 uint32_t tool_timeout_ms(const struct tool *tool);
 /* A client for the URL with further options, "a=b&c=d"; NULL with a message. */
 struct annal_client *tool_connect(const struct tool *tool, const char *url, const char *options);
-/* The same with the node at this address, encrypted and logged in as the URL of the tool says. */
+/* The same for the node at this address, with the URL's encryption and credentials. Its calls fail at another cluster's node. */
 struct annal_client *tool_connect_to(const struct tool *tool, const char *address,
 				     const char *options);
+/* Like tool_connect_to(), for a caller that compares the cluster ID itself. */
+struct annal_client *tool_connect_to_any_cluster(const struct tool *tool, const char *address,
+						 const char *options);
 /* Returns the part of the tool's URL that lists the addresses. */
 struct span tool_url_addresses(const struct tool *tool);
 /* Moves the first address of that list into `address`. Returns false if none is left. */

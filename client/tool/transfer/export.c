@@ -2,6 +2,7 @@
 #include "client/tool/transfer/transfer.h"
 
 #include "client/tool/shared/place.h"
+#include "client/tool/shared/replace.h"
 
 #include "base/limits.h"
 #include "base/memory.h"
@@ -13,7 +14,6 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <strings.h>
-#include <sys/stat.h>
 #include <unistd.h>
 #include <zlib.h>
 #include <zstd.h>
@@ -61,8 +61,7 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 struct sink {
 	FILE *file;
 	const char *path; /* NULL: standard output */
-	char part
-		[PATH_MAX]; /* the name until the file is whole; "": it is written in place, as a device */
+	struct tool_replacement replacement;
 	ZSTD_CStream *zstd; /* at most one of these two is set */
 	gzFile gzip;
 	enum tool_payload how;
@@ -158,30 +157,13 @@ static enum annal_code write_events(struct annal_client *client, const struct an
 	return code;
 }
 
-/*
- * An existing file is replaced only when the new one is whole, so the export goes to a file beside
- * it.
- */
-static bool name_part(struct sink *sink)
-{
-	struct stat status;
-
-	if (stat(sink->path, &status) == 0 && !S_ISREG(status.st_mode))
-		return true;
-	return (size_t)snprintf(sink->part, sizeof sink->part, "%s.part", sink->path) <
-	       sizeof sink->part;
-}
-
 static bool open_sink(struct sink *sink, const char *path)
 {
 	sink->file = stdout;
 	sink->how = path == NULL && isatty(STDOUT_FILENO) ? TOOL_PAYLOAD_SHOWN : TOOL_PAYLOAD_EXACT;
 	if (path != NULL && strcmp(path, "-") != 0) {
 		sink->path = path;
-		errno = ENAMETOOLONG;
-		sink->file = NULL;
-		if (name_part(sink))
-			sink->file = fopen(sink->part[0] != '\0' ? sink->part : path, "w");
+		sink->file = tool_replace_open(&sink->replacement, path);
 	}
 	if (sink->file == NULL) {
 		tool_complain("export: cannot open %s: %s", path, strerror(errno));
@@ -198,18 +180,10 @@ static enum tool_exit close_file(struct sink *sink, enum tool_exit outcome)
 {
 	bool whole = (sink->gzip == NULL || gzclose(sink->gzip) == Z_OK) && outcome == TOOL_DONE;
 
-	if (whole && fsync(fileno(sink->file)) != 0 && errno != EINVAL && errno != EROFS)
-		whole = false;
-	if (fclose(sink->file) != 0)
-		whole = false;
-	if (whole && sink->part[0] != '\0' && rename(sink->part, sink->path) != 0)
-		whole = false;
-	if (!whole && outcome == TOOL_DONE) {
+	if (!tool_replace_close(&sink->replacement, sink->file, whole) && outcome == TOOL_DONE) {
 		tool_complain("export: cannot write %s: %s", sink->path, strerror(errno));
-		outcome = TOOL_REFUSED;
+		return TOOL_REFUSED;
 	}
-	if (!whole && sink->part[0] != '\0')
-		unlink(sink->part);
 	return outcome;
 }
 
@@ -282,8 +256,8 @@ static enum tool_exit run(struct tool *tool)
 		code = write_events(tool->client, &read, &sink, &count, &written);
 	if (tool_interrupted) {
 		tool_complain("export: interrupted: %s",
-			      sink.part[0] != '\0' ? "the output file was not modified"
-						   : "the output is incomplete");
+			      sink.replacement.part[0] != '\0' ? "the output file was not modified"
+							       : "the output is incomplete");
 		outcome = TOOL_INTERRUPTED;
 	} else if (code != ANNAL_OK) {
 		outcome = tool_failed(tool->client, "export");

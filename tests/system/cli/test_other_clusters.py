@@ -1,4 +1,4 @@
-"""`annal status` reports the addresses of its URL that belong to another cluster."""
+"""`annal status` reports the addresses of its URL that belong to another cluster, and no command acts on one."""
 
 import json
 import subprocess
@@ -45,3 +45,21 @@ class OtherClustersTest(unittest.TestCase):
         address = self.start().address
         done = self.status(address, address.replace("127.0.0.1", "localhost"))
         self.assertEqual((done.returncode, json.loads(done.stdout)["other_clusters"]), (0, []))
+
+    def test_no_command_acts_on_another_cluster_at_an_advertised_address(self):
+        own, other = self.start(), self.start()
+        own.stop()
+        own.wipe()
+        own.configure("peer", "initial-members", None)
+        own.configure("client", "client-advertise", other.address)
+        own.restart()
+        own.cluster.wait_writable()
+        database = Path(other.data, "store", "data.mdb")
+        before = database.stat().st_ino
+        for command in (["compact"], ["ready", "--node", "1"]):
+            with self.subTest(command):
+                options = ["--url", own.address, "--timeout", "3s"]
+                done = subprocess.run([program("annal"), *command, *options], capture_output=True, text=True)
+                self.assertNotEqual(done.returncode, 0)
+                self.assertIn(other.call("hello")["cluster_id"], done.stderr)
+        self.assertEqual(database.stat().st_ino, before)

@@ -1,0 +1,112 @@
+#include "client/tool/shared/replace.h"
+
+#include "base/file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#define LINKS_MAX 40
+
+/* Follows symbolic links, even to a missing file. Returns false at one in /proc, which stands for an open descriptor. */
+static bool follow_links(char path[PATH_MAX])
+{
+	struct stat proc = {0}, link;
+	char text[PATH_MAX];
+
+	(void)lstat("/proc/self", &proc);
+	for (int i = 0; i < LINKS_MAX; i++) {
+		ssize_t size = readlink(path, text, sizeof text);
+
+		if (size <= 0)
+			return true;
+		const char *slash = strrchr(path, '/');
+		size_t kept = text[0] == '/' || slash == NULL ? 0 : (size_t)(slash + 1 - path);
+
+		if (lstat(path, &link) != 0 || link.st_dev == proc.st_dev ||
+		    kept + (size_t)size >= PATH_MAX)
+			return false;
+		memcpy(path + kept, text, (size_t)size);
+		path[kept + (size_t)size] = '\0';
+	}
+	return false;
+}
+
+FILE *tool_replace_open(struct tool_replacement *replacement, const char *path)
+{
+	struct stat old;
+	bool exists = stat(path, &old) == 0;
+
+	replacement->part[0] = '\0';
+	snprintf(replacement->target, PATH_MAX, "%s", path);
+	if ((exists && !S_ISREG(old.st_mode)) || !follow_links(replacement->target))
+		return fopen(path, "ae");
+	errno = ENAMETOOLONG;
+	if (snprintf(replacement->part, PATH_MAX, "%s.part", replacement->target) >= PATH_MAX ||
+	    (exists && access(path, W_OK) != 0))
+		return NULL;
+	(void)unlink(replacement->part); /* left by a command that was killed */
+	int part = open(replacement->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC,
+			exists ? 0600 : 0666);
+
+	return part < 0 ? NULL : fdopen(part, "w");
+}
+
+/* Gives the part the old file's owner and permissions. Returns false if renaming it would still change something. */
+static bool imitate(const char *target, const struct stat *old, int part)
+{
+	return old->st_nlink == 1 && listxattr(target, NULL, 0) <= 0 &&
+	       flistxattr(part, NULL, 0) <= 0 && fchown(part, old->st_uid, old->st_gid) == 0 &&
+	       fchmod(part, old->st_mode & 07777) == 0;
+}
+
+/* The space is reserved first, so that a full disk does not destroy the old contents. */
+static bool overwrite(const char *target, int part)
+{
+	off_t size = lseek(part, 0, SEEK_END), at = 0;
+	int file = open(target, O_WRONLY | O_CLOEXEC);
+
+	if (file < 0)
+		return false;
+	bool is_written = size == 0 || fallocate(file, FALLOC_FL_KEEP_SIZE, 0, size) == 0 ||
+			  errno == EOPNOTSUPP;
+
+	while (is_written && at < size)
+		is_written = sendfile(file, part, &at, (size_t)(size - at)) > 0;
+	is_written = is_written && ftruncate(file, size) == 0 && fsync(file) == 0;
+	return close(file) == 0 && is_written;
+}
+
+static bool publish(const struct tool_replacement *replacement, int part)
+{
+	struct error error;
+	struct stat old;
+
+	if (stat(replacement->target, &old) == 0 && !imitate(replacement->target, &old, part))
+		return overwrite(replacement->target, part);
+	if (rename(replacement->part, replacement->target) !=
+	    0) /* EBUSY: the file is a mount point */
+		return errno == EBUSY && overwrite(replacement->target, part);
+	(void)file_sync_parent(replacement->target,
+			       &error); /* the directory need not be readable */
+	return true;
+}
+
+bool tool_replace_close(const struct tool_replacement *replacement, FILE *file, bool is_complete)
+{
+	bool has_part = replacement->part[0] != '\0';
+	bool is_done = is_complete && fflush(file) == 0 &&
+		       (fsync(fileno(file)) == 0 || errno == EINVAL || errno == EROFS) &&
+		       (!has_part || publish(replacement, fileno(file)));
+	int problem = errno;
+
+	(void)fclose(file);
+	if (has_part)
+		(void)unlink(replacement->part);
+	errno = problem;
+	return is_done;
+}

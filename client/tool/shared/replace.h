@@ -1,0 +1,23 @@
+/*
+ * Writes a user's output file. An existing file keeps its contents until the new ones are complete, and nothing else about
+ * it changes: not its owner, permissions or extended attributes, and no link that leads to it.
+ */
+#ifndef CLIENT_TOOL_REPLACE_H
+#define CLIENT_TOOL_REPLACE_H
+
+#include <limits.h>
+#include <stdbool.h>
+#include <stdio.h>
+
+struct tool_replacement {
+	char target[PATH_MAX]; /* without a symbolic link at its end */
+	char part
+		[PATH_MAX]; /* takes the new contents; "": they go directly to a pipe, a device or an open descriptor */
+};
+
+/* Returns the stream to write to, or NULL with errno set. */
+FILE *tool_replace_open(struct tool_replacement *replacement, const char *path);
+/* Closes the stream, and publishes the contents if they are complete. Returns false if it has not; errno says why. */
+bool tool_replace_close(const struct tool_replacement *replacement, FILE *file, bool is_complete);
+
+#endif
