@@ -306,6 +306,7 @@ void replica_look_at_configuration(struct replica *replica)
 	founding->configuration = NULL;
 	founding->configuration_settled = founding->configuration_agreed = false;
 	founding->configuration_index = 0;
+	founding->leads = instance_is_leader(instance);
 	if (instance == NULL)
 		return;
 	const struct raft *raft = &instance->raft;

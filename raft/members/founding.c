@@ -398,6 +398,12 @@ bool founding_was_removed(const struct founding *founding, const struct handshak
 	if (hello->configuration_index != 0 &&
 	    hello->configuration_index <= founding->configuration_index)
 		return true;
+	/*
+	 * A record does not say when the member was added, and it outlasts log entries that were lost in a power cut or are not
+	 * replayed yet. Only a leader has every committed addition in its log.
+	 */
+	if (!founding->leads)
+		return false;
 	return hello->from_nonce != 0
 		       ? peers_instance_of(founding->peers, hello->from, hello->from_nonce) != 0
 		       : peers_has(founding->peers, hello->from, hello->instance);

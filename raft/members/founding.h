@@ -19,8 +19,8 @@
  * any other instance is refused.
  *
  * Removal. A node says at which index of its log a configuration has it. If a peer knows a later configuration that is
- * agreed upon and lacks the node, the node was removed, and hears so. The same holds for a node whose nonce or
- * instance was recorded, and is not in the agreed configuration.
+ * agreed upon and lacks the node, the node was removed, and hears so. A leader also tells a node whose nonce or
+ * instance it has recorded, and that is not in the agreed configuration. Any other node might only be behind.
  *
  * A refused node learns neither the cluster id nor an instance or a nonce. Nothing that a hello claims ends a node
  * that serves.
@@ -44,6 +44,7 @@ struct founding {
 	struct handshake_instance found[LIMIT_MEMBERS];
 	enum founding_confirmation confirmations[LIMIT_MEMBERS]; /* of `found` */
 	/* Set by the replica. */
+	bool leads;
 	bool running;                                   /* raft runs on this node */
 	const struct raft_configuration *configuration; /* NULL while raft does not run */
 	bool configuration_settled;                     /* no change is pending */

@@ -422,8 +422,9 @@ static void a_removed_member_is_told_so(void **state)
 	 */
 	assert_false(founding_was_removed(&nodes[0].founding, &meeting.hello));
 	agree(&nodes[0], 9, true);
-	assert_true(founding_was_removed(&nodes[0].founding, &meeting.hello));
+	agree(&nodes[2], 1, true);
 	meeting = meet(&nodes[2], &nodes[0], HANDSHAKE_RAFT);
+	assert_true(founding_was_removed(&nodes[0].founding, &meeting.hello));
 	assert_int_equal(meeting.welcome.verdict, HANDSHAKE_REMOVED);
 	assert_int_equal(meeting.welcomed, FOUNDING_REMOVED);
 	nodes[0].founding.configuration_settled = false;
@@ -464,6 +465,7 @@ static void only_a_committed_addition_makes_a_former_member(void **state)
 
 		founding->configuration = &nodes[1].configuration; /* without node 4 */
 		agree(&nodes[0], is_committed ? 9 : 1, true);
+		founding->leads = true;
 		assert_int_equal(founding_settle_records(founding), !is_committed);
 		assert_int_equal(founding_knew(founding, 4), is_committed);
 		assert_true(founding_knew(founding, 5));
@@ -511,6 +513,37 @@ static void a_removed_member_is_told_so_by_whoever_never_met_it(void **state)
 	close_three(nodes);
 }
 
+/* Node 1 has met node 4, and then restarts with a log that ends before the addition. */
+static void a_node_that_is_behind_tells_no_new_member_that_it_was_removed(void **state)
+{
+	struct node nodes[3], fourth;
+
+	(void)state;
+	founding_three(nodes);
+	node_init(&fourth, 4, 400, INITIAL);
+	add_fourth(nodes, "d:1/d:2#44");
+	agree(&nodes[0], 7, true);
+	(void)meet(&nodes[0], &fourth, HANDSHAKE_RAFT);
+	fourth.founding.running = true;
+	(void)meet(&nodes[0], &fourth, HANDSHAKE_RAFT);
+	reload_peers(&nodes[0]);
+	assert_true(founding_knew(&nodes[0].founding, 4));
+	raft_configuration_close(&nodes[0].configuration);
+	founding_first_configuration(&nodes[0].founding, &nodes[0].configuration);
+	agree(&nodes[0], 1, true);
+
+	/* Node 4 has no log yet, or is catching up. */
+	assert_int_equal(meet(&fourth, &nodes[0], HANDSHAKE_RAFT).welcome.verdict, HANDSHAKE_LATER);
+	/* Node 4 is a voter, and may be the leader that node 1 needs. */
+	fourth.founding.configuration = &nodes[1].configuration;
+	agree(&fourth, 7, true);
+	struct meeting meeting = meet(&fourth, &nodes[0], HANDSHAKE_RAFT);
+
+	assert_int_equal(meeting.welcome.verdict, HANDSHAKE_ACCEPTED);
+	assert_false(founding_was_removed(&nodes[0].founding, &meeting.hello));
+	close_three(nodes);
+}
+
 /* The node was added, and removed before its own log said so; its first hello had no nonce. */
 static void a_member_that_never_knew_of_itself_is_told_that_it_was_removed(void **state)
 {
@@ -530,6 +563,7 @@ static void a_member_that_never_knew_of_itself_is_told_that_it_was_removed(void 
 	raft_configuration_close(&nodes[0].configuration);
 	founding_first_configuration(&nodes[0].founding, &nodes[0].configuration);
 	agree(&nodes[0], 9, true);
+	nodes[0].founding.leads = true;
 	assert_true(founding_was_removed(&nodes[0].founding, &meeting.hello));
 	meeting = meet(&fourth, &nodes[0], HANDSHAKE_RAFT);
 	assert_int_equal(meeting.welcome.verdict, HANDSHAKE_REMOVED);
@@ -669,6 +703,7 @@ int main(void)
 		cmocka_unit_test(only_a_committed_addition_makes_a_former_member),
 		cmocka_unit_test(a_removed_member_is_told_so_by_whoever_never_met_it),
 		cmocka_unit_test(a_member_that_never_knew_of_itself_is_told_that_it_was_removed),
+		cmocka_unit_test(a_node_that_is_behind_tells_no_new_member_that_it_was_removed),
 		cmocka_unit_test(who_is_no_member_is_not_let_in),
 		cmocka_unit_test(a_member_that_is_not_known_here_yet_is_let_in),
 		cmocka_unit_test(a_node_where_raft_does_not_run_asks_to_come_later),
