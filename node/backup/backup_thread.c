@@ -196,6 +196,11 @@ static int put(void *arg, struct span bytes, struct error *error)
 	return succeeds(job, rc) ? 0 : -ECANCELED;
 }
 
+static int64_t now_ns(void *arg)
+{
+	return cluster_clock_ns(&((struct backup_job *)arg)->node->clock);
+}
+
 static int run(struct backup_job *job, struct error *error)
 {
 	const struct backup_options options = {
@@ -205,6 +210,7 @@ static int run(struct backup_job *job, struct error *error)
 		.is_increment = job->is_increment,
 		.after = job->after,
 		.after_hash = job->after_hash,
+		.now_ns = now_ns,
 		.go_on = go_on,
 		.publish = publish,
 		.arg = job};

@@ -21,6 +21,7 @@
 
 /* What the gauges are taken from. */
 struct stats_now {
+	int64_t log_ahead_ms;
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
 	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, store_corrupt, level;
 	const struct node_settings *settings;
@@ -69,6 +70,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	take_usage(now);
 	now->memory_bound = memory_bound(&node->settings);
 	store_get_status(node->store, &now->store);
+	now->log_ahead_ms = cluster_clock_log_ahead_ns(&node->clock, now->store.created) / 1000000;
 	now->replica = node_replica_status(node);
 	read_queue_get_status(node->read_queue, &now->reads);
 	notifier_get_status(node->notifier, &now->notifier);

@@ -36,6 +36,8 @@ struct request;
 	X(subscription_query_bytes, now->notifier.query_bytes,                                     \
 	  "Memory used by subscription queries")                                                   \
 	X(head, now->store.head, "Last position applied on this node")                             \
+	X(log_ahead_ms, (uint64_t)now->log_ahead_ms,                                               \
+	  "How far the last timestamp is in the future, if by more than five minutes")             \
 	X(durable_position, now->store.durable_position, "Last position flushed to the database")  \
 	X(events, now->store.event_count, "Events stored")                                         \
 	X(streams, now->store.stream_count, "Streams ever written")                                \

@@ -1,7 +1,6 @@
 #include "storage/backup/backup.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
 #include "storage/format/hole.h"
 #include "storage/store/store_inside.h"
 #include "storage/tables/tables.h"
@@ -35,7 +34,6 @@ static int header_of(struct store *store, struct backup_header *header, struct e
 		return error_set(error, -EBUSY,
 				 "cannot make a backup while this node is catching up");
 	*header = (struct backup_header){.node_id = identity.node_id,
-					 .created = clock_realtime_ns(),
 					 .position = manifest.position,
 					 .last_created = manifest.created,
 					 .applied_index = manifest.applied_index,
@@ -76,7 +74,6 @@ static int increment_header_of(struct store *store, const struct backup_options 
 				 "the backup is from another history: this node's running hash at "
 				 "position %" PRIu64 " is %016" PRIx64 ", not %016" PRIx64,
 				 options->after, hash, options->after_hash);
-	header->created = clock_realtime_ns();
 	header->position = status.head;
 	header->last_created = status.created;
 	header->applied_index = status.applied_index;
@@ -169,6 +166,8 @@ static int write_held(struct store *store, const struct backup_options *options,
 
 	if (rc != 0)
 		return rc;
+	header.created =
+		options->now_ns != NULL ? options->now_ns(options->arg) : header.last_created;
 	progress->wanted = header.position;
 	rc = options->path != NULL
 		     ? backup_writer_open(&writer, options->path, &header, error)

@@ -30,6 +30,8 @@ struct backup_options {
 	/* An increment has the records after this position, where the caller's copy has this running hash. */
 	bool is_increment;
 	uint64_t after, after_hash;
+	/* Returns the cluster's time, which dates the restore point. NULL: the last record's timestamp does. */
+	int64_t (*now_ns)(void *arg);
 	/* Before each piece; false: give up. */
 	bool (*go_on)(void *arg, const struct backup_progress *progress);
 	/* All is written; false: give up. Once it was true, the file, if there is one, appears under its name. */

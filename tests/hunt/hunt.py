@@ -38,10 +38,15 @@ class Suite:
     failures: int = 0
 
 
+def scenario(name):
+    return f"sim-whole SEEDS={{seed}}-{{last}} SIM_SECONDS={{seconds}} ARGS=\"-j 1 -n 3 --faults '{name}'\""
+
+
 SIMULATOR_COMMAND = r"\S*sim(?:-whole)? --one \d+.*"
 SUITES = [
-    Suite("sim-whole", 30, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
+    Suite("sim-whole", 26, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
     Suite("sim-single", 5, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1 -n 1'", SIMULATOR_COMMAND),
+    Suite("sim-clocks", 2, scenario("wrong clocks while a voter is down"), SIMULATOR_COMMAND),
     Suite("generator", 15, "generate ARGS='--seed {seed} --seconds {seconds}'"),
     Suite("model", 13, "model ARGS='--seed {seed}'"),
     Suite("sim", 10, "sim SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),

@@ -54,6 +54,29 @@ CONFINED: dict[str, tuple[str, Callable[[str], bool]]] = {
     ),
 }
 
+# In the server, only these files may read the machine's wall clock. All others use node/core/cluster_clock.h.
+WALL_CLOCK = re.compile(
+    r"\b(clock_realtime_ns|cluster_clock_own_ns|CLOCK_REALTIME\w*|gettimeofday|uv_gettimeofday|timespec_get)\b"
+    r"|(?<![\w.>])time\s*\("
+)
+WALL_CLOCK_READERS = {
+    "base/clock.[ch]": "defines the clock",
+    "base/log.c": "dates log lines",
+    "base/uuid.c": "orders new IDs, which are never read as times",
+    "base/tls/*": "judges certificates, as OpenSSL does",
+    "node/core/cluster_clock.[ch]": "compares it with the other voters' clocks",
+    "node/cluster/member_monitor.c": "the same",
+    "node/cluster/cluster.c": "reports it in `ping`",
+    "node/http/metrics.c": "reports it as a metric",
+    "node/http/reply.c": "reports it in the Date header",
+    "node/offline/*": "runs without a cluster",
+}
+
+
+def may_read_wall_clock(path: str) -> bool:
+    is_server = path.startswith(("base/", "storage/", "raft/", "node/"))
+    return not is_server or any(fnmatch.fnmatch(path, reader) for reader in WALL_CLOCK_READERS)
+
 
 def tops_open_to(path: str) -> set[str] | None:
     """The top folders that a file may include from; None when it may include from all."""

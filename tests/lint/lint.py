@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """The project's own lint: prints `file:line: rule: what is wrong` and exits 1 when there is any.
 
-Rules: includes (who may include whom), function-length, file-length, words, format (clang-format),
-shell (shellcheck). Usage: lint.py [--root DIR] [--only RULE]... [FILE]...
+Rules: includes (who may include whom), wall-clock (who may read it), function-length, file-length, words,
+format (clang-format), shell (shellcheck). Usage: lint.py [--root DIR] [--only RULE]... [FILE]...
 Without files it looks at every file that git tracks.
 """
 
@@ -152,6 +152,14 @@ def check_function_length(_root, source):
 # ---- files ----
 
 
+def check_wall_clock(_root, source):
+    if not source.is_c() or house.may_read_wall_clock(source.path):
+        return
+    for number, line in enumerate(TOKEN.sub(blank, "\n".join(source.lines)).split("\n"), 1):
+        if house.WALL_CLOCK.search(line):
+            yield number, "wall-clock", "a node's own wall clock may be wrong: use cluster_clock_ns()"
+
+
 def check_file_length(_root, source):
     if source.path.startswith("tests/compat/releases/"):  # frozen copies
         return
@@ -225,6 +233,7 @@ def check_shell(root, source):
 
 CHECKS = {
     "includes": check_includes,
+    "wall-clock": check_wall_clock,
     "function-length": check_function_length,
     "file-length": check_file_length,
     "words": check_words,

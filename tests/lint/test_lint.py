@@ -45,6 +45,11 @@ class LintTest(unittest.TestCase):
     def test_nothing_is_found_in_clean_code(self):
         self.assertEqual(self.found(*[rule for rule in lint.CHECKS if rule != "format"]), [])
 
+    def test_only_listed_files_of_the_server_read_the_wall_clock(self):
+        for path in ("base/log.c", "client/c/b.c", "node/read/b.c"):
+            self.write(path, "a = clock_realtime_ns();\nb = time(NULL);\nc = io->time(io); /* time(NULL) */\n")
+        self.assertEqual(self.found("wall-clock"), [("node/read/b.c", line, "wall-clock") for line in (1, 2)])
+
     def test_includes_against_the_direction_are_found(self):
         cases = [
             ("base/b.c", '#include "storage/tables/kv.h"\n'),

@@ -92,7 +92,7 @@ static void find_end(struct backup_archive *archive, const struct backup_dir *di
 						   .hash = last->hash,
 						   .needs_full = reached->position < last->position,
 						   .full_position = full->position,
-						   .full_time_ns = full->time_ns};
+						   .full_time_ns = full->made_ns};
 }
 
 int backup_archive_open(struct backup_archive *archive, const char *path, bool may_create,

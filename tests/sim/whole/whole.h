@@ -63,7 +63,8 @@ struct kv_memory_disk;
 	X(REJOIN, "members that join again by themselves")                                         \
 	X(ROT, "bits flipped in a power cut")                                                      \
 	X(WRONG_CLOCK, "wall clocks wrong by a month")                                             \
-	X(BEHIND, "followers that catch up slowly")
+	X(BEHIND, "followers that catch up slowly")                                                \
+	X(CLOCK_ALONE, "wrong clocks while a voter is down")
 
 enum whole_fault {
 #define X(name, text) WHOLE_FAULT_##name,
@@ -71,6 +72,9 @@ enum whole_fault {
 #undef X
 		WHOLE_FAULT_COUNT
 };
+
+/* The kinds from this one on are scenarios. Each runs without any other fault, so that its checks can be strict. */
+#define WHOLE_FIRST_SCENARIO WHOLE_FAULT_CLOCK_ALONE
 
 const char *whole_fault_name(unsigned fault);
 
@@ -136,6 +140,7 @@ const char *whole_fault_name(unsigned fault);
 	X(GROUP_DROPPED, "deleted events dropped by groups")                                       \
 	X(GROUP_BOOKMARKED, "streams bookmarked")                                                  \
 	X(GROUP_COLLECTED, "loads from a shortened journal")                                       \
+	X(INCREMENT, "increments of a backup written")                                             \
 	X(PACKED, "compressed blocks written")                                                     \
 	X(PACKED_SEARCHED, "compressed frames searched after a scrub")                             \
 	X(SMALL_TAIL, "runs with the smallest tail")                                               \
@@ -260,6 +265,7 @@ struct whole {
 	struct os_process *plain[WHOLE_PLAIN];
 	struct os_process *workers[WHOLE_WORKERS];
 	struct os_process *window, *operator;
+	struct os_process *extra;  /* the program of a scenario */
 	struct os_process *reader; /* of everything, at the end */
 	uint64_t short_logs_until; /* the nodes keep almost no Raft log before this time */
 	uint64_t calm_at;          /* the last fault is over; OS_NEVER: not yet */
@@ -322,6 +328,14 @@ void whole_check_scrubbed(const struct whole_node *node, uint64_t scrubbed);
 void whole_check_removed(const struct whole_node *node, uint64_t erased);
 /* Checks that a new entry of the node's Raft log has nothing that the node has scrubbed. */
 void whole_check_logged(const struct whole_node *node, struct span entry);
+
+/* ---- whole_clock.c: a scenario with one wrong clock ---- */
+
+bool whole_clock_step(bool ending); /* false: the scenario is over */
+/* These compare with the true time, and do nothing in other runs. */
+void clock_check_event(uint64_t position);
+void clock_check_age(uint64_t position, int64_t age_ns, const char *what); /* it is that old */
+void clock_check_response(struct span response);
 
 /* ---- whole_feed.c: what a subscription delivers ---- */
 

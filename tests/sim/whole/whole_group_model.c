@@ -154,6 +154,7 @@ static void check_due(const struct change *change, uint64_t position)
 	if (delay_ns == 0)
 		return;
 	whole_saw(WHOLE_SEEN_GROUP_DELAYED);
+	clock_check_age(position, delay_ns, "due");
 	if (model.records[position].created + delay_ns > os_true_wall_ns() + slack_ns)
 		violate(change->group, position, "is leased before it is due");
 }

@@ -211,6 +211,7 @@ static void take_event(const struct record *record)
 	model.records[record->position].is_counted = max_count > 0;
 	if (model.records[record->position].written > record->created + WHOLE_HOUR_NS / 4)
 		model.last_backdated = event->append;
+	clock_check_event(record->position);
 	model_change_state(event->stream, &state);
 }
 

@@ -126,6 +126,9 @@ static bool is_expiry(const struct record *record, struct change *change)
 		return false;
 	change->before = life.first_version;
 	whole_saw(WHOLE_SEEN_EXPIRED);
+	if (life.first_version > state->kept_from)
+		clock_check_age(model_position(change->stream, life.first_version - 1), age,
+				"expire");
 	return life.first_version <= state->kept_from ||
 	       model.records[model_position(change->stream, life.first_version - 1)].created +
 			       age <=

@@ -626,12 +626,12 @@ static enum whole_fault draw_missing(void)
 static enum whole_fault draw_fault(void)
 {
 	bool frequent_only = !nemesis.ending && os_chance(300);
-	unsigned first = (unsigned)os_between(0, WHOLE_FAULT_COUNT - 1);
+	unsigned first = (unsigned)os_between(0, WHOLE_FIRST_SCENARIO - 1);
 	bool missing_only = os_chance(500);
 
 	for (unsigned pass = 0; pass < 2; pass++)
-		for (unsigned i = 0; i < WHOLE_FAULT_COUNT; i++) {
-			unsigned fault = (first + i) % WHOLE_FAULT_COUNT;
+		for (unsigned i = 0; i < WHOLE_FIRST_SCENARIO; i++) {
+			unsigned fault = (first + i) % WHOLE_FIRST_SCENARIO;
 
 			if (whole.outcome->planned[fault] == 0 ||
 			    (pass == 0 && frequent_only && !is_frequent(fault)))
@@ -749,7 +749,7 @@ void nemesis_begin(void)
 	unsigned planned = 0;
 
 	while (planned < 3)
-		for (unsigned i = 0; i < WHOLE_FAULT_COUNT; i++) {
+		for (unsigned i = 0; i < WHOLE_FIRST_SCENARIO; i++) {
 			if (whole.options.nodes == 1 && !fits_single_node(i))
 				continue;
 			if (whole.outcome->planned[i] > 0 || !os_chance(is_frequent(i) ? 800 : 400))
@@ -757,7 +757,8 @@ void nemesis_begin(void)
 			whole.outcome->planned[i] = 1;
 			planned++;
 		}
-	for (unsigned i = 0; i < WHOLE_FAULT_COUNT && whole.options.kinds != WHOLE_KINDS_DRAWN; i++)
+	for (unsigned i = 0; i < WHOLE_FIRST_SCENARIO && whole.options.kinds != WHOLE_KINDS_DRAWN;
+	     i++)
 		whole.outcome->planned[i] = whole.options.kinds >> i & 1;
 	nemesis.next_at = os.now + os_between(0, whole.limits.fault_high_ns);
 }

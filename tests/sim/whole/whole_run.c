@@ -16,13 +16,15 @@
 #include <string.h>
 #include <uv.h>
 
-#define STEP_NS    (20 * OS_MS)
-#define LOOK_EVERY 5                /* steps */
-#define RECOVER_NS (10 * OS_SECOND) /* after the last fault, every client is served */
-#define SETTLE_NS  (40 * OS_SECOND) /* an operator replaces what is being replaced */
-#define AGREE_NS   (10 * OS_SECOND)
-#define DRAIN_NS   (120 * OS_SECOND)
-#define SCRUB_NS   (150 * OS_SECOND)
+#define STEP_NS             (20 * OS_MS)
+#define LOOK_EVERY          5                /* steps */
+#define RECOVER_NS          (10 * OS_SECOND) /* after the last fault, every client is served */
+#define SETTLE_NS           (40 * OS_SECOND) /* an operator replaces what is being replaced */
+#define AGREE_NS            (10 * OS_SECOND)
+#define DRAIN_NS            (120 * OS_SECOND)
+#define SCENARIO_SEEDS      25 /* one of this many seeds runs each scenario */
+#define FIRST_SCENARIO_SEED 13
+#define SCRUB_NS            (150 * OS_SECOND)
 
 struct whole whole;
 
@@ -82,7 +84,8 @@ static void draw_limits(struct whole_limits *limits)
 	limits->group_bookmarks = WHOLE_PICK(2, WHOLE_STREAMS_MAX, WHOLE_STREAMS_MAX);
 	limits->snapshot_records = WHOLE_PICK(1, 5, 40);
 	limits->group_resets = WHOLE_PICK(3, 10, 30);
-	limits->has_delays = whole.options.seed % 3 == 0;
+	limits->has_delays =
+		whole.options.seed % 3 == 0 || whole.outcome->planned[WHOLE_FAULT_CLOCK_ALONE] > 0;
 	limits->poison_every = WHOLE_PICK(7, 19, 61);
 	limits->work_ns = WHOLE_PICK(10, 40, 100) * OS_MS;
 }
@@ -130,7 +133,8 @@ static void make_processes(void)
 	for (unsigned i = 0; i < WHOLE_SUBSCRIBERS; i++)
 		whole.subscribers[i] = make_process(number++, "sub", i);
 	whole.reader = make_process(number++, "reader", 0);
-	ASSERT(number <= OS_PROCESSES);
+	ASSERT(number < OS_PROCESSES);
+	whole.extra = make_process(number, "extra", 0);
 	for (unsigned i = 1; i < number; i++)
 		os.processes[i].clock_rate_ppm = (int64_t)os_between(0, 400) - 200;
 }
@@ -181,15 +185,36 @@ static void await(bool (*is_so)(void), uint64_t within, const char *otherwise)
 	}
 }
 
+/* Returns the scenario that the options name or the seed has, or WHOLE_FAULT_COUNT. */
+static enum whole_fault find_scenario(const struct whole_options *options)
+{
+	for (unsigned kind = WHOLE_FIRST_SCENARIO; kind < WHOLE_FAULT_COUNT && options->nodes > 1;
+	     kind++)
+		if (options->kinds == UINT64_C(1) << kind ||
+		    (options->kinds == WHOLE_KINDS_DRAWN &&
+		     options->seed % SCENARIO_SEEDS ==
+			     FIRST_SCENARIO_SEED + kind - WHOLE_FIRST_SCENARIO))
+			return kind;
+	return WHOLE_FAULT_COUNT;
+}
+
+static bool strike(bool ending)
+{
+	if (whole.outcome->planned[WHOLE_FAULT_CLOCK_ALONE] > 0)
+		return whole_clock_step(ending);
+	if (!nemesis_step(ending))
+		return false;
+	whole_garbage_step();
+	return true;
+}
+
 static void faults(void)
 {
 	uint64_t until = os.now + whole.options.seconds * OS_SECOND;
 
 	whole.under_faults = true;
-	while (!os.violated && nemesis_step(os.now >= until)) {
-		whole_garbage_step();
+	while (!os.violated && strike(os.now >= until))
 		step();
-	}
 	whole.under_faults = false;
 	nemesis_end();
 }
@@ -349,6 +374,10 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 {
 	*outcome = (struct whole_outcome){0};
 	whole = (struct whole){.options = *options, .outcome = outcome, .calm_at = OS_NEVER};
+	enum whole_fault scenario = find_scenario(options);
+
+	if (scenario != WHOLE_FAULT_COUNT)
+		outcome->planned[scenario] = 1;
 	whole.login = options->seed % 3 == 0;
 	if (options->seed % 7 == 2)
 		whole.first_level = LEVEL_FIRST;
@@ -363,7 +392,8 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	make_processes();
 	model_begin();
 	groups_begin();
-	nemesis_begin();
+	if (scenario == WHOLE_FAULT_COUNT)
+		nemesis_begin();
 	if (whole_join_uses_auto_join(&whole.nodes[0]))
 		whole_join_start_in_stages();
 	else

@@ -125,6 +125,7 @@ WHOLE_WRAP(session_answer_result);
 void wrap_session_answer_result(struct session *session, uint32_t msgid, struct span result)
 {
 	close_requests(session, &msgid);
+	clock_check_response(result);
 	real_session_answer_result(session, msgid, result);
 }
 
@@ -141,6 +142,7 @@ WHOLE_WRAP(session_answer_error);
 void wrap_session_answer_error(struct session *session, uint32_t msgid, struct span error)
 {
 	close_requests(session, &msgid);
+	clock_check_response(error);
 	real_session_answer_error(session, msgid, error);
 }
 

@@ -3,9 +3,11 @@
 import os
 import struct
 import time
+from datetime import datetime
 
 from annal_rpc import event
 from case import OwnCase
+from follower import verify
 
 MONTH = 30 * 86400
 SLACK_NS = 3600 * 10**9
@@ -77,3 +79,48 @@ class WrongClockTest(OwnCase):
             time.sleep(0.03)
         self.until(lambda: not self.cluster.leader().call("read_stream", {"stream": "Lose-1"})["events"])
         self.assertEqual(len(self.cluster.leader().call("read_stream", {"stream": "Keep-1"})["events"]), 1)
+
+    def test_a_node_with_a_fast_clock_dates_and_judges_by_the_clusters_clock(self):
+        self.give_own_clock(self.cluster[1], MONTH)
+        node = self.lead(self.cluster[1])
+        self.append(node, "Order-1")
+        node.call("stream_delete", {"stream": "Order-1"})
+        self.assertIn("undelete_until", node.call("stream_info", {"stream": "Order-1"}))
+        claim = node.call("claim", {"consumer": "c", "holder": "h"})
+        self.assertLess(abs(claim["expires"] - time.time_ns()), SLACK_NS)
+        path = os.path.join(self.cluster.parent, "backup")
+        node.call("backup", {"path": path})
+        made = datetime.fromisoformat(verify(path)[1]["created"])
+        self.assertLess(abs(made.timestamp() * 10**9 - time.time_ns()), SLACK_NS)
+
+    def test_a_restarted_leader_learns_which_of_two_clocks_is_right(self):
+        self.give_own_clock(self.cluster[2], -90 * 60)
+        self.until(lambda: "cluster_time" in self.cluster[2].call("ping"))
+        self.lead(self.cluster[3])
+        self.cluster[3].stop()
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        self.assert_stamps(self.connect(self.cluster.leader()))
+
+    def test_a_disputed_timestamp_ends_no_delay_or_age_limit_early_under_a_later_leader(self):
+        first = self.lead(self.cluster[1])
+        first.call("retention_put", {"category": "Session", "max_age_s": 3600})
+        first.call("group_put", {"group": "timers", "query": [{"categories": ["Session"]}], "delay_ms": 900_000})
+        self.append(first, "Session-old")
+        for number in (1, 2, 3):
+            self.cluster[number].stop()
+        # Two idle hours later, one clock is 90 minutes behind, but not behind the log.
+        move = [self.give_own_clock(self.cluster[1], 7200), self.give_own_clock(self.cluster[2], 1800)]
+        self.cluster.wait_writable()
+        self.append(self.connect(self.cluster.leader()), "Session-new")
+        move.append(self.give_own_clock(self.cluster[3], 7200))
+        leader = self.lead(self.cluster[3])
+
+        def fetch():
+            return [each[4] for each in leader.call("group_fetch", {"group": "timers", "lease": "a"})["events"]]
+
+        self.until(lambda: not self.read(leader, "Session-old")["events"])
+        self.assertEqual((len(self.read(leader, "Session-new")["events"]), fetch()), (1, []))
+        for each in move:
+            each(7200 + 1000)
+        self.assertEqual(len(self.until(fetch)), 1)
