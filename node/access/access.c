@@ -103,7 +103,7 @@ void principal_attach(struct principal *principal, struct session *session)
 {
 	access_end_session(session);
 	principal->references++;
-	principal->access->sessions++;
+	principal->access->sessions += session_shared(session)->authenticated++ == 0;
 	session_set_principal(session, principal);
 	quota_attach(principal, session);
 	/* The session may have requests or subscriptions that another identity started. */
@@ -121,7 +121,7 @@ void access_end_session(struct session *session)
 	quota_detach(principal, session);
 	session_set_principal(session, NULL);
 	principal->references--;
-	principal->access->sessions--;
+	principal->access->sessions -= --session_shared(session)->authenticated == 0;
 }
 
 static void free_unused_principals(struct access *access, int64_t now_ms)

@@ -21,10 +21,10 @@
 struct principal {
 	LIST_ENTRY(principal) in_access;
 	struct access *access;
-	struct account_entry *entry;       /* NULL for the bootstrap token, and once it has ended */
-	uint32_t references;               /* one for each session */
-	LIST_HEAD(, session_usage) usages; /* the newest first; without internal sessions */
-	uint32_t connections, being_closed; /* each of `usages` counts in one of these */
+	struct account_entry *entry; /* NULL for the bootstrap token, and once it has ended */
+	uint32_t references;         /* one for each session */
+	LIST_HEAD(, seat) seats;     /* its connections, the newest first; see quota.c */
+	uint32_t connections, being_closed; /* each seat counts in one of these */
 	uint64_t subscriptions;
 	bool is_bootstrap;
 	char who[ACCOUNT_WHO_BYTES];
@@ -60,7 +60,7 @@ struct access {
 	struct account_table accounts;
 	uint64_t generation;        /* counts changes of principals */
 	uint64_t notified;          /* `generation` when options.changed was last called */
-	uint32_t sessions;          /* that have a principal */
+	uint32_t sessions;          /* connections that have an authenticated session */
 	uint8_t salt[SECRET_BYTES]; /* of login_known; drawn at the start */
 	struct workers *workers;    /* for passwords */
 	uint32_t passwords;         /* that they have */

@@ -250,7 +250,7 @@ static bool has_room(const struct login *login, const struct principal *principa
 	bool privileged = grants_have(&principal->grants, NEEDS_OPERATE) ||
 			  grants_have(&principal->grants, NEEDS_USERS);
 
-	return session_principal(login->request->session) != NULL ||
+	return session_shared(login->request->session)->authenticated > 0 ||
 	       session_is_peer(login->request->session) ||
 	       access->sessions < limits.clients + (privileged ? limits.reserved / 2 : 0);
 }

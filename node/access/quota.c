@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/memory.h"
 #include "node/access/access_inside.h"
 #include "node/net/error_answer.h"
 
@@ -75,15 +76,31 @@ void quota_answer(struct request *request, enum account_limit limit, const char 
 
 /* ---- connections ---- */
 
+/* An account's use of one connection. It counts once, however many of the connection's sessions share it. */
+struct seat {
+	struct principal *principal;
+	LIST_HEAD(, session_usage) usages;
+	bool is_being_closed; /* it exceeds a limit that was lowered */
+	LIST_ENTRY(seat) in_principal, in_connection;
+};
+
+static struct seat *find_seat(const struct principal *principal, const struct session *session)
+{
+	struct seat *seat;
+
+	LIST_FOREACH (seat, &session_shared(session)->seats, in_connection)
+		if (seat->principal == principal && !seat->is_being_closed)
+			break;
+	return seat;
+}
+
 bool quota_rejects_connection(struct request *request, struct principal *principal)
 {
-	const struct session_usage *usage = session_usage(request->session);
 	uint64_t limit = limit_of(principal, ACCOUNT_CONNECTIONS);
-	bool is_counted =
-		session_principal(request->session) == principal && !usage->is_being_closed;
 	char message[QUOTA_MESSAGE_BYTES];
 
-	if (limit == 0 || principal->connections < limit || is_counted || usage->is_internal)
+	if (limit == 0 || principal->connections < limit || session_is_internal(request->session) ||
+	    find_seat(principal, request->session) != NULL)
 		return false;
 	quota_note_rejection(principal->access, principal->entry, request->session,
 			     ACCOUNT_CONNECTIONS, message);
@@ -97,24 +114,37 @@ void quota_attach(struct principal *principal, struct session *session)
 
 	if (usage->is_internal)
 		return;
-	LIST_INSERT_HEAD(&principal->usages, usage, in_principal);
-	principal->connections++;
+	usage->seat = find_seat(principal, session);
+	if (usage->seat == NULL) {
+		usage->seat = memory_zeroed(1, sizeof *usage->seat);
+		usage->seat->principal = principal;
+		LIST_INSERT_HEAD(&principal->seats, usage->seat, in_principal);
+		LIST_INSERT_HEAD(&session_shared(session)->seats, usage->seat, in_connection);
+		principal->connections++;
+	}
+	LIST_INSERT_HEAD(&usage->seat->usages, usage, in_seat);
 	principal->subscriptions += usage->subscriptions;
 }
 
 void quota_detach(struct principal *principal, struct session *session)
 {
 	struct session_usage *usage = session_usage(session);
+	struct seat *seat = usage->seat;
 
-	if (usage->is_internal)
+	if (seat == NULL)
 		return;
-	LIST_REMOVE(usage, in_principal);
-	if (usage->is_being_closed)
+	usage->seat = NULL;
+	principal->subscriptions -= usage->subscriptions;
+	LIST_REMOVE(usage, in_seat);
+	if (!LIST_EMPTY(&seat->usages))
+		return;
+	if (seat->is_being_closed)
 		principal->being_closed--;
 	else
 		principal->connections--;
-	principal->subscriptions -= usage->subscriptions;
-	usage->is_being_closed = false;
+	LIST_REMOVE(seat, in_principal);
+	LIST_REMOVE(seat, in_connection);
+	memory_free(seat);
 }
 
 /* The error that ends a session says that nothing was executed, so the session must first respond to its requests. */
@@ -134,20 +164,21 @@ static void close_when_idle(struct principal *principal, struct session *session
 void quota_close_excess_connections(struct principal *principal)
 {
 	uint64_t limit = limit_of(principal, ACCOUNT_CONNECTIONS);
-	struct session_usage *next;
+	struct session_usage *usage;
+	struct seat *seat;
 
 	if (principal->being_closed == 0 && (limit == 0 || principal->connections <= limit))
 		return;
-	for (struct session_usage *usage = LIST_FIRST(&principal->usages); usage != NULL;
-	     usage = next) {
-		next = LIST_NEXT(usage, in_principal);
-		if (!usage->is_being_closed && limit != 0 && principal->connections > limit) {
-			usage->is_being_closed = true;
+	/* A session that fails is freed in a later turn, so the lists do not change here. */
+	LIST_FOREACH (seat, &principal->seats, in_principal) {
+		if (!seat->is_being_closed && limit != 0 && principal->connections > limit) {
+			seat->is_being_closed = true;
 			principal->connections--;
 			principal->being_closed++;
 		}
-		if (usage->is_being_closed)
-			close_when_idle(principal, usage->session);
+		if (seat->is_being_closed)
+			LIST_FOREACH (usage, &seat->usages, in_seat)
+				close_when_idle(principal, usage->session);
 	}
 }
 

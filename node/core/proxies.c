@@ -92,16 +92,6 @@ int proxies_parse(struct proxies *proxies, const char text[SETTING_TEXT_BYTES], 
 	return 0;
 }
 
-bool proxies_include(const struct proxies *proxies, const char *peer_name)
-{
-	const char *port = strrchr(peer_name, ':');
-	struct in6_addr address;
-
-	return port != NULL &&
-	       parse_address(span_of(peer_name, (size_t)(port - peer_name)), &address) != 0 &&
-	       is_trusted(proxies, address);
-}
-
 /* Accepts ADDRESS, IPV4:PORT, [ADDRESS] and [ADDRESS]:PORT. */
 static bool parse_hop(struct span text, struct in6_addr *address)
 {
@@ -121,6 +111,14 @@ static bool parse_hop(struct span text, struct in6_addr *address)
 	return parse_address(host, address) == 32;
 }
 
+bool proxies_include(const struct proxies *proxies, const char *peer_name)
+{
+	struct in6_addr address;
+
+	return proxies->count > 0 && parse_hop(span_of_string(peer_name), &address) &&
+	       is_trusted(proxies, address);
+}
+
 /* Each address has one spelling, because logins are counted by this text. */
 static void format_client(const struct in6_addr *address, char client[PROXIES_CLIENT_BYTES])
 {
@@ -130,7 +128,8 @@ static void format_client(const struct in6_addr *address, char client[PROXIES_CL
 		(void)inet_ntop(AF_INET, address->s6_addr + IPV4_OFFSET, host, sizeof host);
 	else
 		(void)inet_ntop(AF_INET6, address, host, sizeof host);
-	snprintf(client, PROXIES_CLIENT_BYTES, "%s:0", host);
+	snprintf(client, PROXIES_CLIENT_BYTES, IN6_IS_ADDR_V4MAPPED(address) ? "%s:0" : "[%s]:0",
+		 host);
 }
 
 /* Reading from the left gives the same result as searching from the right, and requires no copy of earlier lines. */

@@ -12,7 +12,7 @@
 #include "base/span.h"
 #include <netinet/in.h>
 
-#define PROXIES_CLIENT_BYTES (INET6_ADDRSTRLEN + 2)
+#define PROXIES_CLIENT_BYTES (INET6_ADDRSTRLEN + 4)
 
 struct proxy_range {
 	struct in6_addr first; /* IPv4 addresses are mapped to IPv6 */
@@ -27,7 +27,7 @@ struct proxies {
 /* Parses the setting's text. Returns 0, or -EINVAL with a message that names the invalid entry. */
 int proxies_parse(struct proxies *proxies, const char text[SETTING_TEXT_BYTES],
 		  struct error *error);
-/* Returns whether a connection comes from a trusted proxy. `peer_name` is "address:port", without brackets. */
+/* Returns whether a connection comes from a trusted proxy. `peer_name` is "IPV4:PORT" or "[IPV6]:PORT". */
 bool proxies_include(const struct proxies *proxies, const char *peer_name);
 /*
  * Updates `client` with one X-Forwarded-For line from a trusted proxy. Start with an empty string, and pass the lines in order.

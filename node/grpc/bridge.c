@@ -1,18 +1,23 @@
 /*
  * Serves the HTTP API over HTTP/2. A stream that is not a gRPC call borrows a bridge, which is an HTTP/1.1 translator with its own
- * session. The complete request is passed to it as HTTP/1.1, and its response is converted back. Both versions therefore have the
- * same routes, limits and permissions.
+ * session. The request is passed to it as HTTP/1.1 while it arrives, and its response is converted back. Both versions therefore
+ * have the same routes, limits and permissions. The sessions share what is promised per connection (struct session_shared).
  *
- * A bridge is used again after its response, like a kept-alive connection, so consecutive requests share a session. It is freed if
- * its stream is canceled, or if the translator closes it.
+ * The last piece of a request is passed only when its stream has ended with the declared length, and the connection has room for
+ * another request in flight. Until then, its input counts for the connection, and flow control holds back the client.
+ *
+ * A bridge is used again after its response, like a kept-alive connection. It is freed if its stream is canceled, or if the
+ * translator closes it.
  */
 #include "node/grpc/inside.h"
 
+#include "base/hash.h"
 #include "base/memory.h"
 #include "node/core/core.h"
 #include "node/net/session.h"
 #include <ctype.h>
 #include <nghttp2/nghttp2.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define IDLE_BRIDGES 16u
@@ -25,7 +30,8 @@ struct bridge {
 	struct translator *translator;
 	struct grpc_call *call; /* NULL: the bridge is idle */
 	uint64_t body_left;     /* of the response; UINT64_MAX until its length is known */
-	bool has_head, is_closed;
+	uint64_t target;        /* a hash of its last request's method and target */
+	bool has_head, is_closed, is_translating;
 	LIST_ENTRY(bridge) in_host;
 };
 
@@ -44,7 +50,8 @@ void bridge_add_header(struct bridge_request *request, struct span name, struct 
 	bool is_authority = span_equal_string(name, ":authority");
 	bool is_host = is_authority || span_equal_string(name, "host");
 
-	request->is_malformed |= !nghttp2_check_header_name(name.data, name.size) ||
+	request->is_malformed |= span_equal_string(name, "transfer-encoding") ||
+				 !nghttp2_check_header_name(name.data, name.size) ||
 				 !nghttp2_check_header_value(value.data, value.size);
 	if (request->is_malformed)
 		return;
@@ -54,8 +61,7 @@ void bridge_add_header(struct bridge_request *request, struct span name, struct 
 		replace(&request->target, value);
 	else if (is_authority)
 		name = span_of_string("host");
-	if (name.data[0] == ':' || span_equal_string(name, "content-length") ||
-	    span_equal_string(name, "expect") || (is_host && request->has_host) ||
+	if (name.data[0] == ':' || (is_host && !is_authority && request->has_host) ||
 	    lines->size > HEAD_BYTES)
 		return;
 	request->has_host |= is_host;
@@ -63,6 +69,16 @@ void bridge_add_header(struct bridge_request *request, struct span name, struct 
 	buffer_append(lines, ": ", 2);
 	buffer_append_span(lines, value);
 	buffer_append(lines, "\r\n", 2);
+	/* The translator rejects a length that is repeated or not a number. */
+	if (span_equal_string(name, "content-length")) {
+		const char *digits = (const char *)lines->data + lines->size - 2 - value.size;
+
+		request->has_length = true;
+		request->is_malformed |=
+			value.size == 0 || value.size > 18 || !isdigit(value.data[0]);
+		if (!request->is_malformed)
+			request->content_length = strtoull(digits, NULL, 10);
+	}
 }
 
 void bridge_request_clear(struct bridge_request *request)
@@ -70,7 +86,7 @@ void bridge_request_clear(struct bridge_request *request)
 	buffer_clear(&request->method);
 	buffer_clear(&request->target);
 	buffer_clear(&request->lines);
-	request->has_host = request->is_malformed = false;
+	request->has_host = request->has_length = request->is_malformed = false;
 }
 
 void bridge_request_close(struct bridge_request *request)
@@ -83,6 +99,7 @@ void bridge_request_close(struct bridge_request *request)
 void bridge_route(struct grpc_call *call, const struct bridge_request *request)
 {
 	call->is_http = true;
+	call->content_length = request->has_length ? request->content_length : UINT64_MAX;
 	if (request->is_malformed || request->method.size == 0) {
 		stream_reset(call);
 		return;
@@ -90,27 +107,82 @@ void bridge_route(struct grpc_call *call, const struct bridge_request *request)
 	buffer_append_span(&call->request_head, buffer_span(&request->method));
 	buffer_append_string(&call->request_head, " ");
 	buffer_append_span(&call->request_head, buffer_span(&request->target));
-	/* Only HTTP/1.0 allows a request without a host. */
-	buffer_append_string(&call->request_head,
-			     request->has_host ? " HTTP/1.1\r\n" : " HTTP/1.0\r\n");
+	buffer_append_string(&call->request_head, " HTTP/1.1\r\n");
+	if (!request->has_host) /* HAProxy's health checks have none */
+		buffer_append_string(&call->request_head, "host: localhost\r\n");
 	buffer_append_span(&call->request_head, buffer_span(&request->lines));
 	call->kept = call->request_head.size;
 }
 
-/* The body of an oversized request was discarded, and the translator rejects it by its length. */
-static void send_request(struct bridge *bridge, struct grpc_call *call)
+static void pass(struct bridge *bridge, struct span bytes)
 {
-	const struct translation *http = bridge->host->node->http;
+	if (bytes.size > 0 && !bridge->call->finished)
+		bridge->host->node->http->receive(bridge->translator, bytes.data, bytes.size);
+}
+
+static void pass_head(struct bridge *bridge, struct grpc_call *call)
+{
 	struct buffer *head = &call->request_head;
 
-	buffer_append_format(head, "content-length: %zu\r\n\r\n", call->received);
-	http->receive(bridge->translator, head->data, head->size);
-	if (call->in.size > 0 && !call->finished)
-		http->receive(bridge->translator, call->in.data, call->in.size);
+	call->is_chunked = call->content_length == UINT64_MAX && !call->input_ended;
+	if (call->is_chunked)
+		buffer_append_string(head, "transfer-encoding: chunked\r\n");
+	else if (call->content_length == UINT64_MAX && call->received > 0)
+		buffer_append_format(head, "content-length: %zu\r\n", call->received);
+	buffer_append(head, "\r\n", 2);
+	pass(bridge, buffer_span(head));
+}
+
+static void pass_body(struct bridge *bridge, struct grpc_call *call)
+{
+	bool is_chunk = call->is_chunked && call->in.size > 0;
+	char line[24];
+
+	if (is_chunk) {
+		snprintf(line, sizeof line, "%zx\r\n", call->in.size);
+		pass(bridge, span_of_string(line));
+		buffer_append_string(&call->in, "\r\n");
+	}
+	if (call->is_chunked && call->input_ended)
+		buffer_append_string(&call->in, "0\r\n\r\n");
+	pass(bridge, buffer_span(&call->in));
 	buffer_close(&call->in);
-	call->kept = 0;
-	call->has_message = true;
-	call->host->messages++;
+}
+
+/* ---- requests in flight ---- */
+
+static bool has_room(const struct host *host)
+{
+	return host->requests < LIMIT_REQUESTS_IN_FLIGHT && !host_is_backlogged(host) &&
+	       host->request_bytes <= 2 * host->node->settings.max_message;
+}
+
+static void set_in_flight(struct grpc_call *call, bool in_flight)
+{
+	struct host *host = call->host;
+
+	if (call->in_flight == in_flight)
+		return;
+	call->in_flight = in_flight;
+	host->requests += in_flight ? 1 : -1u;
+	host->request_bytes += in_flight ? call->received : -call->received;
+}
+
+static void set_translating(struct bridge *bridge, bool is_translating)
+{
+	bridge->host->translating += (uint32_t)is_translating - (uint32_t)bridge->is_translating;
+	bridge->is_translating = is_translating;
+}
+
+void bridges_work(struct host *host)
+{
+	struct grpc_call *call;
+
+	while ((call = TAILQ_FIRST(&host->queued_requests)) != NULL && has_room(host)) {
+		TAILQ_UNLINK(&host->queued_requests, call, in_waiting);
+		set_in_flight(call, true);
+		call_schedule(call);
+	}
 }
 
 /* ---- the response ---- */
@@ -132,6 +204,11 @@ static void take_head(struct bridge *bridge, struct buffer *head)
 	buffer_append(head, "", 1);
 	const char *line = (const char *)head->data, *status = line + strlen("HTTP/1.1 ");
 
+	if (strncmp(status, "100", 3) == 0) {
+		stream_continue(call);
+		return;
+	}
+	set_in_flight(call, false);
 	add_field(&call->response_fields, span_of_string(":status"), span_of(status, 3));
 	while (*(line = strchr(line, '\n') + 1) != '\r') {
 		struct span name = span_of(line, strcspn(line, ":"));
@@ -198,7 +275,7 @@ static void on_messages(void *arg, struct buffer *messages)
 				   call_unsent(bridge->call) + http->holds(bridge->translator));
 }
 
-/* A bridge has one complete request at a time, so there is no input to hold back. */
+/* The connection counts and holds back incomplete input, and a bridge has only one request at a time. */
 static void on_pause(void *arg, bool paused)
 {
 	(void)arg;
@@ -210,6 +287,7 @@ static struct session *renew_session(void *arg)
 	struct bridge *bridge = arg;
 	struct host *host = bridge->host;
 	const struct session_transport transport = {.arg = bridge,
+						    .shared = &host->shared,
 						    .write = on_messages,
 						    .pause = on_pause,
 						    .close = on_close,
@@ -230,16 +308,6 @@ static void flush(struct bridge *bridge)
 		bridge->host->node->http->flush(bridge->translator);
 }
 
-static void on_turn(struct grpc_call *call)
-{
-	struct bridge *bridge = call->bridge;
-
-	session_set_unsent(bridge->session, call->host->node->http->holds(bridge->translator));
-	flush(bridge);
-	if (bridge->is_closed)
-		grpc_finish_ok(call);
-}
-
 /* ---- beginning and end ---- */
 
 static struct bridge *new_bridge(struct host *host)
@@ -252,9 +320,9 @@ static struct bridge *new_bridge(struct host *host)
 	way.close = on_close;
 	way.dirty = on_dirty;
 	way.renew = renew_session;
+	way.shared = &host->shared;
 	bridge->host = host;
 	bridge->translator = host->node->http->begin(host->node, renew_session(bridge), &way);
-	host->bridge_count++;
 	return bridge;
 }
 
@@ -262,51 +330,135 @@ static void free_bridge(struct bridge *bridge)
 {
 	session_free(bridge->session);
 	bridge->host->node->http->end(bridge->translator);
-	bridge->host->bridge_count--;
 	LIST_REMOVE(bridge, in_host);
 	memory_free(bridge);
 }
 
-/* Returns the bridge that was used last, a new one, or NULL if the connection has too many. */
-static struct bridge *take_bridge(struct host *host)
+/* Returns whether a method keeps state in the session between requests, as backup_read does. */
+static bool is_reserved(const struct bridge *bridge)
 {
-	struct bridge *bridge;
-
-	while ((bridge = LIST_FIRST(&host->idle_bridges)) != NULL) {
-		flush(bridge);
-		if (!bridge->is_closed) {
-			LIST_REMOVE(bridge, in_host);
-			return bridge;
-		}
-		free_bridge(bridge);
-	}
-	return host->bridge_count < GRPC_HTTP_REQUESTS ? new_bridge(host) : NULL;
+	return !LIST_EMPTY(&session_requests(bridge->session)->answered);
 }
 
-static void start(struct grpc_call *call)
+/* Returns the bridge that is reserved for this target, the one that was used last, or a new one. */
+static struct bridge *take_bridge(struct host *host, uint64_t target)
 {
-	struct bridge *bridge = take_bridge(call->host);
+	struct bridge *found = NULL, *next;
 
-	if (bridge == NULL) {
-		grpc_finish(call, GRPC_UNAVAILABLE, "this connection has too many open requests");
-		return;
+	for (struct bridge *bridge = LIST_FIRST(&host->idle_bridges); bridge != NULL;
+	     bridge = next) {
+		next = LIST_NEXT(bridge, in_host);
+		if (bridge->is_closed)
+			free_bridge(bridge);
+		else if (is_reserved(bridge) ? bridge->target == target : found == NULL)
+			found = bridge;
 	}
+	if (found == NULL)
+		return new_bridge(host);
+	LIST_REMOVE(found, in_host);
+	return found;
+}
+
+static void attach(struct grpc_call *call, struct bridge *bridge)
+{
 	LIST_INSERT_HEAD(&call->host->busy_bridges, bridge, in_host);
 	call->bridge = bridge;
 	bridge->call = call;
 	bridge->has_head = false;
 	bridge->body_left = UINT64_MAX;
-	send_request(bridge, call);
-	on_turn(call);
 }
 
-/* Decoding a large request takes time, so the request starts within the host's time limit for a turn. */
-void bridge_serve(struct grpc_call *call)
+static void start(struct grpc_call *call)
 {
-	if (call->received > call->host->node->settings.max_message)
-		buffer_close(&call->in);
-	if (call->input_ended && call->bridge == NULL)
-		grpc_when_drained(call, start);
+	const struct buffer *head = &call->request_head;
+	const uint8_t *line_end = memchr(head->data, '\r', head->size);
+	uint64_t target = hash64(head->data, (size_t)(line_end - head->data));
+
+	attach(call, take_bridge(call->host, target));
+	call->bridge->target = target;
+	pass_head(call->bridge, call);
+}
+
+static bool may_read(const struct grpc_call *call)
+{
+	return call->bridge == NULL || call->host->node->http->may_read(call->bridge->translator);
+}
+
+static bool has_input_to_pass(const struct grpc_call *call)
+{
+	if (call->has_message || !may_read(call))
+		return false;
+	if (call->input_ended)
+		return call->in_flight;
+	return call->received < call->content_length && (call->bridge == NULL || call->in.size > 0);
+}
+
+static void pass_input(struct grpc_call *call)
+{
+	call->has_message = call->input_ended;
+	call->host->messages += call->has_message;
+	if (call->bridge == NULL)
+		start(call);
+	pass_body(call->bridge, call);
+	call->kept = call->has_message ? 0 : call->request_head.size + call->received;
+	call_schedule(call);
+}
+
+static void on_turn(struct grpc_call *call)
+{
+	const struct translation *http = call->host->node->http;
+
+	if (has_input_to_pass(call))
+		pass_input(call);
+	struct bridge *bridge = call->bridge;
+
+	if (bridge == NULL)
+		return;
+	session_set_unsent(bridge->session, http->holds(bridge->translator));
+	flush(bridge);
+	set_translating(bridge, http->owes_response(bridge->translator) &&
+					session_requests_in_flight(bridge->session) == 0);
+	if (bridge->is_closed)
+		grpc_finish_ok(call);
+	else if (call->blocked)
+		call_schedule(call);
+}
+
+/* Decoding a large request takes time, so input is passed within the host's time limit for a turn. */
+bool bridge_serve(struct grpc_call *call)
+{
+	if (call->has_message)
+		return true;
+	if (call->received > call->content_length ||
+	    (call->input_ended && call->content_length != UINT64_MAX &&
+	     call->received != call->content_length)) {
+		stream_reset(call);
+		return true;
+	}
+	if (call->input_ended && !call->in_flight && !TAILQ_IS_LINKED(call, in_waiting))
+		TAILQ_INSERT_TAIL(&call->host->queued_requests, call, in_waiting);
+	if (has_input_to_pass(call))
+		grpc_when_drained(call, on_turn);
+	return may_read(call) && !TAILQ_IS_LINKED(call, in_waiting);
+}
+
+void bridge_fail(struct grpc_call *call, enum grpc_status status, const char *message)
+{
+	const struct node *node = call->host->node;
+
+	if (call->has_message && !call->bridge->has_head) {
+		stream_reset(call);
+		return;
+	}
+	if (call->bridge == NULL)
+		attach(call, new_bridge(call->host));
+	if (!call->has_message && status == GRPC_DEADLINE_EXCEEDED)
+		node->http->reject(call->bridge->translator, 408, STATUS_INVALID_ARGUMENT, message);
+	else if (!call->has_message)
+		node->http->reject(call->bridge->translator, 503,
+				   node->stopping ? STATUS_SHUTTING_DOWN : STATUS_OVERLOADED,
+				   message);
+	grpc_finish_ok(call);
 }
 
 void bridge_detach(struct grpc_call *call)
@@ -314,13 +466,19 @@ void bridge_detach(struct grpc_call *call)
 	struct bridge *bridge = call->bridge, *other;
 	uint32_t idle = 0;
 
+	if (TAILQ_IS_LINKED(call, in_waiting))
+		TAILQ_UNLINK(&call->host->queued_requests, call, in_waiting);
+	set_in_flight(call, false);
 	if (bridge == NULL)
 		return;
+	call->host->was_stranger = session_is_stranger(bridge->session);
 	call->bridge = NULL;
 	bridge->call = NULL;
+	set_translating(bridge, false);
 	LIST_FOREACH (other, &call->host->idle_bridges, in_host)
 		idle++;
-	if (bridge->is_closed || bridge->body_left > 0 || idle == IDLE_BRIDGES) {
+	if (bridge->is_closed || bridge->body_left > 0 ||
+	    (idle >= IDLE_BRIDGES && !is_reserved(bridge))) {
 		free_bridge(bridge);
 		return;
 	}
@@ -354,17 +512,6 @@ uint32_t bridges_in_flight(const struct host *host)
 	LIST_FOREACH (bridge, &host->busy_bridges, in_host)
 		count += host->node->http->owes_response(bridge->translator);
 	return count;
-}
-
-bool bridges_are_translating(const struct host *host)
-{
-	const struct bridge *bridge;
-
-	LIST_FOREACH (bridge, &host->busy_bridges, in_host)
-		if (host->node->http->owes_response(bridge->translator) &&
-		    session_requests_in_flight(bridge->session) == 0)
-			return true;
-	return false;
 }
 
 bool bridges_are_authenticated(const struct host *host)

@@ -284,6 +284,10 @@ void grpc_finish(struct grpc_call *call, enum grpc_status status, const char *fo
 	vsnprintf(text, sizeof text, format, arguments);
 	va_end(arguments);
 	add_details(call, status, text);
+	if (call->is_http) {
+		bridge_fail(call, status, text);
+		return;
+	}
 	snprintf(number, sizeof number, "%d", (int)status);
 	grpc_trailer(call, "grpc-status", span_of_string(number));
 	grpc_trailer(call, "grpc-message", span_of_string(text));
@@ -551,7 +555,7 @@ void call_serve(struct grpc_call *call)
 	if (!call->finished && !call->begun && link_admits(call))
 		begin(call);
 	if (!call->finished && call->is_http)
-		bridge_serve(call);
+		blocked = !bridge_serve(call);
 	else if (!call->finished)
 		blocked = !call->begun || !deliver(call);
 	if (!call->finished && call->timer_is_due) {

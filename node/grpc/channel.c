@@ -29,6 +29,9 @@ struct translator {
 	uint32_t stranger_checks; /* without a login that the node requires */
 	uint32_t leaving_checks;  /* since the client was asked to reconnect */
 	uint32_t quiet_checks;    /* with open calls, since the client sent anything */
+	uint32_t idle_checks;     /* without calls, since the last one began */
+	int32_t last_stream_id;   /* at the previous check */
+	uint64_t data_sent;       /* likewise */
 	uint32_t refused_checks;
 	bool closed;
 };
@@ -90,11 +93,33 @@ static void report_input(struct translator *channel)
 			 host->node->input->pressed && host->input_bytes > LIMIT_PRESSED_IN_BYTES);
 }
 
-/* Credit is withheld only while that helps. Incomplete messages need more input before their memory can be freed. */
-static void credit_connection(struct stream_sink *sink)
+static bool is_stranger(const struct translator *channel)
 {
-	if (sink->uncredited == 0 || bridges_are_translating(&sink->host) ||
-	    (sink->host.blocked > 0 && sink->host.input_bytes > GRPC_CONNECTION_WINDOW_BYTES))
+	return session_is_stranger(channel->session) &&
+	       !links_are_authenticated(&channel->sink.host) &&
+	       !bridges_are_authenticated(&channel->sink.host);
+}
+
+/* Credit is withheld only while that helps. Incomplete messages need more input before their memory can be freed. */
+static bool withholds_credit(const struct stream_sink *sink)
+{
+	size_t window =
+		sink->has_full_window ? GRPC_CONNECTION_WINDOW_BYTES : GRPC_STRANGER_WINDOW_BYTES;
+
+	return sink->host.translating > 0 ||
+	       (sink->host.blocked > 0 && sink->host.input_bytes > window);
+}
+
+static void credit_connection(struct translator *channel)
+{
+	struct stream_sink *sink = &channel->sink;
+
+	if (!sink->has_full_window && !is_stranger(channel)) {
+		sink->has_full_window = true;
+		(void)nghttp2_session_set_local_window_size(sink->host.http2, NGHTTP2_FLAG_NONE, 0,
+							    GRPC_CONNECTION_WINDOW_BYTES);
+	}
+	if (sink->uncredited == 0 || withholds_credit(sink))
 		return;
 	(void)nghttp2_session_consume_connection(sink->host.http2, sink->uncredited);
 	sink->uncredited = 0;
@@ -135,7 +160,7 @@ static void flush(struct translator *channel)
 	if (channel->closed)
 		return;
 	host_work(host);
-	credit_connection(&channel->sink);
+	credit_connection(channel);
 	bool was_backlogged = host_is_backlogged(host);
 
 	write_frames(channel, unsent < SOCKET_BYTES ? SOCKET_BYTES - unsent : 0);
@@ -179,25 +204,72 @@ static bool is_mid_input(const struct grpc_call *call)
 	return !call_may_idle(call) || call->in.size > 0 || (call->finished && !call->responding);
 }
 
-static void check_call(struct grpc_call *call)
+/*
+ * Applies HTTP/1's rule for slow requests. A client may send its bodies one after another, so the progress of all streams counts.
+ * While the node holds the client back, slowness proves nothing.
+ */
+static bool arrives_too_slowly(const struct stream_sink *sink, struct grpc_call *call)
 {
-	call->silent_checks = is_mid_input(call) ? call->silent_checks + 1 : 0;
-	call->stalled_checks = call_unsent(call) > 0 ? call->stalled_checks + 1 : 0;
-	if (call->silent_checks == SILENCE_CHECKS)
+	bool is_due = !call->input_ended && !call->blocked && !withholds_credit(sink) &&
+		      !sink->host.node->input->pressed;
+
+	return pace_is_too_slow(&call->pace, is_due, sink->data_received, CONNECTION_SLOWEST,
+				clock_monotonic_ms());
+}
+
+static void check_input(const struct stream_sink *sink, struct grpc_call *call)
+{
+	/* If its headers are still incomplete, a request is taken for HTTP until it says otherwise. */
+	bool is_http = call->is_http ||
+		       (!call->is_grpc && !call->finished && sink->host.node->http != NULL);
+
+	call->silent_checks =
+		is_mid_input(call) && !withholds_credit(sink) ? call->silent_checks + 1 : 0;
+	if (is_http && call->finished) {
+		/* Like HTTP/1, discard the rest of a rejected body for a while, so that the client gets to read the response. */
+		if (!call->input_ended && ++call->lingering_checks > GRACE_CHECKS &&
+		    call_unsent(call) == 0)
+			stream_reset(call);
+	} else if (call->silent_checks == SILENCE_CHECKS ||
+		   (is_http && arrives_too_slowly(sink, call))) {
+		call->is_http = is_http;
 		call_cut_short(call, GRPC_DEADLINE_EXCEEDED,
 			       "the client did not finish sending its request in time");
-	if (call->stalled_checks >= GRACE_CHECKS && host_is_backlogged(call->host)) {
-		log_info("grpc", "reset a call because its client stopped reading it",
-			 "peer=%s unsent=%zu", call->host->peer_name, call_unsent(call));
-		stream_reset(call);
 	}
 }
 
-static bool is_stranger(const struct translator *channel)
+/* A stream that only waits for its turn on a busy connection is not stalled. */
+static void check_output(struct grpc_call *call, bool others_move)
 {
-	return session_is_stranger(channel->session) &&
-	       !links_are_authenticated(&channel->sink.host) &&
-	       !bridges_are_authenticated(&channel->sink.host);
+	struct host *host = call->host;
+	bool is_stalled = call_unsent(call) > 0 &&
+			  (!others_move || nghttp2_session_get_stream_remote_window_size(
+						   host->http2, call->stream_id) <= 0);
+	bool is_over = host_is_backlogged(host) ||
+		       (call->is_http && call_unsent(call) > host->node->settings.out_queue_bytes);
+
+	call->stalled_checks = is_stalled ? call->stalled_checks + 1 : 0;
+	if (call->stalled_checks < GRACE_CHECKS || !is_over)
+		return;
+	log_info("grpc", "reset a call because its client stopped reading it", "peer=%s unsent=%zu",
+		 host->peer_name, call_unsent(call));
+	host->node->counters->connections_cut += call->is_http;
+	stream_reset(call);
+}
+
+/* Applies HTTP/1's rule for idle connections, unless the client has used gRPC. Its libraries expect a connection to last. */
+static void end_if_idle(struct translator *channel)
+{
+	const struct host *host = &channel->sink.host;
+	int32_t last_stream_id = nghttp2_session_get_last_proc_stream_id(host->http2);
+	bool is_idle = LIST_EMPTY(&host->calls) && last_stream_id == channel->last_stream_id;
+
+	channel->last_stream_id = last_stream_id;
+	channel->idle_checks =
+		is_idle && !channel->sink.has_routed_grpc ? channel->idle_checks + 1 : 0;
+	if (channel->idle_checks >=
+	    (host->was_stranger ? EXCHANGE_STRANGER_CHECKS : EXCHANGE_IDLE_CHECKS))
+		shut_down(channel, NGHTTP2_NO_ERROR, "the connection was idle");
 }
 
 /*
@@ -253,15 +325,22 @@ static void check(struct translator *channel)
 	LIST_FOREACH (call, &host->calls, in_host) {
 		has_calls |= call->stream_id != 0 && !call->is_http;
 		if (call->stream_id != 0)
-			check_call(call);
+			check_input(&channel->sink, call);
+		if (call->stream_id != 0)
+			check_output(call, channel->sink.data_sent != channel->data_sent);
 	}
+	channel->data_sent = channel->sink.data_sent;
 	bridges_check(host);
+	end_if_idle(channel);
 	keep_alive(channel, has_calls);
 	if (channel->way.refused && ++channel->refused_checks > REFUSED_CHECKS)
 		shut_down(channel, NGHTTP2_ENHANCE_YOUR_CALM, TOO_MANY);
-	channel->stranger_checks = is_stranger(channel) ? channel->stranger_checks + 1 : 0;
+	bool is_http = channel->sink.has_routed_http && !channel->sink.has_routed_grpc;
+
+	channel->stranger_checks =
+		!is_http && is_stranger(channel) ? channel->stranger_checks + 1 : 0;
 	if (channel->leaving_checks > 0 || host->node->stopping ||
-	    channel->stranger_checks > GRACE_CHECKS || host->bridge_count > GRPC_HTTP_REQUESTS / 2)
+	    channel->stranger_checks > GRACE_CHECKS)
 		leave(channel);
 	/* The node's budgets may have changed. */
 	if (host->input_bytes > 0 || host->output_bytes > 0 || channel->leaving_checks == 1)

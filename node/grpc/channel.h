@@ -21,13 +21,12 @@
 #define GRPC_PROXY_SESSIONS          1024u /* pairs of credentials and address from a trusted proxy */
 #define GRPC_CALL_WINDOW_BYTES       (1 * MIB)
 #define GRPC_CONNECTION_WINDOW_BYTES (16 * MIB)
-#define GRPC_INPUT_BYTES             (80 * MIB) /* of one connection */
+#define GRPC_STRANGER_WINDOW_BYTES   (256 * KIB) /* of a connection that must still authenticate */
+#define GRPC_INPUT_BYTES             (80 * MIB)  /* of one connection */
 #define GRPC_PUBLIC_MESSAGE_BYTES    (4 * KIB)
 #define GRPC_CONGESTED_BYTES         (256 * KIB)              /* of one call's output */
 #define GRPC_BACKLOG_BYTES           (64 * MIB)               /* of one connection's output */
 #define GRPC_QUEUED_FRAMES           (2 * (size_t)GRPC_CALLS) /* of one connection, besides data */
-#define GRPC_HTTP_REQUESTS                                                                         \
-	1024u /* open on one connection; at half, the client is asked to open another */
 #define GRPC_PING_MS                                                                               \
 	10000u /* of silence before a PING, and again before the connection is closed */
 #define GRPC_SILENCE_MS 60000u /* in the middle of a call's input */

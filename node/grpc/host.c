@@ -20,6 +20,7 @@ void host_init(struct host *host, struct node *node, const char *peer_name,
 	snprintf(host->peer_name, sizeof host->peer_name, "%s", peer_name);
 	host->is_proxy = proxies_include(&node->settings.proxies, peer_name);
 	TAILQ_INIT(&host->links);
+	TAILQ_INIT(&host->queued_requests);
 	TAILQ_INIT(&host->ready);
 	TAILQ_INIT(&host->drained);
 }
@@ -80,6 +81,7 @@ void host_work(struct host *host)
 	call_drained(host);
 	for (int round = 0; round < ROUNDS && busy; round++) {
 		serve_ready(host);
+		bridges_work(host);
 		busy = links_work(host) || !TAILQ_EMPTY(&host->ready);
 	}
 	host->working = false;

@@ -17,6 +17,8 @@
 #include "base/list.h"
 #include "node/core/proxies.h"
 #include "node/grpc/channel.h"
+#include "node/net/pace.h"
+#include "node/net/session.h"
 #include "node/request/deadline.h"
 
 #define GRPC_PREFIX_BYTES 5u /* before each message: a compression flag and the length */
@@ -31,10 +33,16 @@ struct host {
 	const struct translator_way *way;   /* NULL in the background */
 	void (*wake)(struct host *host);    /* asks for host_work in the next turn */
 	char peer_name[80];
+	struct session_shared shared;
 	TAILQ_HEAD(, link) links; /* the least recently used first */
 	uint32_t link_count;
 	LIST_HEAD(, bridge) busy_bridges, idle_bridges; /* the most recently used first */
-	uint32_t bridge_count;
+	struct call_queue queued_requests; /* complete HTTP requests that wait for room */
+	uint32_t requests;                 /* HTTP requests in flight */
+	size_t request_bytes;              /* of their bodies */
+	uint32_t
+		translating; /* those that are still with their translator, which may be converting a large body */
+	bool was_stranger; /* the last HTTP request that ended was not authenticated */
 	LIST_HEAD(, grpc_call) calls;
 	struct call_queue ready;          /* calls that have work */
 	struct call_queue drained;        /* calls whose grpc_when_drained callback is due */
@@ -90,6 +98,11 @@ struct grpc_call {
 
 	/* For a request of the HTTP API. */
 	bool is_http;
+	bool in_flight;          /* it counts in host->requests */
+	bool is_chunked;         /* its body is passed to the bridge in chunks */
+	uint64_t content_length; /* UINT64_MAX: not declared */
+	struct pace pace;
+	uint32_t lingering_checks; /* since its response, while its input has not ended */
 	struct bridge *bridge;
 	struct buffer request_head;    /* as HTTP/1.1, without its end */
 	struct buffer response_fields; /* in the format of `trailers` */
@@ -155,21 +168,24 @@ static inline size_t call_unsent(const struct grpc_call *call)
 /* The headers that are arriving. Only one request of a connection can be in that state. */
 struct bridge_request {
 	struct buffer method, target, lines;
-	bool has_host, is_malformed;
+	uint64_t content_length;
+	bool has_host, has_length, is_malformed;
 };
 void bridge_add_header(struct bridge_request *request, struct span name, struct span value);
 void bridge_request_clear(struct bridge_request *request);
 void bridge_request_close(struct bridge_request *request);
 /* Makes the call a request of the HTTP API. */
 void bridge_route(struct grpc_call *call, const struct bridge_request *request);
-/* Passes the request to a bridge once it is complete. */
-void bridge_serve(struct grpc_call *call);
+/* Passes the request to a bridge as it arrives. Returns false if its input has to wait. */
+bool bridge_serve(struct grpc_call *call);
+/* Ends a request for a reason of the transport: with an HTTP error, or with a reset if it may have been executed. */
+void bridge_fail(struct grpc_call *call, enum grpc_status status, const char *message);
+/* Starts the queued requests for which there is room. */
+void bridges_work(struct host *host);
 void bridge_detach(struct grpc_call *call);
 /* Call it every CONNECTION_CHECK_MS. The other functions correspond to those of link.c. */
 void bridges_check(struct host *host);
 uint32_t bridges_in_flight(const struct host *host);
-/* Returns whether a request is still with its translator, which may be converting a large body. */
-bool bridges_are_translating(const struct host *host);
 bool bridges_are_authenticated(const struct host *host);
 void bridges_cut_short(struct host *host);
 void bridges_close(struct host *host);
@@ -183,11 +199,15 @@ struct stream_sink {
 	size_t room;
 	size_t uncredited; /* received, and not yet returned to the connection's window */
 	struct bridge_request request;
-	bool has_routed_grpc;
+	uint64_t data_received, data_sent; /* of all streams */
+	bool has_routed_grpc, has_routed_http;
+	bool has_full_window;
 };
 void streams_open(struct stream_sink *sink);
 /* Submits the call's new output, or its status. */
 void stream_respond(struct grpc_call *call);
+/* Sends the interim response 100. */
+void stream_continue(struct grpc_call *call);
 void stream_reset(struct grpc_call *call);
 /* Returns the input that the call has received to the stream's window. */
 void stream_credit(struct grpc_call *call);

@@ -437,6 +437,7 @@ static struct link *new_link(struct host *host, struct span authorization, const
 {
 	struct link *link = memory_zeroed(1, sizeof *link);
 	const struct session_transport transport = {.arg = link,
+						    .shared = &host->shared,
 						    .write = transport_write,
 						    .pause = transport_pause,
 						    .close = transport_close,

@@ -100,6 +100,7 @@ static int send_data(nghttp2_session *http2, nghttp2_frame *frame, const uint8_t
 	buffer_append(&sink->out, header, FRAME_HEADER_BYTES);
 	if (size > 0)
 		buffer_append(&sink->out, call->out.data + call->out_sent, size);
+	sink->data_sent += size;
 	call_sent(call, size);
 	return 0;
 }
@@ -117,13 +118,11 @@ static ssize_t send_bytes(nghttp2_session *http2, const uint8_t *bytes, size_t s
 	return (ssize_t)size;
 }
 
-/* A response without messages has its status in the headers. So does an HTTP request that the transport has rejected. */
+/* A response without messages has its status in the headers. */
 static void submit_response(struct grpc_call *call)
 {
 	static const nghttp2_data_provider data = {.read_callback = measure_data};
-	nghttp2_nv fields[RESPONSE_FIELDS] = {field_of(":status", call->is_http   ? "503"
-								  : call->is_grpc ? "200"
-										  : "415"),
+	nghttp2_nv fields[RESPONSE_FIELDS] = {field_of(":status", call->is_grpc ? "200" : "415"),
 					      field_of("content-type", "application/grpc")};
 	bool has_data = call_unsent(call) > 0;
 	size_t count = 2;
@@ -150,6 +149,17 @@ void stream_respond(struct grpc_call *call)
 	}
 	call->deferred = false;
 	(void)nghttp2_session_resume_data(call->host->http2, call->stream_id);
+}
+
+void stream_continue(struct grpc_call *call)
+{
+	const nghttp2_nv status = field_of(":status", "100");
+
+	if (call->stream_id == 0 || call->input_ended)
+		return;
+	(void)nghttp2_submit_headers(call->host->http2, NGHTTP2_FLAG_NONE, call->stream_id, NULL,
+				     &status, 1, NULL);
+	host_wake(call->host);
 }
 
 void stream_reset(struct grpc_call *call)
@@ -283,6 +293,7 @@ static void route(struct stream_sink *sink, struct grpc_call *call)
 	if (call->finished) /* its headers took too long */
 		return;
 	if ((!call->is_grpc || sink->host.way->figures_only) && sink->host.node->http != NULL) {
+		sink->has_routed_http = true;
 		bridge_route(call, &sink->request);
 		return;
 	}
@@ -339,6 +350,7 @@ static int on_data(nghttp2_session *http2, uint8_t flags, int32_t stream_id, con
 
 	(void)flags;
 	sink->uncredited += size;
+	sink->data_received += size;
 	if (call != NULL)
 		call_receive(call, span_of(bytes, size));
 	return 0;
@@ -417,7 +429,7 @@ void streams_open(struct stream_sink *sink)
 	    nghttp2_submit_settings(http2, NGHTTP2_FLAG_NONE, settings,
 				    sizeof settings / sizeof settings[0]) != 0 ||
 	    nghttp2_session_set_local_window_size(http2, NGHTTP2_FLAG_NONE, 0,
-						  GRPC_CONNECTION_WINDOW_BYTES) != 0)
+						  GRPC_STRANGER_WINDOW_BYTES) != 0)
 		http2 = NULL; /* these fail only for lack of memory */
 	sink->host.http2 = memory_or_stop(http2);
 	nghttp2_session_callbacks_del(callbacks);

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/core/core.h"
 #include "node/http/conversion.h"
@@ -451,15 +452,25 @@ void http_exchange_stream(struct http_exchange *exchange, struct span result)
 
 /* ---- what the client says ---- */
 
+static void reject(struct translator *translator, unsigned status, enum status_code code,
+		   const char *message)
+{
+	struct http_exchange *exchange = exchange_of(translator);
+	struct buffer body = {0};
+
+	if (exchange->state == EXCHANGE_CLOSING)
+		return;
+	http_error_write(&body, code, message);
+	exchange->reader.request.keep_alive = false;
+	http_exchange_reply(exchange, status, HTTP_JSON, &body, NULL);
+}
+
 static void refuse_bytes(struct http_exchange *exchange)
 {
-	struct buffer body;
+	const struct http_reader *reader = &exchange->reader;
 
-	buffer_init(&body);
-	http_error_write(
-		&body, exchange->reader.status == 413 ? STATUS_TOO_LARGE : STATUS_INVALID_ARGUMENT,
-		exchange->reader.problem);
-	http_exchange_reply(exchange, exchange->reader.status, HTTP_JSON, &body, NULL);
+	reject(CONTAINER_OF(exchange, struct translator, exchange), reader->status,
+	       reader->status == 413 ? STATUS_TOO_LARGE : STATUS_INVALID_ARGUMENT, reader->problem);
 }
 
 static void on_authenticated(struct http_exchange *exchange, bool failed, struct span answer)
@@ -478,9 +489,13 @@ static void on_authenticated(struct http_exchange *exchange, bool failed, struct
 static bool authenticates_first(struct http_exchange *exchange)
 {
 	const struct http_request *request = &exchange->reader.request;
+	size_t bytes = request->body.size;
 
-	if (request->body.size <= SESSION_ANONYMOUS_BYTES || exchange->node->access == NULL ||
-	    exchange->is_authenticated)
+	if (exchange->node->access == NULL || exchange->is_authenticated || bytes == 0)
+		return false;
+	if (!exchange->reader.whole && exchange->way.shared != NULL)
+		bytes += exchange->way.shared->anonymous_bytes - exchange->anonymous_bytes;
+	if (bytes <= SESSION_ANONYMOUS_BYTES)
 		return false;
 	exchange->is_allowed =
 		site_origin_of(&exchange->node->settings, buffer_span(&request->host),
@@ -522,6 +537,14 @@ static size_t read_requests(struct http_exchange *exchange, const uint8_t *bytes
 	return at;
 }
 
+static void set_anonymous(struct http_exchange *exchange, size_t bytes)
+{
+	if (exchange->way.shared == NULL)
+		return;
+	exchange->way.shared->anonymous_bytes += bytes - exchange->anonymous_bytes;
+	exchange->anonymous_bytes = bytes;
+}
+
 static void tell_kept(struct http_exchange *exchange)
 {
 	const struct http_reader *reader = &exchange->reader;
@@ -530,7 +553,11 @@ static void tell_kept(struct http_exchange *exchange)
 
 	if (exchange->conversion != NULL)
 		kept += exchange->conversion->json.size;
-	if (exchange->state != EXCHANGE_CLOSING)
+	set_anonymous(exchange,
+		      in_message && !exchange->is_authenticated ? reader->request.body.size : 0);
+	if (exchange->way.shared != NULL && !reader->whole)
+		session_set_kept(exchange->session, 0, false);
+	else if (exchange->state != EXCHANGE_CLOSING)
 		session_set_kept(exchange->session, kept, in_message);
 }
 
@@ -631,6 +658,7 @@ static void finish(struct translator *translator)
 {
 	struct http_exchange *exchange = exchange_of(translator);
 
+	set_anonymous(exchange, 0);
 	conversion_free(exchange->conversion);
 	http_reader_close(&exchange->reader);
 	buffer_close(&exchange->ahead);
@@ -646,6 +674,7 @@ const struct translation http_translation = {
 	.answer = answer,
 	.holds = holds,
 	.owes_response = owes_response,
+	.reject = reject,
 	.flush = flush,
 	.may_read = may_read,
 	.check = check,

@@ -10,7 +10,7 @@
  *   any of them ── an answer says "Connection: close" ──► CLOSING
  *
  * If the node requires authentication, a body that grows beyond SESSION_ANONYMOUS_BYTES first takes the same path with a `ping`,
- * which checks its credentials.
+ * which checks its credentials. The incomplete bodies of an HTTP/2 connection count together.
  *
  * What is sent meanwhile waits, up to EXCHANGE_AHEAD_BYTES; then the socket is not read. To make JSON of large answers takes
  * time, and the loop has more to do: after EXCHANGE_TURN_MS of one turn, further large answers wait for the next one. Loop thread.
@@ -29,9 +29,7 @@
 #define EXCHANGE_SHORT_BYTES (16u * 1024u)
 #define EXCHANGE_LOOP_BYTES  (128 * KIB) /* a larger body is converted on another thread */
 /* Checks come every 250 ms. Proxies end what is silent for a minute, and want to be the ones who end it. */
-#define EXCHANGE_COMMENT_CHECKS  60u  /* then a stream that has nothing to tell says so */
-#define EXCHANGE_IDLE_CHECKS     300u /* then a connection ends on which nobody asks anything ... */
-#define EXCHANGE_STRANGER_CHECKS 20u  /* ... and one whose last request had no login that counts */
+#define EXCHANGE_COMMENT_CHECKS 60u /* then a stream that has nothing to tell says so */
 
 enum exchange_state {
 	EXCHANGE_READING,
@@ -51,6 +49,7 @@ typedef void exchange_converted(struct http_exchange *exchange, struct span para
 struct http_exchange {
 	struct node *node;
 	struct session *session;
+	size_t anonymous_bytes; /* its part of the sum in way.shared */
 	struct translator_way way;
 	char proxy[SOCKET_NAME_BYTES]; /* the peer's name if it is a trusted proxy, or empty */
 	enum exchange_state state;

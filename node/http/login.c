@@ -143,16 +143,23 @@ void http_login_write_hello(struct buffer *into, struct span token)
 
 /* ---- POST /login ---- */
 
-/* An empty value deletes the cookie. */
+/*
+ * An empty value deletes the cookie. For a page in http-origins, the browser must send it across sites, which requires HTTPS. The
+ * browser then keeps it for that page's site alone (Partitioned), and the Origin check rejects requests from all other pages.
+ */
 static void add_cookie(const struct http_exchange *exchange, struct buffer *headers,
 		       const char *name, struct span value)
 {
-	buffer_append_span(headers, span_of_string("Set-Cookie: "));
-	buffer_append_span(headers, span_of_string(name));
+	struct span origin = buffer_span(&exchange->reader.request.origin);
+
+	buffer_append_format(headers, "Set-Cookie: %s", name);
 	buffer_append_span(headers, value);
-	buffer_append_span(headers, span_of_string("; Path=/; HttpOnly; SameSite=Strict"));
-	if (exchange->way.encrypted)
-		buffer_append_span(headers, span_of_string("; Secure"));
+	buffer_append_string(headers, "; Path=/; HttpOnly; SameSite=");
+	if (exchange->is_allowed && (exchange->way.encrypted || begins_with(origin, "https://")))
+		buffer_append_string(headers, "None; Secure; Partitioned");
+	else
+		buffer_append_string(headers,
+				     exchange->way.encrypted ? "Strict; Secure" : "Strict");
 	buffer_append_span(headers, span_of_string(value.size == 0 ? "; Max-Age=0\r\n" : "\r\n"));
 }
 

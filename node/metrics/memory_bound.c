@@ -24,7 +24,7 @@
 	X(LIMIT_OLDEST_BYTES, "", "Positions of the oldest events in streams with a count limit")  \
 	X(LIMIT_NODE_INPUT_BYTES + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,               \
 	  "256 MiB + 8 × `max-message`", "Incomplete messages and unanswered requests")            \
-	X(LIMIT_GRPC_INPUT_BYTES, "", "Incomplete gRPC requests")                                  \
+	X(LIMIT_GRPC_INPUT_BYTES, "", "Incomplete gRPC and HTTP/2 requests")                       \
 	X(2 * LIMIT_GRPC_INPUT_BYTES, "", "Two translated copies of each gRPC append")             \
 	X(LIMIT_GRPC_FILTERS *LIMIT_GRPC_FILTER_BYTES, "",                                         \
 	  "Filters of gRPC reads and subscriptions")                                               \
@@ -68,8 +68,9 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		      "- Up to 256 KiB of input and 64 KiB of output per connection, once the "
 		      "node-wide budgets are used up.\n"
 		      "- About 300 bytes, plus the stream name, per subscription.\n"
-		      "- About 2 KiB per open gRPC call, and the HTTP/2 state and unsent output of "
-		      "each gRPC connection once the node-wide budget is used up.\n"
+		      "- About 2 KiB per open gRPC call or HTTP/2 request, and the state and "
+		      "unsent output of "
+		      "each HTTP/2 connection once the node-wide budget is used up.\n"
 		      "- One page of events and their link targets per gRPC read that resolves "
 		      "links, and 8 bytes per parked event for each gRPC read of parked events.\n");
 	buffer_append_format(

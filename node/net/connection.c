@@ -377,6 +377,7 @@ static void transport_dirty(void *arg)
 static void begin_session(struct connection *connection)
 {
 	const struct session_transport transport = {.arg = connection,
+						    .shared = &connection->shared,
 						    .write = transport_write,
 						    .pause = transport_pause,
 						    .close = transport_close,

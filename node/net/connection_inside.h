@@ -7,6 +7,7 @@
 #include "node/net/output.h"
 #include "node/net/pace.h"
 #include "node/net/read_budget.h"
+#include "node/net/session.h"
 #include "node/net/socket.h"
 #include "node/net/translator.h"
 
@@ -27,6 +28,7 @@ struct connection {
 	struct connections *connections;
 	struct tls *tls;         /* NULL: the other side does not encrypt */
 	struct session *session; /* NULL: the connection was refused, and asks for nothing free */
+	struct session_shared shared;
 	const struct translation *speaks; /* NULL: MessagePack, or nothing has come yet */
 	struct translator *translator;    /* of that kind */
 	enum connection_state state;

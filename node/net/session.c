@@ -41,7 +41,7 @@ struct session {
 	struct session_requests requests;
 	uint64_t message_count;
 	uint64_t refused_epoch;
-	uint64_t own_position;
+	struct session_shared alone; /* used if the transport has none */
 	LIST_HEAD(, session_drain) drains;
 	struct session_subscriptions subscriptions;
 	struct principal *principal;
@@ -123,6 +123,8 @@ struct session *session_new(struct node *node, const struct session_transport *t
 	ASSERT(transport->write != NULL && transport->pause != NULL && transport->close != NULL);
 	session->node = node;
 	session->transport = *transport;
+	if (transport->shared == NULL)
+		session->transport.shared = &session->alone;
 	session->usage.session = session;
 	session_set_peer_name(session, peer_name);
 	buffer_init(&session->in);
@@ -718,6 +720,11 @@ void session_set_principal(struct session *session, struct principal *principal)
 	session->principal = principal;
 }
 
+struct session_shared *session_shared(const struct session *session)
+{
+	return session->transport.shared;
+}
+
 struct session_usage *session_usage(struct session *session)
 {
 	return &session->usage;
@@ -751,13 +758,13 @@ void session_set_peer_name(struct session *session, const char *peer_name)
 
 uint64_t session_own_position(const struct session *session)
 {
-	return session->own_position;
+	return session->transport.shared->own_position;
 }
 
 void session_note_own_position(struct session *session, uint64_t position)
 {
-	if (position > session->own_position)
-		session->own_position = position;
+	if (position > session->transport.shared->own_position)
+		session->transport.shared->own_position = position;
 }
 
 uint64_t session_refused_epoch(const struct session *session)

@@ -33,8 +33,20 @@ struct request;
 	"it: "                                                                                     \
 	"authenticate with a token or a password"
 
+/*
+ * What the sessions of one connection have in common. HTTP/1 replaces its session when the credentials change, and HTTP/2 has
+ * several at once. It starts zeroed, and must outlive them.
+ */
+struct session_shared {
+	uint64_t own_position;
+	size_t anonymous_bytes;  /* of incomplete HTTP bodies whose credentials are unchecked */
+	uint32_t authenticated;  /* sessions that have a principal */
+	LIST_HEAD(, seat) seats; /* belongs to node/access/quota.c */
+};
+
 struct session_transport {
 	void *arg;
+	struct session_shared *shared; /* NULL: the session is the only one of its connection */
 	/*
 	 * Takes what is in `out`, by swap or copy, and leaves it empty. The bytes are sent behind those taken
 	 * before, at the latest when session_flush has returned or close() is called.
@@ -139,11 +151,12 @@ void session_set_principal(struct session *session, struct principal *principal)
 /* What a session counts toward the limits of its user or token. It belongs to node/access/quota.c. */
 struct session_usage {
 	struct session *session;
-	LIST_ENTRY(session_usage) in_principal;
+	struct seat *seat; /* NULL: the session counts toward no account's connections */
+	LIST_ENTRY(session_usage) in_seat;
 	uint32_t subscriptions;
-	bool is_internal;     /* the node uses the session itself, and it does not count */
-	bool is_being_closed; /* it exceeds a limit that was lowered */
+	bool is_internal; /* the node uses the session itself, and it does not count */
 };
+struct session_shared *session_shared(const struct session *session);
 struct session_usage *session_usage(struct session *session);
 bool session_is_internal(const struct session *session);
 /* Returns whether the session has sent its last error. */
@@ -155,7 +168,7 @@ const char *session_peer_name(const struct session *session);
 /* Replaces that name with the client address that a trusted proxy reports. */
 void session_set_peer_name(struct session *session, const char *peer_name);
 
-/* The last position written by a request of this session that was forwarded; see node/leader/read_point.h. */
+/* The last position written by a forwarded request of this connection; see node/leader/read_point.h. */
 uint64_t session_own_position(const struct session *session);
 void session_note_own_position(struct session *session, uint64_t position);
 

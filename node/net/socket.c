@@ -2,6 +2,7 @@
 
 #include <netdb.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/socket.h>
 
 /* A client whose machine has gone stays silent for ever. The kernel finds that out within some minutes. */
@@ -16,7 +17,8 @@ void socket_name_peer(int fd, char name[SOCKET_NAME_BYTES])
 	if (getpeername(fd, (struct sockaddr *)&address, &size) == 0 &&
 	    getnameinfo((struct sockaddr *)&address, size, host, sizeof host, port, sizeof port,
 			NI_NUMERICHOST | NI_NUMERICSERV) == 0)
-		snprintf(name, SOCKET_NAME_BYTES, "%s:%s", host, port);
+		snprintf(name, SOCKET_NAME_BYTES, strchr(host, ':') != NULL ? "[%s]:%s" : "%s:%s",
+			 host, port);
 	else
 		snprintf(name, SOCKET_NAME_BYTES, "unknown");
 }

@@ -11,6 +11,7 @@
 #define NODE_TRANSLATOR_H
 
 #include "base/buffer.h"
+#include "base/format/status_code.h"
 #include "base/limits.h"
 
 /* What the gRPC translator can hold on one node. Its input is throttled first, at LIMIT_NODE_INPUT_BYTES. */
@@ -18,8 +19,13 @@
 #define LIMIT_GRPC_FILTERS      2048u
 #define LIMIT_GRPC_FILTER_BYTES (128 * KIB) /* of one filter, at worst */
 
+/* An idle HTTP connection ends after this many checks, which come every CONNECTION_CHECK_MS ... */
+#define EXCHANGE_IDLE_CHECKS     300u
+#define EXCHANGE_STRANGER_CHECKS 20u /* ... or these, if its last request was not authenticated */
+
 struct node;
 struct session;
+struct session_shared;
 struct translator;
 
 /* What a connection offers to its translator. */
@@ -33,6 +39,8 @@ struct translator_way {
 	void (*dirty)(void *arg);
 	/* Ends the session, which has nothing in flight, and begins one for another user. Not from within answer(). */
 	struct session *(*renew)(void *arg);
+	/* Set if the request shares its connection with others. The connection then counts its input until it is complete. */
+	struct session_shared *shared;
 	bool encrypted;
 	bool figures_only; /* the port is for those who may look at health and figures, and no more */
 	bool refused; /* there are too many connections: one request is answered, if it needs no session */
@@ -59,6 +67,9 @@ struct translation {
 	size_t (*holds)(const struct translator *translator);
 	/* Returns whether a request awaits its response, even outside the session. NULL with multiplexing. */
 	bool (*owes_response)(const struct translator *translator);
+	/* Responds to a request that is not complete, and closes. NULL with multiplexing. */
+	void (*reject)(struct translator *translator, unsigned status, enum status_code code,
+		       const char *message);
 	/* The end of a turn of the loop, behind session_flush. */
 	void (*flush)(struct translator *translator);
 	/* Whether more bytes may come now; asked after each of the calls above. */

@@ -101,6 +101,7 @@ class Call:
         self.data = bytearray()
         self.trailers = {}
         self.ended = False
+        self.may_continue = False  # the interim response 100 has come
         self.uncredited = 0  # the call returns credit only while it is being read
 
     def send(self, fields, last=False):
@@ -155,7 +156,7 @@ class Call:
         return response
 
 
-class _Http2(h2.connection.H2Connection):
+class Http2Connection(h2.connection.H2Connection):
     def _open_streams(self, remainder):
         """h2 visits every stream for each new call, to enforce a limit that the node also enforces."""
         return 0
@@ -180,7 +181,7 @@ class Channel:
         self.authorization = authorization
         self.calls = {}
         self.goaway = None
-        self.http2 = _Http2(h2.config.H2Configuration(header_encoding="ascii"))
+        self.http2 = Http2Connection(h2.config.H2Configuration(header_encoding="ascii"))
         self.http2.initiate_connection()
         self.http2.increment_flow_control_window(2**30)
 
@@ -232,5 +233,7 @@ class Channel:
             call.uncredited += event.flow_controlled_length
         elif isinstance(event, h2.events.ResponseReceived | h2.events.TrailersReceived):
             call.trailers |= {name: urllib.parse.unquote(value) for name, value in event.headers}
+        elif isinstance(event, h2.events.InformationalResponseReceived):
+            call.may_continue = True
         elif isinstance(event, h2.events.StreamEnded | h2.events.StreamReset):
             call.ended = True

@@ -1,13 +1,72 @@
-"""A small blocking client of the HTTP API that takes the same parameters as annal_rpc.Connection."""
+"""Clients of the HTTP API, for both HTTP versions.
+
+A test class with @both_versions runs a second time, in which every connection from this module speaks HTTP/2.
+"""
 
 import base64
 import http.client
 import json
 import socket
 import ssl
+import sys
 import uuid
 
 from annal_rpc import RESPONSE_SECONDS, RpcError
+from http2_relay import relayed
+
+_version = 1  # of the running test
+
+
+def current_version():
+    return _version
+
+
+def http1_only(test):
+    """Marks a test of HTTP/1's own syntax, or one that chooses its protocols itself."""
+    test.http1_only = True
+    return test
+
+
+def both_versions(case):
+    """Adds a copy of a test class to its module, with OverHttp2 after its name."""
+
+    def run(self, result=None):
+        global _version
+        _version = 2
+        try:
+            return case.run(self, result)
+        finally:
+            _version = 1
+
+    omitted = {name: None for name in dir(case) if hasattr(getattr(case, name), "http1_only")}
+    copy = type(f"{case.__name__}OverHttp2", (case,), {"run": run, "__module__": case.__module__, **omitted})
+    setattr(sys.modules[case.__module__], copy.__name__, copy)
+    return case
+
+
+def open_socket(address, timeout=RESPONSE_SECONDS, certificate=None, version=None):
+    """Returns a socket that accepts HTTP/1.1, whichever version reaches the node."""
+    host, port = address.rsplit(":", 1)
+    is_http2 = (version or _version) == 2
+    connection = socket.create_connection((host.strip("[]"), int(port)), timeout)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if certificate:
+        context = ssl.create_default_context(cafile=certificate)
+        if is_http2:
+            context.set_alpn_protocols(["h2"])
+        connection = context.wrap_socket(connection, server_hostname="annal.cluster")
+    return relayed(connection) if is_http2 else connection
+
+
+class HttpConnection(http.client.HTTPConnection):
+    """The standard library's client."""
+
+    def __init__(self, address, timeout=RESPONSE_SECONDS, certificate=None, version=None):
+        super().__init__(address, timeout=timeout)
+        self.arguments = (address, timeout, certificate, version)
+
+    def connect(self):
+        self.sock = open_socket(*self.arguments)
 
 
 def to_json(value):
@@ -26,18 +85,13 @@ def to_json(value):
 
 
 class Http:
-    """One connection, for one thread."""
+    """One connection, for one thread. It takes the same parameters as annal_rpc.Connection."""
 
-    def __init__(self, node, token=None, timeout=RESPONSE_SECONDS):
-        host, port = node.address.rsplit(":", 1)
+    def __init__(self, node, token=None, timeout=RESPONSE_SECONDS, version=None):
         self.host = node.address
         self.token = token
         self.is_closed = False  # the last response has said so
-        self.socket = socket.create_connection((host, int(port)), timeout)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if node.cluster.secure:
-            context = ssl.create_default_context(cafile=node.cluster.key)
-            self.socket = context.wrap_socket(self.socket, server_hostname="annal.cluster")
+        self.socket = open_socket(node.address, timeout, node.cluster.key if node.cluster.secure else None, version)
 
     def close(self):
         self.socket.close()

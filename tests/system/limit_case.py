@@ -133,35 +133,32 @@ class LimitCase(OwnCase):
             _, (error,) = connection.notifications.get(timeout=REQUEST_SECONDS)
             raise RpcError(error) from None
 
-    def open_http(self, node=None):
-        return Http(node or self.node, self.cluster.token() if self.secure else None)
+    def open_http(self, node=None, version=1):
+        return Http(node or self.node, self.cluster.token() if self.secure else None, version=version)
 
-    def http(self, method, params=None, body=None):
-        with contextlib.closing(self.open_http()) as connection:
+    def http(self, method, params=None, body=None, version=1):
+        with contextlib.closing(self.open_http(version=version)) as connection:
             return connection.call(method, params, body)
 
-    def http2(self, method, body, **options):
-        with contextlib.closing(Channel.to(self.node, **options)) as channel:
-            headers = {":authority": self.node.address, "content-type": "application/json", "te": None}
-            call = channel.call(f"/v1/{method}", headers=headers)
-            call.send_raw(body, last=True)
-            while not call.ended:
-                channel.pump()
-        if call.trailers[":status"] != "200":
-            raise RpcError({**json.loads(call.data), "status": int(call.trailers[":status"])})
+    def http2(self, method, params=None, body=None):
+        return self.http(method, params, body, version=2)
 
-    def get(self, target, more=()):
-        with contextlib.closing(self.open_http()) as connection:
+    def both_versions(self, name, send):
+        """Returns an entry point for each HTTP version. `send` takes the size and the version."""
+        return {f"{name}, HTTP/{version}": functools.partial(send, version=version) for version in (1, 2)}
+
+    def get(self, target, more=(), version=1):
+        with contextlib.closing(self.open_http(version=version)) as connection:
             connection.send(connection.head(target, verb="GET", more=more))
             status, body = connection.response()
         if status != 200:
             raise RpcError({**body, "status": status})
 
-    def subscribe_by_http(self, **query):
+    def subscribe_by_http(self, version, **query):
         query = {
             key: value if isinstance(value, str) else json.dumps(value, separators=",:") for key, value in query.items()
         }
-        self.get("/v1/subscribe?" + urllib.parse.urlencode(query, safe='",'))
+        self.get("/v1/subscribe?" + urllib.parse.urlencode(query, safe='",'), version=version)
 
     def channel(self, **options):
         channel = Channel.to(self.node, **options)
@@ -184,7 +181,8 @@ class LimitCase(OwnCase):
             if then:
                 then(params)
 
-        return {f"{call.__name__} {method}": functools.partial(send, call) for call in (self.native, self.http)}
+        calls = (self.native, self.http, self.http2)
+        return {f"{call.__name__} {method}": functools.partial(send, call) for call in calls}
 
     def delete_group(self, params):
         self.client.call("group_delete", {"group": params["group"]})
@@ -209,6 +207,9 @@ class LimitCase(OwnCase):
 
     def append_by_http(self, stream, events):
         self.http("append", {"stream": stream, "events": events})
+
+    def append_by_http2(self, stream, events):
+        self.http2("append", {"stream": stream, "events": events})
 
     def append_by_grpc(self, stream, events):
         encoded = encode_events(events, lambda event: encode("AppendReq", {"proposed_message": as_proposed(event)}))
@@ -257,6 +258,6 @@ class LimitCase(OwnCase):
             append(stream, events)
             self.assertEqual(version_of(stream), before + len(events))
 
-        calls = [self.append_natively, self.append_by_http]
+        calls = [self.append_natively, self.append_by_http, self.append_by_http2]
         calls += [self.append_by_grpc, self.append_by_batch, self.append_by_session, self.append_by_records] * grpc
         return {append.__name__: functools.partial(send, append) for append in calls}

@@ -4,10 +4,8 @@ A test that needs an exhausted rate sets it to one event per second and appends 
 drain than any test runs.
 """
 
-import http.client
 import json
 import shutil
-import ssl
 import subprocess
 import time
 
@@ -16,6 +14,7 @@ from audit import latest_audit_entries
 from case import Case, SharedCase
 from cluster import Cluster, program
 from grpc_client import STREAMS, GrpcError
+from http_client import HttpConnection
 from kurrent_case import PATIENT, Calls, next_event, proposed, until_caught_up, write_options
 from test_kurrent_persistent import PersistentCase
 from test_tool import REFUSED, UNREACHABLE, USAGE, Tool
@@ -250,17 +249,14 @@ class RateTest(LimitCase):
 
     def test_http_responds_with_429(self):
         self.exhaust()
-        context = ssl.create_default_context(cafile=self.cluster.key)
-        context.check_hostname = False
-        web = http.client.HTTPSConnection(self.leader.address, timeout=60, context=context)
-        self.addCleanup(web.close)
         body = json.dumps({"stream": self.stream, "events": [{"type": "T", "data": {}}]})
-        web.request(
-            "POST", "/v1/append", body, {"Authorization": f"Bearer {self.secret}", "Content-Type": "application/json"}
-        )
-        response = web.getresponse()
-        self.assertEqual((response.status, response.getheader("Retry-After")), (429, "1"))
-        self.assertEqual(json.load(response)["name"], "events_per_second")
+        for version in (1, 2):
+            web = HttpConnection(self.leader.address, certificate=self.cluster.key, version=version)
+            self.addCleanup(web.close)
+            web.request("POST", "/v1/append", body, {"Authorization": f"Bearer {self.secret}"})
+            response = web.getresponse()
+            self.assertEqual((response.status, response.getheader("Retry-After")), (429, "1"))
+            self.assertEqual(json.load(response)["name"], "events_per_second")
 
 
 class ForwardingTest(LimitCase):

@@ -13,6 +13,7 @@ import msgpack
 from annal_rpc import ConnectionLost, EncryptedSocket, RpcError, event, packed
 from case import Case, SharedCase
 from cluster import SMALL_SEGMENTS, Cluster
+from http_client import both_versions
 from test_http import post, talk
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -94,6 +95,24 @@ class ValuesTest(BadInputCase):
         self.assertIn("events", self.client.call("read_all", {"query": many}))
         self.assert_unharmed()
 
+    def test_a_follower_forwards_a_message_with_the_most_values(self):
+        params = {"stream": self.new_stream(), "events": [{"type": "t", "data": b""}], "timeout_ms": 30000}
+        params["unknown"] = [0] * (5_000_000 - 19)
+        follower = next(node for node in self.cluster.nodes.values() if node is not self.leader)
+        self.assertEqual(self.connect(follower).call("append", params)["version"], 1)
+        params["unknown"].append(0)
+        self.assert_closed_with_error(packed([0, 1, "append", [params]]))
+
+    def test_the_most_events_with_the_most_tags_are_stored_and_read(self):
+        stream = self.new_stream()
+        events = [{"type": "t", "data": b"", "tags": [str(tag) for tag in range(32)] * 2}] * 10_000
+        self.client.call("append", {"stream": stream, "events": events, "timeout_ms": 30000})
+        status, page = post(self.leader.address, "read_stream", {"stream": stream, "limit": 10_000})
+        self.assertEqual((status, len(page["events"]), len(page["events"][-1]["tags"])), (200, 10_000, 32))
+
+
+@both_versions
+class HttpValuesTest(BadInputCase):
     def test_too_many_values_are_rejected_over_http(self):
         status, error = post(self.leader.address, "read_all", {"query": [0] * 5_000_000})
         self.assertEqual((status, error["code"], error["limit"]), (413, "TOO_LARGE", 5_000_000))
@@ -118,21 +137,6 @@ class ValuesTest(BadInputCase):
         statuses = re.findall(rb"HTTP/1.1 (\d+)", talk(self.leader.address, sent))
         self.assertEqual([int(status) for status in statuses], [400, 200, 400, 200, 404, 200])
         self.assertEqual(self.read(self.client, stream)["version"], 1)
-
-    def test_a_follower_forwards_a_message_with_the_most_values(self):
-        params = {"stream": self.new_stream(), "events": [{"type": "t", "data": b""}], "timeout_ms": 30000}
-        params["unknown"] = [0] * (5_000_000 - 19)
-        follower = next(node for node in self.cluster.nodes.values() if node is not self.leader)
-        self.assertEqual(self.connect(follower).call("append", params)["version"], 1)
-        params["unknown"].append(0)
-        self.assert_closed_with_error(packed([0, 1, "append", [params]]))
-
-    def test_the_most_events_with_the_most_tags_are_stored_and_read(self):
-        stream = self.new_stream()
-        events = [{"type": "t", "data": b"", "tags": [str(tag) for tag in range(32)] * 2}] * 10_000
-        self.client.call("append", {"stream": stream, "events": events, "timeout_ms": 30000})
-        status, page = post(self.leader.address, "read_stream", {"stream": stream, "limit": 10_000})
-        self.assertEqual((status, len(page["events"]), len(page["events"][-1]["tags"])), (200, 10_000, 32))
 
 
 class BytesTest(BadInputCase):

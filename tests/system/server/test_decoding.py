@@ -8,13 +8,14 @@ import socket
 from annal_rpc import DATA, Connection, RpcError, event, packed
 from case import OwnCase, SharedCase
 from grpc_client import STREAMS, Channel, encode, framed
-from http_client import Http
+from http_client import Http, both_versions, http1_only
 from kurrent_case import proposed, write_options
 
 MIB = 1 << 20
 LARGE = b"x" * (2 * MIB)
 
 
+@both_versions
 class AnonymousTest(SharedCase):
     """test_limit_table checks the exact limit."""
 
@@ -31,6 +32,7 @@ class AnonymousTest(SharedCase):
         self.addCleanup(connection.close)
         return connection
 
+    @http1_only
     def test_a_large_message_is_rejected_before_it_is_complete(self):
         connection = self.anonymous()
         pending = connection.expect(7)
@@ -40,6 +42,7 @@ class AnonymousTest(SharedCase):
         self.assertEqual(caught.exception.code, "UNAUTHENTICATED")
         self.assertTrue(connection.wait_lost())
 
+    @http1_only
     def test_a_large_message_can_follow_hello_at_once(self):
         connection, stream = self.anonymous(), self.new_stream()
         pending = connection.expect(2)
@@ -94,6 +97,14 @@ class BudgetTest(OwnCase):
         body = json.dumps({"stream": stream, "events": [{"type": "t", "data": LARGE.decode()[2:]}]}).encode()
         return self.in_parts(connection, connection.send, connection.head("/v1/append", len(body)) + body)
 
+    def http2(self, stream):
+        channel = Channel.to(self.cluster[1])
+        self.addCleanup(channel.close)
+        call = channel.call("/v1/append", headers={":authority": "localhost", "content-type": None})
+        body = json.dumps({"stream": stream, "events": [{"type": "t", "data": LARGE.decode()[2:]}]}).encode()
+        call.send_raw(body)
+        return channel.socket, call.finish
+
     def grpc(self, stream):
         channel = Channel.to(self.cluster[1])
         self.addCleanup(channel.close)
@@ -146,6 +157,9 @@ class BudgetTest(OwnCase):
 
     def test_http_bodies_are_decoded_in_separate_iterations(self):
         self.check(self.http)
+
+    def test_http2_bodies_are_decoded_in_separate_iterations(self):
+        self.check(self.http2)
 
     def test_grpc_messages_are_decoded_in_separate_iterations(self):
         self.check(self.grpc)

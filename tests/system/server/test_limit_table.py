@@ -91,7 +91,7 @@ class Sizes:
         entries = {
             "native": lambda size: send_message(self.node.connect(), padded_ping(size)),
             "http": lambda size: self.http("ping", body=b"{}".ljust(size)),
-            "http2": lambda size: self.http2("ping", b"{}".ljust(size)),
+            "http2": lambda size: self.http2("ping", body=b"{}".ljust(size)),
         }
         for name in self.calls:
             entries[name] = unless("TOO_LARGE", lambda size, name=name: self.grpc(CALLS[name], [padded_protobuf(size)]))
@@ -166,7 +166,9 @@ class NameTest(SmallCase):
         entries |= {call: functools.partial(delete, call) for call in ("Delete", "Tombstone")}
         entries["Read"] = lambda size: self.read_by_grpc(name_of(size))
         entries["native subscribe"] = lambda size: self.native("subscribe", {"stream": name_of(size)})
-        entries["http subscribe"] = lambda size: self.subscribe_by_http(stream=name_of(size))
+        entries |= self.both_versions(
+            "SSE", lambda size, version: self.subscribe_by_http(version, stream=name_of(size))
+        )
         entries = appends | {name: unless(INVALID, send) for name, send in entries.items()}
         self.probe(1024, INVALID, entries)
         self.probe(1, INVALID, entries, step=-1)
@@ -246,7 +248,7 @@ class CountTest(SmallCase):
             **self.methods("group_put", lambda size: {"group": "g", "query": query_of(size)}, self.delete_group),
             **self.conditional(lambda size: {"fail_if": query_of(size)}),
             "native subscribe": lambda size: self.native("subscribe", {"query": query_of(size)}),
-            "http subscribe": lambda size: self.subscribe_by_http(query=query_of(size)),
+            **self.both_versions("SSE", lambda size, version: self.subscribe_by_http(version, query=query_of(size))),
         }
 
     @limit("Items per query")
@@ -352,12 +354,17 @@ class RequestTest(SmallCase):
 
     @limit("HTTP request target")
     def test_target(self):
-        self.probe(8 * KIB, INVALID, {"http": lambda size: self.get("/livez?".ljust(size, "x"))})
+        entries = self.both_versions("GET", lambda size, version: self.get("/livez?".ljust(size, "x"), (), version))
+        self.probe(8 * KIB, INVALID, entries)
 
     @limit("HTTP target, header names and header values")
     def test_headers(self):
         usual = len(f"/livezHost{self.node.address}Content-Length0Padding")
-        self.probe(16 * KIB, INVALID, {"http": lambda size: self.get("/livez", ["Padding: " + "x" * (size - usual)])})
+
+        def send(size, version):
+            self.get("/livez", ["Padding: " + "x" * (size - usual)], version)
+
+        self.probe(16 * KIB, INVALID, self.both_versions("GET", send))
 
 
 class ConnectionTest(SmallCase):
@@ -371,6 +378,9 @@ class ConnectionTest(SmallCase):
         def http():
             opened.enter_context(contextlib.closing(self.open_http())).call("ping")
 
+        def http2():
+            opened.enter_context(contextlib.closing(self.open_http(version=2))).call("ping")
+
         def grpc():
             channel = opened.enter_context(contextlib.closing(Channel.to(self.node)))
             try:
@@ -379,7 +389,7 @@ class ConnectionTest(SmallCase):
                 self.assertEqual(channel.goaway.error_code, ErrorCodes.ENHANCE_YOUR_CALM)
                 raise RpcError({"code": "OVERLOADED"}) from None
 
-        for connect in (native, http, grpc):
+        for connect in (native, http, http2, grpc):
             self.until(lambda: self.stat("connections") == 1)
             with self.subTest(connect.__name__), contextlib.ExitStack() as opened:
                 for _ in range(3):
@@ -395,18 +405,15 @@ class AccountTest(SmallCase):
         def native(size):
             send_message(Connection(self.node.address, certificate=self.cluster.key), padded_ping(size))
 
-        def http(size):
-            with contextlib.closing(Http(self.node)) as connection:
+        def http(size, version):
+            with contextlib.closing(Http(self.node, version=version)) as connection:
                 connection.call("ping", body=b"{}".ljust(size))
 
         def grpc(name, size):
             self.grpc(CALLS[name], [padded_protobuf(size)])
 
-        def http2(size):
-            self.http2("ping", b"{}".ljust(size), authorization=None)
-
-        self.probe(128 * KIB, "UNAUTHENTICATED", {"native": native, "http": http, "http2": http2})
-        self.http2("ping", b"{}".ljust(1024 * KIB))
+        self.probe(128 * KIB, "UNAUTHENTICATED", {"native": native, **self.both_versions("ping", http)})
+        self.http2("ping", body=b"{}".ljust(1024 * KIB))
         self.probe(4 * KIB, "TOO_LARGE", {name: functools.partial(grpc, name) for name in PUBLIC_CALLS})
 
     def revoke(self, params):
@@ -487,7 +494,7 @@ class GroupTest(GroupCase):
             "group_put", lambda count: {"group": "g", "query": NOTHING, "max_parked": count}, self.delete_group
         )
         self.probe(50_000, INVALID, entries)
-        for call in (self.native, self.http):
+        for call in (self.native, self.http, self.http2):
             group = self.new_group(4, max_parked=3)
             self.park(call, group, 2)
             self.assertFalse(call("group_get", {"group": group})["halted"])
@@ -497,7 +504,7 @@ class GroupTest(GroupCase):
 
     @limit("Unacknowledged events that a group tracks, not counting parked ones")
     def test_tracked_events(self):
-        for call in (self.client.call, self.http):
+        for call in (self.client.call, self.http, self.http2):
             group = self.new_group(8193)
             self.assertEqual(len(self.fetch(group, 8191)), 8191)
             ((position, lease),) = self.fetch(group, 2, call).items()
@@ -506,10 +513,10 @@ class GroupTest(GroupCase):
 
     @limit("Failure reasons per group")
     def test_failure_reasons(self):
-        group = self.new_group(1316, max_parked=2000)
+        group = self.new_group(1319, max_parked=2000)
         self.park(self.client.call, group, 1310, "r" * 200)
         room = 256 * KIB - 1310 * 200
-        for call in (self.native, self.http):
+        for call in (self.native, self.http, self.http2):
             for size in (room - 1, room, room + 1):
                 (position,) = self.park(call, group, 1, "r" * size)
                 (parked,) = call("group_get", {"group": group, "after": position - 1})["parked_events"]

@@ -3,13 +3,11 @@
 import base64
 import contextlib
 import gzip
-import http.client
 import json
 import os
 import re
 import select
 import socket
-import ssl
 import subprocess
 import time
 import unittest
@@ -17,6 +15,7 @@ import uuid
 from typing import Any
 
 from cluster import ROOT, Cluster
+from http_client import HttpConnection, both_versions, current_version, http1_only, open_socket
 from test_protocol import matches, parse
 
 BLOCK = re.compile(r"^```console\n(.*?)^```$", re.M | re.S)
@@ -29,7 +28,7 @@ def host_and_port(address: str) -> tuple[str, int]:
 
 def post(address: str, method: str, params: object = None, **headers: str) -> tuple[int, Any]:
     """The status and the answer of one method, on a connection of its own."""
-    connection = http.client.HTTPConnection(*host_and_port(address), timeout=60)
+    connection = HttpConnection(address)
     try:
         body = None if params is None else json.dumps(params)
         connection.request("POST", f"/v1/{method}", body, {k.replace("_", "-"): v for k, v in headers.items()})
@@ -40,7 +39,7 @@ def post(address: str, method: str, params: object = None, **headers: str) -> tu
 
 
 def get(address: str, path: str, **headers: str) -> tuple[int, str]:
-    connection = http.client.HTTPConnection(*host_and_port(address), timeout=30)
+    connection = HttpConnection(address)
     try:
         connection.request("GET", path, headers={k.replace("_", "-"): v for k, v in headers.items()})
         answer = connection.getresponse()
@@ -51,7 +50,7 @@ def get(address: str, path: str, **headers: str) -> tuple[int, str]:
 
 def talk(address: str, sent: bytes, half_close: bool = True) -> bytes:
     """All that comes back on one connection until the node ends it."""
-    with socket.create_connection(host_and_port(address), timeout=60) as connection:
+    with open_socket(address) as connection:
         connection.sendall(sent)
         if half_close:
             connection.shutdown(socket.SHUT_WR)
@@ -65,7 +64,7 @@ class Events:
     """Server-sent events, one dict each."""
 
     def __init__(self, address: str, parameters: str, last: str = "") -> None:
-        self.connection = http.client.HTTPConnection(*host_and_port(address), timeout=60)
+        self.connection = HttpConnection(address)
         self.connection.request("GET", f"/v1/subscribe?{parameters}", headers={"Last-Event-ID": last} if last else {})
         self.answer = self.connection.getresponse()
 
@@ -99,9 +98,11 @@ class ClusterCase(unittest.TestCase):
         cls.address = cls.cluster.leader().address
 
 
+@both_versions
 class PageTest(ClusterCase):
     def run_line(self, line: str) -> str:
-        command = line.replace("127.0.0.1:7001", self.address).replace("curl ", "curl -s ", 1)
+        version = "--http2-prior-knowledge" if current_version() == 2 else "--http1.1"
+        command = line.replace("127.0.0.1:7001", self.address).replace("curl ", f"curl -s {version} ", 1)
         return subprocess.run(["bash", "-c", command], capture_output=True, text=True, timeout=20).stdout
 
     def compare(self, shown: str, found: str) -> None:
@@ -127,6 +128,7 @@ class PageTest(ClusterCase):
                     self.compare(shown, self.run_line(line))
 
 
+@both_versions
 class MethodsTest(ClusterCase):
     nodes = 3
 
@@ -188,7 +190,7 @@ class MethodsTest(ClusterCase):
             ("append", b'{"stream": "M\xfcller"}', "not UTF-8"),
         ):
             with self.subTest(words):
-                connection = http.client.HTTPConnection(*host_and_port(self.address), timeout=30)
+                connection = HttpConnection(self.address)
                 connection.request("POST", f"/v1/{target}", body)
                 answer = connection.getresponse()
                 self.assertEqual(answer.status, 400)
@@ -209,7 +211,7 @@ class MethodsTest(ClusterCase):
 
     def test_a_follower_shows_what_its_connection_wrote(self) -> None:
         follower = next(n for n in self.cluster.nodes.values() if n.address != self.address)
-        connection = http.client.HTTPConnection(*host_and_port(follower.address), timeout=30)
+        connection = HttpConnection(follower.address)
         for version in range(1, 30):
             body = json.dumps({"stream": "Own-1", "events": [{"type": "T"}]})
             connection.request("POST", "/v1/append", body)
@@ -219,6 +221,7 @@ class MethodsTest(ClusterCase):
         connection.close()
 
 
+@both_versions
 class BytesTest(ClusterCase):
     """What arrives is not always a whole request in one piece."""
 
@@ -235,8 +238,7 @@ class BytesTest(ClusterCase):
             b"POST /v1/append HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n"
             b'1e\r\n{"stream":"Slow-1","events":[{\r\nd\r\n"type":"T"}]}\r\n0\r\n\r\n'
         )
-        with socket.create_connection(host_and_port(self.address), timeout=30) as connection:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with open_socket(self.address) as connection:
             for byte in sent:
                 connection.send(bytes([byte]))
             self.assertIn(b'"version":1', connection.makefile("rb").read())
@@ -245,28 +247,45 @@ class BytesTest(ClusterCase):
         head = b"POST /v1/count HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n"
         self.assertIn(b" 400 ", talk(self.address, head))
         head = b"POST /v1/count HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n"
-        with socket.create_connection(host_and_port(self.address), timeout=30) as connection:
+        with open_socket(self.address) as connection:
             connection.sendall(head)
             self.assertEqual(connection.recv(100), b"HTTP/1.1 100 Continue\r\n\r\n")
             connection.sendall(b"{}")
             self.assertIn(b" 200 OK", connection.recv(1000))
 
+    @http1_only
     def test_what_is_no_request_is_refused(self) -> None:
+        for sent in (
+            b"HELLO\r\n\r\n",
+            b"POST /v1/ping HTTP/1.1\r\nContent-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n{}",
+            b"GET /livez HTTP/1.1\r\n\r\n",
+        ):
+            with self.subTest(sent=sent):
+                self.assertIn(b" 400 ", talk(self.address, sent, half_close=False).split(b"\r\n")[0])
+
+    def test_a_request_is_refused_by_its_head(self) -> None:
         cases = {
-            b"HELLO\r\n\r\n": b" 400 ",
             b"GET /" + b"a" * 9000 + b" HTTP/1.1\r\n\r\n": b" 414 ",
             b"GET / HTTP/1.1\r\n" + b"X-A: " + b"a" * 20000 + b"\r\n\r\n": b" 431 ",
             b"GET / HTTP/1.1\r\nAuthorization: " + b"a" * 3000 + b"\r\n\r\n": b" 431 ",
             b"POST /v1/ping HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n": b" 413 ",
-            b"POST /v1/ping HTTP/1.1\r\nContent-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n{}": b" 400 ",
             b"CONNECT a:1 HTTP/1.1\r\n\r\n": b" 405 ",
-            b"GET /livez HTTP/1.1\r\n\r\n": b" 400 ",
             b"DELETE /v1/ping HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n": b" 405 ",
         }
         for sent, status in cases.items():
             with self.subTest(sent=sent[:60]):
-                self.assertIn(status, talk(self.address, sent, half_close=False).split(b"\r\n")[0])
+                self.assertIn(status, talk(self.address, sent).split(b"\r\n")[0])
 
+    def test_a_body_that_is_not_finished_is_given_up(self) -> None:
+        head = b"POST /v1/ping HTTP/1.1\r\nHost: localhost\r\n"
+        connections = [self.enterContext(open_socket(self.address, timeout=30)) for _ in range(2)]
+        connections[0].sendall(head + b"Content-Length: 2\r\n\r\n{")
+        connections[1].sendall(head + b"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n")
+        for connection in connections:
+            answer_head, _, body = connection.makefile("rb").read().partition(b"\r\n\r\n")
+            self.assertEqual((answer_head.split()[1], json.loads(body)["code"]), (b"408", "INVALID_ARGUMENT"))
+
+    @http1_only  # test_http2 has its counterpart
     def test_a_request_that_is_not_finished_is_given_up(self) -> None:
         begun = time.monotonic()
         answer = talk(self.address, b"POST /v1/ping HTTP/1.1\r\nHost: loc", half_close=False)
@@ -279,6 +298,7 @@ class BytesTest(ClusterCase):
         self.assertEqual(post(self.address, "ping")[1]["head"], head)
 
 
+@both_versions
 class SiteTest(ClusterCase):
     settings = ("http-hosts=store.example, other.example", "http-origins=https://shop.example")
 
@@ -311,7 +331,7 @@ class SiteTest(ClusterCase):
                 self.assertEqual(post(self.address, "ping", Origin=origin)[0], wanted)
 
     def test_an_allowed_page_may_read_the_answer(self) -> None:
-        connection = http.client.HTTPConnection(*host_and_port(self.address), timeout=30)
+        connection = HttpConnection(self.address)
         connection.request("OPTIONS", "/v1/append", headers={"Origin": "https://shop.example"})
         answer = connection.getresponse()
         answer.read()
@@ -322,6 +342,7 @@ class SiteTest(ClusterCase):
         connection.close()
 
 
+@both_versions
 class SubscribeTest(ClusterCase):
     nodes = 3
 
@@ -369,12 +390,13 @@ class SubscribeTest(ClusterCase):
         node.restart()
 
 
+@both_versions
 class ManyTest(ClusterCase):
     settings = ("max-connections=1000",)
 
     def test_a_thousand_connections_and_one_that_asks_for_health(self) -> None:
         request = b"POST /v1/ping HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n"
-        connections = [socket.create_connection(host_and_port(self.address), timeout=30) for _ in range(1000)]
+        connections = [open_socket(self.address) for _ in range(1000)]
         for connection in connections:
             connection.sendall(request)
         for connection in connections:
@@ -390,13 +412,14 @@ class ManyTest(ClusterCase):
             time.sleep(0.1)
 
 
+@both_versions
 class GreedyTest(ClusterCase):
     """Clients that send without end, half, or do not read: the node stays small, and serves others."""
 
     HEAD = b"POST /v1/append HTTP/1.1\r\nHost: localhost\r\n"
 
     def open(self) -> socket.socket:
-        connection = socket.create_connection(host_and_port(self.address), timeout=30)
+        connection = open_socket(self.address)
         self.addCleanup(connection.close)
         return connection
 
@@ -435,7 +458,8 @@ class GreedyTest(ClusterCase):
         for _ in range(8):
             self.assertEqual(post(self.address, "append", {"stream": "Large-1", "events": [event]})[0], 200)
         before = node.memory_bytes()
-        request = b"POST /v1/read_all HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}"
+        body = b'{"max_bytes": 8388608}'  # as JSON, one response exceeds out-queue-bytes
+        request = b"POST /v1/read_all HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
         for number in range(20):
             follows = b"GET /v1/subscribe HTTP/1.1\r\nHost: localhost\r\n\r\n"
             self.open().sendall(follows if number % 2 else request * 50)
@@ -448,6 +472,7 @@ class GreedyTest(ClusterCase):
             time.sleep(0.5)
 
 
+@both_versions
 class HealthTest(ClusterCase):
     nodes = 3
 
@@ -468,6 +493,7 @@ class HealthTest(ClusterCase):
         self.assertEqual(get(self.address, "/livez")[0], 200)
 
 
+@both_versions
 class MetricsTest(ClusterCase):
     LINE = re.compile(r'([a-z_]+)(\{(?:[a-z_]+="(?:[^"\\]|\\.)*",?)+\})? [-+.e0-9]+')
 
@@ -531,17 +557,15 @@ class LogTest(ClusterCase):
         self.assertTrue(all(line["level"] in ("info", "warn") and line["node"] == 1 for line in lines), lines)
 
 
+@both_versions
 class LoginTest(unittest.TestCase):
     """A cluster with a key: who may do what, and that nobody gets what another one may."""
 
     def setUp(self) -> None:
-        self.cluster = Cluster(1, secure=True)
+        self.cluster = Cluster(1, ["http-origins=https://shop.example"], secure=True)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
-        context = ssl.create_default_context(cafile=self.cluster.key)
-        context.check_hostname = False
-        address = host_and_port(self.cluster[1].address)
-        self.connection = http.client.HTTPSConnection(*address, timeout=30, context=context)
+        self.connection = HttpConnection(self.cluster[1].address, certificate=self.cluster.key)
         self.addCleanup(self.connection.close)
 
     def ask(self, path: str, token: str = "", body: object = None) -> tuple[int, str]:
@@ -588,6 +612,29 @@ class LoginTest(unittest.TestCase):
         put_user("another password")
         self.assertEqual(post("/v1/count", {}, cookie)[0], 401)
 
+    def test_only_a_page_of_another_site_gets_a_cookie_that_works_across_sites(self) -> None:
+        for origin, attributes in {
+            "https://shop.example": {"SameSite=None", "Partitioned"},
+            f"https://{self.cluster[1].address}": {"SameSite=Strict"},
+        }.items():
+            self.connection.request("POST", "/login", json.dumps({"token": self.cluster.token()}), {"Origin": origin})
+            answer = self.connection.getresponse()
+            answer.read()
+            cookie, *found = answer.getheader("Set-Cookie").split("; ")
+            self.assertEqual(set(found), {"Path=/", "HttpOnly", "Secure", *attributes})
+            for sender, status in ((origin, 200), ("https://other.example", 403)):
+                self.connection.request("POST", "/v1/count", "", {"Origin": sender, "Cookie": cookie})
+                answer = self.connection.getresponse()
+                answer.read()
+                self.assertEqual(answer.status, status)
+
+    def test_an_idle_connection_is_closed_early_only_without_credentials(self) -> None:
+        self.assertEqual(self.ask("/v1/count", self.cluster.token())[0], 200)
+        with open_socket(self.cluster[1].address, 30, self.cluster.key) as stranger:
+            stranger.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            self.assertTrue(stranger.makefile("rb").read().endswith(b"ok\n"))
+        self.assertEqual(self.ask("/v1/count", self.cluster.token())[0], 200)
+
     def test_grants_hold(self) -> None:
         token = self.cluster.token()
         _, made = self.ask("/v1/token_make", token, {"token": "reader", "grants": ["reader:Order-*"]})
@@ -602,6 +649,7 @@ class LoginTest(unittest.TestCase):
     def test_curl_checks_the_certificate(self) -> None:
         port = host_and_port(self.cluster[1].address)[1]
         command = ["curl", "-sS", "-d", "", "--cacert", self.cluster.key]
+        command += ["--http2" if current_version() == 2 else "--http1.1"]
         command += ["--resolve", f"annal.cluster:{port}:127.0.0.1"]
         command += ["-H", f"Authorization: Bearer {self.cluster.token()}", f"https://annal.cluster:{port}/v1/count"]
         answered = subprocess.run(command, capture_output=True, text=True, timeout=30)
@@ -616,6 +664,7 @@ class LoginTest(unittest.TestCase):
         self.assertIn("encrypted", answer["message"])
 
 
+@both_versions
 class OwnPortTest(ClusterCase):
     def test_shows_health_and_figures_alone(self) -> None:
         node = self.cluster.leader()
@@ -636,7 +685,9 @@ class OwnPortTest(ClusterCase):
                 self.assertEqual(get(own, path)[0], 403, path)
             for method in ("append", "read_all", "cluster_remove", "hello"):
                 self.assertEqual(post(own, method)[0], 403, method)
-            self.assertIn(b" 400 ", talk(own, b"\x94\x00\x01\xa4ping\x90", half_close=False).split(b"\r\n")[0])
+            with open_socket(own, version=1) as native:
+                native.sendall(b"\x94\x00\x01\xa4ping\x90")
+                self.assertIn(b" 400 ", native.makefile("rb").readline())
         finally:
             process.terminate()
             process.communicate(timeout=60)

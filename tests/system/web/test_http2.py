@@ -107,13 +107,6 @@ class Http2Test(GrpcCase):
         read_until(slow, lambda: slow.data.count(b'"Large"') == 40)
         self.assertEqual(slow.trailers["content-type"].split(";")[0], "text/event-stream")
 
-    def test_a_client_with_many_subscriptions_is_asked_to_open_another_connection(self):
-        channel, path = self.channel(), f"/v1/subscribe?stream={self.new_stream()}"
-        calls = [begin(channel, "GET", path) for _ in range(1025)]
-        self.assertEqual(response_of(calls.pop())[0], 503)
-        read_until(calls[0], lambda: channel.goaway and all(call.data for call in calls))
-        self.assertFalse(any(call.ended for call in calls))
-
     def test_a_subscription_ends_when_its_token_is_revoked(self):
         name = self.new_stream("reader").replace(".", "-")
         token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]

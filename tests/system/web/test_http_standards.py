@@ -1,12 +1,11 @@
 """The node follows the HTTP, JSON, CORS and server-sent events standards where clients and proxies depend on them."""
 
-import http.client
 import json
-import socket
 import unittest
 
 from case import OwnCase, SharedCase
-from test_http import host_and_port, post, talk
+from http_client import HttpConnection, both_versions, http1_only, open_socket
+from test_http import post, talk
 
 EVENT_SOURCE = {"Accept": "text/event-stream"}
 
@@ -62,13 +61,14 @@ class EventSource:
 
 
 def connector(address):
-    return lambda: http.client.HTTPConnection(*host_and_port(address), timeout=60)
+    return lambda: HttpConnection(address)
 
 
 def status_of(response):
     return int(response.split()[1])
 
 
+@both_versions
 class MessageTest(SharedCase):
     def talk(self, request):
         return talk(self.leader.address, request)
@@ -78,6 +78,7 @@ class MessageTest(SharedCase):
         response = self.talk("HEAD /v1/subscribe?stream=größe HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         self.assertEqual(status_of(response), 200)
 
+    @http1_only
     def test_ambiguous_requests_are_rejected(self):
         chunks = b"\r\n\r\n2\r\n{}\r\n0\r\n\r\n"
         for rest, status in {
@@ -95,17 +96,20 @@ class MessageTest(SharedCase):
                 response = self.talk(b"POST /v1/ping " + rest)
                 self.assertEqual((status_of(response), response.count(b"\r\nDate: ")), (status, 1))
 
+    @http1_only
     def test_only_the_lines_of_the_head_may_end_without_cr(self):
         self.assertEqual(status_of(self.talk(b"GET /livez HTTP/1.0\n\n")), 200)
         head = b"POST /v1/ping HTTP/1.1\nHost: localhost\nTransfer-Encoding: chunked\n\n"
         self.assertEqual(self.talk((head + b"2\r\n{}\r\n0\r\n\r\n") * 2).count(b" 200 OK"), 2)
         self.assertEqual(status_of(self.talk(head + b"2\n{}\r\n0\r\n\r\n")), 400)
 
+    @http1_only
     def test_whitespace_and_chunk_extensions_are_limited(self):
         head = b"POST /v1/ping HTTP/1.1\r\nHost: localhost\r\n"
         for endless in (b"Any:" + b" " * 100_000, b"Transfer-Encoding: chunked\r\n\r\n2;" + b"x" * 100_000):
             self.assertEqual(status_of(self.talk(head + endless)), 431)
 
+    @http1_only
     def test_trailers_are_not_headers(self):
         request = b"POST /v1/ping HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n"
         for trailer in (b"Origin: https://other.example", b"Host: other.example"):
@@ -114,7 +118,7 @@ class MessageTest(SharedCase):
 
     def test_whitespace_around_a_header_value_is_ignored(self):
         headers = b"Host: \tlocalhost \t\r\nOrigin:  http://localhost \r\nExpect: 100-continue \r\nContent-Length: 2 "
-        with socket.create_connection(host_and_port(self.leader.address), timeout=60) as connection:
+        with open_socket(self.leader.address) as connection:
             connection.sendall(b"POST /v1/ping HTTP/1.1\r\n" + headers + b"\r\n\r\n")
             self.assertEqual(status_of(connection.recv(1000)), 100)
             connection.sendall(b"{}")
@@ -124,6 +128,7 @@ class MessageTest(SharedCase):
         headers = b"Host: localhost\r\nAccept: a/b\r\nAccept: c/d\r\nCookie: a=1\r\nCookie: b=2\r\n\r\n"
         self.assertEqual(status_of(self.talk(b"GET /livez HTTP/1.1\r\n" + headers)), 200)
 
+    @http1_only
     def test_http_1_0_is_told_whether_the_connection_stays_open(self):
         request = b"GET /livez HTTP/1.0\r\n"
         sent = request + b"Connection: Keep-Alive\r\n\r\n" + request + b"\r\n"
@@ -180,6 +185,7 @@ class MessageTest(SharedCase):
                 self.assertEqual((kind, event.get("version")), ("message", earlier + 1))
 
 
+@both_versions
 class BrowserTest(OwnCase):
     ORIGIN = "https://shop.example"
     settings = (f"http-origins={ORIGIN}", "timeout-ms=1000")

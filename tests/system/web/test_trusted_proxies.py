@@ -10,7 +10,7 @@ from audit import latest_audit_entries
 from case import Case
 from cluster import Cluster
 from grpc_client import STREAMS, Channel, GrpcError
-from http_client import Http
+from http_client import Http, both_versions, http1_only
 from kurrent_case import kind, read_options
 from test_grpc import MERGE
 from test_http2 import post
@@ -88,10 +88,12 @@ class UntrustedPeerTest(ProxyCase):
                 self.assert_audited("login", ["127.0.0.1"])
 
 
+@both_versions
 class TrustedProxyTest(ProxyCase):
     nodes = 3
     trusted = "127.0.0.1,10.0.0.0/8"
 
+    @http1_only
     def test_each_client_of_a_shared_connection_is_audited_once(self):
         for request in self.protocols():
             with self.subTest(request.__name__):
@@ -105,7 +107,7 @@ class TrustedProxyTest(ProxyCase):
                     ["2001:db8::2"],
                 ):
                     self.assertTrue(request(token, *lines))
-                self.assert_audited("login", ["192.0.2.1", "127.0.0.1", "2001:db8::1", "2001:db8::2"])
+                self.assert_audited("login", ["192.0.2.1", "127.0.0.1", "[2001:db8::1]", "[2001:db8::2]"])
 
     def test_many_alternating_clients_are_audited_once(self):
         token, addresses = self.new_token(), [f"192.0.2.{number}" for number in range(200)]
@@ -113,6 +115,7 @@ class TrustedProxyTest(ProxyCase):
             self.assertTrue(self.over_http1(token, address))
         self.assert_audited("login", [*addresses, "192.0.2.255"])
 
+    @http1_only
     def test_failed_logins_count_against_the_client_address(self):
         def is_delayed(request, token, address):
             began = time.monotonic()
@@ -141,6 +144,7 @@ class TrustedProxyTest(ProxyCase):
         self.assertTrue(self.over_http1(token, "192.0.2.1", path="/v1/stream_delete", params={"stream": stream}))
         self.assert_audited("stream_delete", ["192.0.2.1"])
 
+    @http1_only
     def test_many_clients_can_subscribe_on_one_grpc_connection(self):
         token, addresses = self.new_token(), [f"192.0.2.{number}" for number in range(40)]
         for address in addresses:
@@ -149,6 +153,7 @@ class TrustedProxyTest(ProxyCase):
             self.assertEqual(kind(call.receive()), "confirmation")
         self.assert_audited("login", addresses)
 
+    @http1_only
     def test_one_grpc_connection_carries_at_most_1024_clients(self):
         def subscribe(number):
             headers = headers_of(token, [f"2001:db8::{number}"])
@@ -162,6 +167,7 @@ class TrustedProxyTest(ProxyCase):
         with self.assertRaisesRegex(GrpcError, "RESOURCE_EXHAUSTED"):
             subscribe(1024).receive()
 
+    @http1_only
     def test_former_clients_do_not_use_up_a_connection_limit(self):
         for request in self.protocols():
             with self.subTest(request.__name__):

@@ -24,15 +24,15 @@ static void only_listed_peers_are_trusted(void **state)
 	assert_int_equal(parse("10.0.16.0/20 , ::1,fc00::/7"), 0);
 	assert_false(proxies_include(&proxies, "10.0.15.255:5"));
 	assert_true(proxies_include(&proxies, "10.0.16.0:5"));
-	assert_true(proxies_include(&proxies, "::ffff:10.0.31.255:5"));
+	assert_true(proxies_include(&proxies, "[::ffff:10.0.31.255]:5"));
 	assert_false(proxies_include(&proxies, "10.0.32.0:5"));
-	assert_true(proxies_include(&proxies, "::1:5"));
-	assert_false(proxies_include(&proxies, "::1:5:5"));
-	assert_true(proxies_include(&proxies, "fdff::1:5"));
+	assert_true(proxies_include(&proxies, "[::1]:5"));
+	assert_false(proxies_include(&proxies, "[::1:5]:5"));
+	assert_true(proxies_include(&proxies, "[fdff::1]:5"));
 	assert_false(proxies_include(&proxies, "unknown"));
 	assert_int_equal(parse("0.0.0.0/0"), 0);
 	assert_true(proxies_include(&proxies, "192.0.2.1:5"));
-	assert_false(proxies_include(&proxies, "::1:5"));
+	assert_false(proxies_include(&proxies, "[::1]:5"));
 }
 
 static void invalid_ranges_are_rejected(void **state)
@@ -67,8 +67,8 @@ static void the_client_is_the_rightmost_untrusted_address(void **state)
 		{"unknown,,192.0.2.1:4711", "192.0.2.1:0"},
 		{"192.0.2.9, unknown, 10.0.0.1", "10.0.0.1:0"},
 		{"::ffff:192.0.2.1, [::FFFF:a00:1]", "192.0.2.1:0"},
-		{"2001:DB8:0::1:80", "2001:db8::1:80:0"},
-		{"[2001:db8::1]:80", "2001:db8::1:0"},
+		{"2001:DB8:0::1:80", "[2001:db8::1:80]:0"},
+		{"[2001:db8::1]:80", "[2001:db8::1]:0"},
 		{"192.0.2.9, unknown", ""},
 		{"192.0.2.9,", ""},
 		{"192.0.2.9:", ""},
