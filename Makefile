@@ -338,6 +338,7 @@ wheel: tarball
 CONTAINER_ENGINE ?= podman
 IMAGE            := localhost/annal
 image-files: deps-build
+	@cluster/install-packages.sh curl
 	@$(MAKE) --no-print-directory -s -j2 $(LINKED_PROGRAMS)
 	@cluster/packaging/image.sh $(TAR_IN) build/image
 image: image-files

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Collects the files of the container image: the programs, this system's glibc and OpenSSL, and bash, which Kubernetes
-# manifests and test fixtures use. The Containerfile copies OUTPUT_DIRECTORY/root and OUTPUT_DIRECTORY/volume.
+# Collects the files of the container image: the programs, this system's glibc and OpenSSL, and a few of its tools.
+# The Containerfile copies OUTPUT_DIRECTORY/root and OUTPUT_DIRECTORY/volume.
 # usage: cluster/packaging/image.sh PROGRAM_DIRECTORY OUTPUT_DIRECTORY
 set -eu
 umask 022
@@ -15,13 +15,17 @@ chmod 1777 "$root/tmp"
 install -s "$programs/annald" "$programs/annal" "$root/usr/bin"
 install /bin/bash "$root/bin"
 ln -s bash "$root/bin/sh"
+# Health checks for KurrentDB run curl. `kubectl cp` runs test and tar, in a pod that sleep keeps alive.
+tools='/usr/bin/curl /usr/bin/test /bin/tar /bin/sleep'
+# shellcheck disable=SC2086 # a list of words
+install $tools "$root/usr/bin"
 
 # The programs load OpenSSL at run time, and glibc loads libgcc to print a backtrace.
 openssl=$(objdump -p "$(gcc -print-file-name=libssl.so)" | awk '$1 == "SONAME" { print $2 }')
 loaded=$(for name in "$openssl" libgcc_s.so.1; do realpath -s "$(gcc -print-file-name="$name")"; done)
 # shellcheck disable=SC2086 # lists of words
-needed=$(ldd "$programs/annald" "$programs/annal" /bin/bash $loaded)
-owners=bash
+needed=$(ldd "$programs/annald" "$programs/annal" /bin/bash $tools $loaded)
+owners='bash coreutils curl tar'
 for library in $(echo "$loaded" "$(echo "$needed" | grep -o '/[^ ]* (0x' | cut -d' ' -f1)" | tr ' ' '\n' | sort -u); do
 	install -D "$library" "$root$library"
 	# dpkg knows a library under /lib or under /usr/lib.
