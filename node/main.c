@@ -283,6 +283,8 @@ static int run_node(int argc, char **argv)
 	struct node *node;
 	struct error error;
 
+	if (container_is_used())
+		kurrent_variables_adopt(&argc, argv);
 	if (signal_source_init(&signals, &error) != 0)
 		return complain(NODE_EXIT_FAILED, &error);
 	log_never_wait();

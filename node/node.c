@@ -32,11 +32,13 @@
 #include "node/cluster/level_watch.h"
 #include "node/cluster/member_file.h"
 #include "node/cluster/member_monitor.h"
+#include "node/core/container.h"
 #include "node/core/data_dir.h"
 #include "node/core/page_pool.h"
 #include "node/dispatch.h"
 #include "node/group/groups.h"
 #include "node/http/exchange.h"
+#include "node/http/health.h"
 #include "node/kurrent/service.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
@@ -71,6 +73,7 @@ struct node_inside {
 	struct auto_join *auto_join;
 	struct signals *signals; /* NULL until signals are handled */
 	bool restarts;
+	bool owes_leader_line; /* to a fixture for KurrentDB */
 	uv_loop_t loop;
 	uv_async_t posted;
 	uv_prepare_t turn; /* forgets the cached status, keeps the wheel of deadlines turning */
@@ -108,6 +111,10 @@ static void on_turn(uv_prepare_t *prepare)
 	node->status_is_fresh = false;
 	if (node->deadlines->count > 0 && !uv_is_active((uv_handle_t *)&inside->wheel))
 		uv_timer_start(&inside->wheel, on_wheel, DEADLINE_TICK_MS, DEADLINE_TICK_MS);
+	if (inside->owes_leader_line && inside->state == NODE_SERVING && health_has_started(node)) {
+		inside->owes_leader_line = false;
+		container_announce_leader(&node->settings);
+	}
 }
 
 /* ---- what the replica tells ---- */
@@ -256,6 +263,7 @@ static int begin_loop(struct node *node, struct error *error)
 	uv_prepare_init(loop, &inside->turn);
 	inside->turn.data = node;
 	uv_prepare_start(&inside->turn, on_turn);
+	inside->owes_leader_line = container_replaces_kurrentdb();
 	uv_timer_init(loop, &inside->wheel);
 	inside->wheel.data = node;
 	uv_timer_init(loop, &inside->step);

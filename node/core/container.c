@@ -44,6 +44,17 @@ int container_check(const struct node_settings *settings, struct error *error)
 	return kurrent_variables_check(error);
 }
 
+bool container_replaces_kurrentdb(void)
+{
+	return container_is_used() && kurrent_variables_are_used();
+}
+
+void container_announce_leader(const struct node_settings *settings)
+{
+	(void)dprintf(STDOUT_FILENO, "annal: ========== [%s] IS LEADER... SPARTA!\n",
+		      settings->client_listen);
+}
+
 void container_record_address(const struct node_settings *settings)
 {
 	struct error error;

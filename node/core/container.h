@@ -14,6 +14,10 @@ bool container_is_used(void);
 void container_set_defaults(struct node_settings *settings);
 /* Warns about an unused volume at KurrentDB's path. Returns what kurrent_variables_check returns. */
 int container_check(const struct node_settings *settings, struct error *error);
+/* Returns whether KurrentDB's variables or flags are given. */
+bool container_replaces_kurrentdb(void);
+/* Prints the line on standard output that fixtures for KurrentDB wait for. */
+void container_announce_leader(const struct node_settings *settings);
 /* Records the client address for container_address_read, or logs a warning. */
 void container_record_address(const struct node_settings *settings);
 /*

@@ -1,10 +1,12 @@
 #include "node/core/kurrent_variables.h"
 
 #include "base/settings/settings_value.h"
+#include "base/text.h"
 
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
@@ -97,9 +99,14 @@ static void set_address(char text[SETTING_TEXT_BYTES], const char *host, const c
 		 is_ipv6 ? "]" : "", port);
 }
 
+bool kurrent_variables_are_used(void)
+{
+	return value_of("INSECURE", NULL) != NULL;
+}
+
 void kurrent_variables_set_defaults(struct node_settings *settings)
 {
-	if (value_of("INSECURE", NULL) == NULL)
+	if (!kurrent_variables_are_used())
 		return;
 	const char *port = value_of("NODEPORT", value_of("HTTPPORT", "2113"));
 	const char *public_host = value_of("ADVERTISEHOSTTOCLIENTAS", NULL);
@@ -184,7 +191,12 @@ static int check_address(const struct variable *variable, struct error *error)
 static int check_variable(const struct variable *variable, struct error *error)
 {
 	const struct option *option = option_of(variable);
+	bool unused;
 
+	if (strcmp(variable->option, "INSECURE") == 0 &&
+	    !setting_parse_bool(variable->value, &unused))
+		return error_set(error, -EINVAL, "%.100s: '%.100s' is invalid: expected true",
+				 variable->name, variable->value);
 	if (asks_for_security(variable))
 		return error_set(error, -EINVAL,
 				 "%.100s can ask for security that annal does not configure from "
@@ -200,7 +212,7 @@ static int check_variable(const struct variable *variable, struct error *error)
 		report(variable, "annal has no such option");
 		return 0;
 	}
-	if (value_of("INSECURE", NULL) == NULL)
+	if (!kurrent_variables_are_used())
 		return error_set(error, -EINVAL,
 				 "%.100s requires KURRENTDB_INSECURE=true; " USE_TLS,
 				 variable->name);
@@ -210,24 +222,96 @@ static int check_variable(const struct variable *variable, struct error *error)
 	return 0;
 }
 
-static int check_each(int (*check)(const struct variable *, struct error *), struct error *error)
+static int visit_each(int (*visit)(const struct variable *, struct error *), struct error *error)
 {
 	struct variable variable;
 
 	for (size_t i = 0; i < COUNT(prefixes); i++)
 		for (char **entry = environ; *entry != NULL; entry++)
 			if (parse_variable(*entry, prefixes[i], &variable) &&
-			    check(&variable, error) != 0)
+			    visit(&variable, error) != 0)
 				return -EINVAL;
 	return 0;
 }
 
 int kurrent_variables_check_addresses(struct error *error)
 {
-	return check_each(check_address, error);
+	return visit_each(check_address, error);
 }
 
 int kurrent_variables_check(struct error *error)
 {
-	return check_each(check_variable, error);
+	return visit_each(check_variable, error);
+}
+
+/* ---- other spellings ---- */
+
+/* Docker's environment files and Compose's lists keep the quotes around a value. */
+static int remove_quotes(const struct variable *variable, struct error *error)
+{
+	struct span value = span_of_string(variable->value), bare = text_bare(value);
+	struct buffer text = {0};
+
+	(void)error;
+	if (bare.size == value.size)
+		return 0;
+	buffer_append_span(&text, bare);
+	buffer_append(&text, "", 1);
+	(void)setenv(variable->name, (const char *)text.data, 1);
+	buffer_close(&text);
+	return 0;
+}
+
+static bool is_annals(struct span flag)
+{
+	for (size_t i = 0; i < node_settings_table.count; i++)
+		if (span_equal_string(flag, node_settings_table.settings[i].name))
+			return true;
+	return span_equal_string(flag, "config");
+}
+
+/* Finds the variable that stands for a flag such as --run-projections=All. Returns false for annald's own arguments. */
+static bool variable_of_flag(const char *argument, struct variable *variable)
+{
+	char entry[NAME_BYTES];
+
+	if (strncmp(argument, "--", 2) != 0)
+		return false;
+	struct span flag = span_of(argument + 2, strcspn(argument + 2, "="));
+
+	if (flag.size == 0 || is_annals(flag))
+		return false;
+	snprintf(entry, sizeof entry, "%s%.*s=true", prefixes[0], (int)flag.size, argument + 2);
+	for (char *at = entry; *at != '\0'; at++)
+		*at = (char)(*at == '-' ? '_' : toupper((unsigned char)*at));
+	bool is_variable = parse_variable(entry, prefixes[0], variable);
+
+	variable->value = flag.data[flag.size] == '=' ? argument + 3 + flag.size : NULL;
+	return is_variable;
+}
+
+void kurrent_variables_adopt(int *argc, char **argv)
+{
+	struct variable variable;
+	bool has_insecure = false;
+	int kept = 1;
+
+	for (int i = 1; i < *argc; i++)
+		has_insecure |= variable_of_flag(argv[i], &variable) &&
+				strcmp(variable.option, "INSECURE") == 0;
+	for (int i = 1; i < *argc; i++) {
+		/* Without --insecure, an unknown flag is more likely a misspelled setting, which must stay an error. */
+		if (!variable_of_flag(argv[i], &variable) ||
+		    (!has_insecure && option_of(&variable) == NULL)) {
+			argv[kept++] = argv[i];
+			continue;
+		}
+		if (variable.value == NULL)
+			variable.value =
+				i + 1 < *argc && argv[i + 1][0] != '-' ? argv[++i] : "true";
+		(void)setenv(variable.name, variable.value, 1);
+	}
+	argv[kept] = NULL;
+	*argc = kept;
+	(void)visit_each(remove_quotes, NULL);
 }

@@ -7,6 +7,13 @@
 
 #include "node/core/settings.h"
 
+/*
+ * Turns KurrentDB's flags into its variables and removes them from `argv`, and removes quotes around the variables' values. It
+ * changes the environment, so call it before any thread starts.
+ */
+void kurrent_variables_adopt(int *argc, char **argv);
+/* Returns whether INSECURE is set, which means that the image runs in KurrentDB's place. */
+bool kurrent_variables_are_used(void);
 /* Sets the addresses that the variables ask for, with 2113 as the default port. Does nothing unless INSECURE is set. */
 void kurrent_variables_set_defaults(struct node_settings *settings);
 /* Returns -EINVAL, and names the variable, if a host or a port is malformed. */

@@ -18,5 +18,7 @@ struct node;
  * them hold.
  */
 bool health_write(struct buffer *into, struct node *node, bool write);
+/* Returns whether the node is ready for KurrentDB's clients, or has been before. Test fixtures make their first call at once. */
+bool health_has_started(struct node *node);
 
 #endif

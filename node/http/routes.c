@@ -1,8 +1,6 @@
 #include "node/http/routes.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
-#include "base/format/feature_level.h"
 #include "base/limits.h"
 #include "node/core/core.h"
 #include "node/http/event_stream.h"
@@ -21,8 +19,6 @@
 /* A message is [0, msgid, method, [params]], so params begin two levels down. */
 #define PARAMS_DEPTH_MAX (LIMIT_DEPTH - 2)
 #define METHOD_PREFIX    "/v1/"
-/* How long /health/live waits for the feature level of a node that is otherwise ready. An older member or a hold can keep it low. */
-#define LEVEL_WAIT_MS 5000
 
 /* ---- what is not answered by a method ---- */
 
@@ -70,19 +66,6 @@ static void serve_readyz(struct http_exchange *exchange, struct http_target targ
 	http_exchange_reply(exchange, ready ? 200 : 503, HTTP_JSON, &body, NULL);
 }
 
-/* Returns whether the node is ready for KurrentDB's clients, or has been before. Test fixtures make their first call at once. */
-static bool has_started(struct node *node)
-{
-	static _Thread_local int64_t ready_since_ms;
-	struct buffer checks = {0};
-
-	if (ready_since_ms == 0 && health_write(&checks, node, false))
-		ready_since_ms = clock_monotonic_ms();
-	buffer_close(&checks);
-	return ready_since_ms != 0 && (store_level(node->store) >= LEVEL_METADATA ||
-				       clock_monotonic_ms() - ready_since_ms >= LEVEL_WAIT_MS);
-}
-
 /* The parameter liveCode chooses another status of success, for probes that accept only 200. */
 static void serve_health_live(struct http_exchange *exchange, struct http_target target)
 {
@@ -98,8 +81,8 @@ static void serve_health_live(struct http_exchange *exchange, struct http_target
 	}
 	buffer_close(&name);
 	buffer_close(&value);
-	http_exchange_reply(exchange, has_started(exchange->node) ? (unsigned)status : 503, NULL,
-			    &none, NULL);
+	http_exchange_reply(exchange, health_has_started(exchange->node) ? (unsigned)status : 503,
+			    NULL, &none, NULL);
 }
 
 static void serve_ping(struct http_exchange *exchange, struct http_target target)

@@ -30,8 +30,9 @@ class ContainerVariablesTest(unittest.TestCase):
 
     def start(self, variables):
         variables = {**self.container, "ANNAL_LOG_FORMAT": "json", **variables}
-        with open(self.work / "log", "w", encoding="utf-8") as log:
-            node = self.enterContext(subprocess.Popen([program("annald"), *self.flags], env=variables, stderr=log))
+        with open(self.work / "log", "w", encoding="utf-8") as log, open(self.work / "out", "wb") as out:
+            command = [program("annald"), *self.flags]
+            node = self.enterContext(subprocess.Popen(command, env=variables, stdout=out, stderr=log))
         self.addCleanup(node.kill)
 
     def wait_for_check(self, variables, condition=lambda result: result.returncode == 0):
@@ -60,10 +61,38 @@ class ContainerVariablesTest(unittest.TestCase):
             self.assertEqual(connection.call("hello")["node_id"], 1)
         self.assertEqual(self.reported(), {f"KURRENTDB_{name}" for name in lacking})
 
+    def test_a_fixtures_flags_start_a_node_that_takes_writes_once_it_announces_itself(self):
+        self.flags += ["--insecure", "--run-projections=All", "--ext-ip", "127.0.0.1", "--skip-db-verify"]
+        self.flags += [f"--http-port={self.port}", "--log-level", "info"]
+        self.start({"KURRENTDB_HTTP_PORT": "1"})
+        deadline = time.monotonic() + WAIT_SECONDS
+        while "IS LEADER... SPARTA!\n" not in (self.work / "out").read_text():
+            self.assertLess(time.monotonic(), deadline, (self.work / "log").read_text())
+            time.sleep(0.001)
+        with Connection(f"127.0.0.1:{self.port}") as connection:
+            self.assertEqual(connection.call("metadata_put", {"stream": "Order-1", "data": b"{}"})["version"], 1)
+        self.assertEqual(self.reported(), {"KURRENTDB_RUN_PROJECTIONS", "KURRENTDB_SKIP_DB_VERIFY"})
+        self.assertEqual((self.work / "out").read_text().count("SPARTA"), 1)
+
+    def test_flags_that_cannot_be_honored_prevent_the_start(self):
+        for flags, words in {
+            ("--insecure=false",): "KURRENTDB_INSECURE",
+            ("--insecure=maybe",): "expected true",
+            ("--insecure", "--certificate-file", "node.crt"): "KURRENTDB_CERTIFICATE_FILE",
+            ("--insecure", "--cluster-size=3"): "KURRENTDB_CLUSTER_SIZE",
+            ("--mem-db",): "requires KURRENTDB_INSECURE",
+            ("--cluster-key-fil=key",): "cluster-key-fil",
+        }.items():
+            with self.subTest(flags):
+                result = self.annald(self.listen, *flags)
+                self.assertEqual(result.returncode, 1)
+                self.assertIn(words, result.stderr)
+
     def test_addresses_follow_the_variables_and_annals_own_settings_win(self):
         for expected, more in {
             "127.0.0.1:2113": {},
             "127.0.0.1:2114": {"EVENTSTORE_HTTP_PORT": "2114"},
+            "127.0.0.1:2115": {"EVENTSTORE_INSECURE": '"true"', "KURRENTDB_NODE_PORT": "'2115'"},
             "[::1]:2113": {"EventStore__ExtIp": "::1"},
             "db.invalid:2113": {"KURRENTDB_ADVERTISE_HOST_TO_CLIENT_AS": "db.invalid"},
             "127.0.0.1:32113": {"KURRENTDB_ADVERTISE_NODE_PORT_TO_CLIENT_AS": "32113"},
@@ -120,6 +149,7 @@ class ContainerVariablesTest(unittest.TestCase):
         self.start(variables | self.listen)
         self.wait_for_check(variables | self.listen)
         self.assertEqual(self.reported(), {"KURRENTDB_URL"})
+        self.assertEqual((self.work / "out").read_text(), "")
 
     def test_the_health_check_fails_without_a_node_and_without_a_leader(self):
         self.assertEqual(self.annald(self.listen, "--check-ready").returncode, 1)
