@@ -18,7 +18,9 @@
 /* A step is one item of the pattern, one prefix, or STEP_BYTES of the name. It takes some tens of nanoseconds. */
 #define STEP_BYTES  8u
 #define MATCH_STEPS 200000u
-#define TURN_STEPS  50000u
+/* An unanchored pattern such as `[\w-]*-Done` tries each pair of offsets in the name, so a match also has this many steps for each pair. */
+#define PAIR_STEPS 2u
+#define TURN_STEPS 50000u
 
 struct kurrent_filter {
 	bool by_stream;
@@ -27,9 +29,11 @@ struct kurrent_filter {
 	pcre2_code *regex;  /* NULL if there are prefixes */
 	bool is_translated; /* from .NET's syntax, so it matches UTF-16 code units */
 	pcre2_match_context *context;
-	struct map verdicts; /* of the regular expression, by name */
-	size_t offset;       /* of the previous step in the name */
-	uint64_t match_steps, turn_steps;
+	struct map verdicts;                 /* of the regular expression, by name */
+	size_t offset;                       /* of the previous step in the name */
+	bool skips_wildcards;                /* `.` matches every character of this name */
+	size_t wildcards[PATTERN_WILDCARDS]; /* the lowest offset at which each was tried */
+	uint64_t match_steps, step_limit, turn_steps;
 };
 
 static uint32_t filter_count; /* in this process */
@@ -39,11 +43,20 @@ static int count_step(pcre2_callout_block *step, void *arg)
 {
 	struct kurrent_filter *filter = arg;
 	size_t offset = step->current_position;
+	uint32_t wildcard = step->callout_number - 1;
 	size_t moved = offset > filter->offset ? offset - filter->offset : filter->offset - offset;
 
 	filter->offset = offset;
 	filter->match_steps += 1 + (moved + step->capture_top) / STEP_BYTES;
-	return filter->match_steps > MATCH_STEPS ? PCRE2_ERROR_CALLOUT : 0;
+	if (filter->match_steps > filter->step_limit)
+		return PCRE2_ERROR_CALLOUT;
+	if (!filter->skips_wildcards || wildcard >= PATTERN_WILDCARDS)
+		return 0;
+	/* A `.*` that has failed at one offset fails at every later one. Backtracking at once keeps a pattern such as `a.*b` linear. */
+	if (offset >= filter->wildcards[wildcard])
+		return 1;
+	filter->wildcards[wildcard] = offset;
+	return 0;
 }
 
 static int compile_translated(struct kurrent_filter *filter, struct span pattern,
@@ -193,7 +206,11 @@ static enum kurrent_verdict match_regex(struct kurrent_filter *filter, struct sp
 	else
 		buffer_append_span(&subject, name);
 	filter->match_steps = 1;
+	filter->step_limit = MATCH_STEPS + PAIR_STEPS * name.size * name.size / 2;
 	filter->offset = 0;
+	filter->skips_wildcards =
+		filter->is_translated && memchr(name.data, '\n', name.size) == NULL;
+	memset(filter->wildcards, 0xff, sizeof filter->wildcards);
 	int rc = pcre2_match(filter->regex, subject.data, subject.size, 0, PCRE2_NO_UTF_CHECK, data,
 			     filter->context);
 

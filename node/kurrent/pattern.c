@@ -3,18 +3,25 @@
 #include "base/text.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 
 /* .NET's \w and \W, as the insides of a class. */
 #define WORD "\\p{L}\\p{Mn}\\p{Nd}\\p{Pc}"
 #define NOT_WORD                                                                                   \
 	"\\p{Mc}\\p{Me}\\p{Nl}\\p{No}\\p{Pd}\\p{Ps}\\p{Pe}\\p{Pi}\\p{Pf}\\p{Po}\\p{S}\\p{Z}\\p{C}"
 /* The zero-width joiners do not end a word. */
-#define IN_WORD "[" WORD "\\x{200c}\\x{200d}]"
-#define DIGITS  "0123456789"
+#define IN_WORD      "[" WORD "\\x{200c}\\x{200d}]"
+#define OCTAL_DIGITS "01234567"
+#define DIGITS       "0123456789"
 
 struct translation {
 	const char *at; /* ends with NUL */
 	struct buffer *out;
+	unsigned long groups; /* that capture */
+	unsigned long
+		lowest_octal; /* of the escapes such as \101, read as a decimal number; 0 if there is none */
+	int depth;            /* of the open groups */
+	unsigned wildcards; /* that have a callout */
 	bool ignores_case, has_case_category, has_named_group, has_numbered_reference;
 };
 
@@ -108,6 +115,17 @@ static const char *put_code(struct translation *translation, int digits)
 	return NULL;
 }
 
+/* .NET reads up to three digits, and keeps the low eight bits. */
+static void put_octal(struct translation *translation)
+{
+	unsigned code = 0;
+
+	translation->at++;
+	for (int i = 0; i < 3 && is_one_of(*translation->at, OCTAL_DIGITS); i++)
+		code = code * 8 + (unsigned)(*translation->at++ - '0');
+	buffer_append_format(translation->out, "\\x{%x}", code & 0xff);
+}
+
 static const char *put_category(struct translation *translation)
 {
 	const char *at = translation->at;
@@ -137,10 +155,8 @@ static const char *put_escape(struct translation *translation, bool in_class)
 		replace(translation, 2, "\\x{b}");
 	} else if (at[1] == 'c' && isalpha((unsigned char)at[2])) {
 		copy(translation, 3);
-	} else if (at[1] == '0') {
-		size_t digits = strspn(at + 2, "01234567");
-
-		copy(translation, 2 + (digits < 2 ? digits : 2));
+	} else if (is_one_of(at[1], OCTAL_DIGITS)) {
+		put_octal(translation);
 	} else if (is_one_of(at[1], in_class ? "dDsSaefnrtb" : "dDsSaefnrtAZzG")) {
 		copy(translation, 2);
 	} else if (at[1] == '\0' || name_size(at + 1) > 0) {
@@ -163,6 +179,12 @@ static const char *put_outer_escape(struct translation *translation)
 	} else if (is_one_of(at[1], "123456789") && !is_one_of(at[2], DIGITS)) {
 		translation->has_numbered_reference = true;
 		copy(translation, 2);
+	} else if (is_one_of(at[1], "1234567")) {
+		unsigned long number = strtoul(at + 1, NULL, 10);
+
+		if (translation->lowest_octal == 0 || number < translation->lowest_octal)
+			translation->lowest_octal = number;
+		put_octal(translation);
 	} else if (at[1] == 'k' && is_one_of(at[2], "<'") &&
 		   is_one_of(at[3 + name_size(at + 3)], ">'")) {
 		copy(translation, 4 + name_size(at + 3));
@@ -230,6 +252,7 @@ static const char *put_group(struct translation *translation)
 	const char *at = translation->at;
 
 	if (at[1] != '?') {
+		translation->groups++;
 		copy(translation, 1);
 		return at[1] == '*' ? "a quantifier that follows nothing" : NULL;
 	}
@@ -243,6 +266,7 @@ static const char *put_group(struct translation *translation)
 		copy(translation, 4);
 	} else if (is_one_of(at[2], "<'") && name_size(at + 3) > 0 &&
 		   is_one_of(at[3 + name_size(at + 3)], ">'")) {
+		translation->groups++;
 		translation->has_named_group = true;
 		copy(translation, 4 + name_size(at + 3));
 	} else if (is_one_of(at[2 + options], ":)")) {
@@ -275,8 +299,16 @@ static const char *put_item(struct translation *translation)
 		return put_outer_escape(translation);
 	if (at[0] == '[')
 		return put_class(translation);
-	if (at[0] == '(')
-		return put_group(translation);
+	if (at[0] == '(') {
+		const char *problem = put_group(translation);
+
+		translation->depth += problem == NULL && translation->at[-1] != ')';
+		return problem;
+	}
+	translation->depth -= at[0] == ')';
+	if (at[0] == '.' && is_one_of(at[1], "*+") && translation->depth == 0 &&
+	    translation->wildcards < PATTERN_WILDCARDS)
+		buffer_append_format(translation->out, "(?C%u)", ++translation->wildcards);
 	if (quantifier > 0 && at[quantifier] == '+')
 		return "a nested quantifier";
 	if (quantifier > 0 || is_one_of(at[0], "^$.|)"))
@@ -299,9 +331,19 @@ const char *pattern_translate(struct span pattern, struct buffer *into)
 	buffer_append(&text, "", 1);
 	struct translation translation = {.at = (const char *)text.data, .out = into};
 
+	/* The option J allows repeated group names. A backreference to such a name would mean another group than in .NET. */
+	if (strstr(translation.at, "\\k") == NULL)
+		buffer_append_string(into, "(?J)");
+	for (const char *at = translation.at; *at != '\0'; at++)
+		if (at[0] == '\\' && is_one_of(at[1], "k123456789"))
+			translation.wildcards = PATTERN_WILDCARDS;
 	while (problem == NULL && *translation.at != '\0')
 		problem = put_item(&translation);
 	buffer_close(&text);
+	/* In .NET, \12 is an octal escape only if there is no group 12. */
+	if (problem == NULL && translation.lowest_octal > 0 &&
+	    translation.lowest_octal <= translation.groups)
+		return "a backreference to a group after the ninth";
 	/* .NET numbers named groups last, and lets a category of one case match the other. */
 	if (problem == NULL && translation.has_named_group && translation.has_numbered_reference)
 		return "numbered backreferences together with named groups";

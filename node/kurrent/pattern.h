@@ -8,6 +8,12 @@
 #include "base/buffer.h"
 
 /*
+ * The first PATTERN_WILDCARDS of the `.*` and `.+` outside all groups get numbered callouts, starting at 1, unless the pattern has
+ * a backreference. If a match returns to one of them, everything that could follow its earlier visit has failed.
+ */
+#define PATTERN_WILDCARDS 16u
+
+/*
  * Appends the pattern for PCRE2_UTF, PCRE2_UCP and PCRE2_EXTRA_ALLOW_SURROGATE_ESCAPES. Returns NULL, or what the pattern uses
  * that is not supported.
  */
