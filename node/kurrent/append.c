@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "node/core/core.h"
 #include "node/kurrent/metadata.h"
+#include "node/kurrent/tags.h"
 #include "node/lifecycle/document.h"
 #include "node/net/error_answer.h"
 #include "node/write/append_decode.h"
@@ -48,7 +49,7 @@ void append_fail_with(struct kurrent_append *append, struct span error)
 
 void append_fail(struct kurrent_append *append, enum status_code code, const char *format, ...)
 {
-	char message[256];
+	char message[512];
 	va_list arguments;
 
 	if (append->code != STATUS_OK)
@@ -103,11 +104,21 @@ struct append_stream *append_add_stream(struct kurrent_append *append, struct sp
 	(void)is_metadata(name, &plain);
 	const char *problem = text_stream_name_problem(plain);
 
-	if (plain.size > 0 && plain.data[0] == '$')
+	if (plain.size > 0 && plain.data[0] == '$') {
+		append->names_reserved_stream = true;
 		append_fail(append, STATUS_ACCESS_DENIED,
-			    "stream names that start with '$' are reserved");
-	else if (problem != NULL)
+			    "stream names that start with '$' are reserved; only $$NAME can be "
+			    "written, and only "
+			    "a $query- view can be checked, with AppendRecords");
+	} else if (problem != NULL) {
 		append_fail(append, STATUS_INVALID_ARGUMENT, "the stream name %s", problem);
+	}
+	return append_add_name(append, name, expected);
+}
+
+struct append_stream *append_add_name(struct kurrent_append *append, struct span name,
+				      int64_t expected)
+{
 	check_limit(append, append->stream_count + 1, STREAMS_MAX,
 		    "the append names too many streams; split it");
 	check_limit(append, append->bytes.size, APPEND_ITEM_BYTES_MAX, TOO_MANY_BYTES);
@@ -125,6 +136,21 @@ struct append_stream *append_add_stream(struct kurrent_append *append, struct sp
 	if (append->stream_count > 0)
 		(void)map_put(&append->names, name, append->stream_count);
 	return &append_streams(append)[append->stream_count++];
+}
+
+static void add_tags(struct kurrent_append *append, struct append_event *event,
+		     struct span metadata)
+{
+	struct error error;
+	int count = kurrent_tags_write(metadata, &append->bytes, &error);
+
+	if (count < 0) {
+		append_fail(append, STATUS_INVALID_ARGUMENT, "event %u: %s", append->event_count,
+			    error.message);
+		return;
+	}
+	event->tag_count = (uint8_t)count;
+	event->tags_size = (uint32_t)append->bytes.size - event->at - event->size;
 }
 
 void append_add_event(struct kurrent_append *append, struct append_stream *stream,
@@ -151,6 +177,8 @@ void append_add_event(struct kurrent_append *append, struct append_stream *strea
 	mp_put_bin(&append->bytes, "data", event->data);
 	mp_put_bin(&append->bytes, "metadata", event->metadata);
 	added.size = (uint32_t)append->bytes.size - added.at;
+	if (event->metadata.size > 0)
+		add_tags(append, &added, event->metadata);
 	buffer_append(&append->events, &added, sizeof added);
 	append->event_count++;
 }
@@ -170,7 +198,7 @@ void append_begin_params(const struct kurrent_append *append, struct buffer *par
 static void write_event(const struct kurrent_append *append, uint32_t index, struct buffer *params)
 {
 	const struct append_event *event = &append_events(append)[index];
-	uint32_t tags = (uint32_t)(event->tag != NULL) + (event->derivation > 0);
+	uint32_t tags = event->tag_count + (uint32_t)(event->tag != NULL) + (event->derivation > 0);
 	char given[sizeof KURRENT_TAG_ID - 1 + UUID_TEXT_BYTES] = KURRENT_TAG_ID;
 	uint8_t id[UUID_BYTES];
 
@@ -178,8 +206,10 @@ static void write_event(const struct kurrent_append *append, uint32_t index, str
 	mp_write_map(params, 4u + (tags > 0));
 	mp_put_bin(params, "id", span_of(id, UUID_BYTES));
 	buffer_append(params, append->bytes.data + event->at, event->size);
-	if (tags > 0)
-		mp_put_array(params, "tags", tags);
+	if (tags == 0)
+		return;
+	mp_put_array(params, "tags", tags);
+	buffer_append(params, append->bytes.data + event->at + event->size, event->tags_size);
 	if (event->tag != NULL)
 		mp_write_string(params, event->tag);
 	if (event->derivation > 0) {
@@ -212,17 +242,25 @@ static void write_run(const struct kurrent_append *append, uint32_t first, struc
 		write_event(append, i, params);
 }
 
+static bool is_check(const struct append_stream *stream)
+{
+	return stream->events == 0 && stream->query_size == 0 && stream->checked != KURRENT_ANY;
+}
+
 static void write_writes_and_checks(const struct kurrent_append *append, uint32_t more_pairs,
 				    struct buffer *params)
 {
 	const struct append_stream *streams = append_streams(append);
 	uint32_t runs = 0, checks = 0;
+	bool has_conditions = append->view_count > 0 && append_count_conditions(append) > 0;
 
 	for (uint32_t i = 0; i < append->event_count; i = end_of_run(append, i))
 		runs++;
 	for (uint32_t i = 0; i < append->stream_count; i++)
-		checks += streams[i].events == 0 && streams[i].checked != KURRENT_ANY;
-	append_begin_params(append, params, 1u + (checks > 0) + more_pairs);
+		checks += is_check(&streams[i]);
+	append_begin_params(append, params, 1u + (checks > 0) + has_conditions + more_pairs);
+	if (has_conditions)
+		append_put_conditions(append, params);
 	mp_put_array(params, "writes", runs);
 	for (uint32_t i = 0; i < append->event_count; i = end_of_run(append, i)) {
 		mp_write_map(params, 3);
@@ -231,7 +269,7 @@ static void write_writes_and_checks(const struct kurrent_append *append, uint32_
 	if (checks > 0)
 		mp_put_array(params, "checks", checks);
 	for (uint32_t i = 0; i < append->stream_count; i++) {
-		if (streams[i].events > 0 || streams[i].checked == KURRENT_ANY)
+		if (!is_check(&streams[i]))
 			continue;
 		mp_write_map(params, 2);
 		mp_put_str(params, "stream", append_name(append, &streams[i]));
@@ -335,7 +373,7 @@ static void settle_violations(struct grpc_call *call, struct kurrent_append *app
 	if (append->code == STATUS_OK)
 		append_submit(call, append);
 	else
-		append->finished(call, append);
+		append_search_views(call, append);
 }
 
 /*
@@ -431,6 +469,12 @@ static void on_appended(struct grpc_call *call, void *arg, bool failed, struct s
 		finish_check(call, append);
 	} else if (code == STATUS_WRONG_EXPECTED_VERSION) {
 		take_violations(call, append, mp_get(map, "violations"));
+	} else if (code == STATUS_CONDITION_FAILED) {
+		append_take_failed_condition(append, map);
+		append_search_views(call, append);
+	} else if (code == STATUS_INVALID_ARGUMENT && !append->views_are_searched &&
+		   mp_equals(mp_get(map, "argument"), "condition")) {
+		append_search_views(call, append);
 	} else if ((code == STATUS_OK && !take_result(append, map)) ||
 		   code == STATUS_EVENT_ID_CONFLICT ||
 		   (code == STATUS_INVALID_ARGUMENT && !append->ids_are_resolved &&
@@ -533,6 +577,9 @@ void append_start(struct grpc_call *call, struct kurrent_append *append, append_
 	if (has_metadata && (append->stream_count > 1 || append->event_count != 1))
 		append_fail(append, STATUS_INVALID_ARGUMENT,
 			    "stream metadata must be written as the only event of its append");
+	else if (has_metadata && append_events(append)->tag_count > 0)
+		append_fail(append, STATUS_INVALID_ARGUMENT,
+			    "stream metadata cannot have tags; remove annal.tags");
 	if (has_metadata && store_level(grpc_node(call)->store) < LEVEL_METADATA)
 		append_fail(append, STATUS_NOT_READY,
 			    "stream metadata requires feature level %u, which the cluster reaches "

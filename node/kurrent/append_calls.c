@@ -220,11 +220,12 @@ static void put_conflict(struct buffer *into, const struct append_stream *stream
 }
 
 /* Fills the status and the value of its detail. Returns the detail's URL, or NULL if the error ends the whole call. */
-static const char *describe_error(const struct batch_item *item, kurrent_Status *status,
-				  struct buffer *detail)
+static const char *describe_error(const struct grpc_call *call, const struct batch_item *item,
+				  kurrent_Status *status, struct buffer *detail)
 {
 	const struct kurrent_append *append = &item->append;
 	MP_UNPACK(error, buffer_span(&append->error));
+	enum status_code code = append->code;
 	uint64_t limit = LIMIT_APPEND_BYTES;
 
 	status->code = (int32_t)kurrent_status_of(append->code);
@@ -235,7 +236,10 @@ static const char *describe_error(const struct batch_item *item, kurrent_Status 
 		put_stream(detail, kurrent_AboutStream_stream_identifier_tag, name_of(item));
 		return DETAIL_URL("StreamDeleted");
 	}
-	switch (append->code) {
+	/* The Node.js client drops the message of AccessDenied, and no grant would help here. */
+	if (append->names_reserved_stream && grpc_library_of(call) == GRPC_LIBRARY_NODE)
+		code = STATUS_INVALID_ARGUMENT;
+	switch (code) {
 	case STATUS_WRONG_EXPECTED_VERSION:
 		status->code = GRPC_ALREADY_EXISTS;
 		status->message = span_of_string("WrongExpectedVersion");
@@ -289,7 +293,8 @@ static void respond(struct grpc_call *call, const struct batch_item *item)
 	const struct kurrent_append *append = &item->append;
 	kurrent_Status status = {0};
 	struct buffer detail = {0};
-	const char *url = append->code != STATUS_OK ? describe_error(item, &status, &detail) : NULL;
+	const char *url =
+		append->code != STATUS_OK ? describe_error(call, item, &status, &detail) : NULL;
 
 	if (append->code != STATUS_OK && url == NULL) {
 		kurrent_fail(call, buffer_span(&append->error));

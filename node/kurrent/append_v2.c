@@ -12,13 +12,14 @@
 #include "node/core/offload.h"
 #include "node/kurrent/calls.h"
 #include "node/kurrent/record_decoder.h"
+#include "node/kurrent/source.h"
 #include "node/net/error_answer.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #define STREAMS_DETAIL(name) "kurrentdb.protocol.v2.streams.errors." name "ErrorDetails"
-#define TEXT_BYTES           256u
+#define TEXT_BYTES           512u
 /* Clients accept 8 KiB of trailers, and base64 adds a third. */
 #define VIOLATIONS_BYTES (4 * KIB)
 
@@ -35,7 +36,6 @@ struct transaction {
 	struct append_stream *
 		stream; /* of AppendSession's current message; otherwise each record names its own */
 	struct decoding *decoding; /* or NULL */
-	uint32_t checks;           /* of AppendRecords; they are its first streams */
 	uint32_t inspected;        /* streams whose expected state has been looked at */
 };
 
@@ -62,7 +62,7 @@ static void add_detail(struct buffer *details, const char *type, const pb_msgdes
 	buffer_close(&value);
 }
 
-static void fail(struct grpc_call *call, struct failure failure)
+static void put_details(struct grpc_call *call, struct failure failure)
 {
 	struct buffer details = {0}, status = {0};
 
@@ -75,16 +75,36 @@ static void fail(struct grpc_call *call, struct failure failure)
 		     &(kurrent_Status){.code = (int32_t)failure.status,
 				       .message = span_of_string(failure.text),
 				       .details = proto_list_of(&details)});
-	grpc_trailer(call, "grpc-status-details-bin", buffer_span(&status));
-	grpc_finish(call, failure.status, "%s", failure.text);
+	grpc_trailer(call, GRPC_DETAILS_TRAILER, buffer_span(&status));
 	buffer_close(&details);
 	buffer_close(&status);
+}
+
+static void fail(struct grpc_call *call, struct failure failure)
+{
+	put_details(call, failure);
+	grpc_finish(call, failure.status, "%s", failure.text);
+}
+
+/*
+ * .NET's client throws a NullReferenceException for an error without details. Python's ignores the status of an error that has
+ * them, and would then neither reconnect nor report a timeout. So only a bad request has details for every client.
+ */
+static void add_details(struct grpc_call *call, enum grpc_status status, const char *text)
+{
+	if (status == GRPC_INVALID_ARGUMENT)
+		put_details(call, (struct failure){
+					  .status = status, .reason = "BAD_REQUEST", .text = text});
+	else if (grpc_library_of(call) == GRPC_LIBRARY_DOTNET)
+		put_details(call, (struct failure){.status = status,
+						   .reason = "REQUEST_FAILED",
+						   .text = text});
 }
 
 /* For the errors whose detail is a StreamState, or only its name. */
 static void fail_stream(struct grpc_call *call, struct failure failure, kurrent_StreamState state)
 {
-	char name[TEXT_BYTES / 2], text[2 * TEXT_BYTES];
+	char name[TEXT_BYTES / 4], text[2 * TEXT_BYTES];
 
 	text_copy_name(state.stream, name, sizeof name);
 	(void)snprintf(text, sizeof text, "Stream '%s' %s", name, failure.text);
@@ -130,6 +150,7 @@ static void fail_conflict(struct grpc_call *call, const struct kurrent_append *a
 	fail_stream(call, failure, state);
 }
 
+/* The checks are the first streams. A stream that is only written follows them, and is listed if it is tombstoned. */
 static void fail_checks(struct grpc_call *call, const struct transaction *transaction)
 {
 	const struct append_stream *streams = append_streams(&transaction->append);
@@ -137,7 +158,7 @@ static void fail_checks(struct grpc_call *call, const struct transaction *transa
 	char text[TEXT_BYTES];
 	uint32_t failed = 0, listed = 0;
 
-	for (uint32_t i = 0; i < transaction->checks; i++) {
+	for (uint32_t i = 0; i < transaction->append.stream_count; i++) {
 		failed += streams[i].is_violated;
 		if (!streams[i].is_violated ||
 		    violations.size + streams[i].name_size > VIOLATIONS_BYTES)
@@ -264,7 +285,7 @@ static void respond(struct grpc_call *call, struct kurrent_append *append)
 	else if (first == append->stream_count || (append->code != STATUS_WRONG_EXPECTED_VERSION &&
 						   append->code != STATUS_STREAM_TOMBSTONED))
 		fail_with_error(call, append);
-	else if (first < transaction->checks)
+	else if (grpc_method_of(call) == &kurrent_append_records)
 		fail_checks(call, transaction);
 	else
 		fail_conflict(call, append, &streams[first]);
@@ -363,7 +384,8 @@ static bool add_batch(struct grpc_call *call, struct record_decoder *decoder)
 		}
 		if (stream == NULL)
 			stream = append_find_stream(append, record->fields.stream);
-		if (stream == NULL)
+		/* A view is rejected like any other reserved name. */
+		if (stream == NULL || stream->query_size > 0)
 			stream = append_add_stream(append, record->fields.stream, KURRENT_ANY);
 		if (stream != NULL)
 			add_record(call, stream, record);
@@ -501,10 +523,14 @@ static void on_records_message(struct grpc_call *call, struct span bytes)
 			append_fail(append, STATUS_INVALID_ARGUMENT,
 				    "check %u names the same stream as an earlier check",
 				    append->stream_count);
-		(void)add_stream(append, check.stream_state.stream,
-				 check.stream_state.expected_state);
+		if (span_begins_with(check.stream_state.stream,
+				     span_of_string(KURRENT_QUERY_PREFIX)))
+			append_add_view(call, append, check.stream_state.stream,
+					check.stream_state.expected_state);
+		else
+			(void)add_stream(append, check.stream_state.stream,
+					 check.stream_state.expected_state);
 	}
-	transaction->checks = append->stream_count;
 	add_records(call, request.records);
 }
 
@@ -523,9 +549,11 @@ const struct grpc_method kurrent_append_session = {.path = KURRENT_STREAMS_V2 "A
 						   .state_bytes = sizeof(struct transaction),
 						   .message = on_session_message,
 						   .input_ended = on_session_input_ended,
-						   .end = on_end};
+						   .end = on_end,
+						   .add_details = add_details};
 
 const struct grpc_method kurrent_append_records = {.path = KURRENT_STREAMS_V2 "AppendRecords",
 						   .state_bytes = sizeof(struct transaction),
 						   .message = on_records_message,
-						   .end = on_end};
+						   .end = on_end,
+						   .add_details = add_details};

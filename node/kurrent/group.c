@@ -112,7 +112,7 @@ int kurrent_group_source(const struct kurrent_group *group, bool is_stored,
 	if (rc == 0 && !kurrent_source_has_query(source))
 		return error_set(error, -EINVAL,
 				 "a persistent subscription requires an ordinary stream, $all, "
-				 "$streams, or a $ce-, $et- or $category- view");
+				 "$streams, or a $ce-, $et-, $query- or $category- view");
 	return rc;
 }
 

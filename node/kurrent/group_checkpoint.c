@@ -144,7 +144,7 @@ static void present(struct grpc_call *call, int64_t place)
 	else if (place < 0)
 		reader_send_not_found(call);
 	else
-		grpc_finish_ok(call);
+		reader_finish(call);
 }
 
 static void on_read(struct grpc_call *call, void *arg, bool failed, struct span answer)

@@ -30,7 +30,7 @@ static void add_record(struct buffer *records, const msgpack_object *user, uint6
 
 static void on_listed(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
-	const struct reader *reader = grpc_state(call);
+	struct reader *reader = grpc_state(call);
 	MP_UNPACK(page, answer);
 	const msgpack_object *users = mp_get(page, "users");
 	uint32_t count = mp_count(users);
@@ -51,8 +51,9 @@ static void on_listed(struct grpc_call *call, void *arg, bool failed, struct spa
 		if (!reader->backward || reader->from == 0 || version <= reader->from)
 			add_record(&records, mp_at(users, version - 1), version);
 	}
-	if (reader_deliver(call, buffer_span(&records), grpc_finish_ok))
-		grpc_finish_ok(call);
+	reader->last_revision = (int64_t)count - 1;
+	if (reader_deliver(call, buffer_span(&records), reader_finish))
+		reader_finish(call);
 	buffer_close(&records);
 }
 
@@ -107,7 +108,8 @@ static void read_parked(struct grpc_call *call)
 		reader_invoke(call, "read_event", &params, on_parked_event);
 		return;
 	}
-	grpc_finish_ok(call);
+	reader->last_revision = (int64_t)reader->page_next; /* the last parked position */
+	reader_finish(call);
 }
 
 static void on_parked_page(struct grpc_call *call, void *arg, bool failed, struct span answer)

@@ -259,6 +259,8 @@ static void on_subscribed(struct grpc_call *call, void *arg, bool failed, struct
 		kurrent_fail(call, answer);
 		return;
 	}
+	if (reader_denies_narrowed(call, result))
+		return;
 	if (reader->from_end && mp_u64(mp_get(result, "after"), &reader->checkpoint))
 		reader->from = reader->checkpoint + 1;
 	reader->from_end = false;

@@ -56,7 +56,7 @@ struct kurrent_metadata_write {
 	struct record last; /* zeroed if there is no document */
 	uint64_t stream_version;
 	int64_t stream_updated;
-	bool is_deleted, is_revived;
+	bool is_deleted, is_revived, is_tombstoned;
 	bool is_blind; /* the user may read only the policy */
 
 	struct put put;
@@ -372,7 +372,8 @@ static void on_stored(struct grpc_call *call, void *arg, bool failed, struct spa
 				       write->kind == KURRENT_DOCUMENT_GIVEN
 			     : code == STATUS_WRONG_EXPECTED_VERSION && is_outdated(write, map);
 
-	if (reads_again)
+	if (reads_again || (code == STATUS_STREAM_TOMBSTONED &&
+			    write->kind == KURRENT_DOCUMENT_GIVEN && !write->is_tombstoned))
 		begin(call, write);
 	else if (is_duplicate || (code == STATUS_EVENT_ID_CONFLICT &&
 				  span_equal(stream, buffer_span(&write->name))))
@@ -470,8 +471,8 @@ static void on_policy_read(struct grpc_call *call, void *arg, bool failed, struc
 					 next->max_age_s),
 		.max_count = merge_limit(current.max_count, previous.max_count, previous.is_valid,
 					 next->max_count)};
-	bool changes =
-		merged.max_age_s != current.max_age_s || merged.max_count != current.max_count;
+	bool changes = !write->is_tombstoned && (merged.max_age_s != current.max_age_s ||
+						 merged.max_count != current.max_count);
 
 	store_document(call, write, changes ? &merged : NULL, revision);
 }
@@ -517,7 +518,11 @@ static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct 
 			    kurrent_is_revived(write->stream_version, last->data);
 	write->is_deleted = failed ? document_deletes(last->data)
 				   : mp_equals(state, "deleted") && !write->is_revived;
-	if (mp_equals(state, "tombstoned")) {
+	write->is_tombstoned = mp_equals(state, "tombstoned");
+	/* KurrentDB accepts a document for a tombstoned stream. There are no events left for it to apply to. */
+	if (write->is_tombstoned)
+		write->directives = (struct directives){0};
+	if (write->is_tombstoned && write->kind != KURRENT_DOCUMENT_GIVEN) {
 		reject(call, write, STATUS_STREAM_TOMBSTONED, "the stream is tombstoned");
 	} else if (last->version > 0 && memcmp(last->id, write->id, UUID_BYTES) == 0) {
 		write->version = last->version;

@@ -45,10 +45,34 @@ void reader_send_not_found(struct grpc_call *call)
 						.stream_identifier = {reader->source.name}}});
 }
 
+void reader_finish(struct grpc_call *call)
+{
+	const struct reader *reader = grpc_state(call);
+
+	if (reader->sends_positions && reader->last_revision >= 0)
+		grpc_reply(call, kurrent_ReadResp_fields,
+			   &(kurrent_ReadResp){.has_last_stream_position = true,
+					       .last_stream_position =
+						       (uint64_t)reader->last_revision});
+	else
+		grpc_finish_ok(call);
+}
+
+bool reader_denies_narrowed(struct grpc_call *call, const msgpack_object *result)
+{
+	const struct reader *reader = grpc_state(call);
+
+	if (reader->source.kind != KURRENT_SOURCE_QUERY || mp_get(result, "narrowed") == NULL)
+		return false;
+	kurrent_fail_access_denied(call, KURRENT_QUERY_DENIED);
+	return true;
+}
+
+/* Ignores events that were appended after the read. A client that checks the reported revision must have seen its event. */
 static void find_last_link(struct grpc_call *call, struct reader *reader)
 {
 	reader->finds_last = reader->backward = true;
-	reader->from = 0;
+	reader->from = reader->view_head;
 	reader->remaining = reader->page_events = 1;
 	grpc_when_drained(call, reader_fetch);
 }
@@ -58,18 +82,13 @@ static void finish_read(struct grpc_call *call)
 	struct reader *reader = grpc_state(call);
 	bool is_view = kurrent_source_is_view(&reader->source);
 
-	if (is_view && !reader->finds_last &&
+	if (is_view && !reader->finds_last && reader->view_head > 0 &&
 	    (reader->last_revision < 0 || reader->sends_positions))
 		find_last_link(call, reader);
 	else if (is_view && reader->last_revision < 0)
 		reader_send_not_found(call);
-	else if (reader->sends_positions && reader->last_revision >= 0)
-		grpc_reply(call, kurrent_ReadResp_fields,
-			   &(kurrent_ReadResp){.has_last_stream_position = true,
-					       .last_stream_position =
-						       (uint64_t)reader->last_revision});
 	else
-		grpc_finish_ok(call);
+		reader_finish(call);
 }
 
 /* ---- pages ---- */
@@ -217,14 +236,16 @@ static void send_placeholder_if_owed(struct grpc_call *call, struct reader *read
 	if (!reader->owes_start)
 		return;
 	(void)mp_u64(mp_get(page, "head"), &head);
-	/* An event that the client may not read was never reported to it. */
-	bool is_at_place = !reader->backward && reader->start > 0 &&
-			   (mp_get(page, "narrowed") == NULL ||
+	/* The position of an event that the client may not read is never reported to it, so it needs no placeholder later. */
+	bool is_narrowed = mp_get(page, "narrowed") != NULL;
+	uint64_t end = is_narrowed ? 0 : head;
+	bool is_at_place = !reader->backward && reader->has_start &&
+			   (!is_narrowed || reader->start == 0 ||
 			    store_is_hidden(reader->style.store, reader->start));
 	struct kurrent_event event = {.stream = span_of_string("$placeholder"),
 				      .type = span_of_string("$placeholder"),
 				      .data = span_of_string("{}"),
-				      .position = reader->backward ? head : reader->start,
+				      .position = reader->backward ? end : reader->start,
 				      .created_ns = cluster_clock_ns(&grpc_node(call)->clock),
 				      .is_json = true};
 
@@ -264,6 +285,10 @@ static void take_page(struct grpc_call *call, struct span events, struct span ot
 	(void)mp_u64(mp_get(page, "next"), &reader->page_next);
 	(void)mp_bool(mp_get(page, "end"), &reader->page_is_last);
 	reader->page_is_last |= reader->backward && reader->page_next == 0;
+	if (reader_denies_narrowed(call, page))
+		return;
+	if (!reader->backward || !reader->has_page)
+		(void)mp_u64(mp_get(page, "head"), &reader->view_head);
 	if (reader_counts_versions(reader) ? !take_stream_state(call, reader, page)
 					   : !check_position(call, reader, page))
 		return;
@@ -464,6 +489,7 @@ static int take_source(struct reader *reader, const kurrent_ReadOptions *options
 	}
 	reader->from_end = all->has_end || all->position.commit_position >= INT64_MAX;
 	set_start(reader, all->has_position, all->position.commit_position);
+	reader->has_start = all->has_position;
 	reader->start = all->position.commit_position;
 	reader->owes_start = filter == NULL && !reader->subscribes && reader->remaining > 0 &&
 			     reader->backward == reader->from_end;

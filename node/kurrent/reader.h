@@ -40,9 +40,12 @@ struct reader {
 	bool page_is_last, has_page;
 	int64_t last_revision; /* of the source, as far as it is known, or -1 */
 	bool finds_last;       /* a view's last link is being searched, and nothing is sent */
-	int64_t oldest_ns;     /* older events have expired */
-	bool owes_start;       /* a read of $all must begin with an event or a placeholder */
-	uint64_t start;        /* the position that such a read has asked for, or 0 */
+	uint64_t
+		view_head; /* the end of the log at the last page, or at the first if the read goes backward */
+	int64_t oldest_ns; /* older events have expired */
+	bool owes_start;   /* a read of $all must begin with an event or a placeholder */
+	bool has_start;    /* such a read has asked for a position, which can be 0 */
+	uint64_t start;
 
 	/* For a metadata stream whose stream was recreated: see metadata.h. */
 	uint64_t recreated_revision;
@@ -83,6 +86,10 @@ void reader_invoke(struct grpc_call *call, const char *method, struct buffer *pa
 /* Begins parameters with the reader's consistency, and leaves room for `pairs` more. */
 void reader_begin_params(struct reader *reader, struct buffer *params, uint32_t pairs);
 void reader_send_not_found(struct grpc_call *call);
+/* Ends a read with `last_revision`, if the client understands that message. .NET's client waits forever for a read without any. */
+void reader_finish(struct grpc_call *call);
+/* Returns true, and finishes the call, if the result of a read or a subscription covers only a part of a $query- view. */
+bool reader_denies_narrowed(struct grpc_call *call, const msgpack_object *result);
 
 /*
  * deliver.c: sends the records that the source accepts. Returns true if that is done. Otherwise the call has finished, or the rest

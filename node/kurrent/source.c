@@ -1,9 +1,11 @@
 #include "node/kurrent/source.h"
 
+#include "base/format/query_text.h"
 #include "base/json/write.h"
 #include "base/memory.h"
 #include "base/mp.h"
 #include "base/text.h"
+#include "node/request/query_decode.h"
 #include "storage/store/store.h"
 
 #include <errno.h>
@@ -54,6 +56,9 @@ static enum kurrent_source_kind kind_of(struct span name, struct span *key)
 		return KURRENT_SOURCE_TYPE;
 	if (has_category(name, "$category-", key))
 		return KURRENT_SOURCE_CATEGORY_STREAMS;
+	if (has_key(name, KURRENT_QUERY_PREFIX, key) ||
+	    span_equal_string(name, KURRENT_QUERY_PREFIX))
+		return KURRENT_SOURCE_QUERY;
 	if (is_parked(name, key))
 		return KURRENT_SOURCE_PARKED;
 	if (span_equal_string(name, "$users"))
@@ -72,6 +77,71 @@ static void make_link_mask(struct kurrent_source *source)
 	source->link_mask[8] &= 0x3f;
 }
 
+static void write_query_item(const struct query_text_item *item, struct buffer *into)
+{
+	static const char *const keys[QUERY_TEXT_PREFIX] = {[QUERY_TEXT_TYPE] = "types",
+							    [QUERY_TEXT_TAG] = "tags",
+							    [QUERY_TEXT_CATEGORY] = "categories",
+							    [QUERY_TEXT_STREAM] = "streams"};
+	uint32_t pairs = item->prefix != NULL;
+
+	for (size_t part = 0; part < QUERY_TEXT_PREFIX; part++)
+		pairs += item->parts[part].count > 0;
+	mp_write_map(into, pairs);
+	for (size_t part = 0; part < QUERY_TEXT_PREFIX; part++) {
+		if (item->parts[part].count > 0)
+			mp_put_array(into, keys[part], (uint32_t)item->parts[part].count);
+		for (size_t i = 0; i < item->parts[part].count; i++)
+			mp_write_string(into, item->parts[part].names[i]);
+	}
+	if (item->prefix != NULL)
+		mp_put_string(into, "stream_prefix", item->prefix);
+}
+
+static int encode_query(const char *text, struct buffer *into, struct error *error)
+{
+	struct query_text *parsed = query_text_new();
+	const struct query_text_item *items = NULL;
+	size_t count = 0;
+	int rc = query_text_parse(parsed, text, error);
+
+	if (rc == 0)
+		rc = query_text_items(parsed, &items, &count, error);
+	if (count == 0)
+		mp_write_string(into, "all");
+	else
+		mp_write_array(into, (uint32_t)count);
+	for (size_t i = 0; i < count; i++)
+		write_query_item(&items[i], into);
+	query_text_free(parsed);
+	return rc;
+}
+
+/* The strict check rejects a stream's name as a category, which would match nothing. */
+static int parse_query(struct kurrent_source *source, struct error *error)
+{
+	struct buffer text = {0};
+	struct query_problem problem;
+	struct error syntax;
+	struct query query;
+	const char *reason = NULL;
+
+	buffer_append_span(&text, source->key);
+	buffer_append(&text, "", 1);
+	query_init(&query);
+	if (!text_is_utf8(source->key) || strlen((const char *)text.data) < source->key.size)
+		reason = "it contains invalid UTF-8 or a zero byte";
+	else if (encode_query((const char *)text.data, &source->query, &syntax) != 0)
+		reason = syntax.message;
+	else if (!query_decode(buffer_span(&source->query), "item", true, &query, &problem))
+		reason = problem.message;
+	query_close(&query);
+	buffer_close(&text);
+	return reason == NULL ? 0
+			      : error_set(error, -EINVAL,
+					  "the query after $query- is invalid: %.256s", reason);
+}
+
 int kurrent_source_init_stream(struct kurrent_source *source, struct span name, struct error *error)
 {
 	const char *problem = NULL;
@@ -80,14 +150,14 @@ int kurrent_source_init_stream(struct kurrent_source *source, struct span name, 
 	if (name.size == 0 || name.data[0] != '$')
 		problem = text_stream_name_problem(name);
 	else if (name.size > 4 * (size_t)LIMIT_STREAM_NAME_BYTES)
-		problem = "is too long";
+		problem = "is longer than 4096 bytes";
 	if (problem != NULL)
 		return error_set(error, -EINVAL, "the stream name %s", problem);
 	source->name = span_of(memory_copy(name.data, name.size), name.size);
 	source->kind = source->selects = kind_of(source->name, &source->key);
 	if (name.data[0] == '$')
 		make_link_mask(source);
-	return 0;
+	return source->kind == KURRENT_SOURCE_QUERY ? parse_query(source, error) : 0;
 }
 
 void kurrent_source_fail(struct grpc_call *call, const struct error *error)
@@ -146,6 +216,7 @@ int kurrent_source_init_all(struct kurrent_source *source, const kurrent_Filter 
 void kurrent_source_close(struct kurrent_source *source)
 {
 	memory_free((void *)(uintptr_t)source->name.data);
+	buffer_close(&source->query);
 	kurrent_filter_free(source->filter);
 	*source = (struct kurrent_source){0};
 }
@@ -213,6 +284,9 @@ void kurrent_source_write_query(const struct kurrent_source *source, struct buff
 		break;
 	case KURRENT_SOURCE_TYPE:
 		write_item(into, "types", source->key);
+		break;
+	case KURRENT_SOURCE_QUERY:
+		buffer_append_span(into, buffer_span(&source->query));
 		break;
 	default:
 		write_all(source->filter, into);

@@ -11,12 +11,19 @@
 #include "node/kurrent/event.h"
 #include "node/kurrent/filter.h"
 
+#define KURRENT_QUERY_PREFIX "$query-"
+/* A decision that is based on a part of a view would be wrong, although its check passes. */
+#define KURRENT_QUERY_DENIED                                                                       \
+	"a $query- view requires the grant to read every stream that its query can match; add a "  \
+	"category=, stream= or prefix= that you may read to each item"
+
 enum kurrent_source_kind {
 	KURRENT_SOURCE_ALL,
 	KURRENT_SOURCE_STREAM,
 	/* The views. */
 	KURRENT_SOURCE_CATEGORY,         /* $ce-KEY */
 	KURRENT_SOURCE_TYPE,             /* $et-KEY */
+	KURRENT_SOURCE_QUERY,            /* $query-KEY */
 	KURRENT_SOURCE_STREAMS,          /* $streams */
 	KURRENT_SOURCE_CATEGORY_STREAMS, /* $category-KEY */
 	/* These have no query. */
@@ -28,8 +35,9 @@ enum kurrent_source_kind {
 
 struct kurrent_source {
 	enum kurrent_source_kind kind;
-	struct span name; /* owned; empty for $all */
-	struct span key;  /* points into the name or the filter */
+	struct span name;    /* owned; empty for $all */
+	struct span key;     /* points into the name or the filter */
+	struct buffer query; /* of a $query- view, encoded */
 	struct kurrent_filter *filter;
 	/* CATEGORY or TYPE if the filter names an index ($idx-ce-KEY, $idx-et-KEY), and otherwise `kind`. */
 	enum kurrent_source_kind selects;

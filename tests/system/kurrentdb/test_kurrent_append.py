@@ -339,6 +339,35 @@ class V2Test(StreamsCase):
         result = self.records([record(self.stream)], {live: 0, deleted: -5, ended: -6})
         self.assertEqual(result.revisions[0].revision, 0)
 
+    def test_a_tombstoned_stream_is_a_violation_even_without_a_check(self):
+        ended = self.new_stream()
+        self.records([record(ended)])
+        self.native("stream_tombstone", stream=ended)
+        records = [record(self.stream), record(ended)]
+        (failed,) = self.detail("FAILED_PRECONDITION", "ConsistencyViolations", self.records, records).violations
+        state = failed.stream_state
+        self.assertEqual(
+            (failed.check_index, state.stream, state.expected_state, state.actual_state), (1, ended, -2, -6)
+        )
+
+    def test_bad_requests_have_details_and_for_dotnet_every_error_has(self):
+        def details(status, data, **headers):
+            call = self.grpc.call(STREAMS_V2 + "AppendRecords", headers=headers)
+            call.send_raw(data, last=bool(data))
+            error = self.assert_status(status, call.result)
+            if encoded := error.trailers.get("grpc-status-details-bin"):
+                found = decode("Status", base64.b64decode(encoded + "=="))
+                self.assertEqual(found.message, error.message)
+                return decode("ErrorInfo", found.details[0].value).reason
+            return None
+
+        requests = [[], [record("")], [record(self.stream, record_id="ä")], [record(self.stream, schema={"format": 1})]]
+        for data in (b"\xff", *(encode("AppendRecordsReq", {"records": records}) for records in requests)):
+            self.assertEqual(details("INVALID_ARGUMENT", framed(data)), "BAD_REQUEST")
+        late = {"grpc-timeout": "1m"}
+        self.assertIsNone(details("DEADLINE_EXCEEDED", b"", **late))
+        self.assertIsNotNone(details("DEADLINE_EXCEEDED", b"", **late, **{"user-agent": "grpc-dotnet/2.71.0 (.NET 9)"}))
+
     def test_a_session_is_atomic_and_names_the_first_conflict(self):
         other = self.new_stream()
         conflict = self.detail("FAILED_PRECONDITION", "StreamState", self.session, (self.stream, -1), (other, 3))

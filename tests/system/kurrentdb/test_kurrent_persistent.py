@@ -4,7 +4,8 @@ import json
 
 from annal_rpc import RpcError
 from case import OwnCase
-from grpc_client import PERSISTENT, STREAMS_V2, Channel, GrpcError, encode, framed
+from grpc_client import PERSISTENT, STREAMS, STREAMS_V2, Channel, GrpcError, encode, framed
+from kurrent_case import events_of, kind, read_options
 from test_grpc import GrpcCase
 from test_kurrent_append import record
 
@@ -223,6 +224,30 @@ class DeliveryTest(PersistentCase):
         subscription.replay(stop_at=1)
         self.assertEqual(revisions(member.take()), [0])
         self.assertEqual(subscription.info().parked_message_count, 1)
+
+    def test_a_read_after_the_end_of_a_generated_stream_has_a_message(self):
+        self.write(self.stream)
+        member = self.create().join()
+        member.nack(member.take(), PARK)
+        self.client.call(
+            "user_put",
+            {"user": self.category.replace(".", ""), "password": "a long password", "grants": ["reader:x"]},
+            60,
+        )
+        channel, prefix = self.channel(), f"$persistentsubscription-{self.stream}::g"
+
+        def read(stream, start):
+            call = channel.call(STREAMS + "Read", "ReadReq", "ReadResp")
+            call.send(
+                {"options": read_options(stream, start) | {"count": 100, "control_option": {"compatibility": 1}}},
+                last=True,
+            )
+            return list(call)
+
+        for stream in (prefix + "-parked", prefix + "-checkpoint", "$users"):
+            last = self.until(lambda stream=stream: events_of(read(stream, "start")), stream)[-1].stream_revision
+            (message,) = read(stream, last + 2)
+            self.assertEqual((kind(message), message.last_stream_position), ("last_stream_position", last))
 
     def test_truncation_discards_the_oldest_parked_events(self):
         self.write(self.stream, 4)

@@ -2,6 +2,8 @@
 
 import json
 import os
+import random
+import re
 import signal
 import time
 
@@ -183,12 +185,18 @@ class MetadataTest(RulesCase):
         self.assertEqual(self.written(self.stream, [proposed()], "stream_exists")[0], 2)
         self.assertEqual(revisions(self.fetch(self.stream)), [2])
 
-    def test_a_tombstone_ends_the_metadata_stream_too(self):
+    def test_a_tombstoned_stream_accepts_metadata_but_never_shows_it(self):
         self.written(self.stream, [proposed()])
+        self.describe({"owner": "a"})
         self.end("Tombstone")
-        for action, argument in ((self.fetch, "$$" + self.stream), (self.describe, {})):
-            error = self.assert_status("FAILED_PRECONDITION", action, argument)
-            self.assertEqual(error.trailers["stream-name"], "$$" + self.stream)
+        for revision, document in enumerate(({"$tb": 1, "$maxCount": 2}, {"$tb": DELETES})):
+            self.assertEqual(self.describe(document, revision).success.current_revision, revision + 1)
+        self.assertEqual(kind(self.describe({}, 0)), "wrong_expected_version")
+        self.assertEqual(
+            (self.native("stream_info", stream=self.stream)["state"], self.policy()), ("tombstoned", (None, None))
+        )
+        error = self.assert_status("FAILED_PRECONDITION", self.fetch, "$$" + self.stream)
+        self.assertEqual(error.trailers["stream-name"], "$$" + self.stream)
 
 
 class PresentationTest(RulesCase):
@@ -241,6 +249,9 @@ class FilterTest(RulesCase):
             (r"^..$", [3, 4]),
             (r"^\uD835\uDC00$|^𝐀{2}", [4]),
             (r"^a{,2}$", [5]),
+            (r"^(?<n>P)laced|^(?<n>x)", [0, 3]),
+            (r"^\120l|\0562|\56p", [0, 2]),
+            (r"^[\106-\107]e\344|^\570", [1, 3]),
             (r"^(?<first>Ü).* \k<first>", [6]),
             (r"^(?!\$|[P-Z]|Ge)(?<first>\p{Ll})[^\s\d]*$", [3]),
         ):
@@ -256,10 +267,33 @@ class FilterTest(RulesCase):
             r"a++",
             r"(?<n>a)(b)\1",
             r"(*F)",
+            r"(?<n>a)(?<n>b)\k<n>",
+            "(a)" * 12 + r"\12",
+            r"\81",
+            "*a",
             "[",
         ):
             with self.subTest(pattern):
                 self.assert_status("INVALID_ARGUMENT", self.select, {"regex": pattern})
+
+    def test_an_unanchored_pattern_handles_the_longest_names(self):
+        for name in ("x" * 1024, "-" * 1018 + "-Done!", "ä" * 509 + "-Done"):
+            self.written(name, [proposed()])
+        for pattern in (r"[^$].*-Done$", r"[^$].*?-(Done|Failed)$", r"[^$].+(-Done|-Failed)$", r"[\w-]+e$"):
+            found = events_of(self.fetch(None, self.first, filter={"stream_identifier": {"regex": pattern}}))
+            self.assertEqual([each.stream_identifier.stream_name.decode() for each in found], [name], pattern)
+
+    def test_wildcards_match_as_in_an_independent_engine(self):
+        draw = random.Random(14)
+        names = sorted({"".join(draw.choices("aab\n", k=draw.randint(1, 7))) for _ in range(150)})
+        start = self.written(self.stream, [proposed(type=name) for name in names])[1] - len(names) + 1
+        items = (".*", ".+", ".*?", ".+?", "a", "b", "a?", "(a|ab)", "(.*b)+", "(?=.*b)", "(?!a.+)", "$", "^", "|")
+        for _ in range(300):
+            pattern = "".join(draw.choices(items, k=draw.randint(1, 5)))
+            pattern = draw.choice((pattern, pattern, f"(a|b){pattern}\\1"))
+            found = events_of(self.fetch(None, start, filter={"event_type": {"regex": pattern}}))
+            expected = [name for name in names if re.search(pattern, name)]
+            self.assertEqual([pair(each, "type") for each in found], expected, pattern)
 
     def test_an_index_is_known_and_alone(self):
         self.assertEqual(self.select({"prefix": ["$idx-all"]}), list(self.TYPES))
@@ -285,6 +319,13 @@ class NewStoreTest(OwnNodeCase):
         for start, backward in (("start", False), (0, False), ("end", True)):
             (placeholder,) = events_of(self.fetch(None, start, backward))
             self.assertEqual(pair(placeholder, "type"), "$placeholder")
+
+    def test_a_pager_that_starts_on_a_new_store_loses_no_event(self):
+        first_pages = [self.fetch(None), self.fetch(None, "end", backward=True, count=1)]
+        _, position = self.written(self.stream, [proposed()])
+        for (seen,) in map(events_of, first_pages):
+            again, new = events_of(self.fetch(None, seen.commit_position))
+            self.assertEqual((again.id, new.commit_position), (seen.id, position))
 
     def test_the_retry_of_a_copy_is_recognized_after_the_original_is_forgotten(self):
         first, second, inbox = proposed(), proposed(), self.new_stream()

@@ -1,0 +1,17 @@
+/*
+ * The key `annal.tags` in an event's JSON metadata, with which KurrentDB's clients set the event's tags. Its value is a list in the
+ * CLI's syntax, or an array of strings. Clients that allow only string values can also put that array into a string.
+ */
+#ifndef NODE_KURRENT_TAGS_H
+#define NODE_KURRENT_TAGS_H
+
+#include "base/buffer.h"
+#include "base/error.h"
+
+/*
+ * Appends the distinct tags as MessagePack strings, and returns their number, which is 0 if the metadata lacks the key. Returns
+ * -EINVAL with a message for the client if the value or a tag is invalid.
+ */
+int kurrent_tags_write(struct span metadata, struct buffer *into, struct error *error);
+
+#endif
