@@ -14,6 +14,7 @@ type Events = {
 };
 
 const store = connect<Events>({
+  strictTypes: ["CourseOpened", "StudentRegistered", "Enrolled", "BillSent"],
   upcast: { CourseOpened: (data) => ("capacity" in data ? data : { capacity: data.places }) }, // once it was "places"
 });
 

@@ -104,12 +104,15 @@ static uint32_t write_definition(struct buffer *into, const struct annal_group *
 enum annal_code annal_group_put_with(struct annal_client *client, const struct annal_group *group,
 				     const struct annal_group_put_options *options)
 {
-	const char *problem = options != NULL && options->size < sizeof *options
+	/* Programs that were built with release 0.4 pass a shorter struct. */
+	const size_t size_min = offsetof(struct annal_group_put_options, widen);
+	const char *problem = options != NULL && options->size < size_min
 				      ? "the size field of the options is not set"
 				      : definition_problem(group);
 	struct annal_bytes warning = {0};
-	uint64_t revision = 0, position = 0;
+	uint64_t revision = 0, position = 0, earlier_events = 0;
 	const struct decode_field fields[] = {{"revision", DECODE_U64, &revision},
+					      {"earlier_events", DECODE_U64, &earlier_events},
 					      {"warning", DECODE_TEXT, &warning},
 					      {"log_position", DECODE_U64, &position}};
 	struct buffer definition = {0};
@@ -118,13 +121,18 @@ enum annal_code annal_group_put_with(struct annal_client *client, const struct a
 	if (problem != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT, "invalid group: %s", problem);
 	bool has_delay = options != NULL && options->delay_ms != NULL;
+	bool is_complete = options != NULL && options->size >= sizeof *options;
+	bool widens = is_complete && options->widen != NULL;
 
+	if (widens)
+		wire_write_text(&definition, "widen", options->widen);
 	if (has_delay)
 		mp_put_u64(&definition, "delay_ms", *options->delay_ms);
 	/* A second reset would discard the progress made since the first. */
-	struct call *call = group_call_new(client, "group_put", group->name,
-					   has_delay + write_definition(&definition, group),
-					   !group->reset && group->if_revision == NULL);
+	struct call *call =
+		group_call_new(client, "group_put", group->name,
+			       has_delay + widens + write_definition(&definition, group),
+			       !group->reset && group->if_revision == NULL);
 
 	if (call != NULL)
 		buffer_append_span(&call->request.bytes, buffer_span(&definition));
@@ -140,6 +148,8 @@ enum annal_code annal_group_put_with(struct annal_client *client, const struct a
 		*group->revision = revision;
 	if (options != NULL && options->warning != NULL)
 		*options->warning = warning;
+	if (is_complete && options->earlier_events != NULL)
+		*options->earlier_events = earlier_events;
 	return ANNAL_OK;
 }
 

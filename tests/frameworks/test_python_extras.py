@@ -1,8 +1,9 @@
-"""The tests of the Python client that need other packages: pydantic, psycopg with PostgreSQL, build and pip."""
+"""The Python client's tests that need other packages: pydantic, FastAPI, psycopg with PostgreSQL, build and pip."""
 
 import email
 import glob
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -10,6 +11,7 @@ import tempfile
 import unittest
 from datetime import UTC, datetime
 from decimal import Decimal
+from unittest import mock
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
@@ -18,6 +20,7 @@ sys.path[:0] = [PACKAGE, os.path.join(ROOT, "tests", "clients", "python")]
 
 import psycopg  # noqa: E402
 import pydantic  # noqa: E402
+from fastapi.testclient import TestClient  # noqa: E402
 from server import Server  # noqa: E402
 from support import NodeCase  # noqa: E402
 
@@ -33,6 +36,22 @@ class Placed(pydantic.BaseModel, strict=True):
 class Show(pydantic.BaseModel):
     sold: dict[int, str] = {}
     notes: dict = {}
+
+
+class FastApi(NodeCase):
+    def test_the_readmes_health_check_fails_once_a_consumer_has_stopped(self):
+        with open(os.path.join(PACKAGE, "README.md"), encoding="utf-8") as file:
+            blocks = re.findall(r"^```python\n(.*?)^```$", file.read(), re.M | re.S)
+        service = {}
+        exec(next(block for block in blocks if "fastapi" in block), service)
+        self.enterContext(mock.patch.dict(os.environ, ANNAL_URL=self.url))
+        with self.assertRaises(KeyError), TestClient(service["app"]) as client:  # run() raises it at shutdown
+            self.store.checkpoint_wait("mails", self.store.append(new("Order-1", "Placed", {"total": 1})).position)
+            self.assertEqual(client.get("/health").status_code, 200)
+            self.store.append(new("Order-2", "Placed", {}))
+            self.until(lambda: client.get("/health").status_code == 503)
+            stopped = client.get("/health").json()
+        self.assertEqual(stopped, {"stopped": ["mails"]})
 
 
 class Pydantic(NodeCase):

@@ -24,6 +24,7 @@ enum {
 	KEY_RETRY,
 	KEY_MAX_PARKED,
 	KEY_DELAY,
+	KEY_WIDEN,
 	KEY_IF_REVISION,
 	KEY_YES,
 	KEY_LIMIT,
@@ -34,7 +35,7 @@ enum {
 struct arguments {
 	struct annal_group group;
 	uint64_t delay_ms, if_revision, limit;
-	const char *member;
+	const char *member, *widen;
 	bool given[KEY_END - KEY_ALL];
 	struct buffer positions; /* uint64_t */
 	struct buffer command;   /* char * */
@@ -63,6 +64,10 @@ static const struct argp_option options[] = {
 	 0},
 	{"delay", KEY_DELAY, "DURATION", 0,
 	 "Deliver each event only once it is this old, such as `15m` (default 0)", 0},
+	{"widen", KEY_WIDEN, "ACTION", 0,
+	 "With `put`: allow wider filters, and `deliver` or `skip` the earlier events that only "
+	 "they match",
+	 0},
 	{"if-revision", KEY_IF_REVISION, "N", 0,
 	 "With `put` and `reset`: fail unless the group is at revision N (0 if it must not exist)",
 	 0},
@@ -117,6 +122,8 @@ static bool option_applies(const struct tool *tool, int key)
 		return tool_verb_is(tool, "reset") || tool_verb_is(tool, "delete");
 	case KEY_LIMIT:
 		return tool_verb_is(tool, "get") || tool_verb_is(tool, "run");
+	case KEY_WIDEN:
+		return tool_verb_is(tool, "put");
 	case KEY_MEMBER:
 		return tool_verb_is(tool, "run");
 	default:
@@ -255,6 +262,9 @@ static error_t parse(int key, char *argument, struct argp_state *state)
 		return 0;
 	case KEY_LIMIT:
 		arguments->limit = tool_number(state, "--limit", argument, 1, INT64_MAX);
+		return 0;
+	case KEY_WIDEN:
+		arguments->widen = argument;
 		return 0;
 	case KEY_MEMBER:
 		arguments->member = argument;
@@ -465,19 +475,22 @@ static enum tool_exit report_put_error(struct tool *tool, const struct annal_gro
 	else if ((is_about_query || is_about_key) && !group->reset &&
 		 group_exists(tool->client, group->name))
 		tool_complain(
-			"  hint: use `annal group reset` to change the query or key of a group");
+			"  hint: to widen the query, add `--widen deliver` or `--widen skip`; for "
+			"any other change of the query or key, use `annal group reset`");
 	return outcome;
 }
 
 static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments *arguments)
 {
 	struct annal_group group = arguments->group;
-	uint64_t revision = 0, confirmed_revision = 0;
+	uint64_t revision = 0, confirmed_revision = 0, earlier_events = 0;
 	struct annal_bytes warning;
 	const struct annal_group_put_options more = {
 		.size = sizeof more,
 		.delay_ms = is_given(arguments, KEY_DELAY) ? &arguments->delay_ms : NULL,
-		.warning = &warning};
+		.warning = &warning,
+		.widen = arguments->widen,
+		.earlier_events = &earlier_events};
 
 	group.name = tool->words[1];
 	group.reset = tool_verb_is(tool, "reset");
@@ -504,8 +517,10 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 		return report_put_error(tool, &group);
 	if (warning.size > 0)
 		tool_complain("warning: %.*s", (int)warning.size, (const char *)warning.data);
-	tool_print_object(tool, json_pack("{s:s, s:s, s:o}", "group", group.name, tool->verb->name,
-					  "done", "revision", tool_json_number(revision)));
+	tool_print_object(
+		tool, json_pack("{s:s, s:s, s:o, s:o*}", "group", group.name, tool->verb->name,
+				"done", "revision", tool_json_number(revision), "earlier_events",
+				earlier_events > 0 ? tool_json_number(earlier_events) : NULL));
 	return TOOL_DONE;
 }
 
@@ -589,7 +604,8 @@ const struct tool_command tool_group = {
 	.summary = "Manage consumer groups, and run a command for each event.",
 	.details =
 		"`put` creates a group for the events that match the filters, or changes its "
-		"options. `reset` discards its progress, and can also change its filters and key. "
+		"options, and with --widen can widen its filters. `reset` discards its progress, "
+		"and can also change its filters and key. "
 		"`unpark` retries parked events, and `skip` marks them as done.\n\n"
 		"`run` starts COMMAND once per event, with the event as a line of JSON on standard "
 		"input, and with ANNAL_GROUP and ANNAL_ATTEMPT in its environment. Exit code 0 "

@@ -15,7 +15,7 @@ const schema = `
 const [connectionString, option] = process.argv.slice(2);
 const pool = new pg.Pool({ connectionString, allowExitOnIdle: true });
 
-const store = connect<AccountEvent>();
+const store = connect<AccountEvent>({ strictTypes: ["Charged", "Paid"] });
 store.readModel(
   "owed",
   { categories: "Account", types: ["Charged", "Paid"] },

@@ -20,7 +20,7 @@ const [file = "owed.db", option] = process.argv.slice(2);
 const database = new Database(file);
 database.exec("PRAGMA busy_timeout = 5000");
 
-const store = connect<AccountEvent>();
+const store = connect<AccountEvent>({ strictTypes: ["Charged", "Paid"] });
 store.readModel(
   "owed",
   { categories: "Account", types: ["Charged", "Paid"] },

@@ -550,6 +550,7 @@ class PageTest(unittest.TestCase):
     def test_the_readme_runs(self):
         with open(os.path.join(PACKAGE, "README.md"), encoding="utf-8") as file:
             blocks = re.findall(r"^```python\n(.*?)^```$", file.read(), re.M | re.S)
+        blocks = [block for block in blocks if "fastapi" not in block]  # tests/frameworks runs that one
         with annal.testing.node() as url, contextlib.redirect_stdout(io.StringIO()) as printed:
             os.environ["ANNAL_URL"], before = url + WAIT, os.environ["ANNAL_URL"]
             self.addCleanup(os.environ.__setitem__, "ANNAL_URL", before)

@@ -95,6 +95,19 @@ class ManageTest(GroupCase):
         self.good("group", "reset", self.name, "--query", f"stream={stream}")
         self.assert_next(4)
 
+    def test_a_wider_query_needs_a_choice_about_the_earlier_events(self):
+        self.put()
+        other = self.unique("other")
+        self.append(self.client, self.new_stream(), events=[event(other, b"1")])
+        self.add(2)
+        self.assert_next(2)
+        wider = ("group", "put", self.name, "--type", self.type, "--type", other)
+        self.bad(USAGE, "1 earlier event ", *wider)
+        self.bad(USAGE, "deliver", *wider, "--widen", "yes")
+        self.assertEqual(self.good(*wider, "--widen", "deliver").json()["earlier_events"], 1)
+        self.add(3)
+        self.assert_next(1, 3)
+
     def test_an_unknown_group_is_not_created_by_accident(self):
         self.bad(USAGE, "--all", "group", "put", self.name)
         for words in (["reset", "--all"], ["delete"], ["unpark", "--all"], ["run", "--", "true"], ["get"]):
