@@ -96,7 +96,7 @@ enum annal_code call_run_into(struct annal_client *client, struct call *call, ui
 				     "interrupted by annal_client_interrupt() before the response "
 				     "arrived");
 		else
-			client_turn(client, LIMIT_TIMEOUT_MS_DEFAULT);
+			client_turn_for_call(client);
 	}
 	*result = waiter.result;
 	return waiter.code;

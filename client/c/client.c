@@ -354,6 +354,11 @@ static void work_on_server(struct annal_client *client, struct server *server, s
 		call_end_without_trust(client);
 }
 
+static struct annal_subscription *first_served(const struct annal_client *client)
+{
+	return client->skips_subscriptions ? NULL : LIST_FIRST(&client->subscriptions);
+}
+
 int64_t client_quiet_ms(const struct annal_client *client)
 {
 	int64_t quiet = INT64_MAX;
@@ -371,7 +376,10 @@ int64_t client_quiet_ms(const struct annal_client *client)
 	for (uint32_t i = 0; i < client->servers_count; i++)
 		if (!TAILQ_EMPTY(&client->servers[i].in_flight) && quiet > CHECK_MS)
 			quiet = CHECK_MS;
-	LIST_FOREACH (subscription, &client->subscriptions, entry) {
+	if (client->skips_subscriptions && quiet > CHECK_MS)
+		quiet = CHECK_MS;
+	for (subscription = first_served(client); subscription != NULL;
+	     subscription = LIST_NEXT(subscription, entry)) {
 		int64_t most = subscription->state == SUBSCRIPTION_LIVE ? CHECK_MS : NODE_WAIT_MS;
 
 		quiet = most < quiet ? most : quiet;
@@ -415,7 +423,8 @@ static size_t watch_all(struct annal_client *client)
 		flush(client, server);
 		watch(client, count++, server->link.fd, link_poll_events(&server->link, true));
 	}
-	LIST_FOREACH (subscription, &client->subscriptions, entry)
+	for (subscription = first_served(client); subscription != NULL;
+	     subscription = LIST_NEXT(subscription, entry))
 		watch(client, count++, subscription->link.fd,
 		      link_poll_events(&subscription->link, subscription->starving_ms != 0));
 	watch(client, count++, client->wake.fd, POLLIN);
@@ -431,7 +440,8 @@ static void run_timers(struct annal_client *client)
 		server_check_silence(client, &client->servers[i]);
 		call_take_back(client, &client->servers[i]);
 	}
-	LIST_FOREACH (subscription, &client->subscriptions, entry)
+	for (subscription = first_served(client); subscription != NULL;
+	     subscription = LIST_NEXT(subscription, entry))
 		subscription_work(subscription, 0);
 	call_expire(client);
 	client->started = false;
@@ -458,7 +468,8 @@ static void wait_and_work(struct annal_client *client, size_t count, int64_t wai
 	 * Subscriptions come first: answers of the servers run callbacks, and a callback may free a
 	 * subscription.
 	 */
-	LIST_FOREACH (subscription, &client->subscriptions, entry) {
+	for (subscription = first_served(client); subscription != NULL;
+	     subscription = LIST_NEXT(subscription, entry)) {
 		if (pollfd->revents != 0)
 			subscription_work(subscription, pollfd->revents);
 		pollfd++;
@@ -527,6 +538,19 @@ void client_turn(struct annal_client *client, int64_t wait_ms)
 	int64_t quiet = client_quiet_ms(client);
 
 	wait_and_work(client, count, wait_ms < quiet ? wait_ms : quiet);
+}
+
+void client_turn_for_call(struct annal_client *client)
+{
+	if (!LIST_EMPTY(&client->subscriptions)) {
+		int64_t now_ms = clock_monotonic_ms();
+
+		client->skips_subscriptions = now_ms < client->subscriptions_due_ms;
+		if (!client->skips_subscriptions)
+			client->subscriptions_due_ms = now_ms + CHECK_MS;
+	}
+	client_turn(client, LIMIT_TIMEOUT_MS_DEFAULT);
+	client->skips_subscriptions = false;
 }
 
 bool client_turn_or_wake(struct annal_client *client, int64_t left_ms)

@@ -107,7 +107,9 @@ struct annal_client {
 	uint32_t servers_count;
 	struct server *leader; /* NULL: not known */
 	char cluster[256];     /* name of the cluster, from the first greeting; "": none has come */
-	bool keeps_cluster_id; /* even an address of the URL must have cluster_id */
+	int64_t subscriptions_due_ms; /* when client_turn_for_call() serves them again */
+	bool skips_subscriptions;     /* during this turn */
+	bool keeps_cluster_id;        /* even an address of the URL must have cluster_id */
 	char cluster_id
 		[40]; /* from the last greeting; "": a node of the first release does not tell it */
 	int64_t members_ms; /* when to ask for the members again; 0: no node has listed them */
@@ -300,6 +302,8 @@ bool subscription_take(struct annal_subscription *subscription, struct annal_ite
 void client_send(struct annal_client *client);
 /* One turn: timers, sending, waiting at most `wait_ms`, receiving. */
 void client_turn(struct annal_client *client, int64_t wait_ms);
+/* A turn while the user waits for a call, and so takes no items. It serves the subscriptions only now and then. */
+void client_turn_for_call(struct annal_client *client);
 /* The same for what annal_client_wake() ends. True: it did, or nothing was left of `left_ms`. */
 bool client_turn_or_wake(struct annal_client *client, int64_t left_ms);
 /* How long the loop may sleep if nothing comes: until the next deadline, or the next attempt. */

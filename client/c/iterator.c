@@ -9,14 +9,15 @@
 #include "client/c/page.h"
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "base/limits.h"
 #include "base/memory.h"
 
-/*
- * Size of a page unless the user chooses one: small enough to be in the processor's cache when its
- * events are looked at.
- */
-#define PAGE_BYTES (512 * KIB)
+/* Unless the user chooses their size, pages fit into the CPU's cache at first, and grow if the node is far away. */
+#define PAGE_BYTES      (512 * KIB)
+#define PAGE_EVENTS     1000u
+#define PAGE_GROWTH_MAX 8u
+#define DISTANT_MS      5 /* of waiting for a page */
 /* So many free calls are left to the user. */
 #define CALLS_LEFT 16u
 
@@ -37,7 +38,8 @@ struct annal_iterator {
 	struct page *page;
 	struct ahead *ahead;
 	size_t at;
-	bool end, narrowed;
+	uint32_t growth; /* of the pages so far; 0: the user has chosen their size */
+	bool has_limit, end, narrowed;
 };
 
 static void ahead_free(struct ahead *ahead)
@@ -93,7 +95,7 @@ static bool ahead_take(struct annal_iterator *iterator)
 	struct page *page = ahead->page;
 
 	while (ahead->runs && !wake_is_interrupted(&client->wake))
-		client_turn(client, LIMIT_TIMEOUT_MS_DEFAULT);
+		client_turn_for_call(client);
 	if (ahead->runs || !ahead->good)
 		return false;
 	ahead->good = false;
@@ -110,9 +112,26 @@ static bool ahead_take(struct annal_iterator *iterator)
 	return true;
 }
 
+/* Doubles the pages while round trips are slow, but still far from the timeout. */
+static void grow_pages(struct annal_iterator *iterator, int64_t waited_ms)
+{
+	struct annal_read *read = &iterator->read;
+	uint32_t timeout_ms =
+		read->timeout_ms > 0 ? read->timeout_ms : iterator->client->options.timeout_ms;
+
+	if (iterator->growth == 0 || iterator->growth == PAGE_GROWTH_MAX ||
+	    waited_ms < DISTANT_MS || waited_ms > timeout_ms / 10)
+		return;
+	iterator->growth *= 2;
+	read->max_bytes = iterator->growth * PAGE_BYTES;
+	if (!iterator->has_limit)
+		read->limit = iterator->growth * PAGE_EVENTS;
+}
+
 static enum annal_code next_page(struct annal_iterator *iterator)
 {
 	const struct annal_page *page;
+	int64_t began_ms = clock_monotonic_ms();
 
 	if (!call_may_block(iterator->client))
 		return ANNAL_MISUSE;
@@ -134,6 +153,7 @@ static enum annal_code next_page(struct annal_iterator *iterator)
 	if (!page->end && page->next == iterator->read.from && page->count == 0)
 		return call_bad_answer(iterator->client, "a read");
 	iterator->read.from = page->next;
+	grow_pages(iterator, clock_monotonic_ms() - began_ms);
 	ahead_start(iterator);
 	return ANNAL_OK;
 }
@@ -170,6 +190,8 @@ struct annal_iterator *annal_iterate_with(struct annal_client *client,
 	iterator->read = *read;
 	iterator->more = more;
 	keep_what_is_read(iterator, read);
+	iterator->growth = read->max_bytes == 0;
+	iterator->has_limit = read->limit > 0;
 	if (iterator->read.max_bytes == 0)
 		iterator->read.max_bytes = PAGE_BYTES;
 	iterator->page = page_new();

@@ -51,15 +51,16 @@ def replay(events, *, parks):
 class GroupFaultsTest(unittest.TestCase):
     maxDiff = None
 
-    def __init__(self, client, command, environment, seed):
+    def __init__(self, client, command, environment, seed, batch=1):
         super().__init__("run_faults")
         self.client, self.command, self.environment, self.seed = client, command, environment, seed
+        self.batch = batch
         self.rng = random.Random(seed)
         self.workers, self.faults = [], []
         self.network_faults = 0
 
     def __str__(self):
-        return f"{self.client}: group workers under seeded faults, seed {self.seed}"
+        return f"{self.client}: group workers under seeded faults, seed {self.seed}, batch {self.batch}"
 
     def annal(self, *words, text=None, output="ndjson"):
         url = f"annal://{self.store.cluster[1].address}?timeout_ms=60000"
@@ -71,7 +72,7 @@ class GroupFaultsTest(unittest.TestCase):
     def start_worker(self):
         request = {"do": "group", "name": GROUP, "query": [{"categories": ["In"]}], "category": "Out", "type": "Done"}
         request |= {"lease_ms": 1500, "retry_ms": 10, "max_attempts": 4, "faults": self.faults}
-        request |= {"concurrency": 3} if self.client in ("python", "typescript") else {}
+        request |= {"concurrency": 3, "batch": self.batch} if self.client in ("python", "typescript") else {}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL, "stderr": self.log}
         worker = subprocess.Popen([*self.command, self.store.url()], env=os.environ | self.environment, **pipes)
         worker.stdin.write(json.dumps(request).encode() + b"\n")
@@ -127,7 +128,8 @@ class GroupFaultsTest(unittest.TestCase):
 
         hung = next(stream for stream, data in events if data.get("fault") == "hang")
         self.network_faults = NETWORK_FAULTS
-        self.deploy("hang", "slow", "crash", "fail", "garbage")
+        # With batches, a handler that hangs also holds the keys of the outputs that wait for it.
+        self.deploy(*(["hang"] if self.batch == 1 else []), "slow", "crash", "fail", "garbage")
         self.supervise_until(lambda: self.output(without=hung), expected | {hung: None})
 
         self.deploy("crash", "fail", "garbage")

@@ -110,9 +110,9 @@ class BlockingIo(Io):
         self._inside: set[int] = set()  # the threads that are in _locked()
         self._deferred: deque[Callable[[], None]] = deque()
         self._lock = threading.Lock()  # of everything here, and of the machine
-        self._changed = threading.Condition(self._lock)
+        self._sleepers: dict[threading.Condition, None] = {}  # one for each thread that waits while another polls
         self._selector = selectors.DefaultSelector()
-        self._polling = False  # a thread waits for sockets; the others wait for _changed
+        self._polling = False  # a thread waits for the sockets
         self._news = False  # a thread has what it waited for
         self._alarm, self._bell = socket.socketpair()
         for end in (self._alarm, self._bell):
@@ -170,7 +170,6 @@ class BlockingIo(Io):
         while self._deferred:
             self._deferred.popleft()()
             self._apply()
-            self._changed.notify_all()
             if self._polling:
                 self._ring()
 
@@ -310,28 +309,32 @@ class BlockingIo(Io):
             else:
                 self._ready(key.data, events)
 
-    def _wait(self, ready: Callable[[], bool], until: float = float("inf")) -> bool:
-        """Wait until ready() is true, or until that time: then False. Under the lock."""
-        seen = False  # the thread that moves the bytes knows what this one has begun
-        try:
-            while not ready():
-                left = until - self.now()
-                if left <= 0:
-                    return False
-                if self._polling:
-                    if not seen:
-                        self._ring()
-                        seen = True
-                    self._changed.wait(min(left, 3600.0))
-                else:
-                    self._turn(until)
-                    self._changed.notify_all()
-            return True
-        finally:
-            self._changed.notify_all()  # another thread moves the bytes from now on
+    def _wait(self, what: Call | Subscription, ready: Callable[[], bool], until: float = float("inf")) -> None:
+        """Wait until ready() is true, or until that time. Only news of `what` wake this thread. Under the lock."""
+        sleeper: threading.Condition | None = None
 
-    def _tell(self) -> None:
-        self._news = True
+        def wake() -> None:
+            self._news = True
+            if sleeper is not None:
+                sleeper.notify()
+
+        what.wake = wake
+        try:
+            while not ready() and (left := until - self.now()) > 0:
+                if not self._polling:
+                    self._turn(until)
+                    continue
+                if sleeper is None:
+                    sleeper = threading.Condition(self._lock)
+                    self._sleepers[sleeper] = None
+                    self._ring()  # the polling thread has to send what this one has begun
+                sleeper.wait(min(left, 3600.0))
+        finally:
+            what.wake = None
+            if sleeper is not None:
+                self._sleepers.pop(sleeper, None)
+            if self._sleepers and not self._polling:
+                next(iter(self._sleepers)).notify()  # that thread polls from now on
 
     def _ring(self) -> None:
         """End the wait for sockets."""
@@ -342,10 +345,9 @@ class BlockingIo(Io):
 
     async def call(self, call: Call) -> Any:
         def complete() -> None:
-            call.wake = self._tell
             self.machine.start(call)
             try:
-                self._wait(lambda: call.done)
+                self._wait(call, lambda: call.done)
             except BaseException:
                 self.machine.cancel(call)
                 raise
@@ -369,15 +371,14 @@ class BlockingIo(Io):
         self._end(lambda: self.machine.abort(call))
 
     def follow(self, what: Any, after: int, reader: str = "") -> Subscription:
-        subscription = self._locked(lambda: Subscription(self.machine, what, after, reader))
-        subscription.wake = self._tell
-        return subscription
+        return self._locked(lambda: Subscription(self.machine, what, after, reader))
 
     def unfollow(self, subscription: Subscription) -> None:
         self._end(lambda: subscription.end(None))
 
     def cancel(self, subscription: Subscription) -> None:
         subscription.cancelled = True
+        self._deferred.append(subscription.tell)
         self._ring()
 
     async def next(self, subscription: Subscription, until: float | None = None) -> Batch | None:
@@ -390,7 +391,7 @@ class BlockingIo(Io):
             return batch is not None or subscription.ended or subscription.cancelled
 
         def wait() -> None:
-            self._wait(ready, float("inf") if until is None else until)
+            self._wait(subscription, ready, float("inf") if until is None else until)
             self._apply()  # allow the node to send more
 
         self._locked(wait)

@@ -64,6 +64,7 @@ MetadataHook = Callable[[], Union[Mapping[str, Any], None]]
 HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 
 MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
+PAGE_EVENTS = (1000, 10000)  # in the first page of a read, and at most
 
 
 def _target(what: None | str | Query, registry: Registry) -> dict[str, Any]:
@@ -233,14 +234,29 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             raise TypeError(f"invalid ack {ack!r}: expected lease.ack(positions)")
         if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
             raise TypeError(f"invalid checkpoint {checkpoint!r}: expected a Checkpoint(consumer, position)")
+        writes = self._encode(events)
+        unwritten = expect_of(writes, expect) if expect is not None else []
+        return await self._write(writes, [*unwritten, *checks], condition, checkpoint, timeout, store, ack)
+
+    def _encode(self, events: Sequence[NewEvent]) -> list[dict[str, Any]]:
         metadata = self._metadata() if self._metadata is not None and events else None
         if metadata is not None and not isinstance(metadata, Mapping):
             raise TypeError(f"the metadata hook returned {metadata!r}: expected a dict or None")
-        writes = to_writes(events, self._registry, metadata)
-        unwritten = expect_of(writes, expect) if expect is not None else []
+        return to_writes(events, self._registry, metadata)
+
+    async def _write(
+        self,
+        writes: list[dict[str, Any]],
+        checks: Sequence[Mapping[str, Any]],
+        condition: Conditions | None,
+        checkpoint: Checkpoint | None,
+        timeout: float | None,
+        store: str,
+        ack: Ack | None,
+    ) -> Appended:
         request: dict[str, Any] = {
             "writes": writes or None,
-            "checks": [*unwritten, *checks] or None,
+            "checks": checks or None,
             "condition": condition_list(condition, self._registry) if condition is not None else None,
             "checkpoint": checkpoint.to_wire() if checkpoint is not None else None,
         }
@@ -348,16 +364,19 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             raise ValueError("'skip_erased' cannot be combined with a stream name; use a query instead")
         if (to is not None and to <= after) or (limit is not None and limit <= 0):
             return
-        left = limit
+        left, page_size = limit, PAGE_EVENTS[0]
         request = {**_target(what, self._registry), "from": to if backward else after + 1}
         request["direction"] = "backward" if backward else None
         request |= {"marks": marks or None, "erased": "skip" if skip_erased else None}
         while True:
-            request["limit"] = None if left is None else min(left, 10000)
+            request["limit"] = page_size if left is None else min(left, PAGE_EVENTS[1])
+            seconds, deadline = self._left(timeout)
             try:
                 page = await self._read(method, request, consistency, timeout)
             except errors.StreamNotFound:
                 return
+            if deadline - self._io.now() > 0.9 * seconds:  # so a larger page will be in time too
+                page_size = min(4 * page_size, PAGE_EVENTS[1])
             for raw, event in zip(page["events"], self._events(page)):
                 if raw[place] <= after or (to is not None and raw[place] > to):
                     return
@@ -465,7 +484,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             self._io.unfollow(subscription)
 
     def process(
-        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning"
+        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning", batch: int = 1
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
         to append, or None.
@@ -477,8 +496,11 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
         `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
         event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
-        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
-        return self._decorator(Process(self, name, self._registry.expand(query), on_error, start))
+        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first.
+
+        With `batch`, the results of up to that many waiting events are stored in one append, which saves round trips.
+        The handler then does not find the batch's earlier results in the store."""
+        return self._decorator(Process(self, name, self._registry.expand(query), on_error, start, batch))
 
     def group(
         self,
@@ -489,6 +511,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         start: Start = "beginning",
         create: bool = True,
         concurrency: int = 1,
+        batch: int = 1,
         member: str | None = None,
         lease_ms: int | None = None,
         max_attempts: int | None = None,
@@ -508,12 +531,13 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         parks it at once. Either way, only later events with the same key wait.
 
         Up to `concurrency` handlers run at once: as threads in the blocking client, and as tasks in AsyncClient.
-        `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
-        other options are as in group_put(). With `create=False`, run() raises NotFound if the group does not exist."""
+        `member` labels this worker in the group's status, and defaults to HOST:PID. `start` and `batch` are as in
+        process(), and the other options are as in group_put(). With `create=False`, run() raises NotFound if the group
+        does not exist."""
         options = {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
         definition = {"key": key, "delay_ms": delay_ms, "widen": widen, **options}
         return self._decorator(
-            Group(self, name, self._registry.expand(query), start, create, concurrency, member, definition)
+            Group(self, name, self._registry.expand(query), start, create, concurrency, batch, member, definition)
         )
 
     def _decorator(self, consumer: Process | Group) -> Callable[[HandlerT], HandlerT]:

@@ -270,7 +270,7 @@ class Client:
         return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased))
 
     def process(
-        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning"
+        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning", batch: int = 1
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
         to append, or None.
@@ -282,8 +282,11 @@ class Client:
 
         `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
         event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
-        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first."""
-        return self._client.process(name, query, on_error=on_error, start=start)
+        a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first.
+
+        With `batch`, the results of up to that many waiting events are stored in one append, which saves round trips.
+        The handler then does not find the batch's earlier results in the store."""
+        return self._client.process(name, query, on_error=on_error, start=start, batch=batch)
 
     def group(
         self,
@@ -294,6 +297,7 @@ class Client:
         start: Start = "beginning",
         create: bool = True,
         concurrency: int = 1,
+        batch: int = 1,
         member: str | None = None,
         lease_ms: int | None = None,
         max_attempts: int | None = None,
@@ -313,8 +317,9 @@ class Client:
         parks it at once. Either way, only later events with the same key wait.
 
         Up to `concurrency` handlers run at once: as threads in the blocking client, and as tasks in AsyncClient.
-        `member` labels this worker in the group's status, and defaults to HOST:PID. `start` is as in process(), and the
-        other options are as in group_put(). With `create=False`, run() raises NotFound if the group does not exist."""
+        `member` labels this worker in the group's status, and defaults to HOST:PID. `start` and `batch` are as in
+        process(), and the other options are as in group_put(). With `create=False`, run() raises NotFound if the group
+        does not exist."""
         return self._client.group(
             name,
             query,
@@ -322,6 +327,7 @@ class Client:
             start=start,
             create=create,
             concurrency=concurrency,
+            batch=batch,
             member=member,
             lease_ms=lease_ms,
             max_attempts=max_attempts,

@@ -5,6 +5,9 @@
       |            |                           --raises-----------> report the failure, skip the rest of its key
       +--release --+ the batch is done, has taken too long, has lost its lease, or stop() was called
 
+With `batch`, the outputs of several events wait for one append. If it is rejected, each half is tried by itself, until
+the event that is to blame stands alone.
+
 The leader decides about order, retries and parking, so a worker keeps no state between batches. One thread with its own
 connection renews all leases, so a slow handler keeps its lease even if it blocks an event loop.
 """
@@ -13,7 +16,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable
@@ -21,12 +24,12 @@ from typing import TYPE_CHECKING, Any, Callable
 from . import _errors as errors
 from ._claim import RELEASE_SECONDS
 from ._consumer import Consumer, NeedsAsyncClient, Start, current, describe, log
-from ._events import Event, NewEvent, event_list, whole_number
+from ._events import Event, whole_number
 from ._group_types import REASON_BYTES_MAX, Failure, Lease, Output, Park, shorten
 from ._held_lease import ACK_SECONDS, HeldLease
 from ._io import Io
 from ._node import Call
-from ._process import derive
+from ._outputs import Handled, Outputs, check_batch, encode, writes_of
 from ._query import Query, matches
 
 if TYPE_CHECKING:
@@ -57,6 +60,7 @@ class Group(Consumer):
         start: Start,
         create: bool,
         concurrency: int,
+        batch: int,
         member: str | None,
         options: dict[str, Any],
     ) -> None:
@@ -66,6 +70,7 @@ class Group(Consumer):
             raise ValueError(f"invalid concurrency {concurrency}: expected 1 to {CONCURRENCY_MAX}")
         self.create = create
         self.concurrency = concurrency
+        self.batch = check_batch(batch)
         self.member = member
         self.options = options
         self._fetches: set[Call] = set()
@@ -235,23 +240,27 @@ class Group(Consumer):
         """Returns the number of events that the handler was called for."""
         until, seconds = self.io.now() + BATCH_SECONDS_MAX, held.seconds
         held.overdue_at = until if len(held.lease.events) > 1 else math.inf
-        failed_keys = set()
+        outputs = Outputs(self.batch)
         handled = 0
-        for event, key in zip(held.lease.events, held.lease.keys):
-            if key in failed_keys:
+        for event in held.lease.events:
+            if held.has_failed(event):
                 continue
             now = self.io.now()
             if now >= held.renewed_at + seconds:  # this process was frozen or cut off
                 await self._report(held, renew=True)
-            if self.stopping or (handled and now >= until) or not held.begin(event.position):
+            if self.stopping or (handled and now >= until) or not held.begin(event.position, bool(outputs.waiting)):
                 break
             if held.ended:
                 raise self._lost(event)
-            self._check_matches(event)
-            self.store._registry.check_known(event)  # stops the worker, so that a newer one gets the event
+            try:
+                self._check_matches(event)
+                self.store._registry.check_known(event)  # stops the worker, so that a newer one gets the event
+            except errors.AnnalError:
+                await self._store(held, outputs.take())
+                raise
             handled += 1
-            if not await self._handle(held, event):
-                failed_keys.add(key)
+            await self._handle(held, event, outputs)
+        await self._store(held, outputs.take())
         return handled
 
     def _lost(self, event: Event) -> Abandon:
@@ -260,49 +269,64 @@ class Group(Consumer):
 
     # ---- events ----
 
-    async def _handle(self, held: HeldLease, event: Event) -> bool:
-        """Returns False if the event has failed."""
-        appending = False
+    async def _handle(self, held: HeldLease, event: Event, outputs: Outputs) -> None:
+        begun_at = self.io.now()
         try:
             result = await self._result_of(self.handler(event))
-            output = result if isinstance(result, Output) else Output(result)
-            results = event_list(output.events)
-            appending = True
-            if not results or not await self._append(held, event, results, output):
-                if held.ended:
-                    raise self._lost(event)
-                held.add([event.position], self.io.now())
-            return True
-        except (Abandon, NeedsAsyncClient):
-            raise
+            handled = encode(self.store, self.name, event, result if isinstance(result, Output) else Output(result))
         except Exception as error:
-            if appending and isinstance(error, errors.LeaseLost):
-                raise self._lost(event) from None
-            if appending and isinstance(error, (errors.AccessDenied, errors.Unauthenticated, errors.Unsupported)):
-                raise  # not the event's fault, so it must not be parked
-            if isinstance(error, errors.Closed) and self.stopping:
+            if isinstance(error, NeedsAsyncClient) or (isinstance(error, errors.Closed) and self.stopping):
                 raise
-            await self._fail(held, event, error)
-            return False
+            await self._store(held, outputs.take())
+            if not held.has_failed(event):
+                await self._fail(held, event, error)
+            return
+        if not outputs.accepts(handled):
+            await self._store(held, outputs.take())
+        outputs.add(handled, begun_at)
+        if not outputs.waiting[0].writes or outputs.is_due(self.io.now()):
+            await self._store(held, outputs.take())
 
-    async def _append(self, held: HeldLease, cause: Event, results: list[NewEvent], output: Output) -> bool:
-        """Returns False if `cause` still has to be acknowledged."""
-        events = derive(results, cause, self.name)
-        # An iterator would be empty when the append is sent again.
-        condition = list(output.condition) if isinstance(output.condition, Iterator) else output.condition
+    async def _store(self, held: HeldLease, outputs: list[Handled]) -> None:
+        """Store the outputs and acknowledge their events, or report the failure of those that are rejected."""
+        outputs = [handled for handled in outputs if not held.has_failed(handled.cause)]
+        if not outputs:
+            return
+        first, positions = outputs[0], [handled.cause.position for handled in outputs]
+        try:
+            if any(handled.writes for handled in outputs):
+                return await self._append(held, outputs, positions)
+        except errors.LeaseLost:
+            raise self._lost(first.cause) from None
+        except Exception as error:
+            if isinstance(error, Abandon) or (isinstance(error, errors.Closed) and self.stopping):
+                raise
+            if len(outputs) > 1:
+                await self._store(held, outputs[: len(outputs) // 2])
+                return await self._store(held, outputs[len(outputs) // 2 :])
+            if isinstance(error, (errors.AccessDenied, errors.Unauthenticated, errors.Unsupported)):
+                raise  # not the event's fault, so it must not be parked
+            if first.has_own_ids or not isinstance(error, errors.EventIdConflict):
+                return await self._fail(held, first.cause, error)
+            # The event was handled before, when the handler returned other events.
+        if held.ended:
+            raise self._lost(first.cause)
+        held.add(positions, self.io.now())
+
+    async def _append(self, held: HeldLease, outputs: list[Handled], positions: list[int]) -> None:
+        checks = [check for handled in outputs for check in handled.checks]
         while (earlier := held.take()) is None:
             await self._report(held)
-        ack = held.lease.ack([*earlier, cause.position])
+        ack = held.lease.ack([*earlier, *positions])
+        write = partial(self.store._write, writes_of(outputs), checks, outputs[0].condition, None, None, "", ack)
         try:
-            await self._persist(partial(self.store._append, events, output.expect, condition, None, None, ack=ack))
-        except BaseException as error:
+            await self._persist(write)
+        except BaseException:
             held.add(earlier, self.io.now())
-            if isinstance(error, errors.EventIdConflict) and all(event.id is None for event in results):
-                return False  # the event was handled before, when the handler returned other events
             raise
-        return True
 
     async def _fail(self, held: HeldLease, event: Event, error: Exception) -> None:
+        held.fail(event)
         parks = isinstance(error, Park)
         is_last = parks or 0 < self._max_attempts <= event.attempt
         log.log(

@@ -6,7 +6,8 @@ that are not confirmed yet. An append is different: it fails if one of its posit
 only take positions that were never sent.
 
 Once a batch is overdue, the thread returns all keys to the group except those that the worker has in hand, so that a
-handler that hangs holds only its own key. The worker then begins no further event of that batch.
+handler that hangs holds only its own key and those of waiting outputs. The worker then begins no further event of that
+batch.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from contextlib import suppress
 from typing import Any
 
 from . import _errors as errors
+from ._events import Event
 from ._group_types import Failure, Lease
 from ._io import Io
 from ._node import Call
@@ -35,11 +37,13 @@ class HeldLease:
         """Whether the leader has reported that the lease holds nothing."""
         self.overdue_at = math.inf
         """When the thread returns the other keys."""
+        self._failed_keys: set[int] = set()
+        self._keys: dict[int, int] = {}  # by position, once an event has failed
         self._lock = threading.Lock()  # for the fields below; never held during a call
         self._pending: list[int] = []
         self._pending_since = 0.0
         self._sent: set[int] = set()  # the pending positions that a group_ack may have acknowledged
-        self._in_hand: list[int] = []  # the current event, and those that its append acknowledges
+        self._in_hand: list[int] = []  # the current event, and those that the next append acknowledges
         self._is_cut = False  # other keys may have been returned
 
     @property
@@ -50,11 +54,20 @@ class HeldLease:
     def has_pending(self) -> bool:
         return bool(self._pending)
 
-    def begin(self, position: int) -> bool:
+    def fail(self, event: Event) -> None:
+        """Note a failure, which takes the later events of the same key out of the lease."""
+        self._keys = self._keys or {one.position: key for one, key in zip(self.lease.events, self.lease.keys)}
+        self._failed_keys.add(self._keys[event.position])
+
+    def has_failed(self, event: Event) -> bool:
+        return self._keys.get(event.position) in self._failed_keys
+
+    def begin(self, position: int, keeps_earlier: bool) -> bool:
         """Take an event in hand. Returns False if it may have been returned to the group."""
         with self._lock:
             if not self._is_cut:
-                self._in_hand = [position]
+                self._in_hand = self._in_hand if keeps_earlier else []
+                self._in_hand.append(position)
             return not self._is_cut
 
     def add(self, positions: list[int], now: float) -> None:

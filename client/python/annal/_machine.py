@@ -76,6 +76,7 @@ class Machine:
         self.store = ""  # cluster_id: another one after a restore
         self.waiting: dict[Call, None] = {}
         self.subscriptions: dict[Subscription, None] = {}
+        self.subscriptions_due = float("inf")  # no subscription has work before, so calls do not pay for idle ones
         self.closed = False
         self.checks_state_after = 0.0  # until then, update() assumes that the leader rejects state checks
         self.stream_notes: set[tuple[str, str | int]] = (
@@ -88,7 +89,8 @@ class Machine:
 
     def sibling(self) -> Machine:
         """Return a machine for the same cluster and session, with connections of its own."""
-        other = Machine(self.address._replace(nodes=tuple(node.address for node in self.nodes)), self.upcast)
+        other = Machine(self.address, self.upcast)
+        other.nodes = [Node(other, node.address) for node in self.nodes]
         other.cluster, other.store, other.position, other.closed = self.cluster, self.store, self.position, self.closed
         return other
 
@@ -195,8 +197,8 @@ class Machine:
         if self.nodes[self.current] is node:
             self.current = (self.current + 1) % len(self.nodes)
 
-    def examine(self, error: Any, answer: Any) -> str:
-        """Why a node that answered the greeting so is of no use; "": it is."""
+    def examine(self, address: str, error: Any, answer: Any) -> str:
+        """Return why a node with this response to the handshake cannot be used, or "" if it can."""
         if error is not None:
             message = error.get("message") if isinstance(error, dict) else error
             return f"the node rejected the handshake: {message}"
@@ -208,6 +210,10 @@ class Machine:
         self.cluster = self.cluster or cluster
         if cluster != self.cluster:  # addresses change hands
             return f"the node belongs to cluster '{cluster}', not to '{self.cluster}'"
+        # Only an address of the URL can bring a new ID, as after a restore. An advertised one may be another cluster's.
+        store = answer.get("cluster_id")
+        if store and self.store and store != self.store and address not in self.address.nodes:
+            return f"the node has the cluster ID {store}, not {self.store}; check the members' client-advertise setting"
         return ""
 
     def note_store(self, store: Any) -> None:
@@ -473,9 +479,9 @@ class Machine:
             due = min(due, call.due if call.due > self.now else self.now + BACKOFF_SECONDS[0])
         if any(node.in_flight or node.owes for node in self.nodes if node.link):
             due = min(due, self.now + CHECK_SECONDS)
-        for one in list(self.subscriptions):
-            due = min(due, one.work())
-        self._wanted = due
+        if self.now >= self.subscriptions_due:
+            self.subscriptions_due = min([one.work() for one in list(self.subscriptions)], default=float("inf"))
+        due = self._wanted = min(due, self.subscriptions_due)
         return due
 
     def disown(self) -> None:

@@ -139,7 +139,7 @@ class Node(Owner):
             self.machine.give_up_if_none_is_trusted()
 
     def _take_greeting(self, error: Any, answer: Any) -> None:
-        problem = self.machine.examine(error, answer)
+        problem = self.machine.examine(self.address, error, answer)
         if problem:
             self.failed(problem)
             self.machine.give_up_if_refused(error)

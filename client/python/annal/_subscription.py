@@ -74,6 +74,7 @@ class Subscription(Owner):
         self._moves = 0  # from nodes that heard none
         self._patient_until = 0.0
         machine.subscriptions[self] = None
+        machine.subscriptions_due = 0.0
 
     # ---- what its user does ----
 
@@ -122,6 +123,7 @@ class Subscription(Owner):
             self._link = None
         first, most = REST_SECONDS
         self._retry_at = self.machine.now + min(first * 2 ** min(self._failures, 5), most)
+        self.machine.subscriptions_due = 0.0
         self._failures += 1
         self._cursor += 1
         self._id = None
@@ -208,7 +210,8 @@ class Subscription(Owner):
 
     def _take_answer(self, msgid: int, error: Any, answer: Any) -> None:
         if msgid == HELLO:
-            problem = self.machine.examine(error, answer)
+            assert self._link is not None
+            problem = self.machine.examine(self._link.address, error, answer)
             if refuses_everywhere(error):
                 self.end(errors.of_answer(error))
             elif problem:

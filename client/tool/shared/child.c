@@ -145,7 +145,10 @@ void tool_child_reap_orphans(void)
 	signal(SIGCHLD, SIG_DFL);
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &mask);
-	for (pid_t worker = fork(); worker > 0;)
-		serve_as_init(worker, &all);
+	pid_t worker = fork();
+
+	if (worker > 0)
+		for (;;)
+			serve_as_init(worker, &all);
 	pthread_sigmask(SIG_SETMASK, &mask, NULL);
 }

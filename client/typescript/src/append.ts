@@ -46,10 +46,16 @@ export interface AppendOptions<Events = AnyEvents> extends Options {
 /** Returns metadata to add to the events of an append, or nothing. */
 export type MetadataHook = () => object | null | undefined;
 
-interface Write {
+export interface Write {
   stream: string;
-  events: unknown[];
+  events: ReadyEvent["wire"][];
   expected_version?: number | bigint | string;
+}
+
+/** The events of an append and the expectations for their streams, as they are sent. */
+export interface Encoded {
+  writes: readonly Write[];
+  checks: readonly Params[];
 }
 
 /** An event with its final stream and ID. */
@@ -150,10 +156,13 @@ function conditionToWire(condition: Condition, registry: Registry): Params {
   return { fail_if: queryToWire(registry.expand(condition.failIf)), after: wholeNumber(condition.after ?? 0, "after") };
 }
 
-function requestOf(ready: readonly ReadyEvent[], options: AppendOptions, registry: Registry): Params {
-  const { expect, condition = [], checkpoint, ack } = options;
+function encodedOf(ready: readonly ReadyEvent[], expect: Expectations | undefined): Encoded {
   const writes = writesOf(ready);
-  const checks = expect === undefined ? [] : expectOf(writes, expect);
+  return { writes, checks: expect === undefined ? [] : expectOf(writes, expect) };
+}
+
+function requestOf({ writes, checks }: Encoded, options: AppendOptions, registry: Registry): Params {
+  const { condition = [], checkpoint, ack } = options;
   const conditions = (Array.isArray(condition) ? condition : [condition]).map((one) => conditionToWire(one, registry));
   if (writes.length + checks.length + conditions.length === 0 && !checkpoint) {
     throw new TypeError("invalid append: expected at least one event, check, condition or checkpoint");
@@ -241,35 +250,53 @@ export class Appender {
     if (waiting.length > 0) await Promise.all(waiting);
   }
 
+  /** Encodes events for send(), after which their objects may change. */
+  async encodeChecked(events: readonly NewEvent[], expect: Expectations | undefined): Promise<Encoded> {
+    const ready = this.encode(events);
+    const encoded = encodedOf(ready, expect);
+    if (this.registry.codecs.size > 0) await this.validate(events, ready);
+    return encoded;
+  }
+
   async append(
     events: readonly NewEvent[],
     options: AppendOptions,
     { tags = [], store, checks }: Internal = {},
   ): Promise<Appended> {
     const ready = this.encode(events, tags);
-    const request = requestOf(ready, options, this.registry);
-    if (checks) request.checks = [...((request.checks ?? []) as Params[]), ...checks];
+    const encoded = encodedOf(ready, options.expect);
+    const request = requestOf(encoded, options, this.registry);
+    if (checks) request.checks = [...encoded.checks, ...checks];
     if (this.registry.codecs.size > 0) await this.inOrder(this.validate(events, ready));
-    let answer: Answer;
     try {
-      if (this.preparations.length > 0) await this.runPreparations(options);
-      answer = await this.requests.send("append", request, options, {
-        toLeader: true,
-        hasIds: ready.length > 0,
-        needs: request.ack ? "groups" : undefined, // an older node would store the events without the check
-        store,
-      });
+      const appended = await this.sendRequest(request, options, store);
       forgetIds(events, ready);
+      return appended;
     } catch (error) {
       const isSettled = error instanceof Refused && !error.outcomeUnknown && !(error instanceof EventIdConflict);
       if (isSettled) forgetIds(events, ready);
       else keepIds(events, ready);
       throw error;
     }
+  }
+
+  send(encoded: Encoded, options: Omit<AppendOptions, "expect">, store?: string): Promise<Appended> {
+    return this.sendRequest(requestOf(encoded, options, this.registry), options, store);
+  }
+
+  private async sendRequest(request: Params, options: AppendOptions, store: string | undefined): Promise<Appended> {
+    const writes = request.writes as Write[] | undefined;
+    if (this.preparations.length > 0) await this.runPreparations(options);
+    const answer: Answer = await this.requests.send("append", request, options, {
+      toLeader: true,
+      hasIds: writes !== undefined,
+      needs: request.ack ? "groups" : undefined, // an older node would store the events without the check
+      store,
+    });
     const appended: Appended = {
       firstPosition: answer.first_position ?? answer.position,
       position: answer.position,
-      version: answer.versions[ready.at(-1)?.stream ?? ""] ?? 0,
+      version: answer.versions[writes?.at(-1)?.stream ?? ""] ?? 0,
       versions: answer.versions,
       duplicate: answer.duplicate,
       createdNs: BigInt(answer.created ?? 0),

@@ -422,7 +422,7 @@ export class Client<Events = AnyEvents> {
     handler: (event: StoredEvent<Events, Asked<Events, Asking>>) => Made<Events> | Promise<Made<Events>>,
     options: ProcessOptions<StoredEvent<Events, Asked<Events, Asking>>> = {},
   ): void {
-    refuseUnknown(options, ["onError", "start"], "process()");
+    refuseUnknown(options, ["onError", "start", "batch"], "process()");
     const process = new Process(
       this as never,
       name,

@@ -3,6 +3,9 @@
  *
  *     fetch --> handle each event --> acknowledge, append with an acknowledgment, or report a failure --> release
  *
+ * With `batch`, the outputs of several events wait for one append. If it is rejected, each half is tried by itself, until
+ * the event that is to blame stands alone.
+ *
  * A failure of the handler or of its append concerns one event, which the node retries. An unavailable cluster is
  * waited for. Any other error stops all loops of this group, after they have reported what they have done.
  */
@@ -36,7 +39,8 @@ import {
 } from "./groups.js";
 import { HeldLease, type LeaseOwner } from "./held-lease.js";
 import { checkEncodable, isRecord, refuseUnknown } from "./options.js";
-import { derive, startsAtEnd, wasHandledBefore } from "./process.js";
+import { type BatchOptions, checkBatch, type Finished, finish, join, Outputs, wasHandledBefore } from "./outputs.js";
+import { startsAtEnd } from "./process.js";
 import { matches, type Query, queryToWire } from "./query.js";
 import { BATCH_EVENTS_MAX, type RenewalThread, type Slot, WAIT_MS } from "./renewal-thread.js";
 import type { Options } from "./requests.js";
@@ -51,7 +55,7 @@ const CONCURRENCY_MAX = 2048; // the nodes' limit of leases per group
 export class Park extends Error {}
 Object.defineProperty(Park.prototype, "name", { value: "Park" });
 
-export interface GroupOptions extends GroupSettings {
+export interface GroupOptions extends GroupSettings, BatchOptions {
   /** How many events this worker handles at the same time, each with another key. The default is 1. */
   concurrency?: number | undefined;
   /**
@@ -84,6 +88,7 @@ export class GroupWorker extends Runner {
   private readonly definition: GroupPutOptions;
   private readonly create: boolean;
   private readonly concurrency: number;
+  private readonly batch: number;
   private readonly member: string | undefined;
   private readonly owner: LeaseOwner;
   /** The current lease of each loop. */
@@ -106,15 +111,16 @@ export class GroupWorker extends Runner {
     private readonly renewals: RenewalThread,
   ) {
     super(client, "group", name);
-    refuseUnknown(options, [...SETTINGS, "concurrency", "start", "create", "member"], "group()");
+    refuseUnknown(options, [...SETTINGS, "concurrency", "batch", "start", "create", "member"], "group()");
     if (typeof handler !== "function") throw new TypeError(`group '${name}' has no handler function`);
-    const { concurrency = 1, start, create = true, member, key = "stream", ...settings } = options;
+    const { concurrency = 1, batch, start, create = true, member, key = "stream", ...settings } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
       throw new RangeError(
         `invalid concurrency ${inspect(concurrency)}: expected an integer from 1 to ${CONCURRENCY_MAX}`,
       );
     }
     [this.create, this.concurrency, this.member] = [create, concurrency, member];
+    this.batch = checkBatch(batch);
     this.definition = { ...settings, query, key, after: startsAtEnd(start) ? "end" : undefined };
     checkEncodable({ ...putToWire(name, this.definition), query: queryToWire(query), member }, "group_put");
     this.owner = {
@@ -224,12 +230,17 @@ export class GroupWorker extends Runner {
       const fetched = await this.fetch(lease, limit, signal);
       if (fetched) await this.inspect(fetched, signal);
       const begunAt = io.now();
+      const outputs = new Outputs<Delivered>(this.batch);
       let handled = 0;
-      for (;;) {
-        const event = await lease.next();
-        if (!event || signal.aborted) break;
-        await this.handle(event, lease);
-        handled++;
+      try {
+        for (;;) {
+          const event = await lease.next();
+          if (!event || signal.aborted) break;
+          await this.handle(event, lease, outputs);
+          handled++;
+        }
+      } finally {
+        await this.save(outputs.take(), lease);
       }
       if (handled === 0) return fetched?.events.length ? 1 : limit;
       const fitting = Math.floor((handled * BATCH_MS) / (io.now() - begunAt));
@@ -282,31 +293,49 @@ export class GroupWorker extends Runner {
 
   // ---- one event ----
 
-  private async handle(event: Delivered, lease: HeldLease): Promise<void> {
-    const { handler } = this;
-    this.client.appender.registry.checkKnown(event); // stops the worker, so that a newer one gets the event
-    let made: readonly NewEvent[] = [];
+  private async handle(event: Delivered, lease: HeldLease, outputs: Outputs<Delivered>): Promise<void> {
+    const { handler, client, requests } = this;
+    client.appender.registry.checkKnown(event); // stops the worker, so that a newer one gets the event
+    const begunAt = requests.io.now();
+    let output: Finished<Delivered>;
     try {
-      const output = outputOf(await handler(event));
-      made = output[0];
-      if (made.length === 0) lease.ack();
-      else await this.append(made, output[1], event, lease);
+      output = await finish(client.appender, this.name, event, ...outputOf(await handler(event)));
     } catch (error) {
-      const isOwn = made.length > 0;
       if (this.isInterruption(error)) throw error;
-      if (isOwn && [AccessDenied, Unauthenticated, Unsupported].some((kind) => error instanceof kind)) throw error;
-      if (isOwn && error instanceof LeaseLost) lease.lose(event);
-      else if (isOwn && wasHandledBefore(error, made)) lease.ack();
-      else await this.fail(error, event, lease);
+      await this.save(outputs.take(), lease);
+      if (lease.holds(event)) await this.fail(error, event, lease);
+      return;
     }
+    if (!outputs.accepts(output)) await this.save(outputs.take(), lease);
+    if (!lease.holds(event)) return;
+    outputs.add(output, begunAt);
+    lease.defer();
+    const hasEvents = outputs.waiting[0]?.writes.length;
+    if (!hasEvents || outputs.isDue(requests.io.now())) await this.save(outputs.take(), lease);
   }
 
-  private append(made: readonly NewEvent[], checks: AppendOptions, cause: Delivered, lease: HeldLease): Promise<void> {
-    const events = derive(made, cause, this.name);
-    return lease.ackWith(cause, (positions) => {
-      const ack = { group: this.name, lease: lease.name, positions };
-      return this.persist(() => this.client.appender.append(events, { ...checks, ack }));
-    });
+  /** Stores the outputs and acknowledges their events, or reports the failure of those that are rejected. */
+  private async save(all: readonly Finished<Delivered>[], lease: HeldLease): Promise<void> {
+    const outputs = all.filter(({ cause }) => lease.holds(cause));
+    const [first, encoded] = [outputs[0], join(outputs)];
+    if (!first) return;
+    if (encoded.writes.length === 0) return lease.ack(outputs.length);
+    try {
+      await lease.ackWith(outputs.length, (positions) => {
+        const options = { condition: first.condition, ack: { group: this.name, lease: lease.name, positions } };
+        return this.persist(() => this.client.appender.send(encoded, options));
+      });
+    } catch (error) {
+      if (this.isInterruption(error)) throw error;
+      if (error instanceof LeaseLost) return lease.lose(first.cause);
+      if (outputs.length > 1) {
+        await this.save(outputs.slice(0, outputs.length >> 1), lease);
+        return this.save(outputs.slice(outputs.length >> 1), lease);
+      }
+      if ([AccessDenied, Unauthenticated, Unsupported].some((kind) => error instanceof kind)) throw error;
+      if (wasHandledBefore(error, outputs)) lease.ack(1);
+      else await this.fail(error, first.cause, lease);
+    }
   }
 
   private fail(error: unknown, event: Delivered, lease: HeldLease): Promise<void> {

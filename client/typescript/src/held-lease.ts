@@ -5,9 +5,9 @@
  * are sent one after another, because the events of a key must be acknowledged in order. A position leaves `done` only
  * when a response confirms it, so a call with an unknown outcome can be repeated.
  *
- * Once a batch is overdue, the timer returns all keys to the group except the current event's, so that a handler that
- * hangs holds only its own key. If the event loop is blocked, the renewal thread does so. No further event of the batch
- * is handled in either case.
+ * Once a batch is overdue, the timer returns all keys to the group except those of the current event and of waiting
+ * outputs, so that a handler that hangs holds no others. If the event loop is blocked, the renewal thread does so. No
+ * further event of the batch is handled in either case.
  */
 
 import { InvalidArgument, NotFound } from "./errors.js";
@@ -31,8 +31,12 @@ export class HeldLease {
   readonly name = newId();
   /** False while the node is not known to have a lease or a waiting fetch with this name. */
   mayExist = true;
-  /** The events that are not handled yet, the next one last. It is undefined until the fetch has returned. */
+  /** The events that are not done yet, the first one last. It is undefined until the fetch has returned. */
   private remaining: { event: Delivered; key: number | undefined }[] | undefined;
+  /** How many of the first remaining events are handled, and wait for their append. */
+  private deferred = 0;
+  private readonly failedKeys = new Set<number | undefined>();
+  private keys = new Map<Delivered, number | undefined>();
   /** The event that next() has returned last. */
   private current: Delivered | undefined;
   private done: number[] = [];
@@ -72,6 +76,7 @@ export class HeldLease {
   /** Takes the result of the fetch. */
   fill({ events, keys, leaseMs }: Lease): void {
     this.remaining = events.map((event, index) => ({ event, key: keys[index] })).reverse();
+    this.keys = new Map(this.remaining.map(({ event, key }) => [event, key]));
     this.mayExist = events.length > 0;
     if (!this.mayExist || leaseMs === this.leaseMs) return;
     this.leaseMs = leaseMs;
@@ -139,7 +144,7 @@ export class HeldLease {
       const options = { positions, failed, renew: !release, release, ...this.patience() };
       this.isUnconfirmed = true;
       const cuts = this.hasOtherKeys && !release && sentAt >= this.overdueAt;
-      const held = await this.sendAck(options, cuts ? { keep: next ? [next.event.position] : [] } : undefined);
+      const held = await this.sendAck(options, cuts ? { keep: this.firstPositions(this.deferred + 1) } : undefined);
       if (cuts) {
         this.hasOtherKeys = false;
         this.slot.unwatch();
@@ -148,7 +153,7 @@ export class HeldLease {
       this.done.splice(0, positions.length);
       this.failed.splice(0, failed.length);
       this.renewedAt = sentAt;
-      const mayBeReturned = sentAt >= this.overdueAt && next?.event !== this.current;
+      const mayBeReturned = sentAt >= this.overdueAt && this.deferred === 0 && next?.event !== this.current;
       if (held === 0 && next && !release && !mayBeReturned) this.lose(next.event);
       this.mayExist = held > 0 && !release;
       if (this.mayExist) this.beat();
@@ -160,6 +165,7 @@ export class HeldLease {
     if (!this.isLost) this.owner.onLost(event);
     this.isLost = true;
     this.remaining = [];
+    this.deferred = 0;
   }
 
   // ---- the events ----
@@ -170,11 +176,13 @@ export class HeldLease {
     // Timers do not fire between synchronous handlers.
     const isDue = this.now() >= Math.min(this.dueAt, this.renewedAt + this.leaseMs);
     if (isDue && this.remaining?.length) await this.inTurn(() => this.send());
-    const event = this.remaining?.at(-1)?.event;
+    const event = this.remaining?.at(-1 - this.deferred)?.event;
     if (!event || this.ending || this.now() >= this.overdueAt) return undefined;
     if (!this.current) this.begin();
     this.current = event;
-    return (this.hasOtherKeys ? this.slot.watchHandler(event.position) : this.slot.unwatch()) ? event : undefined;
+    const { slot } = this;
+    const isHeld = this.hasOtherKeys ? slot.watchHandler(event.position, this.deferred > 0) : slot.unwatch();
+    return isHeld ? event : undefined;
   }
 
   private begin(): void {
@@ -183,31 +191,57 @@ export class HeldLease {
     if (this.hasOtherKeys && this.dueAt > this.overdueAt) this.setTimer(BATCH_MS_MAX);
   }
 
-  /** Acknowledges the current event with the next call. */
-  ack(): void {
-    const current = this.remaining?.pop();
-    if (!current) return;
-    this.done.push(current.event.position);
-    if (this.done.length === 1 && this.dueAt > this.now() + ACK_DELAY_MS) this.setTimer(ACK_DELAY_MS);
+  private firstPositions(count: number): number[] {
+    return (this.remaining ?? [])
+      .slice(-count)
+      .map(({ event }) => event.position)
+      .reverse();
   }
 
-  /** Calls `append` with the positions that it must acknowledge: the current event's and the pending ones. */
-  ackWith(event: Delivered, append: (positions: number[]) => Promise<unknown>): Promise<void> {
+  /** Returns false if the lease is lost, or an earlier event of the same key has failed. */
+  holds(event: Delivered): boolean {
+    return !this.isLost && !this.failedKeys.has(this.keys.get(event));
+  }
+
+  /** Lets next() continue, although the current event is not acknowledged yet. */
+  defer(): void {
+    this.deferred++;
+  }
+
+  private remove(count: number): void {
+    this.remaining?.splice(-count);
+    this.deferred = Math.max(0, this.deferred - count);
+  }
+
+  /** Acknowledges the first deferred events with the next call. */
+  ack(count: number): void {
+    const isFirst = this.done.length === 0;
+    this.done.push(...this.firstPositions(count));
+    this.remove(count);
+    if (isFirst && this.dueAt > this.now() + ACK_DELAY_MS) this.setTimer(ACK_DELAY_MS);
+  }
+
+  /** Calls `append` with the positions that it must acknowledge: the pending ones and the first deferred events'. */
+  ackWith(count: number, append: (positions: number[]) => Promise<unknown>): Promise<void> {
+    const positions = this.firstPositions(count);
     return this.inTurn(async () => {
       const isCut = !(this.hasOtherKeys ? this.slot.watchAppend() : this.slot.unwatch());
       if (this.isUnconfirmed || isCut) await this.send();
-      await append([...this.done, event.position]);
+      await append([...this.done, ...positions]);
       this.done = [];
-      this.remaining?.pop();
+      this.remove(count);
       if (this.remaining?.length === 0) this.mayExist = false;
     });
   }
 
-  /** Reports that the current event has failed, and drops the later events of its key. */
+  /** Reports that the first event has failed, and drops the later events of its key. */
   fail(failure: Failure): Promise<void> {
-    const current = this.remaining?.at(-1);
-    if (current) this.failed.push(failure);
-    this.remaining = this.remaining?.filter(({ key }) => key !== current?.key);
+    const { remaining = [], deferred } = this;
+    const first = remaining.at(-1);
+    if (first) this.failed.push(failure);
+    this.failedKeys.add(first?.key);
+    this.deferred = remaining.slice(remaining.length - deferred).filter(({ key }) => key !== first?.key).length;
+    this.remaining = remaining.filter(({ key }) => key !== first?.key);
     return this.inTurn(() => this.send());
   }
 

@@ -75,6 +75,7 @@ export class Machine {
   store = ""; // cluster_id: another one after a restore
   readonly waiting = new Set<Call>();
   readonly subscriptions = new Set<Subscription>();
+  subscriptionsDue = 0; // no subscription has work before, so calls do not pay for idle ones
   private cluster = ""; // its name, when a node has told it
   closed = false;
   checksStateAfter = 0; // until then, update() assumes that the leader rejects state checks
@@ -187,8 +188,8 @@ export class Machine {
     if (this.nodes[this.current] === node) this.current = (this.current + 1) % this.nodes.length;
   }
 
-  /** Why a node that answered the greeting so is of no use; "": it is. */
-  examine(error: unknown, answer: Record<string, unknown> | null): string {
+  /** Returns why a node with this response to the handshake cannot be used, or "" if it can. */
+  examine(address: string, error: unknown, answer: Record<string, unknown> | null): string {
     if (error !== null && error !== undefined) {
       return `the node rejected the handshake: ${(error as { message?: unknown }).message ?? error}`;
     }
@@ -196,8 +197,11 @@ export class Machine {
     if (answer.protocol !== 1) return "the node does not support protocol version 1";
     const cluster = String(answer.cluster);
     this.cluster ||= cluster;
-    if (cluster === this.cluster) return "";
-    return `the node belongs to cluster '${cluster}', not to '${this.cluster}'`; // addresses change hands
+    if (cluster !== this.cluster) return `the node belongs to cluster '${cluster}', not to '${this.cluster}'`;
+    // Only an address of the URL can bring a new ID, as after a restore. An advertised one may be another cluster's.
+    const store = answer.cluster_id;
+    if (!store || !this.store || store === this.store || this.address.nodes.includes(address)) return "";
+    return `the node has the cluster ID ${store}, not ${this.store}; check the members' client-advertise setting`;
   }
 
   /** After a restore no read must wait for positions of the store before. */
@@ -481,9 +485,13 @@ export class Machine {
     if (this.nodes.some((node) => node.link && (node.inFlight.size > 0 || node.owes))) {
       due = Math.min(due, this.now + CHECK_MS);
     }
-    for (const one of [...this.subscriptions]) due = Math.min(due, one.work());
-    this.wanted = due;
-    return due;
+    if (this.now >= this.subscriptionsDue) {
+      let first = Number.POSITIVE_INFINITY;
+      for (const one of [...this.subscriptions]) first = Math.min(first, one.work());
+      this.subscriptionsDue = first;
+    }
+    this.wanted = this.subscriptions.size > 0 ? Math.min(due, this.subscriptionsDue) : due;
+    return this.wanted;
   }
 
   /** Somebody waits for something. */

@@ -132,7 +132,7 @@ export class Node implements Owner {
   }
 
   private takeGreeting(error: unknown, answer: Record<string, unknown>): void {
-    const problem = this.machine.examine(error, answer);
+    const problem = this.machine.examine(this.address, error, answer);
     if (problem) {
       this.broken(problem);
       this.machine.giveUpIfRefused(error);

@@ -4,27 +4,22 @@
  * The events are appended together with the checkpoint, on the condition that the checkpoint has not moved. If two
  * instances handle the same event, one append is rejected. The IDs of the new events are derived from the handled
  * event, so an append that is retried, or repeated after a rewind, is stored once.
+ *
+ * With `batch`, the handler runs ahead, and the outputs of several events share an append. If that append is rejected,
+ * half as many are tried, until the event that is to blame stands alone. The handler is not called again for that.
  */
 
 import { inspect } from "node:util";
-import { eventList, withDefaults } from "./append.js";
+import { eventList } from "./append.js";
 import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions } from "./consumer.js";
-import {
-  AccessDenied,
-  CheckpointConflict,
-  EventIdConflict,
-  OtherStore,
-  Unauthenticated,
-  Unavailable,
-} from "./errors.js";
-import type { Batch, Made, NewEvent, StoredEvent } from "./events.js";
-import { idFromName } from "./ids.js";
-import { isRecord } from "./options.js";
-import { parseJson } from "./payload.js";
+import { AccessDenied, CheckpointConflict, OtherStore, Unauthenticated, Unavailable } from "./errors.js";
+import type { Batch, Made, NewCheckpoint, StoredEvent } from "./events.js";
+import { type BatchOptions, checkBatch, type Finished, finish, join, Outputs, wasHandledBefore } from "./outputs.js";
 import type { Query } from "./query.js";
+import { Interrupted } from "./runner.js";
 
-export interface ProcessOptions<Event = StoredEvent> extends ConsumerOptions<Event> {
+export interface ProcessOptions<Event = StoredEvent> extends ConsumerOptions<Event>, BatchOptions {
   /**
    * Where a process that has no checkpoint yet starts. The default is "beginning". "end" is the end of the log as of
    * run() or this client's next append, whichever is first.
@@ -50,25 +45,15 @@ export function startsAtEnd(start: ProcessOptions["start"]): boolean {
   return start === "end";
 }
 
-/** Returns copies of the events, with IDs and metadata derived from their cause. */
-export function derive(events: readonly NewEvent[], cause: StoredEvent, consumer: string): NewEvent[] {
-  const known = parseJson(cause.metadataBytes);
-  const origin = { correlation_id: (isRecord(known) && known.correlation_id) || cause.id, causation_id: cause.id };
-  return events.map((event, index) => ({
-    ...event,
-    id: event.id ?? idFromName(cause.id, `${consumer}/${index}`),
-    metadata: withDefaults(event.metadata, origin),
-  }));
-}
-
-/** Returns true if an append failed because its event was handled before, when the handler returned other events. */
-export function wasHandledBefore(error: unknown, made: readonly NewEvent[]): boolean {
-  return error instanceof EventIdConflict && made.every((event) => event.id === undefined);
-}
+/** What the handler has returned or thrown. */
+type Result = Finished | { error: unknown };
 
 export class Process extends Consumer {
   protected readonly life = false;
   private isPlaced = false;
+  private readonly batch: number;
+  /** By position, until they are stored. */
+  private readonly results = new Map<number, Result>();
 
   constructor(
     client: Client,
@@ -79,6 +64,7 @@ export class Process extends Consumer {
   ) {
     super(client, name, query, options);
     if (typeof handler !== "function") throw new TypeError(`process '${name}' has no handler function`);
+    this.batch = checkBatch(options.batch);
     this.claim.atEnd = startsAtEnd(options.start);
   }
 
@@ -118,49 +104,86 @@ export class Process extends Consumer {
     return this.done;
   }
 
-  protected async take(batch: Batch): Promise<void> {
-    for (const event of batch.events) {
-      const { position } = event;
-      if (position <= this.done) continue;
-      await this.checkIn();
-      await this.handle(event);
-      this.done = Math.max(this.done, position);
-      if (this.options.storeEach || this.isCheckpointDue()) await this.storeProgress();
+  protected async take({ events, position }: Batch): Promise<void> {
+    let size = this.batch;
+    this.results.clear();
+    for (const [index, event] of events.entries()) {
+      while (event.position > this.done) {
+        await this.checkIn();
+        let isDone = true;
+        if (size > 1) isDone = await this.handleTogether(events.slice(index, index + size));
+        else await this.handle(event);
+        size = isDone ? Math.min(2 * size, this.batch) : size >> 1;
+        if (this.options.storeEach || this.isCheckpointDue()) await this.storeProgress();
+      }
+      this.results.delete(event.position);
     }
-    this.done = Math.max(this.done, batch.position);
+    this.done = Math.max(this.done, position);
+  }
+
+  /** Calls the handler, unless its result for this event is known. */
+  private async resultOf(event: StoredEvent): Promise<Result> {
+    const { handler } = this;
+    let result = this.results.get(event.position);
+    try {
+      result ??= await finish(this.client.appender, this.name, event, eventList(await handler(event)));
+    } catch (error) {
+      result = { error };
+    }
+    this.results.set(event.position, result);
+    return result;
+  }
+
+  /** Handles the first events, up to one that fails. Returns false if none is done. */
+  private async handleTogether(events: readonly StoredEvent[]): Promise<boolean> {
+    const { io } = this.requests;
+    const [outputs, begunAt] = [new Outputs(events.length), io.now()];
+    for (const event of events) {
+      const result = await this.resultOf(event);
+      if ("error" in result) break;
+      outputs.add(result, begunAt);
+      if (this.stopping || outputs.isDue(io.now())) break;
+    }
+    if (outputs.waiting.length === 0) return false;
+    try {
+      await this.append(outputs.waiting);
+      return true;
+    } catch (error) {
+      if (error instanceof Interrupted || error instanceof OtherStore) throw error;
+      return false;
+    }
   }
 
   private async handle(event: StoredEvent): Promise<void> {
-    const { handler } = this;
     for (let attempt = 1; event.position > this.done; attempt++) {
-      let made: readonly NewEvent[] = [];
+      const result = await this.resultOf(event);
+      this.results.delete(event.position);
       try {
-        made = eventList(await handler(event));
-        if (made.length > 0) await this.append(made, event);
-        return;
+        if ("error" in result) throw result.error;
+        await this.append([result]);
       } catch (error) {
-        const isOwn =
-          made.length > 0 && [AccessDenied, Unauthenticated, OtherStore].some((kind) => error instanceof kind);
-        if (isOwn) throw error;
-        if ((await this.failed(error, event, attempt)) === "skip") return;
+        const isOwn = [AccessDenied, Unauthenticated, OtherStore].some((kind) => error instanceof kind);
+        if (isOwn && !("error" in result)) throw error;
+        if ((await this.failed(error, event, attempt)) === "skip") this.done = Math.max(this.done, event.position);
       }
     }
   }
 
-  private async append(made: readonly NewEvent[], cause: StoredEvent): Promise<void> {
-    const events = derive(made, cause, this.name);
+  private async append(outputs: readonly Finished[]): Promise<void> {
+    const encoded = join(outputs);
+    const { position } = (outputs.at(-1) as Finished).cause;
+    const write = async (checkpoint: NewCheckpoint) => {
+      const appended = await this.persist(() => this.client.appender.send(encoded, { checkpoint }, this.store));
+      // A duplicate does not store its checkpoint.
+      const stored = appended.checkpoint?.position ?? (appended.duplicate ? this.stored : position);
+      return stored < this.stored ? this.moved(stored) : stored;
+    };
     try {
-      await this.writeCheckpoint(cause.position, async (checkpoint) => {
-        const appended = await this.persist(() =>
-          this.client.appender.append(events, { checkpoint }, { store: this.store }),
-        );
-        // A duplicate does not store its checkpoint.
-        const stored = appended.checkpoint?.position ?? (appended.duplicate ? this.stored : cause.position);
-        return stored < this.stored ? this.moved(stored) : stored;
-      });
+      if (encoded.writes.length > 0) await this.writeCheckpoint(position, write);
     } catch (error) {
-      if (!wasHandledBefore(error, made)) throw error;
+      if (!wasHandledBefore(error, outputs)) throw error;
     }
+    this.done = Math.max(this.done, position);
   }
 
   protected resolve({ position }: CheckpointConflict, wanted: number): boolean {

@@ -6,6 +6,7 @@ import { refuseUnknown, wholeNumber } from "./options.js";
 import { type Query, targetToWire } from "./query.js";
 import { type Consistency, EACH, type Options, type Params, type Requests, unlessMissing } from "./requests.js";
 
+const PAGE_EVENTS_FIRST = 1000;
 const PAGE_EVENTS_MAX = 10_000;
 
 /** `after` (exclusive) and `to` (inclusive) are versions for a stream, and positions otherwise. */
@@ -57,10 +58,14 @@ export async function* read(
   if (begin !== undefined) request.from = wholeNumber(begin, backward ? "to" : "after");
   if (to <= after) return;
   let left = limit;
+  let pageSize = left === Number.POSITIVE_INFINITY ? PAGE_EVENTS_FIRST : PAGE_EVENTS_MAX;
   while (left > 0) {
-    request.limit = left < PAGE_EVENTS_MAX ? left : left === Number.POSITIVE_INFINITY ? undefined : PAGE_EVENTS_MAX;
+    request.limit = Math.min(left, pageSize);
+    const [ms, deadline] = requests.deadlineOf(options);
     const page = await unlessMissing(requests.query(method, request, options));
     if (page === null) return;
+    const hasTimeToSpare = deadline - requests.io.now() > 0.9 * ms; // so a larger page will be in time too
+    if (hasTimeToSpare) pageSize = Math.min(4 * pageSize, PAGE_EVENTS_MAX);
     for (const event of await requests.events(page)) {
       if (event[key] <= after || event[key] > to) return;
       yield event;

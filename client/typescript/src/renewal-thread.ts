@@ -127,7 +127,8 @@ export interface Slot {
   reset(): void;
   /** These report the loop's next step. They return false if the thread has cut the lease. */
   watchFetch(): boolean;
-  watchHandler(position: number): boolean;
+  /** With `outputsWait`, the earlier events are not done yet, so the thread must not acknowledge them. */
+  watchHandler(position: number, outputsWait: boolean): boolean;
   watchAppend(): boolean;
   unwatch(): boolean;
   close(): void;
@@ -147,9 +148,9 @@ function stepsIn(memory: SharedArrayBuffer): Omit<Slot, "beat" | "close"> {
       Atomics.store(state, STEP, step);
     },
     watchFetch: () => advance(serial),
-    watchHandler: (position) => {
+    watchHandler: (position, outputsWait) => {
       positions[count++] = position;
-      return advance(serial | count);
+      return advance(serial | (outputsWait ? APPENDING : 0) | count);
     },
     watchAppend: () => advance(serial | APPENDING | count),
     unwatch: () => advance(UNWATCHED),

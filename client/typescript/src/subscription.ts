@@ -85,6 +85,7 @@ export class Subscription implements Owner {
     this.cursor = machine.current;
     this.retryAt = this.since = machine.now;
     machine.subscriptions.add(this);
+    machine.subscriptionsDue = 0;
   }
 
   // ---- what its user does ----
@@ -146,6 +147,7 @@ export class Subscription implements Owner {
     if (this.id === null) this.report(why, untrusted);
     this.disconnect();
     this.retryAt = this.machine.now + Math.min(REST_MS[0] * 2 ** Math.min(this.failures, 5), REST_MS[1]);
+    this.machine.subscriptionsDue = 0;
     this.failures += 1;
     this.cursor += 1;
     this.id = null;
@@ -227,7 +229,7 @@ export class Subscription implements Owner {
 
   private takeAnswer(msgid: unknown, error: unknown, answer: Record<string, unknown>): void {
     if (msgid === HELLO) {
-      const problem = this.machine.examine(error, answer);
+      const problem = this.machine.examine(this.link?.address ?? "", error, answer);
       const features = Array.isArray(answer?.features) ? answer.features : [];
       if (refusesEverywhere(error)) this.end(errorOfAnswer(error));
       else if (problem) this.broken(problem);

@@ -189,9 +189,9 @@ const requests = {
   },
 
   async group(request) {
-    const { name, leaseMs, maxAttempts, retryMs, concurrency, fromEnd } = camel(request);
+    const { name, leaseMs, maxAttempts, retryMs, concurrency, batch, fromEnd } = camel(request);
     const report = { calls: [], erased: [], attempts: [], running: true, error: null };
-    const options = { leaseMs, maxAttempts, retryMs, concurrency, start: fromEnd ? "end" : undefined };
+    const options = { leaseMs, maxAttempts, retryMs, concurrency, batch, start: fromEnd ? "end" : undefined };
     store.group(name, query(request.query), handlerOf(request, report), options);
     return start(name, report);
   },
