@@ -1,35 +1,31 @@
 #!/usr/bin/env python3
-"""Runs read models in failing surroundings, and compares their tables with a plain replay.
+"""Runs read models in production-like, failing surroundings, and compares their tables with a plain replay.
 
-A seed determines the writes, the failure policy and the faults that worker.py or worker.js injects. Each kind of
-transaction is tried with each language and database. Once the checkpoint has reached the last event, the table must
-equal a read of the log. A worker may stop instead only with an error that its surroundings explain, and a rebuild in
-sound surroundings must then repair the table.
+Each worker runs two models in one database (surroundings.py). Each model has a parent table with a row per stream, and
+a child table with a row per event. The first model meets the faults that worker.py or worker.js injects. The second has
+the default policy, and must never stop. Readers keep transactions open, and migrations lock, rename or forbid tables.
+
+A seed determines the writes, the foreign key, the failure policy, the faults and the migrations. Once the checkpoint
+has reached the last event, the tables must equal a read of the log. A worker may stop instead only with an error that
+its kind of transaction explains, and a rebuild in sound surroundings must then repair the tables.
 """
 
 import argparse
 import json
-import os
 import random
-import sqlite3
 import subprocess
 import sys
 import tempfile
 import time
 import uuid
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, nullcontext
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-ROOT = os.path.dirname(os.path.dirname(HERE))
-CLIENT = os.path.join(ROOT, "client", "python")
-sys.path[:0] = [CLIENT, os.path.join(ROOT, "tests", "frameworks")]
+from surroundings import DRIVERS, MIGRATIONS, PATIENCE_S, Postgres, PostgresServer, Sqlite, start_worker
 
-from server import Server  # noqa: E402
+import annal
+import annal.testing
 
-import annal  # noqa: E402
-import annal.testing  # noqa: E402
-
-PATIENCE_S = 120
+MIGRATION_S = 0.2  # after the writes, so that the models meet it
 CRASHED, STOPPED = 9, 3  # the workers' exit codes
 FAULTY_RUNS = 3  # the processes after these get no faults
 PARTIAL, UNCOMMITTED = "committed in part", "did not commit"
@@ -45,23 +41,55 @@ KINDS = {
     "never_commits": ([], [UNCOMMITTED, "within a transaction"]),
     "always_rolls_back": ([], [UNCOMMITTED]),
 }
-WORKERS = {
-    "python": [sys.executable, os.path.join(HERE, "worker.py")],
-    "typescript": ["node", os.path.join(HERE, "worker.js")],
-}
+# The other drivers share the code that notices a broken transaction with one of these.
+DRIVERS_FOR_ALL_KINDS = ("python", "libsql", "pg")
+SCHEMA = """
+CREATE TABLE IF NOT EXISTS {name}_totals (id text PRIMARY KEY, stream text UNIQUE, total bigint);
+CREATE TABLE IF NOT EXISTS {name} (position bigint, stream text, version bigint, owner text {key})"""
+FOREIGN_KEYS = [
+    "REFERENCES {name}_totals",
+    "REFERENCES {name}_totals ON DELETE RESTRICT",
+    "REFERENCES {name}_totals ON DELETE CASCADE",
+    "REFERENCES {name}_totals DEFERRABLE INITIALLY DEFERRED",
+    ", FOREIGN KEY (stream) REFERENCES {name}_totals (stream)",
+]
+
+
+def replay(events):
+    """Returns the rows of both tables. An event without a parent row has no effect."""
+    rows, totals = [], {}
+    for event in events:
+        if event.data.get("opens"):
+            totals.setdefault(event.stream, 0)
+        if event.stream in totals:
+            rows.append((event.position, event.stream, event.version))
+            totals[event.stream] += event.position
+    return rows, totals
 
 
 class Trial:
-    def __init__(self, store, url, target, language, kind, seed):
-        self.store, self.url, self.target, self.language, self.kind = store, url, target, language, kind
-        self.random = random.Random(f"{seed} {kind}")
-        self.name = f"t{uuid.uuid4().hex}"  # of the model, its table and its category
+    def __init__(self, store, url, database, driver, kind, seed):
+        self.store, self.url, self.database, self.driver, self.kind = store, url, database, driver, kind
+        self.random = random.Random(f"{seed} {kind} {driver} {type(database).__name__}")
+        self.name = f"t{uuid.uuid4().hex}"  # of the first model, its child table and the category
+        self.opened = set()
         self.query = annal.query(categories=self.name, types="Added")
+        # In a broken transaction, a second failure can hide the first. Such a model runs alone, without keys and
+        # migrations.
+        self.is_sound = kind == "provided"
+        self.names = [self.name, f"{self.name}_second"] if self.is_sound else [self.name]
+        self.models = [self.draw_model(name) for name in self.names]
         self.faults, self.causes = KINDS[kind]
         self.policy = self.random.choice(["retry", "skip"]) if self.faults else "stop"
         self.poison = 0.1 if self.policy == "skip" and kind != "apply_rolls_back" else 0
         self.runs = 0
         self.worker = None
+
+    def draw_model(self, name):
+        key = self.random.choice(FOREIGN_KEYS) if self.is_sound else ""
+        schema = SCHEMA.format(name=name, key=key.format(name=name))
+        self.database.provide(schema)
+        return {"name": name, "schema": schema, "tables": self.random.sample([name, f"{name}_totals"], 2)}
 
     def start(self, *, rebuild=False):
         # Under "skip", an error that apply() raises by itself rightly drops a healthy event.
@@ -73,51 +101,58 @@ class Trial:
                 call += self.random.choice([1, 1, 1, 2, 3, 8])  # a fault right after another one hits the retry
                 plan[call] = self.random.choice(faults)
         self.runs += 1
-        settings = {"url": self.url, "target": self.target, "name": self.name, "policy": self.policy, "plan": plan}
+        settings = {"url": self.url, "target": self.database.target, "driver": self.driver, "models": self.models}
+        settings |= {"policy": self.policy, "plan": plan}
         settings |= {"kind": "provided" if rebuild else self.kind, "rebuild": rebuild}
         self.log.write(f"{settings}\n")
         self.log.flush()
-        if self.store.checkpoint_get(self.name):
-            self.store.checkpoint_delete(self.name)  # this ends the claim of a crashed worker
-        command = [*WORKERS[self.language], json.dumps(settings)]
-        environment = {**os.environ, "PYTHONPATH": os.pathsep.join([CLIENT, os.environ.get("PYTHONPATH", "")])}
-        self.worker = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=self.log, text=True)
+        for name in self.names:
+            if self.store.checkpoint_get(name):
+                self.store.checkpoint_delete(name)  # this ends the claim of a crashed worker
+        options = {"stdout": subprocess.PIPE, "stderr": self.log, "text": True}
+        self.worker = start_worker(self.driver, "worker", json.dumps(settings), **options)
 
     def write(self):
         """Make one change, and append one event. Returns that event's position."""
         draw, store = self.random, self.store
         stream = f"{self.name}-{draw.randrange(4)}"
+        if stream not in self.opened:
+            self.opened.add(stream)
+            store.append(annal.new(stream, "Added", {"poison": False, "opens": True}))
         for _ in range(draw.randint(1, 3)):
-            data = {"poison": draw.random() < self.poison}
+            data = {"poison": draw.random() < self.poison, "opens": draw.random() < 0.4 or not self.is_sound}
             version = store.append(annal.new(stream, draw.choice(["Added", "Added", "Other"]), data)).version
         change = draw.choice(["truncate", "delete", "undelete", "erase", "limit", None, None])
         if change == "truncate":
-            store.stream_truncate(stream, version)
+            store.stream_truncate(stream, max(version - draw.randrange(3), 1))
         elif change in ("delete", "undelete"):
             store.stream_delete(stream)
             if change == "undelete":
                 store.stream_undelete(stream)
         elif change == "erase":
-            how = draw.choice([{}, {"fields": ["metadata"]}, {"replacement": {"poison": False}}])
-            store.erase(stream=stream, versions=[version], **how)
+            how = draw.choice([{}, {"fields": ["metadata"]}, {"replacement": {"poison": False, "opens": True}}])
+            versions = [event.version for event in store.read(stream)]
+            store.erase(stream=stream, versions=[draw.choice(versions)], **how)
         elif change == "limit":
             store.retention_put(stream, max_count=draw.randint(1, 3))
-        return store.append(annal.new(f"{self.name}-last", "Added", {"poison": False})).position
+        return store.append(annal.new(f"{self.name}-last", "Added", {"poison": False, "opens": True})).position
 
-    def rows(self):
-        select = f"SELECT position, stream, version FROM {self.name} ORDER BY position"
-        if self.target.startswith("postgresql:"):
-            import psycopg
+    def compare(self):
+        events = [event for event in self.store.read(self.query) if event.data]
+        healthy = [event for event in events if not event.data["poison"]]
+        select = self.database.owner.execute
+        for name, expected in zip(self.names, [replay(healthy), replay(events)]):
+            rows = select(f"SELECT position, stream, version FROM {name} ORDER BY position").fetchall()
+            found = rows, dict(select(f"SELECT stream, total FROM {name}_totals").fetchall())
+            assert found == expected, f"{name} has {found}, but a replay gives {expected}"
 
-            with psycopg.connect(self.target) as connection:
-                return connection.execute(select).fetchall()
-        with closing(sqlite3.connect(self.target, timeout=PATIENCE_S)) as connection:
-            return connection.execute(select).fetchall()
+    def reached(self):
+        return min(getattr(self.store.checkpoint_get(name), "position", 0) for name in self.names)
 
     def reach(self, position):
-        """Wait for the checkpoint, and restart a worker that ends. Returns the errors with which it has stopped."""
+        """Wait for the checkpoints, and restart a worker that ends. Returns the errors with which it has stopped."""
         deadline, stops = time.monotonic() + PATIENCE_S, []
-        while (self.store.checkpoint_get(self.name) or annal.Checkpoint(self.name, 0)).position < position:
+        while self.reached() < position:
             assert time.monotonic() < deadline, f"the model neither reached position {position} nor stopped"
             if self.worker.poll() is None:
                 time.sleep(0.02)
@@ -131,21 +166,27 @@ class Trial:
             self.start(rebuild=len(stops) > 1 or (bool(stops) and PARTIAL not in error))
         return stops
 
+    def round(self, migration):
+        """Write during a migration of one model's table, while a reader holds a table of the other model."""
+        migrated, read = self.random.sample(self.models, 2) if self.is_sound else self.models * 2
+        table = self.random.choice(migrated["tables"])
+        with self.database.reader(read["name"]):
+            with self.database.migration(migration, table) if self.is_sound else nullcontext():
+                last = [self.write() for _ in range(3)][-1]
+                time.sleep(MIGRATION_S * self.is_sound)
+            return self.reach(last)
+
     def run(self):
         """Returns how often the model has stopped."""
-        stops = []
         with tempfile.TemporaryFile("a+") as self.log:
             try:
-                for number in range(4):
-                    for _ in range(3):
-                        last = self.write()
-                    if number == 0:
-                        self.start()
-                    stops += self.reach(last)
-                    events = [event for event in self.store.read(self.query) if event.data]
-                    replay = [(one.position, one.stream, one.version) for one in events if not one.data["poison"]]
-                    rows = self.rows()
-                    assert rows == replay, f"the table has {rows}, but a replay gives {replay}"
+                last = [self.write() for _ in range(3)][-1]
+                self.start()
+                stops = self.reach(last)
+                self.compare()
+                for migration in self.random.sample(MIGRATIONS, len(MIGRATIONS)):
+                    stops += self.round(migration)
+                    self.compare()
                 assert self.faults or stops, "the model did not notice that nothing commits"
             except BaseException:
                 self.log.seek(0)
@@ -161,24 +202,26 @@ class Trial:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--language", action="append", choices=WORKERS)
+    parser.add_argument("--driver", action="append", choices=DRIVERS)
     parser.add_argument("--database", action="append", choices=["sqlite", "postgres"])
     parser.add_argument("--kind", action="append", choices=KINDS)
     options = parser.parse_args()
     with ExitStack() as stack:
         url = stack.enter_context(annal.testing.node()) + f"?timeout_ms={PATIENCE_S}000"
         store = stack.enter_context(annal.connect(url))
-        for database in options.database or ["sqlite", "postgres"]:
-            if database == "postgres":
-                target = stack.enter_context(closing(Server())).create("models")
+        for name in options.database or ["sqlite", "postgres"]:
+            if name == "postgres":
+                encoding = ["UTF8", "SQL_ASCII", "LATIN1"][options.seed % 3]
+                database = stack.enter_context(Postgres(stack.enter_context(PostgresServer()), "models", encoding))
             else:
-                target = os.path.join(stack.enter_context(tempfile.TemporaryDirectory()), "models.db")
-            for language in options.language or WORKERS:
+                database = stack.enter_context(Sqlite())
+            for driver in [one for one in options.driver or DRIVERS if name in DRIVERS[one][2]]:
                 for kind in options.kind or KINDS:
-                    print(f"seed {options.seed}, {language}, {database}, {kind}: ", end="", flush=True)
-                    trial = Trial(store, url, target, language, kind, options.seed)
-                    stops = trial.run()
-                    print(f"ok ({trial.runs} processes, {stops} stopped)")
+                    if kind == "provided" or driver in DRIVERS_FOR_ALL_KINDS:
+                        print(f"seed {options.seed}, {driver}, {name}, {kind}: ", end="", flush=True)
+                        trial = Trial(store, url, database, driver, kind, options.seed)
+                        stops = trial.run()
+                        print(f"ok ({trial.runs} processes, {stops} stopped)")
 
 
 if __name__ == "__main__":

@@ -1,15 +1,18 @@
-# check-read-models: the read model helpers of Python and TypeScript under seeded faults, with SQLite and PostgreSQL.
-#         ARGS='--seed 7 --language python --database sqlite --kind provided'
+# check-read-models: the read model helpers of Python and TypeScript under seeded faults and migrations, with SQLite
+#         and with PostgreSQL behind PgBouncer. better-sqlite3 and node:sqlite need a newer Node.js than Debian's.
+#         ARGS='--seed 7 --driver python --database sqlite --kind provided'
 INTEGRATION_SUITES += check-read-models
 READ_MODEL_DRIVERS := build/typescript/drivers
 
 $(READ_MODEL_DRIVERS)/.complete: tests/read_models/rules.mk
 	@echo "  FETCH the database drivers into $(@D)"
-	@mkdir -p $(@D) && npm install --prefix $(@D) --no-audit --no-fund --loglevel=error pg@8.16.3 libsql@0.5.22 >&2
+	@mkdir -p $(@D) && npm install --prefix $(@D) --no-audit --no-fund --loglevel=error \
+	    --ignore-scripts pg@8.16.3 libsql@0.5.22 better-sqlite3@13.2.0 >&2
 	@touch $@
 
-check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_MODEL_DRIVERS)/.complete
-	@tests/integration/unpack-server.sh postgresql
+check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_MODEL_DRIVERS)/.complete \
+                   build/runtimes/node-newest/.complete
+	@tests/integration/unpack-server.sh postgresql pgbouncer
 	@export ANNAL_BIN_DIR=$(abspath $(B)) \
 	    NODE_PATH=$(abspath build/typescript/user/node_modules):$(abspath $(READ_MODEL_DRIVERS)/node_modules); \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_tables.py &&) \

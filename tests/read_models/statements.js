@@ -1,11 +1,13 @@
 /** The TypeScript read model of test_tables.py. Its apply() runs the given statements. */
 
-const { connect, postgresModel, sqliteModel } = require("@annal/client");
+const { appendFileSync } = require("node:fs");
+const { connect } = require("@annal/client");
+const { open, openModel } = require("./drivers.js");
 
-const { url, target, name, schema, tables, statements } = JSON.parse(process.argv[2]);
-const isPostgres = target.startsWith("postgresql:");
-const database = isPostgres ? new (require("pg").Pool)({ connectionString: target }) : new (require("libsql"))(target);
-if (!isPostgres) database.exec("PRAGMA busy_timeout = 600000");
+const { url, target, driver, name, schema, tables, statements, policy, rebuild, pauses } = JSON.parse(process.argv[2]);
+const isPostgres = driver === "pg";
+const database = open(driver, target);
+if (!isPostgres) database.exec("PRAGMA busy_timeout = 600000"); // the model must not wait in the driver regardless
 
 let unread = [];
 
@@ -21,7 +23,16 @@ async function apply(tx, event) {
   for (const statement of statements) await tx[isPostgres ? "query" : "exec"](statement.replace("?", row));
 }
 
-const model = (isPostgres ? postgresModel : sqliteModel)(database, { schema, tables, apply });
+function reportPauses() {
+  const before = performance.now();
+  setTimeout(() => {
+    appendFileSync(pauses, `${(performance.now() - before) / 1000}\n`);
+    reportPauses();
+  }, 5);
+}
+
 const store = connect(url);
-store.readModel(name, { tags: name }, model, { onError: "skip" });
-store.run();
+store.readModel(name, { tags: name }, openModel(database, { schema, tables, apply }), { onError: policy });
+if (pauses) reportPauses();
+if (rebuild) store.rebuild(name).then(() => process.exit());
+else store.run();

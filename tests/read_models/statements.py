@@ -1,5 +1,6 @@
 """The Python read model of test_tables.py. Its apply() runs the given statements."""
 
+import asyncio
 import json
 import sys
 
@@ -23,6 +24,26 @@ class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.S
             tx.execute(statement.replace("?", row))
 
 
-with annal.connect(settings["url"]) as store:
-    store.read_model(name, annal.query(tags=name), Model(target), on_error="skip")
-    store.run()
+async def report_pauses():
+    loop = asyncio.get_running_loop()
+    while True:
+        before = loop.time()
+        await asyncio.sleep(0.005)
+        with open(settings["pauses"], "a", encoding="ascii") as file:
+            print(loop.time() - before, file=file)
+
+
+async def run_async():
+    async with annal.AsyncClient(settings["url"]) as store:
+        store.read_model(name, annal.query(tags=name), Model(target), on_error=settings["policy"])
+        await asyncio.gather(store.run(), *([report_pauses()] if settings["pauses"] else []))
+
+
+if settings["driver"] == "asyncio":
+    asyncio.run(run_async())
+with annal.connect(settings["url"]) as blocking:
+    blocking.read_model(name, annal.query(tags=name), Model(target), on_error=settings["policy"])
+    if settings["rebuild"]:
+        blocking.rebuild(name)
+    else:
+        blocking.run()

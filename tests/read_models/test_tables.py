@@ -2,20 +2,17 @@
 
 import json
 import os
-import sqlite3
+import pathlib
 import subprocess
-import sys
 import tempfile
-import time
 import unittest
 import uuid
-from contextlib import closing
 
-import psycopg
-from faults import CLIENT, HERE, PATIENCE_S, Server, annal
+from surroundings import PATIENCE_S, Postgres, PostgresServer, Sqlite, start_worker, wait_for
 
-PYTHON = [sys.executable, os.path.join(HERE, "statements.py")]
-TYPESCRIPT = ["node", os.path.join(HERE, "statements.js")]
+import annal
+import annal.testing
+
 SCHEMA = """
 -- CREATE TABLE IF NOT EXISTS unused (text text);
 CREATE TABLE IF NOT EXISTS "notes" (position integer, stream text, version integer, text text);
@@ -26,26 +23,58 @@ STATEMENTS = [
     "INSERT INTO joined VALUES ? ON CONFLICT (stream) DO UPDATE"
     " SET position = excluded.position, version = excluded.version, text = joined.text || excluded.text",
 ]
+FAMILY = """
+CREATE TABLE IF NOT EXISTS firsts (position integer, stream text, version integer, text text PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS notes (position integer, stream text, version integer, text text REFERENCES firsts);
+"""
+FAMILY_STATEMENTS = ["INSERT INTO firsts VALUES ? ON CONFLICT DO NOTHING", "INSERT INTO notes VALUES ?"]
+SEARCH = "CREATE VIRTUAL TABLE IF NOT EXISTS search USING fts5(position, stream, version, text{});"
+TRIGGERS = """
+CREATE TRIGGER IF NOT EXISTS added AFTER INSERT ON notes BEGIN
+    INSERT INTO search (rowid, text) VALUES (new.rowid, new.text);
+END;
+CREATE TRIGGER IF NOT EXISTS removed AFTER DELETE ON notes BEGIN
+    INSERT INTO search (search, rowid, text) VALUES ('delete', old.rowid, old.text);
+END;
+"""
+servers = {}
 
 
-class Tables:
-    @classmethod
-    def setUpClass(cls):
-        cls.url = cls.enterClassContext(annal.testing.node()) + f"?timeout_ms={PATIENCE_S}000"
-        cls.store = cls.enterClassContext(annal.connect(cls.url))
+def setUpModule():
+    servers["annal"] = unittest.enterModuleContext(annal.testing.node()) + f"?timeout_ms={PATIENCE_S}000"
+    servers["postgres"] = unittest.enterModuleContext(PostgresServer())
+
+
+class Case(unittest.TestCase):
+    is_postgres = False
 
     def setUp(self):
         self.name = f"t{uuid.uuid4().hex}"
-        self.open_database()
-        self.addCleanup(self.database.close)
+        self.store = self.enterContext(annal.connect(servers["annal"]))
+        surroundings = Postgres(servers["postgres"], self.name, "LATIN1") if self.is_postgres else Sqlite()
+        self.surroundings = self.enterContext(surroundings)
+        self.database = surroundings.owner
 
-    def start(self, schema=SCHEMA, tables=("notes", "joined"), statements=STATEMENTS, **options):
-        settings = {"url": self.url, "target": self.target, "name": self.name}
+    def start(self, schema=SCHEMA, tables=("notes", "joined"), statements=STATEMENTS, stderr=None, **more):
+        """A PostgreSQL model connects as the owner, unless the test names another target."""
+        target = self.surroundings.direct if self.is_postgres else self.surroundings.target
+        schema = "PRAGMA foreign_keys = ON;" * (not self.is_postgres) + schema
+        settings = {"url": servers["annal"], "target": target, "name": self.name, "driver": self.driver}
         settings |= {"schema": schema, "tables": tables, "statements": statements}
-        environment = {**os.environ, "PYTHONPATH": CLIENT}
-        worker = self.enterContext(subprocess.Popen([*self.worker, json.dumps(settings)], env=environment, **options))
-        self.addCleanup(worker.kill)
+        settings |= {"policy": "skip", "rebuild": False, "pauses": None, **more}
+        worker = start_worker(self.driver, "statements", json.dumps(settings), stderr=stderr, text=True)
+        self.addCleanup(self.enterContext(worker).kill)
         return worker
+
+    def assert_stops(self, pattern, **settings):
+        worker = self.start(**settings, stderr=subprocess.PIPE)
+        self.assertRegex(worker.communicate(timeout=PATIENCE_S)[1], pattern)
+        self.assertEqual(worker.returncode, 1)
+
+    def texts(self, table):
+        return [
+            text for (text,) in self.database.execute(f"SELECT text FROM {table} WHERE text <> '' ORDER BY position")
+        ]
 
     def append(self, text, stream=1):
         event = annal.new(f"{self.name}-{stream}", "Noted", {"text": text}, self.name, metadata={"by": "Ada"})
@@ -54,6 +83,8 @@ class Tables:
     def catch_up(self):
         self.store.checkpoint_wait(self.name, self.append("", stream=2), timeout=PATIENCE_S)
 
+
+class Tables:
     def erase_parts(self, positions):
         self.store.erase(positions=[positions[0], positions[4]], fields=["metadata"])
         self.store.erase(positions=[positions[1]], fields=["data"], replacement={"text": "X"})
@@ -63,9 +94,7 @@ class Tables:
 
     def assert_replayed(self):
         self.catch_up()
-        for table, expected in (("notes", list("aXef")), ("joined", ["aXef"])):
-            rows = self.database.execute(f"SELECT text FROM {table} WHERE text <> '' ORDER BY position")
-            self.assertEqual([text for (text,) in rows], expected)
+        self.assertEqual([self.texts("notes"), self.texts("joined")], [list("aXef"), ["aXef"]])
 
     def test_a_running_model_keeps_what_erasures_leave(self):
         positions = [self.append(text) for text in "abcde"]
@@ -84,23 +113,54 @@ class Tables:
         CREATE TABLE IF NOT EXISTS firsts (position integer, stream text PRIMARY KEY, version integer, text text);
         CREATE TABLE IF NOT EXISTS notes (position integer, stream text REFERENCES firsts, version integer, text text);
         """
-        if isinstance(self.database, sqlite3.Connection):
-            schema = f"PRAGMA foreign_keys = ON; {schema}"
-        statements = ["INSERT INTO firsts VALUES ? ON CONFLICT DO NOTHING", "INSERT INTO notes VALUES ?"]
         positions = [self.append(text) for text in "ab"]
-        self.start(schema, ["notes", "firsts"], statements)
+        self.start(schema, ["notes", "firsts"], FAMILY_STATEMENTS)
         self.catch_up()
         self.store.erase(positions=positions[:1], fields=["data"], replacement={"text": "X"})
         self.catch_up()
         self.assertEqual(self.database.execute("SELECT text FROM firsts WHERE text <> ''").fetchall(), [("X",)])
 
-    def assert_stops(self, pattern, **settings):
-        worker = self.start(**settings, stderr=subprocess.PIPE, text=True)
-        self.assertRegex(worker.communicate(timeout=PATIENCE_S)[1], pattern)
-        self.assertEqual(worker.returncode, 1)
+    def test_an_erasure_can_span_more_streams_than_a_statement_or_a_query(self):
+        streams = [f"{self.name}-many{number}" for number in range(1100)]
+        events = [annal.new(stream, "Noted", {"text": text}, self.name) for stream in streams for text in "ab"]
+        appended = self.store.append(events)
+        self.start(statements=STATEMENTS[1:])
+        self.catch_up()
+        positions = range(appended.first_position, appended.position, 2)
+        self.store.erase(positions=positions)
+        self.catch_up()
+        self.assertEqual(self.texts("joined"), ["b"] * len(streams))
+
+    def test_a_rebuild_empties_a_parent_table_that_is_listed_first(self):
+        self.append("a")
+        for rebuild in (False, True):
+            worker = self.start(FAMILY, ["firsts", "notes"], FAMILY_STATEMENTS, rebuild=rebuild)
+            if not rebuild:
+                self.catch_up()
+                worker.kill()
+        self.assertEqual([worker.wait(PATIENCE_S), self.texts("firsts"), self.texts("notes")], [0, [], []])
+
+    def test_a_reference_to_another_stream_is_rejected(self):
+        for stream in (1, 3):
+            self.append("shared", stream)
+        self.assert_stops("another stream", schema=FAMILY, tables=["firsts", "notes"], statements=FAMILY_STATEMENTS)
+
+    def test_a_reference_from_an_unlisted_table_is_rejected(self):
+        self.database.execute("CREATE TABLE firsts (stream text, text text PRIMARY KEY)")
+        self.database.execute("CREATE TABLE likes (text text REFERENCES firsts)")
+        self.assert_stops("foreign key of table likes", schema="", tables=["firsts"])
+
+    def test_dropped_tables_are_created_again_only_by_a_rebuild(self):
+        self.database.execute(f"INSERT INTO annal_bookmarks (name, value) VALUES ('{self.name}', 'a:1:1')")
+        waiting = self.start(stderr=subprocess.PIPE)
+        self.assertIn("none of its tables exists", waiting.stderr.readline())
+        self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
+        self.append("a")
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["a"])
 
     def test_a_missing_column_stops_the_model_at_its_start(self):
-        self.assert_stops("table notes .* position, stream and version", schema=SCHEMA.replace("position", "place"))
+        self.assert_stops("table notes .* column stream", schema=SCHEMA.replace("stream", "place"))
 
     def test_a_missing_table_stops_the_model_at_its_start(self):
         self.assert_stops("table absent .* must exist", tables=["notes", "joined", "absent"])
@@ -109,20 +169,38 @@ class Tables:
         self.assert_stops("table joined .* not in `tables`", tables=["notes"])
 
 
-class PythonSqliteTest(Tables, unittest.TestCase):
-    worker = PYTHON
+class EventLoop:
+    def assert_loop_runs(self, hold, schema=SCHEMA):
+        """The loop must take 100 turns while the model cannot commit. A loop that waits for the lock takes none."""
+        path = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "pauses")
+        path.touch()
+        self.start(policy="stop", pauses=os.fspath(path), schema=schema)
+        self.catch_up()
+        with hold:
+            position = self.append("a")
+            turns = len(path.read_text().split())
+            wait_for(lambda: len(path.read_text().split()) > turns + 100)
+            self.assertLess(self.store.checkpoint_get(self.name).position, position)
+            longest = max(map(float, path.read_text().split()[turns:]))
+        print(f"{self.id()}: the longest pause was {longest * 1000:.0f} ms")
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["a"])
 
-    def open_database(self):
-        self.directory = self.enterContext(tempfile.TemporaryDirectory())
-        self.target = os.path.join(self.directory, "model.db")
-        self.database = sqlite3.connect(self.target, timeout=PATIENCE_S)
+    def test_the_event_loop_runs_while_a_migration_locks_the_database(self):
+        self.assert_loop_runs(self.surroundings.migration("lock", "notes"))
 
+
+class SqliteEventLoop(EventLoop):
+    def test_the_event_loop_runs_while_a_reader_holds_a_file_that_is_not_in_wal_mode(self):
+        self.assert_loop_runs(self.surroundings.reader("notes"), f"PRAGMA journal_mode = DELETE; {SCHEMA}")
+
+
+class SqliteFiles:
     def files_contain(self, text):
         # Closing a database file in this process would release the reader's locks.
-        return subprocess.run(["grep", "-rq", text, self.directory], check=False).returncode == 0
+        return subprocess.run(["grep", "-rq", text, self.surroundings.directory], check=False).returncode == 0
 
     def test_erased_text_leaves_the_files_once_a_reader_has_finished(self):
-        self.database.execute("PRAGMA journal_mode = wal")
         position = self.append("confidential" * 1000)
         self.start()
         self.catch_up()
@@ -135,7 +213,6 @@ class PythonSqliteTest(Tables, unittest.TestCase):
         self.await_scrub()
 
     def test_an_unfinished_query_in_apply_only_delays_the_scrub(self):
-        self.database.execute("PRAGMA journal_mode = wal")
         position = self.append("confidential" * 1000)
         query = "WITH RECURSIVE n AS (SELECT 1 UNION ALL SELECT 1 FROM n LIMIT 1000) SELECT * FROM n, notes"
         event = annal.new(f"{self.name}-3", "Noted", {"text": "", "query": query}, self.name)
@@ -145,32 +222,79 @@ class PythonSqliteTest(Tables, unittest.TestCase):
         self.catch_up()
         self.await_scrub()
 
+    def assert_erased_word_leaves_the_index(self, **settings):
+        positions = [self.append(text) for text in ("confidential", "public")]
+        self.start(**settings, policy="stop")
+        self.catch_up()
+        self.store.erase(positions=positions[:1])
+        self.catch_up()
+        self.await_scrub()
+        self.assertEqual(self.database.execute("SELECT text FROM search('public')").fetchall(), [("public",)])
+
+    def test_an_erased_word_leaves_a_full_text_index(self):
+        statements = ["INSERT INTO search VALUES ?"]
+        self.assert_erased_word_leaves_the_index(schema=SEARCH.format(""), tables=["search"], statements=statements)
+
+    def test_an_erased_word_leaves_a_full_text_index_that_triggers_maintain(self):
+        self.assert_erased_word_leaves_the_index(schema=SCHEMA + SEARCH.format(", content=notes") + TRIGGERS)
+
+    def test_a_contentless_index_is_rejected(self):
+        self.assert_stops("contentless table search", schema=SEARCH.format(", content=''"), tables=["search"])
+
     def await_scrub(self):
-        deadline = time.monotonic() + PATIENCE_S
-        while self.files_contain("confidential"):
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.05)
+        wait_for(lambda: not self.files_contain("confidential"))
 
 
-class PythonPostgresTest(Tables, unittest.TestCase):
-    worker = PYTHON
+class PostgresRoles:
+    is_postgres = True
 
-    @classmethod
-    def setUpClass(cls):
-        super().setUpClass()
-        cls.server = cls.enterClassContext(closing(Server()))
+    def test_a_role_that_cannot_delete_is_rejected(self):
+        self.surroundings.provide(SCHEMA)
+        self.database.execute("REVOKE DELETE ON joined FROM worker")
+        self.assert_stops("cannot delete rows of table joined", target=self.surroundings.target)
 
-    def open_database(self):
-        self.target = self.server.create(self.name)
-        self.database = psycopg.connect(self.target, autocommit=True)
+    def test_a_role_that_cannot_create_a_missing_table_is_rejected(self):
+        self.assert_stops("table notes .* must exist, and this role cannot", target=self.surroundings.target)
+
+    def test_a_stream_whose_name_the_encoding_lacks_can_be_deleted(self):
+        self.store.append(annal.new(f"{self.name}-東京", "Unrelated"))
+        self.start(policy="stop")
+        self.catch_up()
+        self.store.stream_delete(f"{self.name}-東京")
+        self.catch_up()
 
 
-class TypeScriptSqliteTest(PythonSqliteTest):
-    worker = TYPESCRIPT
+class PythonSqliteTest(Tables, SqliteFiles, Case):
+    driver = "python"
 
 
-class TypeScriptPostgresTest(PythonPostgresTest):
-    worker = TYPESCRIPT
+class PythonPostgresTest(Tables, PostgresRoles, Case):
+    driver = "python"
+
+
+class AsyncioSqliteTest(SqliteEventLoop, Case):
+    driver = "asyncio"
+
+
+class AsyncioPostgresTest(EventLoop, Case):
+    driver, is_postgres = "asyncio", True
+
+
+class LibsqlTest(Tables, SqliteFiles, SqliteEventLoop, Case):
+    driver = "libsql"
+
+
+class BetterSqliteTest(SqliteFiles, SqliteEventLoop, Case):
+    driver = "better-sqlite3"
+    test_an_unfinished_query_in_apply_only_delays_the_scrub = None  # this driver cannot write during a query
+
+
+class NodeSqliteTest(SqliteFiles, SqliteEventLoop, Case):
+    driver = "node:sqlite"
+
+
+class PgTest(Tables, PostgresRoles, Case):
+    driver = "pg"
 
 
 if __name__ == "__main__":

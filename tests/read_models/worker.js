@@ -1,9 +1,11 @@
-/** The TypeScript read model of faults.py. `plan` maps the number of a call of apply() to the fault that it meets. */
+/** The TypeScript read models of faults.py. `plan` maps the number of a call of apply() to the fault that it meets. */
 
-const { connect, postgresModel, sqliteModel } = require("@annal/client");
+const { connect } = require("@annal/client");
+const { open, openModel } = require("./drivers.js");
 
-const { url, target, name, policy, plan, kind, rebuild } = JSON.parse(process.argv[2]);
-const isPostgres = target.startsWith("postgresql:");
+const { url, target, driver, models, policy, plan, kind, rebuild } = JSON.parse(process.argv[2]);
+const [{ name }, second] = models;
+const isPostgres = driver === "pg";
 const run = async (tx, sql) => (isPostgres ? tx.query(sql) : tx.exec(sql));
 const DISCARD = new Error();
 let calls = 0;
@@ -15,36 +17,42 @@ async function inject(tx, fault) {
   else if (fault === "lose" && isPostgres) {
     // The driver's error for the next query has no code.
     const ended = new Promise((resolve) => tx.once("end", resolve));
-    await database.query("SELECT pg_terminate_backend($1)", [tx.processID]);
+    const { rows } = await tx.query("SELECT pg_backend_pid() AS pid");
+    await database.query("SELECT pg_terminate_backend($1)", [rows[0].pid]);
     await ended;
   } else if (fault === "lose") {
     // A full database makes SQLite roll back.
     tx.exec("PRAGMA max_page_count = 1");
-    await run(tx, `INSERT INTO ${name} VALUES (0, zeroblob(1000000), 0)`).finally(() =>
+    await run(tx, `INSERT INTO ${name} VALUES (0, zeroblob(10000000), 0, NULL)`).finally(() =>
       tx.exec("PRAGMA max_page_count = 1000000"),
     );
   } else if (fault === "busy" && isPostgres) await run(tx, "DO $$ BEGIN RAISE deadlock_detected; END $$");
-  else if (fault === "busy") new (require("libsql"))(target, { timeout: 0 }).exec("BEGIN IMMEDIATE");
+  else if (fault === "busy") open(driver, target).exec("PRAGMA busy_timeout = 0; BEGIN IMMEDIATE");
   else if (fault === "commit" || fault === "roll_back") await run(tx, fault.replace("_", ""));
   else if (fault === "swallow")
     await run(tx, "INSERT OR ROLLBACK INTO annal_bookmarks SELECT * FROM annal_bookmarks").catch(() => {});
   else if (fault) atCommit = fault;
 }
 
+async function write(tx, table, { position, stream, version, data }) {
+  if (data.opens)
+    await run(tx, `INSERT INTO ${table}_totals VALUES ('${stream}', '${stream}', 0) ON CONFLICT DO NOTHING`);
+  await run(tx, `INSERT INTO ${table} VALUES (${position}, '${stream}', ${version}, '${stream}')`);
+  await run(tx, `UPDATE ${table}_totals SET total = total + ${position} WHERE stream = '${stream}'`);
+}
+
 async function apply(tx, event) {
   const fault = plan[++calls];
   await inject(tx, fault);
-  await run(tx, `INSERT INTO ${name} VALUES (${event.position}, '${event.stream}', ${event.version})`);
+  await write(tx, name, event);
   if (event.data.poison && event.version % 2)
     await run(tx, "INSERT INTO annal_bookmarks SELECT * FROM annal_bookmarks");
   if (event.data.poison) throw new RangeError("poison");
   return fault === "garbage" ? [false, 0, "skip", new Error()][calls % 4] : undefined;
 }
 
-const database = isPostgres ? new (require("pg").Pool)({ connectionString: target }) : new (require("libsql"))(target);
-if (!isPostgres) database.exec("PRAGMA busy_timeout = 60000");
-const schema = `CREATE TABLE IF NOT EXISTS ${name} (position bigint, stream text, version bigint)`;
-const model = (isPostgres ? postgresModel : sqliteModel)(database, { schema, tables: [name], apply });
+const database = open(driver, target);
+const model = openModel(database, { schema: models[0].schema, tables: models[0].tables, apply });
 const provided = model.transaction.bind(model);
 
 async function failingCommit(work) {
@@ -75,7 +83,13 @@ else Object.assign(model, { transaction: broken, apply });
 
 (async () => {
   const store = connect(url);
-  store.readModel(name, { categories: name, types: "Added" }, model, { onError: policy });
+  const query = { categories: name, types: "Added" };
+  store.readModel(name, query, model, { onError: policy });
+  if (second) {
+    const options = { schema: second.schema, tables: second.tables, apply: (tx, one) => write(tx, second.name, one) };
+    store.readModel(second.name, query, openModel(isPostgres ? database : open(driver, target), options));
+  }
   if (rebuild) await store.rebuild(name);
-  await store.run().catch((error) => process.stdout.write(`${error}\n`, () => process.exit(3)));
+  const runs = models.map((one) => store.run({ names: [one.name] }));
+  await Promise.all(runs).catch((error) => process.stdout.write(`${error}\n`, () => process.exit(3)));
 })();

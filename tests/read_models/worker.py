@@ -1,16 +1,21 @@
-"""The Python read model of faults.py. `plan` maps the number of a call of apply() to the fault that it meets."""
+"""The Python read models of faults.py. `plan` maps the number of a call of apply() to the fault that it meets."""
 
+import asyncio
 import json
 import os
 import sqlite3
 import sys
+import threading
 from contextlib import contextmanager, suppress
 
 import annal
 import annal._read_model
 
 settings = json.loads(sys.argv[1])
-name, kind, target = settings["name"], settings["kind"], settings["target"]
+models, kind, target = settings["models"], settings["kind"], settings["target"]
+first, second = models[0], models[-1]
+name = first["name"]
+query = annal.query(categories=name, types="Added")
 is_postgres = target.startswith("postgresql:")
 annal._read_model.OPEN_SECONDS = 0.1
 
@@ -19,9 +24,35 @@ class Discard(Exception):
     pass
 
 
+def statements(table, event):
+    stream = f"'{event.stream}'"
+    if event.data["opens"]:
+        yield f"INSERT INTO {table}_totals VALUES ({stream}, {stream}, 0) ON CONFLICT DO NOTHING"
+    yield f"INSERT INTO {table} VALUES ({event.position}, {stream}, {event.version}, {stream})"
+    yield f"UPDATE {table}_totals SET total = total + {event.position} WHERE stream = {stream}"
+
+
+def open_model(model_class, declared):
+    model = model_class(target)
+    model.schema = "PRAGMA foreign_keys = ON; " * (not is_postgres) + declared["schema"]
+    model.tables = declared["tables"]
+    return model
+
+
+class Second(annal.PostgresModel if is_postgres else annal.SqliteModel):
+    def apply(self, tx, event):
+        for statement in statements(second["name"], event):
+            tx.execute(statement)
+
+
+class AsyncSecond(annal.AsyncPostgresModel if is_postgres else annal.SqliteModel):
+    async def apply(self, tx, event):
+        for statement in statements(second["name"], event):
+            cursor = tx.execute(statement)
+            await (cursor if is_postgres else asyncio.sleep(0))
+
+
 class Model(annal.PostgresModel if is_postgres else annal.SqliteModel):
-    schema = f"CREATE TABLE IF NOT EXISTS {name} (position bigint, stream text, version bigint)"
-    tables = [name]
     calls = 0
     at_commit = None  # the fault that the end of this transaction meets
 
@@ -91,7 +122,8 @@ class Model(annal.PostgresModel if is_postgres else annal.SqliteModel):
         self.calls += 1
         fault = settings["plan"].get(str(self.calls))
         self.inject(tx, fault)
-        tx.execute(f"INSERT INTO {name} VALUES ({event.position}, '{event.stream}', {event.version})")
+        for statement in statements(name, event):
+            tx.execute(statement)
         if event.data["poison"] and event.version % 2:
             tx.execute("INSERT INTO annal_bookmarks SELECT * FROM annal_bookmarks")
         if event.data["poison"]:
@@ -99,12 +131,33 @@ class Model(annal.PostgresModel if is_postgres else annal.SqliteModel):
         return [False, 0, "skip", ValueError()][self.calls % 4] if fault == "garbage" else None
 
 
-with annal.connect(settings["url"]) as store:
-    store.read_model(name, annal.query(categories=name, types="Added"), Model(target), on_error=settings["policy"])
-    if settings["rebuild"]:
-        store.rebuild(name)
+def stop(error):
+    print(error, flush=True)
+    os._exit(3)
+
+
+def register(store, second_class):
+    store.read_model(name, query, open_model(Model, first), on_error=settings["policy"])
+    if second is not first:
+        store.read_model(second["name"], query, open_model(second_class, second))
+
+
+async def run_async():
+    store = annal.AsyncClient(settings["url"])
+    register(store, AsyncSecond)
     try:
-        store.run()
+        await asyncio.gather(store.run(name), store.run(second["name"]))
     except Exception as error:
-        print(error)
-        sys.exit(3)
+        stop(error)
+
+
+if settings["driver"] == "asyncio":
+    asyncio.run(run_async())
+threading.excepthook = lambda failure: stop(failure.exc_value)
+blocking = annal.connect(settings["url"])
+register(blocking, Second)
+if settings["rebuild"]:
+    blocking.rebuild(name)
+for each in models:
+    threading.Thread(target=blocking.run, args=[each["name"]]).start()
+threading.Event().wait()

@@ -1,14 +1,34 @@
-"""Tells the failures of a database from those of a statement, by the error codes of SQLite and PostgreSQL."""
+"""Tells the failures that an event can cause from those of its database, by the codes of SQLite and PostgreSQL."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-# Connection, transaction state, serialization or deadlock, resources, locks, shutdown or timeout, system, corruption.
-SQLSTATE_CLASSES = ("08", "25", "40", "53", "55", "57", "58", "XX")
+# Cardinality, data, constraints, check options, value sizes, exceptions that a function raises, and a value's type.
+EVENT_SQLSTATES = ("21", "22", "23", "44", "54", "P0", "42804")
+EVENT_SQLITE_CODES = (18, 19, 20)  # TOOBIG, CONSTRAINT and MISMATCH
 IN_FAILED_TRANSACTION = "25P02"  # the result of an earlier error, on a connection that works
-# ABORT, BUSY, LOCKED, NOMEM, READONLY, INTERRUPT, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL and NOTADB.
-SQLITE_CODES = (4, 5, 6, 7, 8, 9, 10, 11, 13, 14, 15, 26)
+FOREIGN_KEY_SQLSTATE, FOREIGN_KEY_SQLITE_CODE = "23503", 787
+
+
+class Locked(RuntimeError):
+    """Another connection has the database's write lock. This is no failure: the transaction can begin later."""
+
+
+class InvalidTable(TypeError):
+    """No failure policy applies, because deletions, erasures or rebuilds could never succeed."""
+
+
+class UnusableTable(InvalidTable):
+    """A table, column or privilege is missing. If the model has worked before, a migration may bring it back."""
+
+
+class LostTables(RuntimeError):
+    """A model has a bookmark, but none of its tables."""
+
+
+class MissingParent(RuntimeError):
+    """A row violates a deferred foreign key, which the database would report only at the commit."""
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:
@@ -19,19 +39,41 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
         error = error.__cause__ or error.__context__
 
 
+def sqlstate(error: BaseException) -> str | None:
+    state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+    return state if isinstance(state, str) else None
+
+
+def has_sqlite_code(error: BaseException, code: int, text: str) -> bool:
+    """A primary code includes its extended codes. Before Python 3.11, an error has only its text."""
+    found = getattr(error, "sqlite_errorcode", None)
+    if found is None:
+        return type(error).__module__ == "sqlite3" and text in str(error)
+    return code in (found, found & 0xFF)
+
+
+def violates_foreign_key(error: BaseException) -> bool:
+    return any(
+        isinstance(cause, MissingParent)
+        or sqlstate(cause) == FOREIGN_KEY_SQLSTATE
+        or has_sqlite_code(cause, FOREIGN_KEY_SQLITE_CODE, "FOREIGN KEY")
+        for cause in _causes(error)
+    )
+
+
 def blames_database(error: BaseException, *, if_aborted: bool) -> bool | None:
-    """Return True if the database is at fault, False if it rejected a statement, or None if the error does not say.
-    `if_aborted` is the result if it says only that an earlier error has aborted the transaction."""
+    """Return False if the database rejected a statement's values, True for its other errors, or None if the error does
+    not say. `if_aborted` is the result if it says only that an earlier error has aborted the transaction."""
     result = None
     for cause in _causes(error):
-        state = getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)
+        state = sqlstate(cause)
         if state == IN_FAILED_TRANSACTION:
             result = if_aborted
-        elif isinstance(state, str):
-            return state[:2] in SQLSTATE_CLASSES
+        elif state is not None:
+            return not state.startswith(EVENT_SQLSTATES)
         code = getattr(cause, "sqlite_errorcode", None)
         if isinstance(code, int):
-            return code & 0xFF in SQLITE_CODES
+            return code & 0xFF not in EVENT_SQLITE_CODES
         names = {kind.__name__ for kind in type(cause).__mro__}  # the standard classes of PEP 249
         if names & {"IntegrityError", "DataError"}:
             return False

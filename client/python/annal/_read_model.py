@@ -21,16 +21,19 @@ import re
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from contextvars import ContextVar
+from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, Protocol
 
 from . import _errors as errors
-from ._consumer import STORE_SECONDS, NeedsAsyncClient, OnError, Restart, SingleConsumer, describe, log
-from ._database_errors import blames_database
+from . import _replay
+from ._consumer import STORE_SECONDS, Action, NeedsAsyncClient, OnError, Restart, SingleConsumer, current, describe, log
+from ._database_errors import InvalidTable, Locked, LostTables, UnusableTable, blames_database, violates_foreign_key
 from ._events import Batch, Event, Life
 from ._query import Query, matches
-from ._sql_models import SqlModel
+from ._sql_models import Script, SqlModel
+from ._threads import in_thread
 
 if TYPE_CHECKING:
     from ._client import AsyncClient
@@ -40,7 +43,11 @@ BOOKMARK = re.compile(r"(\w*):\d+:(\d+)(?::(\[.*\]))?")  # older releases stored
 UNFINISHED = "unfinished"
 OPEN_SECONDS = 5.0  # after which an SQLite transaction that nothing writes to counts as left open
 TURN_SECONDS = 0.005  # between checks while another transaction uses the model
+LOCKED_SECONDS = 30.0  # between warnings about a database that stays locked
+MIGRATION_RETRIES = 8  # about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
+
+Removal = Callable[[Any], Awaitable[None]]  # removes data in a transaction, before events are applied again
 
 _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 
@@ -58,10 +65,6 @@ class Unfinished(RuntimeError):
             f"a transaction of read model '{name}' was committed in part; make transaction() roll back after an error"
             f" (without autocommit), do not commit in the other methods, and then call rebuild({name!r})"
         )
-
-
-class InvalidTable(TypeError):
-    """No failure policy applies, because deletions and erasures could never succeed."""
 
 
 class ReadModel(Protocol):
@@ -104,18 +107,35 @@ class Projection(SingleConsumer):
             function = getattr(model, method)
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError(f"{method}() of read model '{name}' is a generator, so it would never run")
-        self._has_default_forget = False
-        if isinstance(model, SqlModel):
-            model._register(name)
-            self._has_default_forget = model._inherits("forget")
+        self._sql = model if isinstance(model, SqlModel) else None
+        self._has_default_forget = self._uses_threads = False
+        if self._sql:
+            self._sql._register(name)
+            self._sql._prepare(may_wait=not self.io.suspends)
+            self._has_default_forget = self._sql._inherits("forget")
+            self._uses_threads = self.io.suspends and self._sql._uses_threads()
         self.model = model
         self._query_text = json.dumps(query.items, separators=(",", ":"), sort_keys=True)
         self._suffix = ""  # the bookmark's last part: the query, if it fits
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
         self._at_fault: Event | None = None  # the event that made the last transaction fail
         self._turns: deque[object] = deque()  # a fair lock that works for both threads and tasks
+        self._has_worked = False  # the model has applied events, so a problem of its database is likely to pass
+        self._commits = 0  # of transactions with events
+        self._clean_until = 0  # erasures up to here precede every event that the model has received
+        self._purge_until = 0  # removals up to here may include erased events that could no longer be read
 
     # ---- the application's database ----
+
+    async def _call(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        """Call a function that uses the database, and await its result if it is asynchronous."""
+        if self._sql and self._uses_threads:
+            return await self._result_of(await in_thread(partial(function, *arguments), self._sql._interrupt))
+        return await self._result_of(function(*arguments))
+
+    async def _run(self, tx: Any, script: Script[Any]) -> Any:
+        assert self._sql
+        return await self._call(self._sql._run, tx, script)
 
     @asynccontextmanager
     async def _transaction(self, deadline: float = math.inf) -> AsyncIterator[Any]:
@@ -130,7 +150,7 @@ class Projection(SingleConsumer):
                 await self.io.sleep(TURN_SECONDS)
             failure = None
             async with AsyncExitStack() as stack:
-                tx = await self._begin(stack)
+                tx = await self._begin_when_unlocked(stack, deadline)
                 try:
                     yield tx
                 except BaseException as error:
@@ -142,8 +162,23 @@ class Projection(SingleConsumer):
             self._turns.remove(turn)
             _own_turn.set(outer)
 
+    async def _begin_when_unlocked(self, stack: AsyncExitStack, deadline: float) -> Any:
+        warn_at = self.io.now() + LOCKED_SECONDS
+        while True:
+            try:
+                return await self._begin(stack)
+            except Locked as error:
+                await self.io.sleep(TURN_SECONDS)
+                if self.stopping and current.get() is self:
+                    raise Restart from None
+                if self.io.now() >= deadline:
+                    raise
+                if self.io.now() >= warn_at:
+                    warn_at += LOCKED_SECONDS
+                    log.warning("%s is waiting: %s", self, error)
+
     async def _begin(self, stack: AsyncExitStack) -> Any:
-        manager = self.model.transaction()
+        manager: Any = self.model.transaction()
         if not hasattr(manager, "__aenter__"):  # many are also awaitable, with another meaning
             manager = await self._result_of(manager)
         if hasattr(manager, "__aenter__"):
@@ -151,10 +186,14 @@ class Projection(SingleConsumer):
                 return await stack.enter_async_context(manager)
             if not hasattr(manager, "__enter__"):
                 raise NeedsAsyncClient("an async transaction")
-        return stack.enter_context(manager)
+        if not (self._sql and self._uses_threads):
+            return stack.enter_context(manager)
+        blocking = ExitStack()  # it ends the transaction even if a cancellation discards the result of its start
+        stack.push_async_exit(lambda *error: self._call(blocking.__exit__, *error))
+        return await in_thread(partial(blocking.enter_context, manager), self._sql._interrupt)
 
     async def _load(self, tx: Any) -> str:
-        bookmark = await self._result_of(self.model.load(tx))
+        bookmark = await self._call(self.model.load, tx)
         if not isinstance(bookmark, str):
             raise TypeError(
                 f"load() of read model '{self.name}' returned {bookmark!r}: expected the saved bookmark, or ''"
@@ -163,7 +202,7 @@ class Projection(SingleConsumer):
 
     async def _save(self, tx: Any, old: str, new: str) -> None:
         """Replace the bookmark. Raises Restart if another writer has changed it."""
-        saved = await self._result_of(self.model.save(tx, old, new))
+        saved = await self._call(self.model.save, tx, old, new)
         if not isinstance(saved, int):
             raise TypeError(
                 f"save() of read model '{self.name}' returned {saved!r}: expected True if it replaced the bookmark,"
@@ -221,7 +260,7 @@ class Projection(SingleConsumer):
                 driver = type(tx).__module__
                 connection = getattr(tx, "connection", tx) if driver in ("psycopg", "sqlite3") else tx
                 if driver == "psycopg":
-                    cursor = await self._result_of(connection.execute("SELECT txid_current()"))
+                    cursor = await self._call(connection.execute, "SELECT txid_current()")
                     ids.append(await self._result_of(cursor.fetchone()))
         if ids and ids[0] == ids[-1]:
             raise self._not_committed()
@@ -239,24 +278,6 @@ class Projection(SingleConsumer):
             except sqlite.ProgrammingError:
                 pass  # transaction() has closed the connection
 
-    async def _check_tables(self, tx: Any) -> None:
-        if not isinstance(self.model, SqlModel) or not self._has_default_forget:
-            return
-        for table in self.model.tables:
-            try:
-                await self._result_of(tx.execute(f"SELECT position, stream, version FROM {table} LIMIT 0"))
-            except Exception as error:
-                if await self._database_failed(tx, error):
-                    raise
-                raise InvalidTable(
-                    f"table {table} of read model '{self.name}' must exist and have the columns position, stream and"
-                    f" version, unless you define forget(): {error}"
-                ) from error
-
-    def _request_scrub(self) -> None:
-        if isinstance(self.model, SqlModel):
-            self.model._must_scrub = True
-
     # ---- taking over ----
 
     async def _work(self) -> None:
@@ -266,6 +287,14 @@ class Projection(SingleConsumer):
             await self._report(error, None)
             raise
 
+    async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
+        """Give a migration, a failover or a restart of the database time to end before the model stops."""
+        if self._sql and self.on_error == "stop" and event is None and attempt <= MIGRATION_RETRIES:
+            is_of_database = isinstance(error, UnusableTable) or blames_database(error, if_aborted=False)
+            if isinstance(error, LostTables) or (is_of_database and self._has_worked):
+                return "retry"
+        return await super()._choose(error, event, attempt)
+
     async def _resume(self, checkpoint: int) -> None:
         self._bookmark, self.stored, self.done = None, checkpoint, checkpoint
         attempt = 0
@@ -273,6 +302,10 @@ class Projection(SingleConsumer):
             attempt += 1
             try:
                 await self._take_over()
+            except UnusableTable as error:
+                if not self._has_worked:
+                    raise
+                await self._failed(error, None, attempt)
             except (Restart, Unfinished, InvalidTable, errors.AnnalError):
                 raise
             except Exception as error:
@@ -286,14 +319,17 @@ class Projection(SingleConsumer):
         async with self._transaction() as tx:
             self.rebuilt = False
             old = await self._load(tx)
-            await self._check_tables(tx)
-            self._request_scrub()  # the previous instance may have left one pending
+            found = BOOKMARK.fullmatch(old)
+            position = int(found[2]) if found else 0
+            self._has_worked |= position > 0
+            if self._sql:
+                await self._run(tx, self._sql._inspect())
         if old == UNFINISHED:
             raise Unfinished(self.name)
-        found = BOOKMARK.fullmatch(old)
         if old and not found:
             raise ValueError(f"read model '{self.name}' has the invalid bookmark {old!r}; call rebuild({self.name!r})")
-        position = int(found[2]) if found else 0
+        self._commits = self._purge_until = 0
+        self._clean_until = 0 if position or not self.io.machine.address.session else self.io.machine.position
         if found and (found[1] != self.cluster_id or position > await self.store.head()):
             raise errors.OtherStore(
                 f"read model '{self.name}' was built from another store, or the store was restored; check the URL, "
@@ -353,6 +389,8 @@ class Projection(SingleConsumer):
             return
         try:
             bookmark = await self._stored_bookmark()
+        except Restart:
+            raise
         except Exception as error:  # the failure policy applies when there is something to write
             log.warning("consumer '%s' could not load its bookmark: %r", self.name, error)
             return
@@ -388,10 +426,15 @@ class Projection(SingleConsumer):
             raise RuntimeError(f"rebuild({self.name!r}) cannot be called from a method of that read model")
 
         async def reset(tx: Any) -> str:
-            await self._result_of(self.model.reset(tx))
-            self._request_scrub()
+            if self._sql and self._sql._inherits("reset"):
+                await self._run(tx, self._sql._inspect())
+            await self._call(self.model.reset, tx)
+            if self._sql:
+                await self._run(tx, self._sql._purge())
             return ""
 
+        if self._sql:
+            self._sql._is_rebuilding = True
         while True:
             try:
                 await self._change(None, reset)
@@ -418,15 +461,13 @@ class Projection(SingleConsumer):
     # ---- applying ----
 
     async def _take(self, batch: Batch) -> None:
-        if batch.life is not None and batch.life.what == "erased" and self._has_default_forget:
-            await self._replay_erased(batch.life, batch.position)
-        elif batch.life is not None:
-            await self._commit_by_policy(await self._undeleted(batch), batch.position, [batch.life])
+        if batch.life is not None:
+            await self._take_life(batch.life, batch.position)
         while self.done < batch.position and not self.stopping:
             events = [event for event in batch if event.position > self.done]
             try:
                 await self._commit(events, batch.position)
-            except (Restart, Unfinished):
+            except (Restart, Unfinished, InvalidTable):
                 raise
             except Exception:  # find the event that fails, and keep the progress before it
                 for event in events:
@@ -434,75 +475,69 @@ class Projection(SingleConsumer):
                 await self._commit_by_policy([], batch.position)
             await self._tend()
 
-    async def _replay_erased(self, erasure: Life, position: int) -> None:
-        """Replace all rows of the affected streams, because a row can depend on earlier events of its stream."""
-        # The erasure may have removed the tags by which an event matched.
-        items = tuple({part: item[part] for part in item if part != "tags"} for item in self.query.items)
-        untagged = Query(items if all(items) else ())
-        found: dict[int, Event] = {}
-        for one in erasure.positions:
-            if self.stopping:
-                return
-            if one in found:
-                continue
-            await self._tend()
-            async for erased in self.store.read(untagged, after=one - 1, to=one, consistency=position):
-                stream = Query(({"streams": [erased.stream]},))
-                async for event in self.store.read(stream, to=position, consistency=position):
-                    found[event.position] = event
-        events = [found[one] for one in sorted(found)]
-        deletions = {event.stream: Life("deleted", event.stream, event.version) for event in events}
-        events = [event for event in events if matches(self.query, event.stream, event.type, event.tags)]
-        # The erasure comes last, because rows of later events can reference those of the erased ones.
-        await self._commit_by_policy(events, position, [*deletions.values(), erasure])
+    async def _take_life(self, life: Life, position: int) -> None:
+        """A row can depend on any earlier event of its stream. The default forget() is therefore replaced by deleting
+        all rows of the affected streams, and applying their remaining events again."""
+        sql, streams = self._sql, [life.stream]
+        replays = sql and self._has_default_forget and not (life.what == "truncated" and sql._has_row_per_event)
+        is_news = life.what == "erased" and position > self._clean_until
+        if replays and life.what == "erased":
+            streams = await _replay.erased_streams(self.store, self.query, life.positions, position)
+        events = []
+        if life.what == "undeleted" or (replays and life.what in ("truncated", "erased")):
+            events = await _replay.events_of(self.store, self.query, streams, position)
+        if is_news and replays:
+            self._purge_until = self.io.machine.position
 
-    async def _undeleted(self, batch: Batch) -> list[Event]:
-        """Return the earlier events that an undelete makes readable again."""
-        if batch.life is None or batch.life.what != "undeleted":
-            return []
-        stream = self.store.read(batch.life.stream, to=batch.life.version, consistency=batch.position)
-        return [event async for event in stream if matches(self.query, event.stream, event.type, event.tags)]
+        async def remove(tx: Any) -> None:
+            if sql and replays:
+                count = await self._run(tx, sql._delete_streams(streams))
+            else:
+                count = await self._call(self.model.forget, tx, life)
+            if sql and (is_news or (position <= self._purge_until and count)):
+                await self._run(tx, sql._purge())
 
-    async def _commit_by_policy(self, events: Sequence[Event], position: int, removals: Sequence[Life] = ()) -> None:
+        await self._commit_by_policy(events, position, remove)
+
+    async def _commit_by_policy(self, events: Sequence[Event], position: int, remove: Removal | None = None) -> None:
         attempt = 0
         # A notification about a count limit can have the position that the model has already reached.
-        while (self.done < position or removals) and not self.stopping:
+        while (self.done < position or remove) and not self.stopping:
             await self._tend()
             attempt += 1
             try:
-                return await self._commit(events, position, removals)
-            except (Restart, Unfinished):
+                return await self._commit(events, position, remove, omits_orphans=True)
+            except (Restart, Unfinished, InvalidTable):
                 raise
             except Exception as error:
                 failed = self._at_fault
+                if failed and not remove and self._sql and self._sql._foreign_keys and violates_foreign_key(error):
+                    # The model may have missed the stream's earlier events while the stream was deleted.
+                    return await self._take_life(Life("undeleted", failed.stream, failed.version), position)
                 if await self._failed(error, failed, attempt):
                     events, attempt = [event for event in events if event is not failed], 0
 
-    async def _commit(self, events: Sequence[Event], position: int, removals: Sequence[Life] = ()) -> None:
-        """Apply a notification or events in one transaction, which ends early on stop() and after about a second."""
+    async def _commit(
+        self, events: Sequence[Event], position: int, remove: Removal | None = None, *, omits_orphans: bool = False
+    ) -> None:
+        """Apply events in one transaction. Without `remove`, it ends early on stop() and after about a second."""
         assert self._bookmark is not None
         self._at_fault = None
-        result_of, apply, now = self._result_of, self.model.apply, self.io.now
         if self._has_default_forget:
             events = [event for event in events if not event.erased or event.data_bytes]
+        sql = self._sql if self._sql and self._sql._foreign_keys else None
 
         async def work(tx: Any) -> str:
             nonlocal position
-            for life in removals:
-                await result_of(self.model.forget(tx, life))
-                if life.what == "erased":
-                    self._request_scrub()
-            until = now() + STORE_SECONDS
-            for event in events:
-                try:
-                    self.store._registry.check_known(event)
-                    await result_of(apply(tx, event))
-                except Exception as error:
-                    self._at_fault = None if await self._database_failed(tx, error) else event
-                    raise
-                if not removals and (self.stopping or now() > until):
-                    position = event.position
-                    break
+            if remove:
+                await remove(tx)
+            if sql and omits_orphans:
+                await self._apply_unless_orphans(tx, sql, events)
+            elif (count := await self._apply(tx, events, may_end_early=not remove)) < len(events):
+                position = events[count - 1].position
+            # The check reads whole tables, so its interval doubles. It also precedes every deletion.
+            if sql and events and self._commits & (self._commits + 1) == 0:
+                await self._run(tx, sql._check_references())
             return self._bookmark_at(position)
 
         try:
@@ -513,6 +548,53 @@ class Projection(SingleConsumer):
             await self._check_rolled_back(error)
             raise
         self._bookmark, self.done = self._bookmark_at(position), position
+        self._commits += bool(events)
+        self._has_worked |= bool(events)
+
+    async def _apply(self, tx: Any, events: Sequence[Event], *, may_end_early: bool) -> int:
+        """Return the number of events that were applied."""
+        apply, now = self.model.apply, self.io.now
+        count, until = 0, now() + STORE_SECONDS
+
+        def is_last() -> bool:
+            return count == len(events) or (may_end_early and (self.stopping or now() > until))
+
+        def apply_until_suspended() -> Any:  # one call for many events, because each may switch to a thread
+            nonlocal count
+            while True:
+                count += 1
+                self.store._registry.check_known(events[count - 1])
+                result = apply(tx, events[count - 1])
+                if is_last() or inspect.isawaitable(result):
+                    return result
+
+        while events and not (count and is_last()):
+            try:
+                await self._call(apply_until_suspended)
+            except Exception as error:
+                self._at_fault = None if await self._database_failed(tx, error) else events[count - 1]
+                raise
+        return count
+
+    async def _apply_unless_orphans(self, tx: Any, sql: SqlModel, events: Sequence[Event]) -> None:
+        """Leave out each event whose rows would reference those of a truncated, deleted or erased event."""
+        with_gaps: set[str] = set()
+        for event in events:
+            await self._run(tx, sql._execute("SAVEPOINT annal_event"))
+            try:
+                await self._apply(tx, [event], may_end_early=False)
+                await self._run(tx, sql._check_deferred_keys(event.stream))
+            except Exception as error:
+                if not violates_foreign_key(error):
+                    raise
+                await self._run(tx, sql._execute("ROLLBACK TO annal_event"))
+                if event.stream not in with_gaps and not await _replay.follows_gap(self.store, event):
+                    self._at_fault = event
+                    raise
+                self._at_fault = None
+                with_gaps.add(event.stream)
+                log.info("%s leaves out %s, whose rows need those of a removed event", self, describe(event))
+            await self._run(tx, sql._execute("RELEASE annal_event"))
 
     async def _database_failed(self, tx: Any, error: Exception) -> bool:
         """Return whether apply() has failed because of the database, in which case its event must not be skipped."""

@@ -1,42 +1,138 @@
-"""Base classes for read models in SQLite and PostgreSQL. They provide every method of ReadModel except apply()."""
+"""What the read models for SQLite and PostgreSQL share. They provide every method of ReadModel except apply().
+
+Work that takes several statements is written as a script: a generator that yields each statement, and receives its
+rows or its error. Blocking and asynchronous drivers run the same scripts.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
-from os import PathLike
-from typing import Any
+from collections.abc import Generator, Sequence
+from typing import Any, NamedTuple, TypeVar
 
+from ._database_errors import InvalidTable, LostTables, MissingParent, UnusableTable
 from ._events import Life
+from ._log import log
 
+Result = TypeVar("Result")
 Statement = tuple[str, Sequence[Any]]
+Script = Generator[Statement, Any, Result]
+"""A statement's result is its rows or, if it selects nothing, the number of rows that it has changed."""
 
-BUSY_SECONDS = 60  # how long SQLite waits for another connection's transaction
-# An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
-LIMIT_IDLING = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
-# Instances that start together create the tables in turn.
-LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))"
+STREAMS_MAX = 500  # in one statement
 COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
-CREATED_TABLE = re.compile(r'CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)', re.IGNORECASE)
+# A full-text index with external content is left out, because triggers usually maintain it.
+CREATED_TABLE = re.compile(
+    r'CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])(?!\s+USING\s+fts[^;]*\bcontent\s*=)',
+    re.IGNORECASE,
+)
 
 
-def _bare(table: str) -> str:
+def bare(table: str) -> str:
     return table.rpartition(".")[2].strip('"`[]').lower()
+
+
+def quoted(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
+
+
+class ForeignKey(NamedTuple):
+    """A foreign key between two of a model's tables."""
+
+    child: str
+    parent: str
+    columns: list[tuple[str, str]]  # of the child and of the parent
+    is_deferred: bool
+
+    def join(self, how: str) -> str:
+        on = " AND ".join(f"child.{quoted(child)} = parent.{quoted(parent)}" for child, parent in self.columns)
+        return f"{self.child} AS child {how} {self.parent} AS parent ON {on}"
 
 
 class SqlModel:
     schema = ""
     """Statements that create your tables if they do not exist. They run before the first transaction."""
     tables: Sequence[str] = ()
-    """The tables that reset() empties. forget() finds their rows by the columns position, stream and version."""
+    """The tables that apply() changes, in any order. Unless you define forget(), each needs the column `stream`."""
     bookmarks = "annal_bookmarks"
     """The table of bookmarks, which has one row for each read model."""
 
     _parameter = "%s"
     _no_values: Any = None  # psycopg accepts several statements only without values
     _name = ""
-    _must_scrub = False  # erased data may remain in the write-ahead log
+    _is_set_up = False
+    _is_rebuilding = False
+    _schema_problem = ""  # why `schema` could not run
+    _foreign_keys: Sequence[ForeignKey] = ()
+    _has_row_per_event = False  # so a truncation affects only the rows of its own events
+
+    # ---- for each database ----
+
+    def _columns(self, table: str) -> Statement:
+        """Select each column's name, and whether it is part of the primary key. A missing table has none."""
+        raise NotImplementedError
+
+    def _references(self, table: str) -> Statement:
+        """Select a row for each column of each foreign key that references the table: the key's ID, its table, its
+        column, the referenced column, whether it prevents deletions, and whether it is deferred."""
+        raise NotImplementedError
+
+    def _create(self) -> Script[None]:
+        """Run `schema`."""
+        raise NotImplementedError
+
+    def _delete(self, where: str, *values: Any) -> Script[int]:
+        """Delete rows from all tables, and check foreign keys only afterward."""
+        raise NotImplementedError
+
+    def _storable(self, streams: Sequence[str]) -> Script[Sequence[str]]:
+        """Return the names that the database can store."""
+        yield from ()
+        return streams
+
+    def _purge(self) -> Script[None]:
+        """Remove the copies of deleted rows that the database keeps, as far as it allows."""
+        yield from ()
+
+    def _prepare(self, *, may_wait: bool) -> None:
+        """Run when the model is registered."""
+
+    def _uses_threads(self) -> bool:
+        """Return whether AsyncClient must call the methods in other threads, because they block."""
+        return False
+
+    def _interrupt(self) -> None:
+        """End the statement that another thread is waiting for."""
+
+    # ---- running statements ----
+
+    def _sql(self, text: str, *values: Any) -> Statement:
+        return text.replace("?", self._parameter), values
+
+    def _run(self, tx: Any, script: Script[Any]) -> Any:
+        try:
+            text, values = next(script)
+            while True:
+                try:
+                    cursor = tx.execute(text, values or self._no_values)
+                    result = cursor.fetchall() if cursor.description else cursor.rowcount
+                except Exception as error:
+                    text, values = script.throw(error)
+                else:
+                    text, values = script.send(result)
+        except StopIteration as end:
+            return end.value
+
+    def _execute(self, text: str, *values: Any) -> Script[Any]:
+        return (yield self._sql(text, *values))
+
+    # ---- starting ----
+
+    def _inherits(self, method: str, base: type | None = None) -> bool:
+        return getattr(getattr(self, method), "__func__", None) is getattr(base or SqlModel, method)
+
+    def _created_tables(self) -> list[str]:
+        return CREATED_TABLE.findall(COMMENT.sub(" ", self.schema))
 
     def _register(self, name: str) -> None:
         if self._name not in ("", name):
@@ -45,160 +141,142 @@ class SqlModel:
             raise TypeError(f"invalid tables {self.tables!r} in read model '{name}': expected a list of names")
         if not self.tables and (self._inherits("forget") or self._inherits("reset")):
             raise TypeError(f"read model '{name}' must list its tables in `tables`, or define forget() and reset()")
-        listed = {_bare(table) for table in (*self.tables, self.bookmarks)}
-        for table in CREATED_TABLE.findall(COMMENT.sub(" ", self.schema)):
-            if self._inherits("forget") and _bare(table) not in listed:
+        listed = {bare(table) for table in (*self.tables, self.bookmarks)}
+        for table in self._created_tables():
+            if self._inherits("forget") and bare(table) not in listed:
                 raise TypeError(
                     f"table {table} of read model '{name}' is not in `tables`, so events that are applied again would"
                     " count twice; list it, define forget(), or create it outside `schema` if apply() never changes it"
                 )
         self._name = name
 
-    def _inherits(self, method: str) -> bool:
-        return getattr(getattr(self, method), "__func__", None) is getattr(SqlModel, method)
+    def _set_up(self) -> Script[None]:
+        """Create what is missing. A role that finds everything in place needs no right to create anything."""
+        select = self._sql(f"SELECT value FROM {self.bookmarks} WHERE name = ?", self._name)
+        rows = (yield select) if (yield self._columns(self.bookmarks)) else []
+        if rows and rows[0][0] and not self._is_rebuilding:
+            yield from self._check_not_lost()
+        yield from self._create()
+        if not (yield self._columns(self.bookmarks)):
+            yield self._sql(f"CREATE TABLE IF NOT EXISTS {self.bookmarks} (name text PRIMARY KEY, value text NOT NULL)")
+        if not (yield select):
+            insert = f"INSERT INTO {self.bookmarks} (name, value) VALUES (?, '') ON CONFLICT DO NOTHING"
+            yield self._sql(insert, self._name)
 
-    def _sql(self, text: str, *values: Any) -> Statement:
-        return text.replace("?", self._parameter), values
+    def _check_not_lost(self) -> Script[None]:
+        """`schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date."""
+        missing = []
+        for table in self.tables:
+            if not (yield self._columns(table)):
+                missing.append(table)
+        if missing and len(missing) == len(self.tables):
+            raise LostTables(
+                f"read model '{self._name}' has a bookmark, but none of its tables exists ({', '.join(missing)});"
+                f" restore them, or call rebuild({self._name!r})"
+            )
+        for table in missing:
+            log.warning(
+                "table %s of read model '%s' is new, and lacks earlier events until a rebuild", table, self._name
+            )
 
-    def _setup(self) -> list[Statement]:
-        return [
-            self._sql(f"CREATE TABLE IF NOT EXISTS {self.bookmarks} (name text PRIMARY KEY, value text NOT NULL)"),
-            self._sql(f"INSERT INTO {self.bookmarks} VALUES (?, '') ON CONFLICT DO NOTHING", self._name),
-        ]
+    def _inspect(self) -> Script[None]:
+        """Learn the tables' keys. Raises InvalidTable if the default forget() or reset() could not work."""
+        forgets = self._inherits("forget")
+        keys: list[ForeignKey] = []
+        has_row_per_event = True
+        for table in self.tables if forgets or self._inherits("reset") else ():
+            columns = dict((yield self._columns(table)))
+            if not columns:
+                raise UnusableTable(f"table {table} of read model '{self._name}' must exist{self._schema_problem}")
+            if forgets and "stream" not in columns:
+                raise UnusableTable(
+                    f"table {table} of read model '{self._name}' must have the column stream, unless you define"
+                    " forget()"
+                )
+            has_row_per_event &= "version" in columns and bool(columns["version"] or columns.get("position"))
+            yield from self._check_deletable(table)
+            keys += yield from self._keys_to(table)
+        self._foreign_keys = keys if forgets else ()
+        self._has_row_per_event = has_row_per_event and not keys
 
-    def _execute(self, tx: Any, statements: Sequence[Statement]) -> Any:
-        """Return the value that the last statement selects, or the number of rows that it changes."""
-        for text, values in statements:
-            cursor = tx.execute(text, values or self._no_values)
-        return cursor.fetchone()[0] if cursor.description else cursor.rowcount
+    def _check_deletable(self, table: str) -> Script[None]:
+        yield self._sql(f"DELETE FROM {table} WHERE 1 = 0" + " AND stream = ''" * self._inherits("forget"))
+
+    def _keys_to(self, parent: str) -> Script[list[ForeignKey]]:
+        listed = {bare(table): table for table in self.tables}
+        keys: dict[Any, ForeignKey] = {}
+        for key, child, column, referenced, prevents_deletion, is_deferred in (yield self._references(parent)):
+            if bare(child) in listed:
+                keys.setdefault(key, ForeignKey(listed[bare(child)], parent, [], is_deferred))
+                keys[key].columns.append((column, referenced))
+            elif prevents_deletion:
+                raise InvalidTable(
+                    f"a foreign key of table {child} would keep read model '{self._name}' from deleting rows of table"
+                    f" {parent}; list {child} in `tables` if apply() writes it, or else drop the foreign key"
+                )
+        return list(keys.values())
+
+    # ---- foreign keys, whose rows must belong to one stream ----
+
+    def _check_references(self, streams: Sequence[str] = ()) -> Script[None]:
+        """Raise InvalidTable if a row references a row of another stream: of one of `streams`, if there are any."""
+        where = f" AND parent.stream IN ({', '.join('?' * len(streams))})" if streams else ""
+        for key in self._foreign_keys:
+            if ("stream", "stream") in key.columns:
+                continue
+            select = f"SELECT 1 FROM {key.join('JOIN')} WHERE child.stream <> parent.stream{where} LIMIT 1"
+            if (yield self._sql(select, *streams)):
+                raise InvalidTable(
+                    f"a row of table {key.child} references a row of table {key.parent} from another stream, so read"
+                    f" model '{self._name}' could not delete that stream; drop the foreign key, or define forget()"
+                )
+
+    def _check_deferred_keys(self, stream: str) -> Script[None]:
+        for key in self._foreign_keys:
+            is_set = " AND ".join(f"child.{quoted(column)} IS NOT NULL" for column, _ in key.columns)
+            select = f"SELECT 1 FROM {key.join('LEFT JOIN')} WHERE child.stream = ? AND parent.stream IS NULL"
+            if key.is_deferred and (yield self._sql(f"{select} AND {is_set} LIMIT 1", stream)):
+                raise MissingParent(f"a row of table {key.child} references a missing row of table {key.parent}")
+
+    # ---- the methods of ReadModel ----
 
     def load(self, tx: Any, /) -> Any:
-        select = f"SELECT coalesce(max(value), '') FROM {self.bookmarks} WHERE name = ?"
-        return self._execute(tx, [self._sql(select, self._name)])
+        def script() -> Script[Any]:
+            rows = yield self._sql(f"SELECT value FROM {self.bookmarks} WHERE name = ?", self._name)
+            return rows[0][0] if rows else ""
+
+        return self._run(tx, script())
 
     def save(self, tx: Any, old: str, new: str, /) -> Any:
         update = f"UPDATE {self.bookmarks} SET value = ? WHERE name = ? AND value = ?"
-        return self._execute(tx, [self._sql(update, new, self._name, old)])
+        return self._run(tx, self._execute(update, new, self._name, old))
 
     def forget(self, tx: Any, life: Life, /) -> Any:
-        """Delete the rows of deleted or erased events. Unless you override it, an erasure replays the affected streams,
-        and apply() receives only those erased events that still have data."""
-        if life.what == "erased":
-            where = f"position IN ({', '.join(str(int(one)) for one in life.positions) or 'NULL'})"
-            values: tuple[Any, ...] = ()
-        else:
-            where = "stream = ? AND version <= ?"
-            values = life.stream, life.version - 1 if life.what == "truncated" else life.version
-        return self._execute(tx, [self._sql(f"DELETE FROM {table} WHERE {where}", *values) for table in self.tables])
+        """Delete the rows of deleted or erased events, by the columns position, stream and version.
+
+        Unless you override this method, the model needs only `stream`: it deletes all rows of the affected streams and
+        applies their remaining events again. apply() then receives only those erased events that still have data."""
+
+        def script() -> Script[int]:
+            if life.what == "erased":
+                positions = ", ".join(str(int(one)) for one in life.positions)
+                return (yield from self._delete(f"position IN ({positions or 'NULL'})"))
+            if not (yield from self._storable([life.stream])):
+                return 0
+            last = life.version - 1 if life.what == "truncated" else life.version
+            return (yield from self._delete("stream = ? AND version <= ?", life.stream, last))
+
+        return self._run(tx, script())
+
+    def _delete_streams(self, streams: Sequence[str]) -> Script[int]:
+        """Each statement names many streams, so that a table without an index is not scanned for each one."""
+        count = 0
+        for first in range(0, len(streams), STREAMS_MAX):
+            if some := (yield from self._storable(streams[first : first + STREAMS_MAX])):
+                yield from self._check_references(some)
+                count += yield from self._delete(f"stream IN ({', '.join('?' * len(some))})", *some)
+        return count
 
     def reset(self, tx: Any, /) -> Any:
         """Empty the tables."""
-        return self._execute(tx, [self._sql(f"DELETE FROM {table}") for table in self.tables])
-
-
-class SqliteModel(SqlModel):
-    """A read model in an SQLite file. Subclass it, set `schema` and `tables`, and define apply(tx, event), where `tx`
-    is the sqlite3 connection. That connection, `database`, is for the model alone: open another one for queries."""
-
-    _parameter = "?"
-    _no_values = ()
-
-    def __init__(self, path: str | PathLike[str]) -> None:
-        import sqlite3  # some builds of Python lack it
-
-        # With an isolation level, a statement that follows a rollback by SQLite does not commit by itself.
-        self.database = sqlite3.connect(path, BUSY_SECONDS, isolation_level="IMMEDIATE", check_same_thread=False)
-
-    def _register(self, name: str) -> None:
-        super()._register(name)
-        self.database.executescript(f"PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0; {self.schema}")
-        with self.database:
-            self._execute(self.database, self._setup())
-
-    @contextmanager
-    def transaction(self) -> Iterator[Any]:
-        self.database.execute("BEGIN IMMEDIATE")
-        try:
-            yield self.database
-            self.database.commit()
-        finally:
-            self.database.rollback()
-        if self._must_scrub:
-            self._scrub()
-
-    def _scrub(self) -> None:
-        """Empty the write-ahead log. If a reader still uses it, the next transaction tries again."""
-        timeout_ms = self.database.execute("PRAGMA busy_timeout").fetchone()[0]
-        self.database.execute("PRAGMA busy_timeout = 0")
-        try:
-            self._must_scrub = bool(self.database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
-        except self.database.OperationalError:
-            pass  # such as an unfinished query on this connection; the transaction has committed regardless
-        finally:
-            self.database.execute(f"PRAGMA busy_timeout = {timeout_ms}")
-
-    def close(self) -> None:
-        self.database.close()
-
-
-class _Postgres(SqlModel):
-    def __init__(self, url: str) -> None:
-        try:
-            import psycopg  # type: ignore[import-not-found, unused-ignore]
-        except ImportError as error:
-            raise ImportError(f"{type(self).__name__} requires psycopg: pip install 'annal[postgres]'") from error
-        self._psycopg: Any = psycopg
-        self._url = url
-        self._connection: Any = None
-        self._is_set_up = False
-
-    def _setup(self) -> list[Statement]:
-        return [(LOCK_SCHEMA, ()), (self.schema, ()), *super()._setup()]
-
-
-class PostgresModel(_Postgres):
-    """A read model in the PostgreSQL database at `url`. Subclass it, set `schema` and `tables`, and define
-    apply(tx, event), where `tx` is a psycopg connection. A lost connection is opened again."""
-
-    @contextmanager
-    def transaction(self) -> Iterator[Any]:
-        if self._connection is None or self._connection.closed:
-            self._connection = self._psycopg.connect(self._url)
-        connection = self._connection
-        if not self._is_set_up:
-            with connection.transaction():
-                self._execute(connection, self._setup())
-            self._is_set_up = True
-        with connection.transaction():
-            connection.execute(LIMIT_IDLING)
-            yield connection
-
-    def close(self) -> None:
-        if self._connection is not None:
-            self._connection.close()
-
-
-class AsyncPostgresModel(_Postgres):
-    """PostgresModel for AsyncClient: `tx` is a psycopg AsyncConnection."""
-
-    async def _execute(self, tx: Any, statements: Sequence[Statement]) -> Any:
-        for text, values in statements:
-            cursor = await tx.execute(text, values or self._no_values)
-        return (await cursor.fetchone())[0] if cursor.description else cursor.rowcount
-
-    @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Any]:
-        if self._connection is None or self._connection.closed:
-            self._connection = await self._psycopg.AsyncConnection.connect(self._url)
-        connection = self._connection
-        if not self._is_set_up:
-            async with connection.transaction():
-                await self._execute(connection, self._setup())
-            self._is_set_up = True
-        async with connection.transaction():
-            await connection.execute(LIMIT_IDLING)
-            yield connection
-
-    async def close(self) -> None:
-        if self._connection is not None:
-            await self._connection.close()
+        return self._run(tx, self._delete("1 = 1"))

@@ -18,7 +18,6 @@ const schema = `
 
 const [file = "owed.db", option] = process.argv.slice(2);
 const database = new Database(file);
-database.exec("PRAGMA busy_timeout = 5000");
 
 const store = connect<AccountEvent>({ strictTypes: ["Charged", "Paid"] });
 store.readModel(

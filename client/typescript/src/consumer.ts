@@ -50,7 +50,7 @@ export abstract class Consumer extends Runner {
   private storeAt = 0;
   /** The failure that is stopping the consumer. It is reported after the last checkpoint, which would end the report. */
   private stoppedBy: ReportedFailure | undefined;
-  private readonly onError: FailurePolicy<never>;
+  protected readonly onError: FailurePolicy<never>;
   private subscription: Subscription | undefined;
 
   constructor(
@@ -272,7 +272,11 @@ export abstract class Consumer extends Runner {
 
   // ---- failures ----
 
-  private async chooseAction(error: unknown, event: StoredEvent | undefined, attempt: number): Promise<FailureAction> {
+  protected async chooseAction(
+    error: unknown,
+    event: StoredEvent | undefined,
+    attempt: number,
+  ): Promise<FailureAction> {
     if (error instanceof Unavailable) return "retry";
     if (error instanceof UnknownEventType) return "stop"; // only a newer instance can go on
     const { onError } = this;

@@ -1,28 +1,52 @@
-/** Tells the failures of a database from those of a statement, by the error codes of SQLite and PostgreSQL. */
+/** Tells the failures that an event can cause from those of its database, by the codes of SQLite and PostgreSQL. */
 
-const SQLSTATE = /^(\d[0-9A-Z]|P0|XX)[0-9A-Z]{3}$/;
-// Connection, transaction state, serialization or deadlock, resources, locks, shutdown or timeout, system, corruption.
-const SQLSTATE_CLASSES = ["08", "25", "40", "53", "55", "57", "58", "XX"];
+const SQLSTATE = /^(\d[0-9A-Z]|F0|HV|P0|XX)[0-9A-Z]{3}$/;
+// Cardinality, data, constraints, check options, value sizes, exceptions that a function raises, and a value's type.
+const EVENT_SQLSTATES = /^(21|22|23|44|54|P0|42804)/;
+const EVENT_SQLITE_CODES = /^SQLITE_(TOOBIG|CONSTRAINT|MISMATCH)/;
 const IN_FAILED_TRANSACTION = "25P02"; // the result of an earlier error, on a connection that works
-const SQLITE_NAMES = /^SQLITE_(ABORT|BUSY|LOCKED|NOMEM|READONLY|INTERRUPT|IOERR|CORRUPT|FULL|CANTOPEN|PROTOCOL|NOTADB)/;
-const SQLITE_NUMBERS = [4, 5, 6, 7, 8, 9, 10, 11, 13, 14, 15, 26]; // the same, as node:sqlite reports them
+/** node:sqlite reports numbers. These are the ones that matter here. */
+const SQLITE_NAMES: Record<number, string> = {
+  5: "BUSY",
+  18: "TOOBIG",
+  19: "CONSTRAINT",
+  20: "MISMATCH",
+  787: "CONSTRAINT_FOREIGNKEY",
+};
 const CAUSES = 10;
 
-/**
- * Returns true if the database is at fault, false if it rejected a statement, or undefined if the error does not say.
- * `ifAborted` is the result if it says only that an earlier error has aborted the transaction.
- */
-export function blamesDatabase(error: unknown, { ifAborted }: { ifAborted: boolean }): boolean | undefined {
+/** No failure policy applies, because deletions, erasures or rebuilds could never succeed. */
+export class InvalidTable extends TypeError {}
+/** A table, column or privilege is missing. If the model has worked before, a migration may bring it back. */
+export class UnusableTable extends InvalidTable {}
+/** A model has a bookmark, but none of its tables. */
+export class LostTables extends Error {}
+/** A row violates a deferred foreign key, which the database would report only at the commit. */
+export class MissingParent extends Error {}
+
+/** Returns the SQLSTATE or the name of the SQLite code of an error or its causes, or else an empty string. */
+export function databaseCode(error: unknown): string {
   let cause = error;
   for (let depth = 0; depth < CAUSES && typeof cause === "object" && cause !== null; depth++) {
     const { code, errcode, cause: next } = cause as { code?: unknown; errcode?: unknown; cause?: unknown };
-    if (typeof code === "string") {
-      if (code === IN_FAILED_TRANSACTION) return ifAborted;
-      if (SQLSTATE.test(code)) return SQLSTATE_CLASSES.includes(code.slice(0, 2));
-      if (code.startsWith("SQLITE_")) return SQLITE_NAMES.test(code);
-      if (code === "ERR_SQLITE_ERROR") return SQLITE_NUMBERS.includes(Number(errcode) & 0xff);
-    }
+    if (typeof code === "string" && (SQLSTATE.test(code) || code.startsWith("SQLITE_"))) return code;
+    if (code === "ERR_SQLITE_ERROR")
+      return `SQLITE_${SQLITE_NAMES[Number(errcode)] ?? SQLITE_NAMES[Number(errcode) & 0xff] ?? errcode}`;
     cause = next;
   }
-  return undefined;
+  return "";
+}
+
+export function violatesForeignKey(error: unknown): boolean {
+  return error instanceof MissingParent || ["23503", "SQLITE_CONSTRAINT_FOREIGNKEY"].includes(databaseCode(error));
+}
+
+/**
+ * Returns false if the database rejected a statement's values, true for its other errors, or undefined if the error
+ * does not say. `ifAborted` is the result if it says only that an earlier error has aborted the transaction.
+ */
+export function blamesDatabase(error: unknown, { ifAborted }: { ifAborted: boolean }): boolean | undefined {
+  const code = databaseCode(error);
+  if (code === IN_FAILED_TRANSACTION) return ifAborted;
+  return code ? !EVENT_SQLSTATES.test(code) && !EVENT_SQLITE_CODES.test(code) : undefined;
 }

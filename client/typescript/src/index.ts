@@ -82,6 +82,7 @@ export type {
   UnparkOptions,
 } from "./groups.js";
 export { idFromName, newId } from "./ids.js";
+export { type PostgresConnection, type PostgresPool, postgresModel } from "./postgres-model.js";
 export type { ProcessOptions } from "./process.js";
 export type { Names, Query, QueryItem } from "./query.js";
 export type { ReadModel } from "./read-model.js";
@@ -89,11 +90,5 @@ export type { FollowOptions, ReadOptions } from "./reads.js";
 export { type Envelope, type Renamed, withEnvelope } from "./registry.js";
 export type { Consistency, Options } from "./requests.js";
 export type { ConsumerStatus } from "./runner.js";
-export {
-  type PostgresConnection,
-  type PostgresPool,
-  postgresModel,
-  type SqliteDatabase,
-  type SqlModelOptions,
-  sqliteModel,
-} from "./sql-models.js";
+export type { SqlModelOptions } from "./sql-models.js";
+export { type SqliteDatabase, sqliteModel } from "./sqlite-model.js";

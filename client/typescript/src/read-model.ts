@@ -16,18 +16,28 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { types } from "node:util";
 import type { Client } from "./client.js";
-import { Consumer, type ConsumerOptions, Fatal } from "./consumer.js";
-import { blamesDatabase } from "./database-errors.js";
+import { Consumer, type ConsumerOptions, type FailureAction, Fatal } from "./consumer.js";
+import {
+  blamesDatabase,
+  databaseCode,
+  InvalidTable,
+  LostTables,
+  UnusableTable,
+  violatesForeignKey,
+} from "./database-errors.js";
 import { CheckpointConflict, OtherStore, Timeout } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
-import { matches, type Query, queryFromWire, queryToWire, withinStream } from "./query.js";
+import { matches, type Query, queryFromWire, queryToWire } from "./query.js";
+import { erasedStreams, eventsOf, followsGap } from "./replay.js";
 import { describeEvent, Interrupted } from "./runner.js";
-import { reasonOf } from "./warnings.js";
+import { SqlModel, UNFINISHED } from "./sql-models.js";
+import { REPEAT_MS, reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
 const BOOKMARK = /^(?:([0-9a-f]*):(\d+):(\d+)(?::(\[.*\]))?)?$/s; // older releases stored no query
-export const UNFINISHED = "unfinished";
+const MIGRATION_RETRIES = 8; // about 25 seconds, for which the policy "stop" waits for a ready-made model's database
+const NO_ACTIVE_TRANSACTION = "25P01";
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
 
 /** A read model in your database. The methods may be asynchronous, and their calls never overlap. */
@@ -48,27 +58,8 @@ export interface ReadModel<Transaction, Event = StoredEvent> {
   reset(transaction: Transaction): unknown;
 }
 
-/** The base of the models that this package provides. They learn their name from readModel(). */
-export abstract class Declared {
-  protected name = "";
-  /** Erased data may remain in the write-ahead log. */
-  mustScrub = false;
-
-  constructor(
-    readonly hasDefaultForget: boolean,
-    readonly tables: readonly string[],
-  ) {}
-
-  abstract execute(transaction: unknown, sql: string): unknown;
-
-  register(name: string): void {
-    if (this.name && this.name !== name)
-      throw new TypeError(`this object is already the read model '${this.name}'; create another one for '${name}'`);
-    this.name = name;
-  }
-}
-
-type Apply = (event: StoredEvent) => Promise<void>;
+/** Removes data in a transaction, before events are applied again. */
+type Removal = (transaction: unknown) => Promise<void>;
 
 /** Rolls back a transaction whose compare-and-set has failed. */
 class BookmarkChanged extends Error {}
@@ -80,7 +71,17 @@ export class ReadModelConsumer extends Consumer {
   private readonly queryText: string;
   /** The bookmark's last part: the query, if it fits. */
   private suffix = "";
-  private readonly hasDefaultForget: boolean;
+  private readonly sql: SqlModel<unknown, StoredEvent> | undefined;
+  /** The model has applied events, so a problem of its database is likely to pass. */
+  private hasWorked = false;
+  /** The number of transactions with events. */
+  private commits = 0;
+  private hasApplied = false;
+  /** Erasures up to here precede every event that the model has received. */
+  private cleanUntil = 0;
+  /** Removals up to here may include erased events that could no longer be read. */
+  private purgeUntil = 0;
+  private warnOfLockAt = 0;
   private lastTransaction: Promise<unknown> = Promise.resolve();
   /** Identifies the transaction that the caller is in. It is disabled between transactions, because it slows promises. */
   private readonly caller = new AsyncLocalStorage<object>();
@@ -99,8 +100,8 @@ export class ReadModelConsumer extends Consumer {
       throw new TypeError(`read model '${name}' does not implement the methods ${missing.join(", ")}`);
     const lazy = METHODS.find((method) => types.isGeneratorFunction(model[method]));
     if (lazy) throw new TypeError(`${lazy}() of read model '${name}' is a generator, so it would never run`);
-    if (model instanceof Declared) model.register(name);
-    this.hasDefaultForget = model instanceof Declared && model.hasDefaultForget;
+    this.sql = model instanceof SqlModel ? model : undefined;
+    this.sql?.register(name, (waitedMs) => this.whileLocked(waitedMs));
     const wire = queryToWire(query);
     this.queryText = JSON.stringify(wire === "all" ? [] : wire);
   }
@@ -134,6 +135,13 @@ export class ReadModelConsumer extends Consumer {
     });
     this.lastTransaction = result.catch(() => {});
     return result;
+  }
+
+  private whileLocked(waitedMs: number): void {
+    if (this.stopping && !this.sql?.rebuilds) throw new Interrupted();
+    if (waitedMs < REPEAT_MS || this.requests.io.now() < this.warnOfLockAt) return;
+    this.warnOfLockAt = this.requests.io.now() + REPEAT_MS;
+    this.warn("is waiting: another connection has locked the database");
   }
 
   private async load(transaction: unknown): Promise<string> {
@@ -214,11 +222,15 @@ export class ReadModelConsumer extends Consumer {
   private async commit(position: number, work: (transaction: unknown) => unknown): Promise<void> {
     let reached = position;
     const isReplaced = await this.replace(this.bookmark, async (transaction) => {
+      this.hasApplied = false;
       reached = ((await work(transaction)) as number | undefined) ?? position;
+      // The check reads whole tables, so its interval doubles. It also precedes every deletion.
+      if (this.hasApplied && (this.commits & (this.commits + 1)) === 0) await this.sql?.checkReferences(transaction);
       return this.bookmarkAt(reached);
     }).catch(async (error) => {
       // If the database is down, the compare-and-set of the next transaction finds out.
       if ((await this.storedBookmark().catch(() => "")) === UNFINISHED) this.giveUp(this.unfinished(error));
+      if (error instanceof InvalidTable) this.giveUp(error);
       throw error;
     });
     if (!isReplaced) {
@@ -228,6 +240,8 @@ export class ReadModelConsumer extends Consumer {
       this.startOver();
     }
     [this.bookmark, this.done] = [this.bookmarkAt(reached), reached];
+    this.commits += Number(this.hasApplied);
+    this.hasWorked ||= this.hasApplied;
   }
 
   private unfinished(cause?: unknown): TypeError {
@@ -240,28 +254,46 @@ export class ReadModelConsumer extends Consumer {
 
   private apply(transaction: unknown, event: StoredEvent): unknown {
     this.client.appender.registry.checkKnown(event);
-    const isOmitted = this.hasDefaultForget && event.erased && event.dataBytes.length === 0;
-    return isOmitted ? undefined : this.model.apply(transaction, event);
+    if (this.sql?.hasDefaultForget && event.erased && event.dataBytes.length === 0) return undefined;
+    this.hasApplied = true;
+    return this.model.apply(transaction, event);
   }
 
-  /** Stops, whatever the failure policy, if deletions and erasures could never succeed. */
-  private async checkTables(transaction: unknown): Promise<void> {
-    if (!(this.model instanceof Declared && this.hasDefaultForget)) return;
-    for (const table of this.model.tables) {
-      try {
-        await this.model.execute(transaction, `SELECT position, stream, version FROM ${table} LIMIT 0`);
-      } catch (cause) {
-        if (await this.hasDatabaseFailed(transaction, cause)) throw cause;
-        const rule = "must exist and have the columns position, stream and version, unless you define forget()";
-        this.giveUp(
-          new TypeError(`table ${table} of read model '${this.name}' ${rule}: ${reasonOf(cause)}`, { cause }),
-        );
-      }
+  /** Leaves out an event whose rows would reference those of a truncated, deleted or erased event. */
+  private async applyUnlessOrphan(transaction: unknown, event: StoredEvent, withGaps: Set<string>): Promise<unknown> {
+    const { sql } = this;
+    if (!sql?.foreignKeys.length) return this.apply(transaction, event);
+    // If apply() has ended the transaction, the bookmark must get the chance to show that.
+    const savepoint = (verb: string) =>
+      sql.change(transaction, `${verb} annal_event`).catch((error) => {
+        if (databaseCode(error) !== NO_ACTIVE_TRANSACTION) throw error;
+      });
+    await savepoint("SAVEPOINT");
+    try {
+      await this.apply(transaction, event);
+      await sql.checkDeferredKeys(transaction, event.stream);
+    } catch (error) {
+      if (!violatesForeignKey(error)) throw error;
+      await savepoint("ROLLBACK TO");
+      if (!withGaps.has(event.stream) && !(await followsGap(this.client, event))) throw error;
+      withGaps.add(event.stream);
     }
+    return savepoint("RELEASE");
   }
 
-  private requestScrub(): void {
-    if (this.model instanceof Declared) this.model.mustScrub = true;
+  /** Gives a migration, a failover or a restart of the database time to end before the model stops. */
+  protected override async chooseAction(
+    error: unknown,
+    event: StoredEvent | undefined,
+    attempt: number,
+  ): Promise<FailureAction> {
+    if (this.sql && this.onError === "stop" && !event && attempt <= MIGRATION_RETRIES) {
+      // The errors of a lost connection have no code. A TypeError is a mistake in the model.
+      const isOfDatabase = blamesDatabase(error, { ifAborted: false }) ?? !(error instanceof TypeError);
+      if (error instanceof LostTables || (this.hasWorked && (isOfDatabase || error instanceof UnusableTable)))
+        return "retry";
+    }
+    return super.chooseAction(error, event, attempt);
   }
 
   /** Returns whether apply() has failed because of the database, in which case its event must not be skipped. */
@@ -286,6 +318,7 @@ export class ReadModelConsumer extends Consumer {
       try {
         return await operation();
       } catch (error) {
+        if (error instanceof InvalidTable && !(error instanceof UnusableTable && this.hasWorked)) this.giveUp(error);
         await this.failed(error, undefined, attempt);
       }
     }
@@ -297,9 +330,10 @@ export class ReadModelConsumer extends Consumer {
     this.rebuilt = false;
     this.bookmark = await this.withPolicy(() =>
       this.transaction(async (transaction) => {
-        await this.checkTables(transaction);
-        this.requestScrub(); // the previous instance may have left one pending
-        return this.load(transaction);
+        const bookmark = await this.load(transaction);
+        this.hasWorked ||= Number(BOOKMARK.exec(bookmark)?.[3]) > 0;
+        await this.sql?.inspect(transaction);
+        return bookmark;
       }),
     );
     if (this.bookmark === UNFINISHED) this.giveUp(this.unfinished());
@@ -308,6 +342,9 @@ export class ReadModelConsumer extends Consumer {
     const fix = `call rebuild("${this.name}")`;
     if (!parts)
       this.giveUp(new TypeError(`read model '${this.name}' has the invalid bookmark '${this.bookmark}'; ${fix}`));
+    const { machine } = this.requests;
+    this.commits = this.purgeUntil = 0;
+    this.cleanUntil = Number(position) === 0 && machine.address.session ? machine.position : 0;
     this.store ||= store;
     if (store && store !== this.store) {
       this.giveUp(
@@ -385,10 +422,10 @@ export class ReadModelConsumer extends Consumer {
     // After a failure, one transaction per event isolates it and reports it.
     for (const event of rest()) {
       await this.checkIn();
-      await this.advance(event === events.at(-1) ? position : event.position, (_, apply) => apply(event));
+      await this.advance(event === events.at(-1) ? position : event.position, [event]);
       if (this.isCheckpointDue()) await this.storeProgress();
     }
-    if (position > this.done) await this.advance(position, () => {});
+    if (position > this.done) await this.advance(position, []);
   }
 
   /** Applies the events, or as many as time permits, in one transaction. Returns false if it has failed. */
@@ -410,60 +447,52 @@ export class ReadModelConsumer extends Consumer {
     }
   }
 
+  /**
+   * A row can depend on any earlier event of its stream. The default forget() is therefore replaced by deleting all rows
+   * of the affected streams, and applying their remaining events again.
+   */
   private async takeLife(life: Life, position: number): Promise<void> {
-    const query = life.what === "undeleted" ? withinStream(this.query, life.stream) : [];
-    const restored = query.length > 0 ? await this.readRange(query, 0, position) : [];
-    // An erasure replaces all rows of the affected streams, because a row can depend on earlier events of its stream.
-    const replayed =
-      life.what === "erased" && this.hasDefaultForget ? await this.readErasedStreams(life, position) : [];
-    const lastVersions = new Map(replayed.map((event) => [event.stream, event.version]));
-    await this.advance(position, async (transaction, apply) => {
-      // The streams come first, because rows of later events can reference those of the erased ones.
-      for (const [stream, version] of lastVersions)
-        await this.model.forget(transaction, { ...life, what: "deleted", stream, version });
-      await this.model.forget(transaction, life);
-      if (life.what === "erased") this.requestScrub();
-      for (const event of restored) await apply(event);
-      for (const event of replayed) if (matches(this.query, event)) await apply(event);
+    const { client, query, sql } = this;
+    const { what, positions = [] } = life;
+    const replays = sql?.hasDefaultForget && !(what === "truncated" && sql.hasRowPerEvent);
+    const isNews = what === "erased" && position > this.cleanUntil;
+    const streams =
+      replays && what === "erased"
+        ? await this.persist(() => erasedStreams(client, query, positions, position))
+        : [life.stream];
+    const hasEvents = what === "undeleted" || (replays && (what === "truncated" || what === "erased"));
+    const events = hasEvents ? await this.persist(() => eventsOf(client, query, streams, position)) : [];
+    if (isNews && replays) this.purgeUntil = this.requests.machine.position;
+    await this.advance(position, events, async (transaction) => {
+      const count = await (replays ? sql.deleteStreams(transaction, streams) : this.model.forget(transaction, life));
+      if (isNews || (position <= this.purgeUntil && count)) await sql?.purge(transaction);
     });
   }
 
-  /** Returns, in log order, the events of the streams in which an erasure affects this model. */
-  private async readErasedStreams(erasure: Life, position: number): Promise<StoredEvent[]> {
-    // The erasure may have removed the tags by which an event matched.
-    const untagged = [this.query].flat().map((item) => ({ ...item, tags: undefined }));
-    const found = new Map<number, StoredEvent>();
-    for (const one of erasure.positions ?? []) {
-      if (found.has(one)) continue;
-      await this.checkIn();
-      await this.persist(async () => {
-        for await (const { stream } of this.client.read(untagged, { after: one - 1, to: one, consistency: position }))
-          for (const event of await this.readRange({ streams: stream }, 0, position)) found.set(event.position, event);
-      });
-    }
-    return [...found.values()].sort((a, b) => a.position - b.position);
-  }
-
-  /** Commits `work` under the failure policy. A skipped event is left out when the transaction is repeated. */
-  private async advance(position: number, work: (transaction: unknown, apply: Apply) => unknown): Promise<void> {
-    const skipped = new Set<StoredEvent | undefined>();
+  /** Commits `remove` and the events under the failure policy. A skipped event is left out of the next attempt. */
+  private async advance(position: number, events: readonly StoredEvent[], remove?: Removal): Promise<void> {
+    const remaining = new Set(events);
     for (let attempt = 1; ; attempt++) {
-      let current: StoredEvent | undefined;
+      let atFault: StoredEvent | undefined;
       try {
-        return await this.commit(position, (transaction) =>
-          work(transaction, async (event) => {
-            if (skipped.has(event)) return;
+        return await this.commit(position, async (transaction) => {
+          await remove?.(transaction);
+          const withGaps = new Set<string>();
+          for (const event of remaining) {
             try {
-              await this.apply(transaction, event);
+              await this.applyUnlessOrphan(transaction, event, withGaps);
             } catch (error) {
-              current = (await this.hasDatabaseFailed(transaction, error)) ? undefined : event;
+              atFault = (await this.hasDatabaseFailed(transaction, error)) ? undefined : event;
               throw error;
             }
-          }),
-        );
+          }
+        });
       } catch (error) {
-        if ((await this.failed(error, current, attempt)) === "retry") continue;
-        skipped.add(current);
+        // The model may have missed the stream's earlier events while the stream was deleted.
+        if (atFault && !remove && this.sql?.foreignKeys.length && violatesForeignKey(error))
+          return this.takeLife({ what: "undeleted", stream: atFault.stream, version: atFault.version }, position);
+        if ((await this.failed(error, atFault, attempt)) === "retry") continue;
+        if (atFault) remaining.delete(atFault);
         attempt = 0;
       }
     }
@@ -526,12 +555,19 @@ export class ReadModelConsumer extends Consumer {
     if (this.activeTransaction && this.caller.getStore() === this.activeTransaction) {
       throw new TypeError(`rebuild("${this.name}") cannot be called from a method of that read model`);
     }
+    const { sql } = this;
     const reset = async (transaction: unknown) => {
+      if (sql?.hasDefaultReset) await sql.inspect(transaction);
       await this.model.reset(transaction);
-      this.requestScrub();
+      await sql?.purge(transaction);
       return "";
     };
-    while (!(await this.replace(null, reset)));
+    if (sql) sql.rebuilds++;
+    try {
+      while (!(await this.replace(null, reset)));
+    } finally {
+      if (sql) sql.rebuilds--;
+    }
     this.rebuilt = true;
     this.onRebuilt?.();
     try {

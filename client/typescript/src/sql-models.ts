@@ -1,75 +1,80 @@
-/** Read models in SQLite and PostgreSQL, which need only apply(). The application brings the driver. */
+/** What the read models for SQLite and PostgreSQL share. They need only apply(). The application brings the driver. */
 
-import { blamesDatabase } from "./database-errors.js";
+import { InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
 import { refuseUnknown } from "./options.js";
-import { Declared, type ReadModel, UNFINISHED } from "./read-model.js";
+import type { ReadModel } from "./read-model.js";
+import { warn } from "./warnings.js";
 
 export interface SqlModelOptions<Transaction, Event = StoredEvent> {
   /** Updates your tables for an event. Unless you define forget(), it receives erased events only if they have data. */
   apply(transaction: Transaction, event: Event): unknown;
   /** Statements that create your tables if they do not exist. They run before the first transaction. */
   schema?: string | undefined;
-  /** The tables that the default reset() empties. The default forget() uses their position, stream and version columns. */
+  /** The tables that apply() changes, in any order. Unless you define forget(), each needs the column `stream`. */
   tables?: readonly string[] | undefined;
+  /** By default, the model deletes all rows of the affected streams, and applies their remaining events again. */
   forget?(transaction: Transaction, life: Life): unknown;
   reset?(transaction: Transaction): unknown;
   /** The table of bookmarks, which has one row for each read model. The default is annal_bookmarks. */
   bookmarks?: string | undefined;
 }
 
-/** A connection of better-sqlite3, libsql or node:sqlite. */
-export interface SqliteDatabase {
-  readonly inTransaction?: boolean;
-  readonly isTransaction?: boolean;
-  exec(sql: string): unknown;
-  prepare(sql: string): unknown;
+export type Value = string | number;
+
+/** A column of a foreign key. */
+export interface Reference {
+  id: unknown;
+  child: string;
+  child_column: string;
+  parent_column: string;
+  prevents_deletion: unknown;
+  is_deferred: unknown;
 }
 
-/** The drivers' own types for a statement have no common form. */
-interface SqliteStatement {
-  all(): unknown[];
-  get(...values: string[]): unknown;
-  run(...values: (string | number)[]): { changes: unknown };
+/** A foreign key between two of a model's tables. */
+interface ForeignKey {
+  child: string;
+  parent: string;
+  columns: Reference[];
 }
 
-/** A connection from a pool of node-postgres (pg). */
-export interface PostgresConnection {
-  // biome-ignore lint/suspicious/noExplicitAny: rows have no static type
-  query(sql: string, values?: unknown[]): Promise<{ rows: any[]; rowCount: number | null }>;
-  release(destroy?: boolean): void;
-  on(event: "error", listener: () => void): unknown;
-  off(event: "error", listener: () => void): unknown;
-}
-
-export interface PostgresPool {
-  connect(): Promise<PostgresConnection>;
-  on(event: "error", listener: () => void): unknown;
-}
-
-// An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
-const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '30s'";
-// Instances that start together create the tables in turn.
-const LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))";
+/** The bookmark during a transaction. */
+export const UNFINISHED = "unfinished";
+const STREAMS_MAX = 500; // in one statement
 const COMMENT = /--[^\n]*|\/\*.*?\*\//gs;
-const CREATED_TABLE = /CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)/gi;
-const ignore = () => {};
-const bare = (table: string) => table.replace(/^.*\.|["`[\]]/g, "").toLowerCase();
+// A full-text index with external content is left out, because triggers usually maintain it.
+const CREATED_TABLE =
+  /CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])(?!\s+USING\s+fts[^;]*\bcontent\s*=)/gi;
 
-function checkListed(schema: string, listed: readonly string[]): void {
-  for (const [, table = ""] of schema.replace(COMMENT, " ").matchAll(CREATED_TABLE)) {
-    if (listed.map(bare).includes(bare(table))) continue;
-    throw new TypeError(
-      `table ${table} of the read model is not in \`tables\`, so events that are applied again would count twice; ` +
-        "list it, define forget(), or create it outside `schema` if apply() never changes it",
-    );
-  }
+export const bare = (table: string) => table.replace(/^.*\.|["`[\]]/g, "").toLowerCase();
+export const quoted = (name: string) => `"${name.replaceAll('"', '""')}"`;
+const placeholders = (values: readonly unknown[]) => values.map(() => "?").join();
+const createdTables = (schema: string) =>
+  Array.from(schema.replace(COMMENT, " ").matchAll(CREATED_TABLE), ([, table = ""]) => table);
+
+function join({ child, parent, columns }: ForeignKey, how: string): string {
+  const pairs = columns.map((one) => `child.${quoted(one.child_column)} = parent.${quoted(one.parent_column)}`);
+  return `${child} AS child ${how} ${parent} AS parent ON ${pairs.join(" AND ")}`;
 }
 
-abstract class SqlModel<Transaction, Event> extends Declared implements ReadModel<Transaction, Event> {
+export abstract class SqlModel<Transaction, Event> implements ReadModel<Transaction, Event> {
+  readonly hasDefaultForget: boolean;
+  readonly hasDefaultReset: boolean;
+  /** Whether a truncation affects only the rows of its own events. */
+  hasRowPerEvent = false;
+  foreignKeys: readonly ForeignKey[] = [];
+  /** The number of rebuilds in progress. */
+  rebuilds = 0;
+  protected name = "";
+  protected readonly schema: string;
+  protected readonly tables: readonly string[];
   protected readonly bookmarks: string;
+  /** Why `schema` could not run. */
+  protected schemaProblem = "";
+  /** Is called while another connection has locked the database, and throws to end the wait. */
+  protected whileLocked: (waitedMs: number) => void = () => {};
   private readonly options: SqlModelOptions<Transaction, Event>;
-  private isSetUp = false;
 
   constructor(options: SqlModelOptions<Transaction, Event>) {
     refuseUnknown(options, ["apply", "schema", "tables", "forget", "reset", "bookmarks"], "a read model");
@@ -77,41 +82,160 @@ abstract class SqlModel<Transaction, Event> extends Declared implements ReadMode
     if (typeof apply !== "function") throw new TypeError("the read model does not implement the method apply");
     if (!(Array.isArray(tables) && tables.length > 0) && !(forget && reset))
       throw new TypeError("a read model must list its tables in the array `tables`, or define forget() and reset()");
-    if (!forget) checkListed(schema, [...tables, bookmarks]);
-    super(!forget, tables);
-    this.bookmarks = bookmarks;
-    this.options = options;
+    const listed = [...tables, bookmarks].map(bare);
+    const table = forget ? undefined : createdTables(schema).find((one) => !listed.includes(bare(one)));
+    if (table) {
+      throw new TypeError(
+        `table ${table} of the read model is not in \`tables\`, so events that are applied again would count twice; ` +
+          "list it, define forget(), or create it outside `schema` if apply() never changes it",
+      );
+    }
+    [this.hasDefaultForget, this.hasDefaultReset] = [!forget, !reset];
+    [this.schema, this.tables, this.bookmarks, this.options] = [schema, tables, bookmarks, options];
   }
 
-  protected abstract inTransaction(work: (transaction: Transaction) => Promise<void>): Promise<void>;
-  protected abstract create(transaction: Transaction, schema: string): unknown;
-  /** Runs a statement with the parameters $1, $2 and so on, in that order. Returns the number of rows that it changes. */
-  protected abstract change(transaction: Transaction, sql: string, ...values: (string | number)[]): Promise<number>;
-  protected abstract select(transaction: Transaction, sql: string, value: string): Promise<unknown>;
+  // ---- for each database ----
 
-  async transaction(work: (transaction: Transaction) => Promise<void>): Promise<void> {
-    if (!this.isSetUp) {
-      await this.inTransaction(async (transaction) => {
-        const table = `CREATE TABLE IF NOT EXISTS ${this.bookmarks} (name text PRIMARY KEY, value text NOT NULL)`;
-        await this.create(transaction, `${table}; ${this.options.schema ?? ""}`);
-        await this.change(
-          transaction,
-          `INSERT INTO ${this.bookmarks} VALUES ($1, '') ON CONFLICT DO NOTHING`,
-          this.name,
-        );
-      });
-      this.isSetUp = true;
+  abstract transaction(work: (transaction: Transaction) => Promise<void>): Promise<void>;
+  /** Runs a statement, whose parameters are question marks. Returns the number of rows that it changes. */
+  abstract change(transaction: Transaction, sql: string, ...values: Value[]): Promise<number>;
+  protected abstract select<Row>(transaction: Transaction, sql: string, ...values: Value[]): Promise<Row[]>;
+  /** Returns each column's name, and whether it is part of the primary key. A missing table has none. */
+  protected abstract columns(transaction: Transaction, table: string): Promise<{ name: string; is_key: unknown }[]>;
+  /** Returns the columns of all foreign keys that reference the table. */
+  protected abstract references(transaction: Transaction, table: string): Promise<Reference[]>;
+  /** Runs `schema`. */
+  protected abstract create(transaction: Transaction): unknown;
+  /** Deletes rows from all tables, and checks foreign keys only afterward. */
+  protected abstract delete(transaction: Transaction, where: string, ...values: Value[]): Promise<number>;
+
+  /** Returns the names that the database can store. */
+  protected async storable(_transaction: Transaction, streams: string[]): Promise<string[]> {
+    return streams;
+  }
+
+  /** Removes the copies of deleted rows that the database keeps, as far as it allows. */
+  async purge(_transaction: Transaction): Promise<void> {}
+
+  // ---- starting ----
+
+  register(name: string, whileLocked: (waitedMs: number) => void): void {
+    if (this.name && this.name !== name)
+      throw new TypeError(`this object is already the read model '${this.name}'; create another one for '${name}'`);
+    [this.name, this.whileLocked] = [name, whileLocked];
+  }
+
+  /** Creates what is missing. A role that finds everything in place needs no right to create anything. */
+  protected async setUp(transaction: Transaction): Promise<void> {
+    const { bookmarks } = this;
+    if (await this.exists(transaction, bookmarks)) {
+      if (this.rebuilds === 0 && (await this.load(transaction))) await this.checkNotLost(transaction);
+    } else if (!createdTables(this.schema).map(bare).includes(bare(bookmarks))) {
+      const columns = "name text PRIMARY KEY, value text NOT NULL";
+      await this.change(transaction, `CREATE TABLE IF NOT EXISTS ${bookmarks} (${columns})`);
     }
-    await this.inTransaction(work);
+    await this.create(transaction);
+    if ((await this.bookmarkRows(transaction)).length > 0) return;
+    const insert = `INSERT INTO ${bookmarks} (name, value) VALUES (?, '') ON CONFLICT DO NOTHING`;
+    await this.change(transaction, insert, this.name);
+  }
+
+  private async exists(transaction: Transaction, table: string): Promise<boolean> {
+    return (await this.columns(transaction, table)).length > 0;
+  }
+
+  /** `schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date. */
+  private async checkNotLost(transaction: Transaction): Promise<void> {
+    const missing: string[] = [];
+    for (const table of this.tables) if (!(await this.exists(transaction, table))) missing.push(table);
+    if (missing.length > 0 && missing.length === this.tables.length) {
+      throw new LostTables(
+        `read model '${this.name}' has a bookmark, but none of its tables exists (${missing.join(", ")}); ` +
+          `restore them, or call rebuild("${this.name}")`,
+      );
+    }
+    for (const table of missing)
+      warn(`table ${table} of read model '${this.name}' is new, and lacks earlier events until a rebuild`);
+  }
+
+  /** Learns the tables' keys. Throws InvalidTable if the default forget() or reset() could not work. */
+  async inspect(transaction: Transaction): Promise<void> {
+    const keys: ForeignKey[] = [];
+    let hasRowPerEvent = true;
+    for (const table of this.hasDefaultForget || this.hasDefaultReset ? this.tables : []) {
+      const columns = new Map((await this.columns(transaction, table)).map(({ name, is_key }) => [name, is_key]));
+      const subject = `table ${table} of read model '${this.name}'`;
+      if (columns.size === 0) throw new UnusableTable(`${subject} must exist${this.schemaProblem}`);
+      if (this.hasDefaultForget && !columns.has("stream"))
+        throw new UnusableTable(`${subject} must have the column stream, unless you define forget()`);
+      hasRowPerEvent &&= columns.has("version") && Boolean(columns.get("version") || columns.get("position"));
+      await this.checkDeletable(transaction, table);
+      keys.push(...(await this.keysTo(transaction, table)));
+    }
+    this.foreignKeys = this.hasDefaultForget ? keys : [];
+    this.hasRowPerEvent = hasRowPerEvent && keys.length === 0;
+  }
+
+  protected async checkDeletable(transaction: Transaction, table: string): Promise<void> {
+    await this.change(
+      transaction,
+      `DELETE FROM ${table} WHERE 1 = 0${this.hasDefaultForget ? " AND stream = ''" : ""}`,
+    );
+  }
+
+  private async keysTo(transaction: Transaction, parent: string): Promise<Iterable<ForeignKey>> {
+    const keys = new Map<unknown, ForeignKey>();
+    for (const reference of await this.references(transaction, parent)) {
+      const child = this.tables.find((table) => bare(table) === bare(reference.child));
+      if (child) {
+        keys.set(reference.id, { child, parent, columns: [...(keys.get(reference.id)?.columns ?? []), reference] });
+      } else if (reference.prevents_deletion) {
+        throw new InvalidTable(
+          `a foreign key of table ${reference.child} would keep read model '${this.name}' from deleting rows of table ` +
+            `${parent}; list ${reference.child} in \`tables\` if apply() writes it, or else drop the foreign key`,
+        );
+      }
+    }
+    return keys.values();
+  }
+
+  // ---- foreign keys, whose rows must belong to one stream ----
+
+  /** Throws InvalidTable if a row references a row of another stream: of one of `streams`, if there are any. */
+  async checkReferences(transaction: Transaction, streams: readonly string[] = []): Promise<void> {
+    const where = streams.length > 0 ? ` AND parent.stream IN (${placeholders(streams)})` : "";
+    for (const key of this.foreignKeys) {
+      if (key.columns.some((one) => one.child_column === "stream" && one.parent_column === "stream")) continue;
+      const select = `SELECT 1 FROM ${join(key, "JOIN")} WHERE child.stream <> parent.stream${where} LIMIT 1`;
+      if ((await this.select(transaction, select, ...streams)).length === 0) continue;
+      throw new InvalidTable(
+        `a row of table ${key.child} references a row of table ${key.parent} from another stream, so read model ` +
+          `'${this.name}' could not delete that stream; drop the foreign key, or define forget()`,
+      );
+    }
+  }
+
+  async checkDeferredKeys(transaction: Transaction, stream: string): Promise<void> {
+    for (const key of this.foreignKeys.filter(({ columns }) => columns[0]?.is_deferred)) {
+      const isSet = key.columns.map((one) => `child.${quoted(one.child_column)} IS NOT NULL`).join(" AND ");
+      const select = `SELECT 1 FROM ${join(key, "LEFT JOIN")} WHERE child.stream = ? AND parent.stream IS NULL`;
+      if ((await this.select(transaction, `${select} AND ${isSet} LIMIT 1`, stream)).length > 0)
+        throw new MissingParent(`a row of table ${key.child} references a missing row of table ${key.parent}`);
+    }
+  }
+
+  // ---- the methods of ReadModel ----
+
+  private bookmarkRows(transaction: Transaction): Promise<{ value: string }[]> {
+    return this.select(transaction, `SELECT value FROM ${this.bookmarks} WHERE name = ?`, this.name);
   }
 
   async load(transaction: Transaction): Promise<string> {
-    const row = await this.select(transaction, `SELECT value FROM ${this.bookmarks} WHERE name = $1`, this.name);
-    return (row as { value: string } | undefined)?.value ?? "";
+    return (await this.bookmarkRows(transaction))[0]?.value ?? "";
   }
 
   async save(transaction: Transaction, old: string, bookmark: string): Promise<boolean> {
-    const update = `UPDATE ${this.bookmarks} SET value = $1 WHERE name = $2 AND value = $3`;
+    const update = `UPDATE ${this.bookmarks} SET value = ? WHERE name = ? AND value = ?`;
     return (await this.change(transaction, update, bookmark, this.name, old)) === 1;
   }
 
@@ -119,148 +243,28 @@ abstract class SqlModel<Transaction, Event> extends Declared implements ReadMode
     return this.options.apply(transaction, event);
   }
 
+  /** The default deletes the rows of single events, by the columns position, stream and version. */
   async forget(transaction: Transaction, life: Life): Promise<unknown> {
     if (this.options.forget) return this.options.forget(transaction, life);
-    if (life.what === "erased") return this.remove(transaction, `position IN (${life.positions?.join() || "NULL"})`);
+    if (life.what === "erased") return this.delete(transaction, `position IN (${life.positions?.join() || "NULL"})`);
+    if ((await this.storable(transaction, [life.stream])).length === 0) return 0;
     const last = life.what === "truncated" ? life.version - 1 : life.version;
-    return this.remove(transaction, "stream = $1 AND version <= $2", life.stream, last);
+    return this.delete(transaction, "stream = ? AND version <= ?", life.stream, last);
+  }
+
+  /** Each statement names many streams, so that a table without an index is not scanned for each one. */
+  async deleteStreams(transaction: Transaction, streams: readonly string[]): Promise<number> {
+    let count = 0;
+    for (let first = 0; first < streams.length; first += STREAMS_MAX) {
+      const some = await this.storable(transaction, streams.slice(first, first + STREAMS_MAX));
+      if (some.length === 0) continue;
+      await this.checkReferences(transaction, some);
+      count += await this.delete(transaction, `stream IN (${placeholders(some)})`, ...some);
+    }
+    return count;
   }
 
   reset(transaction: Transaction): unknown {
-    return this.options.reset ? this.options.reset(transaction) : this.remove(transaction, "1 = 1");
+    return this.options.reset ? this.options.reset(transaction) : this.delete(transaction, "1 = 1");
   }
-
-  private async remove(transaction: Transaction, where: string, ...values: (string | number)[]): Promise<void> {
-    for (const table of this.tables) await this.change(transaction, `DELETE FROM ${table} WHERE ${where}`, ...values);
-  }
-}
-
-/** The last transaction of each connection, so that models that share one take turns. */
-const turns = new WeakMap<SqliteDatabase, Promise<unknown>>();
-const isOpen = (database: SqliteDatabase) => database.inTransaction ?? database.isTransaction;
-const prepare = (database: SqliteDatabase, sql: string) =>
-  database.prepare(sql.replace(/\$\d/g, "?")) as SqliteStatement;
-
-class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Database, Event> {
-  constructor(
-    private readonly database: Database,
-    options: SqlModelOptions<Database, Event>,
-  ) {
-    super(options);
-    if (typeof isOpen(database) !== "boolean")
-      throw new TypeError("invalid database: expected one of better-sqlite3, libsql, or node:sqlite 22.16 or later");
-    database.exec("PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0");
-  }
-
-  protected inTransaction(work: (transaction: Database) => Promise<void>): Promise<void> {
-    const { database } = this;
-    const result = (turns.get(database) ?? Promise.resolve()).then(async () => {
-      database.exec("BEGIN IMMEDIATE");
-      try {
-        await work(database);
-        database.exec("COMMIT");
-      } finally {
-        if (isOpen(database)) database.exec("ROLLBACK");
-      }
-      if (this.mustScrub) this.scrub();
-    });
-    turns.set(database, result.catch(ignore));
-    return result;
-  }
-
-  /** Empties the write-ahead log. If a reader still uses it, the next transaction tries again. */
-  private scrub(): void {
-    const pragma = (text: string) => Object(prepare(this.database, `PRAGMA ${text}`).all()[0]);
-    const { timeout } = pragma("busy_timeout");
-    pragma("busy_timeout = 0");
-    try {
-      this.mustScrub = Boolean(pragma("wal_checkpoint(TRUNCATE)").busy);
-    } catch (error) {
-      // An unfinished query on this connection causes SQLITE_LOCKED. The transaction has committed regardless.
-      if (!blamesDatabase(error, { ifAborted: false })) throw error;
-    } finally {
-      pragma(`busy_timeout = ${timeout}`);
-    }
-  }
-
-  execute(database: Database, sql: string): unknown {
-    return database.exec(sql);
-  }
-
-  override async apply(database: Database, event: Event): Promise<void> {
-    await super.apply(database, event);
-    if (isOpen(database)) return;
-    // Whatever apply() did after it ended the transaction has committed by itself.
-    await this.change(database, `UPDATE ${this.bookmarks} SET value = $1 WHERE name = $2`, UNFINISHED, this.name);
-    throw new TypeError(`apply() of read model '${this.name}' has ended its transaction`);
-  }
-
-  protected create(database: Database, schema: string): unknown {
-    return database.exec(schema);
-  }
-
-  protected async change(database: Database, sql: string, ...values: (string | number)[]): Promise<number> {
-    return Number(prepare(database, sql).run(...values).changes);
-  }
-
-  protected async select(database: Database, sql: string, value: string): Promise<unknown> {
-    return prepare(database, sql).get(value);
-  }
-}
-
-class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
-  constructor(
-    private readonly pool: PostgresPool,
-    options: SqlModelOptions<PostgresConnection, Event>,
-  ) {
-    super(options);
-    pool.on("error", ignore); // otherwise, losing an idle connection would end the program
-  }
-
-  protected async inTransaction(work: (transaction: PostgresConnection) => Promise<void>): Promise<void> {
-    const connection = await this.pool.connect();
-    connection.on("error", ignore); // the next query reports it
-    try {
-      await connection.query(BEGIN);
-      await work(connection);
-      await connection.query("COMMIT");
-    } catch (error) {
-      connection.release(true); // closing the connection rolls back
-      throw error;
-    }
-    connection.off("error", ignore);
-    connection.release();
-  }
-
-  execute(connection: PostgresConnection, sql: string): unknown {
-    return connection.query(sql);
-  }
-
-  protected create(connection: PostgresConnection, schema: string): unknown {
-    return connection.query(`${LOCK_SCHEMA}; ${schema}`);
-  }
-
-  protected async change(connection: PostgresConnection, sql: string, ...values: unknown[]): Promise<number> {
-    return (await connection.query(sql, values)).rowCount ?? 0;
-  }
-
-  protected async select(connection: PostgresConnection, sql: string, value: string): Promise<unknown> {
-    return (await connection.query(sql, [value])).rows[0];
-  }
-}
-
-/** Returns a model for readModel() in an SQLite database. Only read models may use this connection. */
-export function sqliteModel<Database extends SqliteDatabase, Event = StoredEvent>(
-  database: Database,
-  options: SqlModelOptions<Database, Event>,
-): ReadModel<Database, Event> {
-  return new SqliteModel(database, options);
-}
-
-/** Returns a model for readModel() in a PostgreSQL database. Each transaction takes a connection from the pool. */
-export function postgresModel<Event = StoredEvent>(
-  pool: PostgresPool,
-  options: SqlModelOptions<PostgresConnection, Event>,
-): ReadModel<PostgresConnection, Event> {
-  return new PostgresModel(pool, options);
 }

@@ -1,0 +1,66 @@
+/**
+ * Finds the events that a read model must apply again after a truncation, an undelete or an erasure.
+ *
+ * Every read includes the notification at `position`, and returns nothing after it.
+ */
+
+import type { Client } from "./client.js";
+import type { StoredEvent } from "./events.js";
+import { matches, nameList, type Query, withinStream } from "./query.js";
+
+const NAMES_MAX = 1024; // in one query
+const GAP_MAX = 50; // one read covers erased positions that are at most this far apart
+
+/** Returns the streams in which an erasure may affect a model with this query. */
+export async function erasedStreams(
+  client: Client,
+  query: Query,
+  erased: readonly number[],
+  position: number,
+): Promise<string[]> {
+  // The erasure may have removed the tags by which an event matched.
+  const untagged = [query].flat().map((item) => ({ ...item, tags: undefined }));
+  const wanted = new Set(erased);
+  const ranges: { after: number; to: number }[] = [];
+  for (const one of [...wanted].sort((a, b) => a - b)) {
+    const last = ranges.at(-1);
+    if (last && one - last.to <= GAP_MAX) last.to = one;
+    else ranges.push({ after: one - 1, to: one });
+  }
+  const streams = new Set<string>();
+  for (const range of ranges) {
+    for await (const event of client.read(untagged, { ...range, consistency: position }))
+      if (wanted.has(event.position)) streams.add(event.stream);
+  }
+  return [...streams];
+}
+
+/** Returns the events of these streams that match the query, in log order. */
+export async function eventsOf(
+  client: Client,
+  query: Query,
+  streams: readonly string[],
+  position: number,
+): Promise<StoredEvent[]> {
+  const found = new Map<number, StoredEvent>();
+  for (const item of [query].flat()) {
+    const { types, tags } = item;
+    const names = streams.filter((stream) => withinStream(item, stream).length > 0);
+    const used = [types, tags].flatMap((part) => (part === undefined ? [] : nameList(part, ""))).length;
+    const [what, room] = used < NAMES_MAX ? [{ types, tags }, NAMES_MAX - used] : [{}, NAMES_MAX];
+    for (let first = 0; first < names.length; first += room) {
+      const some = { ...what, streams: names.slice(first, first + room) };
+      for await (const event of client.read(some, { to: position, consistency: position }))
+        if (matches(query, event)) found.set(event.position, event);
+    }
+  }
+  return [...found.values()].sort((a, b) => a.position - b.position);
+}
+
+/** Returns whether an earlier event of the same stream was truncated, deleted or erased. */
+export async function followsGap(client: Client, { stream, version, position }: StoredEvent): Promise<boolean> {
+  let count = 0;
+  for await (const earlier of client.read(stream, { to: version - 1, consistency: position }))
+    if (earlier.erased || earlier.version !== ++count) return true;
+  return count < version - 1;
+}

@@ -1,0 +1,233 @@
+/**
+ * The read model for SQLite. Its drivers are synchronous, so the model never lets them wait for a lock: it tries again
+ * after a pause instead.
+ */
+
+import { setImmediate, setTimeout } from "node:timers/promises";
+import { databaseCode, InvalidTable } from "./database-errors.js";
+import type { StoredEvent } from "./events.js";
+import type { ReadModel } from "./read-model.js";
+import { bare, quoted, type Reference, SqlModel, type SqlModelOptions, UNFINISHED, type Value } from "./sql-models.js";
+
+/** A connection of better-sqlite3, libsql or node:sqlite. */
+export interface SqliteDatabase {
+  readonly inTransaction?: boolean;
+  readonly isTransaction?: boolean;
+  exec(sql: string): unknown;
+  prepare(sql: string): unknown;
+}
+
+/** The drivers' own types for a statement have no common form. */
+interface SqliteStatement {
+  all(...values: Value[]): unknown[];
+  run(...values: Value[]): { changes: unknown };
+}
+
+const LOCKED_MS = 5; // between attempts to get a lock
+const TURN_MS = 10; // after applying events for this long, the model lets the event loop run
+const REFERENCES = `
+  SELECT t.name || '.' || k.id AS id, t.name AS child, lower(k."from") AS child_column,
+    lower(coalesce(k."to", (SELECT name FROM pragma_table_info(k."table") WHERE pk = k.seq + 1))) AS parent_column,
+    k.on_delete IN ('NO ACTION', 'RESTRICT') AS prevents_deletion, t.sql LIKE '%INITIALLY%DEFERRED%' AS is_deferred
+  FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
+  WHERE t.type = 'table' AND lower(k."table") = ? AND (SELECT * FROM pragma_foreign_keys)`;
+const FULL_TEXT = `
+  SELECT name, sql,
+    EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND instr(lower(sql), lower(t.name))) AS has_trigger
+  FROM sqlite_master AS t WHERE sql LIKE 'CREATE VIRTUAL TABLE%USING%fts_%' AND sql NOT LIKE '%fts5vocab%'
+  AND sql NOT LIKE '%fts4aux%' AND sql NOT LIKE '%fts3tokenize%'`;
+const CONTENT = /\bcontent\s*=\s*['"]?(\w*)/i;
+
+/** The last transaction of each connection, so that models that share one take turns. */
+const turns = new WeakMap<SqliteDatabase, Promise<unknown>>();
+const isOpen = (database: SqliteDatabase) => database.inTransaction ?? database.isTransaction;
+const isLocked = (error: unknown) => databaseCode(error).startsWith("SQLITE_BUSY");
+const prepare = (database: SqliteDatabase, sql: string) => database.prepare(sql) as SqliteStatement;
+
+class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Database, Event> {
+  private isSetUp = false;
+  private wantsWal = false;
+  /** Erased data may remain in the write-ahead log, also from an earlier instance. */
+  private mustScrub = true;
+  private deletionOrder: string[] | undefined;
+  private yieldAt = 0;
+
+  constructor(
+    private readonly database: Database,
+    options: SqlModelOptions<Database, Event>,
+  ) {
+    super(options);
+    if (typeof isOpen(database) !== "boolean")
+      throw new TypeError("invalid database: expected one of better-sqlite3, libsql, or node:sqlite 22.16 or later");
+    database.exec("PRAGMA secure_delete = ON");
+  }
+
+  // ---- transactions ----
+
+  transaction(work: (transaction: Database) => Promise<void>): Promise<void> {
+    const { database } = this;
+    const result = (turns.get(database) ?? Promise.resolve()).then(async () => {
+      const { timeout } = this.pragma("busy_timeout");
+      this.pragma("busy_timeout = 0");
+      try {
+        await this.whenUnlocked(() => this.begin());
+        await work(database);
+        await this.whenUnlocked(() => database.exec("COMMIT"));
+        if (this.mustScrub) this.scrub();
+      } finally {
+        this.rollBack();
+        this.pragma(`busy_timeout = ${timeout}`);
+      }
+    });
+    turns.set(
+      database,
+      result.catch(() => {}),
+    );
+    return result;
+  }
+
+  private pragma(text: string): Record<string, unknown> {
+    return Object(prepare(this.database, `PRAGMA ${text}`).all()[0]);
+  }
+
+  private rollBack(): void {
+    if (isOpen(this.database)) this.database.exec("ROLLBACK");
+  }
+
+  private async whenUnlocked(step: () => unknown): Promise<void> {
+    for (const since = performance.now(); ; await setTimeout(LOCKED_MS)) {
+      try {
+        await step();
+        return;
+      } catch (error) {
+        if (!isLocked(error)) throw error;
+      }
+      this.whileLocked(performance.now() - since);
+    }
+  }
+
+  private async begin(): Promise<void> {
+    if (!this.isSetUp) {
+      // This is outside a transaction, where most pragmas would have no effect. The schema may begin its own.
+      await this.setUp(this.database).finally(() => this.rollBack());
+      this.isSetUp = true;
+      this.wantsWal = !/journal_mode/i.test(this.schema) || this.pragma("journal_mode").journal_mode === "wal";
+    }
+    if (this.wantsWal) this.useWal();
+    this.database.exec("BEGIN IMMEDIATE");
+  }
+
+  /** In WAL mode, readers and the model do not wait for each other. If one is active now, the next call tries again. */
+  private useWal(): void {
+    try {
+      this.database.exec("PRAGMA journal_mode = WAL");
+      this.wantsWal = false;
+    } catch (error) {
+      if (!isLocked(error)) throw error;
+    }
+    // A commit then waits for no disk. If a power failure undoes it, the bookmark makes the model apply it again.
+    if (!this.wantsWal && !/synchronous/i.test(this.schema) && this.pragma("journal_mode").journal_mode === "wal")
+      this.database.exec("PRAGMA synchronous = NORMAL");
+  }
+
+  /** Empties the write-ahead log. If a reader or an unfinished query still uses it, the next transaction tries again. */
+  private scrub(): void {
+    try {
+      this.mustScrub = Boolean(this.pragma("wal_checkpoint(TRUNCATE)").busy);
+    } catch (error) {
+      if (!databaseCode(error)) throw error; // the transaction has committed regardless
+    }
+  }
+
+  override async apply(database: Database, event: Event): Promise<void> {
+    if (performance.now() > this.yieldAt) {
+      await setImmediate();
+      this.yieldAt = performance.now() + TURN_MS;
+    }
+    await super.apply(database, event);
+    if (isOpen(database)) return;
+    // Whatever apply() did after it ended the transaction has committed by itself.
+    const mark = `UPDATE ${this.bookmarks} SET value = ? WHERE name = ?`;
+    await this.whenUnlocked(() => this.change(database, mark, UNFINISHED, this.name));
+    throw new TypeError(`apply() of read model '${this.name}' has ended its transaction`);
+  }
+
+  // ---- tables ----
+
+  async change(database: Database, sql: string, ...values: Value[]): Promise<number> {
+    return Number(prepare(database, sql).run(...values).changes);
+  }
+
+  protected async select<Row>(database: Database, sql: string, ...values: Value[]): Promise<Row[]> {
+    return prepare(database, sql).all(...values) as Row[];
+  }
+
+  protected create(database: Database): unknown {
+    return database.exec(`PRAGMA journal_size_limit = 0; ${this.schema}`);
+  }
+
+  protected columns(database: Database, table: string): Promise<{ name: string; is_key: unknown }[]> {
+    return this.select(database, "SELECT lower(name) AS name, pk AS is_key FROM pragma_table_info(?)", bare(table));
+  }
+
+  protected references(database: Database, table: string): Promise<Reference[]> {
+    return this.select(database, REFERENCES, bare(table));
+  }
+
+  private fullTextIndexes(): Promise<{ name: string; sql: string; has_trigger: unknown }[]> {
+    return this.select(this.database, FULL_TEXT);
+  }
+
+  override inspect(database: Database): Promise<void> {
+    this.deletionOrder = undefined;
+    return super.inspect(database);
+  }
+
+  protected override async checkDeletable(database: Database, table: string): Promise<void> {
+    const index = (await this.fullTextIndexes()).find(({ name }) => bare(name) === bare(table));
+    if (index && CONTENT.exec(index.sql)?.[1] === "") {
+      throw new InvalidTable(
+        `read model '${this.name}' cannot find the rows of the contentless table ${table}; remove the option ` +
+          "content='', or define forget() and reset()",
+      );
+    }
+    await super.checkDeletable(database, table);
+  }
+
+  /** An index with external content needs the rows that it forgets, and must not forget them twice. */
+  private async orderDeletions(): Promise<string[]> {
+    const external = (await this.fullTextIndexes()).filter(({ sql }) => CONTENT.test(sql));
+    const indexOf = (table: string) => external.find(({ name }) => bare(name) === bare(table));
+    const tables = this.tables.filter((table) => !indexOf(table)?.has_trigger);
+    return [...tables.filter(indexOf), ...tables.filter((table) => !indexOf(table))];
+  }
+
+  protected async delete(database: Database, where: string, ...values: Value[]): Promise<number> {
+    this.deletionOrder ??= await this.orderDeletions();
+    let count = 0;
+    database.exec("PRAGMA defer_foreign_keys = ON");
+    for (const table of this.deletionOrder)
+      count += await this.change(database, `DELETE FROM ${table} WHERE ${where}`, ...values);
+    // Deferring further would hide which event violates a key. inspect() and checkReferences() replace the checks.
+    database.exec("PRAGMA defer_foreign_keys = OFF");
+    return count;
+  }
+
+  /** A full-text index keeps deleted words until it is merged. */
+  override async purge(database: Database): Promise<void> {
+    this.mustScrub = true;
+    for (const table of (await this.fullTextIndexes()).map(({ name }) => quoted(name))) {
+      // If the index needs an extension that this connection lacks, the model cannot have written it.
+      const isUsable = await this.select(database, `SELECT 1 FROM ${table} LIMIT 0`).catch(() => false);
+      if (isUsable) database.exec(`INSERT INTO ${table} (${table}) VALUES ('optimize')`);
+    }
+  }
+}
+
+/** Returns a model for readModel() in an SQLite database. Only read models may use this connection. */
+export function sqliteModel<Database extends SqliteDatabase, Event = StoredEvent>(
+  database: Database,
+  options: SqlModelOptions<Database, Event>,
+): ReadModel<Database, Event> {
+  return new SqliteModel(database, options);
+}
