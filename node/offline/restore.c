@@ -5,6 +5,7 @@
 #include "base/format/feature_level.h"
 #include "base/time_text.h"
 #include "node/core/data_dir.h"
+#include "node/offline/restore_consumers.h"
 #include "node/offline/restore_undo.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
@@ -56,12 +57,14 @@ struct restore {
 	struct backup_survey survey;
 	bool is_surveyed;
 	struct backup_undo undo;
+	struct restore_consumers consumers;
 	struct node_settings settings;
 	struct backup_header header; /* of the last file */
 	struct store *store;
 	struct offline *offline; /* NULL: joining */
 	struct manifest manifest;
 	int64_t began_ms, printed_ms;
+	size_t surveyed_bytes; /* since the clock was last read */
 };
 
 static void print_header(const struct restore *restore)
@@ -213,9 +216,17 @@ static void print_progress(struct restore *restore, const char *what, uint64_t p
 	fflush(stdout);
 }
 
-static void on_surveyed(void *arg, uint64_t position)
+static void on_surveyed(void *arg, const struct backup_item *item)
 {
-	print_progress(arg, "checking position", position);
+	struct restore *restore = arg;
+
+	if (restore->undo.count > 0 && !item->is_hole)
+		restore_consumers_visit(&restore->consumers, &restore->undo, &item->record);
+	restore->surveyed_bytes += item->bytes.size;
+	if (restore->surveyed_bytes < MIB)
+		return;
+	restore->surveyed_bytes = 0;
+	print_progress(restore, "checking position", item->last);
 }
 
 static void on_restored(void *arg, const struct backup_progress *progress)
@@ -297,8 +308,6 @@ static int fill(struct restore *restore, struct error *error)
 	if (status == 0)
 		status = backup_restore(restore->store, reader, &restore->manifest,
 					&restore->survey, on_restored, restore, error);
-	if (status == 0)
-		restore_undo_warn_of_ids(&restore->undo, restore->store);
 	if (status == 0 && !restore->join)
 		report_contents(restore);
 	if (status == 0)
@@ -541,8 +550,10 @@ static int survey(struct restore *restore, struct error *error)
 	restore->is_surveyed = restore->is_dry_run || newer != NULL || !restore->dir.is_file;
 	while (status == 0 && restore->is_surveyed &&
 	       (status = backup_survey_run(survey, &restore->dir, error)) != 0 &&
-	       falls_back(survey, &restore->dir, &restore->plan, error))
+	       falls_back(survey, &restore->dir, &restore->plan, error)) {
+		restore_consumers_close(&restore->consumers);
 		status = make_plan(restore, error);
+	}
 	if (status == 0 && hold != 0 && hold < LEVEL_ENDS && restore->header.level < LEVEL_ENDS &&
 	    survey->missed > 0)
 		return error_set(error, -EINVAL,
@@ -607,9 +618,9 @@ static int run(struct restore *restore)
 		status = restore_undo_report(&restore->undo, &restore->plan, &error);
 	if (status != 0)
 		return reject(restore, status, &error);
+	restore_consumers_report(&restore->consumers, &restore->undo);
 	choose_cluster_name(restore);
 	if (restore->is_dry_run) {
-		restore_undo_warn_of_ids(&restore->undo, NULL);
 		if (!restore->join)
 			report_contents(restore);
 		printf("dry run: nothing was created\n");
@@ -654,7 +665,7 @@ static int take_until(struct restore *restore, const char *text, struct error *e
 int restore_command(int argc, char **argv)
 {
 	struct restore restore = {
-		.survey = {.plan = &restore.plan, .progress = on_surveyed, .arg = &restore}};
+		.survey = {.plan = &restore.plan, .visit = on_surveyed, .arg = &restore}};
 	struct error error;
 
 	if (subcommand_help(argc, argv, usage))
@@ -696,6 +707,7 @@ int restore_command(int argc, char **argv)
 
 	backup_survey_close(&restore.survey);
 	backup_undo_close(&restore.undo);
+	restore_consumers_close(&restore.consumers);
 	backup_dir_close(&restore.dir);
 	return code;
 }

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/time_text.h"
+#include "base/visible.h"
 #include "node/offline/subcommand.h"
 
 #include <errno.h>
@@ -49,99 +50,117 @@ static int add_mistake(struct backup_undo *undo, const char *text, struct error 
 /* Names come from clients, so their control characters must not reach the terminal. */
 static void print_name(FILE *file, struct span name)
 {
-	for (size_t i = 0; i < name.size; i++) {
-		bool is_c1 = i > 0 && name.data[i - 1] == 0xc2 && name.data[i] < 0xa0;
+	struct buffer visible = {0};
 
-		fputc(name.data[i] < ' ' || name.data[i] == 0x7f || is_c1 ? '?' : name.data[i],
-		      file);
-	}
+	if (visible_append(&visible, name) > 0)
+		fwrite(visible.data, 1, visible.size, file);
+	buffer_close(&visible);
 }
 
-static void print_record(const char *verb, const struct record *record, const char *what,
-			 struct span name)
+static void print_line(const char *verb, const struct backup_undo_line *line)
 {
 	char time[40];
 
-	time_text_format(record->created, time);
-	printf("%s position %" PRIu64 " at %s: %s ", verb, record->position, time, what);
-	print_name(stdout, name);
+	time_text_format(line->created, time);
+	printf("%s position %" PRIu64 " at %s: %s ", verb, line->position, time, line->what);
+	print_name(stdout, line->name);
 }
 
-static void print_undone(void *arg, const struct record *record, const char *what, struct span name)
+static void print_undone(const struct backup_undo_line *line)
 {
-	(void)arg;
-	print_record("undo", record, what, name);
+	print_line("undo", line);
+	if (line->before != 0)
+		printf(" (the versions before %" PRIu64 ")", line->before);
 	putchar('\n');
 }
 
 /* An audit entry follows its operation, so its time or position is just too late for --since. */
-static void print_kept(void *arg, const struct record *record, const char *what, struct span name)
+static void print_kept(const struct backup_undo_line *line)
 {
-	(void)arg;
-	print_record("keep", record, what, name);
+	print_line("keep", line);
 	printf(", the last match before --since. If it is part of the mistake, use --since %" PRIu64
 	       "\n",
-	       record->position);
+	       line->position);
 }
 
-static void print_lost(void *arg, struct span stream, uint64_t first, uint64_t last)
-{
-	(void)arg;
-	fflush(stdout);
-	fprintf(stderr, "annald: warning: versions %" PRIu64 " to %" PRIu64 " of stream ", first,
-		last);
-	print_name(stderr, stream);
-	fprintf(stderr,
-		" were garbage-collected before the backup copied them, and are lost. If the "
-		"stream has later events, it begins with those\n");
-}
+/* The text before and after the name. */
+static const struct {
+	const char *before, *after;
+} effects[] = {
+	[BACKUP_UNDO_VERSIONS_LOST] =
+		{"stream", "were garbage-collected before the backup copied them, and are lost. If "
+			   "the stream has later events, it begins with those"},
+	[BACKUP_UNDO_VERSIONS_APPENDED] =
+		{"stream", "were appended while earlier events were hidden. They are kept, but "
+			   "their writers may have decided on an incomplete state"},
+	[BACKUP_UNDO_VERSIONS_REMOVED] =
+		{"stream",
+		 "are readable now, but the retention policy from before --since removes them"},
+	[BACKUP_UNDO_EVENT_EMPTIED] = {"an event of stream",
+				       "was emptied before the backup copied it, so its data, "
+				       "metadata and tags are lost"},
+	[BACKUP_UNDO_TRUNCATIONS_LOST] = {"some truncations of stream",
+					  "were garbage-collected before the backup copied them. "
+					  "If one of them was intended, repeat it"},
+	[BACKUP_UNDO_SNAPSHOTS_LOST] = {"some snapshots of stream",
+					"were garbage-collected before the backup copied them, or "
+					"erased. The state of its truncated events may be lost"},
+	[BACKUP_UNDO_SNAPSHOTS_RECREATED] =
+		{"stream", "was recreated after its deletion, so its later snapshots omit the "
+			   "restored events, and are discarded"},
+	[BACKUP_UNDO_SNAPSHOTS_TRUNCATED] =
+		{"stream", "has snapshots that were stored while its first events were hidden. "
+			   "They may omit the restored events, and are discarded"},
+	[BACKUP_UNDO_SNAPSHOTS_PARTIAL] =
+		{"the later snapshots of stream",
+		 "omit its deleted events unless they build on an earlier snapshot. They are kept, "
+		 "because a truncation or retention policy still removes events of that stream. "
+		 "Undo that too, or replace or delete the snapshots"},
+	[BACKUP_UNDO_POLICY_STRICTER] =
+		{"the undone retention policy of",
+		 "had relaxed an earlier one, which can now remove later events. To keep them, "
+		 "choose a --since that undoes the earlier policy too"},
+	[BACKUP_UNDO_POLICY_UNLISTED] =
+		{"stream", "keeps a retention policy that its remaining metadata document may not "
+			   "show. Store the intended document again"},
+	[BACKUP_UNDO_DELETION_UNLISTED] =
+		{"stream", "keeps a deletion or truncation that was stored with an undone metadata "
+			   "document. If that was a mistake, undo it too"},
+	[BACKUP_UNDO_STAYS_TRUNCATED] = {"some or all deleted events of stream",
+					 "do not return, because a truncation or count limit still "
+					 "removes them. To restore them, undo that too"},
+};
 
-static void print_effect(void *arg, enum backup_undo_effect effect, struct span name)
+static void print_effect(enum backup_undo_effect effect, struct span name, uint64_t first,
+			 uint64_t last)
 {
-	static const struct {
-		const char *before, *after;
-	} texts[] = {
-		[BACKUP_UNDO_SNAPSHOTS_EMPTIED] =
-			{"stream", "was recreated after its deletion, so its later snapshots omit "
-				   "the restored events, and are discarded"},
-		[BACKUP_UNDO_SNAPSHOTS_PARTIAL] =
-			{"the later snapshots of stream",
-			 "omit its deleted events, but are kept, because a truncation or retention "
-			 "policy still removes events of that stream. Undo that too, or replace "
-			 "the "
-			 "snapshots"},
-		[BACKUP_UNDO_POLICY_STRICTER] =
-			{"the undone retention policy of",
-			 "had relaxed an earlier one, which can now remove later events. To keep "
-			 "them, choose a --since that undoes the earlier policy too"},
-		[BACKUP_UNDO_POLICY_UNLISTED] =
-			{"stream", "keeps a retention policy that its remaining metadata document "
-				   "may not show. Store the intended document again"},
-		[BACKUP_UNDO_STAYS_TRUNCATED] =
-			{"some or all deleted events of stream",
-			 "do not return, because a truncation or count limit still removes them. "
-			 "To restore them, undo that too"},
-		[BACKUP_UNDO_EVENT_EMPTIED] =
-			{"an event of stream",
-			 "was emptied before the backup copied it, so its data, metadata and tags "
-			 "are lost"},
-	};
-
-	(void)arg;
 	fflush(stdout);
-	fprintf(stderr, "annald: warning: %s ", texts[effect].before);
+	fputs("annald: warning: ", stderr);
+	if (last != 0)
+		fprintf(stderr, "versions %" PRIu64 " to %" PRIu64 " of ", first, last);
+	fprintf(stderr, "%s ", effects[effect].before);
 	print_name(stderr, name);
-	fprintf(stderr, " %s\n", texts[effect].after);
+	fprintf(stderr, " %s\n", effects[effect].after);
+}
+
+static void print_reused(uint64_t earlier, uint64_t later)
+{
+	fflush(stdout);
+	fprintf(stderr,
+		"annald: warning: the restored event at position %" PRIu64
+		" was appended again at position %" PRIu64
+		". Both are kept, and the later one gets a new ID\n",
+		earlier, later);
 }
 
 int restore_undo_take_options(struct backup_undo *undo, int *argc, char **argv, struct error *error)
 {
-	static const struct backup_undo_visitor printer = {print_undone, print_kept, print_lost,
-							   print_effect, NULL};
+	static const struct backup_undo_reporter printer = {print_undone, print_kept, print_effect,
+							    print_reused};
 	const char *text;
 	int rc = 0;
 
-	undo->visitor = &printer;
+	undo->reporter = &printer;
 	while (rc == 0 && (text = subcommand_take_value(argc, argv, "--undo")) != NULL)
 		rc = add_mistake(undo, text, error);
 	if (rc == 0)
@@ -158,35 +177,11 @@ int restore_undo_take_options(struct backup_undo *undo, int *argc, char **argv, 
 						  &undo->since_ns, error);
 }
 
-void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store)
-{
-	const struct backup_reused_id *reused = (const void *)undo->reused.data;
-
-	fflush(stdout);
-	for (size_t i = 0; i < undo->reused.size / sizeof *reused; i++)
-		if (store == NULL || (!store_is_hidden(store, reused[i].earlier) &&
-				      !store_is_hidden(store, reused[i].later)))
-			fprintf(stderr,
-				"annald: warning: the restored event at position %" PRIu64
-				" was appended again at position %" PRIu64
-				". Both %s, and their ID selects only the later one, "
-				"also in an erasure\n",
-				reused[i].earlier, reused[i].later,
-				store != NULL ? "are readable"
-					      : "will be readable unless otherwise deleted");
-	if (undo->unchecked_from != 0)
-		fprintf(stderr,
-			"annald: warning: the streams have too many events, so only the restore "
-			"will check those from position %" PRIu64 " on for reused IDs\n",
-			undo->unchecked_from);
-}
-
 int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan,
 			struct error *error)
 {
-	int rc = 0;
+	int rc = backup_undo_end(undo, error);
 
-	backup_undo_end(undo);
 	fflush(stdout);
 	for (uint32_t i = 0; rc == 0 && i < undo->count; i++)
 		if (!undo->mistakes[i].is_found)
@@ -197,13 +192,17 @@ int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan
 				"reached the mistake",
 				kinds[undo->mistakes[i].kind], (int)undo->mistakes[i].name.size,
 				(const char *)undo->mistakes[i].name.data);
+	if (rc == 0 && undo->unchecked_from != 0)
+		fprintf(stderr,
+			"annald: warning: the streams have too many events, so only the restore "
+			"will "
+			"check whether the IDs of those from position %" PRIu64 " on were reused\n",
+			undo->unchecked_from);
 	if (rc == 0)
 		printf("all other records up to position %" PRIu64
 		       " are kept. Consumers keep their progress, so no side effect repeats unless "
-		       "you reset one. A consumer that lagged at position %" PRIu64
-		       " or later may have skipped older events while they were hidden; reset it "
-		       "to "
-		       "a position that it had handled by then, or to 0\n",
-		       plan->target->position, undo->first);
+		       "you reset one. Rebuild the read models, which have dropped the deleted "
+		       "events\n",
+		       plan->target->position);
 	return rc;
 }

@@ -10,10 +10,8 @@ int restore_parse_point(const char *option, const char *text, uint64_t *position
 /* Takes --undo and --since from the arguments, which `undo` then points into. Returns 0 or -EINVAL. */
 int restore_undo_take_options(struct backup_undo *undo, int *argc, char **argv,
 			      struct error *error);
-/* Prints what the restore will undo. Returns -EINVAL if one of the mistakes is not in the backup. */
+/* Ends the report of a survey. Returns -EINVAL if one of the mistakes is not in the backup, or cannot be undone. */
 int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan,
 			struct error *error);
-/* Names the events of the restored store that share an ID. `store` is NULL in a dry run. */
-void restore_undo_warn_of_ids(const struct backup_undo *undo, struct store *store);
 
 #endif

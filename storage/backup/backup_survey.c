@@ -10,13 +10,10 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define VISITS_PER_PROGRESS 4096u
-
 /* One pass over a file, or over the files of a plan. */
 struct pass {
 	struct backup_survey *survey;
 	const uint8_t *cluster_id; /* of the cluster that wrote them */
-	uint64_t visits;
 
 	/* Of a newer backup: its last item that the restored log can have, and the next position to anchor. */
 	uint64_t common_last, common_hash, next_anchor;
@@ -286,8 +283,7 @@ static void visit_restored(void *arg, const struct backup_item *item)
 		backup_undo_visit(survey->undo, item);
 	if (!item->is_hole)
 		visit_contents(survey, &item->record);
-	if (++pass->visits % VISITS_PER_PROGRESS == 0 || item->bytes.size > 64 * KIB)
-		survey->progress(survey->arg, item->last);
+	survey->visit(survey->arg, item);
 }
 
 void backup_survey_note(struct backup_survey *survey, struct span items)

@@ -9,6 +9,7 @@
  *     history    compares the running hashes with those of --erasures
  *     undo       decides what to leave out (backup_undo.h)
  *     contents   notes what the restore warns of
+ *     visit      is the caller's
  *
  * Errors: negative errno with a message.
  */
@@ -38,7 +39,7 @@ struct backup_survey {
 	struct backup_undo *undo;     /* or NULL */
 	struct backup_erased *erased; /* owned; NULL: the log is restored unchanged */
 	struct backup_newer newer;
-	void (*progress)(void *arg, uint64_t position);
+	backup_visitor *visit;
 	void *arg;
 
 	const struct backup_entry *unreadable; /* the file of a plan at which a read has failed */

@@ -1,12 +1,19 @@
 /*
  * Undoes mistaken deletions during a restore. What a store hides follows from its lifecycle and retention records alone
  * (format/life.h), so a restore that replaces some of them with holes has the hidden events again. All other records keep
- * their IDs, positions, versions and times, which keeps checkpoints and consumer groups valid.
+ * their positions, versions and times, which keeps checkpoints and consumer groups valid.
  *
- * A mistake selects system streams, and all their records from `since` on are left out, so no gap appears in their versions.
- * A metadata document that caused such a record is left out too, with the stream's later documents, which copy its directives.
- * The snapshots of a recreated stream were computed without its deleted events, so they are emptied, unless the stream has
- * lost events since then and the snapshots may be all that is left of its state.
+ * The survey (undo_survey.c) follows each stream twice, with the mistake and without it, and decides what becomes of the records
+ * that were written with a mistake or depend on one. The restore (backup_undo.c) carries that out.
+ *
+ *   record                                          result
+ *   an undelete whose soft delete stays             stays
+ *   the placeholder event of an undone tombstone    left out
+ *   a metadata document that caused a mistake       left out, with the stream's later documents, which copy its directives
+ *   a snapshot from after events were hidden        emptied, unless it may be all that is left of the stream's state
+ *   a record with the ID of a restored event        gets a new ID, because the index has one entry per ID
+ *
+ * Once a record is left out, so are all later records of its system stream, which therefore has no gap in its versions.
  */
 #ifndef STORAGE_BACKUP_BACKUP_UNDO_H
 #define STORAGE_BACKUP_BACKUP_UNDO_H
@@ -17,12 +24,50 @@
 #include "storage/store/store.h"
 
 #define BACKUP_UNDO_MISTAKES    64
-#define BACKUP_UNDO_PREVIEW_IDS 4000000 /* about 250 MB of memory */
+#define BACKUP_UNDO_PREVIEW_IDS 2000000 /* about 250 MB of memory */
 
 enum backup_mistake_kind {
-	BACKUP_MISTAKE_DELETION, /* soft deletes, undeletes and tombstones */
+	BACKUP_MISTAKE_DELETION, /* soft deletes, their undeletes, and tombstones */
 	BACKUP_MISTAKE_TRUNCATION,
 	BACKUP_MISTAKE_RETENTION, /* policies, and truncations, because that is how events expire */
+};
+
+/* How the result differs from a history without the mistake, or may surprise. */
+enum backup_undo_effect {
+	BACKUP_UNDO_VERSIONS_LOST,     /* garbage collection removed them before they were copied */
+	BACKUP_UNDO_VERSIONS_APPENDED, /* while earlier events were hidden */
+	BACKUP_UNDO_VERSIONS_REMOVED,  /* by a policy that is in force again */
+	BACKUP_UNDO_EVENT_EMPTIED,     /* garbage collection emptied it before it was copied */
+	BACKUP_UNDO_TRUNCATIONS_LOST,
+	BACKUP_UNDO_SNAPSHOTS_LOST,
+	BACKUP_UNDO_SNAPSHOTS_RECREATED, /* they are emptied, because the stream was recreated */
+	BACKUP_UNDO_SNAPSHOTS_TRUNCATED, /* they are emptied, because its first events were hidden */
+	BACKUP_UNDO_SNAPSHOTS_PARTIAL,   /* they are kept, although they omit the hidden events */
+	BACKUP_UNDO_POLICY_STRICTER,     /* a policy that relaxed an earlier one is left out */
+	BACKUP_UNDO_POLICY_UNLISTED,     /* a policy stays, but later documents are left out */
+	BACKUP_UNDO_DELETION_UNLISTED,   /* a deletion stays, but its document is left out */
+	BACKUP_UNDO_STAYS_TRUNCATED, /* a truncation or count limit hides restored events again */
+};
+
+/* A record, as a report describes it. */
+struct backup_undo_line {
+	uint64_t position;
+	int64_t created;
+	const char *what; /* such as "soft delete of stream" */
+	struct span name;
+	uint64_t before; /* it deletes the versions before this one; 0: none */
+};
+
+struct backup_undo_reporter {
+	/* A record that will be left out. */
+	void (*undone)(const struct backup_undo_line *line);
+	/* For each mistake, the last matching record that is kept because it precedes `since`. */
+	void (*kept)(const struct backup_undo_line *line);
+	/* `name` is a stream, or for a policy, a stream or category. The versions are 0 unless the effect is about versions. */
+	void (*affected)(enum backup_undo_effect effect, struct span name, uint64_t first,
+			 uint64_t last);
+	/* The record at position `later` gets a new ID. Called by a preview's survey, or else by the restore. */
+	void (*reused)(uint64_t earlier, uint64_t later);
 };
 
 struct backup_undo {
@@ -35,60 +80,38 @@ struct backup_undo {
 	/* Records before either of these are kept. */
 	uint64_t since_position;
 	int64_t since_ns;
-	uint64_t first;       /* the position of the first mistake, set by the survey */
-	struct buffer reused; /* struct backup_reused_id, set by the restore or its preview */
-	/* Set by the survey: stream name → the first position that is affected, or 0. */
-	struct map documents, snapshots;
-	/* A preview has no store to look up IDs in, so its survey collects those of the covered streams. */
 	bool is_preview;
-	struct map ids;          /* ID → its last position */
-	uint64_t unchecked_from; /* the first position that did not fit, or 0 */
-	const struct backup_undo_visitor *visitor;
-	struct survey *survey;
+	const struct backup_undo_reporter *reporter;
+
+	/* Set by the survey. The maps have, by the name of a record's own stream, the first position that is affected. */
+	struct map left_out, emptied;
+	uint64_t reused_from;    /* no earlier record can have the ID of a restored one */
+	uint64_t unchecked_from; /* the first event whose ID a preview had no room for, or 0 */
+	struct undo_survey *survey;
 	uint64_t hash; /* running hash after the items that were ingested */
 };
 
-/* An event was appended with the ID of a deleted one. Both can be readable after the restore. */
-struct backup_reused_id {
-	uint64_t earlier, later; /* positions */
-};
+/* ---- undo_survey.c ---- */
 
-/* `what` describes the record, and `name` is its stream or category. */
-typedef void backup_undo_report(void *arg, const struct record *record, const char *what,
-				struct span name);
-
-/* How an undo affects later writes. */
-enum backup_undo_effect {
-	BACKUP_UNDO_SNAPSHOTS_EMPTIED,
-	BACKUP_UNDO_SNAPSHOTS_PARTIAL, /* they are kept, although they omit the deleted events */
-	BACKUP_UNDO_POLICY_STRICTER,   /* a policy that relaxed an earlier one is left out */
-	BACKUP_UNDO_POLICY_UNLISTED,   /* a policy stays, but later documents are left out */
-	BACKUP_UNDO_STAYS_TRUNCATED,   /* a truncation or count limit hides restored events again */
-	BACKUP_UNDO_EVENT_EMPTIED,     /* garbage collection emptied it before it was copied */
-};
-
-struct backup_undo_visitor {
-	/* A record that will be left out. */
-	backup_undo_report *undone;
-	/* For each mistake, the last matching record that is kept because it precedes `since`. */
-	backup_undo_report *kept;
-	/* Versions of an affected stream that were garbage-collected before the backup copied them. */
-	void (*lost)(void *arg, struct span stream, uint64_t first, uint64_t last);
-	/* `name` is a stream, or for a policy, a stream or category. */
-	void (*affected)(void *arg, enum backup_undo_effect effect, struct span name);
-	void *arg;
-};
-
-/* Reject the full backups of an inspected directory that may lack the hidden events. */
+/* Rejects the full backups of an inspected directory that may lack the hidden events. */
 void backup_undo_choose_files(const struct backup_undo *undo, struct backup_dir *dir);
-/* A survey begins, visits every item, and ends. It reports what the restore will do to the visitor. */
+/* Begins a survey, and discards the results of an earlier one. */
 void backup_undo_begin(struct backup_undo *undo, uint64_t full_position);
 void backup_undo_visit(struct backup_undo *undo, const struct backup_item *item);
-void backup_undo_end(struct backup_undo *undo);
+/* Reports the remaining effects. Returns -EINVAL with a message if the mistakes cannot be undone. */
+int backup_undo_end(struct backup_undo *undo, struct error *error);
+bool backup_undo_is_since(const struct backup_undo *undo, const struct record *record);
+/* Returns whether the mistakes have hidden an event after this position, in a stream that selects() accepts. */
+bool backup_undo_hid_after(const struct backup_undo *undo, uint64_t position,
+			   bool (*selects)(const void *arg, struct span stream), const void *arg);
+void backup_undo_close(struct backup_undo *undo);
+
+/* ---- backup_undo.c ---- */
+
+/* Returns whether a record that the survey has visited is left out. */
 bool backup_undo_selects(const struct backup_undo *undo, const struct record *record);
-/* Ingests the next items without the mistakes, and notes the IDs that are used again. */
+/* Ingests the next items without the mistakes. */
 int backup_undo_ingest(struct backup_undo *undo, struct store *store, struct span items,
 		       struct error *error);
-void backup_undo_close(struct backup_undo *undo);
 
 #endif

@@ -11,4 +11,11 @@ $(SHIFTED_CLOCK): $(B)/tests/model/shifted_clock.o
 model: all $(SHIFTED_CLOCK)
 	@$(MODEL) $(ARGS)
 
-.PHONY: model
+# model-undo: a mistake in a seeded history, undone by a restore and compared with a model.     ARGS='--seed 7 --seeds 20'
+INTEGRATION_SUITES += model-undo
+INTEGRATION_SETUP  += $(SHIFTED_CLOCK)
+
+model-undo: all $(SHIFTED_CLOCK)
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/model/undo --clock $(abspath $(SHIFTED_CLOCK)) $(or $(ARGS),--seed 3 --seeds 3)
+
+.PHONY: model model-undo

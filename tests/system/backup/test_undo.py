@@ -319,6 +319,161 @@ class UndoTest(FollowCase):
         self.assertEqual(self.call("snapshot_get", stream="Order-2")["data"], b"state")
 
 
+class DependentRecordsTest(FollowCase):
+    """Records that were written together with a mistake, or that depend on one."""
+
+    def begin_mistake(self):
+        self.follower = self.follow()
+        self.since = self.catch_up(self.follower) + 1
+
+    def undo_options(self, *mistakes):
+        self.catch_up(self.follower)
+        self.follower.stop()
+        return (self.follower.directory, "--since", str(self.since), *(f"--undo={each}" for each in mistakes))
+
+    def undo(self, *mistakes):
+        return self.restore(*self.undo_options(*mistakes))
+
+    def wait_hours(self, hours):
+        """Restarts the node with a later clock, and brings the log's time up to it."""
+        self.cluster[1].stop()
+        self.cluster.shift_clocks(hours * 3600)
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        return self.add("Tick")
+
+    def collect_garbage(self):
+        number = self.call("erase", positions=[self.add("Tick")])["erasure"]
+        self.until(lambda: self.call("erasure_status", erasure=number)["erasures"][0]["nodes"][0]["removed"])
+
+    def test_snapshots_from_a_shortened_stream_are_discarded(self):
+        streams = ["Account-1", "Log-1", "Log-2"]
+        for stream in streams:
+            self.add(stream, count=3)
+            self.call("snapshot_put", stream=stream, version=1, data=b"before")
+        self.begin_mistake()
+        self.call("retention_put", category="Account", max_count=1)
+        self.call("stream_truncate", stream="Log-1", before=4)
+        for stream in streams:
+            self.add(stream, count=2)
+            self.call("snapshot_put", stream=stream, version=5, data=b"after")
+        output = self.undo("retention:*")
+        found = [self.call("snapshot_get", stream=stream)["data"] for stream in streams]
+        self.assertEqual(found, [b"before", b"before", b"after"])
+        self.assertEqual(re.findall(r"stream (\S+) has snapshots", output), streams[:2])
+        appended = re.findall(r"versions (\d) to (\d) of stream (\S+) were appended", output)
+        self.assertEqual(appended, [("5", "5", "Account-1"), ("4", "5", "Log-1")])
+
+    def test_an_undelete_stays_with_its_soft_delete(self):
+        for stream in ("Cart-1", "Cart-2"):
+            self.add(stream, b"early", 2)
+            self.call("stream_delete", stream=stream)
+        self.begin_mistake()
+        self.call("stream_delete", stream="Cart-1")
+        self.call("stream_undelete", stream="Cart-1")
+        self.add("Cart-1", b"late")
+        self.call("stream_delete", stream="Cart-1")
+        self.call("stream_tombstone", stream="Cart-2")
+        self.assertEqual(self.undo("deletion:Cart").count("undo position"), 2)
+        self.assertEqual((self.data_of("Cart-1"), self.data_of("Cart-2")), ([b"early", b"early", b"late"], []))
+        self.call("stream_undelete", stream="Cart-2")
+        self.assertEqual(self.data_of("Cart-2"), [b"early"] * 2)
+
+    def test_a_placeholder_is_undone_with_its_tombstone(self):
+        self.add("Tick")
+        self.begin_mistake()
+        self.call("stream_tombstone", stream="Cart-1", unwritten=True)
+        self.undo("deletion:Cart")
+        self.assertEqual(self.call("append", stream="Cart-1", expected_version=0, events=[event()])["version"], 1)
+
+    def test_the_restored_event_keeps_an_id_that_was_used_again(self):
+        placed = event(data=b"placed")
+        first = self.call("append", stream="Order-1", events=[placed])["position"]
+        self.begin_mistake()
+        self.call("stream_truncate", stream="Order-1", before=2)
+        self.catch_up(self.follower)
+        self.wait_hours(2)
+        second = self.call("append", stream="Copy-1", events=[placed, event()])["first_position"]
+        self.undo("truncation:Order")
+        copy = self.call("read_event", position=second)["event"]
+        self.assertEqual((copy[DATA], self.call("read_event", id=copy[ID])["event"]), (b"placed", copy))
+        self.call("stream_tombstone", stream="Copy-1")
+        self.wait_hours(4)
+        self.collect_garbage()
+        retry = self.call("append", stream="Order-1", events=[placed])
+        self.assertEqual((retry["duplicate"], retry["position"]), (True, first))
+
+    def test_consumers_that_passed_hidden_events_are_named_with_a_safe_position(self):
+        def deliver(group):
+            events = self.call("group_fetch", group=group, lease=os.urandom(8).hex(), wait_ms=10000)["events"]
+            return [each[0] for each in events]
+
+        handled, hidden = self.add("Cart-1"), self.add("Cart-2")
+        for group, category in (("timers", "Cart"), ("other", "Tick")):
+            self.call("group_put", group=group, query=[{"categories": [category]}], after=handled, delay_ms=3600_000)
+        for consumer, position in (("lagging", handled), ("current", hidden), ("stopped", handled)):
+            self.call("checkpoint_put", consumer=consumer, position=position)
+        self.begin_mistake()
+        self.call("stream_tombstone", stream="Cart-2")
+        later, tick = self.add("Cart-3"), self.add("Tick")
+        self.catch_up(self.follower)
+        self.wait_hours(2)
+        self.assertEqual((deliver("timers"), deliver("other")), ([later], [tick]))
+        for consumer in ("lagging", "current"):
+            self.call("checkpoint_put", consumer=consumer, position=later)
+        commands = re.findall(r"run: annal (.*)", self.undo("deletion:Cart"))
+        self.assertEqual(commands, [f"group reset timers --after {handled}", f"checkpoint put lagging {handled}"])
+        for command, options in zip(commands, (["--yes"], [])):
+            words = [program("annal"), "--url", self.cluster.url(), *command.split(), *options]
+            subprocess.run(words, check=True, capture_output=True)
+        self.assertEqual(deliver("timers"), [hidden, later])
+
+    def test_what_stays_of_a_metadata_request_is_named(self):
+        self.add("Order-1", count=3)
+        self.add("Order-2", count=3)
+        self.call("retention_put", stream="Order-2", max_count=9)
+        self.begin_mistake()
+        self.call("metadata_put", stream="Order-1", max_count=1, delete=True)
+        self.call("metadata_put", stream="Order-2", max_count=0, truncate_before=2)
+        output = annald("restore", *self.undo_options("retention:Order-1", "truncation:Order-2"), "--dry-run")[1]
+        named = re.findall(r"stream (\S+) keeps a (\w+)", output)
+        self.assertEqual(named, [("Order-1", "deletion"), ("Order-2", "retention")])
+
+    def test_events_that_a_restored_policy_removes_are_named(self):
+        self.call("retention_put", category="Order", max_count=2)
+        self.begin_mistake()
+        self.call("retention_put", category="Order")
+        self.add("Order-1", count=5)
+        self.assertIn("versions 1 to 3 of stream Order-1 are readable now", self.undo("retention:Order"))
+
+    def test_an_intended_truncation_that_the_backup_lacks_is_named(self):
+        self.add("Log-1", count=5)
+        self.begin_mistake()
+        self.follower.stop()
+        self.call("stream_truncate", stream="Log-1", before=2)
+        self.since = self.call("stream_truncate", stream="Log-1", before=5)["position"]
+        self.wait_hours(2)
+        self.collect_garbage()
+        self.follower.start()
+        self.assertIn("some truncations of stream Log-1 were", self.undo("truncation:Log"))
+
+
+class EarlyLevelTest(FollowCase):
+    settings = ("max-feature-level=7",)
+
+    def test_truncations_and_deletions_that_share_a_stream_are_undone_together_or_not_at_all(self):
+        self.add("Log-1", count=3)
+        follower = self.follow()
+        undo = (follower.directory, "--since", str(self.catch_up(follower) + 1), "--undo", "truncation:Log")
+        self.call("stream_truncate", stream="Log-1", before=2)
+        self.call("stream_delete", stream="Log-1")
+        self.assertEqual(follower.stop(), 0)
+        code, output = annald("restore", *undo, "--data", self.path("rejected"))
+        self.assertEqual((code, "together" in output, os.path.exists(self.path("rejected"))), (USAGE, True, False))
+        self.restore(*undo, "--undo", "deletion:Log")
+        self.assertEqual(len(self.data_of("Log-1")), 3)
+
+
 class Totals:
     """A read model of the orders."""
 

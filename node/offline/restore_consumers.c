@@ -1,0 +1,208 @@
+#include "node/offline/restore_consumers.h"
+
+#include "base/visible.h"
+#include "node/group/journal.h"
+#include "storage/format/system_record.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define SHELL_SAFE "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/@+="
+
+/* A checkpoint, or a consumer group. */
+struct consumer {
+	uint64_t
+		handled; /* it had handled all events up to this position; UINT64_MAX: it did not exist */
+	bool has_moved; /* it has written a record since the mistake */
+	bool is_deleted;
+	uint64_t version; /* of the last record in `journal` */
+	struct buffer
+		journal; /* a group's records before the mistake, from a snapshot on and without a gap */
+	struct group_definition *definition; /* a group's last one, or NULL */
+};
+
+static struct consumer *consumer_at(const struct restore_consumers *consumers, uint64_t index)
+{
+	return &((struct consumer *)(void *)consumers->all.data)[index];
+}
+
+/* The floor does not depend on keys, so each event can stand in a stream of its own. */
+static int invent_event(void *name, uint64_t position, struct record *event, struct error *error)
+{
+	(void)error;
+	memcpy(name, &position, sizeof position);
+	*event = (struct record){.position = position, .stream = span_of(name, sizeof position)};
+	return 0;
+}
+
+/* Returns the floor of the group whose journal consists of these stored records: UINT64_MAX if it is deleted, 0 if unknown. */
+static uint64_t floor_of(struct span stored)
+{
+	uint64_t name;
+	struct group_journal_load load = {
+		.limits = &group_default_limits, .find_event = invent_event, .arg = &name};
+	struct system_checkpoint checkpoint;
+	struct group_table *table = NULL;
+	struct buffer records = {0};
+	struct record record;
+	struct error error;
+	uint64_t floor = 0;
+
+	while (stored.size > 0 && record_parse(stored, &record) == 0 &&
+	       system_checkpoint_parse(&record, &checkpoint) == 0) {
+		const struct group_journal_record next = {checkpoint.epoch, checkpoint.group};
+
+		buffer_append(&records, &next, sizeof next);
+		stored = span_of(stored.data + record.bytes.size, stored.size - record.bytes.size);
+	}
+	load.records = (const void *)records.data;
+	load.count = records.size / sizeof *load.records;
+	if (load.count > 0 && group_journal_load(&load, &table, &error) == 0)
+		floor = table != NULL ? group_table_progress(table, INT64_MAX).floor : UINT64_MAX;
+	group_table_free(table);
+	buffer_close(&records);
+	return floor;
+}
+
+/* If garbage collection has removed a record before it was copied, the journal ends there, which only lowers its floor. */
+static void extend_journal(struct consumer *consumer, const struct record *record, bool is_snapshot)
+{
+	if (is_snapshot)
+		buffer_clear(&consumer->journal);
+	else if (consumer->journal.size == 0 || record->version != consumer->version + 1)
+		return;
+	buffer_append_span(&consumer->journal, record->bytes);
+	consumer->version = record->version;
+}
+
+static void lower(struct consumer *consumer, uint64_t position)
+{
+	if (position < consumer->handled)
+		consumer->handled = position;
+}
+
+static void note_group(struct consumer *consumer, const struct record *record, struct span entry,
+		       bool is_since)
+{
+	const bool is_snapshot = group_journal_is_snapshot(entry);
+
+	if (is_snapshot) {
+		group_definition_release(consumer->definition);
+		consumer->definition = group_journal_read_definition(entry);
+		consumer->is_deleted = group_journal_is_deleted(entry);
+	}
+	if (!is_since) {
+		extend_journal(consumer, record, is_snapshot);
+		return;
+	}
+	if (!consumer->has_moved && record->version > 1)
+		lower(consumer, floor_of(buffer_span(&consumer->journal)));
+	if (is_snapshot) /* it may be a reset */
+		lower(consumer, floor_of(record->bytes));
+}
+
+void restore_consumers_visit(struct restore_consumers *consumers, const struct backup_undo *undo,
+			     const struct record *record)
+{
+	static const struct consumer unseen = {.handled = UINT64_MAX};
+	const uint32_t count = consumers->names.count;
+	struct system_checkpoint checkpoint;
+
+	if (!system_is_checkpoint_stream(record->stream) ||
+	    system_checkpoint_parse(record, &checkpoint) != 0)
+		return;
+	const uint64_t index = *map_put(&consumers->names, record->stream, count);
+
+	if (index == count)
+		buffer_append(&consumers->all, &unseen, sizeof unseen);
+	struct consumer *consumer = consumer_at(consumers, index);
+	const bool is_since = backup_undo_is_since(undo, record);
+
+	if (checkpoint.group.size > 0) {
+		note_group(consumer, record, checkpoint.group, is_since);
+	} else {
+		consumer->is_deleted = checkpoint.deleted;
+		if (!is_since)
+			consumer->handled = UINT64_MAX;
+		/* A consumer without a checkpoint begins at the start of the log. */
+		lower(consumer,
+		      checkpoint.deleted || (is_since && index == count) ? 0 : checkpoint.position);
+	}
+	consumer->has_moved |= is_since;
+}
+
+static bool may_read(const void *definition, struct span stream)
+{
+	const struct group_definition *group = definition;
+
+	return group == NULL || query_covers(&group->query, stream, false);
+}
+
+/* Appends the name as one word of a shell command, and a terminating zero. */
+static void append_word(struct buffer *into, struct span name)
+{
+	struct buffer visible = {0};
+
+	(void)visible_append(&visible, name);
+	buffer_append(&visible, "", 1);
+	const char *text = (const char *)visible.data;
+	const char *quote = text[strspn(text, SHELL_SAFE)] == '\0' ? "" : "'";
+
+	buffer_append_string(into, quote);
+	for (; *text != '\0'; text++)
+		buffer_append_span(into,
+				   *text == '\'' ? span_of_string("'\\''") : span_of(text, 1));
+	buffer_append(into, quote, strlen(quote) + 1);
+	buffer_close(&visible);
+}
+
+static void print_warning(struct span stream, uint64_t handled)
+{
+	const bool is_group = span_extends(stream, SYSTEM_GROUP_PREFIX);
+	struct buffer word = {0};
+
+	append_word(&word,
+		    system_name(stream, is_group ? SYSTEM_GROUP_PREFIX : SYSTEM_CHECKPOINT_PREFIX));
+	const char *name = (const char *)word.data;
+
+	if (is_group)
+		fprintf(stderr,
+			"annald: warning: group %s may have skipped events or timers while they "
+			"were "
+			"hidden. To deliver them, and all later events again, run: annal group "
+			"reset "
+			"%s --after %" PRIu64 "\n",
+			name, name, handled);
+	else
+		fprintf(stderr,
+			"annald: warning: consumer %s may have skipped events while they were "
+			"hidden. "
+			"Rebuild it, or to deliver them and all later events again, run: annal "
+			"checkpoint put %s %" PRIu64 "\n",
+			name, name, handled);
+	buffer_close(&word);
+}
+
+void restore_consumers_report(const struct restore_consumers *consumers,
+			      const struct backup_undo *undo)
+{
+	fflush(stdout);
+	for (uint32_t i = 0; i < consumers->names.count; i++) {
+		const struct consumer *consumer = consumer_at(consumers, i);
+
+		if (consumer->has_moved && !consumer->is_deleted &&
+		    backup_undo_hid_after(undo, consumer->handled, may_read, consumer->definition))
+			print_warning(map_key(&consumers->names, &consumers->names.entries[i]),
+				      consumer->handled);
+	}
+}
+
+void restore_consumers_close(struct restore_consumers *consumers)
+{
+	for (uint32_t i = 0; i < consumers->names.count; i++) {
+		buffer_close(&consumer_at(consumers, i)->journal);
+		group_definition_release(consumer_at(consumers, i)->definition);
+	}
+	map_close(&consumers->names);
+	buffer_close(&consumers->all);
+}
