@@ -1,12 +1,13 @@
 # check-kurrent: KurrentDB's official clients against annal. They are installed into build/kurrent.
 #         PART=go runs one of the parts; TESTS=TestDeleteSuite, TESTS=test_python.Streams or TESTS=Failover selects its tests.
+#         PART=seats races the examples of consistency boundaries against annal's own clients.
 #         PART=proxies uses HAProxy and nginx, and Traefik if TRAEFIK names its program.
 #         The clients of PART=java and PART=rust are slow to install, so only check-long runs them.
-KURRENT_PARTS        := go python node proxies
+KURRENT_PARTS        := go python node seats proxies
 INTEGRATION_SUITES   += $(KURRENT_PARTS:%=check-kurrent.%)
 INTEGRATION_SERVERS  += haproxy
 INTEGRATION_PACKAGES += $(if $(shell command -v go),,golang-go)
-INTEGRATION_SETUP    += $(INTERPOSE) $(KURRENT_CLIENTS)/python/.complete
+INTEGRATION_SETUP    += $(INTERPOSE) $(KURRENT_CLIENTS)/python/.complete $(KURRENT_CLIENTS)/node/.complete
 KURRENT_CLIENTS ?= build/kurrent
 KURRENT_RUN      = ANNAL_BIN_DIR=$(abspath $(B)) KURRENT_CLIENTS=$(abspath $(KURRENT_CLIENTS))
 
@@ -56,6 +57,10 @@ check-kurrent: all $(KURRENT_CLIENTS)/python/.complete
 	@tests/system/fetch-nginx.sh build/nginx
 	@tests/integration/unpack-server.sh haproxy
 	@$(KURRENT_RUN) PYTHONPATH=tests/kurrent:tests/subscriptions $(KURRENT_UNITTEST) $(or $(TESTS),test_proxies)
+else ifeq ($(PART),seats)
+check-kurrent: all $(KURRENT_CLIENTS)/python/.complete $(KURRENT_CLIENTS)/node/.complete $(TYPESCRIPT_PACKAGE)
+	@command -v go >/dev/null || cluster/install-packages.sh golang-go
+	@$(KURRENT_RUN) PYTHONPATH=tests/kurrent $(KURRENT_UNITTEST) $(or $(TESTS),test_seats)
 else ifeq ($(PART),node)
 check-kurrent: all $(KURRENT_CLIENTS)/node/.complete
 	@$(KURRENT_RUN) $(PYTHON) tests/kurrent/test_node.py --verbose $(TESTS)

@@ -51,10 +51,10 @@ def on_port(cluster, first_port):
     return cluster
 
 
-def guide_program(language, url, index=0):
+def guide_program(language, url, index=0, guide="kurrentdb"):
     """Returns a Python program of the guide, or the example in another language, changed to connect to `url`."""
     examples = {"js": "main.mjs", "go": "main.go", "java": "Main.java", "rust": "main.rs"}
-    path = f"examples/kurrentdb/{examples[language]}" if language in examples else "docs/guides/kurrentdb.md"
+    path = f"examples/kurrentdb/{examples[language]}" if language in examples else f"docs/guides/{guide}.md"
     with open(os.path.join(ROOT, path), encoding="utf-8") as file:
         text = file.read()
     if language not in examples:

@@ -73,6 +73,16 @@ class Streams(ClientCase):
                 self.client.delete_stream("CustomerLinks-checkpoints", current_version=ANY)
         self.assertEqual(ids(self.client.get_stream(f"Customer-{customer}", resolve_links=True)), ids(placed))
 
+    def test_the_worker_in_the_guide_can_be_restarted(self):
+        command = [sys.executable, "-c", guide_program("python", self.url, guide="kurrentdb-subscriptions")]
+        for stream in (f"Order-{self.category}1", f"Order-{self.category}2"):
+            self.append(stream, events("OrderPaid"))
+            with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as worker:
+                try:
+                    self.assertIn(f"{stream} OrderPaid\n", worker.stdout)
+                finally:
+                    worker.kill()
+
     def test_a_repeated_append_is_stored_once(self):
         for number, expected in enumerate((NO_STREAM, ANY)):
             with self.subTest(expected=expected):

@@ -80,3 +80,9 @@ test("filters select by type and by stream", async () => {
     assert.deepEqual(ids(await take(client.subscribeToAll({ fromPosition, filter }), 2)), ids(expected));
   }
 });
+
+test("an append to a reserved name or with an invalid tag says why it fails", async () => {
+  await assert.rejects(client.appendToStream("$settings", events("A")), /are reserved/);
+  const tagged = kurrent.jsonEvent({ type: "A", data: {}, metadata: { "annal.tags": ["ok", "$json"] } });
+  await assert.rejects(client.appendToStream(unique("Order-"), tagged), /the tag '\$json'/);
+});

@@ -16,6 +16,8 @@ NOT_OURS = {"G_IO_IN", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "--ulimit", "A
 # KurrentDB's options, as its environment variables spell them.
 NOT_OURS |= {"NODE_IP", "NODE_PORT", "ADVERTISE_HOST_TO_CLIENT_AS", "ADVERTISE_NODE_PORT_TO_CLIENT_AS"}
 NOT_OURS |= {"CLUSTER_SIZE", "RUN_PROJECTIONS", "MEM_DB"}
+# Names of gRPC, KurrentDB and Akka.
+NOT_OURS |= {"PERMISSION_DENIED", "--insecure", "--node-port", "auto-initialize"}
 # Names of nginx, message-db, Marten, Linux and libraft.
 NOT_OURS |= {"client_body_timeout", "grpc_pass", "get_category_messages", "get_last_stream_message"}
 NOT_OURS |= {"mt_event_tag_student", "io_submit", "io_uring", "raft_recover"}
