@@ -160,7 +160,7 @@ static void on_applied(void *arg, uint64_t first, uint64_t last)
 	if (node->awaited_by.groups)
 		groups_applied(node->groups, last);
 	if (node->awaited_by.checkpoints)
-		checkpoint_waits_applied(node->checkpoint_waits);
+		checkpoint_waits_applied(node->checkpoint_waits, first, last);
 }
 
 static void on_pull(void *arg, const struct manifest *manifest)

@@ -2,173 +2,369 @@
 
 #include "base/assert.h"
 #include "base/container_of.h"
+#include "base/hash_table.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"
 #include "node/read/read_job.h"
-#include <uv.h>
+#include "storage/format/system_record.h"
 
-#define LOOK_MS 5 /* between two looks, while records are being applied */
+#include <inttypes.h>
+#include <stdio.h>
 
-struct checkpoint_waits {
-	struct node *node;
-	LIST_HEAD(, checkpoint_wait) list;
-	uv_timer_t timer; /* runs when there is something new to look at */
+/* A running consumer is told how far the log has gone long before its checkpoint is this far behind. */
+#define GAP_RECORDS  (8 * LIMIT_CHECKPOINT_POSITIONS)
+#define PAGE_RECORDS 64u
+#define PAGE_BYTES   (64 * KIB)
+
+struct wait {
+	struct consumer *consumer;
+	struct request *request; /* one reference */
+	uint64_t position;
+	uint64_t
+		first_look; /* an earlier look may have read a checkpoint from before the request */
+	TAILQ_ENTRY(wait) in_consumer;
 };
 
-struct checkpoint_wait {
-	struct checkpoint_waits *waits;
-	LIST_ENTRY(checkpoint_wait) entry;
-	struct request
-		*request; /* one reference; NULL: nobody waits any more, but a worker still looks */
-	struct span consumer;
-	uint64_t position; /* to come to */
-	bool looking;
-	struct work work;
-	struct node_post post;
-	/* By the worker. */
-	struct request *held; /* whose arguments it reads */
-	int status;
+/* What a worker finds out about a consumer. */
+struct look {
+	uint64_t number;
+	uint64_t wanted; /* the highest position that is awaited */
 	struct checkpoint_found found;
+	uint64_t reached; /* the consumer has no work left up to this position */
+	bool is_at_head;  /* only the end of the log keeps `reached` from being higher */
+	int status;
 	struct error error;
 };
 
-/* Its reference is the caller's now. The memory stays for a worker that looks. */
-static struct request *take(struct checkpoint_wait *wait)
+/* It exists while it has waits, or a look is running. */
+struct consumer {
+	struct hash_table_link link;
+	struct checkpoint_waits *waits;
+	struct span name;                  /* after the struct */
+	TAILQ_HEAD(wait_list, wait) queue; /* by position */
+	struct checkpoint_found known;     /* from the last look */
+	uint64_t wake_at;                  /* look again at this head; UINT64_MAX: never */
+	bool is_looking, is_stale;
+	struct look look;
+	struct work work;
+	struct node_post post;
+	LIST_ENTRY(consumer) in_all;
+};
+
+struct checkpoint_waits {
+	struct node *node;
+	struct hash_table by_name;
+	LIST_HEAD(, consumer) all;
+	uint64_t wake_at; /* no consumer has a lower one */
+	uint64_t looks;
+};
+
+/* ---- the look, on a worker ---- */
+
+/* Returns false at the first record that is work. */
+static bool pass_records(struct look *look, const struct page *page)
 {
-	struct request *request = wait->request;
+	struct span left = buffer_span(&page->records);
+	struct record record;
 
-	LIST_REMOVE(wait, entry);
-	if (LIST_EMPTY(&wait->waits->list))
-		wait->waits->node->awaited_by.checkpoints = false;
-	request->ended = NULL;
-	request->handler = NULL;
-	wait->request = NULL;
-	if (!wait->looking)
-		memory_free(wait);
-	return request;
-}
+	while (left.size > 0) {
+		int rc = record_parse(left, &record);
 
-static void on_ended(struct request *request)
-{
-	request_release(take(request->handler));
-}
-
-static void answer(struct checkpoint_wait *wait)
-{
-	struct buffer result;
-
-	buffer_init(&result);
-	mp_write_map(&result, 3);
-	mp_put_u64(&result, "position", wait->found.position);
-	mp_put_u64(&result, "epoch", wait->found.epoch);
-	mp_put_u64(&result, "head", wait->found.head);
-	struct request *request = take(wait);
-
-	request_answer_result(request, buffer_span(&result));
-	request_release(request);
-	buffer_close(&result);
-}
-
-static void on_looked(struct node_post *post)
-{
-	struct checkpoint_wait *wait = CONTAINER_OF(post, struct checkpoint_wait, post);
-
-	request_release(wait->held);
-	wait->looking = false;
-	if (wait->request == NULL) {
-		memory_free(wait);
-	} else if (wait->status != 0) {
-		log_error("checkpoint", "cannot read a consumer's checkpoint from the store",
-			  "reason=\"%s\"", wait->error.message);
-		request_answer_error(wait->request, STATUS_INTERNAL, "%s", wait->error.message);
-		request_release(take(wait));
-	} else if (wait->found.stored && wait->found.position >= wait->position) {
-		answer(wait);
+		ASSERT(rc == 0); /* the store has verified its checksum */
+		if (checkpoint_is_work(record.bytes.data)) {
+			look->reached = record.position - 1;
+			return false;
+		}
+		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
 	}
+	uint64_t passed = page->end ? page->head : page->next - 1;
+
+	if (passed > look->reached)
+		look->reached = passed;
+	look->is_at_head = page->end;
+	return !page->end;
 }
 
 static void run_look(struct work *work)
 {
-	struct checkpoint_wait *wait = CONTAINER_OF(work, struct checkpoint_wait, work);
-	struct node *node = wait->waits->node;
+	struct consumer *consumer = CONTAINER_OF(work, struct consumer, work);
+	struct node *node = consumer->waits->node;
+	struct look *look = &consumer->look;
+	struct page page = {0};
+	uint64_t records = 0;
 
-	wait->status = checkpoint_find(node->store, wait->consumer, &wait->found, &wait->error);
-	wait->post.run = on_looked;
-	node_post(node, &wait->post);
-}
+	look->status = checkpoint_find(node->store, consumer->name, &look->found, &look->error);
+	look->reached = look->found.position;
+	while (look->status == 0 && look->found.stored && look->reached < look->wanted &&
+	       records < GAP_RECORDS) {
+		const struct read_range range = {.from = look->reached + 1,
+						 .limit = PAGE_RECORDS,
+						 .bytes_max = PAGE_BYTES,
+						 .is_live = true};
 
-static void look(struct checkpoint_wait *wait)
-{
-	ASSERT(!wait->looking);
-	wait->looking = true;
-	wait->held = request_hold(wait->request);
-	wait->work.run = run_look;
-	workers_submit(wait->waits->node->workers, &wait->work);
-}
-
-static void on_timer(uv_timer_t *timer)
-{
-	struct checkpoint_waits *waits = CONTAINER_OF(timer, struct checkpoint_waits, timer);
-
-	for (struct checkpoint_wait *wait = LIST_FIRST(&waits->list); wait != NULL;
-	     wait = LIST_NEXT(wait, entry))
-		if (wait->looking) /* perhaps at what was there before */
-			checkpoint_waits_applied(waits);
-		else
-			look(wait);
-}
-
-void checkpoint_waits_applied(struct checkpoint_waits *waits)
-{
-	if (!LIST_EMPTY(&waits->list) && !uv_is_active((uv_handle_t *)&waits->timer))
-		uv_timer_start(&waits->timer, on_timer, LOOK_MS, 0);
-}
-
-struct checkpoint_waits *checkpoint_waits_new(struct node *node)
-{
-	struct checkpoint_waits *waits = memory_zeroed(1, sizeof *waits);
-
-	uv_timer_init(node->loop, &waits->timer);
-	waits->node = node;
-	return waits;
-}
-
-void checkpoint_waits_free(struct checkpoint_waits *waits)
-{
-	while (!LIST_EMPTY(&waits->list)) {
-		struct request *request = take(LIST_FIRST(&waits->list));
-
-		request_answer_error(request, STATUS_SHUTTING_DOWN,
-				     "this node is stopping; retry on another node");
-		request_release(request);
+		buffer_clear(&page.records);
+		page = (struct page){.records = page.records};
+		look->status = store_read_all(node->store, &range, true, &page, &look->error);
+		records += page.count + 1;
+		if (look->status != 0 || !pass_records(look, &page))
+			break;
 	}
-	node_free_with_timer(waits, &waits->timer);
+	/* A store that catches up can lack records that it will have. */
+	if (store_complete_from(node->store) > look->found.head) {
+		look->reached = look->found.position;
+		look->is_at_head = true;
+	}
+	buffer_close(&page.records);
+	node_post(node, &consumer->post);
+}
+
+/* ---- consumers ---- */
+
+static void look_again(struct consumer *consumer)
+{
+	consumer->wake_at = UINT64_MAX;
+	consumer->is_stale = consumer->is_looking;
+	if (consumer->is_looking)
+		return;
+	consumer->is_looking = true;
+	consumer->look = (struct look){.number = ++consumer->waits->looks,
+				       .wanted = TAILQ_LAST(&consumer->queue, wait_list)->position};
+	workers_submit(consumer->waits->node->workers, &consumer->work);
+}
+
+static void free_if_unused(struct consumer *consumer)
+{
+	struct checkpoint_waits *waits = consumer->waits;
+
+	if (consumer->is_looking || !TAILQ_EMPTY(&consumer->queue))
+		return;
+	hash_table_remove(&waits->by_name, &consumer->link);
+	LIST_REMOVE(consumer, in_all);
+	waits->node->awaited_by.checkpoints = !LIST_EMPTY(&waits->all);
+	memory_free(consumer);
+}
+
+/* Frees the wait, and returns the reference to its request. */
+static struct request *take(struct wait *wait)
+{
+	struct request *request = wait->request;
+
+	TAILQ_REMOVE(&wait->consumer->queue, wait, in_consumer);
+	request->ended = NULL;
+	request->handler = NULL;
+	memory_free(wait);
+	return request;
+}
+
+static void respond(struct request *request, const struct look *look)
+{
+	struct buffer result = {0};
+
+	mp_write_map(&result, 3);
+	mp_put_u64(&result, "position", look->found.position);
+	mp_put_u64(&result, "epoch", look->found.epoch);
+	mp_put_u64(&result, "head", look->found.head);
+	if (look->status != 0)
+		request_answer_error(request, STATUS_INTERNAL, "%s", look->error.message);
+	else
+		request_answer_result(request, buffer_span(&result));
+	request_release(request);
+	buffer_close(&result);
+}
+
+/* Returns the first wait that the look decides. A response can end other requests, so the search starts again each time. */
+static struct wait *find_decided(const struct consumer *consumer)
+{
+	const struct look *look = &consumer->look;
+	struct wait *wait;
+
+	TAILQ_FOREACH (wait, &consumer->queue, in_consumer) {
+		if (look->status == 0 && (!look->found.stored || wait->position > look->reached))
+			return NULL;
+		if (wait->first_look <= look->number)
+			return wait;
+	}
+	return NULL;
+}
+
+/* Arranges a look for when the log reaches the first awaited position, and is complete. */
+static void await_head(struct consumer *consumer)
+{
+	struct checkpoint_waits *waits = consumer->waits;
+	uint64_t position = TAILQ_FIRST(&consumer->queue)->position;
+	uint64_t complete = store_complete_from(waits->node->store);
+
+	consumer->wake_at = position > complete ? position : complete;
+	if (consumer->wake_at <= store_head(waits->node->store))
+		look_again(consumer);
+	else if (consumer->wake_at < waits->wake_at)
+		waits->wake_at = consumer->wake_at;
+}
+
+static void on_looked(struct node_post *post)
+{
+	struct consumer *consumer = CONTAINER_OF(post, struct consumer, post);
+	const struct look *look = &consumer->look;
+	struct wait *wait;
+
+	if (look->status != 0)
+		log_error("checkpoint", "cannot read a consumer's checkpoint from the store",
+			  "reason=\"%s\"", look->error.message);
+	consumer->known = look->found;
+	while ((wait = find_decided(consumer)) != NULL)
+		respond(take(wait), look);
+	consumer->is_looking = false;
+	if (TAILQ_EMPTY(&consumer->queue))
+		free_if_unused(consumer);
+	else if (consumer->is_stale)
+		look_again(consumer);
+	else if (look->found.stored && look->is_at_head)
+		await_head(consumer);
+}
+
+static struct consumer *find_consumer(const struct checkpoint_waits *waits, struct span name)
+{
+	for (struct hash_table_link *link =
+		     hash_table_first(&waits->by_name, hash_table_hash(name));
+	     link != NULL; link = hash_table_next(link))
+		if (span_equal(CONTAINER_OF(link, struct consumer, link)->name, name))
+			return CONTAINER_OF(link, struct consumer, link);
+	return NULL;
+}
+
+static struct consumer *add_consumer(struct checkpoint_waits *waits, struct span name)
+{
+	struct consumer *consumer = memory_zeroed(1, sizeof *consumer + name.size);
+
+	memcpy(consumer + 1, name.data, name.size);
+	consumer->waits = waits;
+	consumer->name = span_of(consumer + 1, name.size);
+	consumer->work.run = run_look;
+	consumer->post.run = on_looked;
+	TAILQ_INIT(&consumer->queue);
+	hash_table_put(&waits->by_name, &consumer->link, hash_table_hash(name));
+	LIST_INSERT_HEAD(&waits->all, consumer, in_all);
+	waits->node->awaited_by.checkpoints = true;
+	return consumer;
+}
+
+/* ---- new records ---- */
+
+static void visit(void *arg, struct span record)
+{
+	struct checkpoint_waits *waits = arg;
+	struct span stream = record_stream(record.data);
+	struct consumer *consumer;
+
+	if (!system_is_checkpoint_stream(stream))
+		return;
+	consumer = find_consumer(waits, system_name(stream, SYSTEM_CHECKPOINT_PREFIX));
+	if (consumer != NULL)
+		look_again(consumer);
+}
+
+void checkpoint_waits_applied(struct checkpoint_waits *waits, uint64_t first, uint64_t last)
+{
+	bool has_missed =
+		store_visit_whole_tail(waits->node->store, first, last, visit, waits) != 0;
+	struct consumer *consumer;
+
+	if (!has_missed && last < waits->wake_at)
+		return;
+	waits->wake_at = UINT64_MAX;
+	LIST_FOREACH (consumer, &waits->all, in_all)
+		if (has_missed || consumer->wake_at <= last)
+			look_again(consumer);
+		else if (consumer->wake_at < waits->wake_at)
+			waits->wake_at = consumer->wake_at;
+}
+
+/* ---- requests ---- */
+
+/* Explains a timeout, which is the consumer's doing or the caller's, not the node's. */
+static void on_ended(struct request *request)
+{
+	struct wait *wait = request->handler;
+	struct consumer *consumer = wait->consumer;
+	const struct checkpoint_found *known = &consumer->known;
+	char state[96] = "it has no checkpoint; check its name, and that it is running",
+	     message[256];
+
+	if (known->stored)
+		snprintf(state, sizeof state,
+			 "its checkpoint is at %" PRIu64 ", and the log ends at %" PRIu64,
+			 known->position, store_head(request->node->store));
+	snprintf(message, sizeof message,
+		 "the consumer did not reach position %" PRIu64 " in time: %s", wait->position,
+		 state);
+	bool explains = !request->answered && request->session != NULL && known->head > 0;
+
+	(void)take(wait);
+	free_if_unused(consumer);
+	if (explains) {
+		request->node->counters->timeouts++;
+		request_answer_error_about(request, STATUS_TIMEOUT, message, "outcome",
+					   span_of_string("none"));
+	}
+	request_release(request);
 }
 
 void method_checkpoint_wait(struct request *request)
 {
 	struct checkpoint_waits *waits = request->node->checkpoint_waits;
-	struct span consumer;
+	struct span name;
 	uint64_t position = 0;
 
-	if (read_points_refuse_outside(request) || !checkpoint_get_consumer(request, &consumer) ||
+	if (read_points_refuse_outside(request) || !checkpoint_get_consumer(request, &name) ||
 	    !request_arg_u64(request, "position", 0, UINT64_MAX, &position) ||
 	    !request_arg_required(request, "position",
 				  "the position that the consumer must reach")) {
 		request_release(request);
 		return;
 	}
-	struct checkpoint_wait *wait = memory_zeroed(1, sizeof *wait);
+	struct consumer *consumer = find_consumer(waits, name);
+	struct wait *wait = memory_alloc(sizeof *wait), *before;
 
-	wait->waits = waits;
-	wait->request = request;
-	wait->consumer = consumer;
-	wait->position = position;
-	LIST_INSERT_HEAD(&waits->list, wait, entry);
-	waits->node->awaited_by.checkpoints = true;
+	if (consumer == NULL)
+		consumer = add_consumer(waits, name);
+	*wait = (struct wait){.consumer = consumer,
+			      .request = request,
+			      .position = position,
+			      .first_look = waits->looks + 1};
+	TAILQ_FOREACH_REVERSE(before, &consumer->queue, wait_list, in_consumer)
+	if (before->position <= position)
+		break;
+	if (before != NULL)
+		TAILQ_INSERT_AFTER(&consumer->queue, before, wait, in_consumer);
+	else
+		TAILQ_INSERT_HEAD(&consumer->queue, wait, in_consumer);
 	request->handler = wait;
 	request->ended = on_ended;
-	look(wait);
+	look_again(consumer);
+}
+
+/* ---- lifecycle ---- */
+
+struct checkpoint_waits *checkpoint_waits_new(struct node *node)
+{
+	struct checkpoint_waits *waits = memory_zeroed(1, sizeof *waits);
+
+	waits->node = node;
+	waits->wake_at = UINT64_MAX;
+	hash_table_init(&waits->by_name);
+	return waits;
+}
+
+uint64_t checkpoint_waits_looks(const struct checkpoint_waits *waits)
+{
+	return waits->looks;
+}
+
+void checkpoint_waits_free(struct checkpoint_waits *waits)
+{
+	ASSERT(LIST_EMPTY(&waits->all));
+	hash_table_close(&waits->by_name);
+	memory_free(waits);
 }

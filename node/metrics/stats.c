@@ -6,6 +6,7 @@
 #include "node/accounts/certificates.h"
 #include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"
+#include "node/client_state/checkpoint_wait.h"
 #include "node/cluster/divergence.h"
 #include "node/core/core.h"
 #include "node/metrics/memory_bound.h"
@@ -24,6 +25,7 @@ struct stats_now {
 	int64_t log_ahead_ms;
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
 	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, store_corrupt, level;
+	uint64_t checkpoint_wait_reads;
 	const struct node_settings *settings;
 	struct store_status store;
 	const struct replica_status *replica;
@@ -74,6 +76,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	now->replica = node_replica_status(node);
 	read_queue_get_status(node->read_queue, &now->reads);
 	notifier_get_status(node->notifier, &now->notifier);
+	now->checkpoint_wait_reads = checkpoint_waits_looks(node->checkpoint_waits);
 	catch_up_get_status(node->catch_up, &now->catch_up);
 	backup_service_get_status(node->backup, &now->backup);
 	now->sampler = sampler_get(node->sampler);
@@ -90,6 +93,8 @@ static bool only_grows(const char *name)
 					    "subscription_events",
 					    "subscription_bytes",
 					    "subscriptions_fell_behind",
+					    "subscription_checks",
+					    "checkpoint_wait_reads",
 					    "flushes",
 					    "flushed_records",
 					    "flush_ms",

@@ -32,6 +32,10 @@ struct request;
 	X(subscription_bytes, now->notifier.bytes, "Bytes sent to subscribers")                    \
 	X(subscriptions_fell_behind, now->notifier.fell_behind,                                    \
 	  "Times that a live subscription fell behind")                                            \
+	X(subscription_checks, now->notifier.checks,                                               \
+	  "Queries and subscriptions examined for new records")                                    \
+	X(checkpoint_wait_reads, now->checkpoint_wait_reads,                                       \
+	  "Checkpoints read for checkpoint_wait")                                                  \
 	X(subscription_queries, now->notifier.queries, "Distinct subscription queries")            \
 	X(subscription_query_bytes, now->notifier.query_bytes,                                     \
 	  "Memory used by subscription queries")                                                   \

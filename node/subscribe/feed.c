@@ -8,8 +8,12 @@
  */
 #include "base/assert.h"
 #include "base/memory.h"
+#include "node/client_state/checkpoint_wait.h"
 #include "node/subscribe/count_limit.h"
+#include "node/subscribe/life.h"
 #include "node/subscribe/subscription.h"
+#include "storage/format/erasure.h"
+#include "storage/format/life.h"
 #include "storage/format/record.h"
 
 #include <errno.h>
@@ -124,9 +128,22 @@ static bool concerns_queries(const struct notifier *notifier, struct span bytes)
 {
 	struct record record;
 
-	return notifier->live_queries.labels.count > 0 && !record_is_system(bytes.data) &&
+	return notifier->live_queries.events.labels.count > 0 && !record_is_system(bytes.data) &&
 	       record_parse(bytes, &record) == 0 &&
 	       live_queries_concerns(&notifier->live_queries, &record);
+}
+
+/* Returns whether the record may cause a lifecycle notification for a live query. */
+static bool concerns_life(const struct notifier *notifier, const uint8_t *record)
+{
+	if (notifier->live_queries.covered.labels.count == 0)
+		return false;
+	if (life_is_notice(record))
+		return true;
+	struct span stream = count_limit_stream(record);
+
+	return stream.size > 0 && store_has_retention(notifier->node->store) &&
+	       live_queries_may_cover(&notifier->live_queries, stream);
 }
 
 void feed_visit(void *arg, struct span record)
@@ -138,9 +155,9 @@ void feed_visit(void *arg, struct span record)
 	bool wanted =
 		!TAILQ_EMPTY(&notifier->live) && (notifier->live_system_count > 0 || is_event);
 
-	if (is_event)
-		notifier->last_event = record_position(record.data);
-	if (live_stream == NULL && !concerns && !wanted)
+	if (is_event || checkpoint_is_work(record.data))
+		notifier->last_work = record_position(record.data);
+	if (live_stream == NULL && !concerns && !wanted && !concerns_life(notifier, record.data))
 		return;
 	struct feed_entry *entry = feed_add(&notifier->feed, record);
 
@@ -186,13 +203,32 @@ static void join_queries(struct notifier *notifier, uint32_t index)
 	live_queries_match(&notifier->live_queries, &record, link_query, &joining);
 }
 
+/* Links a notice, or a record that expires events, to the queries that cover its stream. An erasure concerns all of them. */
+static void join_life(struct notifier *notifier, uint32_t index)
+{
+	struct feed *feed = &notifier->feed;
+	const uint8_t *record = feed->records.data + feed->entries[index].offset;
+	struct joining joining = {.feed = feed, .entry = index};
+	struct span stream = record_stream(record);
+
+	if (feed->entries[index].kept_from > 0)
+		stream = count_limit_stream(record);
+	else if (life_is_notice(record))
+		stream = erasure_is_stream(stream) ? span_of(NULL, 0) : life_stream(stream);
+	else
+		return;
+	live_queries_cover(&notifier->live_queries, stream, record_position(record), link_query,
+			   &joining);
+}
+
 uint64_t feed_join(struct notifier *notifier, uint64_t last)
 {
 	struct feed *feed = &notifier->feed;
+	bool has_life = notifier->live_queries.covered.labels.count > 0;
 
 	ASSERT(feed->busy && feed->link_count == 0);
 	feed->last = last;
-	if (notifier->live_system_count > 0)
+	if (notifier->live_system_count > 0 || has_life)
 		find_expiries(notifier);
 	for (uint32_t i = 0; i < feed->count; i++) {
 		struct feed_entry *entry = &feed->entries[i];
@@ -201,6 +237,8 @@ uint64_t feed_join(struct notifier *notifier, uint64_t last)
 			feed_link(feed, &entry->live_stream->subscribers, i);
 		if (entry->concerns)
 			join_queries(notifier, i);
+		if (has_life)
+			join_life(notifier, i);
 		if (feed->link_count < LINKS_ENOUGH || i + 1 == feed->count)
 			continue;
 		feed->count = i + 1;

@@ -35,6 +35,7 @@ static void feed_list(const struct subscription_list *list)
 
 	for (struct subscription *at = TAILQ_FIRST(list); at != NULL; at = next) {
 		next = TAILQ_NEXT(at, in_place);
+		at->notifier->feeds++;
 		subscription_feed(at);
 	}
 }
@@ -286,6 +287,7 @@ void notifier_get_status(const struct notifier *notifier, struct notifier_status
 		.events = notifier->events,
 		.bytes = notifier->bytes,
 		.fell_behind = notifier->fell_behind,
+		.checks = notifier->feeds + notifier->live_queries.checks,
 		.queries = notifier->live_queries.queries.count,
 		.query_bytes = notifier->live_queries.bytes,
 	};

@@ -48,6 +48,7 @@ struct notifier_status {
 	uint64_t seen;          /* last position handed out */
 	uint64_t events, bytes; /* sent to subscribers since the start */
 	uint64_t fell_behind;   /* how often a subscription did */
+	uint64_t checks;        /* queries and subscriptions that were examined for new records */
 	uint64_t queries;       /* different ones that live subscriptions follow */
 	uint64_t query_bytes;
 };

@@ -124,7 +124,7 @@ static bool lacks_a_word(const struct subscription *subscription)
 
 	return cursor - subscription->last_reported >= LIMIT_CHECKPOINT_POSITIONS ||
 	       (cursor != subscription->last_reported &&
-		subscription->notifier->last_event > subscription->last_reported);
+		subscription->notifier->last_work > subscription->last_reported);
 }
 
 /* Whether a subscription lacked a notification. */

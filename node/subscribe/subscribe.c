@@ -241,8 +241,8 @@ static void begin(struct request *request, const struct subscribe_arguments *arg
 		  uint64_t head)
 {
 	struct notifier *notifier = request->node->notifier;
-	struct subscription *subscription =
-		subscription_new(notifier, request->session, arguments->stream, &arguments->query);
+	struct subscription *subscription = subscription_new(
+		notifier, request->session, arguments->stream, &arguments->query, arguments->life);
 	bool at_end = arguments->end;
 
 	if (subscription == NULL) {
@@ -255,7 +255,6 @@ static void begin(struct request *request, const struct subscribe_arguments *arg
 	subscription->windowed = arguments->windowed;
 	subscription->allowed = arguments->window;
 	subscription->with_system = arguments->system;
-	subscription->life = arguments->life;
 	subscription->skip_erased = arguments->skip_erased;
 	subscription->marks = arguments->marks;
 	subscription->need_leader = arguments->need_leader;

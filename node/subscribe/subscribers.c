@@ -62,8 +62,6 @@ struct live_stream *live_stream_of(const struct notifier *notifier, struct span 
 
 struct subscribers *subscribers_of(const struct subscription *subscription)
 {
-	if (subscription->life) /* it looks at all records itself */
-		return NULL;
 	if (subscription->live_stream != NULL)
 		return &subscription->live_stream->subscribers;
 	return subscription->live_query != NULL ? &subscription->live_query->subscribers : NULL;

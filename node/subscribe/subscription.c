@@ -691,12 +691,13 @@ void subscription_credit(struct subscription *subscription, uint64_t count)
 /* ---- beginning and end ---- */
 
 struct subscription *subscription_new(struct notifier *notifier, struct session *session,
-				      struct span stream, const struct query *query)
+				      struct span stream, const struct query *query, bool life)
 {
 	struct live_query *live_query = NULL;
 
 	if (stream.size == 0 && !query_is_all(query)) {
-		live_query = live_query_hold(&notifier->live_queries, query);
+		live_query = (life ? live_query_hold_with_life
+				   : live_query_hold)(&notifier->live_queries, query);
 		if (live_query == NULL)
 			return NULL;
 	}
@@ -705,6 +706,7 @@ struct subscription *subscription_new(struct notifier *notifier, struct session 
 	subscription->notifier = notifier;
 	subscription->subscriber = subscriber_hold(session);
 	subscription->live_query = live_query;
+	subscription->life = life;
 	if (stream.size > 0)
 		subscription->live_stream = live_stream_hold(notifier, stream);
 	subscription->number = ++notifier->next_number;

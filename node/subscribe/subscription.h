@@ -119,11 +119,12 @@ struct notifier {
 	uint32_t pages; /* of history, on workers */
 	uint64_t next_number;
 	uint64_t seen, target;
-	uint64_t last_event; /* among those that were visited for live ones */
+	uint64_t
+		last_work; /* the last visited record that a consumer must pass (checkpoint_is_work) */
 	struct feed feed;
 	struct feed_page *page; /* being read for the live ones, NULL: none */
 	struct buffer message;
-	uint64_t events, bytes, fell_behind;
+	uint64_t events, bytes, fell_behind, feeds;
 	bool cut_off; /* this node hears no leader */
 	bool paused;  /* the queue waits until catch-up has made the store complete */
 };
@@ -183,7 +184,7 @@ void progress_moved(struct progress *progress);            /* `seen` has changed
  * query. NULL: the queries on this node are as large as they may be.
  */
 struct subscription *subscription_new(struct notifier *notifier, struct session *session,
-				      struct span stream, const struct query *query);
+				      struct span stream, const struct query *query, bool life);
 /* Responds to `subscribe`. With `at_end`, `after` in the result says where the subscription starts. */
 void subscription_answer(const struct subscription *subscription, struct request *request,
 			 uint64_t head);

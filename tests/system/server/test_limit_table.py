@@ -333,9 +333,9 @@ class RequestTest(SmallCase):
 
     @limit("Requests in flight per connection")
     def test_requests_in_flight(self):
-        connection, wait = self.connect(), {"consumer": "awaited", "position": 1, "timeout_ms": HOUR_MS}
+        connection, position = self.connect(), self.append(self.client, self.new_stream())[0]["position"]
+        wait = {"consumer": "awaited", "position": position, "timeout_ms": HOUR_MS}
         self.client.call("checkpoint_put", {"consumer": "awaited", "position": 0})
-        self.append(self.client, self.new_stream())
         waits = [connection.begin("checkpoint_wait", wait) for _ in range(4095)]
         connection.call("ping")
         last, beyond = connection.expect(10_000), connection.expect(10_001)
@@ -343,7 +343,7 @@ class RequestTest(SmallCase):
         self.until(lambda: self.stat("requests_in_flight") == 4096 + 1)
         self.append(self.client, self.new_stream())
         self.assertFalse(beyond.done.is_set())
-        self.client.call("checkpoint_put", {"consumer": "awaited", "position": 1})
+        self.client.call("checkpoint_put", {"consumer": "awaited", "position": position})
         for pending in [*waits, last, beyond]:
             pending.wait()
 

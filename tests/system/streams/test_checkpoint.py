@@ -79,7 +79,8 @@ class CheckpointTest(SharedCase):
         self.assertEqual(self.get(), (12, 4))
 
     def test_waited_for_on_every_node(self):
-        params = {"consumer": self.consumer, "position": 5}
+        last = self.append(self.client, self.new_stream(), 4)[0]["position"]
+        params = {"consumer": self.consumer, "position": last - 1}
         waiting = [(self.connect(node), params) for node in self.cluster.nodes.values()]
         reached = []
         threads = [
@@ -88,18 +89,54 @@ class CheckpointTest(SharedCase):
         ]
         for thread in threads:
             thread.start()
-        for position in (3, 4):
+        for position in (last - 3, last - 2):
             self.put(position)
             time.sleep(0.1)
         self.assertEqual(reached, [])
-        self.put(6)
+        self.put(last)
         for thread in threads:
             thread.join()
-        self.assertEqual(reached, [6, 6, 6])
+        self.assertEqual(reached, [last] * 3)
         self.client.call("checkpoint_delete", {"consumer": self.consumer})
         params = {"consumer": self.consumer, "position": 0, "timeout_ms": 100}
         self.assert_error("TIMEOUT", self.client, "checkpoint_wait", params, outcome="none")
         self.assert_error("INVALID_ARGUMENT", self.client, "checkpoint_wait", {"consumer": self.consumer})
+
+    def wait(self, position, **more):
+        return self.client.begin("checkpoint_wait", {"consumer": self.consumer, "position": position, **more})
+
+    def assert_waits(self, position, checkpoint):
+        params = {"consumer": self.consumer, "position": position, "timeout_ms": 200}
+        self.assert_error("TIMEOUT", self.client, "checkpoint_wait", params, outcome="none")
+        self.assertEqual(self.get()[0], checkpoint)
+
+    def test_a_wait_passes_system_records_that_are_no_work(self):
+        stream = self.new_stream()
+        last = self.append(self.client, stream)[0]["position"]
+        self.put(last)
+        self.client.call("snapshot_put", {"stream": stream, "version": 1, "data": b""})
+        head = self.client.call("ping")["head"]
+        self.assertGreater(head, last + 1)
+        self.assertEqual(self.wait(head).wait()["position"], last)
+        future = self.wait(head + 1, timeout_ms=60000)
+        self.assert_waits(head + 1, last)
+        self.client.call("checkpoint_put", {"consumer": "another " + self.consumer, "position": 0})
+        self.assertEqual(future.wait()["position"], last)
+
+    def test_a_wait_does_not_pass_an_event_or_a_lifecycle_record(self):
+        stream = self.new_stream()
+        for method, params in (
+            ("append", {"events": [{"type": "T", "data": b""}] * 3}),
+            ("erase", {"versions": [1]}),
+            ("stream_truncate", {"before": 2}),
+            ("retention_put", {"max_count": 1}),
+            ("stream_delete", {}),
+        ):
+            with self.subTest(method):
+                before = self.client.call("ping")["head"]
+                self.put(before)
+                self.client.call(method, {"stream": stream, **params})
+                self.assert_waits(self.client.call("ping")["head"], before)
 
     def test_who_waits_and_goes_leaves_nothing(self):
         for _ in range(50):

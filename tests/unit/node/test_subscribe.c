@@ -382,20 +382,17 @@ static void ten_thousand_idle_queries_cost_little(void **state)
 	harness_settle(&harness);
 	assert_int_equal(harness.node.notifier->live_count, 10000);
 	assert_int_equal(set->queries.count, 5000); /* equal ones are one */
-	assert_int_equal(set->labels.count, 1);
 	assert_true(set->bytes / 5000 <= 800);
 	bytes_received(client);
 	for (int i = 0; i < 100; i++)
 		store_append_labelled(harness.node.store, ++harness.index, "s0", 1000, 10, 0);
-	clock_t begin = clock(); /* of the processor: others may use it, too */
-
 	harness_notify(&harness);
-	assert_true(clock() - begin < 2 * CLOCKS_PER_SEC); /* 10^9 comparisons would take longer */
+	assert_true(set->checks <= 100000);
 	assert_int_equal(harness.node.notifier->seen, 100000);
 	assert_int_equal(bytes_received(client), 0);
 	client_close(client);
 	client->session = NULL;
-	assert_int_equal(set->queries.count + set->labels.count + set->bytes, 0);
+	assert_int_equal(set->queries.count + set->events.labels.count + set->bytes, 0);
 }
 
 static void queries_have_a_bound(void **state)
