@@ -6,9 +6,8 @@
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/access/audit.h"
-#include "node/accounts/account_check.h"
+#include "node/accounts/confirmation.h"
 #include "node/core/core.h"
-#include "node/leader/read_point.h"
 #include "node/leader/route.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
@@ -20,7 +19,6 @@
 #define LEASE_MS_MIN    3000
 #define LEASE_ELECTIONS 4
 #define REVIEW_MS       10   /* between two reviews of the parked requests */
-#define ASK_AGAIN_MS    500  /* a round without a response by then tries both ways */
 #define NO_LEADER_MS    1000 /* how long authentication and status requests wait for an election */
 
 enum obstacle {
@@ -40,20 +38,16 @@ struct parked {
 	TAILQ_ENTRY(parked) entry;
 };
 
-/*
- * A round learns the position of the newest acknowledged account record, and waits until this node has applied it. It starts with
- * an account check, which writes nothing. If that fails or is slow, a read barrier runs as well, and the first response counts.
- */
+/* A round learns the position of the newest acknowledged account record, and waits until this node has applied it. */
 struct admission {
 	struct node *node;
 	void (*admitted)(struct request *request);
 	TAILQ_HEAD(, parked) queue;
-	struct account_check check;
-	struct waiter waiter; /* for the barrier, or for the position */
-	bool in_round, has_waiter;
+	struct confirmation round;
+	bool in_round;
 	uint64_t started, confirmed; /* round numbers */
 	uint64_t first_leasing;      /* earlier rounds grant no lease */
-	int64_t started_ms, asked_ms;
+	int64_t started_ms;
 	int64_t lease_ms, lease_until_ms;
 	int64_t renew_by_ms; /* the deadline of a renewal for subscriptions; 0: none is needed */
 	uint64_t pass;
@@ -81,13 +75,11 @@ static int64_t arrival_ms(const struct request *request)
 
 /* ---- confirmation ---- */
 
-static void on_round_done(struct waiter *waiter, bool reached)
+static void on_round_done(struct confirmation *round, bool reached)
 {
-	struct admission *admission = CONTAINER_OF(waiter, struct admission, waiter);
+	struct admission *admission = CONTAINER_OF(round, struct admission, round);
 
-	account_check_cancel(&admission->check);
 	admission->in_round = false;
-	admission->has_waiter = false;
 	if (!reached)
 		return;
 	admission->confirmed = admission->started;
@@ -96,65 +88,14 @@ static void on_round_done(struct waiter *waiter, bool reached)
 	admission_wake(admission);
 }
 
-static bool knows_position(const struct admission *admission)
-{
-	return admission->has_waiter && waiter_has_position(&admission->waiter);
-}
-
-static void remove_waiter(struct admission *admission)
-{
-	if (admission->has_waiter)
-		read_points_give_up(admission->node->read_points, &admission->waiter);
-	admission->has_waiter = false;
-}
-
-/* Waits for an account record, or for a read barrier if `position` is 0. */
-static void add_waiter(struct admission *admission, uint64_t position)
-{
-	const struct consistency accounts = {.kind = CONSISTENCY_ACCOUNTS, .position = position};
-
-	remove_waiter(admission);
-	admission->has_waiter = true;
-	admission->waiter = (struct waiter){.done = on_round_done};
-	if (read_points_add(admission->node->read_points, &admission->waiter, accounts))
-		on_round_done(&admission->waiter, true);
-}
-
-static void on_checked(struct account_check *check, bool confirmed, uint64_t position)
-{
-	struct admission *admission = CONTAINER_OF(check, struct admission, check);
-
-	if (confirmed && position == 0) {
-		remove_waiter(admission);
-		on_round_done(&admission->waiter, true);
-	} else if (confirmed) {
-		add_waiter(admission, position);
-	} else if (!admission->has_waiter) {
-		add_waiter(admission, 0);
-	}
-}
-
 static void start_round(struct admission *admission)
 {
 	if (admission->in_round)
 		return;
 	admission->in_round = true;
 	admission->started++;
-	admission->started_ms = admission->asked_ms = clock_monotonic_ms();
-	account_check_start(&admission->check, admission->node);
-}
-
-/* Neither way is sure to respond: a check may wait for a frozen node, and a barrier cannot commit while the disks are full. */
-static void ask_again_if_due(struct admission *admission, int64_t now_ms)
-{
-	if (!admission->in_round || knows_position(admission) ||
-	    now_ms - admission->asked_ms < ASK_AGAIN_MS)
-		return;
-	admission->asked_ms = now_ms;
-	if (admission->check.poll == NULL)
-		account_check_start(&admission->check, admission->node);
-	else if (!admission->has_waiter)
-		add_waiter(admission, 0);
+	admission->started_ms = clock_monotonic_ms();
+	confirmation_start(&admission->round, admission->node);
 }
 
 static bool is_confirmed(struct admission *admission, const struct request *request, uint64_t round)
@@ -245,7 +186,7 @@ static bool has_waited_enough(const struct request *request, int64_t now_ms)
 static enum request_standing standing_of(const struct admission *admission)
 {
 	const struct replica_status *status = node_replica_status(admission->node);
-	bool is_behind = knows_position(admission) && !admission->node->leaderless;
+	bool is_behind = confirmation_is_behind(&admission->round) && !admission->node->leaderless;
 
 	return status->state != REPLICA_RUNNING || status->removed || is_behind ? REQUEST_STALE
 										: REQUEST_NO_QUORUM;
@@ -323,7 +264,6 @@ static void on_review(uv_timer_t *timer)
 	int64_t now_ms = clock_monotonic_ms();
 	struct parked *next;
 
-	ask_again_if_due(admission, now_ms);
 	if (admission->renew_by_ms != 0)
 		renew_for_subscriptions(admission, now_ms);
 	uint64_t saving = ++admission->pass, blocked = ++admission->pass;
@@ -394,7 +334,7 @@ struct admission *admission_new(struct node *node, void (*admitted)(struct reque
 	node->holds_lease = holds_lease;
 	admission->node = node;
 	admission->admitted = admitted;
-	admission->check.done = on_checked;
+	admission->round = (struct confirmation){.done = on_round_done, .awaits_accounts = true};
 	TAILQ_INIT(&admission->queue);
 	admission->lease_ms = elections_ms > LEASE_MS_MIN ? elections_ms : LEASE_MS_MIN;
 	uv_timer_init(node->loop, &admission->review);
@@ -406,7 +346,6 @@ void admission_free(struct admission *admission)
 	if (admission == NULL)
 		return;
 	ASSERT(TAILQ_EMPTY(&admission->queue));
-	account_check_cancel(&admission->check);
-	remove_waiter(admission);
+	confirmation_cancel(&admission->round);
 	node_free_with_timer(admission, &admission->review);
 }
