@@ -267,9 +267,14 @@ check-long: all $(B)/model/shifted_clock.so
 
 bench: deps-build
 	@$(MAKE) --no-print-directory -j2 all
+ifdef DELAY_MS
+	@cluster/install-packages.sh python3-msgpack
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/delay.py $(DELAY_MS)
+else
 	@! command -v npm >/dev/null || tests/clients/typescript/build.sh
 	@ANNAL_BIN_DIR=$(abspath $(B)) tests/bench/run.sh --json $(B)/bench.json --last build/bench-last.json $(BENCH)
 	@$(MAKE) --no-print-directory bench-grpc
+endif
 
 # ---- sanitizers: the unit tests, a share of the simulator, and of the system tests with instrumented nodes ----
 tsan: export TSAN_OPTIONS := halt_on_error=1 $(TSAN_OPTIONS)
@@ -386,6 +391,7 @@ Test (docs/internals/testing.md lists every suite)
 
 Measure (tests/bench/README.md lists every benchmark)
   make bench              measure a local cluster against the previous run
+  make bench DELAY_MS=20  count round trips, with that delay on every link
   make bench-peers        compare with NATS, Kafka, etcd and others
 
 Develop
