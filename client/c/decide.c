@@ -8,12 +8,16 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/random.h"
 #include "base/text.h"
 #include <inttypes.h>
 #include <stdio.h>
+#include <time.h>
 
 #define PAGE_EVENTS   10000u
 #define OLD_LEADER_MS 60000 /* before a leader that rejected a state check is sent another */
+#define BACKOFF_MAX   1024
+#define PAUSE_MS_MAX  999
 
 struct decision {
 	struct annal_client *client;
@@ -292,6 +296,25 @@ static enum annal_code decide_once(struct decision *decision, annal_decision *de
 	return code;
 }
 
+/*
+ * Pauses for a random time of up to `longest_ms`, a tenth of the timeout, and half of the time left. If all losers of a conflict
+ * retried at once, N clients would need N * N / 2 attempts.
+ */
+static void back_off(const struct decision *decision, int64_t longest_ms, int64_t left_ms)
+{
+	const int64_t limits_ms[] = {decision->timeout_ms / 10, left_ms / 2, PAUSE_MS_MAX};
+
+	for (size_t i = 0; i < sizeof limits_ms / sizeof limits_ms[0]; i++)
+		if (longest_ms > limits_ms[i])
+			longest_ms = limits_ms[i];
+	if (longest_ms <= 0)
+		return;
+	const struct timespec pause = {
+		.tv_nsec = (long)(random_u64() % ((uint64_t)longest_ms * 1000000))};
+
+	(void)nanosleep(&pause, NULL);
+}
+
 static enum annal_code decide(struct decision decision, annal_decision *decide_now, void *arg,
 			      struct annal_append_result *result)
 {
@@ -302,11 +325,22 @@ static enum annal_code decide(struct decision decision, annal_decision *decide_n
 		decision.timeout_ms = decision.client->options.timeout_ms;
 	int64_t deadline_ms = clock_monotonic_ms() + decision.timeout_ms;
 
-	do {
+	/* The backoff is in multiples of the time that an attempt takes. The first retry needs none. */
+	for (int64_t backoff = 1;; backoff = backoff < BACKOFF_MAX ? 4 * backoff : backoff) {
+		int64_t begun_ms = clock_monotonic_ms();
+
 		code = decide_once(&decision, decide_now, arg, result, &overtaken);
-		if (overtaken)
-			observe_conflict(&decision);
-	} while (overtaken && clock_monotonic_ms() < deadline_ms);
+		if (!overtaken)
+			break;
+		observe_conflict(&decision);
+		int64_t now_ms = clock_monotonic_ms();
+
+		if (now_ms >= deadline_ms)
+			break;
+		if (backoff > 1)
+			back_off(&decision, (now_ms - begun_ms + 1) * backoff,
+				 deadline_ms - now_ms);
+	}
 	forget_events(&decision);
 	return code;
 }

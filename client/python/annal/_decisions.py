@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from ._client import AsyncClient
 
 LAST_ATTEMPT = 0.1  # no new attempt starts with less than this share of the timeout left
-BACKOFF_SHARE = 0.05  # of the timeout: the longest pause between two attempts
+BACKOFF_SHARE = 0.1  # of the timeout: the longest pause between two attempts
 BACKOFF_MAX = 1024
 OLD_LEADER_SECONDS = 60  # before a leader that rejected a state check is sent another
 NOTES_MAX = 4096
@@ -68,7 +68,7 @@ async def _retry(
             if io.now() > last_start:
                 raise error
             if turn.is_taken:  # so the winner is probably another client, which no queue holds back
-                backoff = min(2 * backoff, BACKOFF_MAX)
+                backoff = min(4 * backoff, BACKOFF_MAX)
                 longest = min((io.now() - begun) * backoff, seconds * BACKOFF_SHARE, 1.0, last_start - io.now())
                 await io.sleep(_random.uniform(0, max(longest, 0)))
             key = next(_queue_keys(target, error.events), repr(target))

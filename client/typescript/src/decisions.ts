@@ -27,7 +27,7 @@ import { Turn } from "./turns.js";
 import { reasonOf, warn } from "./warnings.js";
 
 const NARROWED = "decide() needs all matching events, but this account is not allowed to read some of them";
-const BACKOFF_SHARE = 0.05; // of the timeout: the longest pause between two attempts
+const BACKOFF_SHARE = 0.1; // of the timeout: the longest pause between two attempts
 const BACKOFF_MAX = 1024;
 const OLD_LEADER_MS = 60_000; // before a leader that rejected a state check is sent another
 const NOTES_MAX = 4096;
@@ -119,7 +119,7 @@ async function untilStored(
       machine.observe(conflict.events.at(-1)?.position);
       if (turn.isTaken) {
         // The winner is probably another client, which no queue holds back.
-        backoff = Math.min(2 * backoff, BACKOFF_MAX);
+        backoff = Math.min(4 * backoff, BACKOFF_MAX);
         const longest = Math.min((io.now() - begunAt) * backoff, ms * BACKOFF_SHARE, 1000, deadline - io.now());
         await turn.pause(Math.random() * Math.max(longest, 0));
       }
