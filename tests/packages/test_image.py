@@ -124,6 +124,29 @@ class NodeTest(Case):
         self.assertEqual(reported, {"RUN_PROJECTIONS", "ENABLE_ATOM_PUB_OVER_HTTP"})
         self.assertEqual(re.findall(r" warn .* volume=(\S+)", log_of("node")), ["/var/lib/kurrentdb"])
 
+    def test_fixtures_can_pass_insecure_wait_for_the_leader_and_check_with_curl(self):
+        podman(
+            "run", "--detach", "--name", "node", "--network", "none", self.image, "--insecure", "--run-projections=All"
+        )
+        until(lambda: "IS LEADER... SPARTA!" in podman("logs", "node"), self.logs)
+        self.assertTrue(self.is_healthy("node"))
+        podman("exec", "node", "sh", "-c", "curl -f http://localhost:2113/health/live || exit 1")
+
+    def test_a_backup_can_be_brought_in_as_kubectl_cp_does(self):
+        url = self.start(7001)
+        self.append(url, "Saved")
+        self.annal(url, "backup", "/tmp/events.annal")
+        podman("cp", "node:/tmp/events.annal", self.work)
+        run("tar", "-C", self.work, "-cf", self.work / "copy.tar", "events.annal")
+        podman(
+            "run", "--detach", "--name", "restore", "--network", "none", "--entrypoint=sleep", self.image, "infinity"
+        )
+        podman("exec", "restore", "test", "-d", "/tmp")
+        with open(self.work / "copy.tar", "rb") as archive:
+            run("podman", "exec", "--interactive", "restore", "tar", "-xmf", "-", "-C", "/tmp", stdin=archive)
+        podman("exec", "restore", "annald", "restore", "/tmp/events.annal", "--data", "/var/lib/annal")
+        podman("exec", "restore", "annald", "verify", "/var/lib/annal")
+
     def test_the_health_check_and_the_cli_find_the_nodes_port(self):
         for name, arguments in {
             "argument": [self.image, "--client-listen", "0.0.0.0:8001"],
