@@ -94,7 +94,8 @@ static const char *verb_for(const struct tool_command *command, const char *word
 static bool translate_stream_list(struct command_line *line, struct tool *tool,
 				  const struct argp_option *common)
 {
-	const struct argp_option *const lists[MISSPELT_LISTS] = {tool_streams.options, common};
+	const struct argp_option *const lists[MISSPELT_LISTS] = {
+		tool_options_for_argp(tool_streams.option_table, 0), common};
 	const struct argp_option *const only_common[MISSPELT_LISTS] = {common};
 	int at = find_operand(line, 1, lists);
 

@@ -11,7 +11,6 @@
 #include "base/version.h"
 #include "client/tool/alias.h"
 #include "client/tool/misspelt.h"
-#include "client/tool/repeated.h"
 #include "client/tool/shared/arguments.h"
 #include <errno.h>
 #include <jansson.h>
@@ -35,27 +34,13 @@ static const struct tool_command *const commands[] = {
 };
 #define COMMANDS_COUNT (sizeof commands / sizeof commands[0])
 
-/* Spans both passes over the command line: options before the command's name, and after it. */
-static struct repeated repeated;
-
 /* ---- options of all commands ---- */
 
-static const struct argp_option common_options[] = {
-	{"url", 'u', "URL", 0,
-	 "The cluster's URL: annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE...], a bare "
-	 "HOST:PORT[,HOST:PORT...], or the output of "
-	 "`annald --print-connection` (default: ANNAL_URL, or " URL_DEFAULT ")",
-	 10},
-	{"timeout", 't', "DURATION", 0,
-	 "The request timeout, such as 500ms, 5s or 2m; a bare number is milliseconds (default 5s; "
-	 "2s for `status`, `ping` and `ready`, 1m for `cluster`, none for `backup`)",
-	 10},
-	{"output", 'o', "FORMAT", 0,
-	 "table, json or ndjson (default: table on a terminal, ndjson otherwise)", 10},
-	{0},
+struct arguments {
+	struct tool tool;
 };
 
-static error_t parse_format(struct tool *tool, const char *argument, struct argp_state *state)
+static void take_format(struct argp_state *state, struct arguments *arguments, char *argument)
 {
 	static const char *const names[] = {[TOOL_FORMAT_TABLE] = "table",
 					    [TOOL_FORMAT_JSON] = "json",
@@ -63,13 +48,12 @@ static error_t parse_format(struct tool *tool, const char *argument, struct argp
 
 	for (unsigned i = TOOL_FORMAT_TABLE; i <= TOOL_FORMAT_NDJSON; i++) {
 		if (strcasecmp(argument, names[i]) == 0) {
-			tool->format = (enum tool_format)i;
-			return 0;
+			arguments->tool.format = (enum tool_format)i;
+			return;
 		}
 	}
 	argp_error(state, "--output: '%s' is not a valid format: expected table, json or ndjson",
 		   argument);
-	return EINVAL;
 }
 
 /*
@@ -92,101 +76,109 @@ static const char *normalize_url(char *url)
 	return with_scheme;
 }
 
-static error_t parse_common(int key, char *argument, struct argp_state *state)
+static void take_url(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	struct tool *tool = state->input;
-
-	if (repeated_is_duplicate(&repeated, common_options, key, argument, state))
-		return 0;
-	switch (key) {
-	case 'u':
-		tool->url = normalize_url(argument);
-		return 0;
-	case 't':
-		tool->timeout_ms = (uint32_t)tool_duration_ms(state, "--timeout", argument, 1, 1,
-							      LIMIT_TIMEOUT_MS_MAX);
-		return 0;
-	case 'o':
-		return parse_format(tool, argument, state);
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
+	(void)state;
+	arguments->tool.url = normalize_url(text);
 }
 
-static const struct argp common_argp = {.options = common_options, .parser = parse_common};
-
-/* ---- which events ---- */
-
-enum {
-	KEY_QUERY_TYPE = 512,
-	KEY_QUERY_TAG,
-	KEY_QUERY_CATEGORY,
-	KEY_QUERY_PREFIX,
-	KEY_QUERY,
-};
-
-static const struct argp_option query_options[] = {
-	{"type", KEY_QUERY_TYPE, "TYPE", 0, "Events of this type; repeat to match any of several",
-	 5},
-	{"tag", KEY_QUERY_TAG, "TAG", 0, "Events with this tag; repeat to require all of several",
-	 5},
-	{"category", KEY_QUERY_CATEGORY, "NAME", 0,
-	 "Events in this category; repeat to match any of several", 5},
-	{"prefix", KEY_QUERY_PREFIX, "TEXT", 0,
-	 "Events of streams whose names start with TEXT; repeat to match any of several", 5},
-	{"query", KEY_QUERY, "QUERY", 0,
-	 "Events that match QUERY (see `annal --help`), instead of the other filters", 5},
+static const struct tool_option common_options[] = {
+	{"url", 'u', "URL",
+	 "The cluster's URL: annal://HOST:PORT[,HOST:PORT...][?OPTION=VALUE...], a bare "
+	 "HOST:PORT[,HOST:PORT...], or the output of "
+	 "`annald --print-connection` (default: ANNAL_URL, or " URL_DEFAULT ")",
+	 .take = take_url},
+	{"timeout", 't', "DURATION",
+	 "The request timeout, such as 500ms, 5s or 2m (default 5s; 2s for `status`, `ping` and "
+	 "`ready`, 1m for `cluster`, none for `backup`)",
+	 TOOL_MS(tool.timeout_ms, TOOL_BARE_MS, 1, LIMIT_TIMEOUT_MS_MAX)},
+	{"output", 'o', "FORMAT",
+	 "table, json or ndjson (default: table on a terminal, ndjson otherwise)",
+	 .take = take_format},
 	{0},
 };
 
-/* Shells and grants have it; --query refuses it where there are no quotes around it. */
-static void warn_of_star(const char *option, const char *value)
+static error_t parse_common(int key, char *argument, struct argp_state *state)
 {
-	size_t size = strlen(value);
+	return tool_options_parse(common_options, state->input, key, argument, state);
+}
 
-	if (size > 0 && value[size - 1] == '*')
+static struct argp common_argp = {.parser = parse_common}; /* main() sets the options */
+
+/* ---- which events ---- */
+
+/* Adds a filter to the query. For --query, which is the whole query, `part` is ignored. */
+static void take_filter(struct argp_state *state, struct tool *tool, const char *name,
+			enum tool_query_part part, const char *text)
+{
+	bool is_whole = strcmp(name, "query") == 0;
+	struct error error;
+
+	if (tool->query_is_whole || (is_whole && !tool_query_is_empty(tool->query)))
+		argp_error(state, "--query cannot be combined with other filters; add those "
+				  "filters to the query");
+	tool->query_is_whole = is_whole;
+	/* Shells and grants have this wildcard; --query rejects it unless it is quoted. */
+	if (!is_whole && text[0] != '\0' && text[strlen(text) - 1] == '*')
 		tool_complain("note: --%s: `*` is not a wildcard; use --prefix to match the start "
 			      "of stream names",
-			      option);
+			      name);
+	int status = is_whole ? tool_query_parse(tool->query, text, &error)
+			      : tool_query_add(tool->query, part, text, &error);
+
+	if (status != 0 || tool_query_build(tool->query, &tool->built_query, &error) != 0)
+		argp_error(state, "--%s: %s", name, error.message);
 }
+
+static void take_type(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	take_filter(state, &arguments->tool, "type", TOOL_QUERY_TYPE, text);
+}
+
+static void take_tag(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	take_filter(state, &arguments->tool, "tag", TOOL_QUERY_TAG, text);
+}
+
+static void take_category(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	take_filter(state, &arguments->tool, "category", TOOL_QUERY_CATEGORY, text);
+}
+
+static void take_prefix(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	take_filter(state, &arguments->tool, "prefix", TOOL_QUERY_PREFIX, text);
+}
+
+static void take_query(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	take_filter(state, &arguments->tool, "query", TOOL_QUERY_STREAM, text);
+}
+
+static const struct tool_option query_options[] = {
+	{"type", 0, "TYPE", "Events of this type; repeat to match any of several",
+	 .take = take_type, .adds_up = true},
+	{"tag", 0, "TAG", "Events with this tag; repeat to require all of several",
+	 .take = take_tag, .adds_up = true},
+	{"category", 0, "NAME", "Events in this category; repeat to match any of several",
+	 .take = take_category, .adds_up = true},
+	{"prefix", 0, "TEXT",
+	 "Events of streams whose names start with TEXT; repeat to match any of several",
+	 .take = take_prefix, .adds_up = true},
+	{"query", 0, "QUERY",
+	 "Events that match QUERY (see `annal --help`), instead of the other filters",
+	 .take = take_query, .adds_up = true},
+	{0},
+};
 
 static error_t parse_query(int key, char *argument, struct argp_state *state)
 {
-	struct tool *tool = state->input;
-	struct error error;
-	int status = 0;
-
-	if (key == ARGP_KEY_INIT) {
-		tool->query = tool_query_new();
-		return 0;
-	}
-	if (key < KEY_QUERY_TYPE || key > KEY_QUERY)
-		return ARGP_ERR_UNKNOWN;
-	if (tool->query_is_whole || (key == KEY_QUERY && !tool_query_is_empty(tool->query)))
-		argp_error(state, "--query cannot be combined with other filters; add those "
-				  "filters to the query");
-	tool->query_is_whole = key == KEY_QUERY;
-	if (key != KEY_QUERY)
-		warn_of_star(query_options[key - KEY_QUERY_TYPE].name, argument);
-	if (key == KEY_QUERY)
-		status = tool_query_parse(tool->query, argument, &error);
-	else if (key == KEY_QUERY_TYPE)
-		status = tool_query_add(tool->query, TOOL_QUERY_TYPE, argument, &error);
-	else if (key == KEY_QUERY_TAG)
-		status = tool_query_add(tool->query, TOOL_QUERY_TAG, argument, &error);
-	else if (key == KEY_QUERY_CATEGORY)
-		status = tool_query_add(tool->query, TOOL_QUERY_CATEGORY, argument, &error);
-	else
-		status = tool_query_add(tool->query, TOOL_QUERY_PREFIX, argument, &error);
-	if (status == 0)
-		status = tool_query_build(tool->query, &tool->built_query, &error);
-	if (status != 0)
-		argp_error(state, "--%s: %s", query_options[key - KEY_QUERY_TYPE].name,
-			   error.message);
-	return 0;
+	if (key == ARGP_KEY_INIT)
+		((struct tool *)state->input)->query = tool_query_new();
+	return tool_options_parse(query_options, state->input, key, argument, state);
 }
 
-static const struct argp tool_query_argp = {.options = query_options, .parser = parse_query};
+static struct argp query_argp = {.parser = parse_query}; /* main() sets the options */
 
 /* ---- the first word ---- */
 
@@ -275,38 +267,48 @@ static const struct tool_command *find_command(const char *name)
 
 /* ---- a command ---- */
 
+static void reject_operand(struct argp_state *state, const struct tool_command *command,
+			   const char *operand)
+{
+	const char *hint = command->operand_hint;
+
+	if (hint == NULL && command->operands != NULL)
+		hint = "expected a single value, and one was already specified";
+	if (hint == NULL && command->takes_query)
+		hint = "select events with options, such as --category NAME or --query "
+		       "'stream=NAME'";
+	argp_error(state, "unexpected argument '%s': %s", operand,
+		   hint != NULL ? hint : "this command takes no positional arguments");
+}
+
 static error_t parse_command(int key, char *argument, struct argp_state *state)
 {
 	struct tool *tool = state->input;
-	bool takes_words = tool->command->verbs != NULL || tool->command->missing_operand != NULL;
+	const struct tool_command *command = tool->command;
+	bool takes_words = command->verbs != NULL || command->missing_operand != NULL;
 
 	if (key == ARGP_KEY_INIT) {
 		state->child_inputs[0] = tool;
-		if (tool->command->takes_query)
+		if (command->takes_query)
 			state->child_inputs[1] = tool;
 	}
-	if (repeated_is_duplicate(&repeated, tool->command->options, key, argument, state))
-		return 0;
 	if (key == ARGP_KEY_ARG && state->quoted == 0)
 		reject_url_operand(state, argument);
 	if (key == ARGP_KEY_END && takes_words)
 		tool_end_words(state);
-	if (tool->command->parse != NULL && tool->command->parse(key, argument, state) == 0)
+	/* The table of a command with verbs gets the operands that follow the verb and a name. */
+	if ((key != ARGP_KEY_ARG || !takes_words || tool->word_count >= 2) &&
+	    tool_options_parse(command->option_table, tool->arguments, key, argument, state) == 0)
 		return 0;
-	if (key == ARGP_KEY_ARG && takes_words) {
+	if (key == ARGP_KEY_END && command->check != NULL)
+		command->check(state, tool->arguments);
+	if (key != ARGP_KEY_ARG)
+		return ARGP_ERR_UNKNOWN;
+	if (takes_words)
 		tool_take_word(state, argument);
-		return 0;
-	}
-	if (key == ARGP_KEY_ARG && tool->command->takes_query)
-		argp_error(state,
-			   "unexpected argument '%s'; select events with options, such as "
-			   "--category NAME or --query 'stream=NAME'",
-			   argument);
-	if (key == ARGP_KEY_ARG)
-		argp_error(state,
-			   "unexpected argument '%s': this command takes no positional arguments",
-			   argument);
-	return ARGP_ERR_UNKNOWN;
+	else
+		reject_operand(state, command, argument);
+	return 0;
 }
 
 /*
@@ -341,7 +343,8 @@ static void translate_aliases(struct tool *tool, struct command_line *line)
 {
 	const struct tool_command *command = tool->command;
 	const struct argp_option *const lists[MISSPELT_LISTS] = {
-		command->options, common_options, command->takes_query ? query_options : NULL};
+		tool_options_for_argp(command->option_table, 0), common_argp.options,
+		command->takes_query ? query_argp.options : NULL};
 
 	alias_translate(line, tool, lists);
 }
@@ -351,12 +354,13 @@ static void parse_command_line(struct tool *tool, int argc, char **argv)
 	const struct tool_command *command = tool->command;
 	char name[64], text[4096];
 	const struct argp_option *const lists[MISSPELT_LISTS] = {
-		command->options, common_options, command->takes_query ? query_options : NULL};
-	const struct argp_child children[] = {{&common_argp, 0, "Options of all commands:", 10},
-					      {command->takes_query ? &tool_query_argp : NULL, 0,
-					       "Filters for the whole log:", 5},
-					      {0}};
-	struct argp argp = {.options = command->options,
+		tool_options_for_argp(command->option_table, 0), common_argp.options,
+		command->takes_query ? query_argp.options : NULL};
+	const struct argp_child children[] = {
+		{&common_argp, 0, "Options of all commands:", 10},
+		{command->takes_query ? &query_argp : NULL, 0, "Filters for the whole log:", 5},
+		{0}};
+	struct argp argp = {.options = lists[0],
 			    .parser = parse_command,
 			    .args_doc = command->operands,
 			    .doc = text,
@@ -493,10 +497,13 @@ int main(int argc, char **argv)
 					   ? normalize_url(environment)
 					   : url_default};
 	struct first_word first = {.tool = &tool};
-	const struct argp_option *const lists[MISSPELT_LISTS] = {common_options};
+	const struct argp_option *const lists[MISSPELT_LISTS] = {
+		tool_options_for_argp(common_options, 10)};
 	static struct command_line line; /* stays reachable on every way out */
 	char version[64];
 
+	common_argp.options = lists[0];
+	query_argp.options = tool_options_for_argp(query_options, 5);
 	file_fill_standard_streams();
 	default_to_container_node();
 	signal(SIGXFSZ,
@@ -526,7 +533,6 @@ int main(int argc, char **argv)
 	translate_aliases(&tool, &line);
 	tool.arguments = memory_zeroed(1, tool.command->arguments_size);
 	parse_command_line(&tool, line.argc, line.argv);
-	repeated_close(&repeated);
 	if (tool.url == url_default && !tool.command->offline && !misspelt_check_environment())
 		return TOOL_USAGE;
 	enum tool_exit status = run_command(&tool, &line);

@@ -3,7 +3,6 @@
 
 #include "base/limits.h"
 #include "base/memory.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include <inttypes.h>
 
@@ -46,90 +45,46 @@ static const struct {
 };
 #define ROWS_COUNT (sizeof rows / sizeof rows[0])
 
-enum {
-	KEY_ROWS = 256,
-	KEY_STREAMS,
-	KEY_TIMES,
-	KEY_FILE,
-	KEY_DIR,
-	KEY_KILL,
-	KEY_RESTART,
-	KEY_JSON,
-	KEY_TAGGED,
-	KEY_BACKUP
+struct arguments {
+	struct bench_options bench;
 };
 
-static const struct argp_option options[] = {
-	{"rows", KEY_ROWS, "NAME,...", 0, "Run only these workloads", 0},
-	{"seconds", 's', "DURATION", 0,
-	 "The duration of each timed workload; a bare number is seconds (default 5s)", 0},
-	{"streams", KEY_STREAMS, "N", 0, "Number of streams for single appends (default 10000)", 0},
-	{"file", KEY_FILE, "FILE", 0, "With `import`: the file to import", 0},
-	{"cluster-dir", KEY_DIR, "DIR", 0,
-	 "Measure the memory and disk writes of the local nodes in DIR/node-N", 0},
-	{"kill", KEY_KILL, "COMMAND", 0,
-	 "With `failover`: a command that kills a node; its ID is appended", 0},
-	{"restart", KEY_RESTART, "COMMAND", 0,
-	 "With `failover` and `restart`: a command that starts a node; its ID is appended", 0},
-	{"times", KEY_TIMES, "N", 0, "Number of failovers and restarts (default 20)", 0},
-	{"tagged", KEY_TAGGED, "N", 0,
-	 "Number of tagged events for the condition and tag workloads (default 1000000)", 0},
-	{"backup-dir", KEY_BACKUP, "DIR", 0,
+static void check(struct argp_state *state, struct arguments *arguments)
+{
+	struct bench_options *into = &arguments->bench;
+
+	if (into->backup_dir != NULL && into->backup_dir[0] != '/')
+		argp_error(state, "--backup-dir: '%s' is not an absolute path", into->backup_dir);
+	if (into->backup_dir == NULL && into->cluster_dir != NULL && into->cluster_dir[0] == '/')
+		into->backup_dir = into->cluster_dir;
+}
+
+static const struct tool_option options[] = {
+	{"rows", 0, "NAME,...", "Run only these workloads", TOOL_TEXT(bench.rows)},
+	{"seconds", 's', "DURATION", "The duration of each timed workload",
+	 TOOL_SECONDS(bench.seconds, TOOL_BARE_SECONDS, 1, 3600), .preset = 5},
+	{"streams", 0, "N", "Number of streams for single appends",
+	 TOOL_NUMBER(bench.streams, 512, 10000000), .preset = 10000},
+	{"file", 0, "FILE", "With `import`: the file to import", TOOL_TEXT(bench.file)},
+	{"cluster-dir", 0, "DIR",
+	 "Measure the memory and disk writes of the local nodes in DIR/node-N",
+	 TOOL_TEXT(bench.cluster_dir)},
+	{"kill", 0, "COMMAND", "With `failover`: a command that kills a node; its ID is appended",
+	 TOOL_TEXT(bench.kill_command)},
+	{"restart", 0, "COMMAND",
+	 "With `failover` and `restart`: a command that starts a node; its ID is appended",
+	 TOOL_TEXT(bench.restart_command)},
+	{"times", 0, "N", "Number of failovers and restarts", TOOL_NUMBER(bench.times, 1, 1000),
+	 .preset = 20},
+	{"tagged", 0, "N", "Number of tagged events for the condition and tag workloads",
+	 TOOL_NUMBER(bench.tagged, 10000, 1000000000), .preset = 1000000},
+	{"backup-dir", 0, "DIR",
 	 "With `backup`: the absolute path of a local directory that the nodes can write to "
 	 "(default: --cluster-dir)",
-	 0},
-	{"json", KEY_JSON, "FILE", 0, "Also write the results to FILE as JSON", 0},
+	 TOOL_TEXT(bench.backup_dir)},
+	{"json", 0, "FILE", "Also write the results to FILE as JSON", TOOL_TEXT(bench.json)},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct bench_options *into = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case KEY_ROWS:
-		into->rows = argument;
-		return 0;
-	case 's':
-		into->seconds = tool_duration_s(state, "--seconds", argument, 1, 3600);
-		return 0;
-	case KEY_STREAMS:
-		into->streams = tool_number(state, "--streams", argument, 512, 10000000);
-		return 0;
-	case KEY_TIMES:
-		into->times = tool_number(state, "--times", argument, 1, 1000);
-		return 0;
-	case KEY_FILE:
-		into->file = argument;
-		return 0;
-	case KEY_DIR:
-		into->cluster_dir = argument;
-		return 0;
-	case KEY_KILL:
-		into->kill_command = argument;
-		return 0;
-	case KEY_RESTART:
-		into->restart_command = argument;
-		return 0;
-	case KEY_JSON:
-		into->json = argument;
-		return 0;
-	case KEY_TAGGED:
-		into->tagged = tool_number(state, "--tagged", argument, 10000, 1000000000);
-		return 0;
-	case KEY_BACKUP:
-		into->backup_dir = argument;
-		if (argument[0] != '/')
-			argp_error(state, "--backup-dir: '%s' is not an absolute path", argument);
-		return 0;
-	case ARGP_KEY_ARG:
-		argp_error(state, "unexpected argument '%s': bench takes no positional arguments",
-			   argument);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
 
 /* ---- results ---- */
 
@@ -309,16 +264,6 @@ static bool run_row(struct bench *bench, size_t number, json_t *results)
 	return good;
 }
 
-static void set_defaults(struct bench_options *into)
-{
-	into->seconds = into->seconds > 0 ? into->seconds : 5;
-	into->streams = into->streams > 0 ? into->streams : 10000;
-	into->times = into->times > 0 ? into->times : 20;
-	into->tagged = into->tagged > 0 ? into->tagged : 1000000;
-	if (into->backup_dir == NULL && into->cluster_dir != NULL && into->cluster_dir[0] == '/')
-		into->backup_dir = into->cluster_dir;
-}
-
 static bool write_json(const char *path, json_t *results)
 {
 	json_t *object = json_pack("{s:O}", "rows", results);
@@ -336,7 +281,6 @@ static enum tool_exit run(struct tool *tool)
 	json_t *results = json_array();
 	bool good = true;
 
-	set_defaults(tool->arguments);
 	if (!check_rows(bench.options)) {
 		json_decref(results);
 		return TOOL_USAGE;
@@ -376,8 +320,8 @@ const struct tool_command tool_bench = {
 		"machine's CPUs.\n\n"
 		"Example:\n"
 		"  annal bench --rows append-1,append-64 --seconds 10",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.check = check,
 	.arguments_size = sizeof(struct bench_options),
 	.run = run,
 };

@@ -18,7 +18,7 @@ struct arguments {
 	const char *tags[LIMIT_TAGS];
 	size_t tags_count;
 	uint8_t id[ANNAL_ID_BYTES];
-	bool has_id, has_expect, has_after;
+	bool has_id, has_expect;
 	struct annal_expect expect;
 	struct tool_query *queries[LIMIT_CONDITIONS];
 	struct annal_condition conditions[LIMIT_CONDITIONS];
@@ -34,58 +34,9 @@ struct arguments {
 	bool missed;
 };
 
-enum {
-	KEY_TAGS = 256,
-	KEY_AFTER,
-	KEY_CHECKPOINT,
-	KEY_EPOCH,
-	KEY_MISSED,
-	KEY_IF_POSITION,
-	KEY_REFUSE,
-	KEY_CREATED,
-	KEY_FIRST_VERSION
-};
-
-static const struct argp_option options[] = {
-	{NULL, 0, NULL, 0, "The event:", 1},
-	{"type", 'T', "TYPE", 0, "The event type (required)", 1},
-	{"data", 'd', "DATA", 0, "The data: text, @FILE, or - for stdin", 1},
-	{"metadata", 'm', "DATA", 0, "The metadata, given like --data", 1},
-	{"tag", 'g', "TAG", TOOL_OPTION_ADDS_UP, "A tag; can be repeated", 1},
-	{"tags", KEY_TAGS, "TAG,...", TOOL_OPTION_ADDS_UP, "Comma-separated tags", 1},
-	{"id", 'i', "UUID", 0, "The event ID, which makes the append safe to repeat", 1},
-	{"expect", 'e', "VERSION", 0,
-	 "The stream's expected version: a number, any, no_stream or stream_exists", 1},
-	{NULL, 0, NULL, 0, "Several events in one atomic append:", 2},
-	{"batch", 'b', "FILE", 0,
-	 "An NDJSON file as for `annal import`, or - for stdin; \"expected_version\" in a stream's "
-	 "first line acts as its --expect",
-	 2},
-	{NULL, 0, NULL, 0, "Conditions:", 3},
-	{"if-none", 'x', "QUERY", TOOL_OPTION_ADDS_UP,
-	 "Fail if any event matches QUERY (see `annal --help`); can be repeated", 3},
-	{"after", KEY_AFTER, "POSITION", 0,
-	 "With --if-none: consider only events after this position", 3},
-	{"check", 'c', "STREAM=VERSION", TOOL_OPTION_ADDS_UP,
-	 "Fail unless another stream is at VERSION, given as for --expect", 3},
-	{"refuse-duplicate", KEY_REFUSE, NULL, 0,
-	 "Fail if the IDs are already stored, instead of reporting a duplicate", 3},
-	{"missed", KEY_MISSED, NULL, 0, "On a conflict, print the conflicting events", 3},
-	{"created", KEY_CREATED, "TIME", 0, "For imports: the event's original time", 1},
-	{"first-version", KEY_FIRST_VERSION, "N", 0,
-	 "For imports: the event's original version; a new stream starts there", 1},
-	{NULL, 0, NULL, 0, "Checkpoint:", 4},
-	{"checkpoint", KEY_CHECKPOINT, "CONSUMER=POSITION", 0,
-	 "Store this checkpoint atomically with the events", 4},
-	{"epoch", KEY_EPOCH, "N", 0, "With --checkpoint: the checkpoint's epoch", 4},
-	{"if-position", KEY_IF_POSITION, "N", 0,
-	 "With --checkpoint: fail unless the stored position is N (0 if there is none)", 4},
-	{0},
-};
-
 /* ---- arguments ---- */
 
-static void add_tag(struct argp_state *state, struct arguments *arguments, const char *tag)
+static void take_tag(struct argp_state *state, struct arguments *arguments, char *tag)
 {
 	if (arguments->tags_count == LIMIT_TAGS)
 		argp_error(state, "too many tags: an event can have at most %u tags", LIMIT_TAGS);
@@ -96,18 +47,19 @@ static void add_listed_tag(void *arg, const char *tag)
 {
 	struct argp_state *state = arg;
 
-	add_tag(state, ((struct tool *)state->input)->arguments, tag);
+	take_tag(state, ((struct tool *)state->input)->arguments, (char *)(uintptr_t)tag);
 }
 
-static void add_tags(struct argp_state *state, char *list)
+static void take_tags(struct argp_state *state, struct arguments *arguments, char *list)
 {
 	struct error error;
 
+	(void)arguments;
 	if (tool_names_parse(list, add_listed_tag, state, &error) != 0)
 		argp_error(state, "--tags: %s", error.message);
 }
 
-static void add_condition(struct argp_state *state, struct arguments *arguments, const char *text)
+static void add_condition(struct argp_state *state, struct arguments *arguments, char *text)
 {
 	struct tool_query *query = tool_query_new();
 	struct error error;
@@ -150,12 +102,6 @@ static void check_all(struct argp_state *state, struct arguments *arguments)
 				  "options; specify the streams and events in the batch file");
 	if (arguments->path == NULL && (arguments->stream == NULL || arguments->type == NULL))
 		argp_error(state, "missing arguments: specify a stream and --type, or use --batch");
-	if (arguments->has_after && arguments->conditions_count == 0)
-		argp_error(state, "--after requires --if-none");
-	if (arguments->checkpoint.epoch > 0 && arguments->checkpoint.consumer == NULL)
-		argp_error(state, "--epoch requires --checkpoint");
-	if (arguments->has_if_position && arguments->checkpoint.consumer == NULL)
-		argp_error(state, "--if-position requires --checkpoint");
 	for (size_t i = 0; i < arguments->conditions_count; i++)
 		arguments->conditions[i].after = arguments->after;
 }
@@ -170,100 +116,62 @@ static void take_checkpoint(struct argp_state *state, struct arguments *argument
 		tool_number(state, "--checkpoint", position, 0, UINT64_MAX);
 }
 
-static error_t parse_step(int key, char *argument, struct argp_state *state)
+static void take_id(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'b':
-		arguments->path = argument;
-		return 0;
-	case 'x':
-		add_condition(state, arguments, argument);
-		return 0;
-	case KEY_AFTER:
-		arguments->has_after = true;
-		arguments->after = tool_number(state, "--after", argument, 0, INT64_MAX);
-		return 0;
-	case 'c':
-		add_check(state, arguments, argument);
-		return 0;
-	case KEY_CHECKPOINT:
-		take_checkpoint(state, arguments, argument);
-		return 0;
-	case KEY_EPOCH:
-		arguments->checkpoint.epoch =
-			tool_number(state, "--epoch", argument, 1, UINT64_MAX);
-		return 0;
-	case KEY_CREATED:
-		tool_take_time(state, "--created", argument, &arguments->created);
-		return 0;
-	case KEY_FIRST_VERSION:
-		arguments->first_version =
-			tool_number(state, "--first-version", argument, 1, LIMIT_FIRST_VERSION);
-		return 0;
-	case KEY_REFUSE:
-		arguments->refuse_duplicate = true;
-		return 0;
-	case KEY_IF_POSITION:
-		arguments->has_if_position = true;
-		arguments->if_position =
-			tool_number(state, "--if-position", argument, 0, UINT64_MAX);
-		return 0;
-	case KEY_MISSED:
-		arguments->missed = true;
-		return 0;
-	case ARGP_KEY_END:
-		check_all(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
+	if (!annal_id_parse(text, arguments->id))
+		argp_error(state, "--id: '%s' is not a UUID (8-4-4-4-12 hexadecimal digits)", text);
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
+static void take_expect(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'T':
-		arguments->type = argument;
-		return 0;
-	case 'd':
-		tool_take_payload(state, argument, &arguments->data);
-		return 0;
-	case 'm':
-		tool_take_payload(state, argument, &arguments->metadata);
-		return 0;
-	case 'g':
-		add_tag(state, arguments, argument);
-		return 0;
-	case KEY_TAGS:
-		add_tags(state, argument);
-		return 0;
-	case 'i':
-		arguments->has_id = annal_id_parse(argument, arguments->id);
-		if (!arguments->has_id)
-			argp_error(state,
-				   "--id: '%s' is not a UUID (8-4-4-4-12 hexadecimal digits)",
-				   argument);
-		return 0;
-	case 'e':
-		arguments->has_expect = true;
-		arguments->expect = tool_expect(state, "--expect", argument);
-		return 0;
-	case ARGP_KEY_ARG:
-		if (arguments->stream != NULL)
-			argp_error(state,
-				   "unexpected argument '%s': the stream is already specified as "
-				   "'%s'; use --data to pass the event data",
-				   argument, arguments->stream);
-		arguments->stream = argument;
-		return 0;
-	default:
-		return parse_step(key, argument, state);
-	}
+	arguments->expect = tool_expect(state, "--expect", text);
 }
+
+static const struct tool_option options[] = {
+	{NULL, 0, "STREAM", TOOL_TEXT(stream)},
+	{.help = "The event:"},
+	{"type", 'T', "TYPE", "The event type (required)", TOOL_TEXT(type)},
+	{"data", 'd', "DATA", "The data: text, @FILE, or - for stdin", TOOL_PAYLOAD(data)},
+	{"metadata", 'm', "DATA", "The metadata, given like --data", TOOL_PAYLOAD(metadata)},
+	{"tag", 'g', "TAG", "A tag; can be repeated", .take = take_tag, .adds_up = true},
+	{"tags", 0, "TAG,...", "Comma-separated tags", .take = take_tags, .adds_up = true},
+	{"id", 'i', "UUID", "The event ID, which makes the append safe to repeat", .take = take_id,
+	 TOOL_GIVEN(has_id)},
+	{"expect", 'e', "VERSION",
+	 "The stream's expected version: a number, any, no_stream or stream_exists",
+	 .take = take_expect, TOOL_GIVEN(has_expect)},
+	{"created", 0, "TIME", "For imports: the event's original time", TOOL_TIME(created)},
+	{"first-version", 0, "N",
+	 "For imports: the event's original version; a new stream starts there",
+	 TOOL_NUMBER(first_version, 1, LIMIT_FIRST_VERSION)},
+	{.help = "Several events in one atomic append:"},
+	{"batch", 'b', "FILE",
+	 "An NDJSON file as for `annal import`, or - for stdin; \"expected_version\" in a stream's "
+	 "first line acts as its --expect",
+	 TOOL_TEXT(path)},
+	{.help = "Conditions:"},
+	{"if-none", 'x', "QUERY",
+	 "Fail if any event matches QUERY (see `annal --help`); can be repeated",
+	 .take = add_condition, .adds_up = true},
+	{"after", 0, "POSITION", "Consider only events after this position",
+	 TOOL_NUMBER(after, 0, INT64_MAX), .needs = "if-none"},
+	{"check", 'c', "STREAM=VERSION",
+	 "Fail unless another stream is at VERSION, given as for --expect", .take = add_check,
+	 .adds_up = true},
+	{"refuse-duplicate", 0, NULL,
+	 "Fail if the IDs are already stored, instead of reporting a duplicate",
+	 TOOL_FLAG(refuse_duplicate)},
+	{"missed", 0, NULL, "On a conflict, print the conflicting events", TOOL_FLAG(missed)},
+	{.help = "Checkpoint:"},
+	{"checkpoint", 0, "CONSUMER=POSITION", "Store this checkpoint atomically with the events",
+	 .take = take_checkpoint},
+	{"epoch", 0, "N", "The checkpoint's epoch", TOOL_NUMBER(checkpoint.epoch, 1, UINT64_MAX),
+	 .needs = "checkpoint"},
+	{"if-position", 0, "N", "Fail unless the stored position is N (0 if there is none)",
+	 TOOL_NUMBER(if_position, 0, UINT64_MAX), TOOL_GIVEN(has_if_position),
+	 .needs = "checkpoint"},
+	{0},
+};
 
 /* ---- results ---- */
 
@@ -446,8 +354,9 @@ const struct tool_command tool_append = {
 		   "    --expect no_stream\n"
 		   "  annal append Seat-7A --type SeatTaken --tags seat:7A,order:42 \\\n"
 		   "    --if-none 'type=SeatTaken tag=seat:7A' --check Order-42=stream_exists",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.check = check_all,
+	.operand_hint = "use --data to pass the event data",
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

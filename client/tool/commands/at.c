@@ -3,33 +3,18 @@
 
 #include "base/clock.h"
 #include "base/time_text.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 
 struct arguments {
-	const char *text;
 	int64_t time_ns;
 };
 
-static error_t parse(int key, char *argument, struct argp_state *state)
+static void check(struct argp_state *state, struct arguments *arguments)
 {
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
+	const char *text = ((const struct tool *)state->input)->words[0];
 
-	switch (key) {
-	case ARGP_KEY_ARG:
-		tool_operand(state, &arguments->text, argument);
-		if (!time_text_parse(argument, clock_realtime_ns(), &arguments->time_ns))
-			argp_error(state, "'%s' is not a valid time: " TIME_TEXT_EXPECTED,
-				   argument);
-		return 0;
-	case ARGP_KEY_END:
-		if (arguments->text == NULL)
-			argp_error(state, "missing argument: a time is required, such as "
-					  "2026-01-31T12:00:00Z or -1h");
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
+	if (!time_text_parse(text, clock_realtime_ns(), &arguments->time_ns))
+		argp_error(state, "'%s' is not a valid time: " TIME_TEXT_EXPECTED, text);
 }
 
 static enum tool_exit run(struct tool *tool)
@@ -62,7 +47,9 @@ const struct tool_command tool_at = {
 		"Examples:\n"
 		"  annal at -1h\n"
 		"  annal read --all --from -1h",
-	.parse = parse,
+	.missing_operand =
+		"missing argument: a time is required, such as 2026-01-31T12:00:00Z or -1h",
+	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.takes_time = true,
 	.run = run,

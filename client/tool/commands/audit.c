@@ -2,35 +2,19 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/time_text.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include <stdlib.h>
 
-#define STREAM        "$audit"
-#define LIMIT_DEFAULT 50u
+#define STREAM "$audit"
 
 struct arguments {
 	uint32_t limit;
 };
 
-static const struct argp_option options[] = {
-	{"limit", 'n', "N", 0, "Show the last N entries (default 50)", 0},
+static const struct tool_option options[] = {
+	{"limit", 'n', "N", "Show the last N entries", TOOL_NUMBER(limit, 1, 10000), .preset = 50},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	if (key == ARGP_KEY_ARG)
-		argp_error(state,
-			   "unexpected argument '%s': this command takes no positional arguments",
-			   argument);
-	if (key != 'n')
-		return ARGP_ERR_UNKNOWN;
-	arguments->limit = (uint32_t)tool_number(state, "--limit", argument, 1, 10000);
-	return 0;
-}
 
 /* Turns `about` into one table cell, which also names the method of a denied request. */
 static void join_about(json_t *row)
@@ -105,8 +89,7 @@ static enum tool_exit run(struct tool *tool)
 {
 	const struct arguments *arguments = tool->arguments;
 	json_t *rows = json_array();
-	enum annal_code code = read_rows(
-		tool->client, arguments->limit > 0 ? arguments->limit : LIMIT_DEFAULT, rows);
+	enum annal_code code = read_rows(tool->client, arguments->limit, rows);
 
 	if (code == ANNAL_OK)
 		print_rows(tool, rows);
@@ -125,8 +108,7 @@ const struct tool_command tool_audit = {
 	.details = "Lists entries oldest first. Requires the `users` grant.\n\n"
 		   "Example:\n"
 		   "  annal audit --limit 100",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

@@ -6,7 +6,6 @@
 #include "client/tool/backup/backup_folder.h"
 #include "client/tool/backup/backup_follow.h"
 #include "client/tool/backup/backup_output.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/child.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
@@ -14,22 +13,8 @@
 
 #include <inttypes.h>
 
-enum {
-	KEY_ALLOW_STALE = 256,
-	KEY_FOLLOW,
-	KEY_EVERY,
-	KEY_FULL_EVERY,
-	KEY_NAME,
-	KEY_UPLOAD,
-	KEY_REMOVE,
-	KEY_UPLOAD_TIMEOUT
-};
-
-#define DAY_MS            (UINT64_C(24) * 3600 * 1000)
-#define EVERY_MS          10000u
-#define FULL_EVERY_MS     (30 * DAY_MS)
-#define UPLOAD_TIMEOUT_MS 60000u
-#define CATCH_UP_MS       10000u
+#define DAY_MS      (UINT64_C(24) * 3600 * 1000)
+#define CATCH_UP_MS 10000u
 
 struct arguments {
 	const char *path;
@@ -39,33 +24,6 @@ struct arguments {
 	struct backup_follow_options follow;
 	uint64_t head; /* the backup must reach this position */
 	char named[PATH_MAX];
-};
-
-static const struct argp_option options[] = {
-	{"allow-stale", KEY_ALLOW_STALE, NULL, 0,
-	 "Back up a node that cannot reach a leader; acknowledged events may be missing", 0},
-	{"every", KEY_EVERY, "DURATION", 0,
-	 "With --follow: the interval between increments (default 10s)", 0},
-	{"follow", KEY_FOLLOW, "DIR", 0,
-	 "Back up continuously to DIR on this machine, until interrupted", 0},
-	{"full-every", KEY_FULL_EVERY, "DURATION", 0,
-	 "With --follow: the interval between full backups (default 30d)", 0},
-	{"keep", 'k', "N", 0,
-	 "With --to or --follow: keep only this cluster's newest N full backups in DIR, with their "
-	 "increments (default: all)",
-	 0},
-	{"name", KEY_NAME, "NAME", 0, "With --follow: the backup's name in metrics and alerts", 0},
-	{"remove", KEY_REMOVE, "PROGRAM", 0,
-	 "With --upload and --keep: run PROGRAM with the name of each expired file", 0},
-	{"to", 'T', "DIR", 0,
-	 "Write a file named after the current time to DIR, and verify it; the node must run on "
-	 "this machine",
-	 0},
-	{"upload", KEY_UPLOAD, "PROGRAM", 0,
-	 "With --follow: run PROGRAM with the path of each finished file", 0},
-	{"upload-timeout", KEY_UPLOAD_TIMEOUT, "DURATION", 0,
-	 "Retry either program after this time plus 1s per MiB (default 1m)", 0},
-	{0},
 };
 
 static void find_program(struct argp_state *state, const char *option, const char *name,
@@ -78,105 +36,96 @@ static void find_program(struct argp_state *state, const char *option, const cha
 			   option, name);
 }
 
-static void check_upload(struct argp_state *state, const struct arguments *arguments)
-{
-	const struct backup_upload_options *remote = &arguments->follow.remote;
-	bool uploads = remote->upload[0] != '\0', removes = remote->remove[0] != '\0';
-
-	if (uploads && arguments->follow.directory == NULL)
-		argp_error(state, "--upload can be used only with --follow DIR");
-	if (!uploads && (removes || remote->timeout_ms > 0))
-		argp_error(state, "--remove and --upload-timeout can be used only with --upload");
-	if (uploads && !removes && arguments->keep > 0)
-		argp_error(state, "--keep with --upload requires --remove, or expired and erased "
-				  "events would stay in the remote copy");
-}
-
-static void check_arguments(struct argp_state *state, const struct arguments *arguments)
+static void check_arguments(struct argp_state *state, struct arguments *arguments)
 {
 	const struct backup_follow_options *follow = &arguments->follow;
 
-	check_upload(state, arguments);
+	if (follow->remote.upload[0] != '\0' && follow->remote.remove[0] == '\0' &&
+	    arguments->keep > 0)
+		argp_error(state, "--keep with --upload requires --remove, or expired and erased "
+				  "events would stay in the remote copy");
 	if (follow->directory != NULL &&
 	    (arguments->path != NULL || arguments->folder != NULL || arguments->allow_stale))
 		argp_error(state, "--follow cannot be combined with a path, --to or --allow-stale");
 	if (follow->directory != NULL)
 		return;
-	if (follow->every_ms > 0 || follow->full_every_ms > 0 || follow->name != NULL)
-		argp_error(state,
-			   "--name, --every and --full-every can be used only with --follow DIR");
 	if ((arguments->path == NULL) == (arguments->folder == NULL))
 		argp_error(state,
 			   "a backup destination is required; specify an absolute path on "
 			   "the node's disk, --to DIR, --follow DIR, or '-' for standard output");
-	if (arguments->keep > 0 && arguments->folder == NULL)
-		argp_error(state, "--keep can be used only with --to DIR or --follow DIR");
 	if (arguments->keep > 0 && arguments->allow_stale)
 		argp_error(state, "--keep cannot be combined with --allow-stale, because existing "
 				  "backups could be deleted in favor of an out-of-date backup");
 }
 
-static error_t parse_backup(int key, char *argument, struct argp_state *state)
+static void take_upload(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'k':
-		arguments->keep = tool_number(state, "--keep", argument, 1, 1000000);
-		return 0;
-	case KEY_ALLOW_STALE:
-		arguments->allow_stale = true;
-		return 0;
-	case KEY_FOLLOW:
-		if (argument[0] == '-' || argument[0] == '\0')
-			argp_error(state, "--follow requires a directory, such as --follow "
-					  "/var/backups/orders");
-		arguments->follow.directory = argument;
-		return 0;
-	case KEY_EVERY:
-		arguments->follow.every_ms =
-			tool_duration_ms(state, "--every", argument, 1000, 10, DAY_MS);
-		return 0;
-	case KEY_FULL_EVERY:
-		arguments->follow.full_every_ms =
-			tool_duration_ms(state, "--full-every", argument, 1000, 100, 3650 * DAY_MS);
-		return 0;
-	case KEY_NAME:
-		if (argument[0] == '\0' || strlen(argument) > BACKUP_NAME_BYTES ||
-		    !text_is_utf8(span_of_string(argument)))
-			argp_error(state, "--name requires 1 to %d bytes of UTF-8",
-				   BACKUP_NAME_BYTES);
-		arguments->follow.name = argument;
-		return 0;
-	case KEY_UPLOAD:
-		find_program(state, "--upload", argument, arguments->follow.remote.upload);
-		return 0;
-	case KEY_REMOVE:
-		find_program(state, "--remove", argument, arguments->follow.remote.remove);
-		return 0;
-	case KEY_UPLOAD_TIMEOUT:
-		arguments->follow.remote.timeout_ms =
-			tool_duration_ms(state, "--upload-timeout", argument, 1000, 100, DAY_MS);
-		return 0;
-	case 'T':
-		arguments->folder = argument;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_operand(state, &arguments->path, argument);
-		if (argument[0] != '/' && strcmp(argument, "-") != 0)
-			argp_error(state,
-				   "'%s' is not an absolute path; specify an absolute path on the "
-				   "node's disk, or use `annal backup - >FILE` to save the backup "
-				   "on this machine",
-				   argument);
-		return 0;
-	case ARGP_KEY_END:
-		check_arguments(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
+	find_program(state, "--upload", text, arguments->follow.remote.upload);
 }
+
+static void take_remove(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	find_program(state, "--remove", text, arguments->follow.remote.remove);
+}
+
+static void take_follow(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	if (text[0] == '-' || text[0] == '\0')
+		argp_error(state,
+			   "--follow requires a directory, such as --follow /var/backups/orders");
+	arguments->follow.directory = text;
+}
+
+static void take_name(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	if (text[0] == '\0' || strlen(text) > BACKUP_NAME_BYTES ||
+	    !text_is_utf8(span_of_string(text)))
+		argp_error(state, "--name requires 1 to %d bytes of UTF-8", BACKUP_NAME_BYTES);
+	arguments->follow.name = text;
+}
+
+static void take_path(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	if (text[0] != '/' && strcmp(text, "-") != 0)
+		argp_error(state,
+			   "'%s' is not an absolute path; specify an absolute path on the node's "
+			   "disk, or use `annal backup - >FILE` to save the backup on this machine",
+			   text);
+	arguments->path = text;
+}
+
+static const struct tool_option options[] = {
+	{NULL, 0, "PATH", .take = take_path},
+	{"allow-stale", 0, NULL,
+	 "Back up a node that cannot reach a leader; acknowledged events may be missing",
+	 TOOL_FLAG(allow_stale)},
+	{"every", 0, "DURATION", "The interval between increments",
+	 TOOL_MS(follow.every_ms, TOOL_BARE_SECONDS, 10, DAY_MS), .preset = 10000,
+	 .needs = "follow"},
+	{"follow", 0, "DIR", "Back up continuously to DIR on this machine, until interrupted",
+	 .take = take_follow},
+	{"full-every", 0, "DURATION", "The interval between full backups",
+	 TOOL_MS(follow.full_every_ms, TOOL_BARE_SECONDS, 100, 3650 * DAY_MS),
+	 .preset = 30 * DAY_MS, .needs = "follow"},
+	{"keep", 'k', "N",
+	 "Keep only this cluster's newest N full backups in DIR, with their increments (default: "
+	 "all)",
+	 TOOL_NUMBER(keep, 1, 1000000), .needs = "to follow"},
+	{"name", 0, "NAME", "The backup's name in metrics and alerts", .take = take_name,
+	 .needs = "follow"},
+	{"remove", 0, "PROGRAM", "Run PROGRAM with the name of each file that --keep expires",
+	 .take = take_remove, .needs = "upload"},
+	{"to", 'T', "DIR",
+	 "Write a file named after the current time to DIR, and verify it; the node must run on "
+	 "this machine",
+	 TOOL_TEXT(folder)},
+	{"upload", 0, "PROGRAM", "Run PROGRAM with the path of each finished file",
+	 .take = take_upload, .needs = "follow"},
+	{"upload-timeout", 0, "DURATION", "Retry either program after this time plus 1s per MiB",
+	 TOOL_MS(follow.remote.timeout_ms, TOOL_BARE_SECONDS, 100, DAY_MS), .preset = 60000,
+	 .needs = "upload"},
+	{0},
+};
 
 struct backing_up {
 	struct tool *tool;
@@ -305,12 +254,6 @@ static enum tool_exit run_follow(const struct tool *tool, const struct arguments
 	struct backup_follow_options follow = arguments->follow;
 
 	follow.keep = arguments->keep;
-	if (follow.every_ms == 0)
-		follow.every_ms = EVERY_MS;
-	if (follow.full_every_ms == 0)
-		follow.full_every_ms = FULL_EVERY_MS;
-	if (follow.remote.timeout_ms == 0)
-		follow.remote.timeout_ms = UPLOAD_TIMEOUT_MS;
 	return backup_follow(tool, &follow);
 }
 
@@ -378,8 +321,8 @@ const struct tool_command tool_backup = {
 		"  annal backup --to /var/backups/annal --keep 7\n"
 		"  annal backup - >monday.backup\n"
 		"  annal backup --follow /var/backups/orders --keep 2",
-	.options = options,
-	.parse = parse_backup,
+	.option_table = options,
+	.check = check_arguments,
 	.arguments_size = sizeof(struct arguments),
 	.client_options = TOOL_ONE_NODE,
 	.run = run_backup,

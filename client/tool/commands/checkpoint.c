@@ -6,31 +6,11 @@
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 
-#define TTL_MS     30000
-#define KEY_TTL    256
-#define KEY_AT_END 257
-
 struct arguments {
 	struct annal_checkpoint checkpoint;
 	bool has_if_position, advance, at_end;
 	uint64_t if_position, ttl_ms;
 	struct annal_list list;
-};
-
-static const struct argp_option options[] = {
-	{"if-position", 'i', "N", 0,
-	 "With `put`: fail unless the stored position is N (0 if there is none)", 0},
-	{"epoch", 'e', "N", 0, "With `put`: fail if the stored epoch is higher than N", 0},
-	{"advance", 'a', NULL, 0, "With `put`: only move forward, and print the stored position",
-	 0},
-	{"ttl", KEY_TTL, "DURATION", 0,
-	 "With `claim`: how long the claim lasts unless renewed; a bare number is seconds (default "
-	 "30s)",
-	 0},
-	{"at-end", KEY_AT_END, NULL, 0, "With `claim`: start a new consumer at the end of the log",
-	 0},
-	{"prefix", 'p', "TEXT", 0, "With `list`: only consumers whose names start with TEXT", 0},
-	{0},
 };
 
 static const struct tool_verb verbs[] = {
@@ -47,58 +27,30 @@ static const struct tool_verb verbs[] = {
 static void check_words(struct argp_state *state, struct arguments *arguments)
 {
 	const struct tool *tool = state->input;
-	bool puts = tool_verb_is(tool, "put");
 
-	if ((arguments->has_if_position || arguments->checkpoint.epoch > 0) && !puts)
-		argp_error(state, "--if-position and --epoch apply only to `checkpoint put`");
-	if (arguments->advance && (!puts || arguments->has_if_position))
-		argp_error(state, "--advance applies only to `checkpoint put`, and cannot be "
-				  "combined with --if-position");
-	if (arguments->ttl_ms > 0 && !tool_verb_is(tool, "claim"))
-		argp_error(state, "--ttl applies only to `checkpoint claim`");
-	if (arguments->at_end && !tool_verb_is(tool, "claim"))
-		argp_error(state, "--at-end applies only to `checkpoint claim`");
-	if (arguments->list.prefix != NULL && !tool_verb_is(tool, "list"))
-		argp_error(state, "--prefix applies only to `checkpoint list`");
-	if (puts || tool_verb_is(tool, "wait"))
+	if (arguments->advance && arguments->has_if_position)
+		argp_error(state, "--advance cannot be combined with --if-position");
+	if (tool_verb_is(tool, "put") || tool_verb_is(tool, "wait"))
 		arguments->checkpoint.position =
 			tool_number(state, "POSITION", tool->words[2], 0, UINT64_MAX);
 	arguments->checkpoint.consumer = tool->words[1];
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'i':
-		arguments->has_if_position = true;
-		arguments->if_position =
-			tool_number(state, "--if-position", argument, 0, UINT64_MAX);
-		return 0;
-	case 'e':
-		arguments->checkpoint.epoch =
-			tool_number(state, "--epoch", argument, 1, UINT64_MAX);
-		return 0;
-	case 'a':
-		arguments->advance = true;
-		return 0;
-	case KEY_TTL:
-		arguments->ttl_ms = tool_duration_ms(state, "--ttl", argument, 1000, 1000, 3600000);
-		return 0;
-	case KEY_AT_END:
-		arguments->at_end = true;
-		return 0;
-	case 'p':
-		arguments->list.prefix = argument;
-		return 0;
-	case ARGP_KEY_END:
-		check_words(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{"if-position", 'i', "N", "Fail unless the stored position is N (0 if there is none)",
+	 TOOL_NUMBER(if_position, 0, UINT64_MAX), TOOL_GIVEN(has_if_position), .verbs = "put"},
+	{"epoch", 'e', "N", "Fail if the stored epoch is higher than N",
+	 TOOL_NUMBER(checkpoint.epoch, 1, UINT64_MAX), .verbs = "put"},
+	{"advance", 'a', NULL, "Only move forward, and print the stored position",
+	 TOOL_FLAG(advance), .verbs = "put"},
+	{"ttl", 0, "DURATION", "How long the claim lasts unless renewed",
+	 TOOL_MS(ttl_ms, TOOL_BARE_SECONDS, 1000, 3600000), .preset = 30000, .verbs = "claim"},
+	{"at-end", 0, NULL, "Start a new consumer at the end of the log", TOOL_FLAG(at_end),
+	 .verbs = "claim"},
+	{"prefix", 'p', "TEXT", "Only consumers whose names start with TEXT",
+	 TOOL_TEXT(list.prefix), .verbs = "list"},
+	{0},
+};
 
 static enum tool_exit run_get(struct tool *tool, const char *consumer)
 {
@@ -167,11 +119,10 @@ static enum tool_exit run_advance_or_wait(struct tool *tool, bool advance,
 
 static enum tool_exit run_claim(struct tool *tool, const struct arguments *arguments)
 {
-	uint64_t ttl_ms = arguments->ttl_ms > 0 ? arguments->ttl_ms : TTL_MS;
 	struct annal_claim claim;
 	char expires[40];
 	enum annal_code code = (arguments->at_end ? annal_claim_at_end : annal_claim)(
-		tool->client, tool->words[1], tool->words[2], (uint32_t)ttl_ms, &claim);
+		tool->client, tool->words[1], tool->words[2], (uint32_t)arguments->ttl_ms, &claim);
 
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, "checkpoint");
@@ -219,9 +170,9 @@ const struct tool_command tool_checkpoint = {
 		   "positions, and the age of the first event after its checkpoint in seconds.\n\n"
 		   "Example:\n"
 		   "  annal checkpoint put mailer 1 --if-position 0 --epoch 3",
-	.options = options,
+	.option_table = options,
 	.verbs = verbs,
-	.parse = parse,
+	.check = check_words,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

@@ -540,11 +540,6 @@ struct arguments {
 	uint64_t id;
 };
 
-static const struct argp_option options[] = {
-	{"role", 'r', "ROLE", 0, "With `add`: voter (default), standby or spare", 0},
-	{0},
-};
-
 static const struct tool_verb verbs[] = {
 	{"status", 0, 0, "cluster status"},
 	{"add", 3, 3, "cluster add ID PEER_ADDRESS CLIENT_ADDRESS [--role ROLE]"},
@@ -562,25 +557,12 @@ static void check_words(struct argp_state *state, struct arguments *arguments)
 
 	if (tool->word_count > 1)
 		arguments->id = tool_number(state, "ID", tool->words[1], 1, INT64_MAX);
-	if (arguments->role != NULL && !tool_verb_is(tool, "add"))
-		argp_error(state, "--role applies only to `cluster add`");
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'r':
-		arguments->role = argument;
-		return 0;
-	case ARGP_KEY_END:
-		check_words(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{"role", 'r', "ROLE", "voter (default), standby or spare", TOOL_TEXT(role), .verbs = "add"},
+	{0},
+};
 
 /* ---- until a node has what was committed ---- */
 
@@ -746,9 +728,9 @@ const struct tool_command tool_cluster = {
 		"Examples:\n"
 		"  annal cluster status\n"
 		"  annal cluster add 4 10.0.0.4:7101 10.0.0.4:7001 --role standby",
-	.options = options,
+	.option_table = options,
 	.verbs = verbs,
-	.parse = parse,
+	.check = check_words,
 	.arguments_size = sizeof(struct arguments),
 	.timeout_ms = 60000, /* a new voter catches up first */
 	.run = run,

@@ -4,7 +4,6 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/memory.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include <inttypes.h>
@@ -27,31 +26,12 @@ struct target {
 	json_t *status; /* the last result of `compact` or `compact_status` */
 };
 
-enum { OPTION_NODE = 0x200, OPTION_CANCEL };
-
-static const struct argp_option options[] = {
-	{"node", OPTION_NODE, "ID", 0, "Compact only this node (default: every member in turn)", 0},
-	{"cancel", OPTION_CANCEL, NULL, 0, "Cancel a running compaction instead", 0},
+static const struct tool_option options[] = {
+	{"node", 0, "ID", "Compact only this node (default: every member in turn)",
+	 TOOL_NUMBER(node, 1, INT64_MAX)},
+	{"cancel", 0, NULL, "Cancel a running compaction instead", TOOL_FLAG(cancel)},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	if (key == OPTION_NODE)
-		arguments->node = tool_number(state, "--node", argument, 1, INT64_MAX);
-	else if (key == OPTION_CANCEL)
-		arguments->cancel = true;
-	else if (key == ARGP_KEY_ARG)
-		argp_error(state,
-			   "unexpected argument '%s': select a node with --node ID, or compact the "
-			   "data directory of a stopped node with `annald compact DIR`",
-			   argument);
-	else
-		return ARGP_ERR_UNKNOWN;
-	return 0;
-}
 
 /* ---- one node ---- */
 
@@ -314,8 +294,9 @@ const struct tool_command tool_compact = {
 		   "Examples:\n"
 		   "  annal compact\n"
 		   "  annal compact --node 1",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.operand_hint = "select a node with --node ID, or compact the data directory of a stopped "
+			"node with `annald compact DIR`",
 	.arguments_size = sizeof(struct arguments),
 	.client_options = TOOL_ONE_NODE,
 	.run = run_compact,

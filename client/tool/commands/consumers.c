@@ -20,23 +20,11 @@ struct arguments {
 	const char *prefix;
 };
 
-static const struct argp_option options[] = {
-	{"prefix", 'p', "TEXT", 0, "Only consumers and groups whose names start with TEXT", 0},
+static const struct tool_option options[] = {
+	{"prefix", 'p', "TEXT", "Only consumers and groups whose names start with TEXT",
+	 TOOL_TEXT(prefix)},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	if (key == ARGP_KEY_ARG)
-		argp_error(state, "unexpected argument '%s'; select consumers with --prefix TEXT",
-			   argument);
-	if (key != 'p')
-		return ARGP_ERR_UNKNOWN;
-	arguments->prefix = argument;
-	return 0;
-}
 
 /* ---- single consumers ---- */
 
@@ -362,8 +350,8 @@ const struct tool_command tool_consumers = {
 		   "the age of the oldest event that is still to be handled.\n\n"
 		   "Example:\n"
 		   "  annal consumers --prefix billing",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.operand_hint = "select consumers with --prefix TEXT",
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

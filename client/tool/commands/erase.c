@@ -13,19 +13,6 @@
 
 #define LIST_MAX 4096u
 
-enum {
-	KEY_POSITION = 256,
-	KEY_ID,
-	KEY_VERSION,
-	KEY_UNTIL,
-	KEY_FIELDS,
-	KEY_REPLACE,
-	KEY_REASON,
-	KEY_KEEP,
-	KEY_DRY_RUN,
-	KEY_YES,
-};
-
 struct arguments {
 	const char *stream;
 	uint64_t numbers[LIST_MAX]; /* positions or versions */
@@ -36,62 +23,44 @@ struct arguments {
 	bool dry_run, yes;
 };
 
-static const struct argp_option options[] = {
-	{"position", KEY_POSITION, "N[,N...]", TOOL_OPTION_ADDS_UP,
-	 "Erase the events at these positions", 0},
-	{"id", KEY_ID, "ID[,ID...]", TOOL_OPTION_ADDS_UP, "Erase the events with these IDs", 0},
-	{"versions", KEY_VERSION, "N[,N...]", TOOL_OPTION_ADDS_UP,
-	 "Erase only these versions of STREAM", 0},
-	{"version", KEY_VERSION, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
-	{"until", KEY_UNTIL, "POSITION", 0,
-	 "With a stream or query: the last position to erase (default: the head)", 0},
-	{"fields", KEY_FIELDS, "NAME[,NAME...]", TOOL_OPTION_ADDS_UP,
-	 "The fields to erase: data, metadata, tags (default: all three)", 0},
-	{"replace", KEY_REPLACE, "DATA", 0,
-	 "Replace the data instead of emptying it: text, @FILE, or - for stdin", 0},
-	{"reason", KEY_REASON, "TEXT", 0,
-	 "A reason, stored permanently; do not include personal data", 0},
-	{"keep-snapshots", KEY_KEEP, NULL, 0,
-	 "Keep the streams' snapshots, which are otherwise erased too", 0},
-	{"dry-run", KEY_DRY_RUN, NULL, 0, "Only show what would be erased", 0},
-	{"yes", KEY_YES, NULL, 0, "Do not ask", 0},
-	{0},
-};
-
 /* ---- the command line ---- */
 
-static void take_one(struct argp_state *state, struct arguments *arguments, int key,
-		     const char *text)
+/* Returns a list's next item, or NULL. An empty list has one empty item, so that an unset variable cannot mean all events. */
+static char *next_item(struct argp_state *state, char **list, size_t count)
 {
-	size_t *count = key == KEY_POSITION ? &arguments->positions
-			: key == KEY_ID     ? &arguments->ids_count
-					    : &arguments->versions;
-
-	if (*count == LIST_MAX)
+	if (*list != NULL && count == LIST_MAX)
 		argp_error(state, "too many events: at most %u can be specified in one command",
 			   LIST_MAX);
-	if (key != KEY_ID)
-		arguments->numbers[*count] =
-			tool_number(state, key == KEY_POSITION ? "--position" : "--versions", text,
-				    1, UINT64_MAX);
-	else if (!annal_id_parse(text, arguments->ids[*count]))
-		argp_error(state,
-			   "--id: '%s' is not a valid event ID: expected 32 hexadecimal digits",
-			   text);
-	(*count)++;
+	return strsep(list, ",");
 }
 
-/* An empty list is refused, as all that is no number: it may come from a variable that is not set, and must not mean all events. */
-static void take_list(struct argp_state *state, struct arguments *arguments, int key, char *list)
+static void take_positions(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	for (char *text; (text = strsep(&list, ",")) != NULL;)
-		take_one(state, arguments, key, text);
+	for (char *item; (item = next_item(state, &text, arguments->positions)) != NULL;)
+		arguments->numbers[arguments->positions++] =
+			tool_number(state, "--position", item, 1, UINT64_MAX);
 }
 
-static unsigned take_fields(struct argp_state *state, char *list)
+static void take_versions(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	for (char *item; (item = next_item(state, &text, arguments->versions)) != NULL;)
+		arguments->numbers[arguments->versions++] =
+			tool_number(state, "--versions", item, 1, UINT64_MAX);
+}
+
+static void take_ids(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	for (char *item; (item = next_item(state, &text, arguments->ids_count)) != NULL;)
+		if (!annal_id_parse(item, arguments->ids[arguments->ids_count++]))
+			argp_error(state,
+				   "--id: '%s' is not a valid event ID: expected 32 hexadecimal "
+				   "digits",
+				   item);
+}
+
+static void take_fields(struct argp_state *state, struct arguments *arguments, char *list)
 {
 	static const char *const names[] = {"data", "metadata", "tags"};
-	unsigned fields = 0;
 
 	for (char *text; (text = strsep(&list, ",")) != NULL;) {
 		unsigned i = 0;
@@ -102,12 +71,11 @@ static unsigned take_fields(struct argp_state *state, char *list)
 			argp_error(state,
 				   "--fields: invalid field '%s': expected data, metadata or tags",
 				   text);
-		fields |= 1u << i;
+		arguments->erase.fields |= 1u << i;
 	}
-	return fields;
 }
 
-static void check(struct argp_state *state, const struct arguments *arguments)
+static void check(struct argp_state *state, struct arguments *arguments)
 {
 	const struct tool *tool = state->input;
 	bool by_query = !tool_query_is_empty(tool->query) || tool->query_is_whole;
@@ -128,48 +96,32 @@ static void check(struct argp_state *state, const struct arguments *arguments)
 		argp_error(state, "--until requires a stream name or a query");
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-	struct annal_erase *erase = &arguments->erase;
-
-	switch (key) {
-	case KEY_POSITION:
-	case KEY_ID:
-	case KEY_VERSION:
-		take_list(state, arguments, key, argument);
-		return 0;
-	case KEY_UNTIL:
-		erase->until = tool_number(state, "--until", argument, 1, UINT64_MAX);
-		return 0;
-	case KEY_FIELDS:
-		erase->fields |= take_fields(state, argument);
-		return 0;
-	case KEY_REPLACE:
-		tool_take_payload(state, argument, &arguments->replacement);
-		return 0;
-	case KEY_REASON:
-		erase->reason = argument;
-		return 0;
-	case KEY_KEEP:
-		erase->keep_snapshots = true;
-		return 0;
-	case KEY_DRY_RUN:
-		arguments->dry_run = true;
-		return 0;
-	case KEY_YES:
-		arguments->yes = true;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_operand(state, &arguments->stream, argument);
-		return 0;
-	case ARGP_KEY_END:
-		check(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{NULL, 0, "STREAM", TOOL_TEXT(stream)},
+	{"position", 0, "N[,N...]", "Erase the events at these positions", .take = take_positions,
+	 .adds_up = true},
+	{"id", 0, "ID[,ID...]", "Erase the events with these IDs", .take = take_ids,
+	 .adds_up = true},
+	{"versions", 0, "N[,N...]", "Erase only these versions of STREAM", .take = take_versions,
+	 .adds_up = true},
+	{.name = "version"},
+	{"until", 0, "POSITION",
+	 "With a stream or query: the last position to erase (default: the head)",
+	 TOOL_NUMBER(erase.until, 1, UINT64_MAX)},
+	{"fields", 0, "NAME[,NAME...]",
+	 "The fields to erase: data, metadata, tags (default: all three)", .take = take_fields,
+	 .adds_up = true},
+	{"replace", 0, "DATA",
+	 "Replace the data instead of emptying it: text, @FILE, or - for stdin",
+	 TOOL_PAYLOAD(replacement)},
+	{"reason", 0, "TEXT", "A reason, stored permanently; do not include personal data",
+	 TOOL_TEXT(erase.reason)},
+	{"keep-snapshots", 0, NULL, "Keep the streams' snapshots, which are otherwise erased too",
+	 TOOL_FLAG(erase.keep_snapshots)},
+	{"dry-run", 0, NULL, "Only show what would be erased", TOOL_FLAG(dry_run)},
+	{"yes", 0, NULL, "Do not ask", TOOL_FLAG(yes)},
+	{0},
+};
 
 /* ---- all of them, which may take several erasures ---- */
 
@@ -494,8 +446,8 @@ const struct tool_command tool_erase = {
 		"Examples:\n"
 		"  annal erase Customer-7 --reason 'request 2026-118'\n"
 		"  annal erase --tag email:anna@example.org --dry-run",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.takes_query = true,
 	.timeout_ms = 60000,

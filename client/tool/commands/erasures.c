@@ -3,7 +3,6 @@
 
 #include "base/time_text.h"
 #include "client/tool/commands/erasures_export.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 
 enum stage { HIDDEN, REMOVED, SCRUBBED };
@@ -14,49 +13,26 @@ struct arguments {
 	bool exports;
 };
 
-enum { KEY_EXPORT = 256 };
+static void check(struct argp_state *state, struct arguments *arguments)
+{
+	if (arguments->exports &&
+	    (arguments->erasure > 0 || arguments->before > 0 || arguments->limit > 0))
+		argp_error(state, "--export cannot be combined with other arguments, because it "
+				  "always exports all erasures");
+}
 
-static const struct argp_option options[] = {
-	{"limit", 'l', "N", 0, "Show the last N erasures (default 10, at most 100)", 0},
-	{"before", 'b', "NUMBER", 0, "Show erasures before this number", 0},
-	{"export", KEY_EXPORT, NULL, 0,
+static const struct tool_option options[] = {
+	{NULL, 0, "NUMBER", TOOL_NUMBER(erasure, 1, UINT64_MAX)},
+	{"limit", 'l', "N", "Show the last N erasures (default 10, at most 100)",
+	 TOOL_NUMBER(limit, 1, 100)},
+	{"before", 'b', "NUMBER", "Show erasures before this number",
+	 TOOL_NUMBER(before, 1, UINT64_MAX)},
+	{"export", 0, NULL,
 	 "Write all erasures as a list for `annald restore --erasures`. It contains positions and "
 	 "hashes, but no names or tags",
-	 0},
+	 TOOL_FLAG(exports)},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'l':
-		arguments->limit = (uint32_t)tool_number(state, "--limit", argument, 1, 100);
-		return 0;
-	case 'b':
-		arguments->before = tool_number(state, "--before", argument, 1, UINT64_MAX);
-		return 0;
-	case KEY_EXPORT:
-		arguments->exports = true;
-		return 0;
-	case ARGP_KEY_END:
-		if (arguments->exports &&
-		    (arguments->erasure > 0 || arguments->before > 0 || arguments->limit > 0))
-			argp_error(state, "--export cannot be combined with other arguments, "
-					  "because it always exports all erasures");
-		return 0;
-	case ARGP_KEY_ARG:
-		if (arguments->erasure > 0)
-			argp_error(state,
-				   "unexpected argument '%s': specify only one erasure number",
-				   argument);
-		arguments->erasure = tool_number(state, "NUMBER", argument, 1, UINT64_MAX);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
 
 static json_t *time_or_null(int64_t time_ns)
 {
@@ -193,8 +169,9 @@ const struct tool_command tool_erasures = {
 		"  annal erasures\n"
 		"  annal erasures 3\n"
 		"  annal erasures --export > erasures.list",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.check = check,
+	.operand_hint = "specify only one erasure number",
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

@@ -15,71 +15,13 @@
 #define PARKED_PAGE  1000u
 #define PARKED_SHOWN 100u
 
-enum {
-	KEY_ALL = 256,
-	KEY_KEY,
-	KEY_AFTER,
-	KEY_LEASE,
-	KEY_MAX_ATTEMPTS,
-	KEY_RETRY,
-	KEY_MAX_PARKED,
-	KEY_DELAY,
-	KEY_WIDEN,
-	KEY_IF_REVISION,
-	KEY_YES,
-	KEY_LIMIT,
-	KEY_MEMBER,
-	KEY_END,
-};
-
 struct arguments {
 	struct annal_group group;
 	uint64_t delay_ms, if_revision, limit;
 	const char *member, *widen;
-	bool given[KEY_END - KEY_ALL];
+	bool all, yes, has_after, has_max_attempts, has_retry, has_delay, has_revision;
 	struct buffer positions; /* uint64_t */
 	struct buffer command;   /* char * */
-};
-
-static const struct argp_option options[] = {
-	{"all", KEY_ALL, NULL, 0,
-	 "With `put` and `reset`: select every event. With `unpark`: retry every parked event", 0},
-	{"key", KEY_KEY, "KEY", 0,
-	 "Which events are handled in order: those of one `stream` (default), those with the same "
-	 "tag that starts with PREFIX (`tag:PREFIX`), or `none`",
-	 0},
-	{"after", KEY_AFTER, "POSITION", 0,
-	 "Start a new or reset group after this position (default 0), or `end` for only new "
-	 "events. With `get`: show the parked events after it",
-	 0},
-	{"lease-ms", KEY_LEASE, "DURATION", 0,
-	 "How long a dead worker keeps its events; a bare number is milliseconds (default 30s)", 0},
-	{"max-attempts", KEY_MAX_ATTEMPTS, "N", 0,
-	 "Park an event after N failures; 0 means never (default 10)", 0},
-	{"retry-ms", KEY_RETRY, "DURATION", 0,
-	 "The delay before the first retry, which then doubles; a bare number is milliseconds "
-	 "(default 1s)",
-	 0},
-	{"max-parked", KEY_MAX_PARKED, "N", 0, "Halt the group at N parked events (default 1000)",
-	 0},
-	{"delay", KEY_DELAY, "DURATION", 0,
-	 "Deliver each event only once it is this old, such as `15m` (default 0)", 0},
-	{"widen", KEY_WIDEN, "ACTION", 0,
-	 "With `put`: allow wider filters, and `deliver` or `skip` the earlier events that only "
-	 "they match",
-	 0},
-	{"if-revision", KEY_IF_REVISION, "N", 0,
-	 "With `put` and `reset`: fail unless the group is at revision N (0 if it must not exist)",
-	 0},
-	{"yes", KEY_YES, NULL, 0,
-	 "With `reset` and `delete`: do not ask for confirmation on a terminal", 0},
-	{"limit", KEY_LIMIT, "N", 0,
-	 "With `get`: show up to N parked events (default 100). With `run`: exit after N events "
-	 "have succeeded",
-	 0},
-	{"member", KEY_MEMBER, "NAME", 0,
-	 "With `run`: the worker's name in `group get` (default HOST:PID)", 0},
-	{0},
 };
 
 static const struct tool_verb verbs[] = {
@@ -96,11 +38,6 @@ static const struct tool_verb verbs[] = {
 
 /* ---- the command line ---- */
 
-static bool is_given(const struct arguments *arguments, int key)
-{
-	return arguments->given[key - KEY_ALL];
-}
-
 static bool has_filters(const struct tool *tool)
 {
 	return tool->query_is_whole || !tool_query_is_empty(tool->query);
@@ -109,26 +46,6 @@ static bool has_filters(const struct tool *tool)
 static bool defines_group(const struct tool *tool)
 {
 	return tool_verb_is(tool, "put") || tool_verb_is(tool, "reset");
-}
-
-static bool option_applies(const struct tool *tool, int key)
-{
-	switch (key) {
-	case KEY_ALL:
-		return defines_group(tool) || tool_verb_is(tool, "unpark");
-	case KEY_AFTER:
-		return defines_group(tool) || tool_verb_is(tool, "get");
-	case KEY_YES:
-		return tool_verb_is(tool, "reset") || tool_verb_is(tool, "delete");
-	case KEY_LIMIT:
-		return tool_verb_is(tool, "get") || tool_verb_is(tool, "run");
-	case KEY_WIDEN:
-		return tool_verb_is(tool, "put");
-	case KEY_MEMBER:
-		return tool_verb_is(tool, "run");
-	default:
-		return defines_group(tool);
-	}
 }
 
 /* `--prefix` is one of the filters, but `list` applies it to the names of groups. Returns NULL unless it is the only filter. */
@@ -142,15 +59,11 @@ static const char *name_prefix(const struct tool *tool)
 	return item->stream_prefix;
 }
 
-static void check_arguments(struct argp_state *state, const struct arguments *arguments)
+static void check_arguments(struct argp_state *state, struct arguments *arguments)
 {
 	const struct tool *tool = state->input;
-	bool has_positions = arguments->positions.size > 0, all = is_given(arguments, KEY_ALL);
+	bool has_positions = arguments->positions.size > 0, all = arguments->all;
 
-	for (const struct argp_option *option = options; option->name != NULL; option++)
-		if (is_given(arguments, option->key) && !option_applies(tool, option->key))
-			argp_error(state, "--%s does not apply to `group %s`", option->name,
-				   tool->verb->name);
 	if (has_filters(tool) && !defines_group(tool) &&
 	    !(tool_verb_is(tool, "list") && name_prefix(tool) != NULL))
 		argp_error(state, "filters apply only to `group put` and `group reset`; `group "
@@ -168,33 +81,38 @@ static void check_arguments(struct argp_state *state, const struct arguments *ar
 	    (tool_verb_is(tool, "skip") && !has_positions) ||
 	    (tool_verb_is(tool, "run") && arguments->command.size == 0))
 		tool_want_usage(state, tool->verb);
+	/* In struct annal_group, 0 means "unchanged". */
+	if (arguments->has_max_attempts && arguments->group.max_attempts == 0)
+		arguments->group.max_attempts = ANNAL_GROUP_ZERO;
+	if (arguments->has_retry && arguments->group.retry_ms == 0)
+		arguments->group.retry_ms = ANNAL_GROUP_ZERO;
+	arguments->group.if_revision = arguments->has_revision ? &arguments->if_revision : NULL;
 }
 
-/* Takes an operand after the group's name. Returns false if the subcommand has none. */
-static bool take_operand(struct argp_state *state, struct arguments *arguments, char *operand)
+/* Takes an operand after the group's name. */
+static void take_operand(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	const struct tool *tool = state->input;
+	const char *verb = ((const struct tool *)state->input)->words[0];
 
-	if (tool->word_count < 2)
-		return false;
-	if (strcmp(tool->words[0], "run") == 0) {
+	if (strcmp(verb, "run") == 0) {
 		/* Without `--`, the command's options would be taken for ours. */
 		if (state->quoted == 0)
 			argp_error(state, "missing `--` before the command to run; usage: annal "
 					  "group run NAME -- COMMAND [ARGUMENT...]");
-		buffer_append(&arguments->command, (const void *)&operand, sizeof operand);
-		return true;
-	}
-	if (strcmp(tool->words[0], "unpark") != 0 && strcmp(tool->words[0], "skip") != 0)
-		return false;
-	uint64_t position = tool_number(state, "POSITION", operand, 1, UINT64_MAX);
+		buffer_append(&arguments->command, (const void *)&text, sizeof text);
+	} else if (strcmp(verb, "unpark") == 0 || strcmp(verb, "skip") == 0) {
+		uint64_t position = tool_number(state, "POSITION", text, 1, UINT64_MAX);
 
-	buffer_append(&arguments->positions, &position, sizeof position);
-	return true;
+		buffer_append(&arguments->positions, &position, sizeof position);
+	} else {
+		tool_take_word(state, text);
+	}
 }
 
-static void take_key(struct argp_state *state, struct annal_group *group, const char *text)
+static void take_key(struct argp_state *state, struct arguments *arguments, char *text)
 {
+	struct annal_group *group = &arguments->group;
+
 	if (strcmp(text, "stream") == 0) {
 		group->key = ANNAL_KEY_STREAM;
 	} else if (strcmp(text, "none") == 0) {
@@ -209,75 +127,56 @@ static void take_key(struct argp_state *state, struct annal_group *group, const 
 	}
 }
 
-/* Returns the value for a numeric field of struct annal_group, in which 0 means "unchanged". */
-static uint32_t as_field(uint64_t value)
+static void take_after(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	return value == 0 ? ANNAL_GROUP_ZERO : (uint32_t)value;
+	arguments->group.from_end = strcmp(text, "end") == 0;
+	if (!arguments->group.from_end)
+		arguments->group.after = tool_number(state, "--after", text, 0, UINT64_MAX);
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-	struct annal_group *group = &arguments->group;
-
-	if (key >= KEY_ALL && key < KEY_END)
-		arguments->given[key - KEY_ALL] = true;
-	switch (key) {
-	case KEY_ALL:
-	case KEY_YES:
-		return 0;
-	case KEY_KEY:
-		take_key(state, group, argument);
-		return 0;
-	case KEY_AFTER:
-		group->from_end = strcmp(argument, "end") == 0;
-		if (!group->from_end)
-			group->after = tool_number(state, "--after", argument, 0, UINT64_MAX);
-		return 0;
-	case KEY_LEASE:
-		group->lease_ms =
-			as_field(tool_duration_ms(state, "--lease-ms", argument, 1, 100, HOUR_MS));
-		return 0;
-	case KEY_MAX_ATTEMPTS:
-		group->max_attempts =
-			as_field(tool_number(state, "--max-attempts", argument, 0, UINT16_MAX));
-		return 0;
-	case KEY_RETRY:
-		group->retry_ms =
-			as_field(tool_duration_ms(state, "--retry-ms", argument, 1, 0, HOUR_MS));
-		return 0;
-	case KEY_MAX_PARKED:
-		group->max_parked = as_field(
-			tool_number(state, "--max-parked", argument, 1, LIMIT_GROUP_PARKED));
-		return 0;
-	case KEY_DELAY:
-		/* A bare number could be meant as seconds or, as in the other options, milliseconds. */
-		arguments->delay_ms =
-			tool_duration_ms(state, "--delay", argument, 0, 0, LIMIT_GROUP_DELAY_MS);
-		return 0;
-	case KEY_IF_REVISION:
-		arguments->if_revision =
-			tool_number(state, "--if-revision", argument, 0, UINT64_MAX);
-		group->if_revision = &arguments->if_revision;
-		return 0;
-	case KEY_LIMIT:
-		arguments->limit = tool_number(state, "--limit", argument, 1, INT64_MAX);
-		return 0;
-	case KEY_WIDEN:
-		arguments->widen = argument;
-		return 0;
-	case KEY_MEMBER:
-		arguments->member = argument;
-		return 0;
-	case ARGP_KEY_ARG:
-		return take_operand(state, arguments, argument) ? 0 : ARGP_ERR_UNKNOWN;
-	case ARGP_KEY_END:
-		check_arguments(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{NULL, 0, "POSITION", .take = take_operand, .adds_up = true},
+	{"all", 0, NULL,
+	 "With `put` and `reset`: select every event. With `unpark`: retry every parked event",
+	 TOOL_FLAG(all), .verbs = "put reset unpark"},
+	{"key", 0, "KEY",
+	 "Which events are handled in order: those of one `stream` (default), those with the same "
+	 "tag that starts with PREFIX (`tag:PREFIX`), or `none`",
+	 .take = take_key, .verbs = "put reset"},
+	{"after", 0, "POSITION",
+	 "Start a new or reset group after this position (default 0), or `end` for only new "
+	 "events. With `get`: show the parked events after it",
+	 .take = take_after, TOOL_GIVEN(has_after), .verbs = "put reset get"},
+	{"lease-ms", 0, "DURATION", "How long a dead worker keeps its events (default 30s)",
+	 TOOL_MS(group.lease_ms, TOOL_BARE_MS, 100, HOUR_MS), .verbs = "put reset"},
+	{"max-attempts", 0, "N", "Park an event after N failures; 0 means never (default 10)",
+	 TOOL_NUMBER(group.max_attempts, 0, UINT16_MAX), TOOL_GIVEN(has_max_attempts),
+	 .verbs = "put reset"},
+	{"retry-ms", 0, "DURATION",
+	 "The delay before the first retry, which then doubles (default 1s)",
+	 TOOL_MS(group.retry_ms, TOOL_BARE_MS, 0, HOUR_MS), TOOL_GIVEN(has_retry),
+	 .verbs = "put reset"},
+	{"max-parked", 0, "N", "Halt the group at N parked events (default 1000)",
+	 TOOL_NUMBER(group.max_parked, 1, LIMIT_GROUP_PARKED), .verbs = "put reset"},
+	{"delay", 0, "DURATION",
+	 "Deliver each event only once it is this old, such as `15m` (default 0)",
+	 TOOL_MS(delay_ms, TOOL_BARE_REJECTED, 0, LIMIT_GROUP_DELAY_MS), TOOL_GIVEN(has_delay),
+	 .verbs = "put reset"},
+	{"widen", 0, "ACTION",
+	 "Allow wider filters, and `deliver` or `skip` the earlier events that only they match",
+	 TOOL_TEXT(widen), .verbs = "put"},
+	{"if-revision", 0, "N", "Fail unless the group is at revision N (0 if it must not exist)",
+	 TOOL_NUMBER(if_revision, 0, UINT64_MAX), TOOL_GIVEN(has_revision), .verbs = "put reset"},
+	{"yes", 0, NULL, "Do not ask for confirmation on a terminal", TOOL_FLAG(yes),
+	 .verbs = "reset delete"},
+	{"limit", 0, "N",
+	 "With `get`: show up to N parked events (default 100). With `run`: exit after N events "
+	 "have succeeded",
+	 TOOL_NUMBER(limit, 1, INT64_MAX), .verbs = "get run"},
+	{"member", 0, "NAME", "The worker's name in `group get` (default HOST:PID)",
+	 TOOL_TEXT(member), .verbs = "run"},
+	{0},
+};
 
 /* ---- get, list ---- */
 
@@ -433,7 +332,7 @@ static bool reports_corruption(const struct annal_error *error, uint64_t *revisi
  */
 static enum tool_exit confirm_loss(struct tool *tool, const char *question, uint64_t *revision)
 {
-	bool asks = !is_given(tool->arguments, KEY_YES) && tool_is_interactive();
+	bool asks = !((const struct arguments *)tool->arguments)->yes && tool_is_interactive();
 	struct annal_groups *found = NULL;
 	enum annal_code code = annal_group_get(tool->client, tool->words[1], 0, 1, &found);
 
@@ -487,7 +386,7 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 	struct annal_bytes warning;
 	const struct annal_group_put_options more = {
 		.size = sizeof more,
-		.delay_ms = is_given(arguments, KEY_DELAY) ? &arguments->delay_ms : NULL,
+		.delay_ms = arguments->has_delay ? &arguments->delay_ms : NULL,
 		.warning = &warning,
 		.widen = arguments->widen,
 		.earlier_events = &earlier_events};
@@ -495,7 +394,7 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 	group.name = tool->words[1];
 	group.reset = tool_verb_is(tool, "reset");
 	group.revision = &revision;
-	if (has_filters(tool) || is_given(arguments, KEY_ALL))
+	if (has_filters(tool) || arguments->all)
 		group.query = &tool->built_query;
 	if (group.reset) {
 		enum tool_exit confirmed =
@@ -509,7 +408,7 @@ static enum tool_exit run_put_or_reset(struct tool *tool, const struct arguments
 		tool_complain("group: '%s' already exists; use `annal group put` to change it",
 			      group.name);
 		return TOOL_USAGE;
-	} else if (is_given(arguments, KEY_AFTER) && group_exists(tool->client, group.name)) {
+	} else if (arguments->has_after && group_exists(tool->client, group.name)) {
 		tool_complain("note: --after has no effect because the group already exists; use "
 			      "`annal group reset` to change its position");
 	}
@@ -617,9 +516,9 @@ const struct tool_command tool_group = {
 		"  annal group put timeouts --type OrderPlaced --delay 15m\n"
 		"  annal group get billing\n"
 		"  annal group unpark billing --all",
-	.options = options,
+	.option_table = options,
 	.verbs = verbs,
-	.parse = parse,
+	.check = check_arguments,
 	.arguments_size = sizeof(struct arguments),
 	.takes_query = true,
 	.run = run,

@@ -6,7 +6,7 @@
 #include "client/tool/shared/output.h"
 #include <string.h>
 
-enum { LIMITS = 4, KEY_FIRST = 256 };
+enum { LIMITS = 4 };
 
 /* The limits follow the kind and the name, in the order of their options. */
 static const struct tool_column columns[2 + LIMITS] = {
@@ -16,17 +16,6 @@ static const struct tool_column columns[2 + LIMITS] = {
 	{"subscriptions", "SUBSCRIPTIONS", 13},
 	{"events_per_second", "EVENTS/S", 10},
 	{"bytes_per_second", "BYTES/S", 12},
-};
-
-static const struct argp_option options[LIMITS + 1] = {
-	{"connections", KEY_FIRST, "N", 0, "With `put`: the maximum number of connections", 0},
-	{"subscriptions", KEY_FIRST + 1, "N", 0,
-	 "With `put`: the maximum number of subscriptions and pending consumer group fetches", 0},
-	{"events-per-second", KEY_FIRST + 2, "N", 0,
-	 "With `put`: the maximum write rate in events; any other write counts as one event", 0},
-	{"bytes-per-second", KEY_FIRST + 3, "N", 0, "With `put`: the maximum write rate in bytes",
-	 0},
-	{0},
 };
 
 static const struct tool_verb verbs[] = {
@@ -52,31 +41,29 @@ static uint32_t count_given(const struct arguments *arguments)
 	return count;
 }
 
-static bool is_usage_correct(const struct tool *tool)
+static void check(struct argp_state *state, struct arguments *arguments)
 {
-	return tool_verb_is(tool, "put") == (count_given(tool->arguments) > 0) &&
-	       (tool_verb_is(tool, "list") || strcmp(tool->words[1], "user") == 0 ||
-		strcmp(tool->words[1], "token") == 0);
-}
+	const struct tool *tool = state->input;
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct tool *tool = state->input;
-	struct arguments *arguments = tool->arguments;
-	char name[32];
-
-	if (key == ARGP_KEY_END && !is_usage_correct(tool))
+	if ((tool_verb_is(tool, "put") && count_given(arguments) == 0) ||
+	    (tool->word_count > 1 && strcmp(tool->words[1], "user") != 0 &&
+	     strcmp(tool->words[1], "token") != 0))
 		tool_want_usage(state, tool->verb);
-	if (key < KEY_FIRST || key >= KEY_FIRST + LIMITS)
-		return ARGP_ERR_UNKNOWN;
-	snprintf(name, sizeof name, "--%s", options[key - KEY_FIRST].name);
-	arguments->given[key - KEY_FIRST] = true;
-	arguments->values[key - KEY_FIRST] =
-		strcmp(argument, "none") == 0
-			? 0
-			: tool_number(state, name, argument, 1, LIMIT_QUOTA_MAX);
-	return 0;
 }
+
+#define LIMIT(i)                                                                                   \
+	TOOL_NUMBER(values[i], 1, LIMIT_QUOTA_MAX), TOOL_GIVEN(given[i]), .zero = "none",          \
+									  .verbs = "put"
+
+static const struct tool_option options[] = {
+	{"connections", 0, "N", "The maximum number of connections", LIMIT(0)},
+	{"subscriptions", 0, "N",
+	 "The maximum number of subscriptions and pending consumer group fetches", LIMIT(1)},
+	{"events-per-second", 0, "N",
+	 "The maximum write rate in events; any other write counts as one event", LIMIT(2)},
+	{"bytes-per-second", 0, "N", "The maximum write rate in bytes", LIMIT(3)},
+	{0},
+};
 
 /* Closes `params`. Returns NULL if the call fails. */
 static json_t *call(struct tool *tool, const char *method, struct buffer *params)
@@ -183,9 +170,9 @@ const struct tool_command tool_limit = {
 		   "connections. `put` changes only the limits that you name; the value `none` "
 		   "removes a limit. `delete` removes all limits of the account.\n\nExample:\n"
 		   "  annal limit put token checkout --connections 20 --events-per-second 500",
-	.options = options,
+	.option_table = options,
 	.verbs = verbs,
-	.parse = parse,
+	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

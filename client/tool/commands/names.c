@@ -2,62 +2,35 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/limits.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
 struct arguments {
 	struct annal_list list;
 	uint64_t limit; /* of all pages together; 0: none */
+	const char *after;
 	bool deleted;
 };
 
-static const struct argp_option stream_options[] = {
-	{"prefix", 'p', "TEXT", 0, "Only names that start with TEXT", 0},
-	{"category", 'c', "NAME", 0, "Only streams in this category", 0},
-	{"after", 'f', "NAME", 0, "Start after this name, in byte order", 0},
-	{"limit", 'n', "N", 0, "List at most N names", 0},
-	{"deleted", 'd', NULL, 0, "Include deleted streams that can be undeleted", 0},
-	{0},
-};
-
-static const struct argp_option other_options[] = {
-	{"prefix", 'p', "TEXT", 0, "Only names that start with TEXT", 0},
-	{"after", 'f', "NAME", 0, "Start after this name, in byte order", 0},
-	{"limit", 'n', "N", 0, "List at most N names", 0},
-	{0},
-};
-
-static error_t parse(int key, char *argument, struct argp_state *state)
+static void reject_operand(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'p':
-		arguments->list.prefix = argument;
-		return 0;
-	case 'c':
-		arguments->list.category = argument;
-		return 0;
-	case 'f':
-		arguments->list.after = annal_text(argument);
-		return 0;
-	case 'd':
-		arguments->deleted = true;
-		return 0;
-	case 'n':
-		arguments->limit = tool_number(state, "--limit", argument, 1, INT64_MAX);
-		return 0;
-	case ARGP_KEY_ARG:
-		argp_error(state,
-			   "unexpected argument '%s': use --prefix '%s' to list the names that "
-			   "start with it",
-			   argument, argument);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
+	(void)arguments;
+	argp_error(
+		state,
+		"unexpected argument '%s': use --prefix '%s' to list the names that start with it",
+		text, text);
 }
+
+static const struct tool_option stream_options[] = {
+	{"category", 'c', "NAME", "Only streams in this category", TOOL_TEXT(list.category)},
+	{"deleted", 'd', NULL, "Include deleted streams that can be undeleted", TOOL_FLAG(deleted)},
+	{"prefix", 'p', "TEXT", "Only names that start with TEXT", TOOL_TEXT(list.prefix)},
+	{"after", 'f', "NAME", "Start after this name, in byte order", TOOL_TEXT(after)},
+	{"limit", 'n', "N", "List at most N names", TOOL_NUMBER(limit, 1, INT64_MAX)},
+	{NULL, 0, "TEXT", .take = reject_operand},
+	{0},
+};
+#define OTHER_OPTIONS (stream_options + 2) /* the first two apply only to streams */
 
 typedef enum annal_code list_function(struct annal_client *client, const struct annal_list *list,
 				      struct annal_names **names);
@@ -81,6 +54,8 @@ static enum tool_exit print_names(struct tool *tool, list_function *list,
 	struct tool_rows rows;
 	enum annal_code code;
 
+	if (arguments->after != NULL)
+		arguments->list.after = annal_text(arguments->after);
 	if (arguments->limit > 0 && arguments->limit < LIMIT_NAMES)
 		arguments->list.limit = (uint32_t)arguments->limit;
 	while ((code = list(tool->client, &arguments->list, &page)) == ANNAL_OK) {
@@ -132,8 +107,7 @@ const struct tool_command tool_streams = {
 	.summary = "List streams with their versions.",
 	.details = "Example:\n"
 		   "  annal streams --category Order --limit 20",
-	.options = stream_options,
-	.parse = parse,
+	.option_table = stream_options,
 	.arguments_size = sizeof(struct arguments),
 	.run = run_streams,
 };
@@ -143,8 +117,7 @@ const struct tool_command tool_categories = {
 	.summary = "List categories with their event counts.",
 	.details = "Example:\n"
 		   "  annal categories",
-	.options = other_options,
-	.parse = parse,
+	.option_table = OTHER_OPTIONS,
 	.arguments_size = sizeof(struct arguments),
 	.run = run_categories,
 };
@@ -154,8 +127,7 @@ const struct tool_command tool_types = {
 	.summary = "List event types with their event counts.",
 	.details = "Example:\n"
 		   "  annal types --prefix Order",
-	.options = other_options,
-	.parse = parse,
+	.option_table = OTHER_OPTIONS,
 	.arguments_size = sizeof(struct arguments),
 	.run = run_types,
 };

@@ -4,7 +4,6 @@
 #include "base/clock.h"
 #include "base/hex.h"
 #include "base/time_text.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include <inttypes.h>
 
@@ -76,24 +75,11 @@ struct arguments {
 	uint64_t position;
 };
 
-static const struct argp_option options[] = {
-	{"position", 'p', "N", 0, "The position to hash up to (default: the head)", 0},
+static const struct tool_option options[] = {
+	{"position", 'p', "N", "The position to hash up to (default: the head)",
+	 TOOL_NUMBER(position, 1, INT64_MAX)},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	if (key == ARGP_KEY_ARG)
-		argp_error(state,
-			   "unexpected argument '%s': this command takes no positional arguments",
-			   argument);
-	if (key != 'p')
-		return ARGP_ERR_UNKNOWN;
-	arguments->position = tool_number(state, "--position", argument, 1, INT64_MAX);
-	return 0;
-}
 
 static json_t *hash_as_text(struct annal_bytes hash)
 {
@@ -164,8 +150,7 @@ const struct tool_command tool_digest = {
 	.summary = "Show the running hash, which is equal on all nodes.",
 	.details = "Example:\n"
 		   "  annal digest --position 1",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
 	.arguments_size = sizeof(struct arguments),
 	.client_options = TOOL_ONE_NODE,
 	.run = run_digest,

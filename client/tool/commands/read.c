@@ -2,7 +2,6 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/time_text.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
@@ -12,9 +11,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-struct read_arguments {
+struct arguments {
 	const char *stream;
-	bool all, skip_erased;
+	bool all, skip_erased, linearizable;
 	struct annal_read read;
 	struct tool_place from, since, until;
 	bool has_to;
@@ -24,25 +23,8 @@ struct read_arguments {
 	uint64_t printed;                   /* events */
 };
 
-enum { KEY_SYSTEM = 256, KEY_SINCE, KEY_UNTIL, KEY_TO, KEY_SKIP_ERASED };
-
-static const struct argp_option read_options[] = {
-	{"all", 'a', NULL, 0, "Use the whole log instead of one stream", 0},
-	{"from", 'f', "N", 0,
-	 "The first version (for the whole log: position), or a TIME as for `annal at`", 0},
-	{"to", KEY_TO, "N", 0, "The last version or position, inclusive", 0},
-	{"since", KEY_SINCE, "TIME", 0, "Only events since this time, such as 1h", 0},
-	{"until", KEY_UNTIL, "TIME", 0, "Only events before this time", 0},
-	{"backward", 'b', NULL, 0, "Newest first", 0},
-	{"limit", 'n', "N", 0, "Read at most N events", 0},
-	{"system", KEY_SYSTEM, NULL, 0, "With --all: include system records", 0},
-	{"skip-erased", KEY_SKIP_ERASED, NULL, 0, "Omit erased events", 0},
-	{"linearizable", 'l', NULL, 0, "Include every append acknowledged before the read", 0},
-	{0},
-};
-
 /* Between two places in the wrong order there is nothing, whatever the store has. */
-static void check_range(struct argp_state *state, const struct read_arguments *arguments)
+static void check_range(struct argp_state *state, const struct arguments *arguments)
 {
 	const struct tool_place *from = &arguments->from;
 	bool backward = arguments->read.backward;
@@ -58,7 +40,7 @@ static void check_range(struct argp_state *state, const struct read_arguments *a
 		argp_error(state, "--until must be later than --since");
 }
 
-static void check_read(struct argp_state *state, struct read_arguments *arguments)
+static void check_read(struct argp_state *state, struct arguments *arguments)
 {
 	struct tool *tool = state->input;
 	bool chosen = !tool_query_is_empty(tool->query);
@@ -84,60 +66,34 @@ static void check_read(struct argp_state *state, struct read_arguments *argument
 			   arguments->read.backward ? "until" : "since");
 	check_range(state, arguments);
 	arguments->read.query = &tool->built_query;
-}
-
-static error_t parse_read(int key, char *argument, struct argp_state *state)
-{
-	struct read_arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'a':
-		arguments->all = true;
-		return 0;
-	case 'f':
-		tool_take_place(state, "--from", argument, 1, &arguments->from);
-		return 0;
-	case KEY_TO:
-		arguments->has_to = true;
-		arguments->to = tool_number(state, "--to", argument, 0, UINT64_MAX);
-		return 0;
-	case KEY_SINCE:
-		tool_take_time(state, "--since", argument, &arguments->since);
-		return 0;
-	case KEY_UNTIL:
-		tool_take_time(state, "--until", argument, &arguments->until);
-		return 0;
-	case 'b':
-		arguments->read.backward = true;
-		return 0;
-	case 'n':
-		arguments->limit = tool_number(state, "--limit", argument, 1, INT64_MAX);
-		return 0;
-	case 'l':
+	if (arguments->linearizable)
 		arguments->read.consistency = ANNAL_CONSISTENCY_LINEARIZABLE;
-		return 0;
-	case KEY_SYSTEM:
-		arguments->read.system = true;
-		return 0;
-	case KEY_SKIP_ERASED:
-		arguments->skip_erased = true;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_operand(state, &arguments->stream, argument);
-		return 0;
-	case ARGP_KEY_END:
-		check_read(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
 }
+
+static const struct tool_option read_options[] = {
+	{NULL, 0, "STREAM", TOOL_TEXT(stream)},
+	{"all", 'a', NULL, "Use the whole log instead of one stream", TOOL_FLAG(all)},
+	{"from", 'f', "N",
+	 "The first version (for the whole log: position), or a TIME as for `annal at`",
+	 TOOL_PLACE(from)},
+	{"to", 0, "N", "The last version or position, inclusive", TOOL_NUMBER(to, 0, UINT64_MAX),
+	 TOOL_GIVEN(has_to)},
+	{"since", 0, "TIME", "Only events since this time, such as 1h", TOOL_TIME(since)},
+	{"until", 0, "TIME", "Only events before this time", TOOL_TIME(until)},
+	{"backward", 'b', NULL, "Newest first", TOOL_FLAG(read.backward)},
+	{"limit", 'n', "N", "Read at most N events", TOOL_NUMBER(limit, 1, INT64_MAX)},
+	{"system", 0, NULL, "With --all: include system records", TOOL_FLAG(read.system)},
+	{"skip-erased", 0, NULL, "Omit erased events", TOOL_FLAG(skip_erased)},
+	{"linearizable", 'l', NULL, "Include every append acknowledged before the read",
+	 TOOL_FLAG(linearizable)},
+	{0},
+};
 
 /*
  * Finds the position or version to begin at. Times never go back from one position to the next, so
  * a time has one place.
  */
-static enum annal_code find_begin(struct annal_client *client, struct read_arguments *arguments)
+static enum annal_code find_begin(struct annal_client *client, struct arguments *arguments)
 {
 	bool backward = arguments->read.backward;
 	const struct tool_place *begin = arguments->from.given ? &arguments->from
@@ -158,7 +114,7 @@ static enum annal_code find_begin(struct annal_client *client, struct read_argum
 }
 
 /* Behind the other end of what is wanted. */
-static bool is_beyond(const struct read_arguments *arguments, const struct annal_event *event)
+static bool is_beyond(const struct arguments *arguments, const struct annal_event *event)
 {
 	uint64_t place = arguments->stream != NULL ? event->version : event->position;
 
@@ -171,7 +127,7 @@ static bool is_beyond(const struct read_arguments *arguments, const struct annal
 }
 
 /* Prints events up to the limit. Returns the code of the first failure. */
-static enum annal_code print_all(struct tool *tool, struct read_arguments *arguments, bool *written)
+static enum annal_code print_all(struct tool *tool, struct arguments *arguments, bool *written)
 {
 	struct annal_iterator *iterator;
 	const struct annal_event *event;
@@ -217,7 +173,7 @@ static enum tool_exit read_failed(struct tool *tool, const char *stream)
 
 static enum tool_exit run_read(struct tool *tool)
 {
-	struct read_arguments *arguments = tool->arguments;
+	struct arguments *arguments = tool->arguments;
 	bool written = true;
 
 	arguments->read.stream = arguments->stream;
@@ -241,9 +197,9 @@ const struct tool_command tool_read = {
 		   "  annal read Order-42 --backward --limit 10\n"
 		   "  annal read --all --since 1h\n"
 		   "  annal read --type OrderPlaced --tag customer:7",
-	.options = read_options,
-	.parse = parse_read,
-	.arguments_size = sizeof(struct read_arguments),
+	.option_table = read_options,
+	.check = check_read,
+	.arguments_size = sizeof(struct arguments),
 	.takes_query = true,
 	.run = run_read,
 };

@@ -5,7 +5,6 @@
 #include "base/memory.h"
 #include "base/mp.h"
 #include "base/text.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
@@ -19,28 +18,12 @@ struct arguments {
 	uint64_t node; /* 0: the first node of the URL that responds */
 };
 
-static const struct argp_option options[] = {
-	{"write", 'w', NULL, 0, "Also check that an append would be accepted", 0},
-	{"node", 'n', "ID", 0, "Check this member, instead of any node in the URL", 0},
+static const struct tool_option options[] = {
+	{"write", 'w', NULL, "Also check that an append would be accepted", TOOL_FLAG(write)},
+	{"node", 'n', "ID", "Check this member, instead of any node in the URL",
+	 TOOL_NUMBER(node, 1, INT64_MAX)},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	if (key == ARGP_KEY_ARG)
-		argp_error(state,
-			   "unexpected argument '%s': this command takes no positional arguments",
-			   argument);
-	if (key == 'n')
-		arguments->node = tool_number(state, "--node", argument, 1, INT64_MAX);
-	else if (key == 'w')
-		arguments->write = true;
-	else
-		return ARGP_ERR_UNKNOWN;
-	return 0;
-}
 
 /*
  * The leader decides this append like any other, and answers when a majority has it on disk, but it
@@ -242,8 +225,7 @@ const struct tool_command tool_ready = {
 		   "and exits with code 1.\n\n"
 		   "Example:\n"
 		   "  annal ready --write --node 2",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
 	.arguments_size = sizeof(struct arguments),
 	.timeout_ms = 2000,
 	.client_options = TOOL_ONE_NODE,

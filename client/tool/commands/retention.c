@@ -1,7 +1,6 @@
 /* `annal retention`: how many events are kept, and for how long. */
 #include "client/tool/commands/commands.h"
 
-#include "base/time_text.h"
 #include "client/tool/commands/retention_loss.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/confirm.h"
@@ -9,10 +8,7 @@
 
 #include <inttypes.h>
 
-#define KEY_AGE      256
-#define KEY_COUNT    257
-#define KEY_REVISION 258
-#define KEY_YES      259
+#define AGE_MAX_S (UINT64_C(275) * 365 * 86400) /* the longest duration that can be parsed */
 
 struct arguments {
 	bool of_category, has_revision, yes;
@@ -20,78 +16,36 @@ struct arguments {
 	uint64_t revision;
 };
 
-static const struct argp_option options[] = {
-	{"category", 'c', NULL, 0, "NAME is a category; the limits apply to each of its streams",
-	 0},
-	{"max-age", KEY_AGE, "TIME", 0,
-	 "With `put`: the maximum age, such as 30d or 1d12h (units: s, m, h, d, w)", 0},
-	{"max-count", KEY_COUNT, "N", 0, "With `put`: keep the newest N events", 0},
-	{"if-revision", KEY_REVISION, "N", 0,
-	 "With `put` and `remove`: fail unless the policy is at revision N", 0},
-	{"yes", KEY_YES, NULL, 0,
-	 "With `put` and `remove`: do not ask for confirmation on a terminal", 0},
-	{0},
-};
-
 static const struct tool_verb verbs[] = {
 	{"get", 1, 1, "retention get NAME [--category]"},
 	{"put", 1, 1,
-	 "retention put NAME [--category] [--max-age TIME] [--max-count N] [--if-revision N]"},
+	 "retention put NAME [--category] [--max-age DURATION] [--max-count N] [--if-revision N]"},
 	{"remove", 1, 1, "retention remove NAME [--category] [--if-revision N]"},
 	{0},
 };
 
-static void check_words(struct argp_state *state, const struct arguments *arguments)
+static void check_words(struct argp_state *state, struct arguments *arguments)
 {
-	const struct tool *tool = state->input;
-	bool bounded = arguments->retention.max_age_s > 0 || arguments->retention.max_count > 0;
-
-	if (bounded && !tool_verb_is(tool, "put"))
-		argp_error(state, "--max-age and --max-count apply only to `retention put`");
-	if (!bounded && tool_verb_is(tool, "put"))
+	if (tool_verb_is(state->input, "put") && arguments->retention.max_age_s == 0 &&
+	    arguments->retention.max_count == 0)
 		argp_error(
 			state,
 			"a retention policy needs a limit: --max-age or --max-count is required");
-	if (arguments->has_revision && tool_verb_is(tool, "get"))
-		argp_error(state,
-			   "--if-revision applies only to `retention put` and `retention remove`");
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-	int64_t seconds;
-
-	switch (key) {
-	case 'c':
-		arguments->of_category = true;
-		return 0;
-	case KEY_AGE:
-		if (!time_text_parse_seconds(argument, &seconds) || seconds == 0)
-			argp_error(state,
-				   "--max-age: '%s' is not a duration such as 30d, 12h or 1d12h "
-				   "(units: s, m, h, d, w)",
-				   argument);
-		arguments->retention.max_age_s = (uint64_t)seconds;
-		return 0;
-	case KEY_COUNT:
-		arguments->retention.max_count =
-			tool_number(state, "--max-count", argument, 1, UINT64_C(1) << 52);
-		return 0;
-	case KEY_REVISION:
-		arguments->has_revision = true;
-		arguments->revision = tool_number(state, "--if-revision", argument, 0, UINT64_MAX);
-		return 0;
-	case KEY_YES:
-		arguments->yes = true;
-		return 0;
-	case ARGP_KEY_END:
-		check_words(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{"category", 'c', NULL, "NAME is a category; the limits apply to each of its streams",
+	 TOOL_FLAG(of_category)},
+	{"max-age", 0, "DURATION", "The maximum age, such as 30d or 1d12h",
+	 TOOL_SECONDS(retention.max_age_s, TOOL_BARE_REJECTED, 1, AGE_MAX_S), .verbs = "put"},
+	{"max-count", 0, "N", "Keep the newest N events",
+	 TOOL_NUMBER(retention.max_count, 1, UINT64_C(1) << 52), .verbs = "put"},
+	{"if-revision", 0, "N", "Fail unless the policy is at revision N",
+	 TOOL_NUMBER(revision, 0, UINT64_MAX), TOOL_GIVEN(has_revision), .verbs = "put remove"},
+	{"yes", 0, NULL, "With `put` and `remove`: do not ask for confirmation on a terminal",
+	 TOOL_FLAG(yes)},
+	{0},
+};
 
 static json_t *number_or_null(uint64_t number)
 {
@@ -196,9 +150,9 @@ const struct tool_command tool_retention = {
 		"  annal retention put Order-42 --max-count 1000\n"
 		"  annal retention put Session --category --max-age 30d\n"
 		"  annal retention get Order-42",
-	.options = options,
+	.option_table = options,
 	.verbs = verbs,
-	.parse = parse,
+	.check = check_words,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

@@ -17,15 +17,6 @@ struct arguments {
 	uint64_t version, max_version;
 };
 
-static const struct argp_option options[] = {
-	{"data", 'd', "DATA", 0, "With `put`: the state as text, @FILE, or - for stdin (required)",
-	 0},
-	{"type", 'T', "TYPE", 0, "With `put`: a label for the state's format", 0},
-	{"max-version", 'm', "N", 0, "With `get`: the latest snapshot up to version N", 0},
-	{"raw", 'r', NULL, 0, "With `get`: print only the raw data", 0},
-	{0},
-};
-
 static const struct tool_verb verbs[] = {
 	{"get", 1, 1, "snapshot get STREAM [--max-version N] [--raw]"},
 	{"put", 2, 2, "snapshot put STREAM VERSION --data DATA [--type TYPE]"},
@@ -36,44 +27,23 @@ static const struct tool_verb verbs[] = {
 static void check_words(struct argp_state *state, struct arguments *arguments)
 {
 	const struct tool *tool = state->input;
-	bool puts = tool_verb_is(tool, "put"), gets = tool_verb_is(tool, "get");
+	bool puts = tool_verb_is(tool, "put");
 
 	if (arguments->has_data != puts)
 		tool_want_usage(state, tool->verb);
-	if (arguments->type != NULL && !puts)
-		argp_error(state, "--type applies only to `snapshot put`");
-	if ((arguments->max_version > 0 || arguments->raw) && !gets)
-		argp_error(state, "--max-version and --raw apply only to `snapshot get`");
 	if (puts)
 		arguments->version = tool_number(state, "VERSION", tool->words[2], 1, INT64_MAX);
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'd':
-		arguments->has_data = true;
-		tool_take_payload(state, argument, &arguments->data);
-		return 0;
-	case 'T':
-		arguments->type = argument;
-		return 0;
-	case 'm':
-		arguments->max_version =
-			tool_number(state, "--max-version", argument, 1, INT64_MAX);
-		return 0;
-	case 'r':
-		arguments->raw = true;
-		return 0;
-	case ARGP_KEY_END:
-		check_words(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{"data", 'd', "DATA", "The state as text, @FILE, or - for stdin (required)",
+	 TOOL_PAYLOAD(data), TOOL_GIVEN(has_data), .verbs = "put"},
+	{"type", 'T', "TYPE", "A label for the state's format", TOOL_TEXT(type), .verbs = "put"},
+	{"max-version", 'm', "N", "The latest snapshot up to version N",
+	 TOOL_NUMBER(max_version, 1, INT64_MAX), .verbs = "get"},
+	{"raw", 'r', NULL, "Print only the raw data", TOOL_FLAG(raw), .verbs = "get"},
+	{0},
+};
 
 /* ---- output ---- */
 
@@ -170,9 +140,9 @@ const struct tool_command tool_snapshot = {
 	.summary = "Store, fetch or delete stream snapshots.",
 	.details = "Example:\n"
 		   "  annal snapshot put Order-42 1 --type Order --data '{\"total\":12}'",
-	.options = options,
+	.option_table = options,
 	.verbs = verbs,
-	.parse = parse,
+	.check = check_words,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

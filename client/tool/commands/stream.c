@@ -8,18 +8,9 @@
 
 #include <inttypes.h>
 
-#define KEY_YES 256
-
 struct arguments {
 	uint64_t before, expected_version;
 	bool has_expected_version, yes;
-};
-
-static const struct argp_option options[] = {
-	{"before", 'b', "VERSION", 0, "With `truncate`: the first version to keep", 0},
-	{"expect", 'e', "VERSION", 0, "Fail unless the stream is at this version", 0},
-	{"yes", KEY_YES, NULL, 0, "With `tombstone`: do not ask for confirmation on a terminal", 0},
-	{0},
 };
 
 static const struct tool_verb verbs[] = {
@@ -31,43 +22,22 @@ static const struct tool_verb verbs[] = {
 	{0},
 };
 
-static void check_words(struct argp_state *state, const struct arguments *arguments)
+static void check_words(struct argp_state *state, struct arguments *arguments)
 {
-	const struct tool *tool = state->input;
-
-	if (tool_verb_is(tool, "truncate") != (arguments->before > 0))
-		argp_error(state, "`stream truncate` requires --before VERSION; other subcommands "
-				  "do not accept this option");
-	if (arguments->has_expected_version &&
-	    (tool->verb == NULL || tool_verb_is(tool, "info") || tool_verb_is(tool, "undelete")))
-		argp_error(
-			state,
-			"--expect applies only to the truncate, delete and tombstone subcommands");
+	if (tool_verb_is(state->input, "truncate") && arguments->before == 0)
+		argp_error(state, "`stream truncate` requires --before VERSION");
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'b':
-		arguments->before = tool_number(state, "--before", argument, 1, UINT64_MAX);
-		return 0;
-	case 'e':
-		arguments->has_expected_version = true;
-		arguments->expected_version =
-			tool_number(state, "--expect", argument, 0, UINT64_MAX);
-		return 0;
-	case KEY_YES:
-		arguments->yes = true;
-		return 0;
-	case ARGP_KEY_END:
-		check_words(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{"before", 'b', "VERSION", "The first version to keep", TOOL_NUMBER(before, 1, UINT64_MAX),
+	 .verbs = "truncate"},
+	{"expect", 'e', "VERSION", "Fail unless the stream is at this version",
+	 TOOL_NUMBER(expected_version, 0, UINT64_MAX), TOOL_GIVEN(has_expected_version),
+	 .verbs = "truncate delete tombstone"},
+	{"yes", 0, NULL, "With `tombstone`: do not ask for confirmation on a terminal",
+	 TOOL_FLAG(yes)},
+	{0},
+};
 
 /* `annal stream delete` asks for a stream of that name, which was hardly meant. */
 static enum tool_exit info_failed(struct tool *tool, const char *stream)
@@ -221,10 +191,10 @@ const struct tool_command tool_stream = {
 		   "Examples:\n"
 		   "  annal stream Order-42\n"
 		   "  annal stream truncate Order-42 --before 2",
-	.options = options,
+	.option_table = options,
 	.verbs = verbs,
 	.missing_operand = "a stream name is required",
-	.parse = parse,
+	.check = check_words,
 	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

@@ -2,7 +2,6 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
@@ -18,32 +17,9 @@ struct arguments {
 	const char *stream;
 	bool all, life, skip_erased;
 	struct tool_place after, from;
-	bool from_end, follow, has_last;
+	bool from_end, follow, has_from, has_since, has_last;
 	uint64_t limit, last;
 	struct tool_stream_query of_stream; /* used if a stream is followed from a time on */
-};
-
-enum { KEY_FROM = 256, KEY_SINCE, KEY_FOLLOW, KEY_LIFE, KEY_SKIP_ERASED };
-
-static const struct argp_option options[] = {
-	{"all", 'a', NULL, 0, "Use the whole log instead of one stream", 0},
-	{"after", 'f', "N", 0,
-	 "Start after this version (for the whole log: position), or `end` for only new events", 0},
-	{"from", KEY_FROM, "N", 0,
-	 "Start at this version or position, or at a TIME as for `annal at`", 0},
-	{"since", KEY_SINCE, "TIME", 0, "Start at this time, such as 1h", 0},
-	{"last", 'l', "N", 0, "Start with the last N existing events", 0},
-	{"follow", KEY_FOLLOW, NULL, 0,
-	 "Behave like tail(1): start with the last 10 events, and let -n mean --last. -f without a "
-	 "value means --follow",
-	 0},
-	{"limit", 'n', "N", 0, "Exit after N events", 0},
-	{"life", KEY_LIFE, NULL, 0,
-	 "Also report erasures, and streams that are truncated (with the first remaining version), "
-	 "deleted, undeleted or tombstoned (with the last version)",
-	 0},
-	{"skip-erased", KEY_SKIP_ERASED, NULL, 0, "Omit erased events", 0},
-	{0},
 };
 
 static void check(struct argp_state *state, struct arguments *arguments)
@@ -66,8 +42,8 @@ static void check(struct argp_state *state, struct arguments *arguments)
 		argp_error(
 			state,
 			"missing arguments: specify a stream, --all, or a filter such as --type");
-	int starts = arguments->after.given + arguments->from_end + arguments->from.given +
-		     arguments->has_last;
+	int starts = arguments->after.given + arguments->from_end + arguments->has_from +
+		     arguments->has_since + arguments->has_last;
 
 	if (starts > 1)
 		argp_error(state, "use only one of --after, --from, --since and --last");
@@ -77,59 +53,37 @@ static void check(struct argp_state *state, struct arguments *arguments)
 		arguments->from_end = true;
 }
 
-static void reject_second_start(struct argp_state *state, const struct arguments *arguments)
+static void take_after(struct argp_state *state, struct arguments *arguments, char *text)
 {
-	if (arguments->from.given)
-		argp_error(state, "--from cannot be combined with --since");
+	arguments->from_end = strcmp(text, "end") == 0;
+	if (!arguments->from_end)
+		tool_take_place(state, "--after", text, 0, &arguments->after);
 }
 
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'a':
-		arguments->all = true;
-		return 0;
-	case 'f':
-		arguments->from_end = strcmp(argument, "end") == 0;
-		if (!arguments->from_end)
-			tool_take_place(state, "--after", argument, 0, &arguments->after);
-		return 0;
-	case KEY_FROM:
-		reject_second_start(state, arguments);
-		tool_take_place(state, "--from", argument, 1, &arguments->from);
-		return 0;
-	case KEY_SINCE:
-		reject_second_start(state, arguments);
-		tool_take_time(state, "--since", argument, &arguments->from);
-		return 0;
-	case 'l':
-		arguments->has_last = true;
-		arguments->last = tool_number(state, "--last", argument, 0, INT64_MAX);
-		return 0;
-	case KEY_FOLLOW:
-		arguments->follow = true;
-		return 0;
-	case KEY_LIFE:
-		arguments->life = true;
-		return 0;
-	case KEY_SKIP_ERASED:
-		arguments->skip_erased = true;
-		return 0;
-	case 'n':
-		arguments->limit = tool_number(state, "--limit", argument, 1, INT64_MAX);
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_operand(state, &arguments->stream, argument);
-		return 0;
-	case ARGP_KEY_END:
-		check(state, arguments);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
+static const struct tool_option options[] = {
+	{NULL, 0, "STREAM", TOOL_TEXT(stream)},
+	{"all", 'a', NULL, "Use the whole log instead of one stream", TOOL_FLAG(all)},
+	{"after", 'f', "N",
+	 "Start after this version (for the whole log: position), or `end` for only new events",
+	 .take = take_after},
+	{"from", 0, "N", "Start at this version or position, or at a TIME as for `annal at`",
+	 TOOL_PLACE(from), TOOL_GIVEN(has_from)},
+	{"since", 0, "TIME", "Start at this time, such as 1h", TOOL_TIME(from),
+	 TOOL_GIVEN(has_since)},
+	{"last", 'l', "N", "Start with the last N existing events", TOOL_NUMBER(last, 0, INT64_MAX),
+	 TOOL_GIVEN(has_last)},
+	{"follow", 0, NULL,
+	 "Behave like tail(1): start with the last 10 events, and let -n mean --last. -f without a "
+	 "value means --follow",
+	 TOOL_FLAG(follow)},
+	{"limit", 'n', "N", "Exit after N events", TOOL_NUMBER(limit, 1, INT64_MAX)},
+	{"life", 0, NULL,
+	 "Also report erasures, and streams that are truncated (with the first remaining version), "
+	 "deleted, undeleted or tombstoned (with the last version)",
+	 TOOL_FLAG(life)},
+	{"skip-erased", 0, NULL, "Omit erased events", TOOL_FLAG(skip_erased)},
+	{0},
+};
 
 /* Without this, `annal tail S | head -n 1` would stay until the next event comes. */
 static bool reader_has_gone(void)
@@ -294,8 +248,8 @@ const struct tool_command tool_tail = {
 		   "  annal tail Order-42 --last 10\n"
 		   "  annal tail -n 20 -f --type OrderPlaced\n"
 		   "  annal tail --category Order --after end",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.takes_query = true,
 	.run = run,

@@ -13,8 +13,6 @@
 #define GRANTS_MAX     64
 #define PASSWORD_BYTES 1024
 
-enum { KEY_PASSWORD = 256, KEY_EXPIRES, KEY_REPLACES, KEY_RAW };
-
 struct arguments {
 	const char *grants[GRANTS_MAX];
 	size_t grants_count;
@@ -27,40 +25,21 @@ struct arguments {
 
 /* ---- the command line ---- */
 
-static const struct argp_option user_options[] = {
-	{"password", KEY_PASSWORD, "@FILE", 0,
-	 "With `put`: read the new password from a file, or - for stdin (default: prompt if "
-	 "needed)",
-	 0},
-	{0},
-};
-
-static const struct argp_option token_options[] = {
-	{"expires", KEY_EXPIRES, "TIME", 0,
-	 "With `make`: a lifetime such as 90d or 12h (units: s, m, h, d, w), or a date", 0},
-	{"replaces", KEY_REPLACES, "NAME", 0,
-	 "With `make`: copy the limits of this token, and its grants if none are given. It stays "
-	 "valid until you revoke it",
-	 0},
-	{"raw", KEY_RAW, NULL, 0, "With `make`: print only the token", 0},
-	{0},
-};
-
 /* Not as a word of the command line: all users of a machine see those. */
-static void take_password(struct argp_state *state, const char *argument, struct buffer *into)
+static void take_password(struct argp_state *state, struct arguments *arguments, char *argument)
 {
 	if (argument[0] != '@' && strcmp(argument, "-") != 0)
 		argp_error(
 			state,
 			"--password: expected @FILE, or '-' for standard input; a literal password "
 			"is not accepted, because other users can see the command line");
-	tool_take_secret(state, argument, into);
-	if (into->size == 0)
+	tool_take_secret(state, argument, &arguments->password);
+	if (arguments->password.size == 0)
 		argp_error(state, "--password: %s is empty", argument);
 }
 
 /* Parses a lifetime such as "90d", or a time. */
-static int64_t take_expires(struct argp_state *state, const char *argument)
+static void take_expires(struct argp_state *state, struct arguments *arguments, char *argument)
 {
 	int64_t now = clock_realtime_ns(), time = 0;
 	char back[64];
@@ -68,18 +47,18 @@ static int64_t take_expires(struct argp_state *state, const char *argument)
 
 	if (argument[0] >= '0' && argument[0] <= '9' && length < (int)sizeof back &&
 	    time_text_parse(back, now, &time) && now - time <= INT64_MAX - now)
-		return now + (now - time);
-	if (!time_text_parse(argument, now, &time))
+		time = now + (now - time);
+	else if (!time_text_parse(argument, now, &time))
 		argp_error(state,
 			   "--expires: '%s' is neither a duration such as 90d or 12h, nor a date "
 			   "before the year 2250",
 			   argument);
-	if (time <= now)
+	else if (time <= now)
 		argp_error(state,
 			   "--expires: '%s' is not in the future; specify a duration such as 90d "
 			   "or 12h, or a future date",
 			   argument);
-	return time;
+	arguments->expires_ns = time;
 }
 
 /* A stream may be called so, but who types it means another one, and would get a grant that allows nothing. */
@@ -94,7 +73,7 @@ static void refuse_blanks(struct argp_state *state, const char *grant)
 			   grant);
 }
 
-static void take_grant(struct argp_state *state, struct arguments *arguments, const char *grant)
+static void take_grant(struct argp_state *state, struct arguments *arguments, char *grant)
 {
 	if (arguments->grants_count == GRANTS_MAX)
 		argp_error(state,
@@ -120,40 +99,36 @@ static const struct tool_verb token_verbs[] = {
 	{0},
 };
 
-static error_t parse(int key, char *argument, struct argp_state *state)
+/* Only the first verb takes grants. */
+static void check(struct argp_state *state, struct arguments *arguments)
 {
-	struct tool *tool = state->input;
-	struct arguments *arguments = tool->arguments;
+	const struct tool *tool = state->input;
 
-	switch (key) {
-	case KEY_PASSWORD:
-		take_password(state, argument, &arguments->password);
-		return 0;
-	case KEY_EXPIRES:
-		arguments->expires_ns = take_expires(state, argument);
-		return 0;
-	case KEY_RAW:
-		arguments->raw = true;
-		return 0;
-	case KEY_REPLACES:
-		arguments->replaces = argument;
-		return 0;
-	case ARGP_KEY_ARG:
-		if (tool->word_count < 2) /* the verb and the name precede the grants */
-			return ARGP_ERR_UNKNOWN;
-		take_grant(state, arguments, argument);
-		return 0;
-	case ARGP_KEY_END:
-		/* Only the first verb takes grants and options. */
-		if (tool->verb != tool->command->verbs &&
-		    (arguments->grants_count > 0 || arguments->password.size > 0 ||
-		     arguments->expires_ns != 0 || arguments->replaces != NULL || arguments->raw))
-			tool_want_usage(state, tool->verb);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
+	if (tool->verb != tool->command->verbs && arguments->grants_count > 0)
+		tool_want_usage(state, tool->verb);
 }
+
+static const struct tool_option user_options[] = {
+	{NULL, 0, "GRANT", .take = take_grant, .adds_up = true},
+	{"password", 0, "@FILE",
+	 "Read the new password from a file, or - for stdin (default: prompt if needed)",
+	 .take = take_password, .verbs = "put"},
+	{0},
+};
+
+static const struct tool_option token_options[] = {
+	{NULL, 0, "GRANT", .take = take_grant, .adds_up = true},
+	{"expires", 0, "TIME",
+	 "A lifetime such as 90d or 12h (units: s, m, h, d, w), or a date; a bare number is "
+	 "rejected",
+	 .take = take_expires, .verbs = "make"},
+	{"replaces", 0, "NAME",
+	 "Copy the limits of this token, and its grants if none are given. It stays valid until "
+	 "you revoke it",
+	 TOOL_TEXT(replaces), .verbs = "make"},
+	{"raw", 0, NULL, "Print only the token", TOOL_FLAG(raw), .verbs = "make"},
+	{0},
+};
 
 /* ---- a password from the terminal ---- */
 
@@ -502,9 +477,9 @@ const struct tool_command tool_user = {
 	.details = "`put` creates a user, or changes a user's grants or password. " GRANTS_HELP
 		   "\n\nExample:\n"
 		   "  annal user put anna writer:Order-* reader:*",
-	.options = user_options,
+	.option_table = user_options,
 	.verbs = user_verbs,
-	.parse = parse,
+	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.run = run_user,
 };
@@ -515,9 +490,9 @@ const struct tool_command tool_token = {
 	.summary = "Manage tokens, with which applications authenticate.",
 	.details = "`make` prints the new token only once. " GRANTS_HELP "\n\nExample:\n"
 		   "  annal token make checkout writer:Order-* --expires 90d",
-	.options = token_options,
+	.option_table = token_options,
 	.verbs = token_verbs,
-	.parse = parse,
+	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.run = run_token,
 };

@@ -5,7 +5,6 @@
 #include "base/json/scan.h"
 #include "base/limits.h"
 #include "base/text.h"
-#include "base/time_text.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -26,57 +25,17 @@ uint64_t tool_number(struct argp_state *state, const char *name, const char *tex
 	return value;
 }
 
-uint64_t tool_duration_ms(struct argp_state *state, const char *name, const char *text,
-			  uint64_t bare_ms, uint64_t min_ms, uint64_t max_ms)
-{
-	bool is_bare = text[strspn(text, "0123456789")] == '\0';
-	char with_unit[32], min[32], max[32];
-	int64_t ms = 0;
-
-	if (is_bare && bare_ms == 0 && strcmp(text, "0") != 0)
-		argp_error(state, "%s: '%s' has no unit; add ms, s, m, h, d or w", name, text);
-	snprintf(with_unit, sizeof with_unit, "%s%s", text, bare_ms == 1 ? "ms" : "s");
-	if (time_text_parse_duration(is_bare ? with_unit : text, &ms) && (uint64_t)ms >= min_ms &&
-	    (uint64_t)ms <= max_ms)
-		return (uint64_t)ms;
-	time_text_format_duration(min_ms, min);
-	time_text_format_duration(max_ms, max);
-	argp_error(state, "%s: '%s' is not a duration from %s to %s (units: ms, s, m, h, d, w%s)",
-		   name, text, min, max,
-		   bare_ms == 0   ? ""
-		   : bare_ms == 1 ? "; a number without a unit means milliseconds"
-				  : "; a number without a unit means seconds");
-	return 0;
-}
-
-uint64_t tool_duration_s(struct argp_state *state, const char *name, const char *text,
-			 uint64_t min_s, uint64_t max_s)
-{
-	uint64_t ms = tool_duration_ms(state, name, text, 1000, min_s * 1000, max_s * 1000);
-
-	if (ms % 1000 != 0)
-		argp_error(state, "%s: '%s' is not a whole number of seconds", name, text);
-	return ms / 1000;
-}
-
-void tool_operand(struct argp_state *state, const char **into, const char *argument)
-{
-	if (*into != NULL)
-		argp_error(state,
-			   "unexpected argument '%s': expected a single value, and '%s' was "
-			   "already specified",
-			   argument, *into);
-	*into = argument;
-}
-
 /* ---- verbs ---- */
 
 void tool_take_word(struct argp_state *state, const char *argument)
 {
 	struct tool *tool = state->input;
 
-	if (tool->command->verbs == NULL)
-		tool_operand(state, &tool->words[0], argument);
+	if (tool->command->verbs == NULL && tool->word_count > 0)
+		argp_error(state,
+			   "unexpected argument '%s': expected a single value, and '%s' was "
+			   "already specified",
+			   argument, tool->words[0]);
 	if (tool->word_count == sizeof tool->words / sizeof tool->words[0])
 		argp_error(state, "unexpected argument '%s'", argument);
 	else

@@ -8,15 +8,6 @@
 uint64_t tool_number(struct argp_state *state, const char *name, const char *text, uint64_t min,
 		     uint64_t max);
 /*
- * Returns a duration such as 500ms, 5s or 1h30m in milliseconds. A number without a unit is multiplied by `bare_ms`, which is
- * 1 or 1000, or 0 to require a unit. Exits with a usage error if the duration is invalid or out of range.
- */
-uint64_t tool_duration_ms(struct argp_state *state, const char *name, const char *text,
-			  uint64_t bare_ms, uint64_t min_ms, uint64_t max_ms);
-/* Like tool_duration_ms(), for an option that counts whole seconds. */
-uint64_t tool_duration_s(struct argp_state *state, const char *name, const char *text,
-			 uint64_t min_s, uint64_t max_s);
-/*
  * Puts a payload into `into`: the text of the argument, the content of @FILE, or standard input for
  * "-". Says so when it begins like JSON and is none: a shell has taken its quotes, mostly.
  */
@@ -31,8 +22,6 @@ struct annal_expect tool_expect(struct argp_state *state, const char *name, cons
  */
 const char *tool_split(struct argp_state *state, const char *option, const char *shape, char *text,
 		       const char **rest);
-/* Takes an operand that may be given once, and refuses a second one. */
-void tool_operand(struct argp_state *state, const char **into, const char *argument);
 
 /* ---- commands with `verbs` or `missing_operand` ---- */
 

@@ -4,6 +4,7 @@
 
 #include "base/buffer.h"
 #include "client/c/annal.h"
+#include "client/tool/shared/options.h"
 #include "client/tool/shared/query.h"
 
 #include <argp.h>
@@ -40,26 +41,24 @@ struct tool {
 	/* For a command with `verbs` or `missing_operand`: its operands, starting with the verb. */
 	const char *words[5];
 	size_t word_count;
-	const struct tool_verb *verb; /* set before the command's parser gets ARGP_KEY_END */
+	const struct tool_verb *verb; /* set before the command's `check` runs */
 	bool must_be_new;             /* the verb was typed as `create` or a synonym */
 	void *arguments; /* of the command: command->arguments_size bytes, zeroed before parsing */
 	struct annal_client *client;
 };
 
-/* A flag of struct argp_option: the option may be repeated, and all its values count. argp ignores this bit. */
-#define TOOL_OPTION_ADDS_UP 0x1000
-
 struct tool_command {
 	const char *name;
-	const char *operands; /* "STREAM" */
-	const char *summary;  /* one line */
-	const char *details;  /* behind the summary in --help, with an example */
-	const struct argp_option *options;
+	const char *operands;                   /* "STREAM" */
+	const char *summary;                    /* one line */
+	const char *details;                    /* behind the summary in --help, with an example */
+	const struct tool_option *option_table; /* ends with {0}; may be NULL */
 	const struct tool_verb *verbs; /* ends with {0}; NULL: the command has no subcommands */
 	/* If set, the command takes one operand (or else a verb with its operands), and this is the error without any. */
 	const char *missing_operand;
-	/* An argp parser for all other arguments; `struct tool` is state->input. May be NULL. */
-	error_t (*parse)(int key, char *argument, struct argp_state *state);
+	const char *operand_hint; /* follows the error about an unexpected operand; may be NULL */
+	/* Checks what the table cannot express, after the whole command line. May be NULL. */
+	void (*check)(struct argp_state *state, struct arguments *arguments);
 	size_t arguments_size;
 	bool takes_query;           /* has the options that say which events */
 	bool takes_time;            /* an operand may be -1h */

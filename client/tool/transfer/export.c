@@ -6,7 +6,6 @@
 
 #include "base/limits.h"
 #include "base/memory.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/transfer/documents.h"
@@ -26,37 +25,21 @@ struct arguments {
 	const char *stream;
 };
 
-static const struct argp_option options[] = {
-	{"from", 'f', "N", 0,
-	 "The first position (with --stream: version), or a TIME as for `annal at`", 0},
-	{"stream", 's', "NAME", 0, "Export only this stream", 0},
+static void check(struct argp_state *state, struct arguments *arguments)
+{
+	if (arguments->stream != NULL && !tool_query_is_empty(((struct tool *)state->input)->query))
+		argp_error(state, "--stream cannot be combined with filters; use --query "
+				  "'stream=NAME type=...' instead");
+}
+
+static const struct tool_option options[] = {
+	{NULL, 0, "FILE", TOOL_TEXT(path)},
+	{"from", 'f', "N",
+	 "The first position (with --stream: version), or a TIME as for `annal at`",
+	 TOOL_PLACE(from)},
+	{"stream", 's', "NAME", "Export only this stream", TOOL_TEXT(stream)},
 	{0},
 };
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case 'f':
-		tool_take_place(state, "--from", argument, 1, &arguments->from);
-		return 0;
-	case 's':
-		arguments->stream = argument;
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_operand(state, &arguments->path, argument);
-		return 0;
-	case ARGP_KEY_END:
-		if (arguments->stream != NULL &&
-		    !tool_query_is_empty(((struct tool *)state->input)->query))
-			argp_error(state, "--stream cannot be combined with filters; use --query "
-					  "'stream=NAME type=...' instead");
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
 
 struct sink {
 	FILE *file;
@@ -290,8 +273,8 @@ const struct tool_command tool_export = {
 		   "Examples:\n"
 		   "  annal export events.ndjson.zst\n"
 		   "  annal export orders.ndjson --category Order",
-	.options = options,
-	.parse = parse,
+	.option_table = options,
+	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.takes_query = true,
 	.run = run,

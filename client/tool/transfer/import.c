@@ -7,7 +7,6 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
-#include "client/tool/shared/arguments.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
@@ -19,84 +18,57 @@
 #define FIRST_PAUSE_MS          1000
 #define PAUSE_MS                20
 
-enum { KEY_MAP = 256, KEY_KEEP, KEY_DROP, KEY_SOURCE, KEY_MARK_ERASED };
+static void take_map(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	struct error error;
 
-static const struct argp_option options[] = {
-	{"rate", 'r', "N", 0, "Once the file is checked, store at most N events per second", 0},
-	{"skip-bad", 's', NULL, 0, "Report and skip invalid lines and events; if any, exit with 1",
-	 0},
-	{"map", KEY_MAP, "NAME=FIELD,...", TOOL_OPTION_ADDS_UP, "Rename fields of the file", 0},
-	{"keep", KEY_KEEP, "NAME,...", TOOL_OPTION_ADDS_UP,
-	 "Move these fields into the event's metadata", 0},
-	{"drop", KEY_DROP, "NAME,...", TOOL_OPTION_ADDS_UP, "Ignore these fields", 0},
-	{"source", KEY_SOURCE, "NAME", 0,
-	 "Treat events without IDs as new, and store them once per NAME", 0},
-	{"mark-erased", KEY_MARK_ERASED, NULL, 0,
-	 "Restore erasure flags, once all files are imported", 0},
-	{"give-up", 'g', "DURATION", 0,
-	 "Stop if nothing is acknowledged for this long; a bare number is seconds (default 1m)", 0},
+	if (tool_fields_map(&arguments->fields, text, &error) != 0)
+		argp_error(state, "--map: %s", error.message);
+}
+
+static void take_keep(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	struct error error;
+
+	if (tool_fields_add(&arguments->fields, text, TOOL_FIELD_KEPT, &error) != 0)
+		argp_error(state, "--keep: %s", error.message);
+}
+
+static void take_drop(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	struct error error;
+
+	if (tool_fields_add(&arguments->fields, text, TOOL_FIELD_DROPPED, &error) != 0)
+		argp_error(state, "--drop: %s", error.message);
+}
+
+static void check(struct argp_state *state, struct arguments *arguments)
+{
+	if (arguments->path == NULL)
+		argp_error(state, "an input file is required; use '-' to read from standard input");
+	if (arguments->from == NULL)
+		arguments->from = "";
+}
+
+static const struct tool_option options[] = {
+	{NULL, 0, "FILE", TOOL_TEXT(path)},
+	{"rate", 'r', "N", "Once the file is checked, store at most N events per second",
+	 TOOL_NUMBER(rate, 1, 100000000)},
+	{"skip-bad", 's', NULL, "Report and skip invalid lines and events; if any, exit with 1",
+	 TOOL_FLAG(skip_bad)},
+	{"map", 0, "NAME=FIELD,...", "Rename fields of the file", .take = take_map,
+	 .adds_up = true},
+	{"keep", 0, "NAME,...", "Move these fields into the event's metadata", .take = take_keep,
+	 .adds_up = true},
+	{"drop", 0, "NAME,...", "Ignore these fields", .take = take_drop, .adds_up = true},
+	{"source", 0, "NAME", "Treat events without IDs as new, and store them once per NAME",
+	 TOOL_TEXT(from)},
+	{"mark-erased", 0, NULL, "Restore erasure flags, once all files are imported",
+	 TOOL_FLAG(marks_erased)},
+	{"give-up", 'g', "DURATION", "Stop if nothing is acknowledged for this long",
+	 TOOL_SECONDS(give_up_seconds, TOOL_BARE_SECONDS, 1, 86400), .preset = GIVE_UP_SECONDS},
 	{0},
 };
-
-static void take_fields(struct argp_state *state, struct tool_fields *fields, int key, char *list)
-{
-	enum tool_field field = key == KEY_KEEP ? TOOL_FIELD_KEPT : TOOL_FIELD_DROPPED;
-	struct error error;
-	int status = key == KEY_MAP ? tool_fields_map(fields, list, &error)
-				    : tool_fields_add(fields, list, field, &error);
-
-	if (status != 0)
-		argp_error(state, "--%s: %s",
-			   key == KEY_MAP    ? "map"
-			   : key == KEY_KEEP ? "keep"
-					     : "drop",
-			   error.message);
-}
-
-static error_t parse(int key, char *argument, struct argp_state *state)
-{
-	struct import_arguments *arguments = ((struct tool *)state->input)->arguments;
-
-	switch (key) {
-	case ARGP_KEY_INIT:
-		arguments->from = "";
-		return 0;
-	case KEY_MAP:
-	case KEY_KEEP:
-	case KEY_DROP:
-		take_fields(state, &arguments->fields, key, argument);
-		return 0;
-	case KEY_SOURCE:
-		arguments->from = argument;
-		return 0;
-	case KEY_MARK_ERASED:
-		arguments->marks_erased = true;
-		return 0;
-	case 'r':
-		arguments->rate = tool_number(state, "--rate", argument, 1, 100000000);
-		return 0;
-	case 's':
-		arguments->skip_bad = true;
-		return 0;
-	case 'g':
-		arguments->give_up_seconds =
-			tool_duration_s(state, "--give-up", argument, 1, 86400);
-		return 0;
-	case ARGP_KEY_ARG:
-		tool_operand(state, &arguments->path, argument);
-		return 0;
-	case ARGP_KEY_END:
-		if (arguments->path == NULL)
-			argp_error(
-				state,
-				"an input file is required; use '-' to read from standard input");
-		if (arguments->give_up_seconds == 0)
-			arguments->give_up_seconds = GIVE_UP_SECONDS;
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
 
 /* ---- the two passes ---- */
 
@@ -231,7 +203,7 @@ static void print_summary(const struct tool *tool, const struct import_summary *
 				    "longest_gap_seconds", summary->longest_gap_seconds));
 }
 
-static struct import *new_import(struct tool *tool, const struct import_arguments *arguments)
+static struct import *new_import(struct tool *tool, const struct arguments *arguments)
 {
 	struct import *import = memory_zeroed(1, sizeof *import);
 
@@ -344,7 +316,7 @@ static void import_source(struct import *import)
 	tool_progress_clear();
 }
 
-static enum tool_exit import_all(struct tool *tool, const struct import_arguments *arguments,
+static enum tool_exit import_all(struct tool *tool, const struct arguments *arguments,
 				 struct import_summary *summary)
 {
 	struct import *import = new_import(tool, arguments);
@@ -366,7 +338,7 @@ static enum tool_exit import_all(struct tool *tool, const struct import_argument
 
 enum tool_exit tool_import_file(struct tool *tool, const char *path, struct import_summary *summary)
 {
-	const struct import_arguments arguments = {
+	const struct arguments arguments = {
 		.path = path, .give_up_seconds = GIVE_UP_SECONDS, .from = ""};
 
 	return import_all(tool, &arguments, summary);
@@ -396,8 +368,8 @@ const struct tool_command tool_import = {
 		   "Examples:\n"
 		   "  annal import events.ndjson.zst --rate 5000\n"
 		   "  annal import other.json --map streamId=stream,eventType=type --keep created",
-	.options = options,
-	.parse = parse,
-	.arguments_size = sizeof(struct import_arguments),
+	.option_table = options,
+	.check = check,
+	.arguments_size = sizeof(struct arguments),
 	.run = run,
 };

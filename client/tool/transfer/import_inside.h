@@ -75,7 +75,7 @@ struct import_append {
 	uint64_t first_versions[BATCH_EVENTS];
 };
 
-struct import_arguments {
+struct arguments {
 	const char *path;
 	uint64_t rate; /* events per second; 0: unlimited */
 	uint64_t give_up_seconds;
@@ -100,7 +100,7 @@ struct import_check {
 
 struct import {
 	struct tool *tool;
-	const struct import_arguments *arguments;
+	const struct arguments *arguments;
 	struct tool_source source;
 	struct buffer spool; /* the lines of a pipe's current part */
 	struct import_check check;
