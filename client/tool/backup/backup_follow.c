@@ -29,6 +29,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#define CLOCK_SKEW_MS     5000 /* by which two correct clocks may differ */
 #define POLL_MS           50
 #define RETRY_MS          1000
 #define FULL_RETRY_MS_MAX (3600 * 1000)
@@ -248,10 +249,12 @@ static bool is_full_due(struct follower *follower, const struct backup_archive_e
 {
 	if (follower->full_runs || clock_monotonic_ms() < follower->full.due_ms)
 		return false;
+	/* A full backup from the future was dated by a wrong clock, so its age is unknown. */
+	int64_t age_ms = (clock_realtime_ns() - end->full_time_ns) / 1000000;
+
 	return !end->exists || end->needs_full ||
 	       (end->position > end->full_position &&
-		(clock_realtime_ns() - end->full_time_ns) / 1000000 >=
-			(int64_t)follower->options->full_every_ms);
+		(age_ms < -CLOCK_SKEW_MS || age_ms >= (int64_t)follower->options->full_every_ms));
 }
 
 /* Gives a source the nodes and the cluster ID that the other has learned. Neither may be in use. */
