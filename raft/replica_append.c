@@ -99,6 +99,7 @@ static void on_settled(struct raft_apply *raft, int status, void *result)
 		replica->work |= WORK_REVIEW;
 	else if (replica->propose.queue.first != NULL) /* there is room for the next entry now */
 		replica->work |= WORK_PROPOSE;
+	replica->propose.now_ms = uv_now(replica->options.loop);
 	if (request->batch == NULL)
 		memory_free(request);
 	else
@@ -280,6 +281,7 @@ static void propose(struct replica *replica)
 		return;
 	/* No item was encoded for a higher level than this. */
 	replica->propose.level = replica_level(replica);
+	replica->propose.now_ms = uv_now(replica->options.loop);
 	wal_hold(wal);
 	propose_flush(&replica->propose);
 	if (replica->work & WORK_SEND)

@@ -47,7 +47,7 @@ static void proposals_move(struct proposals *into, struct proposals *from)
 
 void propose_init(struct propose *propose, const struct propose_options *options)
 {
-	*propose = (struct propose){.options = *options};
+	*propose = (struct propose){.options = *options, .eager = PROPOSE_EAGER};
 	proposals_init(&propose->queue);
 	proposals_init(&propose->unknown);
 	proposals_init(&propose->refused);
@@ -184,6 +184,7 @@ static bool flush_one(struct propose *propose, uint32_t count, size_t body_bytes
 		return false;
 	}
 	ASSERT(batch->index > 0);
+	batch->proposed_ms = propose->now_ms;
 	batch_take_from_queue(propose, batch, count);
 	*propose->in_flight_last = batch;
 	propose->in_flight_last = &batch->next;
@@ -199,7 +200,7 @@ void propose_flush(struct propose *propose)
 		uint32_t count = count_fitting(propose, &body_bytes);
 		bool full = count < propose->queue.count || body_bytes >= LIMIT_ENTRY_BYTES;
 
-		if (propose->unsettled >= PROPOSE_EAGER && !full)
+		if (propose->unsettled >= propose->eager && !full)
 			break;
 		if (!flush_one(propose, count, body_bytes))
 			break;
@@ -267,11 +268,27 @@ static void batch_give_up(struct propose *propose, struct batch *batch)
 	batch_free(batch);
 }
 
+static void note_latency(struct propose *propose, uint64_t latency_ms)
+{
+	if (propose->samples++ == 0 || latency_ms < propose->fastest_ms)
+		propose->fastest_ms = latency_ms;
+	if (propose->samples < PROPOSE_SAMPLES)
+		return;
+	propose->samples = 0;
+	if (propose->fastest_ms >= LIMIT_ENTRIES_IN_FLIGHT)
+		propose->eager = LIMIT_ENTRIES_IN_FLIGHT;
+	else
+		propose->eager = propose->fastest_ms > PROPOSE_EAGER ? (uint32_t)propose->fastest_ms
+								     : PROPOSE_EAGER;
+}
+
 void propose_settled(struct propose *propose, struct batch *batch, bool lost)
 {
 	ASSERT(!batch->settled && propose->unsettled > 0);
 	batch->settled = true;
 	propose->unsettled--;
+	if (!lost)
+		note_latency(propose, propose->now_ms - batch->proposed_ms);
 	/* Its commit is certain when it is being applied already: then it ends in propose_applied. */
 	if (lost && !batch->applying)
 		batch_give_up(propose, batch);

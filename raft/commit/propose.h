@@ -1,8 +1,12 @@
 /*
  * Group commit: step 5 of the data path. Proposals of one turn of the loop are gathered into one command
  * (storage/format/command.h) of up to LIMIT_ENTRY_BYTES; an append above that makes an entry of its own. While
- * fewer than PROPOSE_EAGER entries are in flight, an entry is proposed at once, however small. Else only full
+ * fewer than `eager` entries are in flight, an entry is proposed at once, however small. Else only full
  * ones are, until one completes, and never more than LIMIT_ENTRIES_IN_FLIGHT. Order is kept.
+ *
+ * More eager entries shorten the wait for a free place, but each costs CPU time on every node. So `eager` is one for each
+ * millisecond that the fastest recent commit took, and at least PROPOSE_EAGER. The fastest commit shows the distance between the
+ * nodes, while the others also show the load.
  *
  *   proposal ─► queue ─► batch, proposed ─► committed ─► applied (decided) ─► done
  *                │            └─ leadership lost: PROPOSAL_UNKNOWN
@@ -17,7 +21,8 @@
 #include "raft/commit/proposal.h"
 #include "storage/format/pack.h"
 
-#define PROPOSE_EAGER 2u
+#define PROPOSE_EAGER   2u
+#define PROPOSE_SAMPLES 16u /* commits after which `eager` is chosen again */
 
 /* A run of proposals in order. */
 struct proposals {
@@ -29,6 +34,7 @@ struct proposals {
 struct batch {
 	struct batch *next; /* the next one in flight, by index */
 	uint64_t index;
+	uint64_t proposed_ms;
 	struct proposal *proposals; /* in order, linked by next */
 	struct proposal *undecided; /* the first of them that the store has not decided yet */
 	uint32_t count;             /* of them all */
@@ -57,6 +63,10 @@ struct propose {
 	struct proposals unknown, refused; /* propose_tell calls their done() */
 	uint32_t level;  /* of commands from now on (base/format/feature_level.h); 0: the first */
 	int64_t time_ns; /* of commands from now on */
+	uint64_t
+		now_ms; /* a monotonic time, which the owner sets before propose_flush and propose_settled */
+	uint32_t eager, samples;
+	uint64_t fastest_ms; /* among the samples */
 	struct pack pack;
 	struct buffer gathered; /* scratch: a batch before it is packed */
 };

@@ -8,7 +8,7 @@
 
 #include "raft/peer/wire.h"
 
-#define PROPOSALS 64
+#define PROPOSALS 128
 
 struct request {
 	struct proposal proposal;
@@ -169,6 +169,37 @@ static void an_entry_is_packed_when_that_makes_it_smaller(void **state)
 	assert_true(propose_is_idle(&log_.propose));
 }
 
+/* Returns how many small entries go at once after commits that took this long, apart from a slow one. */
+static uint64_t count_eager_after(uint64_t latency_ms)
+{
+	for (uint32_t i = 0; i < 2 * PROPOSE_SAMPLES; i++) {
+		add((uint32_t)log_.index, 100);
+		propose_flush(&log_.propose);
+		log_.propose.now_ms += i % PROPOSE_SAMPLES == 3 ? 500 : latency_ms;
+		commit(log_.index);
+	}
+	uint64_t before = log_.index;
+
+	for (uint32_t i = 0; i <= LIMIT_ENTRIES_IN_FLIGHT; i++) {
+		add((uint32_t)before + i, 100);
+		propose_flush(&log_.propose);
+	}
+	uint64_t count = log_.index - before;
+
+	while (before < log_.index) {
+		commit(++before);
+		propose_flush(&log_.propose);
+	}
+	return count;
+}
+
+static void more_entries_are_eager_when_the_nodes_are_far_apart(void **state)
+{
+	(void)state;
+	assert_int_equal(count_eager_after(20), LIMIT_ENTRIES_IN_FLIGHT);
+	assert_int_equal(count_eager_after(0), PROPOSE_EAGER);
+}
+
 static void beyond_the_eager_ones_only_full_entries_go(void **state)
 {
 	(void)state;
@@ -291,6 +322,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(one_turn_makes_one_entry, setup, teardown),
 		cmocka_unit_test_setup_teardown(an_entry_is_packed_when_that_makes_it_smaller,
 						setup_packing, teardown),
+		cmocka_unit_test_setup_teardown(more_entries_are_eager_when_the_nodes_are_far_apart,
+						setup, teardown),
 		cmocka_unit_test_setup_teardown(beyond_the_eager_ones_only_full_entries_go, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(an_append_above_the_entry_size_goes_by_itself,
