@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/mp.h"
+#include "node/catch_up/catch_up_inside.h"
 #include "node/catch_up/pull_page.h"
 #include "node/core/core.h"
 #include "node/leader/peer_client.h"
@@ -14,8 +15,7 @@
 #include <uv.h>
 
 #define TICK_MS 100
-/* Each request names this deadline. A peer that is silent for longer is left. */
-#define PAGE_BYTES         (2 * MIB)
+/* Each request names this deadline. A peer that sends no byte for longer is left. */
 #define REQUEST_TIMEOUT_MS 5000
 #define SILENCE_MS         (REQUEST_TIMEOUT_MS + 2000)
 /* Between two rounds over all peers; doubled after a round that led to nothing. */
@@ -23,81 +23,6 @@
 #define PAUSE_MS_MAX 2000
 
 static_assert(LIMIT_PULLS_IN_FLIGHT >= 1, "something is asked for");
-
-enum catch_up_state {
-	CATCH_UP_IDLE,
-	CATCH_UP_BEGINNING,
-	CATCH_UP_FETCHING,
-	CATCH_UP_ENDING,
-	CATCH_UP_FAILED,
-	CATCH_UP_STATES
-};
-
-/*
- *   FREE ──► WANTED ──asked──► ASKED ──answer──► FILLED ──first in order──► INGESTING ─┬─ all of it ─► FREE
- *              ▲                 │ peer lost                                           │
- *              └─────────────────┴──────────────────────────── a part of it ───────────┘
- */
-enum slot_state { SLOT_FREE, SLOT_WANTED, SLOT_ASKED, SLOT_FILLED, SLOT_INGESTING, SLOT_STATES };
-
-/* A range of positions that is being fetched. */
-struct slot {
-	struct peer_call call;
-	struct catch_up *catch_up;
-	enum slot_state state;
-	uint64_t from, to;
-	int64_t asked_ms;
-	uint32_t peer_number; /* which peer was asked, as counted by `peer_number` … */
-	uint64_t peer_id;     /* … and its id */
-	struct buffer answer; /* FILLED, INGESTING: the whole result */
-};
-
-struct catch_up {
-	struct node *node;
-	enum catch_up_state state;
-	struct manifest manifest; /* the store is brought to this one: `asked`, or a newer one */
-	struct manifest asked;    /* what raft wants */
-	/*
-	 * The manifest must be of this position or later: it is the store's horizon, or its head. That is beyond
-	 * raft's manifest when this node was killed while it followed a newer one.
-	 */
-	uint64_t needed;
-	uv_timer_t timer;
-
-	/* The ring of slots: `first` holds the lowest positions. */
-	struct slot slots[LIMIT_PULLS_IN_FLIGHT];
-	uint32_t first, used;
-	uint64_t next_from; /* of the next range to be made */
-
-	struct peer_client *peer; /* NULL: none */
-	char peer_address[ADDRESS_TEXT_BYTES];
-	uint64_t peer_id;
-	uint32_t peer_number;  /* counts the peers that were used */
-	const char *peer_lost; /* the reason to leave it; NULL: there is none */
-	uint32_t peers_tried;  /* since the last progress */
-	/* The peer that was last unreachable, now and when this pull began; 0: none. */
-	uint64_t unreachable_id, avoided_id;
-	int64_t pause_ms, resume_ms;
-	/* Members whose records did not fit, since those of another one did. */
-	uint64_t refused[LIMIT_MEMBERS];
-	uint32_t refused_count;
-
-	/* One piece of work at a time: to begin, to ingest or to end. */
-	struct work work;
-	struct node_post post;
-	bool working;
-	int status;
-	struct error error;
-	/* the store's head after the work; this and what follows is the worker's until then */
-	uint64_t ingested;
-	uint64_t worker_needed; /* as `needed` */
-	bool has_newer;
-	struct manifest newer;
-
-	uint64_t started_from, reported_head;
-	int64_t reported_ms;
-	uint64_t rate;
-};
 
 static void advance(struct catch_up *catch_up);
 static void tick(uv_timer_t *timer);
@@ -116,21 +41,6 @@ static void move(struct catch_up *catch_up, enum catch_up_state to)
 {
 	ASSERT(moves[catch_up->state] & (1u << to));
 	catch_up->state = to;
-}
-
-#define SLOT_TO(state) (1u << SLOT_##state)
-static const uint32_t slot_moves[SLOT_STATES] = {
-	[SLOT_FREE] = SLOT_TO(WANTED),
-	[SLOT_WANTED] = SLOT_TO(ASKED),
-	[SLOT_ASKED] = SLOT_TO(FILLED) | SLOT_TO(WANTED),
-	[SLOT_FILLED] = SLOT_TO(INGESTING),
-	[SLOT_INGESTING] = SLOT_TO(FREE) | SLOT_TO(WANTED),
-};
-
-static void slot_move(struct slot *slot, enum slot_state to)
-{
-	ASSERT(slot_moves[slot->state] & (1u << to));
-	slot->state = to;
 }
 
 /* Ranges are fetched, and workers work, only between the beginning and the end. */
@@ -245,16 +155,6 @@ static bool have_peer(struct catch_up *catch_up)
 
 /* ---- asking ---- */
 
-static bool needs_newer(const struct catch_up *catch_up)
-{
-	return catch_up->needed > catch_up->manifest.position;
-}
-
-static uint64_t last_wanted(const struct catch_up *catch_up)
-{
-	return needs_newer(catch_up) ? catch_up->needed : catch_up->manifest.position;
-}
-
 /*
  * Notes that the peer is to be left. The next tick does it, and comes at once: this may run within a call to the
  * peer.
@@ -287,9 +187,10 @@ static void answered(struct peer_call *call, enum peer_result result, struct spa
 		lose_peer(catch_up, reason_of(result));
 		return;
 	}
-	slot_move(slot, SLOT_FILLED);
+	slot_move(slot, slot->has_moved ? SLOT_WANTED : SLOT_FILLED);
 	buffer_clear(&slot->answer);
-	buffer_append_span(&slot->answer, value);
+	if (!slot->has_moved)
+		buffer_append_span(&slot->answer, value);
 	advance(catch_up);
 }
 
@@ -306,42 +207,13 @@ static void ask(struct catch_up *catch_up, struct slot *slot)
 	mp_put_u64(&params, "max_bytes", PAGE_BYTES);
 	mp_put_u64(&params, "timeout_ms", REQUEST_TIMEOUT_MS);
 	slot_move(slot, SLOT_ASKED);
+	slot->has_moved = false;
 	slot->asked_ms = clock_monotonic_ms();
 	slot->peer_number = catch_up->peer_number;
 	slot->peer_id = catch_up->peer_id;
 	slot->call.done = answered;
 	peer_client_call(catch_up->peer, &slot->call, "read_all", buffer_span(&params));
 	buffer_close(&params);
-}
-
-static struct slot *slot_at(struct catch_up *catch_up, uint32_t place)
-{
-	return &catch_up->slots[(catch_up->first + place) % LIMIT_PULLS_IN_FLIGHT];
-}
-
-/*
- * Asks for records up to the manifest and no further. But a store that needs a newer manifest asks for whole pages:
- * the page that brings it should bring the records up to it, too. If they were asked for afterwards they could come
- * with holes again, which need a manifest newer still, for as long as the peer goes on dropping.
- */
-static void make_ranges(struct catch_up *catch_up)
-{
-	uint64_t last = last_wanted(catch_up);
-	bool whole = last != catch_up->asked.position;
-
-	/* the manifest comes with the page */
-	if (catch_up->used == 0 && catch_up->next_from > last && needs_newer(catch_up))
-		last = catch_up->next_from;
-	while (catch_up->used < LIMIT_PULLS_IN_FLIGHT && catch_up->next_from <= last) {
-		struct slot *slot = slot_at(catch_up, catch_up->used++);
-		uint64_t left = last - catch_up->next_from + 1;
-
-		slot->from = catch_up->next_from;
-		slot->to = slot->from - 1 +
-			   (whole || left > LIMIT_PULL_RECORDS ? LIMIT_PULL_RECORDS : left);
-		slot_move(slot, SLOT_WANTED);
-		catch_up->next_from = slot->to + 1;
-	}
 }
 
 static void ask_what_is_wanted(struct catch_up *catch_up)
@@ -436,6 +308,7 @@ static int ingest_slot(struct catch_up *catch_up, struct slot *slot)
 				 "not match the range of positions %llu to %llu",
 				 page.count, (unsigned long long)slot->from,
 				 (unsigned long long)slot->to);
+	catch_up->page_items = page.count;
 	int rc = pull_page_cut(&page, slot->from, slot->to, store_head(store), &items, &has_hole,
 			       &catch_up->error);
 	if (rc == 0)
@@ -574,6 +447,7 @@ static void slot_put_back(struct catch_up *catch_up, struct slot *slot, const ch
 static void slot_ingested(struct catch_up *catch_up, struct slot *slot)
 {
 	bool has_more = catch_up->ingested >= slot->from;
+	size_t page_bytes = slot->answer.size;
 
 	buffer_clear(&slot->answer);
 	if (has_more)
@@ -584,8 +458,11 @@ static void slot_ingested(struct catch_up *catch_up, struct slot *slot)
 		slot_put_back(catch_up, slot, "the peer does not have the requested records yet");
 		return;
 	}
+	if (has_more)
+		ranges_resize(catch_up, page_bytes, is_wanted);
 	if (is_wanted) {
 		slot_move(slot, SLOT_WANTED);
+		ranges_shorten(catch_up);
 		return;
 	}
 	slot_move(slot, SLOT_FREE);
@@ -671,7 +548,7 @@ static void advance(struct catch_up *catch_up)
 	catch_up_check(catch_up);
 	if (catch_up->state != CATCH_UP_FETCHING || catch_up->node->stopping)
 		return;
-	make_ranges(catch_up);
+	ranges_make(catch_up);
 	ask_what_is_wanted(catch_up);
 	if (catch_up->working)
 		return;
@@ -686,6 +563,8 @@ static void advance(struct catch_up *catch_up)
 
 static void look_for_silence(struct catch_up *catch_up, int64_t now)
 {
+	if (catch_up->peer == NULL || now - peer_client_heard_ms(catch_up->peer) <= SILENCE_MS)
+		return;
 	for (uint32_t i = 0; i < catch_up->used; i++) {
 		const struct slot *slot = slot_at(catch_up, i);
 
@@ -768,6 +647,7 @@ void catch_up_pull(struct catch_up *catch_up, const struct manifest *manifest)
 	catch_up->refused_count = 0;
 	catch_up->pause_ms = 0;
 	catch_up->rate = 0;
+	catch_up->range_records = LIMIT_PULL_RECORDS;
 	uv_timer_start(&catch_up->timer, tick, TICK_MS, TICK_MS);
 	work_start(catch_up);
 }

@@ -62,6 +62,7 @@ struct peer_client {
 	struct peer_call **last;
 	struct peer_call *unsent; /* the first of them whose bytes are in `out` */
 	uint32_t next_msgid;
+	int64_t heard_ms;
 	struct buffer out;
 	struct buffer in;
 	struct mp_scanner scanner;
@@ -318,6 +319,7 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *buf)
 		fail(client, "read", count == UV_EOF ? 0 : (int)count);
 		return;
 	}
+	client->heard_ms = (int64_t)uv_now(client->loop);
 	if (link->tls == NULL)
 		client->in.size += (size_t)count;
 	else if (!decrypt(client, (size_t)count))
@@ -634,6 +636,11 @@ void peer_client_call(struct peer_client *client, struct peer_call *call, const 
 	if (client->state == PEER_IDLE)
 		begin_connecting(client);
 	uv_prepare_start(&client->turn, on_turn_end);
+}
+
+int64_t peer_client_heard_ms(const struct peer_client *client)
+{
+	return client->heard_ms;
 }
 
 void peer_client_retire(struct peer_client *client)

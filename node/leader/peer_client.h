@@ -34,6 +34,8 @@ struct peer_client *peer_client_new(struct uv_loop_s *loop, struct tls_identity 
 /* `params` is one msgpack map, copied. Bytes of one turn of the loop go out in one write. */
 void peer_client_call(struct peer_client *client, struct peer_call *call, const char *method,
 		      struct span params);
+/* Returns the monotonic time at which bytes last arrived, or 0. */
+int64_t peer_client_heard_ms(const struct peer_client *client);
 /* Calls that were not sent yet end as PEER_NEVER_SENT before this returns; the others go on. */
 void peer_client_retire(struct peer_client *client);
 /* Calls in flight end before this returns, as enum peer_result says. The libuv handles close later. */

@@ -82,6 +82,12 @@ void peer_client_call(struct peer_client *peer, struct peer_call *call, const ch
 		asked_last = peer->from[at] + peer->limit[at] - 1;
 }
 
+int64_t peer_client_heard_ms(const struct peer_client *peer)
+{
+	(void)peer;
+	return 0;
+}
+
 static struct peer_call *take_call(struct peer_client *peer)
 {
 	struct peer_call *call = peer->calls[0];

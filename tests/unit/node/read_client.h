@@ -54,6 +54,12 @@ static inline void peer_answer(enum peer_result result, uint64_t position)
 	buffer_close(&value);
 }
 
+int64_t peer_client_heard_ms(const struct peer_client *peer)
+{
+	(void)peer;
+	return 0;
+}
+
 void peer_client_free(struct peer_client *peer)
 {
 	if (peer_asked != NULL)

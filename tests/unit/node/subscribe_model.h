@@ -31,6 +31,12 @@ void peer_client_call(struct peer_client *peer, struct peer_call *call, const ch
 	(void)map;
 }
 
+int64_t peer_client_heard_ms(const struct peer_client *client)
+{
+	(void)client;
+	return 0;
+}
+
 void peer_client_free(struct peer_client *peer)
 {
 	(void)peer;

@@ -48,6 +48,31 @@ static void nothing_is_missing(void **state)
 	assert_equals(&manifest);
 }
 
+/* A range of many pages is fetched one round trip at a time. */
+static void ranges_shrink_to_what_a_page_holds(void **state)
+{
+	const uint64_t page_records = 50;
+	uint64_t requests = 0, long_ranges = 0;
+
+	(void)state;
+	source_append(300);
+	struct manifest manifest = source_manifest();
+
+	catch_up_pull(harness.node.catch_up, &manifest);
+	while (!harness.resumed) {
+		uv_run(&harness.loop, UV_RUN_NOWAIT);
+		if (clients == NULL || clients->count == 0)
+			continue;
+		requests++;
+		long_ranges += clients->limit[0] > 2 * page_records;
+		answer_call(clients, page_records);
+	}
+	assert_equals(&manifest);
+	assert_in_range(long_ranges, 1, LIMIT_PULLS_IN_FLIGHT);
+	assert_in_range(requests, 1,
+			3 * manifest.position / page_records / 2 + LIMIT_PULLS_IN_FLIGHT);
+}
+
 static void followers_are_asked_before_the_leader(void **state)
 {
 	(void)state;
@@ -283,6 +308,7 @@ int main(void)
 		TEST(everything_is_pulled_and_no_more),
 		TEST(what_is_missing_later_is_pulled_later),
 		TEST(nothing_is_missing),
+		TEST(ranges_shrink_to_what_a_page_holds),
 		TEST(followers_are_asked_before_the_leader),
 		TEST(peers_that_lack_records_are_left_for_others),
 		TEST(it_waits_until_somebody_has_the_records),
