@@ -253,6 +253,8 @@ static void dispatch_notification(struct node *node, struct session *session, st
 	ASSERT(node != NULL);
 	if (span_equal_string(method, "credit"))
 		subscribe_credit(session, params);
+	else if (span_equal_string(method, "progress"))
+		session_report_progress(session);
 	else if (span_equal_string(method, "$node"))
 		take_for_node(node, session);
 }

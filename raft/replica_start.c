@@ -489,6 +489,7 @@ static int open_parts(struct replica *replica, struct error *error)
 {
 	struct transport_options transport = {.loop = replica->options.loop,
 					      .listen = replica->options.peer_listen,
+					      .heartbeat_ms = replica->options.heartbeat_ms,
 					      .identity = replica->options.identity};
 	struct roster roster;
 	int status = read_roster(replica, &roster, error);

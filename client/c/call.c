@@ -6,6 +6,10 @@
 #include "client/c/additions.h"
 #include <stdio.h>
 
+/* Pings wait behind a large request, so the notification [2, "progress", []] asks the node for signs of life meanwhile. */
+#define LARGE_REQUEST_BYTES (64 * KIB)
+#define ASK_FOR_PROGRESS    "\x93\x02\xa8progress\x90"
+
 #define BACKOFF_MS_FIRST   10u
 #define BACKOFF_MS_MAX     400u
 #define RETRY_AFTER_MS_MAX 2000u
@@ -201,6 +205,8 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 	if (call->once)
 		link_end_by_reset(&server->link);
 	server_ask_for_members(client, &server->link);
+	if (call->request.bytes.size >= LARGE_REQUEST_BYTES)
+		link_write(&server->link, span_of_string(ASK_FOR_PROGRESS));
 	link_write(&server->link, buffer_span(&call->request.bytes));
 }
 

@@ -275,7 +275,9 @@ static bool leader_answers(const struct annal_client *client)
 static struct server *choose_for_leader(struct annal_client *client, const struct call *call,
 					bool *forward)
 {
-	*forward = call->attempts >= ATTEMPTS_DIRECT;
+	/* A client that may use only one node would just send it the same request again. */
+	*forward = call->attempts >= ATTEMPTS_DIRECT ||
+		   (!client->options.follow && client->servers_count == 1);
 	if (leader_answers(client))
 		return client->leader;
 	if (client->leader != NULL) /* this client cannot reach the leader, but another node may */

@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/list.h"
 #include "base/log.h"
@@ -24,6 +25,7 @@
 #define CLIENT_NAME_BYTES 65
 #define IN_KEPT_BYTES     (64 * KIB) /* an empty buffer larger than this is given back */
 #define COPIED_BYTES      (8 * KIB)  /* a page up to so many is sent with the other answers */
+#define PROGRESS_MS       250        /* between two `progress` notifications */
 #define MESSAGE_REQUEST   0u
 #define MESSAGE_RESPONSE  1u
 #define MESSAGE_NOTIFY    2u
@@ -41,6 +43,7 @@ struct session {
 	struct session_requests requests;
 	uint64_t message_count;
 	uint64_t refused_epoch;
+	int64_t progress_ms; /* when progress was last reported or requested; 0: the client does not want it */
 	struct session_shared alone; /* used if the transport has none */
 	LIST_HEAD(, session_drain) drains;
 	struct session_subscriptions subscriptions;
@@ -564,6 +567,11 @@ static void handle_kept(struct session *session)
 	session->in = in;
 }
 
+void session_report_progress(struct session *session)
+{
+	session->progress_ms = clock_monotonic_ms();
+}
+
 void session_receive(struct session *session, const uint8_t *bytes, size_t size)
 {
 	session_check(session);
@@ -579,6 +587,12 @@ void session_receive(struct session *session, const uint8_t *bytes, size_t size)
 
 		if (!session->failed && taken < size)
 			buffer_append(&session->in, bytes + taken, size - taken);
+	}
+	/* A client's pings wait behind its large request, so it would take this node for dead. */
+	if (session->progress_ms != 0 && session_in_message(session) &&
+	    clock_monotonic_ms() - session->progress_ms >= PROGRESS_MS) {
+		session->progress_ms = clock_monotonic_ms();
+		session_notify(session, "progress", span_of_string("\x90")); /* an empty array */
 	}
 	session->working = false;
 	tell_pause(session);

@@ -81,6 +81,8 @@ struct session *session_new(struct node *node, const struct session_transport *t
 			    const char *peer_name);
 /* The name that the client gives itself, for the log: up to 64 bytes, as printable ASCII. */
 void session_set_client(struct session *session, struct span name);
+/* From now on, sends a `progress` notification four times per second while bytes of an incomplete message arrive. */
+void session_report_progress(struct session *session);
 /* Whether requests with arguments that no method knows are refused. */
 void session_set_strict(struct session *session, bool strict);
 bool session_is_strict(const struct session *session);

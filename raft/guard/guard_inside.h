@@ -62,6 +62,10 @@ struct guard_peer {
 	unsigned messages; /* messages that are with the network */
 	/* The commit index that the peer knows, or will know, from what it was sent. */
 	raft_index told;
+	/* The last large message: its term and last index, and when such a message last left this node. */
+	raft_term large_term;
+	raft_index large_index;
+	raft_time large_left_ms;
 };
 
 /*

@@ -263,6 +263,10 @@ static void on_sent(struct raft_io_send *request, int status)
 	ASSERT(peer->messages > 0 && peer->bytes >= send->bytes);
 	peer->bytes -= send->bytes;
 	peer->messages--;
+	if (send->bytes >= PROBE_BYTES)
+		peer->large_left_ms = guard->inner->time(guard->inner);
+	if (status != 0)
+		peer->large_index = 0;
 	memory_free(send);
 	if (done != NULL && !guard->failed)
 		done(outer, status);
@@ -286,25 +290,39 @@ static bool is_too_much(const struct guard *guard, const struct guard_peer *peer
 	       peer->messages >= options->peer_in_flight_messages;
 }
 
+/* Returns whether a copy of the message's entries may still be on its way to the peer. */
+static bool repeats_large_entry(const struct guard *guard, const struct guard_peer *peer,
+				const struct raft_append_entries *append)
+{
+	raft_time since_ms = guard->inner->time(guard->inner) - peer->large_left_ms;
+
+	return peer->large_term == append->term && append->prev_log_index < peer->large_index &&
+	       (peer->bytes > 0 || since_ms < guard->raft->election_timeout);
+}
+
 /*
  * As long as a follower has not answered, libraft 0.15 sends it the whole rest of the log anew with each heartbeat.
  * On a slow link these copies queue up, and everything later waits behind them. So the guard sends only the
- * beginning until the follower has answered; then libraft sends the rest, once.
+ * beginning until the follower has answered; then libraft sends the rest, once. An entry that is larger than that
+ * beginning is not repeated while its last copy may still be on its way.
  */
-static void shorten_probe(const struct guard *guard, raft_id peer,
+static void shorten_probe(const struct guard *guard, const struct guard_peer *peer,
 			  struct raft_append_entries *append)
 {
 	const struct raft *raft = guard->raft;
 	size_t bytes = 0;
 	unsigned count = 0, i = 0;
 
-	while (i < raft->configuration.n && raft->configuration.servers[i].id != peer)
+	while (i < raft->configuration.n && raft->configuration.servers[i].id != peer->id)
 		i++;
 	if (raft->state != RAFT_LEADER || i == raft->configuration.n ||
 	    raft->leader_state.progress[i].state != PROGRESS_PROBE)
 		return;
 	while (count < append->n_entries && bytes < PROBE_BYTES)
 		bytes += append->entries[count++].buf.len + ENTRY_OVERHEAD_BYTES;
+	if (count > 0 && append->entries[count - 1].buf.len >= PROBE_BYTES &&
+	    repeats_large_entry(guard, peer, append))
+		count--;
 	append->n_entries = count;
 }
 
@@ -325,7 +343,7 @@ static int send_bounded(struct guard *guard, struct raft_io_send *request,
 	struct guard_peer *peer = find_peer(guard, message->server_id);
 	struct raft_message bounded = *message;
 
-	shorten_probe(guard, message->server_id, &bounded.append_entries);
+	shorten_probe(guard, peer, &bounded.append_entries);
 	size_t bytes = bytes_of(&bounded.append_entries);
 
 	if (is_too_much(guard, peer, bytes)) {
@@ -351,6 +369,11 @@ static int send_bounded(struct guard *guard, struct raft_io_send *request,
 		return guard_inner_status(guard, status);
 	}
 	note_told(guard, peer, &bounded.append_entries);
+	if (bytes >= PROBE_BYTES) {
+		peer->large_term = bounded.append_entries.term;
+		peer->large_index =
+			bounded.append_entries.prev_log_index + bounded.append_entries.n_entries;
+	}
 	return 0;
 }
 

@@ -19,6 +19,10 @@
  *
  * What one turn of the loop sends to a peer is gathered, and written when the turn ends.
  *
+ * Heartbeats queue behind a large AppendEntries message. While its bytes keep arriving, the receiver therefore delivers the
+ * message without its entries once per heartbeat interval. The follower keeps its leader, and its responses show the leader that
+ * it still has a majority. A sender keeps little unsent data in its socket, so this ends soon after the sender stalls.
+ *
  * A link that was not used for 10 s is closed. A message for a link that is not UP is refused; libraft expects that
  * and sends it again. Entries are written from where they lie in libraft's log, which keeps them until the
  * callback of the send. When a connection ends, messages that it had not sent end with RAFT_CANCELED.
@@ -50,6 +54,7 @@ struct transport_options {
 	 * the transport.
 	 */
 	struct tls_identity *identity;
+	uint64_t heartbeat_ms; /* 0: only complete messages are delivered */
 	void *arg;
 	/* Fill in the HELLO for this peer. */
 	void (*hello)(void *arg, uint64_t peer, struct handshake *hello);

@@ -13,6 +13,8 @@
 
 #define USER_TIMEOUT_MS   5000
 #define KEEPALIVE_SECONDS 5
+/* The kernel goes on sending this much for a process that has stalled, which keeps its followers waiting. */
+#define UNSENT_BYTES      (256 * 1024)
 #define COMPLAIN_AGAIN_MS 60000
 /* Between complaints that differ, because any stranger can cause them. */
 #define COMPLAIN_PAUSE_MS 1000
@@ -231,15 +233,17 @@ void transport_connection_refuse(struct connection *connection, const char *why)
 
 void transport_socket_setup(struct connection *connection)
 {
-	unsigned timeout_ms = USER_TIMEOUT_MS;
+	unsigned timeout_ms = USER_TIMEOUT_MS, unsent_bytes = UNSENT_BYTES;
 	uv_os_fd_t socket;
 
 	/* A connection also works without any of these. */
 	uv_tcp_nodelay(&connection->tcp, 1);
 	uv_tcp_keepalive(&connection->tcp, 1, KEEPALIVE_SECONDS);
-	if (uv_fileno((uv_handle_t *)&connection->tcp, &socket) == 0)
-		(void)setsockopt(socket, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms,
-				 sizeof timeout_ms);
+	if (uv_fileno((uv_handle_t *)&connection->tcp, &socket) != 0)
+		return;
+	(void)setsockopt(socket, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
+	(void)setsockopt(socket, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent_bytes,
+			 sizeof unsent_bytes);
 }
 
 /* ---- writing ---- */

@@ -136,9 +136,39 @@ static void on_news(struct connection *connection, struct span meta)
 	contact->heard_ms = clock_monotonic_ms();
 }
 
-static void on_raft_frame(struct connection *connection, struct span meta)
+static void deliver(struct connection *connection, struct raft_message *message)
 {
 	struct transport *transport = connection->transport;
+	struct contact *contact = transport_contact_of(transport, connection->peer);
+
+	message->server_address = connection->hello.endpoint;
+	contact->received_ms = contact->heard_ms = clock_monotonic_ms();
+	transport->options.receive(transport->options.arg, message);
+}
+
+/*
+ * More bytes of a payload have arrived. The kernel of a process that has exited still sends the rest, but that process no longer
+ * has this node's own connection. An invalid frame is rejected once it is complete.
+ */
+static void on_partial_payload(struct connection *connection)
+{
+	struct transport *transport = connection->transport;
+	const struct reader *reader = &connection->reader;
+	int64_t heartbeat_ms = (int64_t)transport->options.heartbeat_ms;
+	struct raft_message message;
+	struct error error;
+
+	if (heartbeat_ms > 0 && connection->incoming && connection->greeted &&
+	    clock_monotonic_ms() - transport_contact_of(transport, connection->peer)->received_ms >=
+		    heartbeat_ms &&
+	    transport_is_up(transport, connection->peer) &&
+	    wire_decode_heartbeat(&reader->header, buffer_span(&reader->meta), connection->peer,
+				  &message, &error) == 0)
+		deliver(connection, &message);
+}
+
+static void on_raft_frame(struct connection *connection, struct span meta)
+{
 	struct reader *reader = &connection->reader;
 	struct raft_message message;
 	struct error error;
@@ -149,11 +179,7 @@ static void on_raft_frame(struct connection *connection, struct span meta)
 		return;
 	}
 	reader->payload = NULL;
-	message.server_address = connection->hello.endpoint;
-	struct contact *contact = transport_contact_of(transport, connection->peer);
-
-	contact->received_ms = contact->heard_ms = clock_monotonic_ms();
-	transport->options.receive(transport->options.arg, &message);
+	deliver(connection, &message);
 }
 
 void transport_read_header(struct connection *connection)
@@ -298,4 +324,6 @@ void transport_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer
 		while (reader->missing == 0 && reader_advance(connection))
 			;
 	}
+	if (!connection->closing && connection->reader.part == READ_PAYLOAD)
+		on_partial_payload(connection);
 }

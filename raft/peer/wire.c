@@ -586,6 +586,23 @@ int wire_decode(const struct wire_header *header, struct span meta, void *payloa
 	return status;
 }
 
+int wire_decode_heartbeat(const struct wire_header *header, struct span meta, uint64_t sender,
+			  struct raft_message *message, struct error *error)
+{
+	struct wire_header empty = *header;
+	int status = wire_check_meta(header, meta, error);
+
+	if (status != 0)
+		return status;
+	if (header->type != WIRE_APPEND || meta.size < WIRE_APPEND_META_BYTES)
+		return error_set(error, -EBADMSG, "the frame is not an AppendEntries message");
+	empty.payload_bytes = 0;
+	empty.payload_checksum = 0;
+	memset(message, 0, sizeof *message);
+	message->server_id = sender;
+	return decode_any(&empty, span_of(meta.data, WIRE_APPEND_META_BYTES), NULL, message, error);
+}
+
 void wire_release(struct raft_message *message)
 {
 	if (message->type == RAFT_IO_APPEND_ENTRIES && message->append_entries.n_entries > 0) {

@@ -98,6 +98,12 @@ int wire_check_meta(const struct wire_header *header, struct span meta, struct e
  */
 int wire_decode(const struct wire_header *header, struct span meta, void *payload, uint64_t sender,
 		struct raft_message *message, struct error *error);
+/*
+ * Decodes an APPEND whose payload has not arrived yet as the same message without its entries, which is a valid heartbeat.
+ * -EBADMSG: the frame is not a valid APPEND.
+ */
+int wire_decode_heartbeat(const struct wire_header *header, struct span meta, uint64_t sender,
+			  struct raft_message *message, struct error *error);
 /* Free what a decoded message owns, if libraft does not get the message. */
 void wire_release(struct raft_message *message);
 

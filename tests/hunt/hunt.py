@@ -47,6 +47,7 @@ SUITES = [
     Suite("sim-whole", 26, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
     Suite("sim-single", 5, "sim-whole SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1 -n 1'", SIMULATOR_COMMAND),
     Suite("sim-clocks", 2, scenario("wrong clocks while a voter is down"), SIMULATOR_COMMAND),
+    Suite("sim-slow-links", 2, scenario("large appends on slow links"), SIMULATOR_COMMAND),
     Suite("generator", 15, "generate ARGS='--seed {seed} --seconds {seconds}'"),
     Suite("model", 13, "model ARGS='--seed {seed}'"),
     Suite("sim", 10, "sim SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),

@@ -99,6 +99,8 @@ check_whole() {
 	expect "12 seeds of a single node hold" "$sim" --seeds 1-12 --seconds 5 --nodes 1
 	expect "one wrong clock has no effect while a voter is down" \
 		"$sim" --seeds 1-4 --seconds 1 --nodes 3 --faults 'wrong clocks while a voter is down'
+	expect "large appends on slow links cause no election" \
+		"$sim" --seeds 1-4 --nodes 3 --faults 'large appends on slow links'
 	while read -r nodes seed cause; do
 		[[ $nodes == [0-9]* ]] && expect "seed $seed, $nodes nodes: ${cause%% (*}" \
 			"$sim" --one "$seed" --nodes "$nodes"

@@ -108,6 +108,7 @@ struct sim_profile {
 	unsigned election_ms, heartbeat_ms, install_ms;
 	unsigned threshold, trailing;      /* entries */
 	uint64_t latency_min, latency_max; /* of the network */
+	uint64_t bytes_per_second;         /* of each link until the calm; 0: unlimited */
 	uint64_t disk_min, disk_max;
 	uint64_t apply_max;
 	uint64_t client_interval;
@@ -278,6 +279,7 @@ struct sim_link {
 	unsigned cuts;       /* partitions that cover it */
 	uint64_t connection; /* counts up when it breaks */
 	struct sim_order *order;
+	uint64_t busy_until; /* sending the bytes of earlier messages */
 	uint64_t last_arrival;
 	uint64_t slow_until;
 	size_t queued_bytes; /* sent, not arrived */

@@ -7,6 +7,9 @@
  * A partition that is silent keeps messages on their way until it heals or the connection times out;
  * one that refuses breaks connections at once. A node that is stopped lets messages pile up: libraft's
  * send is done when the message fits into the socket, else when it arrives.
+ *
+ * With limited bandwidth, a message takes time to leave. Meanwhile the receiver gets it without its entries once per heartbeat
+ * interval, as raft/peer/transport.h describes. The rest of it waits if the sender is paused, and is lost if the sender ends.
  */
 #include "tests/sim/sim.h"
 
@@ -27,7 +30,7 @@ struct sim_message {
 	uint64_t ticket; /* 0: it has not waited */
 	unsigned from, to;
 	uint64_t connection;
-	uint64_t sent_at;
+	uint64_t sent_at, left_at;
 	uint64_t to_epoch;
 	size_t bytes;
 	bool late; /* delivered although its connection is gone */
@@ -210,8 +213,10 @@ static bool must_wait(struct sim *sim, struct sim_message *message)
 	struct sim_order *order = message->order;
 	bool is_next = message->ticket == 0 ? order->served == order->waited
 					    : order->served + 1 == message->ticket;
+	bool is_stalled = message->left_at > message->sent_at && sim->nodes[message->from].paused;
 
-	if (is_next && link_of(sim, message)->cuts == 0 && !sim->nodes[message->to].paused)
+	if (is_next && link_of(sim, message)->cuts == 0 && !sim->nodes[message->to].paused &&
+	    !is_stalled)
 		return false;
 	if (message->ticket == 0)
 		message->ticket = ++order->waited;
@@ -251,7 +256,43 @@ static void run_arrival(struct sim *sim, struct sim_node *nobody, void *data)
 
 /* ---- sending ---- */
 
-static uint64_t arrival_time(struct sim *sim, struct sim_link *link)
+static void run_partial_arrival(struct sim *sim, struct sim_node *nobody, void *data)
+{
+	struct sim_message *message = data;
+
+	(void)nobody;
+	if (!is_lost(sim, message) && message->order->served == message->order->waited &&
+	    link_of(sim, message)->cuts == 0 && !sim->nodes[message->to].paused &&
+	    !sim->nodes[message->from].paused)
+		deliver(sim, message);
+	memory_free(message);
+}
+
+/* Sets when the message has left, and schedules the heartbeats that its first bytes stand for. */
+static void transmit(struct sim *sim, struct sim_link *link, struct sim_message *message)
+{
+	uint64_t begins_at = link->busy_until > sim->now ? link->busy_until : sim->now;
+	uint64_t heartbeat_us = sim->profile.heartbeat_ms * SIM_MS;
+
+	message->left_at = sim->now;
+	if (sim->profile.bytes_per_second == 0 || sim->calm)
+		return;
+	link->busy_until = begins_at + message->bytes * SIM_SECOND / sim->profile.bytes_per_second;
+	message->left_at = link->busy_until;
+	if (begins_at < link->last_arrival)
+		begins_at = link->last_arrival;
+	for (uint64_t at = begins_at + heartbeat_us;
+	     at < message->left_at && message->message.type == RAFT_IO_APPEND_ENTRIES;
+	     at += heartbeat_us) {
+		struct sim_message *part = memory_copy(message, sizeof *message);
+
+		part->message.append_entries.entries = NULL;
+		part->message.append_entries.n_entries = 0;
+		sim_at(sim, at, "partial arrival", run_partial_arrival, NULL, part);
+	}
+}
+
+static uint64_t arrival_time(struct sim *sim, struct sim_link *link, uint64_t left_at)
 {
 	const struct sim_profile *profile = &sim->profile;
 	uint64_t latency = sim_between(sim, profile->latency_min, profile->latency_max);
@@ -260,8 +301,8 @@ static uint64_t arrival_time(struct sim *sim, struct sim_link *link)
 		latency += sim_between(sim, 5 * SIM_MS, 80 * SIM_MS);
 	if (link->slow_until > sim->now)
 		latency += sim_between(sim, 20 * SIM_MS, 300 * SIM_MS);
-	if (sim->now + latency > link->last_arrival)
-		link->last_arrival = sim->now + latency;
+	if (left_at + latency > link->last_arrival)
+		link->last_arrival = left_at + latency;
 	return link->last_arrival;
 }
 
@@ -313,7 +354,8 @@ static int io_send(struct raft_io *io, struct raft_io_send *request,
 	/* Answers are small, and as many as there were requests: after a stall they come at once. */
 	if (message->type == RAFT_IO_APPEND_ENTRIES)
 		check_flow(sim, copy);
-	sim_at(sim, arrival_time(sim, link), "arrival", run_arrival, NULL, copy);
+	transmit(sim, link, copy);
+	sim_at(sim, arrival_time(sim, link, copy->left_at), "arrival", run_arrival, NULL, copy);
 	return 0;
 }
 
@@ -330,7 +372,8 @@ static void mark_late(struct sim *sim, unsigned from, unsigned to, uint64_t conn
 		struct sim_message *message = sim->queue.heap[i].data;
 
 		if (sim->queue.heap[i].run == run_arrival && message->from == from &&
-		    message->to == to && message->connection == connection)
+		    message->to == to && message->connection == connection &&
+		    message->left_at <= sim->now)
 			message->late = true;
 	}
 }
@@ -343,7 +386,7 @@ static void break_link(struct sim *sim, unsigned from, unsigned to, unsigned lat
 	if (sim_chance(sim, late_chance))
 		mark_late(sim, from, to, link->connection);
 	begin_connection(link);
-	link->last_arrival = sim->now;
+	link->last_arrival = link->busy_until = sim->now;
 }
 
 /* A socket that is closed sends what is in it, unless something came that nobody has read. */

@@ -15,6 +15,7 @@ static void draw_speeds(struct sim *sim, struct sim_profile *profile)
 {
 	profile->latency_min = PICK(sim, 50, 200, 1000);
 	profile->latency_max = profile->latency_min + PICK(sim, 200, 3000, 15000);
+	profile->bytes_per_second = sim->options.seed % 10 == 9 ? 100 * KIB : 0;
 	profile->disk_min = PICK(sim, 50, 300, 2000);
 	profile->disk_max = profile->disk_min + PICK(sim, 200, 4000, 20000);
 	profile->apply_max = PICK(sim, 50, 500, 5000);

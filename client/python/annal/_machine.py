@@ -24,7 +24,7 @@ from . import _errors as errors
 from ._address import Address, exposes_secret, split_node
 from ._codecs import Upcast
 from ._events import Event
-from ._link import BAD_MESSAGE, RESPONSE, Link, Owner, Writer
+from ._link import BAD_MESSAGE, NOTIFICATION, RESPONSE, Link, Owner, Writer
 from ._node import FIRST_CALL, HELLO, PING, Call, Node
 from ._places import Places
 from ._secure import CLOSED, Untrusted
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 BACKOFF_SECONDS = (0.01, 0.4)  # before a call is sent again
 RETRY_AFTER_SECONDS_MAX = 2.0
 ATTEMPTS_DIRECT = 4  # then any node may forward: its view of the leader is better
+LARGE_REQUEST_BYTES = 65536  # pings wait behind such a request, so the node is asked for signs of life
 CHECK_SECONDS = 0.1  # how often silence is looked for
 ABSENT_SECONDS = 0.2  # nobody has looked at what came for so long: that is no silence of the nodes
 NODES_MAX = 32
@@ -259,7 +260,8 @@ class Machine:
         forward = True
         if call.to_leader:
             node = self._leader_answers()
-            forward = call.attempts >= ATTEMPTS_DIRECT or (node is None and self.leader is not None)
+            has_no_choice = not self.address.follow and len(self.nodes) == 1
+            forward = has_no_choice or call.attempts >= ATTEMPTS_DIRECT or (node is None and self.leader is not None)
             node = node or self._choose(self.leader)
         elif self.address.read_from == "leader":
             node = self._leader_answers() or self._choose(None)
@@ -339,6 +341,8 @@ class Machine:
         if self.now >= self._members_at:
             self._members_at = self.now + MEMBERS_SECONDS
             self.write(node.link, self.writer.request(PING, "ping", {}))
+        if len(request) >= LARGE_REQUEST_BYTES:
+            self.write(node.link, self.writer.pack((NOTIFICATION, "progress", ())))
         self.write(node.link, request)
         if not node.owes:
             node.owes, node.asked = True, self.now

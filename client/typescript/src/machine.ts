@@ -28,7 +28,7 @@ import {
   Unsupported,
   WrongExpectedVersion,
 } from "./errors.js";
-import { Link, type Owner, Writer } from "./link.js";
+import { Link, NOTIFICATION, type Owner, Writer } from "./link.js";
 import { type Call, FIRST_CALL, HELLO, Node, PING } from "./node.js";
 import { EventReader } from "./reader.js";
 import { writtenPosition } from "./session.js";
@@ -37,6 +37,7 @@ import type { Subscription } from "./subscription.js";
 const BACKOFF_MS = [10, 400] as const; // before a call is sent again
 const RETRY_AFTER_MS_MAX = 2000;
 const ATTEMPTS_DIRECT = 4; // then any node may forward: its view of the leader is better
+const LARGE_REQUEST_BYTES = 65536; // pings wait behind such a request, so the node is asked for signs of life
 const CHECK_MS = 100; // how often silence is looked for
 const ABSENT_MS = 200; // nobody has looked at what came for so long: that is no silence of the nodes
 const NODES_MAX = 32;
@@ -254,7 +255,8 @@ export class Machine {
     let node: Node | null;
     if (call.toLeader) {
       node = this.leaderAnswers();
-      forward = call.attempts >= ATTEMPTS_DIRECT || (node === null && this.leader !== null);
+      const hasNoChoice = !this.address.follow && this.nodes.length === 1;
+      forward = hasNoChoice || call.attempts >= ATTEMPTS_DIRECT || (node === null && this.leader !== null);
       node ??= this.choose(this.leader);
     } else if (this.address.readFrom === "leader") {
       node = this.leaderAnswers();
@@ -322,6 +324,9 @@ export class Machine {
       const text = `the request was not sent: it has ${size} bytes, but ${node.address} accepts at most ${limit}`;
       call.fail(new TooLarge(text, { size, limit }));
       return;
+    }
+    if (request.length >= LARGE_REQUEST_BYTES) {
+      this.write(node.link as Link, this.writer.pack([NOTIFICATION, "progress", []]));
     }
     this.write(node.link as Link, request);
     if (this.now >= this.membersAt) {

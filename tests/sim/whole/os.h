@@ -72,6 +72,7 @@ struct os_profile {
 	uint64_t latency_low_ns, latency_high_ns; /* of a message */
 	unsigned late;                      /* thousandths: a message takes ten times as long */
 	size_t window_bytes;                /* sent and not yet read, of a connection */
+	uint64_t bytes_per_second;          /* of each link, in each direction; 0: unlimited */
 	size_t read_bytes;                  /* most that one read returns */
 	uint64_t disk_low_ns, disk_high_ns; /* of a write or a sync */
 	unsigned aio_again;                 /* thousandths: the kernel refuses to write at once */
@@ -219,6 +220,7 @@ void os_io_changed(struct os_process *process);
 void os_link_cut(unsigned from, unsigned to, bool cut);
 void os_link_delay(unsigned from, unsigned to, uint64_t ns); /* more, for each message */
 void os_links_heal(void);
+uint64_t os_link_bytes(unsigned from, unsigned to); /* sent so far */
 /* Break the connections between two hosts; how many there were. */
 unsigned os_connections_reset(unsigned a, unsigned b);
 void os_net_process_ended(struct os_process *process, bool silently);

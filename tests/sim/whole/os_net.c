@@ -12,6 +12,7 @@
 #define BACKLOG       64
 #define RETRY_LOW_NS  (20 * OS_MS) /* what a cut link held is sent again after */
 #define RETRY_HIGH_NS (200 * OS_MS)
+#define BURST_BYTES   ((size_t)16 * 1024) /* arrive together on a link with limited bandwidth */
 #define FIRST_PORT    40000
 
 enum segment_kind {
@@ -64,6 +65,7 @@ struct os_listener {
 static struct {
 	bool cut[OS_PROCESSES][OS_PROCESSES];
 	uint64_t delay[OS_PROCESSES][OS_PROCESSES];
+	uint64_t busy_until[OS_PROCESSES][OS_PROCESSES], bytes[OS_PROCESSES][OS_PROCESSES];
 	struct os_listener *listeners;
 	struct os_stream **streams;
 	size_t connections_count, streams_room;
@@ -88,6 +90,24 @@ void os_links_heal(void)
 {
 	memset(net.cut, 0, sizeof net.cut);
 	memset(net.delay, 0, sizeof net.delay);
+}
+
+uint64_t os_link_bytes(unsigned from, unsigned to)
+{
+	return net.bytes[from][to];
+}
+
+/* Returns when the last of these bytes has left. All connections of a link share its bandwidth, first come, first served. */
+static uint64_t transmit(unsigned from, unsigned to, size_t size)
+{
+	uint64_t *busy_until = &net.busy_until[from][to];
+
+	net.bytes[from][to] += size;
+	if (*busy_until < os.now)
+		*busy_until = os.now;
+	if (os.profile.bytes_per_second > 0)
+		*busy_until += size * OS_SECOND / os.profile.bytes_per_second;
+	return *busy_until;
 }
 
 static uint64_t draw_latency(unsigned from, unsigned to)
@@ -120,7 +140,8 @@ static struct segment *send_segment(struct os_stream *stream, enum segment_kind 
 	stream->last = &segment->next;
 	stream->on_its_way += size;
 	os.counters.messages++;
-	schedule(stream, os.now + draw_latency(stream->host, stream->peer_host));
+	schedule(stream, transmit(stream->host, stream->peer_host, size) +
+				 draw_latency(stream->host, stream->peer_host));
 	return segment;
 }
 
@@ -152,6 +173,8 @@ ssize_t os_stream_send(struct os_stream *stream, const struct iovec *parts, int 
 		return 0;
 	if (space == 0)
 		return -EAGAIN;
+	if (os.profile.bytes_per_second > 0 && space > BURST_BYTES)
+		space = BURST_BYTES;
 	struct segment *segment = send_segment(stream, SEGMENT_DATA, all < space ? all : space);
 
 	for (int i = 0; i < count && filled < segment->size; i++) {

@@ -64,7 +64,8 @@ struct kv_memory_disk;
 	X(ROT, "bits flipped in a power cut")                                                      \
 	X(WRONG_CLOCK, "wall clocks wrong by a month")                                             \
 	X(BEHIND, "followers that catch up slowly")                                                \
-	X(CLOCK_ALONE, "wrong clocks while a voter is down")
+	X(CLOCK_ALONE, "wrong clocks while a voter is down")                                       \
+	X(LARGE_ALONE, "large appends on slow links")
 
 enum whole_fault {
 #define X(name, text) WHOLE_FAULT_##name,
@@ -221,6 +222,7 @@ struct whole_node {
 	uint64_t excused_until;       /* 0: it still fails */
 	bool pulling;                 /* when it was looked at last */
 	uint64_t seen_at, head, hash; /* when it was looked at last */
+	uint64_t leader_id;           /* likewise */
 	uint64_t removed, erased, scrubbed;     /* likewise */
 	uint64_t applied, applied_before_start; /* Raft indexes, likewise */
 	uint64_t collect_pause_ns, collect_at;  /* its pace of garbage collection */
@@ -229,7 +231,7 @@ struct whole_node {
 /* Settings and habits that a seed draws. */
 struct whole_limits {
 	uint64_t election_ms, tail_bytes, log_bytes, trailing_bytes, out_queue_bytes, read_threads;
-	uint64_t segment_bytes;
+	uint64_t segment_bytes, append_bytes;
 	uint64_t window;                      /* of a subscription */
 	uint64_t pace_ns;                     /* of the slow subscriber, for an event at most */
 	uint64_t think_low_ns, think_high_ns; /* of a client, between two calls */
@@ -336,6 +338,11 @@ bool whole_clock_step(bool ending); /* false: the scenario is over */
 void clock_check_event(uint64_t position);
 void clock_check_age(uint64_t position, int64_t age_ns, const char *what); /* it is that old */
 void clock_check_response(struct span response);
+
+/* ---- whole_large.c: a scenario with large appends on slow links, instead of the usual programs ---- */
+
+void whole_large_prepare(void); /* changes the machine and the limits that the seed has drawn */
+void whole_large_start(void);   /* `extra` ends with the scenario */
 
 /* ---- whole_feed.c: what a subscription delivers ---- */
 

@@ -86,15 +86,15 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	set(settings, "data-dir", "/annal/", node->process->number, "");
 	set(settings, "election-timeout-ms", "", limits->election_ms, "");
 	set(settings, "heartbeat-ms", "", limits->election_ms / 6, "");
-	set(settings, "max-append", "", 64 * 1024, "");
-	set(settings, "max-event", "", 32 * 1024, "");
+	set(settings, "max-append", "", limits->append_bytes, "");
+	set(settings, "max-event", "", limits->append_bytes / 2, "");
 	set(settings, "out-queue-bytes", "", limits->out_queue_bytes, "");
 	set(settings, "tail-bytes", "", limits->tail_bytes, "");
 	set(settings, "uncompressed-bytes", "", window_of(node), "");
 	set(settings, "log-retained-bytes", "",
 	    limits->log_bytes < 1 << 20 ? 1 << 20 : limits->log_bytes, "");
 	set(settings, "log-trailing-bytes", "", limits->trailing_bytes, "");
-	set(settings, "segment-bytes", "", 2304 * 1024, "");
+	set(settings, "segment-bytes", "", limits->append_bytes + 2240 * KIB, "");
 	set(settings, "read-threads", "", limits->read_threads, "");
 	set(settings, "undelete-seconds", "", limits->undelete_s, "");
 	set_members(node, settings);
@@ -293,6 +293,7 @@ static void look(struct node_post *post)
 	store_get_status(node->node->store, &status);
 	check_digest(node, &status);
 	check_time(&status);
+	node->leader_id = node_replica_status(node->node)->leader_id;
 	check_removal(node, &status);
 	whole_join_look(node);
 	if (node_replica_status(node->node)->state == REPLICA_RUNNING)

@@ -56,6 +56,7 @@ static void draw_limits(struct whole_limits *limits)
 	limits->election_ms = WHOLE_PICK(300, 500, 1000);
 	limits->tail_bytes = WHOLE_PICK(1, 2, 64) << 20;
 	limits->log_bytes = WHOLE_PICK(64, 64, 1024, 48 * 1024) * 1024;
+	limits->append_bytes = UINT64_C(64) * 1024;
 	limits->trailing_bytes = 256 * 1024;
 	/* What is kept comes to some hundreds of files at most. */
 	limits->segment_bytes = (limits->log_bytes <= 1 << 20 ? WHOLE_PICK(16, 16, 64, 2304)
@@ -370,6 +371,28 @@ void whole_saw(enum whole_seen what)
 	whole.outcome->seen[what]++;
 }
 
+static void run_workload(void)
+{
+	whole_clients_start();
+	whole_subscribers_start();
+	whole_plain_start();
+	whole_window_start();
+	whole_members_start();
+	whole_guests_start();
+	whole_workers_start();
+	faults();
+	calm();
+	judge();
+	restart();
+}
+
+static void run_large_appends(void)
+{
+	whole_large_start();
+	while (whole.extra->runs && !os.violated)
+		step();
+}
+
 void whole_run(const struct whole_options *options, struct whole_outcome *outcome)
 {
 	*outcome = (struct whole_outcome){0};
@@ -388,6 +411,8 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	prepare_libuv();
 	draw_machine(&os.profile);
 	draw_limits(&whole.limits);
+	if (scenario == WHOLE_FAULT_LARGE_ALONE)
+		whole_large_prepare();
 	note_limits(&whole.limits);
 	make_processes();
 	model_begin();
@@ -399,17 +424,10 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	else
 		for (unsigned i = 0; i < whole.nodes_count; i++)
 			whole_node_start(&whole.nodes[i]);
-	whole_clients_start();
-	whole_subscribers_start();
-	whole_plain_start();
-	whole_window_start();
-	whole_members_start();
-	whole_guests_start();
-	whole_workers_start();
-	faults();
-	calm();
-	judge();
-	restart();
+	if (scenario == WHOLE_FAULT_LARGE_ALONE)
+		run_large_appends();
+	else
+		run_workload();
 	stop();
 	conclude(outcome);
 }
