@@ -11,6 +11,7 @@
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
+#include "storage/format/reasons.h"
 #include <errno.h>
 #include <stdio.h>
 
@@ -19,6 +20,7 @@
 struct failure {
 	uint64_t checkpoint; /* the stored position when the failure was reported */
 	uint64_t position;   /* of the event; 0: none */
+	uint64_t head;       /* of the log, when the failure was reported or stored */
 	size_t reason_bytes; /* 0: there is no failure */
 	uint8_t reason[LIMIT_GROUP_REASON_BYTES];
 };
@@ -146,13 +148,24 @@ static bool failure_applies(const struct failure *failure, uint64_t checkpoint)
 		(checkpoint > failure->checkpoint && checkpoint < failure->position));
 }
 
-static void write_failure(struct buffer *into, const struct failure *failure)
+/* A reason can quote its event, so it is erased with the event. */
+static struct span reason_of(const struct claim *claim, const struct failure *failure)
 {
+	return failure->position > 0 && store_is_reason_erased(claim->write.request->node->store,
+							       failure->position, failure->head)
+		       ? span_of_string(CLAIM_ERASED_REASON)
+		       : span_of(failure->reason, failure->reason_bytes);
+}
+
+static void write_failure(struct claim *claim, const struct failure *failure)
+{
+	struct buffer *into = &claim->write.answer;
+
 	mp_write_string(into, "failure");
 	mp_write_map(into, failure->position > 0 ? 2 : 1);
 	if (failure->position > 0)
 		mp_put_u64(into, "position", failure->position);
-	mp_put_str(into, "reason", span_of(failure->reason, failure->reason_bytes));
+	mp_put_str(into, "reason", reason_of(claim, failure));
 }
 
 static void answer_state(struct claim *claim)
@@ -174,7 +187,7 @@ static void answer_state(struct claim *claim)
 		mp_put_bool(answer, "renewed", state->is_renewed);
 	}
 	if (has_failed)
-		write_failure(answer, failure);
+		write_failure(claim, failure);
 	claim->write.code = STATUS_OK;
 	write_answer(&claim->write);
 }
@@ -185,6 +198,7 @@ static void record_failure(struct claim *claim)
 				    claim->holder);
 
 	claim->failure.checkpoint = claim->position;
+	claim->failure.head = claim->head;
 	if (is_holder)
 		state_of(claim)->failure = claim->failure;
 	mp_write_map(&claim->write.answer, 1);
@@ -215,6 +229,7 @@ static int parse_stored(struct claim *claim, struct span bytes)
 		memcpy(claim->stored_holder, stored.holder.data, stored.holder.size);
 	claim->stored_failure = (struct failure){.checkpoint = stored.position,
 						 .position = stored.failed_at,
+						 .head = record.position,
 						 .reason_bytes = stored.failure.size};
 	if (stored.failure.size > 0)
 		memcpy(claim->stored_failure.reason, stored.failure.data, stored.failure.size);
@@ -264,7 +279,7 @@ static void add_failure(const struct claim *claim, struct system_checkpoint *che
 	if (store_level(claim->write.request->node->store) < LEVEL_REVISED ||
 	    !failure_applies(failure, claim->position))
 		return;
-	checkpoint->failure = span_of(failure->reason, failure->reason_bytes);
+	checkpoint->failure = reason_of(claim, failure);
 	checkpoint->failed_at = failure->position;
 }
 

@@ -3,21 +3,10 @@
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/group/lease.h"
+#include "storage/format/group_record.h"
 
 #include <errno.h>
 #include <stdlib.h>
-
-enum kind { KIND_SNAPSHOT, KIND_DELTA, KIND_RECEIPT, KIND_DELETED, KINDS };
-enum operation {
-	OP_ENTRY,
-	OP_FAILURE,
-	OP_REMOVAL,
-	OP_LEASE,
-	OP_BOOKMARK,
-	OP_UNORDERED,
-	OP_ANCHOR,
-	OP_STOPPED
-};
 
 /* ---- writing ---- */
 
@@ -160,14 +149,14 @@ void group_journal_write_receipt(const uint64_t *positions, uint32_t count, stru
 /* ---- replaying records ---- */
 
 /* Returns KINDS if the record is malformed. */
-static enum kind read_kind(struct span *rest)
+static enum journal_kind read_kind(struct span *rest)
 {
 	uint64_t kind;
 
-	return mp_next_u64(rest, &kind) && kind < KINDS ? (enum kind)kind : KINDS;
+	return mp_next_u64(rest, &kind) && kind < KINDS ? (enum journal_kind)kind : KINDS;
 }
 
-static enum kind kind_of(struct span record)
+static enum journal_kind kind_of(struct span record)
 {
 	return read_kind(&record);
 }
@@ -296,7 +285,7 @@ static bool replay_operation(struct replay *replay, struct span *rest)
 
 static bool replay_record(struct replay *replay, struct span record)
 {
-	enum kind kind = read_kind(&record);
+	enum journal_kind kind = read_kind(&record);
 	bool valid = kind != KINDS;
 
 	replay->position = 0;
@@ -343,7 +332,7 @@ static void close_replay(struct replay *replay)
 
 bool group_journal_is_empty_snapshot(struct span record)
 {
-	enum kind kind = read_kind(&record);
+	enum journal_kind kind = read_kind(&record);
 	struct group_definition *definition =
 		kind == KIND_SNAPSHOT ? group_definition_read(&record) : NULL;
 	uint64_t cursor, first;
@@ -358,22 +347,6 @@ bool group_journal_is_empty_snapshot(struct span record)
 struct group_definition *group_journal_read_definition(struct span record)
 {
 	return read_kind(&record) == KIND_SNAPSHOT ? group_definition_read(&record) : NULL;
-}
-
-bool group_journal_has_reason(struct span record, bool (*selects)(void *arg, uint64_t position),
-			      void *arg)
-{
-	struct replay replay = {0};
-	bool found = false;
-
-	(void)replay_record(&replay, record);
-	const struct saved_entry *saved = (const void *)replay.entries.data;
-
-	for (size_t i = 0; !found && i < replay.entries.size / sizeof *saved; i++)
-		found = group_reason_is_workers(saved[i].reason) &&
-			(selects == NULL || selects(arg, saved[i].position));
-	close_replay(&replay);
-	return found;
 }
 
 /* ---- building the table ---- */

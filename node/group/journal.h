@@ -43,9 +43,6 @@ bool group_journal_is_snapshot(struct span record); /* also true for a deletion 
 bool group_journal_is_empty_snapshot(struct span record);
 /* Returns the definition in a snapshot, with one reference, or NULL for any other record. */
 struct group_definition *group_journal_read_definition(struct span record);
-/* Returns whether the record has a worker's failure reason for an event that selects() accepts; NULL accepts any. */
-bool group_journal_has_reason(struct span record, bool (*selects)(void *arg, uint64_t position),
-			      void *arg);
 
 struct group_journal_record {
 	uint64_t epoch;

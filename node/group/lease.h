@@ -10,14 +10,7 @@
 #define NODE_GROUP_LEASE_H
 
 #include "node/group/table.h"
-
-/* The failure reason after an expiry. It is stored in journals, where it marks suspects. */
-#define GROUP_EXPIRY_REASON "the lease expired"
-
-static inline bool group_reason_is_workers(struct span reason)
-{
-	return reason.size > 0 && !span_equal_string(reason, GROUP_EXPIRY_REASON);
-}
+#include "storage/format/reasons.h"
 
 struct group_lease *group_lease_find(const struct group_table *table, struct span name);
 

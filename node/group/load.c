@@ -222,8 +222,7 @@ static bool note_record(struct load *load, const struct record *record,
 		return false;
 	load->count++;
 	load->is_complete = load->is_complete || group_journal_is_empty_snapshot(checkpoint->group);
-	journal->has_reasons =
-		journal->has_reasons || group_journal_has_reason(checkpoint->group, NULL, NULL);
+	journal->has_reasons = journal->has_reasons || reasons_were_stored(record);
 	if (journal->snapshot_bytes == 0 && group_journal_is_snapshot(checkpoint->group))
 		journal->snapshot_bytes = checkpoint->group.size;
 	if (journal->snapshot_bytes == 0) {
@@ -349,11 +348,6 @@ static void salvage_definition(struct load *load, struct store *store)
 	}
 }
 
-static bool is_erased(void *store, uint64_t position)
-{
-	return store_is_erased(store, position);
-}
-
 int group_has_erased_reason(struct store *store, struct span stream, bool *has_reason,
 			    struct error *error)
 {
@@ -369,8 +363,7 @@ int group_has_erased_reason(struct store *store, struct span stream, bool *has_r
 	while (rc == 0 && left.size > 0 && !*has_reason &&
 	       !group_journal_is_deleted(checkpoint.group)) {
 		rc = take_record(&left, &record, &checkpoint, error);
-		*has_reason =
-			rc == 0 && group_journal_has_reason(checkpoint.group, is_erased, store);
+		*has_reason = rc == 0 && reasons_were_erased(&record);
 	}
 	buffer_close(&load.records);
 	return rc;

@@ -1,9 +1,9 @@
 /*
  * A failure reason can quote its event, so it is erased with the event:
  *
- *   1. Responses omit it at once, and later failures of the event store none.
- *   2. The leader clears it from the table and writes a snapshot, which supersedes every record that has it.
- *   3. Each node waits for that snapshot before it scrubs, and its scrub first removes the superseded records.
+ *   1. Responses omit it at once, as do all reads of the journal (storage/format/reasons.h). Later failures store none.
+ *   2. The leader clears it from the table and writes a snapshot. Until then, new records of the journal can repeat it.
+ *   3. Each node waits for that snapshot before it cleans its Raft log, and its scrub removes the superseded records.
  */
 #include "node/group/group.h"
 
@@ -12,15 +12,14 @@
 #include "base/log.h"
 #include "base/memory.h"
 
-static bool has_erased_reason(const struct group *group, const struct group_key *key)
-{
-	return group_reason_is_workers(group_key_reason(key)) &&
-	       store_is_erased(group->groups->node->store, key->first->position);
-}
-
 struct span group_visible_reason(const struct group *group, const struct group_key *key)
 {
-	return has_erased_reason(group, key) ? span_of_string("") : group_key_reason(key);
+	struct span reason = group_key_reason(key);
+
+	return group_reason_is_workers(reason) &&
+			       store_is_erased(group->groups->node->store, key->first->position)
+		       ? span_of_string("")
+		       : reason;
 }
 
 void group_purge_reasons(struct group *group, uint64_t erasure)
@@ -31,7 +30,9 @@ void group_purge_reasons(struct group *group, uint64_t erasure)
 	if (journal->purge_sequence == 0 && journal->erasure != erasure) {
 		journal->erasure = erasure;
 		TAILQ_FOREACH (key, &group->table->keys, in_table)
-			if (has_erased_reason(group, key))
+			if (group_reason_is_workers(group_key_reason(key)) &&
+			    store_is_reason_erased(group->groups->node->store, key->first->position,
+						   0))
 				group_key_clear_reason(group->table, key);
 		journal->purge_sequence = journal->has_reasons ? journal->sequence : 0;
 		journal->has_reasons = false;

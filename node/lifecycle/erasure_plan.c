@@ -9,8 +9,6 @@
 #include "storage/format/system_record.h"
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #define STEP_EVENTS 256u
@@ -131,6 +129,7 @@ struct first_erased {
 	uint64_t version;
 	uint64_t position; /* 0: unknown, because the event was collected */
 	uint64_t below;    /* only snapshots of lower versions count; 0: all do */
+	bool is_deleted;   /* only snapshots that were deleted with the stream count */
 };
 
 enum look { LOOK_ON, LOOK_GOES, LOOK_STAYS };
@@ -175,7 +174,8 @@ static int find_snapshots(struct store *store, const struct first_erased *event,
 	place.stream = buffer_span(&name);
 	int rc = store_stream_status(store, place.stream, &status, error);
 
-	place.version = status.version;
+	place.version = event->is_deleted && status.first_version > 0 ? status.first_version - 1
+								      : status.version;
 	for (uint32_t i = 0; rc == 0 && look == LOOK_ON && i < LOOKS_MAX && place.version > 0;
 	     place.version--) {
 		buffer_clear(&record);
@@ -241,24 +241,43 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 	return 0;
 }
 
-/* Erases the snapshots of a stream if they certainly include collected events that the request covers, and otherwise names it. */
-static int check_snapshots(void *arg, struct store *store, struct span stream, bool is_whole,
-			   struct error *error)
+/* Garbage collection leaves the last event of a stream in place, but without the tags by which a query would find it. */
+static int is_collected_or_emptied(struct erasure_plan *plan, struct store *store,
+				   const struct first_erased *event, bool *collected,
+				   struct error *error)
 {
-	struct erasure_plan *plan = arg;
-	const uint64_t *erased_from = map_get(&plan->snapshots, stream);
-	struct first_erased event = {.stream = stream,
-				     .below = erased_from != NULL ? *erased_from : 0};
-	struct stream_status status = {0};
-	bool collected = false, ever = false;
-	uint64_t found = 0;
-	int rc = store_stream_status(store, stream, &status, error);
+	const struct record_place place = {.stream = event->stream, .version = event->version};
+	struct store_status status;
+	struct record record;
 
-	event.version = status.recreated_version > 0 ? status.recreated_version : 1;
+	buffer_clear(&plan->record);
+	int rc = store_read_kept(store, &place, &plan->record, error);
+
+	store_get_status(store, &status);
+	*collected = rc == -EIDRM ||
+		     (rc == 0 && record_parse(buffer_span(&plan->record), &record) == 0 &&
+		      record.data.size + record.metadata.size + record.tag_count == 0 &&
+		      record.created < status.created - LIMIT_ID_MEMORY_NS);
+	return rc == -EIDRM || rc == -ENOENT ? 0 : rc;
+}
+
+/* Checks the snapshots that may include this event, which can no longer be read. A stream loses its oldest events first. */
+static int check_snapshots_from(struct erasure_plan *plan, struct store *store,
+				struct first_erased event, bool is_whole, struct error *error)
+{
+	const struct span stream = event.stream;
+	const uint64_t *erased_from = map_get(&plan->snapshots, stream);
+	bool collected = true, ever = false;
+	uint64_t found = 0;
+	int rc = 0;
+
+	if (erased_from != NULL && (event.below == 0 || *erased_from < event.below))
+		event.below = *erased_from;
 	/* An earlier leader may have collected, and so not found, truncated events that this node still has. */
-	collected = status.first_version > event.version;
-	if (rc == 0 && collected && plan->node == plan->first_node)
-		rc = is_collected(plan, store, stream, event.version, &collected, error);
+	if (plan->node == plan->first_node && plan->may_have_collected)
+		rc = is_collected_or_emptied(plan, store, &event, &collected, error);
+	else
+		collected = plan->node != plan->first_node;
 	if (rc == 0 && collected && (event.below == 0 || event.below > event.version))
 		rc = find_snapshots(store, &event, &found, &ever, error);
 	if (rc != 0 || found == 0)
@@ -274,6 +293,27 @@ static int check_snapshots(void *arg, struct store *store, struct span stream, b
 		plan->unverified_bytes += stream.size;
 	}
 	return 0;
+}
+
+/*
+ * Erases the snapshots of a stream if they certainly include collected events that the request covers, and otherwise names it.
+ * Snapshots from before a deletion count too: they may still be on disk, and a restore can undo the deletion.
+ */
+static int check_snapshots(void *plan, struct store *store, struct span stream, bool is_whole,
+			   struct error *error)
+{
+	struct stream_status status = {0};
+	int rc = store_stream_status(store, stream, &status, error);
+	const uint64_t begun = status.recreated_version > 0 ? status.recreated_version : 1;
+	const struct first_erased deleted = {
+		.stream = stream, .version = 1, .below = begun, .is_deleted = true};
+	const struct first_erased current = {.stream = stream, .version = begun};
+
+	if (rc == 0 && begun > 1)
+		rc = check_snapshots_from(plan, store, deleted, is_whole, error);
+	if (rc == 0 && status.first_version > begun)
+		rc = check_snapshots_from(plan, store, current, is_whole, error);
+	return rc;
 }
 
 /* ---- one event ---- */
@@ -596,55 +636,6 @@ static int add_query_scope(struct erasure_plan *plan, struct store *store, struc
 	return rc;
 }
 
-/* ---- the cursor of the unverified snapshots: "FIRST_NODE:ITEM:NAME:AFTER" ---- */
-
-static void write_cursor(struct erasure_plan *plan)
-{
-	char numbers[48];
-
-	snprintf(numbers, sizeof numbers, "%" PRIu64 ":%" PRIu32 ":%" PRIu32 ":", plan->first_node,
-		 plan->scan.item, plan->scan.name);
-	buffer_append_string(&plan->cursor, numbers);
-	buffer_append_span(&plan->cursor, buffer_span(&plan->scan.after));
-}
-
-static bool take_number(struct span *cursor, uint64_t max, uint64_t *number)
-{
-	size_t i = 0;
-
-	for (*number = 0; i < cursor->size && cursor->data[i] != ':'; i++) {
-		unsigned digit = (unsigned)cursor->data[i] - '0';
-
-		if (digit > 9 || *number > (max - digit) / 10)
-			return false;
-		*number = *number * 10 + digit;
-	}
-	if (i == 0 || i == cursor->size)
-		return false;
-	*cursor = span_of(cursor->data + i + 1, cursor->size - i - 1);
-	return true;
-}
-
-bool erasure_plan_resume(struct erasure_plan *plan, struct span cursor)
-{
-	uint64_t item, name;
-
-	/* An erasure by versions has no list, and its grant need not cover other streams. */
-	if (plan->by == ERASE_BY_VERSIONS || !take_number(&cursor, UINT64_MAX, &plan->first_node) ||
-	    !take_number(&cursor, UINT32_MAX, &item) || !take_number(&cursor, UINT32_MAX, &name) ||
-	    cursor.size > strlen(SYSTEM_SNAPSHOT_PREFIX) + LIMIT_STREAM_NAME_BYTES)
-		return false;
-	if (plan->by != ERASE_BY_QUERY)
-		query_add_item(&plan->query); /* it selects all streams */
-	plan->is_resumed = true;
-	plan->scan = (struct erasure_scan){.query = &plan->query,
-					   .prefix = SYSTEM_SNAPSHOT_PREFIX,
-					   .item = (uint32_t)item,
-					   .name = (uint32_t)name};
-	buffer_append_span(&plan->scan.after, cursor);
-	return erasure_scan_can_resume(&plan->scan);
-}
-
 /* ---- the first step and the last ---- */
 
 /* As snapshot_bytes counts them. */
@@ -768,7 +759,7 @@ static int step_snapshots(struct erasure_plan *plan, struct store *store, struct
 	bool ends_page = is_at_limit || plan->unverified_bytes >= UNVERIFIED_PAGE_BYTES;
 
 	if (ends_page && !is_done && !plan->more && plan->cursor.size == 0)
-		write_cursor(plan);
+		erasure_plan_write_cursor(plan);
 	/* An erasure searches beyond a full page, because it may still find snapshots to erase. */
 	if (is_done || (plan->is_resumed ? ends_page : is_at_limit))
 		plan->stage = PLAN_MADE;

@@ -80,6 +80,8 @@ struct erasure_plan {
 
 void erasure_plan_init(struct erasure_plan *plan);
 void erasure_plan_close(struct erasure_plan *plan);
+/* Sets plan->cursor to the place that the search for unverified snapshots has reached. */
+void erasure_plan_write_cursor(struct erasure_plan *plan);
 /* Makes the plan only continue a list of unverified snapshots. Returns false if the cursor does not fit the selection. */
 bool erasure_plan_resume(struct erasure_plan *plan, struct span cursor);
 /*

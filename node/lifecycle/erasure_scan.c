@@ -38,7 +38,7 @@ static int visit_page(struct erasure_scan *scan, struct store *store, struct spa
 	const struct name_range range = {.kind = NAMES_STREAMS,
 					 .prefix = buffer_span(&prefix),
 					 .after = buffer_span(&scan->after),
-					 .with_deleted = true,
+					 .with_ended = true,
 					 .limit = STEP_NAMES};
 	int rc = store_list_names(store, &range, &page, error);
 

@@ -57,7 +57,6 @@ static void look(uv_timer_t *timer)
 	scrubber->log_is_clean = replica_clean_log(node->replica);
 	if (!scrubber->log_is_clean)
 		return;
-	store_ask_checkpoint_sweep(node->store);
 	flusher_scrub(node->flusher, scrubber->erasure);
 }
 

@@ -8,6 +8,7 @@
 #include "storage/backup/backup_items.h"
 #include "storage/backup/scope_index.h"
 #include "storage/backup/snapshot_floors.h"
+#include "storage/format/reasons.h"
 #include "storage/format/system_record.h"
 #include "storage/tables/erasures.h"
 
@@ -39,6 +40,7 @@ struct backup_erased {
 	struct scope_index scopes;
 	struct snapshot_floors snapshots; /* by stream name */
 	struct buffer candidates; /* uint32_t: indexes of the erasures that may cover an event */
+	struct hidden intact;     /* the positions so far, without holes and emptied records */
 	struct buffer emptied, scratch, filtered;
 	uint64_t hash; /* running hash after the items that were filtered */
 };
@@ -117,6 +119,7 @@ void backup_erased_free(struct backup_erased *erased)
 	buffer_close(&erased->emptied);
 	buffer_close(&erased->scratch);
 	buffer_close(&erased->filtered);
+	hidden_close(&erased->intact);
 	memory_free(erased);
 }
 
@@ -326,6 +329,12 @@ static void filter_snapshot(struct backup_erased *erased, const struct record *r
 		erasure_empty(record, ERASE_ALL, span_of(NULL, 0), &erased->emptied);
 }
 
+/* A failure reason follows its event. No scope can be tested against an event that the backup lacks, so its reason goes too. */
+static bool lacks_event(void *intact, uint64_t position)
+{
+	return !is_hidden(intact, position);
+}
+
 struct span backup_erased_filter(struct backup_erased *erased, struct span items)
 {
 	struct backup_item item = {.hash = erased->hash};
@@ -340,12 +349,19 @@ struct span backup_erased_filter(struct backup_erased *erased, struct span items
 			filter_event(erased, item.record);
 		else if (!item.is_hole && span_extends(item.record.stream, SYSTEM_SNAPSHOT_PREFIX))
 			filter_snapshot(erased, &item.record);
+		else if (!item.is_hole && system_is_checkpoint_stream(item.record.stream))
+			(void)reasons_erase(&item.record, lacks_event, &erased->intact,
+					    &erased->emptied);
+		if (!item.is_hole && erased->emptied.size == 0 && item.last > 0 &&
+		    !seal_is_emptied(seal_size(item.bytes)))
+			hidden_set(&erased->intact, item.last);
 		if (erased->emptied.size > 0)
 			seal_write_emptied(into, buffer_span(&erased->emptied), item.hash,
 					   seal_date(item.bytes));
 		else
 			buffer_append_span(into, item.bytes);
 	}
+	hidden_take_changes(&erased->intact, NULL); /* frees the full pages */
 	erased->hash = item.hash;
 	return buffer_span(into);
 }

@@ -181,8 +181,10 @@ static int empty_record(struct gc *gc, struct span sealed, uint64_t hash_after)
 	buffer_init(&emptied);
 	buffer_clear(&gc->emptied);
 	gc_touch(gc, record, true);
-	gc->pass->removed++;
-	if (gc->erasure == NULL)
+	gc->pass->removed += !gc->pass->sweeps;
+	if (next_candidate(gc)->fate == GC_REASONS)
+		gc_erase_reasons(gc, record, &emptied);
+	else if (gc->erasure == NULL)
 		empty_wholly(record, &emptied);
 	else
 		(void)erasures_apply(gc->pass->erasures, record, gc->state->position, &emptied);
@@ -208,7 +210,7 @@ static int take_entry(struct gc *gc, const struct block *block, const struct blo
 		return gc_damaged_at(gc, entry->first);
 	if (!is_candidate)
 		return add_record(gc, block_sealed(block, entry->index), hash);
-	return candidate->fate == GC_EMPTIED
+	return candidate->fate == GC_EMPTIED || candidate->fate == GC_REASONS
 		       ? empty_record(gc, block_sealed(block, entry->index), hash)
 		       : drop_record(gc, block_sealed(block, entry->index), hash);
 }
@@ -328,12 +330,17 @@ static int rewrite_blocks(struct gc *gc)
 
 /* ---- the transaction ---- */
 
-/* So many positions of the erasure are out of the tables. */
+/* Returns how many positions of the batch are done once this step is committed. */
 static uint32_t erased_so_far(const struct gc *gc)
 {
 	const struct gc_candidate *left = next_candidate(gc);
 
-	return left != NULL ? left->stream : gc->erasure->count;
+	return left != NULL ? left->stream : gc->erasure_end;
+}
+
+static bool sweeps_tags(const struct gc *gc)
+{
+	return gc->pass->sweeps && gc->pass->sweep.phase == GC_SWEEP_TAGS;
 }
 
 /* Take the ids that wait out of their rows. */
@@ -366,6 +373,8 @@ static int write_all(struct gc *gc)
 		rc = gc_drop_listed(gc);
 	if (rc == 0)
 		rc = gc_clean_lists(gc);
+	if (rc == 0 && sweeps_tags(gc))
+		rc = gc_sweep_tags(gc);
 	if (rc == 0 && gc->state->loose != 0 && gc->erasure == NULL)
 		rc = gc_replace_list(gc);
 	if (rc == 0)
@@ -419,7 +428,7 @@ static int gather_and_write(struct gc *gc)
 		return rc;
 	rc = gc_gather(gc);
 	if (rc == 0 && (gc->candidates.size > 0 || gc->ids.size > 0 || gc->erasure != NULL ||
-			gc->state->loose != 0))
+			gc->state->loose != 0 || sweeps_tags(gc)))
 		rc = write_once(gc);
 	if (rc == 0)
 		gc_note_gone(gc);
@@ -443,6 +452,7 @@ static int gc_once(struct kv *kv, struct tables_state *state, struct gc_pass *pa
 		   struct error *error)
 {
 	struct gc gc = {.state = state, .pass = pass, .error = error};
+	const struct gc_sweep sweep = pass->sweep;
 	int rc = kv_begin(kv, KV_READ, &gc.read, error);
 
 	if (rc != 0)
@@ -452,10 +462,12 @@ static int gc_once(struct kv *kv, struct tables_state *state, struct gc_pass *pa
 	for (int kind = 0; kind < TABLES_LISTS; kind++)
 		map_init(&gc.touched[kind]);
 	rc = gather_and_write(&gc);
-	if (gc.erasure == NULL)
+	if (pass->sweeps && next_candidate(&gc) != NULL)
+		pass->sweep = sweep; /* the next step finds the remaining candidates again */
+	else if (gc.erasure == NULL)
 		go_back(&gc);
 	else if (rc == 0)
-		erasures_done(pass->erasures, gc.erasure, erased_so_far(&gc), clock_monotonic_ms());
+		erasures_done(pass->erasures, erased_so_far(&gc), clock_monotonic_ms());
 	*again = gc.more || state->loose != 0 || next_candidate(&gc) != NULL || gc.erasure != NULL;
 	kv_abort(gc.read);
 	map_close(&gc.names);
@@ -529,21 +541,26 @@ static bool awaits_pass(struct store *store, const struct tables_state *state)
 	return atomic_load(&store->contents.erasures.emptied) > state->erased;
 }
 
+static bool awaits_sweep(struct store *store)
+{
+	return atomic_load(&store->scrub_wanted) > atomic_load(&store->swept);
+}
+
 static bool has_work(struct store *store, int64_t late_ms)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
-	const struct erasure *erasure = erasures_next(&store->contents.erasures);
 	bool due = has_enough_superseded(&store->durable, atomic_load(&store->gc_retained)) ||
-		   (erasure != NULL && erasure->record <= store->durable.position) ||
+		   erasures_next_position(&store->contents.erasures) <= store->durable.position ||
 		   awaits_pass(store, &store->durable) || is_pass_useful(store, late_ms) ||
-		   store->durable.loose != 0 || atomic_load(&store->sweep_wanted);
+		   store->durable.loose != 0;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return due;
 }
 
 bool store_wants_gc(struct store *store)
 {
-	return has_work(store, clock_monotonic_ms() - atomic_load(&store->gc_due_ms)) &&
+	return (has_work(store, clock_monotonic_ms() - atomic_load(&store->gc_due_ms)) ||
+		awaits_sweep(store)) &&
 	       atomic_load(&store->gc_holds) == 0;
 }
 
@@ -564,8 +581,8 @@ bool store_awaits_time(struct store *store, int64_t now)
 bool store_is_erasing(struct store *store)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
-	bool erasing = erasures_next(&store->contents.erasures) != NULL ||
-		       awaits_pass(store, &store->durable);
+	bool erasing = erasures_next_position(&store->contents.erasures) != UINT64_MAX ||
+		       awaits_pass(store, &store->durable) || awaits_sweep(store);
 
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return erasing;
@@ -576,10 +593,9 @@ static void begin_erasure_pass(struct store *store, const struct tables_state *s
 {
 	struct erasures *erasures = &store->contents.erasures;
 	struct gc_pass *pass = &store->gc_pass;
-	const struct erasure *next = erasures_next(erasures);
 	uint64_t emptied = atomic_load(&erasures->emptied);
 	bool batch_is_ready =
-		awaits_pass(store, state) && (next == NULL || next->record > state->position ||
+		awaits_pass(store, state) && (erasures_next_position(erasures) > state->position ||
 					      emptied - state->erased >= GC_ERASURES_PER_PASS);
 	bool backup_waits =
 		atomic_load(&erasures->collect_wanted) > atomic_load(&erasures->collected);
@@ -620,6 +636,56 @@ static int end_erasure_pass(struct store *store, struct tables_state *state, str
 	return 0;
 }
 
+static int take_sweep_step(struct store *store, struct tables_state *state, bool *again,
+			   struct error *error)
+{
+	struct gc_sweep *sweep = &store->gc_pass.sweep;
+
+	if (sweep->erasure == 0)
+		sweep->erasure = atomic_load(&store->scrub_wanted);
+	int rc = gc_step(store->contents.kv, state, &store->gc_pass, again, error);
+
+	if (rc == 0 && sweep->phase == GC_SWEEP_ENDING && state->loose == 0) {
+		atomic_store(&store->swept, sweep->erasure);
+		*sweep = (struct gc_sweep){0};
+	}
+	return rc;
+}
+
+static int take_pass_step(struct store *store, struct tables_state *state, bool *again,
+			  struct error *error)
+{
+	struct gc_pass *pass = &store->gc_pass;
+
+	begin_erasure_pass(store, state);
+	if (pass->begun_ms == 0) {
+		pass->begun_ms = clock_monotonic_ms();
+		pass->oldest = 0;
+		pass->due = INT64_MAX;
+		atomic_store(&store->hidden_changed, false);
+		atomic_store(&store->gc_position, state->position);
+		atomic_store(&store->gc_due, INT64_MIN); /* until it has ended */
+	}
+	int rc = gc_step(store->contents.kv, state, pass, again, error);
+
+	if (rc != 0)
+		return rc;
+	if (pass->removed > atomic_exchange(&store->removed, pass->removed))
+		pass->begun_ms = clock_monotonic_ms();
+	rc = end_erasure_pass(store, state, error);
+	end_pass(store);
+	atomic_store(&store->gc_sweeps_ids, gc_ids_come_first(&pass->ids));
+	return rc;
+}
+
+/* The sweep takes every second step while other work is due, so that neither starves. */
+static bool is_turn_of_sweep(struct store *store)
+{
+	return awaits_sweep(store) &&
+	       (!store->gc_pass.sweeps ||
+		!has_work(store, clock_monotonic_ms() - atomic_load(&store->gc_due_ms)));
+}
+
 static int gc_locked(struct store *store, struct buffer *empty_pages, bool *again,
 		     struct error *error)
 {
@@ -628,48 +694,31 @@ static int gc_locked(struct store *store, struct buffer *empty_pages, bool *agai
 
 	pass->hidden = &store->contents.hidden;
 	pass->gone = &store->gc_gone;
+	pass->tagless = &store->gc_tagless;
 	pass->marked = &store->gc_marked;
 	pass->erasures = &store->contents.erasures;
 	pass->waiting = &store->contents.waiting;
 	pass->empty_pages = empty_pages;
 	pass->waits = &store->flush_waits;
-	begin_erasure_pass(store, &state);
-	if (pass->begun_ms == 0) {
-		pass->begun_ms = clock_monotonic_ms();
-		pass->oldest = 0;
-		pass->due = INT64_MAX;
-		atomic_store(&store->hidden_changed, false);
-		atomic_store(&store->gc_position, state.position);
-		atomic_store(&store->gc_due, INT64_MIN); /* until it has ended */
-	}
-	int rc = gc_step(store->contents.kv, &state, pass, again, error);
+	pass->sweeps = is_turn_of_sweep(store);
+	int rc = pass->sweeps ? take_sweep_step(store, &state, again, error)
+			      : take_pass_step(store, &state, again, error);
 
-	if (rc != 0) {
-		error_prefix(error, "trim");
-		return rc;
-	}
-	atomic_store(&store->gc_retained, pass->retained);
-	if (pass->superseded_swept)
-		atomic_store(&store->sweep_wanted, false);
-	if (pass->removed > atomic_exchange(&store->removed, pass->removed))
-		pass->begun_ms = clock_monotonic_ms();
-	rc = end_erasure_pass(store, &state, error);
 	if (rc != 0)
 		error_prefix(error, "trim");
-	end_pass(store);
-	atomic_store(&store->gc_sweeps_ids, gc_ids_come_first(&pass->ids));
+	atomic_store(&store->gc_retained, pass->retained);
 	pthread_mutex_lock(&store->apply_lock);
-	gc_fill_pages(&store->contents.hidden, buffer_span(empty_pages));
+	if (rc == 0)
+		gc_fill_pages(&store->contents.hidden, buffer_span(empty_pages));
 	pthread_rwlock_wrlock(&store->contents.tail.lock);
 	store->durable = state;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	pthread_mutex_unlock(&store->apply_lock);
-	const struct erasure *next = erasures_next(pass->erasures);
-
 	/* While a read holds up the pass, more steps would only spin. The flush thread polls as long as erasures wait. */
 	if (!pass->paused)
 		*again = *again || awaits_pass(store, &state) ||
-			 (next != NULL && next->record <= state.position);
+			 erasures_next_position(pass->erasures) <= state.position;
+	*again = *again || awaits_sweep(store);
 	return rc;
 }
 

@@ -12,14 +12,14 @@
  * A pass goes through what is hidden in the order of positions, which is that of time. It ends at the first record whose id
  * still counts. Where many of the records have random IDs, it removes those IDs first (gc_ids.c).
  *
- * An erasure (tables/erasures.h) is completed in two phases. First, steps of its own rewrite the records that it lists. It
- * cannot list records that the leader had already collected, but this node may still hold those. Whether a record can be
+ * An erasure (tables/erasures.h) is completed in two phases. First, steps of their own rewrite the records that all waiting
+ * erasures list. An erasure cannot list records that the leader had already collected, but this node may still hold those. Whether a record can be
  * collected depends on the log alone, so a full pass that starts after the erasure is durable collects them here too. Only
  * then does `erased` advance in the durable state. Erasures that arrive close together share one pass.
  *
  * The lists of categories, types and tags lose such positions by and by (gc_lists.c), and a list that has no others goes
  * whole. A node that takes over holes does not have these positions at all. So nothing that all nodes decide alike may depend
- * on them.
+ * on them. Before a scrub, a sweep removes all of them from the lists of tags (sweep.c).
  *
  * One step is one transaction, so after a crash all of it is there, or nothing. A step reads and writes a bounded amount,
  * so that a flush need not wait long for it.
@@ -54,11 +54,6 @@
 #define GC_IDLE_MS (3600 * 1000)
 /* Under a steady stream of erasures, their pass starts once this many are waiting for it. */
 #define GC_ERASURES_PER_PASS 64
-
-struct store;
-
-/* Run one step of the sweep for dead tags (gc_tags.c). The caller holds the store's flush lock. */
-int store_sweep_tags(struct store *store, struct error *error);
 
 /*
  * Do one step. `state` comes as the durable state and goes as the one that was stored. *again:

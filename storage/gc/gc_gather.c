@@ -20,8 +20,8 @@ static size_t room_left(const struct gc *gc)
 	return GC_CANDIDATES - gc_candidate_count(gc);
 }
 
-static struct gc_candidate *add_candidate(struct gc *gc, uint32_t stream, uint64_t position,
-					  enum gc_fate fate)
+struct gc_candidate *gc_add_candidate(struct gc *gc, uint32_t stream, uint64_t position,
+				      enum gc_fate fate)
 {
 	struct gc_candidate *candidate = (void *)buffer_reserve(&gc->candidates, sizeof *candidate);
 
@@ -94,7 +94,7 @@ static int gather_stream(struct gc *gc, struct span name)
 
 		rc = list_reader_get(&list, facts->first_version + i, &position, gc->error);
 		if (rc == 0)
-			add_candidate(gc, number, position, GC_SUPERSEDED);
+			gc_add_candidate(gc, number, position, GC_SUPERSEDED);
 	}
 	if (rc == 0 && count > 0)
 		buffer_append(&gc->streams, &stream, sizeof stream);
@@ -117,7 +117,7 @@ static int gather_row(struct gc *gc, const struct kv_pair *pair)
 	return gather_stream(gc, row.name.size > 0 ? row.name : pair->key);
 }
 
-static int gather_superseded(struct gc *gc)
+int gc_gather_superseded(struct gc *gc)
 {
 	struct span prefix = span_of_string(SYSTEM_CHECKPOINT_PREFIX);
 	struct kv_scan scan;
@@ -130,7 +130,6 @@ static int gather_superseded(struct gc *gc)
 			rc = kv_scan_next(&scan);
 	}
 	gc->pass->retained = gc->retained;
-	gc->pass->superseded_swept = !gc->more;
 	return kv_scan_close(&scan, rc);
 }
 
@@ -198,17 +197,24 @@ static void note_left(struct gc *gc, const struct gc_stream *stream, uint64_t ve
 		gc->pass->oldest = record_created(record.data);
 }
 
-/* Its block is written again, but for the records that go. */
-static void take_hidden(struct gc *gc, uint32_t number, uint64_t position, struct span record,
-			bool stays)
+/* Counts the block of the record that was read last as one that the step writes. */
+static void count_block(struct gc *gc)
 {
 	const struct block *block = &gc->blocks.block;
-	struct gc_candidate *candidate =
-		add_candidate(gc, number, position, stays ? GC_EMPTIED : GC_HIDDEN);
 
 	if (gc->block != block->first_position)
 		gc->staying += block->records.size;
 	gc->block = block->first_position;
+}
+
+/* Its block is written again, but for the records that go. */
+static void take_hidden(struct gc *gc, uint32_t number, uint64_t position, struct span record,
+			bool stays)
+{
+	struct gc_candidate *candidate =
+		gc_add_candidate(gc, number, position, stays ? GC_EMPTIED : GC_HIDDEN);
+
+	count_block(gc);
 	gc->staying -= gc->blocks.sealed.size;
 	if (stays)
 		return;
@@ -337,24 +343,32 @@ static int gather_hidden(struct gc *gc)
 
 /* ---- what was erased ---- */
 
-/* What is in a hole by now has nothing to lose, nor have snapshots of earlier versions. */
+/* Skips the positions that are in a hole by now, and the snapshots of earlier versions. */
 static int gather_erased(struct gc *gc)
 {
-	const struct erasure *erasure = gc->erasure;
+	const struct erasure_batch *batch = gc->erasure;
+	uint32_t i = batch->at;
 	int rc = 0;
 
-	for (uint32_t i = erasure->at; rc == 0 && i < erasure->count && room_left(gc) > 0; i++) {
+	for (; rc == 0 && i < batch->count && room_left(gc) > 0 &&
+	       gc->staying < GC_BYTES_MAX + BLOCK_BYTES_MAX &&
+	       !gc_has_looked_enough(gc, i - batch->at);
+	     i++) {
 		struct span record;
-		uint64_t hash, position = erasure->places[i].position;
+		uint64_t hash, position = batch->positions[i];
 
 		rc = block_reader_get(&gc->blocks, position, &record, &hash, gc->error);
-		if (rc == 0 && erasure_takes(&erasure->places[i], record))
-			add_candidate(gc, i, position, GC_EMPTIED);
-		else if (rc == -ENOENT)
+		if (rc == 0 &&
+		    erasures_must_rewrite(gc->pass->erasures, record, gc->state->position)) {
+			gc_add_candidate(gc, i, position, GC_EMPTIED);
+			count_block(gc);
+		} else if (rc == -ENOENT) {
 			rc = gc_damaged_at(gc, position);
-		else if (rc == -ENODATA)
+		} else if (rc == -ENODATA) {
 			rc = 0;
+		}
 	}
+	gc->erasure_end = i;
 	return rc;
 }
 
@@ -369,20 +383,21 @@ static int compare_candidates(const void *a, const void *b)
 
 int gc_gather(struct gc *gc)
 {
-	struct erasure *erasure = erasures_next(gc->pass->erasures);
+	struct gc_pass *pass = gc->pass;
 
-	gc->pass->paused = gc->pass->superseded_swept = false;
-	if (erasure != NULL && erasure->record <= gc->state->position && gc->pass->full_at == 0) {
-		gc->erasure = erasure;
+	pass->paused = false;
+	if (!pass->sweeps && pass->full_at == 0)
+		gc->erasure = erasures_batch(pass->erasures, gc->state->position);
+	if (gc->erasure != NULL)
 		return gather_erased(gc);
-	}
-	int rc = gather_superseded(gc);
+	int rc = pass->sweeps ? gc_gather_sweep(gc) : gc_gather_superseded(gc);
 	bool is_sorted = gc->candidates.size == 0; /* hidden ones come in their order */
 
 	/* The groups' journals are read again in every step, so they must not use up the frames that the pass may decode. */
 	gc->blocks.decoded = 0;
-	if (rc == 0 && gc->state->level >= LEVEL_ENDS && hidden_count(gc->pass->hidden) > 0)
-		rc = gc_ids_come_first(&gc->pass->ids) ? gc_gather_ids(gc) : gather_hidden(gc);
+	if (rc == 0 && !pass->sweeps && gc->state->level >= LEVEL_ENDS &&
+	    hidden_count(pass->hidden) > 0)
+		rc = gc_ids_come_first(&pass->ids) ? gc_gather_ids(gc) : gather_hidden(gc);
 	if (!is_sorted)
 		qsort(gc_candidates(gc), gc_candidate_count(gc), sizeof(struct gc_candidate),
 		      compare_candidates);

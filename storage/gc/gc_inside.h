@@ -8,7 +8,8 @@
 #include "storage/tables/hidden.h"
 #include "storage/tables/tables.h"
 
-#define GC_RECORDS_AT_ONCE 16 /* between two rests */
+#define GC_RECORDS_AT_ONCE 16                      /* between two rests */
+#define GC_LIST_LOOKS_MAX  (3 * GC_CANDIDATES_MAX) /* a longer list is rewritten in several steps */
 
 /* One stream that has something to drop. */
 struct gc_stream {
@@ -25,6 +26,7 @@ enum gc_fate {
 	GC_SUPERSEDED, /* a checkpoint: it goes */
 	GC_HIDDEN,     /* it goes, with its id. It was checked when it was gathered */
 	GC_EMPTIED, /* erased, or the last record of its stream: it stays, and loses what it says */
+	GC_REASONS, /* a checkpoint: it stays, and loses the failure reasons of erased events */
 };
 
 struct gc_candidate {
@@ -48,8 +50,8 @@ struct gc {
 	struct buffer streams;    /* struct gc_stream */
 	struct map names;         /* of those with hidden records: name → number of the stream */
 	struct buffer candidates; /* struct gc_candidate, by position */
-	struct erasure *
-		erasure; /* the candidates are its positions, and lose what it names; NULL: they go */
+	const struct erasure_batch *erasure; /* the candidates are its positions; or NULL */
+	uint32_t erasure_end;                /* the index of the first one that was not looked at */
 	struct buffer emptied;
 	struct buffer ids;                /* that the sweep removes, in key order */
 	struct buffer waiting;            /* struct gc_waiting, by position */
@@ -118,8 +120,28 @@ void gc_plan_sweep(struct gc *gc);
 int gc_gather_ids(struct gc *gc);
 int gc_drop_ids(struct gc *gc);
 
-/* Gather what can be dropped, oldest first: superseded checkpoints, and records that are hidden for good. */
+/* Gathers the step's candidates in position order: erased records, those of the sweep, or garbage. */
 int gc_gather(struct gc *gc);
+int gc_gather_superseded(struct gc *gc);
+struct gc_candidate *gc_add_candidate(struct gc *gc, uint32_t stream, uint64_t position,
+				      enum gc_fate fate);
+
+/* Advances the sweep (sweep.c) until it has candidates or has done enough for one step. */
+int gc_gather_sweep(struct gc *gc);
+/* Appends a candidate of the sweep without its erased reasons. */
+void gc_erase_reasons(struct gc *gc, struct span bytes, struct buffer *into);
+/* Takes a step of the phase GC_SWEEP_TAGS, in the write transaction. */
+int gc_sweep_tags(struct gc *gc);
+
+struct gc_purge {
+	uint64_t looks; /* positions that were looked at */
+	uint32_t lists; /* lists that were rewritten */
+};
+
+/* Removes all dead positions from a tag's list, or begins to replace the list if it is long. No list may be loose. */
+int gc_purge_tag(struct gc *gc, struct span name, struct gc_purge *purge);
+bool gc_has_tags(struct span record);
+
 /* A record is to be taken away, or its tags are. */
 void gc_touch(struct gc *gc, struct span record, bool tags_only);
 /* After the blocks: the lists of the streams that have lost records. */

@@ -8,6 +8,8 @@
  *
  *   its living positions are copied under a new number ─► its row takes that number ─► the old chunks are deleted
  *
+ * The sweep before a scrub rewrites a short list of a tag completely, and replaces a long one.
+ *
  * The state names the number that no row has (tables_state.loose). A restart abandons the copy, and deletes those chunks.
  */
 #include "storage/gc/gc_inside.h"
@@ -31,7 +33,7 @@
  * A thinning, or one step of a replacement, looks at no more than THIN_LOOKS_MAX positions. Both are rarer the more they look at in
  * all: on average, each looks at THIN_LOOKS_EACH positions for each one that has died.
  */
-#define THIN_LOOKS_MAX     (3 * GC_CANDIDATES_MAX)
+#define THIN_LOOKS_MAX     GC_LIST_LOOKS_MAX
 #define THIN_LOOKS_EACH    3
 #define THIN_LOOKS_AT_ONCE 64 /* between two rests */
 /* A step reads no more blocks for thinning. After that, a position that is not known to be dead stays. */
@@ -106,7 +108,7 @@ static bool was_dropped(struct cleaning *cleaning, uint64_t position)
 	       (cleaning->kind == TABLES_TAGS || all[low].fate != GC_EMPTIED);
 }
 
-static bool has_tags(struct span bytes)
+bool gc_has_tags(struct span bytes)
 {
 	struct record record;
 	int rc = record_parse(bytes, &record);
@@ -115,7 +117,7 @@ static bool has_tags(struct span bytes)
 	return record.tag_count > 0;
 }
 
-/* Finds out whether the position has permanently lost its meaning in the list. Without `may_read`, it can miss that. */
+/* Finds out whether the position has permanently lost its meaning in the list. Without `may_read`, it can miss a hidden one. */
 static int is_dead(struct cleaning *cleaning, uint64_t position, bool may_read, bool *dead)
 {
 	const struct gc_pass *pass = cleaning->gc->pass;
@@ -126,14 +128,14 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool may_read, 
 	/* Only durable erasures count: after a crash, later commands are decided again and must find the tags. */
 	*dead = (is_tag &&
 		 erasures_untagged_by(pass->erasures, position, cleaning->gc->state->position)) ||
-		was_dropped(cleaning, position) || is_hidden(pass->gone, position);
-	if (*dead || !may_read ||
-	    !(is_hidden(pass->hidden, position) ||
-	      (is_tag && is_hidden(&pass->erasures->untagged, position))))
+		was_dropped(cleaning, position) || is_hidden(pass->gone, position) ||
+		(is_tag && is_hidden(pass->tagless, position));
+	if (*dead || !((may_read && is_hidden(pass->hidden, position)) ||
+		       (is_tag && is_hidden(&pass->erasures->untagged, position))))
 		return 0;
 	int rc = block_reader_get(&cleaning->blocks, position, &record, &hash, cleaning->gc->error);
 
-	*dead = rc == -ENODATA || (rc == 0 && is_tag && !has_tags(record));
+	*dead = rc == -ENODATA || (rc == 0 && is_tag && !gc_has_tags(record));
 	return rc == -ENODATA || rc == -ENOENT ? 0 : rc;
 }
 
@@ -206,6 +208,7 @@ static int drop_chunks(struct cleaning *cleaning, struct tables_row *row, uint64
 /* The positions that a thinning keeps, packed as they come. */
 struct living {
 	uint64_t count;
+	uint64_t last;        /* position */
 	struct buffer chunks; /* for each: le64 size, le64 count, the closed chunk */
 	uint32_t pending_count;
 	uint64_t pending[POSTING_COUNT_MAX];
@@ -256,6 +259,7 @@ static int keep_living(struct cleaning *cleaning, struct living *living)
 		if (dead)
 			continue;
 		living->count++;
+		living->last = cleaning->positions[i];
 		living->pending[living->pending_count++] = cleaning->positions[i];
 		if (living->pending_count == POSTING_COUNT_MAX)
 			close_chunk(cleaning->gc, living);
@@ -309,9 +313,8 @@ static int put_living(struct cleaning *cleaning, const struct living *living, ui
 	return rc;
 }
 
-/* Replaces the chunks before ordinal `end`. */
-static int replace_front(struct cleaning *cleaning, struct tables_row *row,
-			 const struct living *living, uint64_t end)
+/* Deletes the chunks before ordinal `end`. */
+static int delete_front(struct cleaning *cleaning, struct tables_row *row, uint64_t end)
 {
 	int rc = 0;
 
@@ -321,6 +324,15 @@ static int replace_front(struct cleaning *cleaning, struct tables_row *row,
 		if (rc == 0)
 			rc = delete_first(cleaning, row);
 	}
+	return rc;
+}
+
+/* Replaces the chunks before ordinal `end`. */
+static int replace_front(struct cleaning *cleaning, struct tables_row *row,
+			 const struct living *living, uint64_t end)
+{
+	int rc = delete_front(cleaning, row, end);
+
 	row->facts.first_version = end - living->count;
 	return rc == 0 ? put_living(cleaning, living, row->number, end - living->count) : rc;
 }
@@ -341,6 +353,21 @@ static int thin(struct cleaning *cleaning, struct tables_row *row, uint64_t open
 	return rc;
 }
 
+/* Earlier feature levels know no loose list. */
+static bool is_replaced_in_steps(const struct gc *gc, uint64_t listed)
+{
+	return listed > THIN_LOOKS_MAX && gc->state->level >= LEVEL_REVISED;
+}
+
+static void begin_copy(struct cleaning *cleaning, const struct tables_key *name,
+		       const struct tables_row *row)
+{
+	struct tables_state *state = cleaning->gc->state;
+
+	cleaning->gc->pass->copy = (struct gc_copy){.source = row->number, .name = *name};
+	state->loose = ++state->lists[cleaning->kind] * TABLES_LISTS + cleaning->kind;
+}
+
 /* Thins the list or begins to replace it, if that is due. A list that is being copied must keep its ordinals. */
 static int thin_if_drawn(struct cleaning *cleaning, const struct tables_key *name,
 			 struct tables_row *row, uint64_t open_ordinal, uint64_t died)
@@ -352,10 +379,9 @@ static int thin_if_drawn(struct cleaning *cleaning, const struct tables_key *nam
 	if (listed <= POSTING_COUNT_MAX ||
 	    (copy->source == row->number && state->loose % TABLES_LISTS == cleaning->kind))
 		return 0;
-	if (listed > THIN_LOOKS_MAX && state->loose == 0 && state->level >= LEVEL_REVISED &&
+	if (is_replaced_in_steps(cleaning->gc, listed) && state->loose == 0 &&
 	    is_drawn(cleaning, row, listed, died)) {
-		*copy = (struct gc_copy){.source = row->number, .name = *name};
-		state->loose = ++state->lists[cleaning->kind] * TABLES_LISTS + cleaning->kind;
+		begin_copy(cleaning, name, row);
 		return 0;
 	}
 	return is_drawn(cleaning, row, listed < THIN_LOOKS_MAX ? listed : THIN_LOOKS_MAX, died)
@@ -377,28 +403,120 @@ static int get_list(struct cleaning *cleaning, struct span name, struct tables_k
 	return unpack(cleaning, row->chunk);
 }
 
+/* ---- rewriting a list to its end ---- */
+
+/* Reads the living positions from `ordinal` on, including those of the open chunk. */
+static int find_rest(struct cleaning *cleaning, const struct tables_row *row, uint64_t ordinal,
+		     uint64_t open_ordinal, struct living *living)
+{
+	int rc = 0;
+
+	for (; rc == 0 && ordinal < open_ordinal; ordinal += cleaning->count) {
+		rc = load_chunk(cleaning, row, ordinal);
+		if (rc == 0)
+			rc = keep_living(cleaning, living);
+	}
+	if (rc == 0)
+		rc = unpack(cleaning, row->chunk);
+	return rc == 0 ? keep_living(cleaning, living) : rc;
+}
+
+/*
+ * Ends a list whose first `before` positions are already stored, and writes its row. A removed event keeps its timestamp, so the
+ * row's times and ordinals must not point to it any more than its positions do.
+ */
+static int put_rest(struct cleaning *cleaning, const struct tables_key *key, struct tables_row row,
+		    uint64_t before, struct living *living)
+{
+	struct gc *gc = cleaning->gc;
+	struct buffer open = {0};
+	struct span record;
+	uint64_t hash;
+
+	if (before + living->count == 0)
+		return kv_delete(gc->write, tables_of_names(cleaning->kind), tables_key_span(key),
+				 gc->error);
+	int rc = block_reader_get(&cleaning->blocks, living->last, &record, &hash, gc->error);
+
+	if (rc != 0 && rc != -ENODATA)
+		return rc == -ENOENT ? gc_damaged_at(gc, living->last) : rc;
+	row.facts.created = row.facts.updated = rc == 0 ? record_created(record.data) : 0;
+	row.facts.first_version = 1;
+	row.facts.version = before + living->count;
+	while (posting_pack(living->pending, living->pending_count, POSTING_OPEN_BYTES, &open) <
+	       living->pending_count) {
+		close_chunk(gc, living);
+		buffer_clear(&open);
+	}
+	row.chunk = buffer_span(&open);
+	rc = put_living(cleaning, living, row.number, before + 1);
+	if (rc == 0)
+		rc = gc_put_row(gc, cleaning->kind, key, &row);
+	buffer_close(&open);
+	return rc;
+}
+
+static int purge_list(struct cleaning *cleaning, struct span name, struct gc_purge *purge)
+{
+	uint8_t open[POSTING_OPEN_BYTES];
+	struct tables_row row = {0};
+	struct living living = {0};
+	struct tables_key key;
+	int rc = get_list(cleaning, name, &key, &row, open);
+
+	if (rc != 0)
+		return rc == -ENOENT ? 0 : rc;
+	uint64_t open_ordinal = row.facts.version - cleaning->count + 1;
+	uint64_t listed = row.facts.version - row.facts.first_version + 1;
+
+	if (is_replaced_in_steps(cleaning->gc, listed)) {
+		begin_copy(cleaning, &key, &row);
+		return 0;
+	}
+	purge->looks += listed;
+	rc = find_rest(cleaning, &row, row.facts.first_version, open_ordinal, &living);
+	if (living.count < row.facts.version) { /* it has dead positions, or has lost some */
+		purge->lists++;
+		if (rc == 0)
+			rc = delete_front(cleaning, &row, open_ordinal);
+		if (rc == 0)
+			rc = put_rest(cleaning, &key, row, 0, &living);
+	}
+	buffer_close(&living.chunks);
+	return rc;
+}
+
+int gc_purge_tag(struct gc *gc, struct span name, struct gc_purge *purge)
+{
+	/* The sweep has already visited the hidden records. */
+	struct cleaning cleaning = {.gc = gc, .kind = TABLES_TAGS, .blocks_read = THIN_BLOCKS_MAX};
+	int rc = block_reader_open(&cleaning.blocks, gc->read, gc->error);
+
+	if (rc != 0)
+		return rc;
+	rc = purge_list(&cleaning, name, purge);
+	block_reader_close(&cleaning.blocks);
+	return rc;
+}
+
 /* ---- replacing a long list ---- */
 
-/* Gives the row the number of its copy, which lacks at most the closed chunk with the list's last position. */
+/* Completes the copy, and gives the row its number. */
 static int switch_to_copy(struct cleaning *cleaning, struct tables_row *row, uint64_t open_ordinal)
 {
 	struct gc *gc = cleaning->gc;
 	struct gc_copy *copy = &gc->pass->copy;
+	struct living living = {.last = copy->last};
 	uint64_t number = gc->state->loose / TABLES_LISTS;
-	int rc = 0;
+	int rc = find_rest(cleaning, row, copy->next, open_ordinal, &living);
 
-	if (copy->next < open_ordinal) {
-		rc = load_chunk(cleaning, row, copy->next);
-		if (rc == 0)
-			rc = chunks_put(gc->write, cleaning->kind, number, copy->count + 1,
-					cleaning->positions, cleaning->count, gc->error);
-	}
 	gc->state->loose = row->number * TABLES_LISTS + cleaning->kind;
 	row->number = number;
-	row->facts.first_version = 1;
-	row->facts.version = copy->count + (row->facts.version + 1 - copy->next);
 	copy->source = 0;
-	return rc == 0 ? gc_put_row(gc, cleaning->kind, &copy->name, row) : rc;
+	if (rc == 0)
+		rc = put_rest(cleaning, &copy->name, *row, copy->count, &living);
+	buffer_close(&living.chunks);
+	return rc;
 }
 
 static int copy_some(struct cleaning *cleaning)
@@ -407,7 +525,7 @@ static int copy_some(struct cleaning *cleaning)
 	struct gc_copy *copy = &gc->pass->copy;
 	uint8_t open[POSTING_OPEN_BYTES];
 	struct tables_row row = {0};
-	struct living living = {0};
+	struct living living = {.last = copy->last};
 	struct tables_key key;
 	int rc = get_list(cleaning, tables_key_span(&copy->name), &key, &row, open);
 
@@ -426,6 +544,7 @@ static int copy_some(struct cleaning *cleaning)
 		rc = put_living(cleaning, &living, gc->state->loose / TABLES_LISTS,
 				copy->count + 1);
 	copy->count += living.count;
+	copy->last = living.last;
 	buffer_close(&living.chunks);
 	return rc == 0 && copy->next < limit ? switch_to_copy(cleaning, &row, open_ordinal) : rc;
 }

@@ -1,8 +1,9 @@
 /*
- * Scrubbing: after an erasure the tables are made anew (tables/kv.h), since free pages and the rests of others still have what
- * was erased. The node asks for it when its raft log has nothing of it any more, so one number says that both are done.
+ * Scrubbing: after an erasure, the database is copied to a new file (tables/kv.h), because free and partly used pages still have
+ * the erased data. The node asks for a scrub once its Raft log is clean, so one number says that both are done.
  *
- * The flush thread does it in steps between flushes. When the disk has no room for a copy, it tries again later.
+ * The copy begins after the sweep (sweep.c). The flush thread makes it in steps between flushes, and tries again later if the
+ * disk has no room for it.
  */
 #include "base/clock.h"
 #include "base/log.h"
@@ -25,24 +26,23 @@ void store_ask_scrub(struct store *store, uint64_t erasure)
 		atomic_store(&store->scrub_wanted, erasure);
 }
 
-void store_ask_checkpoint_sweep(struct store *store)
+static uint64_t last_scrubbed(struct store *store)
 {
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
-	atomic_store(&store->sweep_wanted, store->durable.superseded > 0);
+	uint64_t scrubbed = store->durable.scrubbed;
+
 	pthread_rwlock_unlock(&store->contents.tail.lock);
+	return scrubbed;
 }
 
 bool store_is_to_scrub(struct store *store)
 {
-	pthread_rwlock_rdlock(&store->contents.tail.lock);
-	bool wanted = atomic_load(&store->scrub_wanted) > store->durable.scrubbed;
-	pthread_rwlock_unlock(&store->contents.tail.lock);
-	return wanted;
+	return atomic_load(&store->scrub_wanted) > last_scrubbed(store);
 }
 
 bool store_wants_scrub(struct store *store)
 {
-	return store_is_to_scrub(store) && !atomic_load(&store->sweep_wanted) &&
+	return atomic_load(&store->swept) > last_scrubbed(store) &&
 	       clock_monotonic_ms() >= atomic_load(&store->scrub_due_ms);
 }
 
@@ -84,10 +84,8 @@ static int renew(struct store *store, uint64_t room, struct error *error)
 	struct kv *kv = store->contents.kv;
 	int rc = 0;
 
-	if (!store->gc_pass.tags_swept)
-		return store_sweep_tags(store, error);
 	if (kv->renewal == NULL) {
-		store->scrubbing = atomic_load(&store->scrub_wanted);
+		store->scrubbing = atomic_load(&store->swept);
 		store->scrub_begun_ms = clock_monotonic_ms();
 	}
 	if (kv_can_renew(kv))

@@ -70,7 +70,8 @@ static bool is_wanted(const struct name_range *range, struct span name)
 /* A deleted stream is listed on demand, and only while it can be brought back. */
 static bool is_ended(const struct gathering *gathering, const struct stream_facts *facts)
 {
-	if (gathering->kind != TABLES_STREAMS || facts->state <= STREAM_LIVE)
+	if (gathering->kind != TABLES_STREAMS || facts->state <= STREAM_LIVE ||
+	    gathering->range->with_ended)
 		return false;
 	return !gathering->range->with_deleted || facts->undelete_until == 0 ||
 	       facts->undelete_until < gathering->now;

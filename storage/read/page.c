@@ -87,7 +87,7 @@ bool filling_add(struct filling *filling, struct span record)
 
 	if (is_skipped(filling, record))
 		return skip(filling, 0);
-	if (!erasures_has(filling->erasures, record_position(record.data)))
+	if (!erasures_may_change(filling->erasures, record.data))
 		return add_with_text(filling, record);
 	buffer_init(&emptied);
 	bool erased = erasures_apply(filling->erasures, record, filling->as_of, &emptied);
@@ -105,7 +105,7 @@ bool filling_add_raw(struct filling *filling, struct span bytes, uint64_t after)
 	struct span record = seal_open(bytes);
 	struct buffer emptied, sealed;
 
-	if (hole_is_next(bytes) || !erasures_has(filling->erasures, record_position(record.data)))
+	if (hole_is_next(bytes) || !erasures_may_change(filling->erasures, record.data))
 		return add(filling, bytes);
 	buffer_init(&emptied);
 	buffer_init(&sealed);

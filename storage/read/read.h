@@ -134,6 +134,7 @@ struct name_range {
 	struct span category; /* NAMES_STREAMS: only streams of this category; empty: of all */
 	struct span after;    /* the last name of the page before; empty: from the first name on */
 	bool with_deleted;    /* NAMES_STREAMS: deleted ones, too, as long as that can be undone */
+	bool with_ended;      /* NAMES_STREAMS: all deleted and tombstoned ones */
 	int64_t now;    /* with_deleted: the current time, if it is later than that of the head */
 	uint32_t limit; /* 1 to LIMIT_NAMES */
 };
@@ -212,6 +213,8 @@ uint64_t store_last_erasure(struct store *store);
 bool store_has_erased_after(struct store *store, uint64_t head);
 /* Whether an event has lost something by an erasure. Cheap. */
 bool store_is_erased(struct store *store, uint64_t position);
+/* Returns whether an erasure covers a failure reason of the event that was reported at log position `stored`. */
+bool store_is_reason_erased(struct store *store, uint64_t event, uint64_t stored);
 /* Appends the positions of the erased events among `records` as MessagePack integers. Returns their number. */
 uint32_t store_find_erased(struct store *store, struct span records, struct buffer *positions);
 /* Whether an erasure has taken something of this record, a snapshot maybe, since it was read a moment ago. */

@@ -302,7 +302,7 @@ static void empty_appended(struct contents *contents, struct buffer *into, size_
 {
 	struct buffer emptied;
 
-	if (!erasures_has(&contents->erasures, record_position(into->data + start)))
+	if (!erasures_may_change(&contents->erasures, into->data + start))
 		return;
 	buffer_init(&emptied);
 	if (erasures_apply(&contents->erasures, span_of(into->data + start, into->size - start),

@@ -42,6 +42,11 @@ bool store_is_erased(struct store *store, uint64_t position)
 	return is_hidden(&contents_of(store)->erasures.erased, position);
 }
 
+bool store_is_reason_erased(struct store *store, uint64_t event, uint64_t stored)
+{
+	return erasures_cover_reason(&contents_of(store)->erasures, event, stored);
+}
+
 uint32_t store_find_erased(struct store *store, struct span records, struct buffer *positions)
 {
 	const struct hidden *erased = &contents_of(store)->erasures.erased;

@@ -23,15 +23,33 @@ struct gc_copy {
 	struct tables_key name;
 	uint64_t next;  /* the first of its ordinals that has not been looked at */
 	uint64_t count; /* positions in the copy */
+	uint64_t last;  /* the last of them */
+};
+
+/* How far the sweep before a scrub has come (storage/gc/sweep.c). */
+struct gc_sweep {
+	uint64_t erasure; /* the last one that it is for; 0: no sweep is running */
+	enum {
+		GC_SWEEP_SUPERSEDED,
+		GC_SWEEP_REASONS,
+		GC_SWEEP_EMPTIED,
+		GC_SWEEP_TAGS,
+		GC_SWEEP_ENDING /* it waits until no list is being replaced */
+	} phase;
+	struct tables_key key; /* the next row */
+	uint64_t next;         /* the next ordinal in that row, or the next position */
 };
 
 /* A pass through all that is hidden, step by step. */
 struct gc_pass {
 	struct hidden *hidden;
-	struct hidden *gone;   /* hidden positions that are known to lie in holes */
-	struct hidden *marked; /* positions whose IDs the sweep removes */
+	struct hidden *gone;    /* positions that are known to lie in holes */
+	struct hidden *tagless; /* hidden events that are known to have lost their tags */
+	struct hidden *marked;  /* positions whose IDs the sweep removes */
 	struct gc_ids ids;
 	struct gc_copy copy;
+	struct gc_sweep sweep;
+	bool sweeps; /* the current or last step belongs to the sweep */
 	struct erasures *erasures;
 	const struct waiting_ids *waiting;
 	struct buffer *
@@ -44,11 +62,8 @@ struct gc_pass {
 	bool paused; /* the last step stopped at a record that a read still sees */
 	uint64_t
 		full_at; /* the durable position at which a full pass for erasures began; 0: none is running */
-	uint64_t erasure;           /* the last erasure that it completes */
-	struct tables_key next_tag; /* where the sweep for dead tags continues */
-	bool superseded_swept; /* the last step has left no superseded checkpoint that may go */
-	bool tags_swept;       /* since the store was opened */
-	int64_t begun_ms;      /* or when it last removed something; 0: none is under way */
+	uint64_t erasure; /* the last erasure that it completes */
+	int64_t begun_ms; /* or when it last removed something; 0: none is under way */
 	uint64_t removed; /* hidden records, by all passes: they went, or lost what they said */
 	uint64_t
 		retained; /* records of groups' journals that count as superseded, but had to stay in the last step */

@@ -189,7 +189,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	store->tail_bytes_max = options->tail_bytes_max;
 	store->packing = options->packing;
 	store->packer.window_bytes = options->packing.uncompressed_bytes;
-	erasures_init(&store->contents.erasures);
+	erasures_init(&store->contents.erasures, &store->contents.hidden);
 	int rc = load_state(store, error);
 	if (rc == 0)
 		rc = flush_blocks_forget(store->contents.kv, durable->last_block, error);
@@ -247,6 +247,7 @@ void store_close(struct store *store)
 	retentions_close(&store->retentions);
 	free_waiting(store);
 	hidden_close(&store->gc_gone);
+	hidden_close(&store->gc_tagless);
 	hidden_close(&store->gc_marked);
 	id_filter_close(&store->known.filter);
 	oldest_close(&store->oldest);

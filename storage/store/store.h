@@ -236,7 +236,8 @@ bool store_wants_gc(struct store *store);
 bool store_expects_gc(struct store *store);
 /* Returns whether a record of this time (ns) would let more be removed. Only records advance the log's time. */
 bool store_awaits_time(struct store *store, int64_t now);
-bool store_is_erasing(struct store *store); /* something that was erased is still in the tables */
+/* Returns whether erased data is still to be removed from the database. */
+bool store_is_erasing(struct store *store);
 int store_gc(struct store *store, bool *again, struct error *error);
 /*
  * A step calls rest() every few records, and rest() may sleep: a step that worked through would take a processor for so long
@@ -245,12 +246,10 @@ int store_gc(struct store *store, bool *again, struct error *error);
  */
 void store_rest_in_gc(struct store *store, bool (*rest)(void *arg), void *arg);
 /*
- * Make the tables anew, so that their files have nothing of what was erased up to this number, which is out of the tables. The
- * flush thread does it, in steps: store_scrub, while at least `room` bytes of the disk stay free.
+ * Asks for a scrub of the erasures up to this number, which must be removed from the database. The flush thread first sweeps
+ * the remaining copies (store_gc), and then rebuilds the database's file (store_scrub) while `room` bytes of the disk stay free.
  */
 void store_ask_scrub(struct store *store, uint64_t erasure);
-/* Has the superseded checkpoints that are durable removed before the next scrub begins. */
-void store_ask_checkpoint_sweep(struct store *store);
 bool store_is_to_scrub(struct store *store); /* now or later */
 bool store_wants_scrub(struct store *store); /* now */
 int store_scrub(struct store *store, uint64_t room, bool *again, struct error *error);

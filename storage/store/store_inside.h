@@ -74,7 +74,7 @@ struct store {
 	struct id_filter_making known; /* random ids in the tables */
 	struct tables_state frozen;    /* what holds once the frozen generation is durable */
 	struct gc_pass gc_pass;
-	struct hidden gc_gone, gc_marked; /* see gc_pass */
+	struct hidden gc_gone, gc_tagless, gc_marked; /* see gc_pass */
 	struct packer packer;
 	atomic_int_fast64_t oldest_hidden; /* as of the last pass */
 	atomic_uint_fast64_t removed;      /* a copy of the pass's */
@@ -98,7 +98,7 @@ struct store {
 	atomic_uint_fast64_t gc_position;        /* the durable position when it began */
 	atomic_bool gc_sweeps_ids;               /* a copy of gc_ids_come_first() */
 	atomic_uint_fast64_t scrub_wanted;       /* an erasure, see store_ask_scrub */
-	atomic_bool sweep_wanted;                /* see store_ask_checkpoint_sweep */
+	atomic_uint_fast64_t swept;              /* the last erasure whose sweep has ended */
 	atomic_int_fast64_t scrub_due_ms;        /* when the next try may begin */
 	atomic_uint_fast64_t gc_retained;        /* a copy of the pass's */
 	atomic_uint_fast64_t gc_holds;           /* calls of store_hold_gc not released yet */

@@ -1,61 +1,103 @@
 #include "storage/tables/erasures.h"
 
 #include "base/assert.h"
+#include "base/container_of.h"
 #include "base/memory.h"
-#include "base/mp.h"
 #include "base/thread.h"
-#include "storage/format/system_record.h"
+#include "storage/format/reasons.h"
 
 #include <stdlib.h>
 
-void erasures_init(struct erasures *erasures)
+struct pending_place {
+	struct hash_table_link link; /* in erasures->by_position */
+	const struct erasure *erasure;
+	struct erased_place place;
+};
+
+struct erasure {
+	struct erasure *next; /* a later one */
+	uint64_t version;     /* the number of the erasure */
+	uint64_t record;      /* the position of its record */
+	unsigned fields;
+	uint8_t *replacement;
+	size_t replacement_bytes;
+	int64_t done_ms; /* 0: not yet */
+	size_t count;
+	struct pending_place places[];
+};
+
+/* ---- the index of places; the lock is held ---- */
+
+static const struct pending_place *place_from(struct hash_table_link *link, uint64_t position)
 {
-	*erasures = (struct erasures){.first = NULL};
-	thread_lock_init(&erasures->lock);
+	for (; link != NULL; link = hash_table_next(link)) {
+		const struct pending_place *pending =
+			CONTAINER_OF(link, struct pending_place, link);
+
+		if (pending->place.position == position)
+			return pending;
+	}
+	return NULL;
 }
 
-static void free_one(struct erasure *erasure)
+/* Returns one of the places at this position, or NULL. next_place() returns the others, in any order. */
+static const struct pending_place *first_place(const struct erasures *erasures, uint64_t position)
 {
+	return place_from(
+		hash_table_first(&erasures->by_position, hash_table_hash_number(position)),
+		position);
+}
+
+static const struct pending_place *next_place(const struct pending_place *pending)
+{
+	return place_from(hash_table_next(&pending->link), pending->place.position);
+}
+
+static void add_place(struct erasures *erasures, struct erasure *erasure, struct erased_place place)
+{
+	struct pending_place *pending = &erasure->places[erasure->count++];
+
+	*pending = (struct pending_place){.erasure = erasure, .place = place};
+	hash_table_put(&erasures->by_position, &pending->link,
+		       hash_table_hash_number(place.position));
+	hidden_set(&erasures->pending, place.position);
+}
+
+static void forget_first(struct erasures *erasures)
+{
+	struct erasure *erasure = erasures->first;
+
+	for (size_t i = 0; i < erasure->count; i++) {
+		uint64_t position = erasure->places[i].place.position;
+
+		hash_table_remove(&erasures->by_position, &erasure->places[i].link);
+		if (first_place(erasures, position) == NULL)
+			hidden_clear(&erasures->pending, position);
+	}
+	erasures->first = erasure->next;
 	memory_free(erasure->replacement);
-	memory_free(erasure->places);
 	memory_free(erasure);
+}
+
+/* ---- adding ---- */
+
+void erasures_init(struct erasures *erasures, const struct hidden *deleted)
+{
+	*erasures = (struct erasures){.deleted = deleted};
+	hash_table_init(&erasures->by_position);
+	thread_lock_init(&erasures->lock);
 }
 
 void erasures_close(struct erasures *erasures)
 {
-	while (erasures->first != NULL) {
-		struct erasure *next = erasures->first->next;
-
-		free_one(erasures->first);
-		erasures->first = next;
-	}
+	while (erasures->first != NULL)
+		forget_first(erasures);
+	hash_table_close(&erasures->by_position);
+	memory_free(erasures->batch.positions);
 	hidden_close(&erasures->pending);
 	hidden_close(&erasures->untagged);
 	hidden_close(&erasures->erased);
 	pthread_rwlock_destroy(&erasures->lock);
-}
-
-static int compare_places(const void *left, const void *right)
-{
-	const struct erased_place *a = left, *b = right;
-
-	return (a->position > b->position) - (a->position < b->position);
-}
-
-static void read_places(struct erasure *erasure, const struct erasure_record *record,
-			struct span snapshots)
-{
-	struct span positions = record->packed;
-	size_t more = snapshots.size / sizeof(struct erased_place);
-
-	erasure->places = memory_zeroed(record->count + more + 1, sizeof(struct erased_place));
-	while (erasure_next_position(&positions, &erasure->places[erasure->count].position))
-		erasure->count++;
-	if (more == 0)
-		return;
-	memcpy(&erasure->places[erasure->count], snapshots.data, snapshots.size);
-	erasure->count += (uint32_t)more;
-	qsort(erasure->places, erasure->count, sizeof(struct erased_place), compare_places);
 }
 
 static void note_events(struct erasures *erasures, const struct erasure_record *record)
@@ -70,57 +112,48 @@ static void note_events(struct erasures *erasures, const struct erasure_record *
 	}
 }
 
-/* The lock is held for writing. */
-static void mark(struct erasures *erasures, const struct erasure *erasure)
+static void add_pending(struct erasures *erasures, const struct record *record,
+			const struct erasure_record *asked, struct span snapshots)
 {
-	for (uint32_t i = 0; i < erasure->count; i++)
-		hidden_set(&erasures->pending, erasure->places[i].position);
-}
+	const struct erased_place *more = (const void *)snapshots.data;
+	size_t more_count = snapshots.size / sizeof *more;
+	struct erasure *erasure = memory_zeroed(
+		1, sizeof *erasure + (asked->count + more_count) * sizeof erasure->places[0]);
+	struct span positions = asked->packed;
+	uint64_t position;
 
-void erasures_add(struct erasures *erasures, const struct record *record,
-		  const struct erasure_record *asked, struct span snapshots, bool is_done)
-{
-	struct erasure *erasure = memory_zeroed(1, sizeof *erasure), **end = &erasures->first;
-
-	atomic_store(&erasures->last, record->version);
-	atomic_store(&erasures->last_position, record->position);
 	erasure->version = record->version;
 	erasure->record = record->position;
 	erasure->fields = asked->fields;
 	erasure->replacement = memory_copy(asked->replacement.data, asked->replacement.size);
 	erasure->replacement_bytes = asked->replacement.size;
-	read_places(erasure, asked, snapshots);
-	if (is_done) {
-		note_events(erasures, asked);
-		free_one(erasure);
-		return;
-	}
+	while (erasure_next_position(&positions, &position))
+		add_place(erasures, erasure, (struct erased_place){.position = position});
+	for (size_t i = 0; i < more_count; i++)
+		add_place(erasures, erasure, more[i]);
+	if (erasures->first == NULL)
+		erasures->first = erasure;
+	else
+		erasures->newest->next = erasure;
+	erasures->newest = erasure;
+	if (erasures->waiting == NULL)
+		erasures->waiting = erasure;
+}
+
+void erasures_add(struct erasures *erasures, const struct record *record,
+		  const struct erasure_record *erasure, struct span snapshots, bool is_done)
+{
+	atomic_store(&erasures->last, record->version);
+	atomic_store(&erasures->last_position, record->position);
 	pthread_rwlock_wrlock(&erasures->lock);
-	while (*end != NULL)
-		end = &(*end)->next;
-	*end = erasure;
-	mark(erasures, erasure);
+	if (!is_done)
+		add_pending(erasures, record, erasure, snapshots);
 	/* Under the lock, so that a read that finds an event emptied also finds it flagged, and the other way around. */
-	note_events(erasures, asked);
+	note_events(erasures, erasure);
 	pthread_rwlock_unlock(&erasures->lock);
 }
 
-static const struct erased_place *find(const struct erasure *erasure, uint64_t position)
-{
-	uint32_t low = 0, high = erasure->count;
-
-	while (low < high) {
-		uint32_t middle = low + (high - low) / 2;
-
-		if (erasure->places[middle].position < position)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low < erasure->count && erasure->places[low].position == position
-		       ? &erasure->places[low]
-		       : NULL;
-}
+/* ---- reading ---- */
 
 bool erasure_takes(const struct erased_place *place, struct span bytes)
 {
@@ -132,34 +165,59 @@ bool erasure_takes(const struct erased_place *place, struct span bytes)
 	int rc = record_parse(bytes, &record);
 
 	ASSERT(rc == 0);
-	/* One that was erased before is empty. */
+	/* A snapshot that was erased before is empty. */
 	return record.data.size > 0 &&
 	       (system_snapshot_parse(&record, &snapshot) != 0 ||
 		(!snapshot.deleted && snapshot.version >= place->snapshot_from));
 }
 
+bool erasures_cover_reason(const struct erasures *erasures, uint64_t event, uint64_t stored)
+{
+	return is_hidden(&erasures->erased, event) ||
+	       (stored < atomic_load(&erasures->last_position) &&
+		is_hidden(erasures->deleted, event));
+}
+
+struct stored_reasons {
+	const struct erasures *erasures;
+	uint64_t position;
+};
+
+static bool is_reason_covered(void *arg, uint64_t event)
+{
+	const struct stored_reasons *stored = arg;
+
+	return erasures_cover_reason(stored->erasures, event, stored->position);
+}
+
 bool erasures_apply(struct erasures *erasures, struct span bytes, uint64_t head,
 		    struct buffer *into)
 {
+	const struct erasure *replacing = NULL; /* the last one that erases the data */
 	struct span replacement = {0};
 	struct record record;
 	unsigned fields = 0;
 
-	if (!erasures_has(erasures, record_position(bytes.data)))
+	if (!erasures_may_change(erasures, bytes.data))
 		return false;
 	int rc = record_parse(bytes, &record);
-	ASSERT(rc == 0);
-	pthread_rwlock_rdlock(&erasures->lock);
-	for (const struct erasure *at = erasures->first; at != NULL; at = at->next) {
-		const struct erased_place *place =
-			at->record <= head ? find(at, record.position) : NULL;
 
-		if (place == NULL || !erasure_takes(place, bytes))
+	ASSERT(rc == 0);
+	if (system_is_checkpoint_stream(record.stream))
+		return reasons_erase(&record, is_reason_covered,
+				     &(struct stored_reasons){erasures, record.position}, into);
+	pthread_rwlock_rdlock(&erasures->lock);
+	for (const struct pending_place *at = first_place(erasures, record.position); at != NULL;
+	     at = next_place(at)) {
+		if (at->erasure->record > head || !erasure_takes(&at->place, bytes))
 			continue;
-		fields |= at->fields;
-		if ((at->fields & ERASE_DATA) != 0)
-			replacement = span_of(at->replacement, at->replacement_bytes);
+		fields |= at->erasure->fields;
+		if ((at->erasure->fields & ERASE_DATA) != 0 &&
+		    (replacing == NULL || replacing->version < at->erasure->version))
+			replacing = at->erasure;
 	}
+	if (replacing != NULL)
+		replacement = span_of(replacing->replacement, replacing->replacement_bytes);
 	if (fields != 0 && record.stream.data[0] == '$') /* a snapshot or metadata */
 		erasure_empty(&record, ERASE_ALL, span_of(NULL, 0), into);
 	else if (fields != 0)
@@ -168,65 +226,103 @@ bool erasures_apply(struct erasures *erasures, struct span bytes, uint64_t head,
 	return fields != 0;
 }
 
+bool erasures_must_rewrite(struct erasures *erasures, struct span record, uint64_t head)
+{
+	bool must = false;
+
+	pthread_rwlock_rdlock(&erasures->lock);
+	for (const struct pending_place *at = first_place(erasures, record_position(record.data));
+	     at != NULL && !must; at = next_place(at))
+		must = at->erasure->done_ms == 0 && at->erasure->record <= head &&
+		       erasure_takes(&at->place, record);
+	pthread_rwlock_unlock(&erasures->lock);
+	return must;
+}
+
 bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t head)
 {
+	uint64_t earliest = UINT64_MAX; /* of the erasures that remove its tags */
+
 	if (!is_hidden(&erasures->untagged, position))
 		return false;
-	if (!erasures_has(erasures, position))
+	if (!is_hidden(&erasures->pending, position))
 		return true;
 	pthread_rwlock_rdlock(&erasures->lock);
-	const struct erasure *first = erasures->first;
-
-	while (first != NULL &&
-	       ((first->fields & ERASE_TAGS) == 0 || find(first, position) == NULL))
-		first = first->next;
-	bool untagged = first == NULL || first->record <= head;
-
+	for (const struct pending_place *at = first_place(erasures, position); at != NULL;
+	     at = next_place(at))
+		if ((at->erasure->fields & ERASE_TAGS) != 0 && at->erasure->record < earliest)
+			earliest = at->erasure->record;
 	pthread_rwlock_unlock(&erasures->lock);
-	return untagged;
+	return earliest == UINT64_MAX || earliest <= head;
 }
 
-/* ---- out of the tables ---- */
+/* ---- batches ---- */
 
-struct erasure *erasures_next(struct erasures *erasures)
+uint64_t erasures_next_position(struct erasures *erasures)
 {
 	pthread_rwlock_rdlock(&erasures->lock);
-	struct erasure *next = erasures->first;
+	uint64_t position = erasures->waiting != NULL ? erasures->waiting->record : UINT64_MAX;
 
-	while (next != NULL && next->done_ms != 0)
-		next = next->next;
 	pthread_rwlock_unlock(&erasures->lock);
-	return next;
+	return position;
 }
 
-/* Forget the first ones, when no read can see the tables as they were before. The lock is held for writing. */
-static void forget(struct erasures *erasures, int64_t now_ms)
+static int compare_positions(const void *a, const void *b)
 {
-	bool forgets = false;
+	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
 
-	while (erasures->first != NULL && erasures->first->done_ms != 0 &&
-	       erasures->first->done_ms + ERASURES_REST_MS < now_ms) {
-		struct erasure *first = erasures->first;
+	return (left > right) - (left < right);
+}
 
-		for (uint32_t i = 0; i < first->count; i++)
-			hidden_clear(&erasures->pending, first->places[i].position);
-		erasures->first = first->next;
-		free_one(first);
-		forgets = true;
+const struct erasure_batch *erasures_batch(struct erasures *erasures, uint64_t head)
+{
+	struct erasure_batch *batch = &erasures->batch;
+	struct buffer all = {0};
+
+	if (batch->positions != NULL)
+		return batch;
+	if (erasures_next_position(erasures) > head)
+		return NULL;
+	pthread_rwlock_rdlock(&erasures->lock);
+	for (const struct erasure *at = erasures->waiting;
+	     at != NULL && at->record <= head &&
+	     all.size < ERASURES_BATCH_POSITIONS * sizeof(uint64_t);
+	     at = at->next) {
+		batch->version = at->version;
+		for (size_t i = 0; i < at->count; i++)
+			buffer_append(&all, &at->places[i].place.position, sizeof(uint64_t));
 	}
-	for (const struct erasure *at = erasures->first; forgets && at != NULL; at = at->next)
-		mark(erasures, at); /* some positions are in several */
+	pthread_rwlock_unlock(&erasures->lock);
+	const uint64_t *positions = (const void *)all.data;
+	size_t count = all.size / sizeof *positions;
+
+	if (count > 1)
+		qsort(all.data, count, sizeof *positions, compare_positions);
+	batch->positions = memory_zeroed(count + 1, sizeof *positions);
+	for (size_t i = 0; i < count; i++)
+		if (i == 0 || positions[i] != positions[i - 1])
+			batch->positions[batch->count++] = positions[i];
+	buffer_close(&all);
+	return batch;
 }
 
-void erasures_done(struct erasures *erasures, struct erasure *erasure, uint32_t at, int64_t now_ms)
+void erasures_done(struct erasures *erasures, uint32_t at, int64_t now_ms)
 {
+	struct erasure_batch *batch = &erasures->batch;
+
+	ASSERT(batch->positions != NULL && at >= batch->at && at <= batch->count);
+	batch->at = at;
+	if (at < batch->count)
+		return;
 	pthread_rwlock_wrlock(&erasures->lock);
-	ASSERT(at >= erasure->at && at <= erasure->count);
-	erasure->at = at;
-	if (at == erasure->count) {
-		erasure->done_ms = now_ms;
-		atomic_store(&erasures->emptied, erasure->version);
-	}
-	forget(erasures, now_ms);
+	for (; erasures->waiting != NULL && erasures->waiting->version <= batch->version;
+	     erasures->waiting = erasures->waiting->next)
+		erasures->waiting->done_ms = now_ms;
+	atomic_store(&erasures->emptied, batch->version);
+	while (erasures->first != erasures->waiting &&
+	       erasures->first->done_ms + ERASURES_REST_MS < now_ms)
+		forget_first(erasures);
 	pthread_rwlock_unlock(&erasures->lock);
+	memory_free(batch->positions);
+	*batch = (struct erasure_batch){0};
 }

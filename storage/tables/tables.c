@@ -10,15 +10,20 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define STATE_MAGIC        "ANNALST2"
-#define STATE_BYTES        160
-#define STATE_KEY          "state"
-#define STATE_INGESTING    UINT64_C(1)
-#define LEVEL_KEY          "level"
-#define NUMBER_BYTES       16
-#define HIDDEN_KEY         "hidden"
-#define ERASED_KEY         "erased"
-#define SCRUBBED_KEY       "scrubbed"
+#define STATE_MAGIC     "ANNALST2"
+#define STATE_BYTES     160
+#define STATE_KEY       "state"
+#define STATE_INGESTING UINT64_C(1)
+#define LEVEL_KEY       "level"
+#define NUMBER_BYTES    16
+#define HIDDEN_KEY      "hidden"
+#define ERASED_KEY      "erased"
+#define SCRUBBED_KEY    "scrubbed"
+/*
+ * Release 0.4 left erased events in the lists of tags, so its scrubs do not count. That release rejects an unknown key next to one
+ * that it does not find. This key sorts between SCRUBBED_KEY and STATE_KEY, which are both present whenever it is.
+ */
+#define SWEPT_KEY          "scrubbed-swept"
 #define PACKED_KEY         "packed"
 #define LOOSE_KEY          "loose"
 #define FILTER_KEY         "filter"
@@ -417,6 +422,8 @@ static int put_numbers(struct kv_txn *txn, const struct tables_state *state, str
 		rc = put_number(txn, ERASED_KEY, state->erased, error);
 	if (rc == 0 && state->scrubbed > 0)
 		rc = put_number(txn, SCRUBBED_KEY, state->scrubbed, error);
+	if (rc == 0 && state->scrubbed > 0)
+		rc = put_number(txn, SWEPT_KEY, state->scrubbed, error);
 	if (rc == 0 && state->packed > 0)
 		rc = put_number(txn, PACKED_KEY, state->packed, error);
 	if (rc == 0 && state->loose > 0)
@@ -479,6 +486,7 @@ static bool is_whole(enum kv_table table, const struct kv_pair *pair)
 		       span_equal_string(pair->key, HIDDEN_KEY) ||
 		       span_equal_string(pair->key, ERASED_KEY) ||
 		       span_equal_string(pair->key, SCRUBBED_KEY) ||
+		       span_equal_string(pair->key, SWEPT_KEY) ||
 		       span_equal_string(pair->key, PACKED_KEY) ||
 		       span_equal_string(pair->key, LOOSE_KEY) ||
 		       span_equal_string(pair->key, STATE_KEY) ||
@@ -575,7 +583,7 @@ static int get_numbers(struct kv_txn *txn, struct tables_state *state, struct er
 		rc = get_number(txn, ERASED_KEY, &state->erased, error);
 	state->scrubbed = 0;
 	if (rc == 0) /* nothing was erased, or that is known */
-		rc = get_number(txn, SCRUBBED_KEY, &state->scrubbed, error);
+		rc = get_number(txn, SWEPT_KEY, &state->scrubbed, error);
 	state->packed = 0;
 	if (rc == 0 || rc == -ENOENT)
 		rc = get_number(txn, PACKED_KEY, &state->packed, error);

@@ -478,6 +478,7 @@ static void a_store_scrubs_its_files(void **state)
 	assert_int_equal(status.scrubbed, 0);
 	assert_false(store_wants_scrub(store));
 	store_ask_scrub(store, 1);
+	gc_all(store);
 	for (; again; steps++) {
 		assert_true(store_wants_scrub(store));
 		assert_ok(store_scrub(store, 0, &again, &error));

@@ -223,6 +223,8 @@ static void a_scrub_that_fails_after_a_week_is_retried_within_a_day(void **state
 	struct store *store = feed_store(&place);
 
 	store_ask_scrub(store, 1);
+	while (!store_wants_scrub(store))
+		assert_ok(store_gc(store, &(bool){false}, &error));
 	while (store->contents.kv->renewal == NULL)
 		assert_ok(store_scrub(store, 0, &again, &error));
 	store->scrub_begun_ms -= 7 * day_ms;
