@@ -24,13 +24,13 @@
 #define PAGE_BYTES   (256 * KIB)
 #define PAGES_MAX    16u /* of one category in one look */
 
-/* A stream or category with an age. */
+/* A stream or category with an age, or a stream without one that has changed. */
 struct aged {
 	enum retention_kind kind;
-	uint32_t name_at, name_size; /* in expiry->names */
-	int64_t age;                 /* ns */
-	int64_t due;                 /* nothing is before */
-	int64_t due_ms;              /* nor before this, see EACH_MS */
+	uint32_t name;  /* its entry in expiry->names[kind] */
+	int64_t age;    /* ns; 0: none */
+	int64_t due;    /* nothing is before */
+	int64_t due_ms; /* nor before this, see EACH_MS */
 	/* Of a category: events up to here have been dealt with. */
 	uint64_t after;
 	/*
@@ -46,10 +46,10 @@ struct expiry {
 	uint64_t noted;               /* store->retention_position when the settings were copied */
 	bool is_known;                /* they were */
 	struct retentions retentions; /* a copy */
-	struct buffer names;
-	struct buffer all;  /* struct aged */
-	struct map settled; /* streams that this look has an item for */
-	int64_t crowded_ms; /* until then the truncations so far have their time */
+	struct map names[RETENTION_KINDS]; /* name → index in `all` */
+	struct buffer all;                 /* struct aged */
+	struct map settled;                /* streams that this look has an item for */
+	int64_t crowded_ms;                /* until then the truncations so far have their time */
 	/* of a look */
 	int64_t now, now_ms;
 	struct clock_disputes disputes;
@@ -69,7 +69,8 @@ struct expiry *expiry_new(struct store *store, uint64_t audit_age_s)
 void expiry_forget(struct expiry *expiry)
 {
 	retentions_close(&expiry->retentions);
-	buffer_clear(&expiry->names);
+	for (unsigned kind = 0; kind < RETENTION_KINDS; kind++)
+		map_close(&expiry->names[kind]);
 	buffer_clear(&expiry->all);
 	expiry->is_known = false;
 }
@@ -79,7 +80,6 @@ void expiry_free(struct expiry *expiry)
 	if (expiry == NULL)
 		return;
 	expiry_forget(expiry);
-	buffer_close(&expiry->names);
 	buffer_close(&expiry->all);
 	map_close(&expiry->settled);
 	memory_free(expiry);
@@ -87,45 +87,71 @@ void expiry_free(struct expiry *expiry)
 
 /* ---- settings ---- */
 
-static void add_aged(struct expiry *expiry, enum retention_kind kind, struct span name, int64_t age)
+static int64_t age_of(const struct expiry *expiry, enum retention_kind kind, struct span name)
 {
-	struct aged aged = {.kind = kind,
-			    .name_at = (uint32_t)expiry->names.size,
-			    .name_size = (uint32_t)name.size,
-			    .age = age};
-
-	buffer_append_span(&expiry->names, name);
-	buffer_append(&expiry->all, &aged, sizeof aged);
+	return (int64_t)retentions_get(&expiry->retentions, kind, name).retention.max_age_s *
+	       SECOND;
 }
 
-/* Starts over if a policy has changed, or if an undelete may have brought old events back. */
+/* Returns NULL if there is no such entry. */
+static struct aged *find_aged(const struct expiry *expiry, enum retention_kind kind,
+			      struct span name)
+{
+	const uint64_t *index = map_get(&expiry->names[kind], name);
+
+	return index != NULL ? (struct aged *)(void *)expiry->all.data + *index : NULL;
+}
+
+/* Makes the entry due, as if it had never been looked at. */
+static void set_aged(struct expiry *expiry, enum retention_kind kind, struct span name, int64_t age)
+{
+	const size_t count = expiry->all.size / sizeof(struct aged);
+	const struct aged added = {.name = expiry->names[kind].count};
+
+	if (*map_put(&expiry->names[kind], name, count) == count)
+		buffer_append(&expiry->all, &added, sizeof added);
+	struct aged *aged = find_aged(expiry, kind, name);
+
+	*aged = (struct aged){.kind = kind, .name = aged->name, .age = age};
+}
+
+/* The scan of a category may have passed the events of a stream that now has its age, so that stream gets one look of its own. */
+static void take_change(struct expiry *expiry, enum retention_kind kind, struct span name)
+{
+	const int64_t age = age_of(expiry, kind, name);
+	struct aged *category = kind == RETENTION_STREAM && expiry->retentions.has_changes
+					? find_aged(expiry, RETENTION_CATEGORY, text_category(name))
+					: NULL;
+
+	if (category != NULL && age == 0)
+		category->due = 0;
+	if (age > 0 || category != NULL || find_aged(expiry, kind, name) != NULL)
+		set_aged(expiry, kind, name, age);
+}
+
+/* Takes over the policies that have changed, and the streams whose old events an undelete may have brought back. */
 static void know_settings(struct expiry *expiry)
 {
 	struct store *store = expiry->store;
 
 	if (expiry->is_known && expiry->noted == store_last_retention(store))
 		return;
-	expiry_forget(expiry);
-	pthread_mutex_lock(&store->apply_lock);
-	retentions_copy(&store->retentions, &expiry->retentions);
 	expiry->noted = store_last_retention(store);
+	pthread_mutex_lock(&store->apply_lock);
+	pthread_mutex_lock(&store->retentions_lock);
+	retentions_update(&store->retentions, &expiry->retentions);
+	pthread_mutex_unlock(&store->retentions_lock);
 	pthread_mutex_unlock(&store->apply_lock);
-	expiry->is_known = true;
-	if (expiry->audit_age > 0)
-		add_aged(expiry, RETENTION_STREAM, span_of_string(SYSTEM_AUDIT_STREAM),
+	if (!expiry->is_known && expiry->audit_age > 0)
+		set_aged(expiry, RETENTION_STREAM, span_of_string(SYSTEM_AUDIT_STREAM),
 			 expiry->audit_age);
-	for (unsigned kind = 0; kind < RETENTION_KINDS; kind++) {
-		const struct map *names = &expiry->retentions.names[kind];
+	expiry->is_known = true;
+	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++) {
+		struct map *names = &expiry->retentions.changed[kind];
 
-		for (uint32_t i = 0; i < names->count; i++) {
-			struct span name = map_key(names, &names->entries[i]);
-			struct retention_setting setting = retentions_get(
-				&expiry->retentions, (enum retention_kind)kind, name);
-
-			if (setting.retention.max_age_s > 0)
-				add_aged(expiry, (enum retention_kind)kind, name,
-					 (int64_t)setting.retention.max_age_s * SECOND);
-		}
+		for (uint32_t i = 0; i < names->count; i++)
+			take_change(expiry, kind, map_key(names, &names->entries[i]));
+		map_close(names);
 	}
 }
 
@@ -386,11 +412,17 @@ static int look_at_category(struct expiry *expiry, struct aged *aged, struct spa
 
 static int look_at(struct expiry *expiry, struct aged *aged, struct error *error)
 {
-	struct span name = span_of(expiry->names.data + aged->name_at, aged->name_size);
+	const struct map *names = &expiry->names[aged->kind];
+	struct span name = map_key(names, &names->entries[aged->name]);
+	struct aged inherited = {0};
 
+	if (aged->age > 0)
+		return aged->kind == RETENTION_STREAM ? look_at_stream(expiry, aged, name, error)
+						      : look_at_category(expiry, aged, name, error);
+	aged->due = INT64_MAX;
 	if (aged->kind == RETENTION_STREAM)
-		return look_at_stream(expiry, aged, name, error);
-	return look_at_category(expiry, aged, name, error);
+		inherited.age = age_of(expiry, RETENTION_CATEGORY, text_category(name));
+	return inherited.age > 0 ? look_at_stream(expiry, &inherited, name, error) : 0;
 }
 
 static bool is_due(const struct expiry *expiry, const struct aged *aged)

@@ -12,6 +12,8 @@
  *   settings ─► due? ─► oldest event ─► younger? ─► next look when it is old enough
  *                                       older? ───► truncate its stream behind the last event that is old, in one item
  *
+ * A changed policy or an undelete makes only its own stream or category due.
+ *
  * An item holds only if the settings that it was made for are still the last ones. One thread at a time.
  */
 #ifndef STORAGE_GC_EXPIRY_H

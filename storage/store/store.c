@@ -292,8 +292,12 @@ void store_note_system(struct store *store, struct span record)
 	notices_note(&store->contents.notices, record.data);
 	if (life_is_stream(stream) || erasure_is_stream(stream))
 		atomic_store_explicit(&store->has_life, true, memory_order_release);
-	if (life_is_undelete(record))
+	if (life_is_undelete(record)) {
+		pthread_mutex_lock(&store->retentions_lock);
+		retentions_note_undelete(&store->retentions, life_stream(stream));
+		pthread_mutex_unlock(&store->retentions_lock);
 		atomic_store(&store->retention_position, record_position(record.data));
+	}
 	if (!retention_is_stream(stream, &kind, &name) || record_parse(record, &parsed) != 0)
 		return;
 	pthread_mutex_lock(&store->retentions_lock);

@@ -10,6 +10,7 @@ void retentions_close(struct retentions *retentions)
 {
 	for (unsigned kind = 0; kind < RETENTION_KINDS; kind++) {
 		map_close(&retentions->names[kind]);
+		map_close(&retentions->changed[kind]);
 		buffer_close(&retentions->settings[kind]);
 	}
 	*retentions = (struct retentions){0};
@@ -39,6 +40,19 @@ static void set(struct retentions *retentions, enum retention_kind kind, struct 
 	retentions->noted++;
 }
 
+static void note_change(struct retentions *retentions, enum retention_kind kind, struct span name)
+{
+	if (retentions->changed[kind].count >= RETENTIONS_CHANGES_MAX)
+		retentions->has_changes = false;
+	if (retentions->has_changes)
+		(void)map_put(&retentions->changed[kind], name, 0);
+}
+
+void retentions_note_undelete(struct retentions *retentions, struct span stream)
+{
+	note_change(retentions, RETENTION_STREAM, stream);
+}
+
 void retentions_note(struct retentions *retentions, const struct record *record)
 {
 	struct retention_setting setting = {.revision = record->version};
@@ -49,6 +63,7 @@ void retentions_note(struct retentions *retentions, const struct record *record)
 		return;
 	(void)retention_parse(record, &setting.retention);
 	set(retentions, kind, name, &setting);
+	note_change(retentions, kind, name);
 }
 
 struct retention_setting retentions_get(const struct retentions *retentions,
@@ -60,15 +75,25 @@ struct retention_setting retentions_get(const struct retentions *retentions,
 			     : (struct retention_setting){0};
 }
 
-void retentions_copy(const struct retentions *retentions, struct retentions *into)
+void retentions_update(struct retentions *retentions, struct retentions *copy)
 {
-	for (unsigned kind = 0; kind < RETENTION_KINDS; kind++) {
-		const struct map *names = &retentions->names[kind];
+	copy->has_changes = copy->noted > 0 && retentions->has_changes;
+	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++) {
+		const struct map *names =
+			copy->has_changes ? &retentions->changed[kind] : &retentions->names[kind];
 
-		for (uint32_t i = 0; i < names->count; i++)
-			set(into, (enum retention_kind)kind, map_key(names, &names->entries[i]),
-			    &settings_of(retentions, (enum retention_kind)kind)[i]);
+		for (uint32_t i = 0; i < names->count; i++) {
+			struct span name = map_key(names, &names->entries[i]);
+			const struct retention_setting setting =
+				retentions_get(retentions, kind, name);
+
+			if (setting.revision > 0)
+				set(copy, kind, name, &setting);
+			(void)map_put(&copy->changed[kind], name, 0);
+		}
+		map_clear(&retentions->changed[kind]);
 	}
+	retentions->has_changes = true;
 }
 
 uint64_t retentions_find_count(const struct retentions *retentions, struct span stream)

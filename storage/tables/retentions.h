@@ -12,12 +12,17 @@
 #include "storage/format/retention_record.h"
 #include "storage/tables/kv.h"
 
+#define RETENTIONS_CHANGES_MAX 65536u
+
 /* A struct of zeros has none. */
 struct retentions {
 	struct map names[RETENTION_KINDS];       /* name → index in `settings` */
 	struct buffer settings[RETENTION_KINDS]; /* struct retention_setting */
 	uint64_t counts;                         /* how many have a max_count */
 	uint64_t noted;                          /* how often one was set */
+	/* The names that changed since retentions_update. Without `has_changes`, they are unknown or were too many. */
+	struct map changed[RETENTION_KINDS];
+	bool has_changes;
 };
 
 void retentions_close(struct retentions *retentions);
@@ -29,8 +34,13 @@ int retentions_read(struct kv_txn *txn, struct retentions *retentions, struct er
 /* What is said about this stream itself, or about this category itself. */
 struct retention_setting retentions_get(const struct retentions *retentions,
 					enum retention_kind kind, struct span name);
-/* Adds all of them to an empty set. */
-void retentions_copy(const struct retentions *retentions, struct retentions *into);
+/* Counts a stream as changed although its policy is the same, because its events can be read again. */
+void retentions_note_undelete(struct retentions *retentions, struct span stream);
+/*
+ * Brings the only copy of the set up to date, and adds the changed names to `copy->changed`. An empty copy receives all policies.
+ * So does any other, if the changes are not known; `copy->has_changes` is then false.
+ */
+void retentions_update(struct retentions *retentions, struct retentions *copy);
 uint64_t retentions_find_count(const struct retentions *retentions, struct span stream);
 
 /* How many events of a stream are kept; 0: all. */

@@ -6,6 +6,7 @@
 
 #include "base/format/feature_level.h"
 #include "storage/format/retention_record.h"
+#include "tests/unit/storage/failing_kv.h"
 #include "tests/unit/storage/verified.h"
 
 #define SECOND   INT64_C(1000000000)
@@ -77,7 +78,7 @@ static void append(struct world *world)
 }
 
 /* `which`: a stream if it is its own age, else a category. */
-static void set_age(struct world *world, bool own, int which, uint64_t age_s)
+static void put_age(struct world *world, bool own, int which, uint64_t age_s)
 {
 	const struct retention retention = {.max_age_s = age_s};
 	struct expectation any = {.kind = EXPECTATION_ANY, .written = true};
@@ -100,10 +101,15 @@ static void set_age(struct world *world, bool own, int which, uint64_t age_s)
 	apply(world, item.data, item.size);
 	buffer_close(&text);
 	buffer_close(&item);
+}
+
+static void set_age(struct world *world, bool own, int which, uint64_t age_s)
+{
+	put_age(world, own, which, age_s);
 	if (own)
-		world->own_age[which] = retention.max_age_s;
+		world->own_age[which] = age_s;
 	else
-		world->category_age[which] = retention.max_age_s;
+		world->category_age[which] = age_s;
 }
 
 static void retain(struct world *world)
@@ -504,6 +510,52 @@ static void old_events_expire_soon_after_an_undelete(void **state)
 	free_world(world);
 }
 
+/* Returns how many database operations the looks after a change take. */
+static uint64_t count_operations(struct world *world, struct failing_plan *plan)
+{
+	failing_plan_set(plan, FAILING_ANY, -EIO, UINT32_MAX);
+	world->now += LATE * SECOND;
+	expire(world, false);
+	uint64_t count = UINT32_MAX - plan->in;
+
+	plan->in = 0;
+	return count;
+}
+
+static void a_change_does_not_make_other_policies_due(void **state)
+{
+	enum { POLICIES = 1000 };
+	struct world *world = memory_zeroed(1, sizeof *world);
+	struct failing_plan plan = {0};
+	struct error error;
+
+	(void)state;
+	feed_place_init(&world->place, true);
+	const struct store_options options = {.kv = failing_kv_new(feed_kv(&world->place), &plan),
+					      .tail_bytes_max = 64 * MIB};
+
+	assert_ok(store_open(&world->store, &options, &error));
+	world->expiry = expiry_new(world->store, 0);
+	world->now = SECOND;
+	set_age(world, false, 0, 100000);
+	for (int stream = 0; stream < POLICIES; stream++) {
+		append_to(world, stream);
+		put_age(world, true, stream, 100000);
+	}
+	assert_ok(store_flush(world->store, &error));
+	assert_true(count_operations(world, &plan) > POLICIES);
+	set_age(world, true, 1, 200000);
+	assert_in_range(count_operations(world, &plan), 1, 30);
+	set_age(world, true, 2, 0);
+	assert_in_range(count_operations(world, &plan), 1, 30);
+	set_age(world, false, 1, 200000);
+	assert_in_range(count_operations(world, &plan), 1, 30);
+	change_life(world, span_of_string(name_of(3)), LIFE_DELETE, 200000 * SECOND);
+	change_life(world, span_of_string(name_of(3)), LIFE_UNDELETE, 0);
+	assert_in_range(count_operations(world, &plan), 1, 30);
+	free_world(world);
+}
+
 static void a_failed_look_is_repeated(void **state)
 {
 	struct world *world = new_aged_world();
@@ -538,6 +590,7 @@ int main(void)
 		cmocka_unit_test(a_round_ends_although_events_get_old_meanwhile),
 		cmocka_unit_test(thousands_of_streams_are_truncated_less_often),
 		cmocka_unit_test(the_records_of_truncations_do_not_pile_up),
+		cmocka_unit_test(a_change_does_not_make_other_policies_due),
 		cmocka_unit_test(a_failed_look_is_repeated),
 		cmocka_unit_test(the_longest_age_expires_nothing),
 		cmocka_unit_test(old_events_expire_soon_after_an_undelete),
