@@ -9,6 +9,7 @@
 #define STORAGE_CONTENTS_H
 
 #include "storage/decide/machine.h"
+#include "storage/read/count_cache.h"
 #include "storage/read/notices.h"
 #include "storage/tables/erasures.h"
 #include "storage/tables/hidden.h"
@@ -25,8 +26,9 @@ struct contents {
 	struct machine_head head;
 	uint64_t event_count; /* records outside of system streams that are not hidden */
 	struct hidden hidden;
-	struct counted counted; /* has its own lock */
-	struct notices notices; /* has its own locks */
+	struct counted counted;         /* has its own lock */
+	struct count_cache count_cache; /* has its own lock */
+	struct notices notices;         /* has its own locks */
 	struct erasures erasures;
 	struct waiting_ids waiting; /* ids that are not in the tables yet; as of the last flush */
 	/* Held for writing from a change of `hidden` until the head has its cause; for reading while a snapshot is opened. */

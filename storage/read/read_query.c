@@ -179,7 +179,7 @@ static int take_visible(struct reading_query *reading, struct list_cursor *list,
 			uint64_t *steps, struct error *error)
 {
 	const struct hidden *hidden = reading->hidden;
-	uint64_t position = reading->position;
+	uint64_t position = reading->position, before = *steps;
 	int rc = 0;
 
 	while (rc == 0 && position <= high && *steps > 0) {
@@ -191,17 +191,18 @@ static int take_visible(struct reading_query *reading, struct list_cursor *list,
 		--*steps;
 	}
 	reading->position = position;
+	reading->contents->count_cache.looks += before - *steps;
 	return rc;
 }
 
-/* When a single list answers the query, only those of its positions are looked at that may be hidden. */
-static int take_list(struct reading_query *reading, struct list_cursor *list, uint64_t high,
-		     uint64_t steps, struct error *error)
+/* Counts the list up to `high`. Only those of its positions are looked at that may be hidden. */
+static int take_range(struct reading_query *reading, struct list_cursor *list, uint64_t high,
+		      uint64_t *steps, struct error *error)
 {
 	const struct hidden *hidden = reading->hidden;
 	int rc = 0;
 
-	while (rc == 0 && reading->position <= high && steps > 0) {
+	while (rc == 0 && reading->position <= high && *steps > 0) {
 		uint64_t page = hidden_count(hidden) > 0
 					? hidden_next_page(hidden, reading->position)
 					: UINT64_MAX;
@@ -212,8 +213,46 @@ static int take_list(struct reading_query *reading, struct list_cursor *list, ui
 		}
 		uint64_t last = page | (HIDDEN_PAGE_POSITIONS - 1);
 
-		rc = take_visible(reading, list, last < high ? last : high, &steps, error);
+		rc = take_visible(reading, list, last < high ? last : high, steps, error);
 	}
+	return rc;
+}
+
+/* Counts the list up to the end of the current segment, continuing where an earlier count of that segment has ended. */
+static int take_segment(struct reading_query *reading, struct list_cursor *list, uint64_t high,
+			uint64_t *steps, struct error *error)
+{
+	struct count_cache *cache = &reading->contents->count_cache;
+	struct query_tally *tally = reading->tally;
+	struct counted_segment segment =
+		count_cache_get(cache, reading->hidden, reading->head, list, reading->position);
+
+	if (reading->position == segment.first && segment.next <= high + 1) {
+		tally->count += segment.count;
+		reading->position = segment.next;
+	}
+	const uint64_t from = reading->position, before = tally->count;
+	int rc = take_range(reading, list, segment.last < high ? segment.last : high, steps, error);
+
+	if (rc == 0 && from == segment.next && reading->position > from) {
+		segment.count += tally->count - before;
+		segment.next = reading->position;
+		count_cache_put(cache, &segment);
+	}
+	return rc;
+}
+
+/* Counts the single list that answers the query. */
+static int take_list(struct reading_query *reading, struct list_cursor *list, uint64_t high,
+		     uint64_t steps, struct error *error)
+{
+	int rc = 0;
+
+	if (list->tables == NULL || list->count < COUNT_CACHE_LIST_MIN ||
+	    hidden_count(reading->hidden) == 0)
+		return take_range(reading, list, high, &steps, error);
+	while (rc == 0 && reading->position <= high && steps > 0)
+		rc = take_segment(reading, list, high, &steps, error);
 	return rc;
 }
 

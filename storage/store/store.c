@@ -226,6 +226,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	tail_init(&store->contents.tail, &store->contents.head);
 	thread_lock_init(&store->contents.sight);
 	counted_init(&store->contents.counted);
+	count_cache_init(&store->contents.count_cache);
 	notices_init(&store->contents.notices);
 	stream_cache_init(&store->cache, LIMIT_STREAM_CACHE_BYTES);
 	store->machine = machine_new(&view);
@@ -252,6 +253,7 @@ void store_close(struct store *store)
 	id_filter_close(&store->known.filter);
 	oldest_close(&store->oldest);
 	counted_close(&store->contents.counted);
+	count_cache_close(&store->contents.count_cache);
 	notices_close(&store->contents.notices);
 	pthread_rwlock_destroy(&store->contents.sight);
 	flush_blocks_close(&store->flush_blocks);

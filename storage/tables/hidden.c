@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/hash.h"
 #include "base/limits.h"
 #include "base/memory.h"
 
@@ -10,6 +11,8 @@
 #define FANOUT      (1u << FANOUT_BITS)
 #define LEVELS      6u /* above the pages: 60 bits of a page's number */
 #define WORDS       (HIDDEN_PAGE_POSITIONS / 64)
+/* The word after a page's bits has `changes` as of its last change. Like them, it is all zeros or ones in an empty or full page. */
+#define STAMP WORDS
 
 #define NO_NUMBER UINT64_MAX
 
@@ -19,7 +22,7 @@ struct hidden_page {
 	bool is_changed;
 	uint64_t saved; /* snapshots up to this number have a copy of the page, or are closed */
 	struct hidden_page *next; /* of those that changed, or of the spare ones */
-	atomic_uint_fast64_t words[WORDS];
+	atomic_uint_fast64_t words[WORDS + 1];
 };
 
 /* Its address stands in the tree for each page that has all its bits. */
@@ -75,7 +78,7 @@ static struct hidden_page *new_page(struct hidden *hidden, uint64_t number, uint
 	page->saved = 0;
 	atomic_store(&page->number, NO_NUMBER);
 	atomic_fetch_add(&page->uses, 1);
-	for (uint32_t i = 0; i < WORDS; i++)
+	for (uint32_t i = 0; i <= STAMP; i++)
 		atomic_store_explicit(&page->words[i], word, memory_order_release);
 	atomic_store(&page->number, number);
 	return page;
@@ -126,8 +129,18 @@ void hidden_close(struct hidden *hidden)
 	*hidden = (struct hidden){.count = 0};
 }
 
+/* Only one thread writes the number, so this need not be one atomic step. */
+static uint64_t count_change(struct hidden *hidden)
+{
+	uint64_t changes = atomic_load_explicit(&hidden->changes, memory_order_relaxed) + 1;
+
+	atomic_store_explicit(&hidden->changes, changes, memory_order_relaxed);
+	return changes;
+}
+
 static void note_change(struct hidden *hidden, struct hidden_page *page)
 {
+	atomic_store_explicit(&page->words[STAMP], count_change(hidden), memory_order_release);
 	if (page->is_changed)
 		return;
 	page->is_changed = true;
@@ -139,8 +152,10 @@ static void note_change(struct hidden *hidden, struct hidden_page *page)
 
 void hidden_open_snapshot(struct hidden *hidden, struct hidden_snapshot *snapshot, uint64_t head)
 {
-	*snapshot = (struct hidden_snapshot){
-		.hidden = {.count = hidden_count(hidden), .live = hidden}, .head = head};
+	*snapshot = (struct hidden_snapshot){.hidden = {.count = hidden_count(hidden),
+							.changes = hidden->changes,
+							.live = hidden},
+					     .head = head};
 	pthread_mutex_lock(&hidden->lock);
 	snapshot->older = hidden->newest;
 	if (snapshot->older != NULL) {
@@ -197,7 +212,7 @@ static void save_page(struct hidden *hidden, struct hidden_page *page)
 		struct hidden_page *copy = memory_zeroed(1, sizeof *copy);
 
 		atomic_init(&copy->number, page->number);
-		for (uint32_t i = 0; i < WORDS; i++)
+		for (uint32_t i = 0; i <= STAMP; i++)
 			atomic_init(&copy->words[i], page->words[i]);
 		atomic_store_explicit(make_place(&at->hidden, page->number), copy,
 				      memory_order_release);
@@ -292,6 +307,7 @@ void hidden_load(struct hidden *hidden, uint64_t number, const uint8_t *bits)
 		atomic_store_explicit(&page->words[i], word, memory_order_release);
 		count += (uint64_t)__builtin_popcountll(word);
 	}
+	page->words[STAMP] = count_change(hidden);
 	hidden->count += count;
 	if (count == HIDDEN_PAGE_POSITIONS)
 		mark_full(hidden, page);
@@ -329,10 +345,8 @@ void hidden_take_changes(struct hidden *hidden, struct buffer *into)
 
 /* ---- lookups ---- */
 
-static uint64_t live_word_at(const struct hidden *hidden, uint64_t position)
+static uint64_t live_word_at(const struct hidden *hidden, uint64_t number, uint64_t index)
 {
-	uint64_t number = position / HIDDEN_PAGE_POSITIONS;
-
 	for (;;) {
 		const struct hidden_page *page = find_page(hidden, number);
 
@@ -340,7 +354,7 @@ static uint64_t live_word_at(const struct hidden *hidden, uint64_t position)
 			return page == NULL ? 0 : UINT64_MAX;
 		uint64_t uses = page->uses;
 		bool is_that = page->number == number;
-		uint64_t word = page->words[position % HIDDEN_PAGE_POSITIONS / 64];
+		uint64_t word = page->words[index];
 
 		if (is_that && page->uses == uses)
 			return word;
@@ -348,14 +362,20 @@ static uint64_t live_word_at(const struct hidden *hidden, uint64_t position)
 }
 
 /* A snapshot reads the live word first: if it finds no copy afterwards, the word had not changed yet. */
-static uint64_t word_at(const struct hidden *hidden, uint64_t position)
+static uint64_t word_of_page(const struct hidden *hidden, uint64_t number, uint64_t index)
 {
 	if (hidden->live == NULL)
-		return live_word_at(hidden, position);
-	uint64_t word = live_word_at(hidden->live, position);
-	const struct hidden_page *copy = find_page(hidden, position / HIDDEN_PAGE_POSITIONS);
+		return live_word_at(hidden, number, index);
+	uint64_t word = live_word_at(hidden->live, number, index);
+	const struct hidden_page *copy = find_page(hidden, number);
 
-	return copy != NULL ? copy->words[position % HIDDEN_PAGE_POSITIONS / 64] : word;
+	return copy != NULL ? copy->words[index] : word;
+}
+
+static uint64_t word_at(const struct hidden *hidden, uint64_t position)
+{
+	return word_of_page(hidden, position / HIDDEN_PAGE_POSITIONS,
+			    position % HIDDEN_PAGE_POSITIONS / 64);
 }
 
 bool hidden_find(const struct hidden *hidden, uint64_t position)
@@ -494,6 +514,21 @@ void hidden_merge(struct hidden *hidden, const struct hidden *from, uint64_t fir
 			hidden_copy(hidden, from, at, end < last ? end : last, hide);
 		at = hidden_next_page(from, end + 1);
 	}
+}
+
+uint64_t hidden_digest(const struct hidden *hidden, uint64_t first, uint64_t last)
+{
+	uint64_t digest = 0;
+
+	for (uint64_t at = hidden_next_page(hidden, first); at <= last;
+	     at = hidden_next_page(hidden, (at | (HIDDEN_PAGE_POSITIONS - 1)) + 1)) {
+		const uint64_t number = at / HIDDEN_PAGE_POSITIONS;
+		const uint64_t page[] = {number, word_of_page(hidden, number, STAMP)};
+
+		if (page[1] != 0)
+			digest ^= hash64(page, sizeof page);
+	}
+	return digest;
 }
 
 uint64_t hidden_between(const struct hidden *hidden, uint64_t first, uint64_t last)

@@ -36,8 +36,9 @@ struct hidden_snapshot;
 struct hidden {
 	_Atomic(void *) root;
 	atomic_uint_fast64_t count;
-	struct hidden_page *changed; /* since hidden_take_changes */
-	struct hidden_page *spare;   /* they were full */
+	atomic_uint_fast64_t changes; /* so far; a snapshot has the number at its head */
+	struct hidden_page *changed;  /* since hidden_take_changes */
+	struct hidden_page *spare;    /* they were full */
 	struct hidden_page
 		*last; /* that was changed: the next change is mostly in it, too. NULL: none */
 
@@ -106,6 +107,9 @@ bool hidden_has_bits(const struct hidden *hidden, uint64_t number);
 
 /* The first position from this one on whose page has or had bits; UINT64_MAX: there is none. */
 uint64_t hidden_next_page(const struct hidden *hidden, uint64_t position);
+
+/* Returns a number that changes whenever a bit does in the pages of the positions from `first` to `last`. */
+uint64_t hidden_digest(const struct hidden *hidden, uint64_t first, uint64_t last);
 
 /* How many positions from `first` to `last` are hidden. */
 uint64_t hidden_between(const struct hidden *hidden, uint64_t first, uint64_t last);
