@@ -24,13 +24,13 @@
 static char url_default[sizeof "annal://" + ADDRESS_TEXT_BYTES] = URL_DEFAULT;
 
 static const struct tool_command *const commands[] = {
-	&tool_append,    &tool_read,      &tool_tail,       &tool_load,   &tool_event,
-	&tool_stream,    &tool_streams,   &tool_categories, &tool_types,  &tool_count,
-	&tool_at,        &tool_consumers, &tool_checkpoint, &tool_group,  &tool_snapshot,
-	&tool_import,    &tool_export,    &tool_backup,     &tool_verify, &tool_status,
-	&tool_cluster,   &tool_compact,   &tool_digest,     &tool_stats,  &tool_ping,
-	&tool_ready,     &tool_user,      &tool_token,      &tool_limit,  &tool_audit,
-	&tool_retention, &tool_erase,     &tool_erasures,   &tool_bench,
+	&tool_append, &tool_read,      &tool_tail,       &tool_load,     &tool_event,
+	&tool_stream, &tool_streams,   &tool_categories, &tool_types,    &tool_count,
+	&tool_at,     &tool_consumers, &tool_checkpoint, &tool_group,    &tool_snapshot,
+	&tool_import, &tool_export,    &tool_preload,    &tool_backup,   &tool_verify,
+	&tool_status, &tool_cluster,   &tool_compact,    &tool_digest,   &tool_stats,
+	&tool_ping,   &tool_ready,     &tool_user,       &tool_token,    &tool_limit,
+	&tool_audit,  &tool_retention, &tool_erase,      &tool_erasures, &tool_bench,
 };
 #define COMMANDS_COUNT (sizeof commands / sizeof commands[0])
 

@@ -1,0 +1,304 @@
+/*
+ * `annal preload`: creates the data directory of a new cluster with an imported history. A secure
+ * cluster cannot import old timestamps, because the audit entry of the login is already later. So
+ * the import goes to a temporary node without a cluster key, whose backup is then restored.
+ *
+ * A failure at any step removes the temporary files. The children are killed if this process dies.
+ */
+#include "client/tool/commands/commands.h"
+#include "client/tool/shared/child.h"
+
+#include <arpa/inet.h>
+#include <dirent.h>
+#include <errno.h>
+#include <ftw.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define ADDRESS_BYTES 32
+#define WAIT_STEP_MS  50
+
+struct arguments {
+	const char *data, *config, *work;
+	struct buffer command; /* char *, ending with NULL */
+};
+
+struct preload {
+	const struct arguments *arguments;
+	char annal[PATH_MAX], annald[PATH_MAX];
+	char work[PATH_MAX], node_data[PATH_MAX + 16], backup[PATH_MAX + 16];
+	char client_address[ADDRESS_BYTES], peer_address[ADDRESS_BYTES];
+	char url[ADDRESS_BYTES + 16];
+};
+
+enum role { ROLE_SHOWN, ROLE_QUIET, ROLE_NODE };
+
+static volatile sig_atomic_t awaited; /* the process that finish() is waiting for, or 0 */
+
+static void take_word(struct argp_state *state, struct arguments *arguments, char *text)
+{
+	/* Without `--`, the command's options would be taken for ours. */
+	if (state->quoted == 0)
+		argp_error(state, "missing `--` before the command to run; usage: annal preload "
+				  "--data DIR --config FILE -- COMMAND [ARGUMENT...]");
+	buffer_append(&arguments->command, (const void *)&text, sizeof text);
+}
+
+static const struct tool_option options[] = {
+	{NULL, 0, "COMMAND", .take = take_word, .adds_up = true},
+	{"data", 0, "DIR", "The data directory to create (required)", TOOL_TEXT(data)},
+	{"config", 0, "FILE", "The configuration that the node will run with", TOOL_TEXT(config)},
+	{"work-dir", 0, "DIR",
+	 "Where to put the temporary node and its backup (default: TMPDIR, or /var/tmp)",
+	 TOOL_TEXT(work)},
+	{0},
+};
+
+static void check(struct argp_state *state, struct arguments *arguments)
+{
+	const char *end = NULL, *tmpdir = getenv("TMPDIR");
+
+	if (arguments->data == NULL || arguments->command.size == 0)
+		argp_error(state, "expected `annal preload --data DIR [--config FILE] -- COMMAND "
+				  "[ARGUMENT...]`");
+	buffer_append(&arguments->command, (const void *)&end, sizeof end);
+	if (arguments->work == NULL)
+		arguments->work = tmpdir != NULL && tmpdir[0] != '\0' ? tmpdir : "/var/tmp";
+}
+
+/* ---- processes ---- */
+
+/* The terminal sends SIGINT to the awaited process too, and its exit code then decides. */
+static void on_signal(int number)
+{
+	tool_interrupted = 1;
+	if (number == SIGTERM && awaited > 0)
+		kill(awaited, SIGTERM);
+}
+
+/* The node ignores the environment's settings, and has its own session so that it outlasts Ctrl-C. */
+static pid_t start(const char *const *words, enum role role)
+{
+	char *const *argv = (char *const *)(uintptr_t)words, *const nothing[] = {NULL};
+	pid_t child = fork();
+
+	if (child < 0)
+		tool_complain("preload: cannot start %s: %s", words[0], strerror(errno));
+	if (child != 0)
+		return child;
+	prctl(PR_SET_PDEATHSIG, SIGKILL);
+	if (role != ROLE_SHOWN && freopen("/dev/null", "w", stdout) == NULL)
+		_exit(127);
+	if (role == ROLE_NODE)
+		setsid();
+	execvpe(words[0], argv, role == ROLE_NODE ? nothing : environ);
+	tool_complain("preload: cannot run %s: %s", words[0], strerror(errno));
+	_exit(127);
+}
+
+/* Waits for a process, and returns whether it has succeeded. */
+static bool finish(pid_t child)
+{
+	int status = -1;
+
+	awaited = child;
+	while (child > 0 && waitpid(child, &status, 0) < 0 && errno == EINTR)
+		continue;
+	awaited = 0;
+	return status == 0;
+}
+
+/* Runs annald with the settings of the new node. */
+static bool run_annald(const struct preload *preload, const char *first, const char *second,
+		       enum role role)
+{
+	const struct arguments *arguments = preload->arguments;
+	const char *words[8] = {preload->annald, first, second};
+	size_t count = second != NULL ? 3 : 2;
+
+	words[count++] = "--data-dir";
+	words[count++] = arguments->data;
+	if (arguments->config != NULL) {
+		words[count++] = "--config";
+		words[count] = arguments->config;
+	}
+	return finish(start(words, role));
+}
+
+/* ---- the steps ---- */
+
+/* Prefers the annald next to this program, which has the same version. */
+static bool find_programs(struct preload *preload)
+{
+	char beside[PATH_MAX + 1];
+
+	if (realpath("/proc/self/exe", preload->annal) == NULL)
+		snprintf(preload->annal, sizeof preload->annal, "annal");
+	snprintf(beside, sizeof beside, "%sd", preload->annal);
+	if (tool_child_find(beside, preload->annald) || tool_child_find("annald", preload->annald))
+		return true;
+	tool_complain("preload: cannot find annald; run this command on the new node's machine");
+	return false;
+}
+
+/* Finds the mistakes that the restore would report only after the whole import. */
+static bool check_destination(const struct preload *preload)
+{
+	const char *path = preload->arguments->data;
+	DIR *directory = opendir(path);
+	bool is_usable = directory != NULL || errno == ENOENT;
+
+	for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;)
+		is_usable &= strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
+			     strcmp(entry->d_name, "lost+found") == 0;
+	if (directory != NULL)
+		closedir(directory);
+	if (!is_usable)
+		tool_complain("preload: %s is not an empty directory; this command only creates a "
+			      "new cluster",
+			      path);
+	else if (run_annald(preload, "--print-connection", NULL, ROLE_QUIET))
+		return true;
+	else
+		tool_complain(
+			"preload: --config must be a valid configuration with a cluster key; a new "
+			"cluster without a key keeps timestamps with `annal import` alone");
+	return false;
+}
+
+/* Returns a socket that keeps other programs from getting a free port, but lets the node listen on it. */
+static int reserve_port(char address[ADDRESS_BYTES])
+{
+	struct sockaddr_in name = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+	socklen_t size = sizeof name;
+	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), on = 1;
+
+	if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
+	    bind(fd, (struct sockaddr *)&name, size) != 0 ||
+	    getsockname(fd, (struct sockaddr *)&name, &size) != 0)
+		tool_complain("preload: cannot find a free local port: %s", strerror(errno));
+	snprintf(address, ADDRESS_BYTES, "127.0.0.1:%u", ntohs(name.sin_port));
+	return fd;
+}
+
+/* Waits until the node can keep timestamps and store every kind of record, or has exited. */
+static bool await_node(const struct tool *tool, const struct preload *preload, pid_t node)
+{
+	struct annal_client *client = tool_connect(tool, preload->url, TOOL_ONE_NODE TOOL_SOON);
+	struct annal_cluster_identity identity = {0};
+	siginfo_t ended = {0};
+
+	while (client != NULL && !tool_interrupted &&
+	       (annal_cluster_identity(client, &identity) != ANNAL_OK || identity.level <= 1) &&
+	       waitid(P_PID, (id_t)node, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+	       ended.si_pid == 0)
+		(void)poll(NULL, 0, WAIT_STEP_MS);
+	annal_client_free(client);
+	return identity.level > 1 && !tool_interrupted;
+}
+
+static bool import_and_back_up(const struct tool *tool, struct preload *preload)
+{
+	int reserved[] = {reserve_port(preload->client_address),
+			  reserve_port(preload->peer_address)};
+	const char *const *command =
+		(const char *const *)(const void *)preload->arguments->command.data;
+	pid_t node =
+		start((const char *[]){preload->annald, "--data-dir", preload->node_data,
+				       "--client-listen", preload->client_address, "--peer-listen",
+				       preload->peer_address, "--log-level", "error", NULL},
+		      ROLE_NODE);
+
+	snprintf(preload->url, sizeof preload->url, "annal://%s", preload->client_address);
+	bool good = node > 0 && await_node(tool, preload, node) &&
+		    setenv("ANNAL_URL", preload->url, 1) == 0 &&
+		    finish(start(command, ROLE_SHOWN)) &&
+		    finish(start((const char *[]){preload->annal, "backup", preload->backup, NULL},
+				 ROLE_QUIET));
+
+	unsetenv("ANNAL_URL");
+	if (node > 0)
+		kill(node, SIGKILL); /* its data is no longer needed */
+	(void)finish(node);
+	for (size_t i = 0; i < 2; i++)
+		if (reserved[i] >= 0)
+			close(reserved[i]);
+	return good;
+}
+
+static int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *place)
+{
+	(void)status, (void)kind, (void)place;
+	if (remove(path) != 0)
+		tool_complain("preload: cannot remove %s: %s", path, strerror(errno));
+	return 0;
+}
+
+static void remove_tree(const char *path)
+{
+	(void)nftw(path, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
+}
+
+static bool make_work_directory(struct preload *preload)
+{
+	char template[PATH_MAX];
+
+	snprintf(template, sizeof template, "%s/annal-preload-XXXXXX", preload->arguments->work);
+	if (mkdtemp(template) == NULL || realpath(template, preload->work) == NULL) {
+		tool_complain("preload: cannot create a directory in %s: %s; choose another with "
+			      "--work-dir",
+			      preload->arguments->work, strerror(errno));
+		return false;
+	}
+	snprintf(preload->node_data, sizeof preload->node_data, "%s/node", preload->work);
+	snprintf(preload->backup, sizeof preload->backup, "%s/history.annal", preload->work);
+	return true;
+}
+
+static enum tool_exit run(struct tool *tool)
+{
+	struct arguments *arguments = tool->arguments;
+	struct preload preload = {.arguments = arguments};
+	enum tool_exit outcome = TOOL_USAGE;
+
+	signal(SIGINT, on_signal);
+	signal(SIGTERM, on_signal);
+	if (find_programs(&preload) && check_destination(&preload) &&
+	    make_work_directory(&preload)) {
+		bool has_backup = import_and_back_up(tool, &preload);
+
+		remove_tree(preload.node_data);
+		if (has_backup && run_annald(&preload, "restore", preload.backup, ROLE_SHOWN))
+			outcome = TOOL_DONE;
+		else
+			outcome = tool_interrupted ? TOOL_INTERRUPTED : TOOL_REFUSED;
+		remove_tree(preload.work);
+		if (outcome != TOOL_DONE)
+			tool_complain(has_backup ? "preload: the restore has failed; empty %s "
+						   "before you try again"
+						 : "preload: the import did not succeed, so %s was "
+						   "not created",
+				      arguments->data);
+	}
+	buffer_close(&arguments->command);
+	return outcome;
+}
+
+const struct tool_command tool_preload = {
+	.name = "preload",
+	.operands = "--data DIR -- COMMAND [ARGUMENT...]",
+	.summary = "Create a secure cluster's first node from an imported history.",
+	.details = "A running secure cluster cannot preserve old timestamps. This command starts a "
+		   "temporary local node, runs COMMAND with ANNAL_URL set to it, and turns the "
+		   "result into the data directory of a new cluster.\n\n"
+		   "Example:\n"
+		   "  annal preload --data data --config annald.conf -- annal import old.ndjson",
+	.option_table = options,
+	.check = check,
+	.arguments_size = sizeof(struct arguments),
+	.offline = true,
+	.run = run,
+};

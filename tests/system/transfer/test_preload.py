@@ -1,0 +1,78 @@
+"""`annal preload` creates a secure cluster whose imported events keep their timestamps."""
+
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+
+from cluster import program
+from test_login import LoginCase
+from test_tool import DONE, INTERRUPTED, REFUSED, USAGE, Tool
+
+LINE = {"stream": "Order-1", "type": "T", "version": 7, "created": "2020-01-01T00:00:00.000000Z"}
+
+
+class PreloadTest(Tool, LoginCase):
+    nodes = 1
+
+    def setUp(self):
+        super().setUp()
+        self.first, self.work = self.cluster[1], self.folder()
+        self.first.stop()
+        shutil.rmtree(self.first.data)
+        self.preload = ["preload", "--data", self.first.data, "--work-dir", self.work]
+        self.importing = [program("annal"), "import", self.file(json.dumps(LINE))]
+
+    def assert_has_history(self):
+        self.assertEqual(os.listdir(self.work), [])
+        self.cluster.start()
+        self.wait_audit("login", b"OK")
+        stored = self.good("read", "Order-1").json()
+        self.assertEqual({name: stored[name] for name in LINE}, LINE)
+
+    def assert_nothing_is_left(self):
+        self.assertEqual((os.path.exists(self.first.data), os.listdir(self.work)), (False, []))
+
+    def start_script(self, script):
+        """Returns the running command, in its own process group, and the address of its temporary node."""
+        command = [program("annal"), *self.preload, "--config", self.first.conf, "--", "sh", "-c", script]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True)
+        self.enterContext(process)
+        self.addCleanup(process.kill)
+        host, port = process.stdout.readline().strip().removeprefix("annal://").split(":")
+        return process, (host, int(port))
+
+    def test_the_history_keeps_its_timestamps(self):
+        self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
+        self.assert_has_history()
+
+    def test_a_failed_import_creates_nothing(self):
+        for command in ([program("annal"), "import", self.file("{}")], [os.path.join(self.work, "absent")]):
+            self.bad(REFUSED, "was not created", *self.preload, "--config", self.first.conf, "--", *command)
+            self.assert_nothing_is_left()
+
+    def test_a_mistake_is_found_before_the_import(self):
+        witness = os.path.join(self.work, "started")
+        wrong = self.file("[node]\ncolor = red\n", "annald.conf")
+        self.bad(USAGE, "color", *self.preload, "--config", wrong, "--", "touch", witness)
+        self.bad(USAGE, "with a cluster key", *self.preload, "--", "touch", witness)
+        self.assert_nothing_is_left()
+        os.makedirs(os.path.join(self.first.data, "other"))
+        self.bad(USAGE, "not an empty directory", *self.preload, "--", "touch", witness)
+        self.assertEqual((os.listdir(self.first.data), os.listdir(self.work)), (["other"], []))
+
+    def test_an_importer_can_finish_its_work_after_ctrl_c(self):
+        script = f"trap 'exec {' '.join(self.importing)}' INT; echo $ANNAL_URL; while :; do sleep 0.1; done"
+        process, _ = self.start_script(script)
+        os.killpg(process.pid, signal.SIGINT)
+        self.assertEqual(process.wait(120), DONE)
+        self.assert_has_history()
+
+    def test_a_terminated_command_leaves_no_node_and_no_files(self):
+        process, address = self.start_script("echo $ANNAL_URL; exec sleep 600")
+        process.terminate()
+        self.assertEqual(process.wait(120), INTERRUPTED)
+        self.assert_nothing_is_left()
+        self.assertRaises(ConnectionRefusedError, socket.create_connection, address)
