@@ -19,6 +19,12 @@ PROTOCOL = "docs/reference/protocol.md"
 NODE_PARAMETERS = {"raw"}
 # They are rejected on a stopping node, like writes, but change nothing in the cluster.
 BEGIN_WITHOUT_WRITING = {"checkpoint_wait", "backup", "compact"}
+# Generated clients send every default. A write may declare one only if sending it never differs from leaving it out.
+DEFAULTS_OF_WRITES = {"checkpoint_put.epoch"} | {
+    f"group_{name}" for name in ("fetch.limit", "fetch.max_bytes", "fetch.wait_ms", "get.limit", "list.limit")
+}
+# Generators take any other format of an integer for 32 bits.
+FORMATS = {"int32", "int64", "date-time", "uuid"}
 
 
 def read(root, path):
@@ -57,6 +63,15 @@ def check_methods(root, api):
         for key, value in (("x-grant", grant), ("x-write", writes)):
             if api.methods[name][key] != value:
                 yield f"{METHODS_H}: {name}: {key} in {DESCRIPTION_PATH} must be {value}"
+
+
+def check_generated_clients(root, api):
+    for name, method in api.methods.items():
+        for parameter, schema in api.parameters(name).items():
+            if method["x-write"] and "default" in schema and f"{name}.{parameter}" not in DEFAULTS_OF_WRITES:
+                yield f"{DESCRIPTION_PATH}: {name}: generated clients would always send the default of {parameter}"
+    for name in sorted(set(re.findall(r'"format": "([^"]*)"', read(root, DESCRIPTION_PATH))) - FORMATS):
+        yield f"{DESCRIPTION_PATH}: generated clients do not know the format {name}"
 
 
 def check_errors(root, api):
@@ -100,7 +115,7 @@ def check_reference(root, api):
 
 def findings(root):
     api = Api(root)
-    checks = (check_methods, check_errors, check_clients, check_reference)
+    checks = (check_methods, check_generated_clients, check_errors, check_clients, check_reference)
     return [finding for check in checks for finding in check(root, api)]
 
 

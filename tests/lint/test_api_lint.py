@@ -27,6 +27,8 @@ CHANGES = [
     ("client/c/annal.h", "\tANNAL_NO_LEADER,", "", "NO_LEADER"),
     ("client/c/snapshot.c", '"snapshot_delete", 1, true', '"snapshot_get", 1, true', "snapshot_get"),
     (DESCRIPTION_PATH, '"maximum": 1048576', '"maximum": 1048577', "make docs"),
+    (DESCRIPTION_PATH, '"maximum": 50000', '"maximum": 50000, "default": 1000', "max_parked"),
+    (DESCRIPTION_PATH, '"int64"', '"uint64"', "uint64"),
     (PROTOCOL, "openapi.json: ping -->", "openapi.json: pong -->", "ping"),
 ]
 

@@ -43,6 +43,15 @@ RULES_BEYOND_SCHEMA = {
 }
 
 
+def beyond_unsigned(value):
+    """The node also accepts unsigned integers, which the description leaves out. Returns one that neither allows."""
+    if isinstance(value, dict):
+        return {key: beyond_unsigned(one) for key, one in value.items()}
+    if isinstance(value, list):
+        return [beyond_unsigned(one) for one in value]
+    return 2**64 if type(value) is int and 2**63 <= value < 2**64 else value
+
+
 @schemathesis.hook
 def before_call(_context, case, _options):
     """A node would connect to any address and write to any path that it is given, and wait for up to an hour."""
@@ -51,6 +60,9 @@ def before_call(_context, case, _options):
         case.body = body + b"x"  # Random bytes are meant to be invalid, but a blank body is valid.
     if not isinstance(body, dict):
         return
+    for key, schema in API.parameters(method_of(case)).items() if method_of(case) else ():
+        if key in body and "maximum" not in schema:
+            body[key] = beyond_unsigned(body[key])
     for key, own in (("peer_address", "OWN_PEER_ADDRESS"), ("client_address", "OWN_CLIENT_ADDRESS")):
         if isinstance(body.get(key), str) and body[key]:
             body[key] = os.environ[own]

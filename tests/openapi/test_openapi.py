@@ -1,17 +1,16 @@
 """A real node behaves as its /openapi.json says, and standard tools can use that description."""
 
-import http.client
 import json
 import os
-import ssl
 import subprocess
 import sys
 import unittest
 
 from cluster import ROOT, Cluster
 from conformance import DESCRIPTION, METHODS, mismatches
+from http_client import HttpConnection, both_versions, http1_only
 from openapi_spec_validator import validate
-from test_http import get, host_and_port, post
+from test_http import get, post
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 # They need a second node, and return an empty object.
@@ -22,6 +21,7 @@ def example_of(method):
     return METHODS[method]["requestBody"]["content"]["application/json"]["example"]
 
 
+@both_versions
 class OpenApiTest(unittest.TestCase):
     def start_node(self, *settings, secure=False):
         self.cluster = Cluster(1, settings, secure=secure)
@@ -55,16 +55,14 @@ class OpenApiTest(unittest.TestCase):
     def test_a_blank_body_has_no_parameters(self):
         self.start_node()
         for body, status in ((b"", 200), (b" \t\r\n", 200), (b"\xef\xbb\xbf\n", 200), (b"\tx", 400), (b"\f", 400)):
-            connection = http.client.HTTPConnection(*host_and_port(self.node.address), timeout=60)
+            connection = HttpConnection(self.node.address)
             self.addCleanup(connection.close)
             connection.request("POST", "/v1/ping", body, {"Content-Type": "application/json"})
             self.assertEqual(connection.getresponse().status, status, body)
 
     def test_each_method_requires_its_grant(self):
         self.start_node(secure=True)
-        context = ssl.create_default_context(cafile=self.cluster.key)
-        context.check_hostname = False
-        connection = http.client.HTTPSConnection(*host_and_port(self.node.address), timeout=60, context=context)
+        connection = HttpConnection(self.node.address, certificate=self.cluster.key)
         self.addCleanup(connection.close)
         token = self.node.call("token_make", {"token": "nothing", "grants": []})["token"]
         for method, operation in METHODS.items():
@@ -79,6 +77,7 @@ class OpenApiTest(unittest.TestCase):
                     if response.status == 403:
                         self.assertEqual(body["needs"], operation["x-grant"])
 
+    @http1_only
     def test_schemathesis_finds_no_mismatch(self):
         self.start_node("timeout-ms=200")
         self.run_tool(
@@ -96,6 +95,7 @@ class OpenApiTest(unittest.TestCase):
             NO_PROXY="127.0.0.1",
         )
 
+    @http1_only
     def test_a_generated_client_appends_and_reads(self):
         self.start_node("timeout-ms=60000")
         self.run_tool(
