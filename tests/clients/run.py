@@ -39,12 +39,14 @@ ANSWER_SECONDS = 60
 JOBS = 5
 ABOUT_THE_STEP = {"client", "row", "result", "error", "within_ms", "eventually_ms", "lengths", "repeat", "save"}
 PYTHON_PATH = {"PYTHONPATH": os.path.join(ROOT, "client", "python"), "PYTHONDONTWRITEBYTECODE": "1"}
+SYSTEM_PATH = {"PYTHONPATH": os.path.join(ROOT, "tests", "system"), "PYTHONDONTWRITEBYTECODE": "1"}
 NODE_PATH = {"NODE_PATH": os.path.join(ROOT, "build", "typescript", "user", "node_modules")}
 BIN_DIR = {"ANNAL_BIN_DIR": os.path.dirname(program("annal"))}
 # How each client is started, with the address behind it.
 CLIENTS = {
     "c": ([os.path.join(os.path.dirname(program("annal")), "client-c")], {}),
-    "http": ([sys.executable, os.path.join(HERE, "http", "client.py")], {}),
+    "http": ([sys.executable, os.path.join(HERE, "http", "client.py")], {**SYSTEM_PATH, "HTTP_VERSION": "1"}),
+    "http2": ([sys.executable, os.path.join(HERE, "http", "client.py")], {**SYSTEM_PATH, "HTTP_VERSION": "2"}),
     "python": ([sys.executable, os.path.join(HERE, "python", "client.py")], PYTHON_PATH),
     "tool": ([sys.executable, os.path.join(HERE, "tool", "client.py")], BIN_DIR),
     "typescript": (["node", os.path.join(HERE, "typescript", "client.js")], NODE_PATH),
@@ -228,9 +230,10 @@ class ProtocolTest(test_protocol.ProtocolTest):
 
 
 def case_jobs(client):
+    name = "http" if client == "http2" else client
     for path in sorted(glob.glob(os.path.join(HERE, "cases", "*.json"))):
         with open(path, encoding="utf-8") as file:
-            yield [CaseTest(client, case) for case in json.load(file) if client in case.get("clients", LIBRARIES)]
+            yield [CaseTest(client, case) for case in json.load(file) if name in case.get("clients", LIBRARIES)]
 
 
 def python_jobs():
@@ -274,7 +277,7 @@ def jobs_of(client, seed):
     yield from case_jobs(client)
     if client in LIBRARIES:
         yield [ProtocolTest(client)]
-    if client != "http":
+    if not client.startswith("http"):
         yield [GroupFaultsTest(client, *CLIENTS[client], seed)]
         if client in LANGUAGES:
             yield [GroupFaultsTest(client, *CLIENTS[client], seed, batch=8)]

@@ -19,9 +19,9 @@ import subprocess
 import urllib.parse
 
 import h2.config
-import h2.connection
 import h2.events
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from http2_relay import Http2Connection
 
 STREAMS = "/event_store.client.streams.Streams/"
 STREAMS_V2 = "/kurrentdb.protocol.v2.streams.StreamsService/"
@@ -154,18 +154,6 @@ class Call:
         """Returns the only response."""
         (response,) = self
         return response
-
-
-class Http2Connection(h2.connection.H2Connection):
-    def _open_streams(self, remainder):
-        """h2 visits every stream for each new call, to enforce a limit that the node also enforces."""
-        return 0
-
-    def _receive_goaway_frame(self, frame):
-        """h2 would reject all further frames, but the calls in progress may still finish."""
-        event = h2.events.ConnectionTerminated()
-        event.error_code, event.last_stream_id = frame.error_code, frame.last_stream_id
-        return [], [event]
 
 
 class Channel:

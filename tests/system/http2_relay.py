@@ -11,11 +11,23 @@ import socket
 import threading
 
 import h2.config
+import h2.connection
 import h2.events
 import h2.exceptions
-from grpc_client import Http2Connection
 
 BUFFER_BYTES = 1 << 16
+
+
+class Http2Connection(h2.connection.H2Connection):
+    def _open_streams(self, remainder):
+        """h2 visits every stream for each new call, to enforce a limit that the node also enforces."""
+        return 0
+
+    def _receive_goaway_frame(self, frame):
+        """h2 would reject all further frames, but the calls in progress may still finish."""
+        event = h2.events.ConnectionTerminated()
+        event.error_code, event.last_stream_id = frame.error_code, frame.last_stream_id
+        return [], [event]
 
 
 class Relay:

@@ -4,12 +4,16 @@ operations of the cases that name it."""
 
 import http.client
 import json
+import os
 import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import urlencode
 
+from http_client import HttpConnection
+
 Request = dict[str, Any]
+VERSION = int(os.environ["HTTP_VERSION"])
 SHOWN = ("position", "version", "stream", "type", "data", "tags")
 
 
@@ -38,7 +42,7 @@ class Requests:
 
     def __init__(self, url: str) -> None:
         self.address = url.removeprefix("annal://").split("?")[0]
-        self.connection = http.client.HTTPConnection(self.address)
+        self.connection = HttpConnection(self.address, version=VERSION)
         self.events: Iterator[dict[str, Any]] = iter(())
 
     def call(self, method: str, **params: Any) -> Any:
@@ -112,7 +116,7 @@ class Requests:
     def follow(self, request: Request) -> None:
         params = {"query": json.dumps(request["query"])} if "query" in request else {"stream": request["stream"]}
         params.update({name: "true" for name in ("life", "marks") if request.get(name)})
-        connection = http.client.HTTPConnection(self.address)
+        connection = HttpConnection(self.address, version=VERSION)
         connection.request("GET", f"/v1/subscribe?{urlencode(params)}")
         self.events = self.received(connection.getresponse())
 
