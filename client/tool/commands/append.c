@@ -55,7 +55,7 @@ static void take_tags(struct argp_state *state, struct arguments *arguments, cha
 	struct error error;
 
 	(void)arguments;
-	if (tool_names_parse(list, add_listed_tag, state, &error) != 0)
+	if (query_text_parse_list(list, add_listed_tag, state, &error) != 0)
 		argp_error(state, "--tags: %s", error.message);
 }
 

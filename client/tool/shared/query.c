@@ -32,12 +32,6 @@ int tool_query_parse(struct tool_query *query, const char *text, struct error *e
 	return query_text_parse(query->text, text, error);
 }
 
-int tool_names_parse(char *list, void (*add)(void *arg, const char *name), void *arg,
-		     struct error *error)
-{
-	return query_text_parse_list(list, add, arg, error);
-}
-
 int tool_query_add(struct tool_query *query, enum tool_query_part part, const char *value,
 		   struct error *error)
 {

@@ -29,12 +29,6 @@ bool tool_query_is_empty(const struct tool_query *query);
 
 /* The whole query; 0, or -EINVAL with a message that says where. Once, on an empty one. */
 int tool_query_parse(struct tool_query *query, const char *text, struct error *error);
-/*
- * A list of names with commas between them, read as the values of a query are; `add` gets each, in the memory of `list`,
- * which is written over. 0, or -EINVAL with a message that says where.
- */
-int tool_names_parse(char *list, void (*add)(void *arg, const char *name), void *arg,
-		     struct error *error);
 /* One more value, as it is, for the one item of a query that is not parsed. It is borrowed. */
 int tool_query_add(struct tool_query *query, enum tool_query_part part, const char *value,
 		   struct error *error);

@@ -148,7 +148,7 @@ static void a_list_of_names_is_read_as_values_are(void **state)
 		struct error error;
 
 		strcpy(list, cases[i][0]);
-		int status = tool_names_parse(list, note_name, names, &error);
+		int status = query_text_parse_list(list, note_name, names, &error);
 
 		assert_int_equal(status, cases[i][1] != NULL ? 0 : -EINVAL);
 		if (status == 0)
