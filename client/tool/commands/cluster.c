@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/thread.h"
+#include "base/time_text.h"
 #include "client/tool/commands/missing_connections.h"
 #include "client/tool/commands/other_clusters.h"
 #include "client/tool/shared/arguments.h"
@@ -35,6 +36,7 @@ struct row {
 	int pulled_percent;     /* -1: it pulls nothing */
 	int64_t last_backup_ms; /* since 1970; 0: it has made none, or does not say */
 	int64_t disk_free_bytes, disk_size_bytes; /* 0: it does not say */
+	int64_t log_ahead_ms;                     /* how far its last timestamp is in the future */
 	int64_t level_hold, level_supported;      /* 0: no hold, or not reported */
 	/* The members as this node knows them; "": it did not say, or is still learning them. */
 	char members[MEMBERS_BYTES];
@@ -78,6 +80,7 @@ static void ask_figures(struct annal_client *client, struct row *row)
 	row->last_backup_ms = json_integer_value(json_object_get(stats, "last_backup_ms"));
 	row->disk_free_bytes = json_integer_value(json_object_get(stats, "disk_free_bytes"));
 	row->disk_size_bytes = json_integer_value(json_object_get(stats, "disk_size_bytes"));
+	row->log_ahead_ms = json_integer_value(json_object_get(stats, "log_ahead_ms"));
 	row->level_hold = json_integer_value(json_object_get(stats, "feature_level_hold"));
 	row->level_supported =
 		json_integer_value(json_object_get(stats, "feature_level_supported"));
@@ -247,6 +250,22 @@ static void print_last_backup(const struct row *rows, size_t count)
 	else
 		snprintf(age, sizeof age, "%" PRId64 " days", seconds / 86400);
 	printf("last backup: %s ago, by node %" PRIu64 "\n", age, last->id);
+}
+
+static void print_log_ahead(const struct row *rows, size_t count)
+{
+	char duration[32];
+
+	for (const struct row *row = rows; row < rows + count; row++) {
+		if (row->log_ahead_ms <= 0)
+			continue;
+		time_text_format_duration((uint64_t)row->log_ahead_ms / 60000 * 60000, duration);
+		printf("warning: the log's last timestamp is %s in the future, so a clock was "
+		       "ahead or is now "
+		       "behind; until then, new timers and age limits are late\n",
+		       duration);
+		return;
+	}
 }
 
 static void print_level_holds(const struct row *rows, size_t count, uint64_t level)
@@ -429,6 +448,7 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 		printf("no leader\n");
 	print_rows(rows, status->nodes_count);
 	print_last_backup(rows, status->nodes_count);
+	print_log_ahead(rows, status->nodes_count);
 	print_level_holds(rows, status->nodes_count, identity.level);
 	print_differing(rows, status->nodes_count);
 	missing_connections_print(list_missing(rows, status->nodes_count, false));

@@ -281,7 +281,7 @@ static void tell_notes(const struct import *import)
 			      import->adjusted,
 			      import->fields.keeps_times
 				      ? "the store had later events, erasures or audit entries, "
-					"or the file skips versions or "
+					"or the file has future timestamps, skips versions or "
 					"counts them from 0"
 				      : "this cluster cannot preserve them; --keep created,version "
 					"saves the original values in the metadata");

@@ -13,11 +13,36 @@
 
 #define LEVEL_WAIT_MS 3000 /* a new cluster raises its feature level soon after it starts */
 
+/* Returns the cluster's time minus this process's monotonic clock, or 0 if it is unknown. */
+static int64_t ask_clock(struct annal_client *client)
+{
+	json_t *pong = tool_ask(client, "ping");
+	json_t *agreed = json_object_get(pong, "cluster_time");
+	int64_t time_ns =
+		json_integer_value(agreed != NULL ? agreed : json_object_get(pong, "time"));
+
+	json_decref(pong);
+	return time_ns > 0 ? time_ns - clock_monotonic_ns() : 0;
+}
+
+/*
+ * Returns the timestamp to send, or 0 for the current time. A store whose clock was ahead exports future timestamps. In any
+ * other file they are a mistake, which the node rejects.
+ */
+static int64_t time_of(const struct import *import, const struct tool_line *line)
+{
+	bool is_ahead = line->exported && import->clock_ns != 0 &&
+			line->created_ns > import->clock_ns + clock_monotonic_ns();
+
+	return is_ahead ? 0 : line->created_ns;
+}
+
 void import_inspect_cluster(struct import *import)
 {
 	struct annal_client *client = import->tool->client;
 	int64_t deadline_ms = clock_monotonic_ms() + LEVEL_WAIT_MS;
 
+	import->clock_ns = ask_clock(client);
 	do {
 		json_t *status = tool_ask(client, "cluster_status");
 		bool is_low = status != NULL &&
@@ -73,10 +98,11 @@ static void note_appended(struct import *import, const struct annal_append_resul
 		batch->events[index].match = MATCH_SETTLED;
 		import->adjusted += line->from_zero ||
 				    (line->version != 0 && line->version != version) ||
+				    line->created_ns != append->created_ns[i] ||
 				    (line->created_ns != 0 && line->created_ns < import->latest_ns);
 		if (line->erased)
 			import_erased_add(import, index, result->first_position + i, version);
-		import->latest_ns = MAX(import->latest_ns, line->created_ns);
+		import->latest_ns = MAX(import->latest_ns, append->created_ns[i]);
 	}
 	if (import->first_appended == 0)
 		import->first_appended = result->first_position;
@@ -156,7 +182,7 @@ static bool try_to_fit(struct import *import, uint32_t index)
 
 	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
 	       event->original == NULL && !event->line.is_document &&
-	       (event->line.created_ns == 0) == (append->created_ns[0] == 0) &&
+	       (time_of(import, &event->line) == 0) == (append->created_ns[0] == 0) &&
 	       merge_expectation(append, event->line.expect, batch_stream(import->sending, index));
 }
 
@@ -190,7 +216,9 @@ static void add_event(struct import *import, uint32_t at)
 	append->indexes[index] = at;
 	tool_line_event(line, import->sending->bytes.data, &append->events[index],
 			&append->tags[(size_t)index * LIMIT_TAGS]);
-	append->created_ns[index] = line->created_ns;
+	/* An event may have stopped being in the future since it was fitted. */
+	append->created_ns[index] =
+		index > 0 && append->created_ns[0] == 0 ? 0 : time_of(import, line);
 	if (write > 0 && strcmp(append->writes[write - 1].stream, stream) == 0) {
 		append->writes[write - 1].events_count++;
 		return;

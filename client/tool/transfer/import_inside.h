@@ -115,6 +115,7 @@ struct import {
 	struct tool_call *calls; /* BATCH_EVENTS of them */
 	struct map ids;          /* of `sending` -> the first index */
 	uint64_t first_appended; /* the position of the first event that was appended, or 0 */
+	int64_t clock_ns;        /* the cluster's time minus the monotonic clock; 0: unknown */
 	int64_t latest_ns;       /* the log's last timestamp, or 0 until it is needed */
 
 	struct buffer marks;     /* the events to mark as erased */

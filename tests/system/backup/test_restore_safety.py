@@ -179,6 +179,34 @@ class RestoreTest(RestoreCase):
         for until in (str(last), utc(before + 31 * 86400)):
             self.assertIn(f"up to position {last} ", self.try_restore("chain", "--until", until)[1])
 
+    def test_a_store_whose_clock_was_ahead_warns_and_can_be_backed_up_and_moved(self):
+        def annal(*words, cluster=self.cluster, given=None):
+            command = [program("annal"), *words, "--url", cluster.url()]
+            return subprocess.run(command, input=given, capture_output=True, text=True, check=True)
+
+        self.add("Order-1")
+        self.shift_clock(30 * 86400)
+        self.add("Order-1")
+        follower = self.follow("--full-every", "1d")
+        self.catch_up(follower)
+        follower.stop()
+        self.shift_clock(0)
+        self.until(lambda: "last timestamp is in the future" in self.cluster[1].log_text())
+        self.assertIn("in the future", annal("status", "-o", "table").stdout)
+
+        self.add("Order-1")
+        follower.start()
+        self.until(lambda: len(files(follower.directory, "full")) == 2)
+
+        other = Cluster(1, SMALL_SEGMENTS)
+        self.addCleanup(other.close)
+        other.start()
+        exported = annal("export").stdout
+        self.assertIn("of 2 events was not preserved", annal("import", "-", cluster=other, given=exported).stderr)
+        annal("import", "-", cluster=other, given=exported)
+        events = other[1].call("read_stream", {"stream": "Order-1"})["events"]
+        self.assertEqual([each[2] < time.time_ns() for each in events], [True] * 3)
+
     def test_a_time_is_rejected_while_the_clock_was_behind(self):
         self.add("Order-1")
         follower = self.follow()

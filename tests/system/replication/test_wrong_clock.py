@@ -86,7 +86,7 @@ class WrongClockTest(OwnCase):
         self.append(node, "Order-1")
         node.call("stream_delete", {"stream": "Order-1"})
         self.assertIn("undelete_until", node.call("stream_info", {"stream": "Order-1"}))
-        claim = node.call("claim", {"consumer": "c", "holder": "h"})
+        claim = node.call("claim", {"consumer": "c", "holder": "h", "ttl_ms": 10000})
         self.assertLess(abs(claim["expires"] - time.time_ns()), SLACK_NS)
         path = os.path.join(self.cluster.parent, "backup")
         node.call("backup", {"path": path})
