@@ -120,6 +120,14 @@ class WithoutIdTest(ImportCase):
         self.assertEqual(self.take(lines_of(*events))["new"], 0)
         self.assertEqual(self.types(stream), "A B C")
 
+    def test_a_file_that_release_0_1_imported_is_continued(self) -> None:
+        url = test_tool.Other(self).url
+        events = [{"stream": "Old-1", "type": name} for name in "ABC"]
+        derived = ("0e04c2cd-f5cd-8e88-be4d-2fa6deeea27e", "76a35fd6-eccb-8bdb-835a-fe9185ec5a03")  # by 0.1
+        self.good("import", "-", stdin=lines_of(*({**one, "id": id} for one, id in zip(events, derived))), url=url)
+        for new in (1, 0):
+            self.assertEqual(self.good("import", self.file(lines_of(*events)), url=url).json()["new"], new)
+
     def test_one_line_piped_again_is_told(self) -> None:
         stream, events = self.events("A")
         self.good("import", "-", stdin=lines_of(*events))
