@@ -4,12 +4,17 @@ import json
 import os
 import re
 import subprocess
+import sys
 import time
+from pathlib import Path
 from typing import Any
 
-from annal_rpc import event
+from annal_rpc import RpcError, event
 from case import OwnCase
 from cluster import ROOT, Node, program
+
+sys.path.insert(0, os.path.join(ROOT, "docs"))
+from api import read_additions  # noqa: E402
 
 with open(os.path.join(ROOT, "base", "format", "feature_level.h"), encoding="utf-8") as header:
     LEVEL = max(map(int, re.findall(r"LEVEL_\w+\s+UINT32_C\((\d+)\)", header.read())))  # that this version reads
@@ -54,6 +59,33 @@ class LevelTest(OwnCase):
         self.assert_error("NO_LEADER", connection, "stream_delete", {"stream": "Order-1"})
         history = {"stream": "Order-1", "events": [event()], "first_version": 5}
         self.assert_error("NO_LEADER", connection, "append", history)
+
+
+class MethodTableTest(OwnCase):
+    nodes = 1
+    settings = ("max-feature-level=1",)
+
+    def test_each_feature_is_announced_and_rejected_exactly_below_its_level(self) -> None:
+        node = self.cluster[1]
+        additions = read_additions(Path(ROOT))
+        features = node.call("hello")["features"]
+        self.assertEqual(len(features), len(set(features)))
+        self.assertLessEqual({"truncate_before", "expected_stream_version"}, set(features))
+        self.assertLessEqual({one.feature for one in additions}, set(features))
+        for level in range(1, LEVEL + 1):
+            self.cluster.stop()
+            self.cluster.run("start", "--set", f"max-feature-level={level}")
+            wait_level(node, level)
+            self.cluster.wait_writable()
+            connection = self.connect()
+            for method, parameter, _, needed in (one for one in additions if one.level > 1):
+                with self.subTest(level=level, method=method, parameter=parameter):
+                    try:
+                        connection.call(method, {parameter: 1} if parameter else {})
+                        message = ""
+                    except RpcError as error:
+                        message = str(error)
+                    self.assertEqual("requires level" in message, level < needed, message)
 
 
 class HoldTest(OwnCase):
