@@ -52,7 +52,7 @@ def cli_reference(annal: Path, annald: Path) -> str:
         sections.append(section(f"### annal {command}", text) + note)
     overview = output(annald, "--help")
     sections.append(section("## annald", SUBCOMMAND_USAGE.sub("", overview.partition("\nSettings:")[0])))
-    for command in re.findall(r"^ +annald ([a-z]+) ", overview, re.M):
+    for command in re.findall(r"^ +annald ([a-z][a-z-]*) ", overview, re.M):
         sections.append(section(f"### annald {command}", output(annald, command, "--help")))
     return "\n".join(sections)
 

@@ -9,6 +9,7 @@
 #include "node/metrics/memory_bound.h"
 #include "node/metrics/stats.h"
 #include "node/node.h"
+#include "node/offline/accept_loss.h"
 #include "node/offline/compact.h"
 #include "node/offline/connection_text.h"
 #include "node/offline/ready_check.h"
@@ -38,7 +39,8 @@ static const char usage[] =
 	"                                    create a data directory from a backup\n"
 	"       annald recover --data DIR [--inspect | --accept-loss] [--SETTING VALUE]...\n"
 	"                                    recover from the permanent loss of a majority\n"
-	"       annald verify|compact|restore|recover --help\n"
+	"       annald accept-loss DIR       let a node that withholds its vote continue\n"
+	"       annald verify|compact|restore|recover|accept-loss --help\n"
 	"       annald --make-cluster-key FILE   generate a cluster key for all nodes\n"
 	"       annald --make-certificate DIR HOST...\n"
 	"                                    generate a certificate for tls-cert-file\n"
@@ -98,6 +100,7 @@ static bool handle_command(int argc, char **argv, int *code)
 		{"compact", compact_command},
 		{"restore", restore_command},
 		{"recover", recover_command},
+		{"accept-loss", accept_loss_command},
 		{"--make-cluster-key", make_cluster_key_command},
 		{"--make-certificate", make_certificate_command},
 	};

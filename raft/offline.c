@@ -72,6 +72,23 @@ int offline_node_id(const char *data_dir, uint64_t *node_id, struct error *error
 	return status;
 }
 
+int offline_find_discarded(const char *data_dir, struct offline_discarded *discarded,
+			   struct error *error)
+{
+	struct hardstate state = {0};
+	char path[PATH_BYTES];
+
+	path_in(data_dir, "hardstate", path);
+	int status = hardstate_file_peek(path, &state, error);
+	const uint64_t last = state.discarded.index;
+
+	*discarded = (struct offline_discarded){
+		.term = state.discarded.term,
+		.first_index = state.synced_index < last ? state.synced_index + 1 : last,
+		.last_index = last};
+	return status;
+}
+
 int offline_change_node_id(const char *data_dir, uint64_t node_id, struct error *error)
 {
 	char path[PATH_BYTES];

@@ -38,6 +38,15 @@ struct offline_facts {
 
 /* Whose directory it is: -ENOENT when raft was never there, -EBADMSG when the file is damaged. */
 int offline_node_id(const char *data_dir, uint64_t *node_id, struct error *error);
+
+/* A write that the node has discarded, and for which it withholds its vote. The range may begin too early. */
+struct offline_discarded {
+	uint64_t term, first_index, last_index; /* last_index is 0 if there is none */
+};
+
+/* Changes nothing, so the node may be running. */
+int offline_find_discarded(const char *data_dir, struct offline_discarded *discarded,
+			   struct error *error);
 /* Durably gives another ID to a node that has never been in a cluster. Returns -EALREADY for any other node. */
 int offline_change_node_id(const char *data_dir, uint64_t node_id, struct error *error);
 

@@ -79,8 +79,8 @@ static void warn_of_silence(const struct leader_contact *contact,
 		log_warn("contact",
 			 "this node discarded a write that it may have acknowledged, and withholds "
 			 "its vote until all voters are reachable; if a voter will not return, "
-			 "create the named file to continue at the risk of losing that write",
-			 "file=%s/accept-loss", contact->node->settings.data_dir);
+			 "run `annald accept-loss DIR` to see what can be lost and to continue",
+			 "dir=%s", contact->node->settings.data_dir);
 }
 
 /* ---- clocks ---- */

@@ -240,6 +240,27 @@ int hardstate_file_open(struct hardstate_file **opened, const char *path, bool c
 	return 0;
 }
 
+int hardstate_file_peek(const char *path, struct hardstate *state, struct error *error)
+{
+	uint8_t notes[2 * NOTE_BYTES] = {0};
+	struct hardstate_file file = {.descriptor = open(path, O_RDONLY | O_CLOEXEC),
+				      .notes = notes};
+
+	if (file.descriptor < 0)
+		return error_set_errno(error, errno, "cannot open %s", path);
+	file.path = memory_copy_string(path);
+	/* The notes come first, so that they cannot be newer than the slots. */
+	int status = pread(file.descriptor, notes, sizeof notes, NOTES_OFFSET) < 0
+			     ? error_set_errno(error, errno, "cannot read %s", path)
+			     : read_slots(&file, state, error);
+
+	if (status == 0)
+		status = read_notes(&file, state, error);
+	close(file.descriptor);
+	memory_free(file.path);
+	return status;
+}
+
 static int save(void *impl, const struct hardstate *state, struct error *error)
 {
 	ASSERT(impl != NULL);

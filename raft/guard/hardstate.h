@@ -30,6 +30,8 @@ struct hardstate_file;
  */
 int hardstate_file_open(struct hardstate_file **file, const char *path, bool create,
 			struct hardstate *state, struct error *error);
+/* Reads the file without changing it, even while a node has it open. */
+int hardstate_file_peek(const char *path, struct hardstate *state, struct error *error);
 struct hardstate_keeper hardstate_file_keeper(struct hardstate_file *file);
 void hardstate_file_close(struct hardstate_file *file);
 /*

@@ -8,7 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from pages import ROOT
-from runbook_case import DATA, PLACES, PRIMARY, RunbookCase, follows
+from runbook_case import DATA, PRIMARY, RunbookCase, follows
 
 # isort: split
 import cluster  # noqa: F401 (makes the system tests importable)
@@ -133,7 +133,7 @@ class MembersTest(RunbookCase):
         for host in ("db1", "db2"):
             self.shell(host, "systemctl start annald")
         self.until(lambda: "withholds its vote" in self.machines.log("db1"))
-        withheld.finish(PLACES)
+        self.assertIn("At risk", withheld.finish({"DIR": f"{DATA} --yes"}))
         self.start_application()
         self.replace_node("db3", 3, 4)
         self.check_totals(voters=(1, 2, 4))

@@ -4,9 +4,11 @@ import glob
 import os
 import shutil
 import signal
+import subprocess
 
 from annal_rpc import event
 from case import OwnCase
+from cluster import program
 
 MARK = b"ACKNOWLEDGED"
 
@@ -86,7 +88,30 @@ class ThreeVotersTest(LastWriteCase):
                 file.write(bytes(4096))
         return offset >= 0
 
-    def test_an_operator_can_accept_the_loss(self):
+    def accept_loss(self, directory, *options, answer=""):
+        command = [program("annald"), "accept-loss", directory, *options]
+        done = subprocess.run(command, input=answer, capture_output=True, text=True, check=False)
+        self.assertFalse(os.path.exists(os.path.join(directory, "accept-loss")))
+        return done.returncode, done.stdout + done.stderr
+
+    def test_the_loss_is_shown_and_accepted_only_after_confirmation(self):
+        leader, corrupt = self.leave_one_intact_copy()
+        self.until_logged(corrupt, "withholds its vote")
+        self.assertEqual(self.accept_loss(corrupt.folder, "--yes")[0], 3)
+        code, output = self.accept_loss(leader.data, "--yes")
+        self.assertEqual((code, "no loss to accept" in output), (0, True), output)
+        corrupt.kill()
+        code, output = self.accept_loss(corrupt.data, "--yes")
+        self.assertEqual((code, "no node is running" in output), (1, True), output)
+        corrupt.restart()
+        for answer in ("", "no\n", "yesterday\n"):
+            code, output = self.accept_loss(corrupt.data, answer=answer)
+            self.assertEqual((code, "At risk: up to " in output), (1, True), output)
+        self.assertIsNone(corrupt.call("hello")["leader_id"])
+        self.assertEqual(self.accept_loss(corrupt.data, answer="yes\n")[0], 0)
+        self.assertEqual(self.stored(), 1)
+
+    def test_the_marker_file_also_accepts_the_loss(self):
         _, corrupt = self.leave_one_intact_copy()
         self.until_logged(corrupt, "withholds its vote")
         path = os.path.join(corrupt.data, "accept-loss")
