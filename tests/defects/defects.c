@@ -1,5 +1,6 @@
 #include "tests/defects/defects.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 /* The names: in the copy of this file, defects.py puts them before the first line. */
@@ -32,6 +33,15 @@ bool defect_plant(const char *name)
 		return true;
 	}
 	return false;
+}
+
+/* annald has no option for this, so its mutants are enabled through the environment. */
+__attribute__((constructor)) static void plant_from_environment(void)
+{
+	const char *name = getenv("PLANTED_MUTANT");
+
+	if (name != NULL && !defect_plant(name))
+		abort();
 }
 
 const char *defect_planted(void)

@@ -4,6 +4,7 @@
 usage: defects.py check               say which defect finds its place no more
        defects.py plant FOLDER        copies of the sources that change, with all defects in them, none switched on
        defects.py find TABLE PROGRAM ...   run the program with one defect after the other until it fails
+       defects.py run PYTHON          run the test of each mutant of annald, with the mutant and without it
 Exit codes: 0 all were found, 1 not.
 """
 
@@ -14,13 +15,14 @@ import re
 import shlex
 import subprocess
 import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-TABLES = ("sim", "sim-whole")
+TABLES = ("sim", "sim-whole", "processes")
 SWITCHES = "tests/defects/defects.c"
 MESSAGE_CHARACTERS = 100
 
@@ -199,6 +201,35 @@ def find_all(program: str, searches: list[Search], jobs: int) -> bool:
     return found == len(searches)
 
 
+@functools.cache
+def run_test(mutant: str | None, *command: str) -> subprocess.CompletedProcess[str]:
+    with tempfile.TemporaryDirectory() as directory:  # a test that fails leaves its files behind
+        environment = {**os.environ, "TMPDIR": directory} | ({"PLANTED_MUTANT": mutant} if mutant else {})
+        return subprocess.run(
+            command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+        )
+
+
+def run_all(python: str, defects: list[Defect]) -> bool:
+    """Returns whether each mutant's test fails with it and passes without it."""
+    print("| planted | what it does | what was seen |\n|---|---|---|", flush=True)
+    found = 0
+    for defect in defects:
+        command = [python, *map(os.path.expandvars, defect.arguments)]
+        mutated = run_test(defect.name, *command)
+        if mutated.returncode == 0:
+            seen = "**not found**"
+        elif run_test(None, *command).returncode != 0:
+            seen = "**not found**: the test also fails without it"
+        else:
+            found += 1
+            failure = re.search(r"^FAIL.*", mutated.stdout, re.MULTILINE)
+            seen = failure[0][:MESSAGE_CHARACTERS] if failure else f"exit code {mutated.returncode}"
+        print(f"| {defect.name} | {defect.text} | {seen} |", flush=True)
+    print(f"{len(defects)} planted, {found} found, {len(defects) - found} not")
+    return found == len(defects)
+
+
 # ---- the command ----
 
 
@@ -216,6 +247,9 @@ def arguments_of() -> argparse.Namespace:
     finds.add_argument("--runs", type=int, default=200, help="for each row (200)")
     finds.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="defects at once (one for each core)")
     finds.add_argument("--only", nargs="*", metavar="NAME", help="these defects, not all")
+    runs = commands.add_parser("run", help="run the tests of annald's mutants; ANNAL_BIN_DIR has the mutated build")
+    runs.add_argument("python", help="the interpreter of the tests")
+    runs.add_argument("--only", nargs="*", metavar="NAME", help="these defects, not all")
     return parser.parse_args()
 
 
@@ -233,6 +267,9 @@ def main() -> int:
     arguments = arguments_of()
     if arguments.command == "find":
         return 0 if find_all(arguments.program, searches_of(arguments), arguments.jobs) else 1
+    if arguments.command == "run":
+        chosen = [each for each in read_table("processes") if not arguments.only or each.name in arguments.only]
+        return 0 if run_all(arguments.python, chosen) else 1
     defects = [defect for table in TABLES for defect in read_table(table)]
     problems = plant_all(defects)[1] if arguments.command == "check" else plant(arguments.folder, defects)
     for problem in problems:

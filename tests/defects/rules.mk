@@ -11,18 +11,27 @@ $(patsubst $(DEFECTS)/%.c,$(B)/%.o,$(shell find $(DEFECTS) -name '*.c')): $(B)/%
 	@mkdir -p $(@D)
 	@echo "  CC    $<"
 	@$(COMPILE) -Wno-misleading-indentation -MMD -MP -c $< -o $@
+
+$(ANNALD): $(B)/tests/defects/defects.o
 endif
 
 MUTANT_OPTIONS_sim       = --rows tests/sim/regressions --runs $(MUTANT_RUNS) --seeds 10001-$$((10000 + $(MUTANT_RUNS) / 2))
 MUTANT_OPTIONS_sim-whole = --seeds 1-$(WHOLE_MUTANT_RUNS)
 
-# PART=sim or PART=sim-whole runs one simulator's mutants.
+# PART=sim or PART=sim-whole runs one simulator's mutants, and PART=processes those of annald.
 mutants:
-ifdef MUTANT_OPTIONS_$(PART)
+ifeq ($(PART),processes)
+	@$(MAKE) --no-print-directory -j2 all $(SHIFTED_CLOCK)
+	@tests/defects/defects.py plant $(DEFECTS_BUILD)/sources
+	@$(MAKE) --no-print-directory -j2 B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/annald
+	@ln -sfn ../annal ../model -t $(DEFECTS_BUILD)
+	@ANNAL_BIN_DIR=$(abspath $(DEFECTS_BUILD)) SHIFTED_CLOCK_LIBRARY=$(abspath $(SHIFTED_CLOCK)) \
+	    tests/defects/defects.py run $(PYTHON) $(ARGS)
+else ifdef MUTANT_OPTIONS_$(PART)
 	@tests/defects/defects.py plant $(DEFECTS_BUILD)/sources
 	@$(MAKE) --no-print-directory -j2 B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/$(PART)
 	@tests/defects/defects.py find $(PART) $(DEFECTS_BUILD)/$(PART) $(MUTANT_OPTIONS_$(PART)) $(ARGS)
 else
-	@+$(call EACH_PART,sim sim-whole)
+	@+$(call EACH_PART,sim sim-whole processes)
 endif
 .PHONY: mutants
