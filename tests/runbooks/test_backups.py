@@ -106,10 +106,15 @@ class BackupsTest(BackupsCase):
         self.await_backup("/var/backups/annal-follow")
         self.check_totals()
 
-    @follows(CONTINUOUS, UNDO)
-    def test_undo_a_deletion(self, continuous, undo):
+    @follows(CONTINUOUS, UNDO, "backup-restore.md#Repeat an intended deletion")
+    def test_undo_a_deletion(self, continuous, undo, repeat):
         self.start_all()
         self.undo_mistakes(continuous, undo)
+        for amount in (1, 2, 3):
+            self.annal(f"""append Cart-8 --type Added --data '{{"amount":{amount}}}'""")
+        self.annal("snapshot put Cart-8 2 --data old")
+        repeat.finish()
+        self.assertEqual(self.amounts("Cart"), [7, 3])
         self.check_totals()
         self.shell("db1", "systemctl stop annal-backup-follow; annal verify /var/backups/annal-follow")
 
@@ -144,15 +149,16 @@ class BackupsTest(BackupsCase):
         self.assertEqual(self.amounts("Cart"), [])
         self.await_backup("/var/backups/annal-follow")
 
-        self.variables |= {"SINCE": str(since), "HANDLED": "0"}
+        self.variables |= {"SINCE": str(since), "POSITION": "0"}
         self.assertEqual((undo.step() + self.errors).count("undo position"), 2)
         self.stop_application()
         self.shell("db1", "systemctl stop annal-backup-follow; annal token revoke leaked")
         (host,), stop_backup = undo.take()
-        self.assertIn("$token-revoked", self.shell(host, stop_backup))
+        self.assertIn("behind", self.shell(host, stop_backup, code=1))
+        self.assertIn("$token-leaked", self.errors)
         self.shell(host, "systemctl start annal-backup-follow")
         self.await_backup("/var/backups/annal-follow")
-        self.assertEqual(self.shell(host, stop_backup), "")
+        self.assertIn("current", self.shell(host, stop_backup))
         undo.finish()
         self.start_application("--rebuild")
         self.assertEqual(self.amounts("Cart"), [7])

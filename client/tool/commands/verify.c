@@ -5,12 +5,25 @@
 #include "base/format/backup_file.h"
 #include "base/time_text.h"
 #include "base/uuid.h"
+#include "client/tool/backup/verify_current.h"
 #include "client/tool/backup/verify_directory.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <sys/stat.h>
+
+struct arguments {
+	bool is_current;
+};
+
+static const struct tool_option options[] = {
+	{"current", 0, NULL,
+	 "Check instead that the directory has every write that the cluster has acknowledged, "
+	 "except for audit entries",
+	 TOOL_FLAG(is_current)},
+	{0},
+};
 
 static void show(void *arg, uint64_t bytes, uint64_t all)
 {
@@ -52,6 +65,8 @@ static enum tool_exit run_verify(struct tool *tool)
 	struct error error;
 	struct stat file;
 
+	if (((const struct arguments *)tool->arguments)->is_current)
+		return verify_current(tool, tool->words[0]);
 	if (stat(tool->words[0], &file) == 0 && S_ISDIR(file.st_mode))
 		return verify_directory(tool, tool->words[0]);
 	int status = backup_file_verify(tool->words[0], show, &next_ms, &report, &error);
@@ -78,6 +93,8 @@ const struct tool_command tool_verify = {
 		   "  annal verify monday.backup\n"
 		   "  annal verify /var/backups/orders",
 	.missing_operand = "the path of a backup file or directory is required",
+	.option_table = options,
+	.arguments_size = sizeof(struct arguments),
 	.offline = true,
 	.run = run_verify,
 };

@@ -458,6 +458,27 @@ class DependentRecordsTest(FollowCase):
         self.assertIn("some truncations of stream Log-1 were", self.undo("truncation:Log"))
 
 
+class CurrentTest(FollowCase):
+    def check(self, path):
+        command = [program("annal"), "verify", path, "--current", "--url", self.cluster.url()]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        return done.returncode, re.findall(r"positions? (\d+).* missing", done.stderr)
+
+    def test_a_backup_is_current_only_with_every_write_of_this_cluster(self):
+        self.call("retention_put", category="Order", max_count=1)
+        follower = self.follow()
+        self.catch_up(follower)
+        self.assertEqual((follower.stop(), self.check(follower.directory)), (0, (0, [])))
+        hidden, readable = self.add("Order-1"), self.add("Order-1")
+        self.assertEqual(self.check(follower.directory), (1, [str(hidden), str(readable)]))
+        follower.start()
+        self.catch_up(follower)
+        self.assertEqual((follower.stop(), self.check(follower.directory)), (0, (0, [])))
+        self.assertEqual(self.check(files(follower.directory)[0][1]), (2, []))
+        self.restore(follower.directory)
+        self.assertEqual(self.check(follower.directory), (1, []))
+
+
 class EarlyLevelTest(FollowCase):
     settings = ("max-feature-level=7",)
 
@@ -611,9 +632,9 @@ class RunbookTest(Case):
             head = leader.call("erase", {"stream": "Cart-7", "versions": [1]})["position"]
             self.await_orders()
             self.until(lambda: self.follower.position() >= head)
-            self.variables |= {"SINCE": str(since), "HANDLED": "0"}
+            self.variables |= {"SINCE": str(since), "POSITION": "0"}
             self.assertEqual(self.next_step().count("undo position"), 2)
-        self.assertEqual(self.next_step(), "")
+        self.assertIn('"current"', self.next_step())
         while self.steps:
             self.next_step()
         with self.application(rebuilds=True):
