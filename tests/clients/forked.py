@@ -67,6 +67,7 @@ def serve(script: str) -> None:
     while True:
         message, descriptors, _, _ = socket.recv_fds(parent, MESSAGE_BYTES, 2)
         if not message:
+            parent.close()
             return
         request = json.loads(message)
         if "wait" in request:

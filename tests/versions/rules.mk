@@ -15,4 +15,24 @@ build/runtimes/%/.complete: tests/versions/rules.mk
 	    PIP_ROOT_USER_ACTION=ignore $(@D)/bin/python -m pip install --quiet msgpack)
 	@touch $@
 
+# The tests of each client, the guides' programs and the protocol's examples. The shared cases mostly wait for faults.
+VERSION_TESTS = --jobs 3 $(or $(CASES),test_ test.js programs examples)
+# Some tests fork a program with threads on purpose.
+PYTHON_WARNINGS := error,ignore:This process:DeprecationWarning
+
+ifneq ($(filter python-%,$(PART)),)
+# A warning in a finalizer, such as that of an unclosed socket, is only printed.
+check-versions: all build/runtimes/$(PART)/.complete
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONWARNINGS='$(PYTHON_WARNINGS)' bash -o pipefail -c \
+	    'build/runtimes/$(PART)/bin/python tests/versions/run.py --client python $(VERSION_TESTS) 2>&1 | tee build/runtimes/$(PART).log'
+	@! grep -E '^[A-Za-z]+Warning: ' build/runtimes/$(PART).log
+else ifneq ($(filter node-%,$(PART)),)
+# Other warnings are the client's own log, which the tests check.
+check-versions: all $(TYPESCRIPT_PACKAGE) build/runtimes/$(PART)/.complete
+	@ANNAL_BIN_DIR=$(abspath $(B)) PATH="$(abspath build/runtimes/$(PART)/bin):$$PATH" \
+	    NODE_OPTIONS='--throw-deprecation --pending-deprecation' $(PYTHON) tests/clients/run.py --client typescript $(VERSION_TESTS)
+else
+check-versions:
+	@+$(call EACH_PART,$(RUNTIMES))
+endif
 .PHONY: check-versions

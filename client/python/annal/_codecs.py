@@ -102,10 +102,24 @@ def from_bytes(value: bytes, owner: object, what: str) -> Any:
 # ---- decoding ----
 
 
+def _resolve(hint: Any, owner: type) -> Any:
+    """Resolve the names in an annotation such as list["Order"], which get_type_hints() leaves before Python 3.11."""
+    if isinstance(hint, str):
+        holder = type(owner.__name__, (), {"__module__": owner.__module__, "__annotations__": {"hint": hint}})
+        return _resolve(get_type_hints(holder)["hint"], owner)
+    origin = get_origin(hint)
+    if origin is None or origin is Literal:
+        return hint
+    arguments = tuple(_resolve(argument, owner) for argument in get_args(hint))
+    if arguments == get_args(hint):
+        return hint
+    return Union[arguments] if origin in UNIONS else types.GenericAlias(origin, arguments)
+
+
 @cache
 def _annotations(kind: type) -> dict[str, Any]:
     try:
-        return get_type_hints(kind)
+        return {name: _resolve(hint, kind) for name, hint in get_type_hints(kind).items()}
     except (NameError, TypeError) as error:
         raise TypeError(f"cannot resolve the annotations of {kind.__name__}: {error}") from None
 

@@ -86,6 +86,13 @@ class GuideCase(NodeCase):
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
         self.enterContext(mock.patch.dict(os.environ, ANNAL_URL=self.url))
         self.short_claims(3.0)
+        open_model = annal.SqliteModel.__init__
+
+        def open_until_the_end(model, path):  # the guide's programs rely on their exit to close it
+            open_model(model, path)
+            self.addClassCleanup(model.close)
+
+        self.enterContext(mock.patch.object(annal.SqliteModel, "__init__", open_until_the_end))
 
 
 class RecipesTest(GuideCase):

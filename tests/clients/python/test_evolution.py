@@ -29,7 +29,9 @@ class EvolutionCase(NodeCase):
         return self.connect(types=[Reserved], renamed={"Reserved": Renamed("Held", write)}, **options)
 
     def model(self):
-        return Seen(os.path.join(self.enterContext(tempfile.TemporaryDirectory()), "seen.db"))
+        model = Seen(os.path.join(self.enterContext(tempfile.TemporaryDirectory()), "seen.db"))
+        self.addClassCleanup(model.close)
+        return model
 
     def of_type(self, name):
         return query(streams=self.stream, types=name)

@@ -158,7 +158,7 @@ class ReadModelTest(NodeCase):
         class Closing(Owed):
             @contextmanager
             def transaction(model):
-                with closing(sqlite3.connect(self.path, PATIENCE, factory=Connection)) as database, database:
+                with closing(sqlite3.connect(self.path, timeout=PATIENCE, factory=Connection)) as database, database:
                     yield database
 
         in_thread(self.register(Closing).run)
@@ -198,6 +198,52 @@ class ReadModelTest(NodeCase):
                 pass
 
         self.assertRaises(TypeError, self.register, Async)
+
+    def test_a_canceled_run_rolls_back_after_apply_has_ended_in_its_thread(self):
+        applying, resume = threading.Event(), threading.Event()
+
+        class Slow(Owed):
+            def apply(model, tx, event):
+                applying.set()
+                resume.wait(PATIENCE)
+                super().apply(tx, event)
+
+        async def work():
+            async with annal.AsyncClient(self.url) as store:
+                store.read_model(self.name, self.query, model)
+                running = asyncio.create_task(store.run())
+                await asyncio.to_thread(applying.wait, PATIENCE)
+                running.cancel()
+                await store.head()  # the loop runs meanwhile
+                self.assertFalse(running.done())
+                resume.set()
+                await asyncio.wait([running])
+
+        model = self.enterContext(closing(Slow(self.path)))
+        self.charge("a", 1)
+        asyncio.run(work())
+        self.assertEqual([model.database.in_transaction, self.owed()], [False, {}])
+
+    def test_a_model_that_waits_for_a_lock_can_be_stopped(self):
+        self.enterContext(mock.patch("annal._read_model.LOCKED_SECONDS", 0.05))
+        store = self.register()
+        running = in_thread(store.run)
+        store.checkpoint_wait(self.name, self.charge("a", 1))
+        with closing(sqlite3.connect(self.path, timeout=PATIENCE)) as migration:
+            migration.execute("BEGIN IMMEDIATE")
+            self.charge("a", 2)
+            self.until(lambda: any("locked" in line for line in self.logged))
+            store.stop()
+            running.result(PATIENCE)
+
+    def test_a_wait_covers_the_head_and_a_deletion(self):
+        store = self.register()
+        in_thread(store.run)
+        store.checkpoint_wait(self.name, self.charge("a", 1))
+        store.checkpoint_wait(self.name, store.head())
+        store.stream_delete(f"{self.stream}a")
+        store.checkpoint_wait(self.name, store.position)
+        self.assertEqual(self.owed(), {})
 
     def test_a_failing_event_is_rolled_back_alone(self):
         class Halfway(Owed):

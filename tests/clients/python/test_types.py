@@ -3,11 +3,12 @@
 import contextvars
 import enum
 import pickle
+import sys
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, make_dataclass
-from datetime import UTC, date, datetime, timedelta, tzinfo
+from datetime import date, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
-from typing import Literal, NamedTuple, TypedDict
+from typing import Literal, NamedTuple, Optional, TypedDict, Union
 from unittest import mock
 from uuid import UUID, uuid4
 
@@ -15,6 +16,10 @@ from support import NodeCase, in_thread, skip_time
 
 import annal
 from annal import Codec, Event, new
+
+
+def either(first, second):
+    return first | second if sys.version_info >= (3, 10) else Union[first, second]
 
 
 class Color(enum.Enum):
@@ -40,8 +45,8 @@ class Voucher:
 @dataclass
 class Placed:
     total: Decimal
-    payment: Card | Voucher | None = None
-    at: datetime | None = None
+    payment: Union[Card, Voucher, None] = None
+    at: Optional[datetime] = None
     by_seat: dict[int, Color] = field(default_factory=dict)
     by_id: dict[UUID, tuple[int, ...]] = field(default_factory=dict)
     marks: Set[Point] = frozenset()
@@ -54,7 +59,7 @@ class TypesTest(NodeCase):
         placed = Placed(
             Decimal("12.50"),
             Voucher("7", Decimal(3)),
-            datetime.now(UTC),
+            datetime.now(timezone.utc),
             {3: Color.RED},
             {uuid4(): (1, 2)},
             frozenset([Point(1, date(2026, 1, 2))]),
@@ -81,14 +86,14 @@ class TypesTest(NodeCase):
             self.assertEqual(next(store.read(self.stream, backward=True)).data, kind(value))
 
         first, second = kinds([("kind", Literal["in"], "in")], [("kind", Literal["out"], "out")])
-        round_trip(first | second, second(1))
-        round_trip(Literal["cash"] | Card, Card("1"))
+        round_trip(either(first, second), second(1))
+        round_trip(either(Literal["cash"], Card), Card("1"))
         round_trip(Line, {"price": Decimal(1)})
-        round_trip(date | str, "soon")
+        round_trip(either(date, str), "soon")
         first, second = kinds([], [])
-        self.assertRaises(ValueError, round_trip, list[first | second], [second(1)])
+        self.assertRaises(ValueError, round_trip, list[either(first, second)], [second(1)])
         self.assertRaises(ValueError, round_trip, Card, type("Gold", (Card,), {})("1"))
-        self.assertRaises(ValueError, round_trip, Color | None, 7)
+        self.assertRaises(ValueError, round_trip, either(Color, None), 7)
 
     def test_a_dataclass_that_would_be_read_back_changed_is_rejected(self):
         def append(annotation, value, *, upcast=(), **options):
@@ -103,7 +108,7 @@ class TypesTest(NodeCase):
             (dict, {"at": date(2026, 1, 2)}),
             (dict, {1: "one"}),
             (list, [(1, 2)]),
-            (str | Decimal, Decimal(1)),
+            (either(str, Decimal), Decimal(1)),
             (frozenset[Card], frozenset([type("Gold", (Card,), {})("1")])),
         ):
             self.assertRaises(ValueError, append, annotation, value)
@@ -125,7 +130,7 @@ class TypesTest(NodeCase):
         key = uuid4()
         for annotation, value, expected in (
             (Sequence[str], ("a",), ["a"]),
-            (dict[str, list[int]] | None, {"a": (1,)}, {"a": [1]}),
+            (either(dict[str, list[int]], None), {"a": (1,)}, {"a": [1]}),
             (tuple[int, ...], [1], (1,)),
             (UUID, key.hex, key),
             (date, "2026-01-02", date(2026, 1, 2)),
