@@ -148,7 +148,7 @@ class CaseTest(unittest.TestCase):
         self.client = client
         self.case = case
         self.clients = {}
-        self.saved = {}
+        self.saved = {"large": {"text": "x" * 400_000}}
 
     def __str__(self):
         return f"{self.client}: {self.case['case']}"

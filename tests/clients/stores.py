@@ -38,6 +38,8 @@ class One:
 
         if name == "freeze":
             self.proxy.flowing.clear()
+        elif name == "slow_upload":
+            self.proxy.upload_bytes_per_second = 128 * 1024
         elif name == "lose_answer":
             self.proxy.lose_next_answer(meanwhile)
         elif name == "cut":
@@ -53,6 +55,7 @@ class One:
             self.heal()
 
     def heal(self):
+        self.proxy.upload_bytes_per_second = None
         self.proxy.flowing.set()
 
     def close(self):
