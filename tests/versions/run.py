@@ -3,7 +3,6 @@
 import contextlib
 import os
 import runpy
-import sys
 import unittest
 
 

@@ -53,12 +53,15 @@ def has_sqlite_code(error: BaseException, code: int, text: str) -> bool:
 
 
 def violates_foreign_key(error: BaseException) -> bool:
-    return any(
-        isinstance(cause, MissingParent)
-        or sqlstate(cause) == FOREIGN_KEY_SQLSTATE
-        or has_sqlite_code(cause, FOREIGN_KEY_SQLITE_CODE, "FOREIGN KEY")
-        for cause in _causes(error)
-    )
+    """Only the latest error of the database counts."""
+    for cause in _causes(error):
+        if isinstance(cause, MissingParent):
+            return True
+        if sqlstate(cause) or type(cause).__module__ == "sqlite3":
+            return sqlstate(cause) == FOREIGN_KEY_SQLSTATE or has_sqlite_code(
+                cause, FOREIGN_KEY_SQLITE_CODE, "FOREIGN KEY"
+            )
+    return False
 
 
 def blames_database(error: BaseException, *, if_aborted: bool) -> bool | None:

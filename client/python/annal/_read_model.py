@@ -465,11 +465,16 @@ class Projection(SingleConsumer):
             await self._take_life(batch.life, batch.position)
         while self.done < batch.position and not self.stopping:
             events = [event for event in batch if event.position > self.done]
+            has_failed = False
             try:
                 await self._commit(events, batch.position)
             except (Restart, Unfinished, InvalidTable):
                 raise
-            except Exception:  # find the event that fails, and keep the progress before it
+            except Exception:
+                has_failed = True
+            # Find the event that fails, and keep the progress before it. Inside `except`, the batch's error would
+            # become the context of later errors, and so affect who is blamed for them.
+            if has_failed:
                 for event in events:
                     await self._commit_by_policy([event], event.position)
                 await self._commit_by_policy([], batch.position)
@@ -511,11 +516,12 @@ class Projection(SingleConsumer):
                 raise
             except Exception as error:
                 failed = self._at_fault
-                if failed and not remove and self._sql and self._sql._foreign_keys and violates_foreign_key(error):
-                    # The model may have missed the stream's earlier events while the stream was deleted.
-                    return await self._take_life(Life("undeleted", failed.stream, failed.version), position)
-                if await self._failed(error, failed, attempt):
-                    events, attempt = [event for event in events if event is not failed], 0
+                if remove or not (failed and self._sql and self._sql._foreign_keys and violates_foreign_key(error)):
+                    if await self._failed(error, failed, attempt):
+                        events, attempt = [event for event in events if event is not failed], 0
+                    continue
+            # The model may have missed the stream's earlier events while the stream was deleted.
+            return await self._take_life(Life("undeleted", failed.stream, failed.version), position)
 
     async def _commit(
         self, events: Sequence[Event], position: int, remove: Removal | None = None, *, omits_orphans: bool = False

@@ -287,6 +287,17 @@ class ReadModelTest(NodeCase):
         self.store.checkpoint_wait(self.name, self.charge("b", 4))
         self.assertEqual(self.owed(), {"b": 6})
 
+    def test_the_error_of_a_batch_does_not_decide_who_is_blamed_for_later_ones(self):
+        errors = [sqlite3.OperationalError("disk I/O error")]
+
+        class Failing(Owed):
+            def apply(self, tx, event):
+                raise errors.pop() if errors else KeyError
+
+        last = self.charge("a", 1, 2)
+        in_thread(self.register(Failing, on_error="skip").run)
+        self.store.checkpoint_wait(self.name, last)
+
     def test_an_error_that_the_transaction_suppresses_is_still_a_failure(self):
         class Suppressing(Owed):
             @contextmanager
