@@ -3,7 +3,7 @@
  * of up to 80 ms. Each event takes longer to replicate than the election timeout in most runs.
  *
  * - Sent to the leader or through a follower, an append succeeds without an election, and no link carries it twice.
- * - That also holds while a follower is down. When the follower returns, it receives the event at most twice.
+ * - That also holds if a follower goes down before or during the message. When it returns, it gets one more copy at most.
  * - If the leader dies or stalls in the middle of sending the event, a follower gives it up as early as it would in an idle
  *   cluster, counted from the last byte that was already under way.
  */
@@ -75,6 +75,17 @@ static void wait_until_settled(void)
 	}
 }
 
+/* Needless copies can still be under way when the nodes agree. */
+static void wait_until_idle(const struct whole_node *node)
+{
+	uint64_t before;
+
+	do {
+		before = sent_to(node);
+		os_sleep(OS_SECOND / 2);
+	} while (sent_to(node) > before + WINDOW_BYTES && !os.violated);
+}
+
 /* Appends one large event. `node` is the only one that the client knows, or NULL. */
 static void append_large(const struct whole_node *node)
 {
@@ -115,6 +126,14 @@ static void kill_node(void *node)
 	whole_node_gone(node);
 }
 
+static void kill_during_message(void *node)
+{
+	if (sent_to(node) > scenario.sent_before + EVENT_BYTES / 3)
+		kill_node(node);
+	else
+		os_at(os.now + POLL_NS, kill_during_message, node);
+}
+
 static void start_node(void *node)
 {
 	whole_node_start(node);
@@ -126,12 +145,14 @@ static void append_without_election(bool is_forwarded, bool has_absent)
 	uint64_t term = whole.leader_term, before = sent_to(follower(1));
 	uint64_t uploaded = os_link_bytes(os_current()->number, asked->process->number);
 
+	scenario.sent_before = before;
 	if (has_absent)
-		os_at(os.now, kill_node, follower(1));
+		os_at(os.now, os_chance(700) ? kill_during_message : kill_node, follower(1));
 	append_large(asked);
 	if (has_absent)
 		os_at(os.now, start_node, follower(1));
 	wait_until_settled();
+	wait_until_idle(follower(1));
 	if (whole.leader_term != term)
 		os_violation("a large append has caused an election");
 	check_bytes("the client's link",
