@@ -401,7 +401,9 @@ void kurrent_source_put(const struct kurrent_source *source, struct kurrent_styl
 	}
 	bool resolves = style.resolve_links && span_equal_string(original.type, KURRENT_LINK_TYPE);
 
-	if (resolves && !span_equal_string(record->type, KURRENT_LINK_TYPE))
+	/* A check on a query counts a user's link even without its target, and clients drop a link that has no event. */
+	if (resolves && (!span_equal_string(record->type, KURRENT_LINK_TYPE) ||
+			 (target == NULL && source->kind == KURRENT_SOURCE_QUERY)))
 		target = record;
 	if (resolves && target != NULL) {
 		present(style, target, &resolved);

@@ -109,9 +109,14 @@ static void add_text(struct tag_list *list, struct buffer *text)
 
 	if (list->rc != 0 || text->size == 0)
 		return;
-	if (scan_is_json(buffer_span(text)) &&
-	    *scan_space(text->data, text->data + text->size) == '[') {
+	const uint8_t *end = text->data + text->size, *first = scan_space(text->data, end);
+	bool is_array = first < end && *first == '[';
+
+	if (is_array && scan_is_json(buffer_span(text))) {
 		add_array(list, buffer_span(text));
+	} else if (is_array) {
+		fail(list,
+		     KEY " begins with '[', but is not a JSON array; quote a tag that begins so");
 	} else if (memchr(text->data, 0, text->size) != NULL) {
 		fail(list, KEY " contains a zero byte");
 	} else {

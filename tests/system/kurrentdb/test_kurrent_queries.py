@@ -244,6 +244,8 @@ class TagTest(QueryCase):
         for metadata, words in documents:
             with self.subTest(metadata):
                 self.assert_invalid(words, self.write, self.stream, [proposed(), proposed(metadata=metadata)])
+        for almost in ('["a","b",]', str(["a", "b"])):
+            self.assert_invalid("JSON array", self.records, [tagged(self.stream, almost)])
         self.assert_invalid("annal.tags", self.write, "$$" + self.stream, [proposed(metadata='{"annal.tags": "a"}')])
         self.assertEqual(kind(self.fetch(self.stream)[0]), "stream_not_found")
 
@@ -274,6 +276,13 @@ class CheckTest(QueryCase):
         self.assert_invalid("at most 64", self.records, [record(self.stream)], views)
         views.popitem()
         self.records([record(self.stream)], views)
+
+    def test_a_link_without_its_target_is_read_as_itself_because_a_check_counts_it(self):
+        metadata = json.dumps({"annal.tags": self.tag})
+        position = self.written(self.stream, [proposed("0@Missing-1", "$>", metadata=metadata)])[1]
+        (read,) = (each.event for each in self.fetch(self.view, resolve_links=True))
+        self.assertEqual((read.event.data, read.link.stream_revision), (b"0@Missing-1", position))
+        self.assertEqual(self.attempt([record(self.stream)], {self.view: position})[1], [])
 
     def test_a_view_cannot_be_written(self):
         for checks in ({}, {self.view: NO_STREAM}):
