@@ -1,5 +1,7 @@
 """What read models that define only apply() require of their tables, and what an erasure leaves in them."""
 
+import asyncio
+import contextlib
 import json
 import os
 import pathlib
@@ -159,6 +161,17 @@ class Tables:
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["a"])
 
+    def test_no_event_is_skipped_during_a_migration(self):
+        self.surroundings.provide(SCHEMA)
+        worker = self.start(target=self.surroundings.target, stderr=subprocess.PIPE)
+        for how in ("rename", "forbid"):
+            self.catch_up()
+            with self.surroundings.migration(how, "joined"):
+                self.append(how)
+                next(line for line in worker.stderr if "attempt 1:" in line)
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["rename", "forbid"])
+
     def test_a_missing_column_stops_the_model_at_its_start(self):
         self.assert_stops("table notes .* column stream", schema=SCHEMA.replace("stream", "place"))
 
@@ -278,6 +291,37 @@ class AsyncioSqliteTest(SqliteEventLoop, Case):
 
 class AsyncioPostgresTest(EventLoop, Case):
     driver, is_postgres = "asyncio", True
+
+    def test_a_blocking_model_with_an_async_method_is_rejected(self):
+        class Mixed(annal.PostgresModel):
+            async def apply(self, tx, event):
+                pass
+
+        with self.assertRaisesRegex(TypeError, "AsyncPostgresModel"):
+            annal.AsyncClient(servers["annal"]).read_model(self.name, annal.query(), Mixed(self.surroundings.direct))
+
+    def test_a_cancellation_ends_a_wait_for_a_lock(self):
+        class Notes(annal.PostgresModel):
+            tables = ["notes"]
+
+            def apply(self, tx, event):
+                pass
+
+        def is_waiting():
+            return self.database.execute("SELECT count(*) FROM pg_locks WHERE NOT granted").fetchone()[0]
+
+        async def work():
+            async with annal.AsyncClient(servers["annal"]) as store:
+                store.read_model(self.name, annal.query(tags=self.name), model)
+                running = asyncio.create_task(store.run())
+                await asyncio.to_thread(wait_for, is_waiting)
+                running.cancel()
+                return await asyncio.wait([running], timeout=PATIENCE_S)
+
+        self.surroundings.provide(SCHEMA)
+        model = self.enterContext(contextlib.closing(Notes(self.surroundings.target)))
+        with self.surroundings.migration("lock", "notes"):
+            self.assertFalse(asyncio.run(work())[1])
 
 
 class LibsqlTest(Tables, SqliteFiles, SqliteEventLoop, Case):
