@@ -41,7 +41,10 @@
 /* Revised rules for erasure, stream metadata and consumer groups; file-formats.md lists them. */
 #define LEVEL_REVISED UINT32_C(14)
 
-#define LEVEL_HIGHEST LEVEL_REVISED /* the highest level that this version supports */
+#define LEVEL_DISPUTES                                                                             \
+	UINT32_C(15) /* the periods in which the voters' clocks disagreed are recorded */
+
+#define LEVEL_HIGHEST LEVEL_DISPUTES /* the highest level that this version supports */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

@@ -50,7 +50,7 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 static void save(struct dispute_log *log)
 {
 	/* In a cluster with older members, the list lasts only as long as the term. */
-	if (log->is_saving || store_level(log->node->store) < LEVEL_REVISED)
+	if (log->is_saving || store_level(log->node->store) < LEVEL_DISPUTES)
 		return;
 	buffer_clear(&log->item);
 	clock_disputes_write_item(&log->node->clock.disputes, &log->item);
