@@ -50,6 +50,7 @@ SUITES = [
     Suite("sim-slow-links", 2, scenario("large appends on slow links"), SIMULATOR_COMMAND),
     Suite("generator", 15, "generate ARGS='--seed {seed} --seconds {seconds}'"),
     Suite("model", 13, "model ARGS='--seed {seed}'"),
+    Suite("erasure", 4, "check-erasure ARGS='--seed {seed}'"),
     Suite("undo", 4, "model-undo ARGS='--seed {seed} --seeds 3'"),
     Suite("sim", 10, "sim SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
     Suite("fuzz", 15, "fuzz FUZZ={fuzzer} FUZZ_SECONDS={fuzz_seconds} FUZZ_JOBS=1", r"Test unit written to (\S+)"),

@@ -1,0 +1,188 @@
+"""Writes the histories of people, with a unique marker in every place that can hold personal data, and erases them.
+
+The rules for what an erasure covers follow docs/guides/erasure.md, not the server's code.
+"""
+
+from dataclasses import dataclass, field
+
+from annal_rpc import CREATED, event
+from expect import require
+from markers import new_marker
+
+FIELDS = ("data", "metadata", "tags")
+SHARED_TAGS = ("ward:1", "ward:2", "diagnosis:rare")  # other people keep these tags in the index
+HOUR_MS = 3_600_000
+
+
+@dataclass
+class Event:
+    position: int
+    version: int
+    created: int
+    id: bytes
+    tags: list
+    erased: set = field(default_factory=set)  # fields
+
+
+@dataclass
+class Secret:
+    """A marker, and the events that it is taken from."""
+
+    kind: str
+    person: "Person"
+    events: list
+    version: int = 0  # of a snapshot
+
+    def is_erased(self):
+        if self.kind in FIELDS:  # a tag stays as long as one event has it
+            return all(self.kind in one.erased for one in self.events)
+        if self.kind == "stream metadata":
+            return self.person.is_erased_whole
+        return any(one.erased for one in self.events)
+
+    def is_deleted_snapshot(self):
+        person = self.person
+        return self.kind == "snapshot" and (person.state != "live" or self.events[0] is not person.incarnation[0])
+
+    def must_be_readable(self):
+        """An erasure may take more snapshots than it must, and the reasons of deleted events."""
+        if self.kind not in (*FIELDS, "claim's reason", "group's reason") or self.is_erased():
+            return False
+        return all(one.version >= self.person.first_kept and not one.erased for one in self.events)
+
+
+class Person:
+    """One stream, with the groups and consumers that have failed on its events."""
+
+    def __init__(self, world, stream):
+        self.world, self.random, self.stream = world, world.random, stream
+        self.events, self.groups, self.consumers = [], [], []
+        self.first_kept = 1  # earlier versions are truncated, or have been deleted at some time
+        self.incarnation = []  # the events since the stream was last recreated
+        self.state = "live"
+        self.is_erased_whole = False
+        self.with_tag = []
+        self.tag = self.plant("tags", self.with_tag)
+
+    def plant(self, kind, events, version=0):
+        marker = new_marker(self.random)
+        self.world.secrets[marker.encode()] = Secret(kind, self, events, version)
+        return marker
+
+    def readable(self):
+        return [one for one in self.events if one.version >= self.first_kept]
+
+    # ---- steps of a history ----
+
+    def append(self):
+        own = []
+        tags = [self.plant("tags", own), self.random.choice(SHARED_TAGS)]
+        if not self.events or self.random.random() < 0.4:
+            tags.append(self.tag)
+        data, metadata = self.plant("data", own).encode(), self.plant("metadata", own).encode()
+        new = event(data=data, metadata=metadata, tags=tags)
+        result = self.world.call("append", stream=self.stream, events=[new])
+        record = self.world.call("read_event", position=result["position"])["event"]
+        own.append(Event(result["position"], result["version"], record[CREATED], new["id"], tags))
+        if self.state == "deleted":
+            self.state, self.incarnation = "live", []
+        self.events += own
+        self.incarnation += own
+        self.with_tag += own if self.tag in tags else []
+
+    def snapshot(self):
+        version = self.events[-1].version
+        data = self.plant("snapshot", list(self.incarnation), version).encode()
+        self.world.call("snapshot_put", stream=self.stream, version=version, data=data)
+
+    def describe(self):
+        self.world.call("metadata_put", stream=self.stream, data=self.plant("stream metadata", []).encode())
+
+    def fail_in_group(self):
+        group, failed = f"{self.stream}-group-{len(self.groups)}", self.random.choice(self.readable())
+        self.groups.append(group)
+        self.world.call("group_put", group=group, query=[{"streams": [self.stream]}], key="none", lease_ms=HOUR_MS)
+        for _ in self.world.bed.attempts(f"group {group} delivers position {failed.position}"):
+            fetched = self.world.call("group_fetch", group=group, lease="a", limit=100, wait_ms=1000)
+            if failed.position in (record[0] for record in fetched["events"]):
+                break
+        failure = {"position": failed.position, "reason": self.plant("group's reason", [failed]), "park": True}
+        self.world.call("group_ack", group=group, lease="a", failed=[failure], release=True)
+
+    def fail_in_consumer(self):
+        claim = {"consumer": f"{self.stream}-consumer-{len(self.consumers)}", "holder": "a"}
+        failed, is_released = self.random.choice(self.readable()), self.random.random() < 0.7
+        reason = self.plant("claim's reason" if is_released else "holder's reason", [failed])
+        self.consumers.append(claim["consumer"])
+        self.world.call("claim", **claim, ttl_ms=60_000)
+        self.world.call("claim_fail", **claim, position=failed.position, reason=reason)
+        if is_released:  # only the release stores the reason
+            self.world.call("release", **claim)
+
+    def truncate(self):
+        self.first_kept = self.random.choice(self.readable()).version + 1
+        self.world.call("stream_truncate", stream=self.stream, before=self.first_kept)
+
+    def delete(self):
+        self.world.call("stream_delete", stream=self.stream)
+        self.state, self.first_kept = "deleted", len(self.events) + 1
+
+    def tombstone(self):
+        self.world.call("stream_tombstone", stream=self.stream)
+        self.state, self.first_kept = "tombstoned", len(self.events) + 1
+
+    def live_on(self, steps):
+        """Takes random steps that the stream's state allows."""
+        for _ in range(steps):
+            weights = {self.append: 3}
+            if self.state == "tombstoned":
+                return
+            if self.state == "live" and self.events:
+                weights |= {self.snapshot: 3, self.describe: 1.5, self.delete: 1, self.tombstone: 0.4}
+            if self.state == "live" and self.readable():
+                weights |= {self.fail_in_group: 1.5, self.fail_in_consumer: 1.5, self.truncate: 2}
+            self.random.choices(list(weights), list(weights.values()))[0]()
+
+    def lose_first_event(self):
+        """Begins a history that random steps rarely produce: only a snapshot keeps the data of a collected event."""
+        for _ in range(self.random.choice((1, 2, 2))):
+            self.append()
+        self.first_kept = 2
+        self.world.call("stream_truncate", stream=self.stream, before=2)
+
+    def hide_snapshot(self):
+        """Continues that history after the garbage collection."""
+        self.snapshot()
+        recreate = [self.delete, self.append]
+        for step in self.random.choice(([], [self.delete], [self.tombstone], recreate, [*recreate, self.snapshot])):
+            step()
+
+    # ---- erasures ----
+
+    def select(self):
+        """Returns the parameters of a random erasure, and the events that it covers."""
+        some = sorted(self.random.sample(self.events, min(2, len(self.events))), key=lambda one: one.position)
+        tagged = [one for one in self.with_tag if "tags" not in one.erased]
+        until = self.world.call("ping")["head"]
+        by_tag = {"query": [{"tags": [self.tag]}], "until": until}, tagged
+        return self.random.choice([
+            ({"positions": [self.events[0].position]}, self.events[:1]),
+            by_tag,
+            by_tag,
+            ({"query": [{"streams": [self.stream]}], "until": until}, self.events),
+            ({"stream": self.stream, "versions": [one.version for one in some]}, some),
+            ({"positions": [one.position for one in some]}, some),
+            ({"ids": [one.id for one in some]}, some),
+        ])  # fmt: skip
+
+    def erase(self):
+        params, covered = self.select()
+        fields = self.random.sample(FIELDS, self.random.choice((1, 2, 3, 3, 3)))
+        remains = self.world.erase(**params, fields=fields)["remains"]
+        require(not remains.get("next_unverified"), "the list of unverified snapshots is longer than expected")
+        for one in covered:
+            one.erased.update(fields)
+        self.is_erased_whole |= "streams" in params.get("query", [{}])[0] and "data" in fields
+        if self.stream in (remains.get("unverified_snapshots") or ()):  # the guide's advice for such a stream
+            self.world.erase(stream=self.stream, versions=[1])
+            self.events[0].erased.update(FIELDS)

@@ -1,0 +1,145 @@
+"""Searches responses, backups, restored directories and the files of nodes for the markers of erased data."""
+
+import os
+import shutil
+
+import markers
+import tag_index
+from annal_rpc import POSITION
+from expect import require
+from people import FIELDS, SHARED_TAGS
+
+
+def judge(world, found, place, is_complete=False, except_for=lambda _: False):
+    """Fails if `found` has an erased marker. If the place is complete, it must have every readable marker."""
+    world.counts["searches"] += 1
+    for marker, secret in world.secrets.items():
+        what = f"the {secret.kind} of {secret.person.stream} (positions {[one.position for one in secret.events]})"
+        if marker in found and secret.is_erased() and not except_for(secret):
+            world.report(f"{secret.kind} in {place}", f"{what} is still in {place}: {marker.decode()}")
+        if is_complete and marker not in found and secret.must_be_readable():
+            world.report(f"no {secret.kind} in {place}", f"{what} was not erased, but is missing from {place}")
+
+
+def pages(world, node, **params):
+    page = {"next": 1, "end": False}
+    while not page["end"]:
+        page = world.bed.result(node, "read_all", **params, **{"from": page["next"]})
+        yield page
+
+
+def requests_about(person):
+    for prefix in "", "$snapshot-", "$$":
+        yield "read_stream", {"stream": prefix + person.stream}
+    for method in "load", "snapshot_get", "stream_info":
+        yield method, {"stream": person.stream}
+    for one in person.events:
+        yield "read_event", {"position": one.position}
+        yield "read_event", {"id": one.id}
+        yield "snapshot_get", {"stream": person.stream, "max_version": one.version}
+    for group in person.groups:
+        yield "group_get", {"group": group, "details": True}
+        yield "read_stream", {"stream": f"$checkpoint-$group-{group}"}
+    for consumer in person.consumers:
+        yield "claim_get", {"consumer": consumer}
+        yield "checkpoint_get", {"consumer": consumer}
+        yield "read_stream", {"stream": f"$checkpoint-{consumer}", "direction": "backward"}
+
+
+def untagged(world):
+    return {one.position: one for person in world.people for one in person.events if "tags" in one.erased}
+
+
+def search_responses(world, node, stage):
+    """Error responses are searched too."""
+
+    def search(name, response, **expectations):
+        found = markers.markers_in(repr(response).encode())
+        judge(world, found, f"the response to {name} ({stage})", **expectations)
+
+    def awaits_removal(secret):
+        """The guide names this limit: until then, a node sends its peers the garbage that the leader had collected."""
+        if stage != "hidden" or secret.kind not in (*FIELDS, "snapshot"):
+            return False
+        if secret.kind == "snapshot":
+            return secret.is_deleted_snapshot()
+        return any(one.version < secret.person.first_kept and one.position < world.expired_at for one in secret.events)
+
+    world.bed.result(node, "digest", consistency={"at_least": world.call("ping")["head"]})
+    search("read_all", list(pages(world, node, system=True)), is_complete=True)
+    search("read_all with raw", list(pages(world, node, system=True, raw=True)), except_for=awaits_removal)
+    search("read_all with text", list(pages(world, node, system=True, text="~mk")))
+    with node.connect() as connection:
+        search("subscribe", connection.subscribe(query="all", after=0, system=True).until_caught_up(), is_complete=True)
+    requests = [("group_list", {"details": True}), ("erasure_status", {}), ("erasure_list", {})]
+    responses = {}
+    for method, params in requests + [request for person in world.people for request in requests_about(person)]:
+        responses.setdefault(method, []).append(world.bed.call(node, method, params))
+    for method, all_of_them in responses.items():
+        require(any("code" not in one for one in all_of_them) or method == "snapshot_get", f"{method}: {all_of_them}")
+        search(method, all_of_them)
+    for tag in SHARED_TAGS:
+        found = {record[POSITION] for page in pages(world, node, query=[{"tags": [tag]}]) for record in page["events"]}
+        if linked := found & set(untagged(world)):
+            world.report("query", f"a query for {tag} finds the erased positions {linked} ({stage})")
+
+
+def search_index(world, directory, place):
+    """An erased event keeps its position and timestamp, so the index must have neither."""
+    index, erased = tag_index.read(directory), untagged(world)
+    for tag, entry in index.items():
+        if linked := set(entry.positions) & set(erased):
+            world.report(f"index of {place}", f"the index of {place} lists the erased positions {linked} under {tag}")
+    for one in erased.values():
+        for tag in one.tags:
+            if tag in index and one.created in index[tag].times:
+                world.report(f"times of {place}", f"the index of {place} has the time of {one.position} under {tag}")
+    return index
+
+
+def search_stopped(world, node):
+    world.bed.must_run("annald", "verify", node.data)
+    judge(world, markers.search(node.data), "the files of a stopped node", is_complete=True)
+    index = search_index(world, node.data, "a scrubbed node")
+    for one in (one for person in world.people for one in person.readable() if "tags" not in one.erased):
+        for tag in one.tags:
+            require(tag in index and one.position in index[tag].positions, f"{one.position} is not listed under {tag}")
+
+
+def search_files(world, node):
+    found = set(markers.search(node.data)) | markers.markers_in(node.log_text().encode())
+    judge(world, found, "the files of a scrubbed node")
+
+
+def back_up(world, node):
+    world.counts["backups"] += 1
+    path = os.path.join(world.directory, f"backup-{world.counts['backups']}")
+    world.bed.result(node, "digest", consistency={"at_least": world.call("ping")["head"]})
+    world.bed.result(node, "backup", path=path, timeout_ms=60000)
+    return path
+
+
+def search_restore(world, backup, place, *options, **expectations):
+    """The restored node never runs, because erased data must not even be written."""
+    directory = os.path.join(world.directory, "restored")
+    world.counts["restores"] += 1
+    world.bed.must_run("annald", "restore", backup, *options, "--data", directory, "--config", world.bed.up[0].conf)
+    judge(world, markers.search(directory), place, **expectations)
+    search_index(world, directory, place)
+    world.bed.must_run("annald", "verify", directory)
+    shutil.rmtree(directory)
+
+
+def search_new_backup(world, node, stage):
+    backup = back_up(world, node)
+    judge(world, markers.search(backup), f"a new backup ({stage})", is_complete=True)
+    search_restore(world, backup, f"the restore of a new backup ({stage})", is_complete=True)
+    return backup
+
+
+def export_erasures(world):
+    path = os.path.join(world.directory, "erasures.list")
+    with open(path, "wb") as file:
+        file.write(world.bed.must_run("annal", "erasures", "--export", "--url", f"annal://{world.leader.address}"))
+    judge(world, markers.search(path), "the list of erasures")
+    return path
