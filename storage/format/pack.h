@@ -12,6 +12,8 @@
  * leader's loop does for an event. What the items have in common anyway is known without one (alike.h). The beginning of each
  * PACK_LOOK_EACH-th batch is packed in both ways, and all up to the next such batch as was better there: so events that repeat
  * each other are searched, and of those that do not the search costs next to nothing.
+ *
+ * With concurrent appends of single, incompressible events, the search alone would cost the leader 3 to 5% more instructions.
  */
 #ifndef STORAGE_PACK_H
 #define STORAGE_PACK_H

@@ -16,7 +16,10 @@ import unittest
 
 from cluster import ROOT, Cluster, program
 
-PAGES = ("exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups", "timers", "changing")
+PAGES = (
+    "exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups", "timers", "changing",
+    "erasure", "deletion-and-retention",
+)  # fmt: skip
 # By client: the column of its code in a table, and how a block of it begins.
 LANGUAGES = {"python": (1, "python"), "typescript": (2, "ts")}
 PRINTED = re.compile(r"(?:print|console\.log)\(.*?\).*?(?:#|//) (.+)$", re.M)
