@@ -236,7 +236,8 @@ class World {
 /** Moves the clock that the library reads ahead, for the rest of the process. */
 function skipTime(ms) {
   const earlier = performance.now.bind(performance);
-  if (ms > 0) performance.now = () => earlier() + ms;
+  // Node.js 18 ignores an assignment to this property.
+  if (ms > 0) Object.defineProperty(performance, "now", { value: () => earlier() + ms, configurable: true });
 }
 
 module.exports = { skipTime, Dice, inside, World };
