@@ -173,7 +173,10 @@ class Update:
         self.initial = initial
         self.snapshot_every = snapshot_every
         self.has_default_type = snapshot_type is None
-        self.snapshot_type = fold_type(fold) if snapshot_type is None and snapshot_every else snapshot_type or ""
+        self.snapshot_type = snapshot_type or ""
+        self.prefix = store._registry.snapshot_prefix
+        if snapshot_type is None and snapshot_every:
+            self.snapshot_type = fold_type(fold, self.prefix, store._registry.upcasters_text)
         if snapshot_codec is None and type(initial) in (*JSON_SCALARS, list, dict):
             snapshot_codec = Codec(lambda state: state, lambda data: data)
         self.codec = codec_of(type(initial) if snapshot_codec is None else snapshot_codec, "snapshot_codec")
@@ -213,7 +216,7 @@ class Update:
             # A snapshot without a type was stored by the application or an earlier release, for any default fold.
             if await self._is_truncated(first_version, deadline):
                 self._restore_unverified(snapshot, first_version)
-            elif not (self.has_default_type and not snapshot["type"] and self._restore(snapshot)):
+            elif not (not snapshot["type"] and self._is_default("") and self._restore(snapshot)):
                 page = await _read_page(self.store, "read_stream", request, deadline)
                 if page.get("first_version", 1) != first_version:
                     return False
@@ -253,19 +256,26 @@ class Update:
     def _restore_unverified(self, snapshot: dict[str, Any], first_version: int) -> None:
         """Start from a snapshot that may be of an earlier version of this fold, because its events are gone."""
         found = snapshot["type"]
-        if not (self.has_default_type and is_default(found) and self._restore(snapshot)):
+        if not (self._is_default(found) and self._restore(snapshot)):
             raise errors.AnnalError(
                 f"the state of {self.stream} cannot be computed: its events before version {first_version} were "
                 f"truncated, and this fold cannot use its snapshot of type {found!r}; store a converted snapshot "
-                f"of type {self.snapshot_type!r} with snapshot_put()",
+                f"of type {self.snapshot_type!r} with snapshot_put(), or pass snapshot_type={found!r} if it still fits",
                 {"code": "STREAM_TRUNCATED", "stream": self.stream},
             )
         self.type_to_store = found
         self._warn("unverified", f"its snapshot may be of another fold; if it is not, pass snapshot_type={found!r}")
 
+    def _is_default(self, snapshot_type: str) -> bool:
+        """Return whether both types are defaults, of clients that give events the same names."""
+        return self.has_default_type and is_default(snapshot_type, self.prefix)
+
     def _is_own(self, snapshot_type: str) -> bool:
+        """The type of release 0.4 does not show which upcasters were used."""
         return snapshot_type == self.snapshot_type or (
-            self.has_default_type and snapshot_type == bytecode_fold_type(self.fold)
+            self._is_default(snapshot_type)
+            and not self.store._registry.upcasters_text
+            and snapshot_type == bytecode_fold_type(self.fold)
         )
 
     def _restore(self, snapshot: dict[str, Any]) -> bool:

@@ -12,7 +12,7 @@ from uuid import UUID
 from ._codecs import Upcast, from_bytes, is_model, to_json
 from ._codecs import to_bytes as to_bytes
 from ._query import Names, Query, check_query, name_list
-from ._registry import Decoder, Envelope, Mismatch, Registry
+from ._registry import Decoder, Envelope, MetadataErased, Mismatch, Registry
 
 Expected = Union[int, str]
 """A version, "any", "no_stream" or "stream_exists"."""
@@ -126,11 +126,13 @@ class Event:
         decode = self._upcast.get(raw[5])
         if decode is not None and not (value is None and self.erased):
             try:
-                value = decode(value, Envelope(raw[5], raw[7])) if type(decode) is Decoder else decode(value)
+                value = (
+                    decode(value, Envelope(raw[5], raw[7], self.erased)) if type(decode) is Decoder else decode(value)
+                )
             except Exception as error:
                 # Replacement data need not fit the type, and empty data may be erased without a flag that says so.
-                if value is not None and not self.erased:
-                    if not isinstance(error, Mismatch):
+                if isinstance(error, MetadataErased) or (value is not None and not self.erased):
+                    if not isinstance(error, (Mismatch, MetadataErased)):
                         raise
                     where = f"at position {self.position} (stream {self.stream}, version {self.version})"
                     raise ValueError(f"cannot decode the data of {self.type} {where}: {error}") from error.__cause__

@@ -11,7 +11,7 @@ import ast
 import functools
 import hashlib
 import linecache
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from types import CodeType, FunctionType, MethodType
 from typing import Any, Callable
 
@@ -21,23 +21,33 @@ LINE_MARK = 1_000_000  # added to the line numbers of one function, to find its 
 WITHOUT_EFFECT = ("annotation", "returns", "type_comment", "type_params", "decorator_list", "kind")  # fields of nodes
 
 
-def fold_type(fold: Any) -> str:
-    """Return a type that depends on the fold's name, its code and the simple values that it captures."""
-    return _digest(_describe(fold, DEPTH_MAX, _describe_source))
+def fold_type(fold: Any, prefix: str = PREFIX, upcasters: str = "") -> str:
+    """Return a type that depends on the fold's name, its code and the simple values that it captures. The other
+    arguments describe the fold's input, and come from prefix_for() and describe_upcasters()."""
+    return prefix + _digest(_describe(fold, DEPTH_MAX, _describe_source) + upcasters)
+
+
+def prefix_for(current_names: Mapping[str, str]) -> str:
+    """Return the start of every default type in a client that gives these current names to former ones."""
+    return f"renamed:{_digest(ascii(sorted(current_names.items())))}:" if current_names else PREFIX
+
+
+def describe_upcasters(upcasters: Mapping[str, Any]) -> str:
+    return "".join(f"{name!r}:{_describe(upcasters[name], DEPTH_MAX, _describe_source)}" for name in sorted(upcasters))
 
 
 def bytecode_fold_type(fold: Any) -> str:
     """Return the type that release 0.4 gives the fold in this version of Python."""
-    return _digest(_describe(fold, DEPTH_MAX, _describe_code))
+    return PREFIX + _digest(_describe(fold, DEPTH_MAX, _describe_code))
 
 
 def _digest(description: str) -> str:
-    return PREFIX + hashlib.sha256(description.encode(errors="replace")).hexdigest()[:16]
+    return hashlib.sha256(description.encode(errors="replace")).hexdigest()[:16]
 
 
-def is_default(snapshot_type: str) -> bool:
-    """The default of releases up to 0.3 is the empty string."""
-    return not snapshot_type or snapshot_type.startswith(PREFIX)
+def is_default(snapshot_type: str, prefix: str) -> bool:
+    """The default of releases up to 0.3 is the empty string, and they renamed no types."""
+    return (snapshot_type or PREFIX).startswith(prefix)
 
 
 def _describe(value: Any, depth: int, describe_code: Callable[[CodeType], str]) -> str:

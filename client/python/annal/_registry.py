@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from ._codecs import Codec, EventTypes, Upcast, check_unchanged, codec_of, from_bytes, is_model, to_bytes
 from ._errors import UnknownEventType
+from ._fold_type import describe_upcasters, prefix_for
 from ._log import visible
 from ._query import Names, Query, name_list
 
@@ -24,19 +25,30 @@ class Renamed(NamedTuple):
     """The name under which this client stores new events: a former one, until every reader knows the current one."""
 
 
+class MetadataErased(ValueError):
+    """An upcaster needs metadata that an erasure may have removed, so the meaning of the data is unknown."""
+
+
 class Envelope:
     """What an upcaster from with_envelope() learns about an event, besides its data."""
 
-    __slots__ = ("_metadata", "type")
+    __slots__ = ("_metadata", "erased", "type")
 
-    def __init__(self, type: str, metadata_bytes: bytes) -> None:
+    def __init__(self, type: str, metadata_bytes: bytes, erased: bool = False) -> None:
         self.type = type
-        """The type as it is stored, which can be a former name."""
+        """The type as it is stored, which can be a former name. No erasure changes it."""
+        self.erased = erased
+        """Whether any part of the event was erased."""
         self._metadata = metadata_bytes
 
     @property
     def metadata(self) -> Any:
-        """The metadata, parsed as JSON. None if it is empty or is not JSON."""
+        """The metadata, parsed as JSON. None if it is empty or is not JSON. Raises ValueError if it may be erased."""
+        if self.erased and not self._metadata:
+            raise MetadataErased(
+                "its upcaster reads metadata that may have been erased; check envelope.erased first, or tell versions"
+                " apart by envelope.type"
+            )
         try:
             return from_bytes(self._metadata, self.type, "metadata")
         except ValueError:
@@ -100,6 +112,7 @@ class Registry:
         self._parsers: dict[str, Callable[[bytes], Any]] = {}  # for the types that decode bytes directly
         self._all_names: dict[str, list[str]] = {}  # by each name of a renamed type
         self._decoders = dict(upcast)
+        self._upcasters = {name: one.upcast if isinstance(one, Decoder) else one for name, one in upcast.items()}
         self._add_types(given, upcast)
         if not isinstance(renamed, Mapping):
             raise TypeError(f"invalid renamed {renamed!r}: expected {{type: annal.Renamed(former, write)}}")
@@ -107,10 +120,16 @@ class Registry:
             self._add_former_names(name, other_names)
         self.decoders: Mapping[str, Upcast] = self._decoders if self.codecs or renamed else upcast
         """By stored type, the function that turns parsed JSON into `event.data`."""
+        self.snapshot_prefix = prefix_for({one: names[0] for one, names in self._all_names.items()})
         self.is_strict = strict is not False
         self._known = {*self.codecs, *renamed, *(() if isinstance(strict, bool) else name_list(strict, "strict_types"))}
         if self.is_strict and not self._known:
             raise ValueError("strict_types would reject every event; register the types, or pass a list of their names")
+
+    @cached_property
+    def upcasters_text(self) -> str:
+        """The upcasters' part of a default snapshot type. Empty if there are none."""
+        return describe_upcasters(self._upcasters)
 
     def _add_types(self, given: EventTypes, upcast: Mapping[str, Upcast]) -> None:
         if not isinstance(given, Iterable) or isinstance(given, str):

@@ -22,6 +22,7 @@ import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
 import { matches, type Query, queryToWire } from "./query.js";
+import type { Registry } from "./registry.js";
 import { type Answer, type Options, type Params, type Requests, unlessMissing } from "./requests.js";
 import { Turn } from "./turns.js";
 import { reasonOf, warn } from "./warnings.js";
@@ -192,15 +193,36 @@ async function decodeSnapshot(stored: Uint8Array, codec: Codec | undefined): Pro
   throw new TypeError("the snapshot does not match the expected state; use a separate snapshotType for each fold");
 }
 
-const defaultTypes = new WeakMap<object, string>();
+const digest = (text: string) => createHash("sha256").update(text).digest("hex").slice(0, 16);
 
-/** Returns a snapshot type that keeps the folds of one stream from loading each other's snapshots. */
-function defaultType(fold: AnyFold["fold"]): string {
-  const type =
-    defaultTypes.get(fold) ??
-    DEFAULT_TYPE_PREFIX + createHash("sha256").update(`${fold.name} ${fold}`).digest("hex").slice(0, 16);
-  defaultTypes.set(fold, type);
-  return type;
+/** A client's default snapshot types, which depend on the fold, the upcasters and the former names. */
+class DefaultTypes {
+  private static readonly byRegistry = new WeakMap<Registry, DefaultTypes>();
+  private readonly byFold = new WeakMap<object, string>();
+  private readonly prefix: string;
+  private readonly upcasters: string;
+
+  private constructor(registry: Registry) {
+    const { names, upcasters } = registry.describeInput();
+    [this.prefix, this.upcasters] = [names ? `renamed:${digest(names)}:` : DEFAULT_TYPE_PREFIX, upcasters];
+  }
+
+  static of({ machine: { reader } }: Requests): DefaultTypes {
+    const types = DefaultTypes.byRegistry.get(reader.registry) ?? new DefaultTypes(reader.registry);
+    DefaultTypes.byRegistry.set(reader.registry, types);
+    return types;
+  }
+
+  typeOf(fold: AnyFold["fold"]): string {
+    const type = this.byFold.get(fold) ?? this.prefix + digest(`${fold.name} ${fold}${this.upcasters}`);
+    this.byFold.set(fold, type);
+    return type;
+  }
+
+  /** Returns whether a type is the default in a client that gives events the same names. Up to 0.3, it was "". */
+  includes(type: string): boolean {
+    return (type || DEFAULT_TYPE_PREFIX).startsWith(this.prefix);
+  }
 }
 
 /** Remembers a fact about a stream. Returns false if it was known. */
@@ -234,13 +256,17 @@ async function restore(result: Folded, stream: string, snapshot: Answer, codec: 
 }
 
 /** Starts from a snapshot that may be of an earlier version of this fold, because its events are gone. */
-async function restoreUnverified(result: Folded, stream: string, page: Answer, how: AnyFold): Promise<void> {
+async function restoreUnverified(
+  result: Folded,
+  stream: string,
+  page: Answer,
+  how: AnyFold,
+  isDefault: boolean,
+): Promise<void> {
   const found: string = page.snapshot.type;
-  const isDefault = found === "" || found.startsWith(DEFAULT_TYPE_PREFIX); // "" is the default up to release 0.3
-  if (how.snapshotType === undefined && isDefault && (await restore(result, stream, page.snapshot, how.snapshotCodec)))
-    return;
+  if (isDefault && (await restore(result, stream, page.snapshot, how.snapshotCodec))) return;
   throw new AnnalError(
-    `the state of '${stream}' cannot be computed: its events before version ${page.first_version} were truncated, and this fold cannot use its snapshot of type '${found}'; store a converted snapshot of type '${result.type}' with snapshotPut()`,
+    `the state of '${stream}' cannot be computed: its events before version ${page.first_version} were truncated, and this fold cannot use its snapshot of type '${found}'; store a converted snapshot of type '${result.type}' with snapshotPut(), or pass snapshotType: "${found}" if it still fits`,
     { code: "STREAM_TRUNCATED", stream },
   );
 }
@@ -253,7 +279,7 @@ async function foldStream(
   options: () => Options,
 ): Promise<Folded | null> {
   const { fold, snapshotEvery = 0, snapshotCodec } = how;
-  const type = how.snapshotType ?? (snapshotEvery > 0 ? defaultType(fold) : "");
+  const type = how.snapshotType ?? (snapshotEvery > 0 ? DefaultTypes.of(requests).typeOf(fold) : "");
   const warnOnce = (kind: string, problem: string) => {
     if (note(requests, `${kind} ${stream}`)) warn(`update() of the truncated stream '${stream}': ${problem}`);
   };
@@ -268,10 +294,11 @@ async function foldStream(
     if (isNew && (await isTruncated(requests, stream, page, options())))
       warnOnce("partial", `no snapshot was loaded, so the state lacks the events before ${firstVersion}`);
   } else if (snapshot.type !== type || !(await restore(result, stream, snapshot, snapshotCodec))) {
+    const isDefault = how.snapshotType === undefined && DefaultTypes.of(requests).includes(snapshot.type);
     // A snapshot without a type was stored by the application or an earlier release, for any default fold.
-    const isForAnyFold = how.snapshotType === undefined && snapshot.type === "";
+    const isForAnyFold = isDefault && snapshot.type === "";
     if (await isTruncated(requests, stream, page, options())) {
-      await restoreUnverified(result, stream, page, how);
+      await restoreUnverified(result, stream, page, how, isDefault);
       result.type = snapshot.type;
       warnOnce("unverified", `its snapshot may be of another fold; if it is not, pass snapshotType: "${result.type}"`);
     } else if (!(isForAnyFold && (await restore(result, stream, snapshot, snapshotCodec)))) {

@@ -10,7 +10,7 @@ import type { EventOf, RawEvent, StoredEvent } from "./events.js";
 import { idFromBytes } from "./ids.js";
 import { exact } from "./options.js";
 import { NOT_JSON, notJson, parseJson } from "./payload.js";
-import { Registry } from "./registry.js";
+import { MetadataErased, Registry } from "./registry.js";
 
 /**
  * The fields are own properties, so copies have them. `createdNs` is inherited, because JSON.stringify() would reject a
@@ -135,7 +135,7 @@ export class EventReader {
   }
 
   private convert(event: Event): void {
-    const upcaster = this.registry.upcasterOf(event.storedType, event.metadataBytes);
+    const upcaster = this.registry.upcasterOf(event.storedType, event.metadataBytes, event.erased);
     const codec = this.registry.codecs.get(event.type);
     try {
       if (upcaster) event.data = upcaster(event.data);
@@ -158,7 +158,8 @@ export class EventReader {
 
   private reject(event: Event, error: unknown): void {
     // Replacement data need not have the type's shape, and older nodes do not flag erased events everywhere.
-    if (event.erased || event.dataBytes.length === 0) {
+    if (error instanceof MetadataErased) error.message = `cannot decode the data of ${event}: ${error.message}`;
+    else if (event.erased || event.dataBytes.length === 0) {
       event.data = parseJson(event.dataBytes);
       return;
     }

@@ -19,25 +19,32 @@ export interface Renamed {
 
 /** What an upcaster from withEnvelope() learns about an event, besides its data. */
 export interface Envelope {
-  /** The type as it is stored, which can be a former name. */
+  /** The type as it is stored, which can be a former name. No erasure changes it. */
   readonly type: string;
-  /** The metadata, parsed as JSON. null if it is empty or is not JSON. */
+  /** Whether any part of the event was erased. */
+  readonly erased: boolean;
+  /** The metadata, parsed as JSON. null if it is empty or is not JSON. Throws if it may be erased. */
   // biome-ignore lint/suspicious/noExplicitAny: whatever the writer put there
   readonly metadata: any;
 }
 
+/** An upcaster needs metadata that an erasure may have removed, so the meaning of the data is unknown. */
+export class MetadataErased extends TypeError {}
+
 type Upcaster = (data: unknown, envelope?: Envelope) => unknown;
 
-// Other upcasters get no second argument, because they may have an optional parameter with another meaning.
-const wantEnvelope = new WeakSet<object>();
+// The application's function behind each result of withEnvelope(). Other upcasters get no second argument, because they
+// may have an optional parameter with another meaning.
+const wantEnvelope = new WeakMap<object, { name: string }>();
 
 /** Returns an upcaster that receives (data, envelope), and so can tell versions apart by their type and metadata. */
 // biome-ignore lint/suspicious/noExplicitAny: earlier forms have no type any more
 export function withEnvelope<Data>(upcast: (data: any, envelope: Envelope) => Data): (data: any) => Data {
   if (typeof upcast !== "function")
     throw new TypeError(`invalid upcaster ${inspect(upcast)}: expected a function of (data, envelope)`);
-  const upcaster = (data: unknown, envelope: Envelope = { type: "", metadata: null }) => upcast(data, envelope);
-  wantEnvelope.add(upcaster);
+  const upcaster = (data: unknown, envelope: Envelope = { type: "", erased: false, metadata: null }) =>
+    upcast(data, envelope);
+  wantEnvelope.set(upcaster, upcast);
   return upcaster;
 }
 
@@ -91,6 +98,16 @@ export class Registry {
     return this.upcasters.size + this.codecs.size + this.allNames.size === 0;
   }
 
+  /** Describes the former names and the upcasters, which shape a fold's input. A text is empty if there are none. */
+  describeInput(): { names: string; upcasters: string } {
+    const names = Array.from(this.allNames, ([name, [current]]) => JSON.stringify([name, current]));
+    const upcasters = Array.from(this.upcasters, ([type, one]) => {
+      const source = one && (wantEnvelope.get(one) ?? one);
+      return source ? JSON.stringify([type, source.name, `${source}`]) : "";
+    });
+    return { names: names.sort().join(""), upcasters: upcasters.sort().join("") };
+  }
+
   currentName(type: string): string {
     return this.allNames.get(type)?.[0] ?? type;
   }
@@ -100,11 +117,24 @@ export class Registry {
   }
 
   /** Returns the function that converts the data of an event with this stored type and metadata, if there is one. */
-  upcasterOf(type: string, metadataBytes: Uint8Array | undefined): ((data: unknown) => unknown) | undefined {
+  upcasterOf(
+    type: string,
+    metadataBytes: Uint8Array | undefined,
+    erased = false,
+  ): ((data: unknown) => unknown) | undefined {
     const upcaster = this.upcasters.get(this.currentName(type));
     if (!upcaster || !wantEnvelope.has(upcaster)) return upcaster;
     const metadata = metadataBytes ? parseJson(metadataBytes) : null;
-    return (data) => upcaster(data, { type, metadata: metadata === NOT_JSON ? null : metadata });
+    const envelope = {
+      type,
+      erased,
+      get metadata() {
+        if (!erased || metadataBytes?.length) return metadata === NOT_JSON ? null : metadata;
+        const fix = "check envelope.erased first, or tell versions apart by envelope.type";
+        throw new MetadataErased(`its upcaster reads metadata that may have been erased; ${fix}`);
+      },
+    };
+    return (data) => upcaster(data, envelope);
   }
 
   /** Returns a query that lists all names of each renamed type. An invalid argument is left to its caller. */

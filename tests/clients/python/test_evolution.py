@@ -125,6 +125,21 @@ class UpcastTest(EvolutionCase):
         self.assertEqual([event.data for event in store.read(self.stream)], [Reserved(1), Reserved(2)])
         self.assertEqual(seen, [("Reserved", {"v": 2}), ("Held", None), ("Reserved", {"v": 2})])
 
+    def test_an_upcaster_cannot_take_erased_metadata_for_absent_metadata(self):
+        self.store.append(new(self.stream, "T", 250, metadata={"schema": 2}) for _ in range(3))
+        self.store.erase(stream=self.stream, versions=[1], fields=["metadata"])
+        self.store.erase(stream=self.stream, versions=[2], replacement=250)
+        self.store.erase(stream=self.stream, versions=[3], fields=["tags"])
+
+        def read(upcast):
+            return list(self.connect(upcast={"T": annal.with_envelope(upcast)}).read(self.stream))
+
+        *unknown, known = read(lambda data, one: data if one.metadata else 100 * data)
+        for event in unknown:
+            self.assertRaises(ValueError, getattr, event, "data")
+        self.assertEqual(known.data, 250)
+        self.assertEqual([event.data for event in read(lambda data, one: one.erased or one.metadata)], [True] * 3)
+
     def test_another_upcaster_gets_only_the_data(self):
         self.store.append(new(self.stream, "Held", 2))
         store = self.renaming(upcast={"Reserved": lambda data, factor=10: {"seat": data * factor}})
@@ -135,6 +150,51 @@ class UpcastTest(EvolutionCase):
         self.assertEqual([annal.Event.of("T", one).data for one in payloads], [1, [1], "é", 1, 2])
         for payload in b"1 2", b"{", b"\xff", b" ":
             self.assertRaises(ValueError, getattr, annal.Event.of("T", payload), "data")
+
+
+class SnapshotTest(EvolutionCase):
+    def setUp(self):
+        super().setUp()
+        self.store.append(new(self.stream, "Held", 1))
+
+    def state(self, store, **options):
+        """Return the state of the first event, and store a snapshot."""
+        states = []
+
+        def fold(state, event):
+            return state or f"{event.type} {event.data}"
+
+        def decision(state):
+            states.append(state)
+            return new(self.stream, "Viewed")
+
+        store.update(self.stream, fold, decision, "", snapshot_every=1, **options)
+        return states[0]
+
+    def renamed(self, write):
+        return self.connect(renamed={"Reserved": Renamed("Held", write)})
+
+    def test_a_snapshot_is_used_only_with_the_same_names_and_upcasters(self):
+        upcasters = [lambda data: 2, annal.with_envelope(lambda data, _: 3), annal.with_envelope(lambda data, _: 4)]
+        stores = [self.store, self.renamed("Held"), self.store]
+        stores += [self.connect(upcast={"Held": one}) for one in upcasters]
+        states = [self.state(store) for store in [*stores, self.store]]
+        self.assertEqual(states, ["Held 1", "Reserved 1", "Held 1", "Held 2", "Held 3", "Held 4", "Held 1"])
+
+    def test_a_truncated_stream_rejects_a_snapshot_with_other_names(self):
+        self.state(self.renamed("Held"))
+        self.store.stream_truncate(self.stream, 2)
+        self.assertEqual(self.state(self.renamed("Reserved")), "Reserved 1")
+        with self.assertRaises(annal.AnnalError) as failed:
+            self.state(self.store)
+        self.assertEqual(failed.exception.code, "STREAM_TRUNCATED")
+        self.assertEqual(self.state(self.store, snapshot_type=self.store.snapshot_get(self.stream).type), "Reserved 1")
+
+    def test_a_truncated_stream_keeps_a_snapshot_that_names_no_upcasters(self):
+        self.state(self.store)
+        self.store.stream_truncate(self.stream, 2)
+        self.assertEqual(self.state(self.connect(upcast={"Other": dict})), "Held 1")
+        self.assertEqual(sum("truncated" in line for line in self.logged), 1)
 
 
 class StrictTest(EvolutionCase):

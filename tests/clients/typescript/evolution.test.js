@@ -115,16 +115,70 @@ describe("an upcaster", () => {
     assert.deepEqual(
       (await all(store.read(test.stream))).map(({ data }) => data),
       [
-        { type: "Held", metadata: null },
-        { type: "Reserved", metadata: { v: 2 } },
+        { type: "Held", erased: false, metadata: null },
+        { type: "Reserved", erased: false, metadata: { v: 2 } },
       ],
     );
+  });
+
+  it("cannot take erased metadata for absent metadata", async () => {
+    const { store, stream } = test;
+    await store.append([1, 2, 3].map(() => ({ ...event("T", 250), metadata: { schema: 2 } })));
+    await store.erase({ stream, versions: [1] }, { fields: ["metadata"] });
+    await store.erase({ stream, versions: [2] }, { replacement: 250 });
+    await store.erase({ stream, versions: [3] }, { fields: ["tags"] });
+    const read = (upcast) => all(test.connect({ upcast: { T: annal.withEnvelope(upcast) } }).read(stream));
+    const events = await read((data, { metadata }) => (metadata ? data : 100 * data));
+    assert.equal(events.pop().data, 250);
+    for (const one of events) assert.throws(() => one.data, /event \d+ .* erased/);
+    for (const one of await read((_, envelope) => envelope.erased || envelope.metadata)) assert.equal(one.data, true);
   });
 
   it("otherwise gets only the data", async () => {
     await test.store.append(event("Held", 2));
     const [read] = await all(renaming("Held", { upcast: { Reserved: (...got) => got } }).read(test.stream));
     assert.deepEqual(read.data, [2]);
+  });
+});
+
+describe("a snapshot of the default type", () => {
+  /** Returns the state of the first event, and stores a snapshot. */
+  async function stateIn(store, snapshotType) {
+    const fold = (state, { type, data }) => state || `${type} ${data}`;
+    let found;
+    await store.update(test.stream, { initial: "", fold, snapshotEvery: 1, snapshotType }, (state) => {
+      found = state;
+      return event("Viewed");
+    });
+    return found;
+  }
+
+  it("is used only with the same names and upcasters", async () => {
+    await test.store.append(event("Held", 1));
+    const upcasters = [() => 2, annal.withEnvelope(() => 3), annal.withEnvelope(() => 4)];
+    const upcasting = upcasters.map((Held) => test.connect({ upcast: { Held } }));
+    const states = [];
+    for (const store of [test.store, renaming(), test.store, ...upcasting, test.store])
+      states.push(await stateIn(store));
+    assert.deepEqual(states, ["Held 1", "Reserved 1", "Held 1", "Held 2", "Held 3", "Held 4", "Held 1"]);
+  });
+
+  it("with other names is rejected for a truncated stream", async () => {
+    const { store, stream } = test;
+    await store.append(event("Held", 1));
+    await stateIn(renaming("Held"));
+    await store.streamTruncate(stream, 2);
+    assert.equal(await stateIn(renaming()), "Reserved 1");
+    await assert.rejects(stateIn(store), { code: "STREAM_TRUNCATED" });
+    assert.equal(await stateIn(store, (await store.snapshotGet(stream)).type), "Reserved 1");
+  });
+
+  it("that names no upcasters is kept for a truncated stream", async () => {
+    await test.store.append(event("Held", 1));
+    await stateIn(test.store);
+    await test.store.streamTruncate(test.stream, 2);
+    assert.equal(await stateIn(test.connect({ upcast: { Other: String } })), "Held 1");
+    await test.warned("truncated");
   });
 });
 
