@@ -93,4 +93,8 @@ class BookmarksTest(ReleasedCase):
                         with closing(sqlite3.connect(databases["sqlite"])) as connection:
                             names = [name for (name,) in connection.execute(select)]
                     self.assertEqual(names, ["Ada", "Di", "Eve"])
+            last = register(filler, "Guest-6", "Fay")
+            for model in MODELS:
+                with self.subTest(f"{release.name} continues after a rollback", model=model):
+                    self.assertEqual(run_model(source_of(release), cluster.url(), databases, model, last), [last])
             cluster.stop()

@@ -30,6 +30,7 @@ CREATE TABLE IF NOT EXISTS firsts (position integer, stream text, version intege
 CREATE TABLE IF NOT EXISTS notes (position integer, stream text, version integer, text text REFERENCES firsts);
 """
 FAMILY_STATEMENTS = ["INSERT INTO firsts VALUES ? ON CONFLICT DO NOTHING", "INSERT INTO notes VALUES ?"]
+WITHOUT_JOINED = {"schema": SCHEMA.split(";")[1], "tables": ["notes"], "statements": STATEMENTS[:1]}
 SEARCH = "CREATE VIRTUAL TABLE IF NOT EXISTS search USING fts5(position, stream, version, text{});"
 TRIGGERS = """
 CREATE TRIGGER IF NOT EXISTS added AFTER INSERT ON notes BEGIN
@@ -171,6 +172,43 @@ class Tables:
                 next(line for line in worker.stderr if "attempt 1:" in line)
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["rename", "forbid"])
+
+    def run_release(self, **settings):
+        worker = self.start(**settings)
+        self.store.checkpoint_wait(self.name, self.store.append(annal.new("Other-1", "T")).position, timeout=PATIENCE_S)
+        worker.terminate()
+        worker.wait(PATIENCE_S)
+
+    def test_a_table_that_missed_a_deletion_during_a_rollback_stops_the_model(self):
+        self.run_release(**WITHOUT_JOINED)
+        self.append("a")
+        self.run_release()
+        self.store.stream_delete(f"{self.name}-1")
+        self.run_release(**WITHOUT_JOINED)
+        self.assert_stops("without its table joined, whose rows", policy="stop")
+
+    def test_a_new_table_needs_a_rebuild_by_its_own_release(self):
+        self.append("a")
+        self.run_release(**WITHOUT_JOINED)
+        self.assert_stops("without its table joined, which lacks", policy="stop")
+        self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
+        self.assert_stops("other tables", **WITHOUT_JOINED)
+        self.run_release()
+        self.assertEqual([self.texts("notes"), self.texts("joined")], [["a"], ["a"]])
+
+    def test_a_table_that_is_created_again_stops_every_start(self):
+        self.append("a")
+        self.run_release()
+        self.database.execute("DROP TABLE joined")
+        for _ in range(2):
+            self.assert_stops("without its table joined", policy="stop")
+
+    def test_an_instance_that_stands_by_runs_its_schema(self):
+        self.start()
+        self.catch_up()
+        self.start(f"{SCHEMA} CREATE VIEW total AS SELECT count(*) FROM notes")
+        views = "pg_views WHERE viewname" if self.is_postgres else "sqlite_master WHERE name"
+        wait_for(lambda: self.database.execute(f"SELECT 1 FROM {views} = 'total'").fetchall())
 
     def test_a_missing_column_stops_the_model_at_its_start(self):
         self.assert_stops("table notes .* column stream", schema=SCHEMA.replace("stream", "place"))

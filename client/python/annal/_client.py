@@ -652,8 +652,14 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         the checkpoint's position, or raises Timeout. If this client has registered the read model, the model's own
         database must include the event too."""
         _, deadline = self._left(timeout)
-        reached = await self._wait_for_checkpoint(consumer, position, timeout)
         model = self._consumers.get(consumer)
+        try:
+            reached = await self._wait_for_checkpoint(consumer, position, timeout)
+        except errors.Timeout:
+            if model is None or model.error is None:
+                raise
+            problem = f"{model} did not reach position {position} in time, and has stopped in this client"
+            raise errors.Timeout(f"{problem}: {model.error!r}") from model.error
         if isinstance(model, Projection):
             await model.wait_for_bookmark(min(position, reached), deadline)
         return reached

@@ -604,9 +604,9 @@ class Client:
     ) -> Erasure:
         """Permanently remove the data, metadata and tags of events, or only `fields`, on all nodes.
 
-        Select the events by a query and `until`, by `positions`, by `ids`, or by `stream` and `versions`. A dry run
-        only reports them, and returns a value for `until`. `replacement` is new data for the events. A call can take
-        several requests, and `timeout` applies to each."""
+        Select the events by a query, by `positions`, by `ids`, or by `stream` and `versions`. A query requires `until`,
+        the last position to erase, except in a dry run, which only reports the events and returns a value for `until`.
+        `replacement` is new data for the events. A call can take several requests, and `timeout` applies to each."""
         return run(
             self._client.erase(
                 query,

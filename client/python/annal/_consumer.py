@@ -251,6 +251,10 @@ class SingleConsumer(Consumer):
     async def _prepare(self) -> None:
         """Run before the claim is acquired."""
 
+    async def _stand_by(self, seconds: float) -> bool:
+        """Wait while another instance holds the claim. Returns False as soon as the consumer is stopped."""
+        return await self._sleep(seconds)
+
     async def _resume(self, checkpoint: int) -> None:
         """Set `done` and `stored`, given the stored checkpoint."""
         raise NotImplementedError
@@ -286,7 +290,7 @@ class SingleConsumer(Consumer):
     async def _run_until_restart(self) -> None:
         try:
             await self._prepare()
-            if not await self.claim.acquire(self._sleep):
+            if not await self.claim.acquire(self._stand_by):
                 return
             found = await self._read_checkpoint()
             if self.start == "end" and found.epoch < self.claim.epoch:

@@ -160,11 +160,11 @@ class Group(Consumer):
             log.warning("%s has halted with %d parked events; retry or skip them", self, status.parked)
 
     def _check_matches(self, event: Event) -> None:
-        """After a reset with another query, this handler would acknowledge events that it was not written for."""
+        """After a change of the group's query, this handler would acknowledge events that it was not written for."""
         if not matches(self.query, event.stream, event.stored_type, event.tags) and not event.erased:
             raise errors.InvalidArgument(
                 f"{self} delivered {describe(event)}, which does not match this worker's {self.query}; "
-                "the group was reset with another query",
+                "the group was widened, or reset with another query",
                 {"argument": "query"},
             )
 

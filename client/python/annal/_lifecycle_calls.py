@@ -89,9 +89,9 @@ class LifecycleCalls(Calls):
     ) -> Erasure:
         """Permanently remove the data, metadata and tags of events, or only `fields`, on all nodes.
 
-        Select the events by a query and `until`, by `positions`, by `ids`, or by `stream` and `versions`. A dry run
-        only reports them, and returns a value for `until`. `replacement` is new data for the events. A call can take
-        several requests, and `timeout` applies to each."""
+        Select the events by a query, by `positions`, by `ids`, or by `stream` and `versions`. A query requires `until`,
+        the last position to erase, except in a dry run, which only reports the events and returns a value for `until`.
+        `replacement` is new data for the events. A call can take several requests, and `timeout` applies to each."""
         if query is not None and not isinstance(query, Query):
             raise TypeError(f"invalid query {query!r}: expected a query(); to erase a stream, pass query(streams=…)")
         if fields is None:

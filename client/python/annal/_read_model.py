@@ -1,8 +1,8 @@
 """A read model: a consumer that keeps its position in the application's database, in the application's transaction.
 
-The bookmark is CLUSTER_ID:EPOCH:POSITION:QUERY. A new instance first writes its own epoch, so the next transaction of a
-stalled predecessor fails before it changes anything. The checkpoint in annal only mirrors the bookmark, for monitoring
-and for checkpoint_wait(). The query is left out if the application's column is too short for it.
+A new instance first writes its own epoch into the bookmark, so the next transaction of a stalled predecessor fails
+before it changes anything. The checkpoint in annal only mirrors the bookmark, for monitoring and for checkpoint_wait().
+The bookmark's scope is left out if the application's column is too short for it.
 
 The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
 then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
@@ -15,9 +15,7 @@ then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later
 from __future__ import annotations
 
 import inspect
-import json
 import math
-import re
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Sequence
@@ -28,18 +26,18 @@ from typing import TYPE_CHECKING, Any, Callable, Protocol
 
 from . import _errors as errors
 from . import _replay
+from ._bookmark import Bookmark, Scope, is_reset, parse
 from ._consumer import STORE_SECONDS, Action, NeedsAsyncClient, OnError, Restart, SingleConsumer, current, describe, log
 from ._database_errors import InvalidTable, Locked, LostTables, UnusableTable, blames_database, violates_foreign_key
 from ._events import Batch, Event, Life
 from ._query import Query, matches
-from ._sql_models import Script, SqlModel
+from ._sql_models import Script, SqlModel, bare
 from ._threads import in_thread
 
 if TYPE_CHECKING:
     from ._client import AsyncClient
 
 METHODS = ("transaction", "load", "save", "apply", "forget", "reset")
-BOOKMARK = re.compile(r"(\w*):\d+:(\d+)(?::(\[.*\]))?")  # older releases stored no query
 UNFINISHED = "unfinished"
 OPEN_SECONDS = 5.0  # after which an SQLite transaction that nothing writes to counts as left open
 TURN_SECONDS = 0.005  # between checks while another transaction uses the model
@@ -53,8 +51,12 @@ _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 
 
 def _changed(bookmark: str) -> Restart:
-    """An empty bookmark is the result of a rebuild, which needs no warning."""
-    return Restart("its bookmark was changed by another instance") if bookmark else Restart()
+    """A rebuild needs no warning."""
+    return Restart() if is_reset(bookmark) else Restart("its bookmark was changed by another instance")
+
+
+class OtherRelease(RuntimeError):
+    """No failure policy applies, because this instance must leave the claim to another one."""
 
 
 class Unfinished(RuntimeError):
@@ -115,8 +117,11 @@ class Projection(SingleConsumer):
             self._has_default_forget = self._sql._inherits("forget")
             self._uses_threads = self.io.suspends and self._sql._uses_threads()
         self.model = model
-        self._query_text = json.dumps(query.items, separators=(",", ":"), sort_keys=True)
-        self._suffix = ""  # the bookmark's last part: the query, if it fits
+        self._scope = Scope(query, (self._sql and self._sql._table_names()) or None)
+        self._suffix = ""  # the bookmark's last part: the scope, if it fits
+        self._covered = (self._scope, 0)  # up to this position, a model with this scope has missed no event
+        self._is_set_up = False
+        self._set_up_problem = ""
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
         self._at_fault: Event | None = None  # the event that made the last transaction fail
         self._turns: deque[object] = deque()  # a fair lock that works for both threads and tasks
@@ -243,7 +248,7 @@ class Projection(SingleConsumer):
                     " catch database errors in the model's methods"
                 ) from None
         # After a rebuild, the active instance may reach the old bookmark again at any time.
-        if new not in (old, "") and await self._stored_bookmark() == old:
+        if new != old and not is_reset(new) and await self._stored_bookmark() == old:
             raise self._not_committed()
 
     def _not_committed(self) -> RuntimeError:
@@ -283,9 +288,23 @@ class Projection(SingleConsumer):
     async def _work(self) -> None:
         try:
             await super()._work()
-        except (Unfinished, InvalidTable) as error:
+        except (Unfinished, InvalidTable, OtherRelease) as error:
             await self._report(error, None)
             raise
+
+    async def _stand_by(self, seconds: float) -> bool:
+        """Run `schema`, which the first transaction does, because this program's queries may depend on it."""
+        if self._sql and not self._is_set_up:
+            try:
+                await self._stored_bookmark()
+                self._is_set_up = True
+            except Restart:
+                raise
+            except Exception as error:  # the failure policy applies once this instance has the claim
+                if repr(error) != self._set_up_problem:
+                    self._set_up_problem = repr(error)
+                    log.warning("%s could not run its schema, and keeps trying: %r", self, error)
+        return await super()._stand_by(seconds)
 
     async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
         """Give a migration, a failover or a restart of the database time to end before the model stops."""
@@ -306,7 +325,7 @@ class Projection(SingleConsumer):
                 if not self._has_worked:
                     raise
                 await self._failed(error, None, attempt)
-            except (Restart, Unfinished, InvalidTable, errors.AnnalError):
+            except (Restart, Unfinished, InvalidTable, OtherRelease, errors.AnnalError):
                 raise
             except Exception as error:
                 await self._failed(error, None, attempt)
@@ -319,68 +338,94 @@ class Projection(SingleConsumer):
         async with self._transaction() as tx:
             self.rebuilt = False
             old = await self._load(tx)
-            found = BOOKMARK.fullmatch(old)
-            position = int(found[2]) if found else 0
+            found = parse(old)
+            position = found.position if found else 0
             self._has_worked |= position > 0
             if self._sql:
                 await self._run(tx, self._sql._inspect())
         if old == UNFINISHED:
             raise Unfinished(self.name)
-        if old and not found:
+        if not found:
             raise ValueError(f"read model '{self.name}' has the invalid bookmark {old!r}; call rebuild({self.name!r})")
         self._commits = self._purge_until = 0
         self._clean_until = 0 if position or not self.io.machine.address.session else self.io.machine.position
-        if found and (found[1] != self.cluster_id or position > await self.store.head()):
+        if not is_reset(old) and (found.cluster_id != self.cluster_id or position > await self.store.head()):
             raise errors.OtherStore(
                 f"read model '{self.name}' was built from another store, or the store was restored; check the URL, "
                 f"or call rebuild({self.name!r})"
             )
-        if found and found[3] not in (None, self._query_text):
-            await self._check_query(Query(tuple(json.loads(found[3]))), position)
+        if is_reset(old) and found.scope not in (None, self._scope):
+            raise OtherRelease(
+                f"read model '{self.name}' is to be rebuilt with another query or other tables; run the release that"
+                f" asked for that, or call rebuild({self.name!r}) in this one"
+            )
+        if problem := await self._find_gap(found):
+            raise ValueError(problem)
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
         if not await self.claim.is_current():
             raise Restart
-        self._suffix = ""
+        fits = await self._fits(old, Bookmark(self.cluster_id, self.epoch, position, self._scope))
+        self._suffix = f":{self._scope}" if fits else ""
         new = self._bookmark_at(position)
         async with self._transaction() as tx:
             await self._save(tx, old, new)
         await self._check_ends()
         if new != old and await self._stored_bookmark() == old:
             raise self._not_committed()
-        if await self._add_query(new, position):
-            self._suffix = f":{self._query_text}"
-        else:
+        if not fits:
             log.warning("%s cannot store its query in its bookmark, so it will not notice a change of the query", self)
-        self._bookmark, self.done = self._bookmark_at(position), position
+        self._bookmark, self.done = new, position
 
-    async def _add_query(self, short: str, position: int) -> bool:
-        """Append the query to the stored bookmark. Returns False if it would not fit after every future position."""
-        longest = f"{self.cluster_id}:{self.epoch}:{position:016}:{self._query_text}"
+    async def _fits(self, old: str | None, new: Bookmark) -> bool:
+        """Return whether `new` can be stored, with any future position, in place of `old` or the current bookmark."""
+        longest = f"{new.cluster_id}:{new.epoch}:{new.position:016}:{new.scope}"
         try:
             async with self._transaction() as tx:
-                await self._save(tx, short, longest)
+                old = await self._load(tx) if old is None else old
+                await self._save(tx, old, longest)
                 found = await self._load(tx)
                 if not longest.startswith(found) or not found:  # some databases cut a long value without an error
                     raise _changed(found)
-                await self._save(tx, found, f"{short}:{self._query_text}" if found == longest else short)
+                await self._save(tx, found, old)
         except Exception as error:
             if isinstance(error, Restart) or blames_database(error, if_aborted=False):
                 raise
             return False
         return found == longest
 
-    async def _check_query(self, old: Query, position: int) -> None:
-        """Raise an error if the query now matches an event that the model has passed over."""
-        if not position:
-            return
-        async for event in self.store.read(self.query, to=position, consistency=position):
-            if self.stopping:
-                raise Restart
-            if not matches(old, event.stream, event.stored_type, event.tags):
-                raise ValueError(
+    async def _find_gap(self, bookmark: Bookmark, deadline: float = math.inf) -> str | None:
+        """Describe what a database with this bookmark lacks, compared to a replay with this instance's scope."""
+        scope, position = bookmark.scope, bookmark.position
+        if scope is None:
+            return None
+        tables = self._sql.tables if self._sql else ()
+        new_tables = [table for table in tables if scope.tables is not None and bare(table) not in scope.tables]
+        fix = f"call rebuild({self.name!r})"
+        unkept = f"read model '{self.name}' has run without its table {', '.join(new_tables)}"
+        if self._sql and new_tables:
+            async with self._transaction(deadline) as tx:
+                if await self._run(tx, self._sql._has_rows(new_tables)):
+                    return f"{unkept}, whose rows may be out of date; {fix}"
+        # A takeover checks everything again, because an undelete can bring events back.
+        after = self._covered[1] if self._covered[0] == scope and current.get() is not self else 0
+        if position <= after or (scope.query == self.query and not new_tables):
+            return None
+        timeout = None if deadline == math.inf else max(deadline - self.io.now(), 0.001)
+        async for event in self.store.read(self.query, after=after, to=position, consistency=position, timeout=timeout):
+            if new_tables:
+                return f"{unkept}, which lacks earlier events, such as {describe(event)}; {fix} to apply them"
+            if not matches(scope.query, event.stream, event.stored_type, event.tags):
+                return (
                     f"the query of read model '{self.name}' has changed, and now matches earlier events, such as"
-                    f" {describe(event)}; call rebuild({self.name!r}) to apply them"
+                    f" {describe(event)}; {fix} to apply them"
                 )
+            self._covered = scope, event.position
+            if self.stopping and current.get() is self:
+                raise Restart
+            if self.io.now() >= deadline:
+                raise errors.Timeout(f"read model '{self.name}' runs with another query, which was not checked in time")
+        self._covered = scope, position
+        return None
 
     async def _verify(self) -> None:
         """Also notice a rebuild, or a restore of the application's database, while no event arrives."""
@@ -404,14 +449,19 @@ class Projection(SingleConsumer):
 
     async def wait_for_bookmark(self, position: int, deadline: float) -> None:
         """Wait until this program's database includes `position`. The checkpoint cannot tell: it may describe a
-        database that was lost or restored, or that of another instance."""
+        database that was lost or restored, or that of another instance, or a narrower query or fewer tables."""
         while position and not (self.running and self._subscription is not None and self.done >= position):
             try:
-                found = BOOKMARK.fullmatch(await self._stored_bookmark(deadline))
+                found = parse(await self._stored_bookmark(deadline)) or Bookmark()
+                reached = found.position if found.cluster_id == self.io.machine.store else 0
+                gap = await self._find_gap(found._replace(position=position), deadline) if reached >= position else None
+            except errors.AnnalError:
+                raise
             except Exception as error:
                 problem = f"its bookmark cannot be loaded: {error!r}"
             else:
-                reached = int(found[2]) if found and found[1] == self.io.machine.store else 0
+                if gap:
+                    raise errors.AnnalError(gap)
                 if reached >= position:
                     return
                 problem = (
@@ -431,12 +481,13 @@ class Projection(SingleConsumer):
             await self._call(self.model.reset, tx)
             if self._sql:
                 await self._run(tx, self._sql._purge())
-            return ""
+            return request
 
         if self._sql:
             self._sql._is_rebuilding = True
         while True:
             try:
+                request = await self._rebuild_request()
                 await self._change(None, reset)
                 break
             except Restart:
@@ -447,6 +498,14 @@ class Projection(SingleConsumer):
         except errors.AnnalError as error:  # the rebuild has succeeded, and the next instance corrects the checkpoint
             log.warning("consumer '%s' could not reset its checkpoint: %s", self.name, error)
         self._verify_at = 0.0  # an instance in this program need not wait for its next check
+
+    async def _rebuild_request(self) -> str:
+        """Return a bookmark that keeps the instances of another release from carrying out this one's rebuild."""
+        old = parse(await self._stored_bookmark())
+        if not (old and old.scope):
+            return ""
+        request = Bookmark(self.io.machine.store or old.cluster_id, scope=self._scope)
+        return str(request) if await self._fits(None, request) else ""
 
     async def _reset_checkpoint(self) -> None:
         while True:

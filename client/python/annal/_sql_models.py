@@ -10,6 +10,7 @@ import re
 from collections.abc import Generator, Sequence
 from typing import Any, NamedTuple, TypeVar
 
+from . import _bookmark
 from ._database_errors import InvalidTable, LostTables, MissingParent, UnusableTable
 from ._events import Life
 from ._log import log
@@ -154,16 +155,19 @@ class SqlModel:
         """Create what is missing. A role that finds everything in place needs no right to create anything."""
         select = self._sql(f"SELECT value FROM {self.bookmarks} WHERE name = ?", self._name)
         rows = (yield select) if (yield self._columns(self.bookmarks)) else []
-        if rows and rows[0][0] and not self._is_rebuilding:
-            yield from self._check_not_lost()
+        bookmark = rows[0][0] if rows and not self._is_rebuilding else ""
+        missing = [] if not bookmark or _bookmark.is_reset(bookmark) else (yield from self._missing_tables())
         yield from self._create()
+        for table in missing:
+            if (yield self._columns(table)):
+                bookmark = yield from self._mark_new(table, bookmark)
         if not (yield self._columns(self.bookmarks)):
             yield self._sql(f"CREATE TABLE IF NOT EXISTS {self.bookmarks} (name text PRIMARY KEY, value text NOT NULL)")
         if not (yield select):
             insert = f"INSERT INTO {self.bookmarks} (name, value) VALUES (?, '') ON CONFLICT DO NOTHING"
             yield self._sql(insert, self._name)
 
-    def _check_not_lost(self) -> Script[None]:
+    def _missing_tables(self) -> Script[list[str]]:
         """`schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date."""
         missing = []
         for table in self.tables:
@@ -174,10 +178,32 @@ class SqlModel:
                 f"read model '{self._name}' has a bookmark, but none of its tables exists ({', '.join(missing)});"
                 f" restore them, or call rebuild({self._name!r})"
             )
-        for table in missing:
+        return missing
+
+    def _mark_new(self, table: str, bookmark: str) -> Script[str]:
+        """Take a table that `schema` has just created out of the bookmark's scope. Returns the bookmark."""
+        found = _bookmark.parse(bookmark)
+        if not (found and found.scope and found.scope.tables is not None):
             log.warning(
                 "table %s of read model '%s' is new, and lacks earlier events until a rebuild", table, self._name
             )
+        if not (found and found.scope):
+            return bookmark
+        listed = self._table_names() if found.scope.tables is None else found.scope.tables
+        if bare(table) not in listed:
+            return bookmark
+        new = str(found._replace(scope=found.scope._replace(tables=[one for one in listed if one != bare(table)])))
+        yield self._replacement(bookmark, new)
+        return new
+
+    def _table_names(self) -> list[str]:
+        return sorted({bare(table) for table in self.tables})
+
+    def _has_rows(self, tables: Sequence[str]) -> Script[bool]:
+        for table in tables:
+            if (yield self._sql(f"SELECT 1 FROM {table} LIMIT 1")):
+                return True
+        return False
 
     def _inspect(self) -> Script[None]:
         """Learn the tables' keys. Raises InvalidTable if the default forget() or reset() could not work."""
@@ -247,9 +273,14 @@ class SqlModel:
 
         return self._run(tx, script())
 
+    def _replacement(self, old: str, new: str) -> Statement:
+        return self._sql(f"UPDATE {self.bookmarks} SET value = ? WHERE name = ? AND value = ?", new, self._name, old)
+
     def save(self, tx: Any, old: str, new: str, /) -> Any:
-        update = f"UPDATE {self.bookmarks} SET value = ? WHERE name = ? AND value = ?"
-        return self._run(tx, self._execute(update, new, self._name, old))
+        def script() -> Script[Any]:
+            return (yield self._replacement(old, new))
+
+        return self._run(tx, script())
 
     def forget(self, tx: Any, life: Life, /) -> Any:
         """Delete the rows of deleted or erased events, by the columns position, stream and version.

@@ -331,8 +331,8 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Permanently remove the data, metadata and tags of events, or only some of these fields, on all nodes. A call can
-   * take several requests, and the timeout applies to each.
+   * Permanently remove the data, metadata and tags of events, or only some of these fields, on all nodes. A query
+   * requires `until`, which a dry run returns. A call can take several requests, and the timeout applies to each.
    */
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
     const request = eraseToWire(which, how);
@@ -604,8 +604,12 @@ export class Client<Events = AnyEvents> {
   async checkpointWait(consumer: string, position: number, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "checkpointWait()");
     const [, deadline] = this.requests.deadlineOf(options);
-    const reached = await this.waitForCheckpoint(consumer, position, options);
     const model = this.consumers.find(consumer);
+    const reached = await this.waitForCheckpoint(consumer, position, options).catch((error) => {
+      if (!(error instanceof Timeout) || model?.error === undefined) throw error;
+      const problem = `consumer '${consumer}' did not reach position ${position} in time, and has stopped in this client`;
+      throw Object.assign(new Timeout(`${problem}: ${model.error}`), { cause: model.error });
+    });
     if (model instanceof ReadModelConsumer)
       await model.waitForBookmark(Math.min(position, reached), deadline, options.signal);
     return reached;

@@ -71,6 +71,11 @@ export abstract class Consumer extends Runner {
   /** Runs before each attempt to acquire the claim. */
   protected async prepare(): Promise<void> {}
 
+  /** Waits while another instance holds the claim. */
+  protected standBy(): Promise<void> {
+    return this.pause(Claim.ttlMs / 10);
+  }
+
   /** Returns the position to continue after. The claim is held, and `stored` is current. */
   protected abstract open(): Promise<number>;
 
@@ -91,7 +96,7 @@ export abstract class Consumer extends Runner {
   protected async runUntilInterrupted(): Promise<void> {
     try {
       await this.persist(() => this.prepare());
-      while (!(await this.persist(() => this.claim.acquire()))) await this.pause(Claim.ttlMs / 10);
+      while (!(await this.persist(() => this.claim.acquire()))) await this.standBy();
       const checkpoint = await this.readCheckpoint();
       if (this.claim.atEnd && checkpoint.epoch < this.claim.epoch) return; // it was deleted meanwhile
       // A higher epoch may be that of an instance that has taken over meanwhile.

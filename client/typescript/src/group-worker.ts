@@ -275,7 +275,7 @@ export class GroupWorker extends Runner {
     if (halted) this.warn(`has halted with ${parked} parked events; retry or skip them to continue`);
     // An event that matches neither query lost its tags to an erasure while it was being delivered.
     if (foreign && matches(query, foreign)) {
-      const message = `the group was reset with another query: ${describeEvent(foreign)} does not match the handler's`;
+      const message = `the group was widened, or reset with another query: ${describeEvent(foreign)} does not match the handler's`;
       throw new InvalidArgument(message, { argument: "query" });
     }
   }

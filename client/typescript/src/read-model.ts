@@ -1,9 +1,9 @@
 /**
  * A read model: a consumer that keeps its position in the application's database, in the same transaction as its data.
  *
- * The bookmark is "CLUSTER_ID:EPOCH:POSITION:QUERY". An instance that acquires the claim writes its own epoch, so the
- * transactions of a stalled predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and
- * checkpointWait(). The query is left out if the application's column is too short for it.
+ * An instance that acquires the claim writes its own epoch into the bookmark, so the transactions of a stalled
+ * predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and checkpointWait(). The
+ * bookmark's scope is left out if the application's column is too short for it.
  *
  * The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
  * then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
@@ -14,7 +14,8 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { types } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
+import { type Bookmark, formatBookmark, isReset, parseBookmark, type Scope } from "./bookmark.js";
 import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions, type FailureAction, Fatal } from "./consumer.js";
 import {
@@ -25,17 +26,16 @@ import {
   UnusableTable,
   violatesForeignKey,
 } from "./database-errors.js";
-import { CheckpointConflict, OtherStore, Timeout } from "./errors.js";
+import { AnnalError, CheckpointConflict, OtherStore, Timeout } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
 import { matches, type Query, queryFromWire, queryToWire } from "./query.js";
 import { erasedStreams, eventsOf, followsGap } from "./replay.js";
 import { describeEvent, Interrupted } from "./runner.js";
-import { SqlModel, UNFINISHED } from "./sql-models.js";
+import { bare, SqlModel, UNFINISHED } from "./sql-models.js";
 import { REPEAT_MS, reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
-const BOOKMARK = /^(?:([0-9a-f]*):(\d+):(\d+)(?::(\[.*\]))?)?$/s; // older releases stored no query
 const MIGRATION_RETRIES = 8; // about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 const NO_ACTIVE_TRANSACTION = "25P01";
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
@@ -68,9 +68,13 @@ export class ReadModelConsumer extends Consumer {
   protected readonly life = true;
   protected override readonly followsCheckpoint = false;
   private bookmark = "";
-  private readonly queryText: string;
-  /** The bookmark's last part: the query, if it fits. */
-  private suffix = "";
+  private readonly scope: Scope;
+  /** Whether the bookmark has room for the scope. */
+  private storesScope = false;
+  /** Up to this position, a model with this scope has missed no event. */
+  private covered: { scope: Scope; position: number } | undefined;
+  private isSetUp = false;
+  private setUpProblem = "";
   private readonly sql: SqlModel<unknown, StoredEvent> | undefined;
   /** The model has applied events, so a problem of its database is likely to pass. */
   private hasWorked = false;
@@ -103,7 +107,8 @@ export class ReadModelConsumer extends Consumer {
     this.sql = model instanceof SqlModel ? model : undefined;
     this.sql?.register(name, (waitedMs) => this.whileLocked(waitedMs));
     const wire = queryToWire(query);
-    this.queryText = JSON.stringify(wire === "all" ? [] : wire);
+    const tables = this.sql?.tables.length ? this.sql.tableNames : undefined;
+    this.scope = { items: wire === "all" ? [] : JSON.parse(JSON.stringify(wire)), tables };
   }
 
   // ---- the application's database ----
@@ -156,8 +161,9 @@ export class ReadModelConsumer extends Consumer {
     return this.transaction((transaction) => this.load(transaction));
   }
 
-  private bookmarkAt(position: number | string): string {
-    return `${this.store || this.requests.machine.store}:${this.epoch}:${position}${this.suffix}`;
+  private bookmarkAt(position: number, storesScope = this.storesScope): string {
+    const store = this.store || this.requests.machine.store;
+    return formatBookmark({ store, epoch: this.epoch, position, scope: storesScope ? this.scope : undefined });
   }
 
   /** Replaces the bookmark, and returns whether it was `old`. */
@@ -190,7 +196,7 @@ export class ReadModelConsumer extends Consumer {
         throw new TypeError(`a transaction of read model '${this.name}' was rolled back before its end; ${fix}`);
       });
       // After a rebuild, the active instance may reach the old bookmark again at any time.
-      if (bookmark && bookmark !== old && (await this.storedBookmark()) === old) throw this.notCommitted();
+      if (!isReset(bookmark) && bookmark !== old && (await this.storedBookmark()) === old) throw this.notCommitted();
       return true;
     } catch (error) {
       if (error instanceof BookmarkChanged) return false;
@@ -235,8 +241,9 @@ export class ReadModelConsumer extends Consumer {
     });
     if (!isReplaced) {
       const found = await this.storedBookmark().catch(() => undefined);
-      // An empty bookmark is the result of a rebuild, which needs no warning.
-      if (found !== "") this.warn("starts over, because its bookmark is not the one that it last saved");
+      // A rebuild needs no warning.
+      if (found === undefined || !isReset(found))
+        this.warn("starts over, because its bookmark is not the one that it last saved");
       this.startOver();
     }
     [this.bookmark, this.done] = [this.bookmarkAt(reached), reached];
@@ -326,84 +333,120 @@ export class ReadModelConsumer extends Consumer {
 
   // ---- following ----
 
+  /** Runs `schema`, which the first transaction does, because this program's queries may depend on it. */
+  protected override async standBy(): Promise<void> {
+    try {
+      if (this.sql && !this.isSetUp) await this.storedBookmark();
+      this.isSetUp = true;
+    } catch (error) {
+      if (error instanceof Interrupted) throw error;
+      // The failure policy applies once this instance has the claim.
+      const problem = reasonOf(error);
+      if (problem !== this.setUpProblem) this.warn(`could not run its schema, and keeps trying: ${problem}`);
+      this.setUpProblem = problem;
+    }
+    await super.standBy();
+  }
+
   protected async open(): Promise<number> {
     this.rebuilt = false;
     this.bookmark = await this.withPolicy(() =>
       this.transaction(async (transaction) => {
         const bookmark = await this.load(transaction);
-        this.hasWorked ||= Number(BOOKMARK.exec(bookmark)?.[3]) > 0;
+        this.hasWorked ||= Boolean(parseBookmark(bookmark)?.position);
         await this.sql?.inspect(transaction);
         return bookmark;
       }),
     );
     if (this.bookmark === UNFINISHED) this.giveUp(this.unfinished());
-    const parts = BOOKMARK.exec(this.bookmark);
-    const [, store = "", epoch = "0", position = "0", queryText = this.queryText] = parts ?? [];
+    const found = parseBookmark(this.bookmark);
     const fix = `call rebuild("${this.name}")`;
-    if (!parts)
+    if (!found)
       this.giveUp(new TypeError(`read model '${this.name}' has the invalid bookmark '${this.bookmark}'; ${fix}`));
+    const { epoch, position, scope } = found;
+    const store = isReset(this.bookmark) ? "" : found.store;
     const { machine } = this.requests;
     this.commits = this.purgeUntil = 0;
-    this.cleanUntil = Number(position) === 0 && machine.address.session ? machine.position : 0;
+    this.cleanUntil = position === 0 && machine.address.session ? machine.position : 0;
     this.store ||= store;
     if (store && store !== this.store) {
       this.giveUp(
         new OtherStore(`the store was restored or recreated since read model '${this.name}' was built: ${fix}`),
       );
     }
-    if (Number(epoch) > this.epoch && this.claim.epoch > 0) {
+    if (epoch > this.epoch && this.claim.epoch > 0) {
       await this.claim.release(); // another instance has taken over meanwhile
       this.startOver();
     }
-    if (queryText !== this.queryText) await this.checkQuery(JSON.parse(queryText), Number(position));
+    if (isReset(this.bookmark) && scope && !isDeepStrictEqual(scope, this.scope)) {
+      const problem = `read model '${this.name}' is to be rebuilt with another query or other tables`;
+      this.giveUp(new TypeError(`${problem}; run the release that asked for that, or ${fix} in this one`));
+    }
+    this.covered = undefined; // an undelete can bring events back
+    const checkStop = () => {
+      if (this.stopping) throw new Interrupted();
+    };
+    const gap = await this.withPolicy(() => this.persist(() => this.findGap(found, checkStop)));
+    if (gap) this.giveUp(new TypeError(gap));
     await this.withPolicy(async () => {
       await this.checkEnds();
-      this.suffix = "";
-      await this.commit(Number(position), () => {});
-      if (await this.addQuery()) this.suffix = `:${this.queryText}`;
-      else this.warn("cannot store its query in its bookmark, so it will not notice a change of the query");
-      this.bookmark = this.bookmarkAt(this.done);
+      this.storesScope = await this.fits(this.bookmark, this.bookmarkAt(position, true)).catch((error) => {
+        if (error instanceof BookmarkChanged) this.startOver();
+        throw error;
+      });
+      await this.commit(position, () => {});
+      if (!this.storesScope)
+        this.warn("cannot store its query in its bookmark, so it will not notice a change of the query");
     });
     if (this.done !== this.stored) await this.persist(() => this.putCheckpoint());
     return this.done;
   }
 
-  /** Appends the query to the stored bookmark. Returns false if it would not fit after every future position. */
-  private async addQuery(): Promise<boolean> {
-    const short = this.bookmark;
-    const longest = `${this.bookmarkAt(String(this.done).padStart(16, "0"))}:${this.queryText}`;
+  /** Returns whether `bookmark` can be stored, with any future position, in place of `old` or the current bookmark. */
+  private async fits(old: string | null, bookmark: string): Promise<boolean> {
+    const longest = bookmark.replace(/(?<=^\w*:\d+:)\d+/, (position) => position.padStart(16, "0"));
     try {
       return await this.transaction(async (transaction) => {
-        if (!(await this.save(transaction, short, longest))) throw new BookmarkChanged();
+        old ??= await this.load(transaction);
+        if (!(await this.save(transaction, old, longest))) throw new BookmarkChanged();
         const found = await this.load(transaction); // some databases cut a long value without an error
-        const bookmark = found === longest ? `${short}:${this.queryText}` : short;
-        if (!found || !longest.startsWith(found) || !(await this.save(transaction, found, bookmark)))
+        if (!found || !longest.startsWith(found) || !(await this.save(transaction, found, old)))
           throw new BookmarkChanged();
         return found === longest;
       });
     } catch (error) {
-      if (error instanceof BookmarkChanged) this.startOver();
-      if (error instanceof Interrupted || blamesDatabase(error, { ifAborted: false })) throw error;
+      if (error instanceof BookmarkChanged || error instanceof Interrupted) throw error;
+      if (blamesDatabase(error, { ifAborted: false })) throw error;
       return false;
     }
   }
 
-  /** Stops if the query now matches an event that the model has passed over. */
-  private async checkQuery(items: Parameters<typeof queryFromWire>[0], position: number): Promise<void> {
-    if (position === 0 || items.length === 0) return;
-    const old = queryFromWire(items);
-    const missed = await this.persist(async () => {
-      for await (const event of this.client.read(this.query, { to: position, consistency: position })) {
-        if (this.stopping) throw new Interrupted();
-        if (!matches(old, event)) return event;
-      }
+  /**
+   * Describes what a database with this bookmark lacks, compared to a replay with this instance's scope. `checkEnd`
+   * throws to end the search.
+   */
+  private async findGap({ scope, position }: Bookmark, checkEnd: () => void): Promise<string | undefined> {
+    if (!scope) return undefined;
+    const { sql, covered } = this;
+    const newTables = sql?.tables.filter((table) => scope.tables && !scope.tables.includes(bare(table))) ?? [];
+    const fix = `call rebuild("${this.name}")`;
+    const unkept = `read model '${this.name}' has run without its table ${newTables.join(", ")}`;
+    if (sql && newTables.length > 0 && (await this.transaction((transaction) => sql.hasRows(transaction, newTables))))
+      return `${unkept}, whose rows may be out of date; ${fix}`;
+    const after = covered && isDeepStrictEqual(covered.scope, scope) ? covered.position : 0;
+    if (position <= after || (newTables.length === 0 && isDeepStrictEqual(scope.items, this.scope.items)))
       return undefined;
-    });
-    if (!missed) return;
-    const problem = `has changed, and now matches earlier events, such as ${describeEvent(missed)}`;
-    this.giveUp(
-      new TypeError(`the query of read model '${this.name}' ${problem}; call rebuild("${this.name}") to apply them`),
-    );
+    const old = queryFromWire(scope.items.length > 0 ? scope.items : "all");
+    for await (const event of this.client.read(this.query, { after, to: position, consistency: position })) {
+      const missed = () => `earlier events, such as ${describeEvent(event)}; ${fix} to apply them`;
+      if (newTables.length > 0) return `${unkept}, which lacks ${missed()}`;
+      if (!matches(old, event))
+        return `the query of read model '${this.name}' has changed, and now matches ${missed()}`;
+      this.covered = { scope, position: event.position };
+      checkEnd();
+    }
+    this.covered = { scope, position };
+    return undefined;
   }
 
   private giveUp(cause: Error): never {
@@ -520,26 +563,34 @@ export class ReadModelConsumer extends Consumer {
 
   /**
    * Waits until this program's database includes `position`. The checkpoint cannot tell: it may describe a database
-   * that was lost or restored, or that of another instance.
+   * that was lost or restored, or that of another instance, or a narrower query or fewer tables.
    */
   async waitForBookmark(position: number, deadline: number, signal: AbortSignal | undefined): Promise<void> {
     const { io, machine } = this.requests;
     let problem = "its database is busy";
     let loading: Promise<void> | undefined;
     let isReached = position === 0;
+    let gap: string | undefined;
+    const checkEnd = () => {
+      signal?.throwIfAborted();
+      if (io.now() >= deadline)
+        throw new Timeout(`read model '${this.name}' did not reach position ${position} in time: ${problem}`);
+    };
     const load = async () => {
-      const [, store, , at = "0"] = BOOKMARK.exec(await this.storedBookmark()) ?? [];
-      const reached = store === machine.store ? Number(at) : 0;
-      isReached = reached >= position;
+      const found = parseBookmark(await this.storedBookmark());
+      const reached = found?.store === machine.store ? found.position : 0;
+      if (found && reached >= position) {
+        problem = "it runs with another query, which is still being checked";
+        gap = await this.findGap({ ...found, position }, checkEnd);
+        isReached = true;
+      }
       problem = `its database is at position ${reached}; check that the active instance uses the same database`;
     };
     const note = (error: unknown) => {
       problem = `its bookmark cannot be loaded: ${reasonOf(error)}`;
     };
     while (!isReached && !(this.isFollowing && this.done >= position)) {
-      signal?.throwIfAborted();
-      if (io.now() >= deadline)
-        throw new Timeout(`read model '${this.name}' did not reach position ${position} in time: ${problem}`);
+      checkEnd();
       loading ??= load()
         .catch(note)
         .finally(() => {
@@ -549,6 +600,22 @@ export class ReadModelConsumer extends Consumer {
       await Promise.race([loading, pause]);
       if (!isReached) await pause;
     }
+    if (gap) throw new AnnalError(gap);
+  }
+
+  /** Returns a bookmark that keeps the instances of another release from carrying out this one's rebuild. */
+  private async rebuildRequest(): Promise<string> {
+    for (;;) {
+      const old = parseBookmark(await this.storedBookmark());
+      if (!old?.scope) return "";
+      const store = this.requests.machine.store || old.store;
+      const request = formatBookmark({ store, epoch: 0, position: 0, scope: this.scope });
+      try {
+        return (await this.fits(null, request)) ? request : "";
+      } catch (error) {
+        if (!(error instanceof BookmarkChanged)) throw error;
+      }
+    }
   }
 
   async rebuild(): Promise<void> {
@@ -556,14 +623,16 @@ export class ReadModelConsumer extends Consumer {
       throw new TypeError(`rebuild("${this.name}") cannot be called from a method of that read model`);
     }
     const { sql } = this;
+    let request = "";
     const reset = async (transaction: unknown) => {
       if (sql?.hasDefaultReset) await sql.inspect(transaction);
       await this.model.reset(transaction);
       await sql?.purge(transaction);
-      return "";
+      return request;
     };
     if (sql) sql.rebuilds++;
     try {
+      request = await this.rebuildRequest();
       while (!(await this.replace(null, reset)));
     } finally {
       if (sql) sql.rebuilds--;

@@ -1,5 +1,6 @@
 /** What the read models for SQLite and PostgreSQL share. They need only apply(). The application brings the driver. */
 
+import { formatBookmark, isReset, parseBookmark } from "./bookmark.js";
 import { InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
 import { refuseUnknown } from "./options.js";
@@ -68,7 +69,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   rebuilds = 0;
   protected name = "";
   protected readonly schema: string;
-  protected readonly tables: readonly string[];
+  readonly tables: readonly string[];
   protected readonly bookmarks: string;
   /** Why `schema` could not run. */
   protected schemaProblem = "";
@@ -128,13 +129,16 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   /** Creates what is missing. A role that finds everything in place needs no right to create anything. */
   protected async setUp(transaction: Transaction): Promise<void> {
     const { bookmarks } = this;
+    let missing: string[] = [];
     if (await this.exists(transaction, bookmarks)) {
-      if (this.rebuilds === 0 && (await this.load(transaction))) await this.checkNotLost(transaction);
+      if (this.rebuilds === 0 && !isReset(await this.load(transaction)))
+        missing = await this.missingTables(transaction);
     } else if (!createdTables(this.schema).map(bare).includes(bare(bookmarks))) {
       const columns = "name text PRIMARY KEY, value text NOT NULL";
       await this.change(transaction, `CREATE TABLE IF NOT EXISTS ${bookmarks} (${columns})`);
     }
     await this.create(transaction);
+    for (const table of missing) if (await this.exists(transaction, table)) await this.markNew(transaction, table);
     if ((await this.bookmarkRows(transaction)).length > 0) return;
     const insert = `INSERT INTO ${bookmarks} (name, value) VALUES (?, '') ON CONFLICT DO NOTHING`;
     await this.change(transaction, insert, this.name);
@@ -145,7 +149,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   /** `schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date. */
-  private async checkNotLost(transaction: Transaction): Promise<void> {
+  private async missingTables(transaction: Transaction): Promise<string[]> {
     const missing: string[] = [];
     for (const table of this.tables) if (!(await this.exists(transaction, table))) missing.push(table);
     if (missing.length > 0 && missing.length === this.tables.length) {
@@ -154,8 +158,29 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
           `restore them, or call rebuild("${this.name}")`,
       );
     }
-    for (const table of missing)
+    return missing;
+  }
+
+  /** Takes a table that `schema` has just created out of the bookmark's scope. */
+  private async markNew(transaction: Transaction, table: string): Promise<void> {
+    const old = await this.load(transaction);
+    const found = parseBookmark(old);
+    if (!found?.scope?.tables)
       warn(`table ${table} of read model '${this.name}' is new, and lacks earlier events until a rebuild`);
+    if (!found?.scope) return;
+    const listed = found.scope.tables ?? this.tableNames;
+    const scope = { ...found.scope, tables: listed.filter((one) => one !== bare(table)) };
+    if (listed.includes(bare(table))) await this.save(transaction, old, formatBookmark({ ...found, scope }));
+  }
+
+  get tableNames(): string[] {
+    return [...new Set(this.tables.map(bare))].sort();
+  }
+
+  async hasRows(transaction: Transaction, tables: readonly string[]): Promise<boolean> {
+    for (const table of tables)
+      if ((await this.select(transaction, `SELECT 1 FROM ${table} LIMIT 1`)).length > 0) return true;
+    return false;
   }
 
   /** Learns the tables' keys. Throws InvalidTable if the default forget() or reset() could not work. */

@@ -175,6 +175,19 @@ class RecipesTest(GuideCase):
         self.assertGreaterEqual(max(bought.values()), 4)
 
 
+class ErasureTest(GuideCase):
+    def test_an_erased_hold_expires(self):
+        service = load(self, FIRST_RELEASE)
+        streams = [service.hold(seat, "c1") for seat in ("A1", "A2")]
+        self.store.erase(stream=streams[0], versions=[1])
+        self.store.erase(stream=streams[1], versions=[1], fields=["data"])
+        in_thread(service.store.run)
+        self.until(lambda: any(group.name == "expiry" for group in self.store.groups()))
+        annal.testing.fire_timers(self.store, "expiry", timeout=PATIENCE)
+        self.assertEqual(self.store.count(annal.query(types="HoldExpired")), 2)
+        self.assertTrue(service.hold("A2", "c2"))
+
+
 class SkippedStepTest(GuideCase):
     def test_an_old_instance_refuses_to_decide_if_the_new_name_is_written_too_early(self):
         source = FIRST_RELEASE

@@ -61,6 +61,28 @@ class ReadModelTest(NodeCase):
         with self.assertRaises(annal.Timeout):
             self.register().checkpoint_wait(self.name, last, timeout=2)
 
+    def test_an_instance_with_a_narrower_query_ends_no_wait_and_carries_out_no_rebuild(self):
+        wide, self.query = self.query, query(stream_prefix=self.stream, types="Charged")
+        old = in_thread(self.register(on_error="retry").run)
+        self.query = wide
+        store = self.register()
+        store.checkpoint_wait(self.name, self.charge("a", 5))
+        paid = self.store.append(new(f"{self.stream}a", "Paid", {"amount": 2})).position
+        self.assertRaisesRegex(annal.AnnalError, "rebuild", store.checkpoint_wait, self.name, paid)
+        store.rebuild(self.name)
+        self.assertIn("another query", str(old.exception(PATIENCE)))
+        in_thread(store.run)
+        store.checkpoint_wait(self.name, paid)
+        self.assertEqual(self.owed(), {"a": 3})
+
+    def test_a_wait_for_a_stopped_model_names_its_error(self):
+        store, last = self.register(), self.charge("a", 1)
+        self.sql("UPDATE annal_bookmarks SET value = 'invalid'")
+        error = in_thread(store.run).exception(PATIENCE)
+        with self.assertRaises(annal.Timeout) as failed:
+            store.checkpoint_wait(self.name, last, timeout=0.3)
+        self.assertIs(failed.exception.__cause__, error)
+
     def test_its_checkpoint_passes_unmatched_events(self):
         in_thread(self.register().run)
         self.store.checkpoint_wait(self.name, self.charge("a", 1))

@@ -239,6 +239,33 @@ describe("a read model", () => {
     await assert.rejects(other.checkpointWait(test.name, last, { timeoutMs: 2000 }), annal.Timeout);
   });
 
+  it("with a narrower query ends no wait, and carries out no rebuild", async () => {
+    useShortClaims();
+    const { store, stream, name } = test;
+    const [model, old] = [new Model(), test.connect()];
+    old.readModel(name, { streams: stream, types: "T" }, model, { onError: "retry" });
+    const stopped = assert.rejects(old.run(), /another query/);
+    store.readModel(name, { streams: stream }, model);
+    await store.checkpointWait(name, await test.put([1]));
+    const { position } = await store.append({ stream, type: "New", data: 2 });
+    await assert.rejects(store.checkpointWait(name, position), /rebuild/);
+    await store.rebuild(name);
+    await stopped;
+    const running = store.run();
+    await store.checkpointWait(name, position);
+    assert.deepEqual(model.values, [1, 2]);
+    store.stop();
+    await running;
+  });
+
+  it("that has stopped names its error in a wait", async () => {
+    const last = await test.put([1]);
+    const { worker, running } = start(Object.assign(new Model(), { failOn: () => true }));
+    await assert.rejects(running, RangeError);
+    const waiting = worker.checkpointWait(test.name, last, { timeoutMs: 300 });
+    await assert.rejects(waiting, (error) => error instanceof annal.Timeout && error.cause instanceof RangeError);
+  });
+
   it("continues from its bookmark, whatever the checkpoint says", async () => {
     const model = new Model();
     const first = start(model);

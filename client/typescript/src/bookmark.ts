@@ -1,0 +1,52 @@
+/**
+ * A read model's bookmark: "CLUSTER_ID:EPOCH:POSITION:SCOPE".
+ *
+ * The scope says what the model has kept up to date. It is the query as JSON, whose first item also lists the tables of
+ * a ready-made model. Release 0.4 ignores that list, and older releases stored no scope.
+ *
+ * A rebuild leaves the epoch and the position 0 with the scope that it asks for, or else an empty bookmark.
+ */
+
+const FORMAT = /^(?:([0-9a-f]*):(\d+):(\d+)(?::(\[.*\]))?)?$/s;
+
+export interface Scope {
+  /** As on the wire. Without any, all events match. */
+  items: Record<string, unknown>[];
+  /** Sorted. Undefined if they are unknown. */
+  tables: string[] | undefined;
+}
+
+export interface Bookmark {
+  store: string;
+  epoch: number;
+  position: number;
+  scope: Scope | undefined;
+}
+
+/** Returns undefined if the text is not a bookmark. */
+export function parseBookmark(text: string): Bookmark | undefined {
+  const parts = FORMAT.exec(text);
+  if (!parts) return undefined;
+  const [, store = "", epoch = 0, position = 0, json] = parts;
+  try {
+    return { store, epoch: Number(epoch), position: Number(position), scope: json ? parseScope(json) : undefined };
+  } catch {
+    return undefined;
+  }
+}
+
+function parseScope(json: string): Scope {
+  const [{ tables, ...first } = { tables: undefined }, ...others] = JSON.parse(json);
+  return { items: Object.keys(first).length > 0 ? [first, ...others] : [], tables };
+}
+
+export function formatBookmark({ store, epoch, position, scope }: Bookmark): string {
+  if (!scope) return `${store}:${epoch}:${position}`;
+  const { items, tables } = scope;
+  return `${store}:${epoch}:${position}:${JSON.stringify(tables ? [{ ...items[0], tables }, ...items.slice(1)] : items)}`;
+}
+
+/** Returns whether no instance has taken over since the model was created or rebuilt. */
+export function isReset(text: string): boolean {
+  return text === "" || /^[0-9a-f]*:0:0(:|$)/.test(text);
+}
