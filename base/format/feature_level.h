@@ -41,8 +41,8 @@
 /* Revised rules for erasure, stream metadata and consumer groups; file-formats.md lists them. */
 #define LEVEL_REVISED UINT32_C(14)
 
-#define LEVEL_DISPUTES                                                                             \
-	UINT32_C(15) /* the periods in which the voters' clocks disagreed are recorded */
+/* The periods in which the voters' clocks disagreed are recorded. */
+#define LEVEL_DISPUTES UINT32_C(15)
 
 #define LEVEL_HIGHEST LEVEL_DISPUTES /* the highest level that this version supports */
 

@@ -330,13 +330,28 @@ class AsyncioSqliteTest(SqliteEventLoop, Case):
 class AsyncioPostgresTest(EventLoop, Case):
     driver, is_postgres = "asyncio", True
 
-    def test_a_blocking_model_with_an_async_method_is_rejected(self):
-        class Mixed(annal.PostgresModel):
-            async def apply(self, tx, event):
-                pass
+    def test_a_blocking_model_with_an_async_method_works_as_in_release_0_4_and_is_warned_of(self):
+        applied = []
 
-        with self.assertRaisesRegex(TypeError, "AsyncPostgresModel"):
-            annal.AsyncClient(servers["annal"]).read_model(self.name, annal.query(), Mixed(self.surroundings.direct))
+        class Mixed(annal.PostgresModel):
+            schema, tables = "CREATE TABLE IF NOT EXISTS mixed (stream text)", ["mixed"]
+
+            async def apply(self, tx, event):
+                applied.append(tx.execute("INSERT INTO mixed VALUES (%s) RETURNING stream", [event.stream]).fetchone())
+
+        async def run(model):
+            async with annal.AsyncClient(servers["annal"]) as store:
+                with self.assertLogs("annal") as logged:
+                    store.read_model(self.name, annal.query(streams=self.name), model)
+                self.assertIn("AsyncPostgresModel", logged.output[0])
+                running = asyncio.create_task(store.run())
+                await store.checkpoint_wait(self.name, (await store.append(annal.new(self.name, "T"))).position)
+                store.stop()
+                await running
+
+        with contextlib.closing(Mixed(self.surroundings.direct)) as model:
+            asyncio.run(run(model))
+        self.assertEqual(applied, [(self.name,)])
 
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
 from ._database_errors import UnusableTable, sqlstate
+from ._log import log
 from ._sql_models import Script, SqlModel, Statement
 
 # The bookmark's row lock serializes a model's transactions, so a stricter level would only add failures. An instance
@@ -108,9 +109,10 @@ class PostgresModel(_Postgres):
     def _register(self, name: str) -> None:
         for method in ("apply", "forget", "reset"):
             if inspect.iscoroutinefunction(getattr(self, method)):
-                raise TypeError(
-                    f"{method}() of read model '{name}' is asynchronous, so its statements would block the event loop;"
-                    " subclass AsyncPostgresModel and await them, or make it an ordinary method"
+                log.warning(
+                    "%s() of read model '%s' is asynchronous, so its statements block the event loop;"
+                    " subclass AsyncPostgresModel and await them, or make it an ordinary method",
+                    *(method, name),
                 )
         super()._register(name)
 

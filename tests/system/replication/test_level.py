@@ -17,7 +17,7 @@ sys.path.insert(0, os.path.join(ROOT, "docs"))
 from api import read_additions  # noqa: E402
 
 with open(os.path.join(ROOT, "base", "format", "feature_level.h"), encoding="utf-8") as header:
-    LEVEL = max(map(int, re.findall(r"LEVEL_\w+\s+UINT32_C\((\d+)\)", header.read())))  # that this version reads
+    LEVEL = max(map(int, re.findall(r"LEVEL_\w+[\s\\]+UINT32_C\((\d+)\)", header.read())))  # that this version reads
 BEYOND = 1 << 40  # no log of these tests comes that far
 
 
