@@ -16,6 +16,7 @@ check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_M
 	@export ANNAL_BIN_DIR=$(abspath $(B)) \
 	    NODE_PATH=$(abspath build/typescript/user/node_modules):$(abspath $(READ_MODEL_DRIVERS)/node_modules); \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_tables.py &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_production.py &&) \
 	    build/frameworks/bin/python tests/read_models/faults.py $(ARGS)
 
 .PHONY: check-read-models

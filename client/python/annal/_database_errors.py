@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 # Cardinality, data, constraints, check options, value sizes, exceptions that a function raises, and a value's type.
-EVENT_SQLSTATES = ("21", "22", "23", "44", "54", "P0", "42804")
+EVENT_SQLSTATES = ("21", "22", "23", "44", "54", "P0", "42804", "42P18")
 EVENT_SQLITE_CODES = (18, 19, 20)  # TOOBIG, CONSTRAINT and MISMATCH
+# SQLite has one code for these errors and for those of a missing table or column.
+EVENT_SQLITE_MESSAGES = re.compile(
+    r"(malformed|bad) JSON|JSON |json\w+\(\)|integer overflow|LIKE or GLOB|ESCAPE expr|too many (SQL var|terms)"
+    r"|Expression tree|user-defined|fts5: syntax|malformed MATCH|unterminated string|unrecognized token|near \""
+)
 IN_FAILED_TRANSACTION = "25P02"  # the result of an earlier error, on a connection that works
 FOREIGN_KEY_SQLSTATE, FOREIGN_KEY_SQLITE_CODE = "23503", 787
 
@@ -74,6 +80,8 @@ def blames_database(error: BaseException, *, if_aborted: bool) -> bool | None:
             result = if_aborted
         elif state is not None:
             return not state.startswith(EVENT_SQLSTATES)
+        if type(cause).__module__ == "sqlite3" and EVENT_SQLITE_MESSAGES.match(str(cause)):
+            return False
         code = getattr(cause, "sqlite_errorcode", None)
         if isinstance(code, int):
             return code & 0xFF not in EVENT_SQLITE_CODES

@@ -2,8 +2,14 @@
 
 const SQLSTATE = /^(\d[0-9A-Z]|F0|HV|P0|XX)[0-9A-Z]{3}$/;
 // Cardinality, data, constraints, check options, value sizes, exceptions that a function raises, and a value's type.
-const EVENT_SQLSTATES = /^(21|22|23|44|54|P0|42804)/;
+const EVENT_SQLSTATES = /^(21|22|23|44|54|P0|42804|42P18)/;
 const EVENT_SQLITE_CODES = /^SQLITE_(TOOBIG|CONSTRAINT|MISMATCH)/;
+// SQLite has one code for these errors and for those of a missing table or column.
+const EVENT_SQLITE_MESSAGES = new RegExp(
+  "^(SQLITE_ERROR: )?((malformed|bad) JSON|JSON |json\\w+\\(\\)|integer overflow|LIKE or GLOB|ESCAPE expr|" +
+    "too many (SQL var|terms)|Expression tree|fts5: syntax|malformed MATCH|unterminated string|" +
+    'unrecognized token|near ")',
+);
 const IN_FAILED_TRANSACTION = "25P02"; // the result of an earlier error, on a connection that works
 /** node:sqlite reports numbers. These are the ones that matter here. */
 const SQLITE_NAMES: Record<number, string> = {
@@ -24,18 +30,24 @@ export class LostTables extends Error {}
 /** A row violates a deferred foreign key, which the database would report only at the commit. */
 export class MissingParent extends Error {}
 
-/** Returns the SQLSTATE or the name of the SQLite code of an error or its causes, or else an empty string. */
-export function databaseCode(error: unknown): string {
+/** Finds the database's error among an error and its causes. */
+function databaseError(error: unknown): { code: string; message: string } {
   let cause = error;
   for (let depth = 0; depth < CAUSES && typeof cause === "object" && cause !== null; depth++) {
-    const { code, errcode, cause: next } = cause as { code?: unknown; errcode?: unknown; cause?: unknown };
-    if (typeof code === "string" && (SQLSTATE.test(code) || code.startsWith("SQLITE_"))) return code;
-    if (code === "ERR_SQLITE_ERROR")
-      return `SQLITE_${SQLITE_NAMES[Number(errcode)] ?? SQLITE_NAMES[Number(errcode) & 0xff] ?? errcode}`;
+    const { code, errcode, message: text, cause: next } = cause as Record<string, unknown>;
+    const message = String(text);
+    if (typeof code === "string" && (SQLSTATE.test(code) || code.startsWith("SQLITE_"))) return { code, message };
+    if (code === "ERR_SQLITE_ERROR") {
+      const name = SQLITE_NAMES[Number(errcode)] ?? SQLITE_NAMES[Number(errcode) & 0xff] ?? errcode;
+      return { code: `SQLITE_${name}`, message };
+    }
     cause = next;
   }
-  return "";
+  return { code: "", message: "" };
 }
+
+/** Returns the SQLSTATE or the name of the SQLite code of an error or its causes, or else an empty string. */
+export const databaseCode = (error: unknown): string => databaseError(error).code;
 
 export function violatesForeignKey(error: unknown): boolean {
   return error instanceof MissingParent || ["23503", "SQLITE_CONSTRAINT_FOREIGNKEY"].includes(databaseCode(error));
@@ -46,7 +58,8 @@ export function violatesForeignKey(error: unknown): boolean {
  * does not say. `ifAborted` is the result if it says only that an earlier error has aborted the transaction.
  */
 export function blamesDatabase(error: unknown, { ifAborted }: { ifAborted: boolean }): boolean | undefined {
-  const code = databaseCode(error);
+  const { code, message } = databaseError(error);
   if (code === IN_FAILED_TRANSACTION) return ifAborted;
+  if (code.startsWith("SQLITE_") && EVENT_SQLITE_MESSAGES.test(message)) return false;
   return code ? !EVENT_SQLSTATES.test(code) && !EVENT_SQLITE_CODES.test(code) : undefined;
 }
