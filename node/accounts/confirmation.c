@@ -91,7 +91,7 @@ static void on_retry(struct deadline *retry)
 	schedule_retry(confirmation);
 	if (confirmation->awaits_accounts && confirmation_is_behind(confirmation))
 		return;
-	if (confirmation->check.poll == NULL)
+	if (confirmation->has_waiter && confirmation->check.poll == NULL)
 		account_check_start(&confirmation->check, confirmation->node);
 	else
 		on_checked(&confirmation->check, false, 0);

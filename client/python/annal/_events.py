@@ -307,7 +307,7 @@ class NewEvent:
         if encoded is not None:
             event["metadata"] = encoded
         if self.tags:
-            event["tags"] = self.tags
+            event["tags"] = list(self.tags)
         return event
 
 

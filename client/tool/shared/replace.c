@@ -1,10 +1,13 @@
 #include "client/tool/shared/replace.h"
 
 #include "base/file.h"
+#include "base/random.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
@@ -45,11 +48,15 @@ FILE *tool_replace_open(struct tool_replacement *replacement, const char *path)
 	snprintf(replacement->target, PATH_MAX, "%s", path);
 	if ((exists && !S_ISREG(old.st_mode)) || !follow_links(replacement->target))
 		return fopen(path, "ae");
+	/* The name is unique, so that overlapping commands never publish each other's contents. */
+	const char *slash = strrchr(replacement->target, '/');
+	int directory_size = slash == NULL ? 0 : (int)(slash + 1 - replacement->target);
+
 	errno = ENAMETOOLONG;
-	if (snprintf(replacement->part, PATH_MAX, "%s.part", replacement->target) >= PATH_MAX ||
+	if (snprintf(replacement->part, PATH_MAX, "%.*sannal-%016" PRIx64 ".part", directory_size,
+		     replacement->target, random_u64()) >= PATH_MAX ||
 	    (exists && access(path, W_OK) != 0))
 		return NULL;
-	(void)unlink(replacement->part); /* left by a command that was killed */
 	int part = open(replacement->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC,
 			exists ? 0600 : 0666);
 
@@ -72,6 +79,8 @@ static bool overwrite(const char *target, int part)
 
 	if (file < 0)
 		return false;
+	(void)flock(file,
+		    LOCK_EX); /* overlapping commands take turns, where the file system can lock */
 	bool is_written = size == 0 || fallocate(file, FALLOC_FL_KEEP_SIZE, 0, size) == 0 ||
 			  errno == EOPNOTSUPP;
 

@@ -253,6 +253,10 @@ export class Appender {
   /** Encodes events for send(), after which their objects may change. */
   async encodeChecked(events: readonly NewEvent[], expect: Expectations | undefined): Promise<Encoded> {
     const ready = this.encode(events);
+    for (const { wire } of ready) {
+      wire.data = Buffer.from(wire.data); // bytes are still the caller's memory
+      if (wire.metadata) wire.metadata = Buffer.from(wire.metadata);
+    }
     const encoded = encodedOf(ready, expect);
     if (this.registry.codecs.size > 0) await this.validate(events, ready);
     return encoded;

@@ -83,6 +83,21 @@ describe("a process with batches", () => {
     assert.equal((await test.store.checkpointGet(test.name)).position, events[19].position);
   });
 
+  it("stores the bytes that a reused buffer had when the handler returned", async () => {
+    const [events, buffer] = [await put([1, 1, 1]), Buffer.alloc(1)];
+    const reuse = ({ stream, data }) => {
+      buffer.write(`${data.n}`);
+      return { stream: stream.replace("In", "Out"), type: "Done", data: buffer, metadata: buffer };
+    };
+    worker.process(test.name, inputs, reuse, { batch: 100 });
+    await runUntil(isProcessed);
+    const found = (await all(test.store.read(outputs))).map(({ data, metadata }) => [data, metadata]);
+    assert.deepEqual(
+      found,
+      events.map(({ data }) => [data.n, data.n]),
+    );
+  });
+
   it("rejects an invalid size", () => {
     assert.throws(() => worker.process(test.name, inputs, handle, { batch: 0 }), /batch/);
     assert.throws(() => worker.group(test.name, inputs, handle, { batch: 1.5 }), /batch/);

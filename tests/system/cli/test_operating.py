@@ -54,6 +54,15 @@ class OutputTest(Tool, SharedCase):
             log.seek(0)
             self.assertRegex(log.read(), "^earlier\n.*Exported")
 
+    def test_overlapping_exports_publish_only_their_own_contents(self):
+        target, own = self.directory / "events", self.directory / "events.part"
+        own.write_text("mine")
+        self.append(self.connect(), self.stream, 2000)
+        command = [program("annal"), "export", target, "--stream", self.stream]
+        exports = [subprocess.Popen(command, env=self.environment(), stderr=subprocess.DEVNULL) for _ in range(6)]
+        self.assertEqual([export.wait(120) for export in exports], [0] * 6)
+        self.assertEqual((len(target.read_text().splitlines()), own.read_text()), (2000, "mine"))
+
     def test_no_table_prints_a_character_that_changes_the_text_around_it(self):
         marks = INVISIBLE[:3]
         stream = self.stream + marks

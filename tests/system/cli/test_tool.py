@@ -289,7 +289,7 @@ class ReadTest(ToolCase):
             silent.accept()[0].close()
             process.send_signal(signal.SIGINT)
             self.assertEqual(process.wait(30), INTERRUPTED)
-        self.assertFalse(os.path.exists(path + ".part"))
+        self.assertEqual([name for name in os.listdir(os.path.dirname(path)) if name.endswith(".part")], [])
         with open(path, encoding="utf-8") as file:
             self.assertEqual(file.read(), "before")
 
