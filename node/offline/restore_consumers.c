@@ -138,20 +138,26 @@ static bool may_read(const void *definition, struct span stream)
 	return group == NULL || query_covers(&group->query, stream, false);
 }
 
-/* Appends the name as one word of a shell command, and a terminating zero. */
+/* Appends the name as one word of a shell command, and a terminating zero. Invisible characters need $'…' quoting. */
 static void append_word(struct buffer *into, struct span name)
 {
 	struct buffer visible = {0};
 
 	(void)visible_append(&visible, name);
-	buffer_append(&visible, "", 1);
-	const char *text = (const char *)visible.data;
-	const char *quote = text[strspn(text, SHELL_SAFE)] == '\0' ? "" : "'";
+	const bool escapes = visible.size != name.size;
 
-	buffer_append_string(into, quote);
-	for (; *text != '\0'; text++)
-		buffer_append_span(into,
-				   *text == '\'' ? span_of_string("'\\''") : span_of(text, 1));
+	buffer_append(&visible, "", 1);
+	const char *quote =
+		strspn((const char *)visible.data, SHELL_SAFE) == name.size && !escapes ? "" : "'";
+
+	buffer_append_format(into, "%s%s", escapes ? "$" : "", quote);
+	for (size_t i = 0; i < name.size; i++)
+		if (escapes && strchr(SHELL_SAFE, name.data[i]) == NULL)
+			buffer_append_format(into, "\\x%02x", name.data[i]);
+		else if (name.data[i] == '\'')
+			buffer_append_string(into, "'\\''");
+		else
+			buffer_append(into, &name.data[i], 1);
 	buffer_append(into, quote, strlen(quote) + 1);
 	buffer_close(&visible);
 }
@@ -159,27 +165,27 @@ static void append_word(struct buffer *into, struct span name)
 static void print_warning(struct span stream, uint64_t handled)
 {
 	const bool is_group = span_extends(stream, SYSTEM_GROUP_PREFIX);
+	const struct span raw =
+		system_name(stream, is_group ? SYSTEM_GROUP_PREFIX : SYSTEM_CHECKPOINT_PREFIX);
 	struct buffer word = {0};
 
-	append_word(&word,
-		    system_name(stream, is_group ? SYSTEM_GROUP_PREFIX : SYSTEM_CHECKPOINT_PREFIX));
+	append_word(&word, raw);
 	const char *name = (const char *)word.data;
+	const char *options_end = raw.data[0] == '-' ? "-- " : "";
 
+	/* A consumer that has started since the restore has a new epoch, so none can be printed. */
 	if (is_group)
 		fprintf(stderr,
 			"annald: warning: group %s may have skipped events or timers while they "
-			"were "
-			"hidden. To deliver them, and all later events again, run: annal group "
-			"reset "
-			"%s --after %" PRIu64 "\n",
-			name, name, handled);
+			"were hidden. To deliver them, and all later events again, run: "
+			"annal group reset --after %" PRIu64 " %s%s\n",
+			name, handled, options_end, name);
 	else
 		fprintf(stderr,
 			"annald: warning: consumer %s may have skipped events while they were "
-			"hidden. "
-			"Rebuild it, or to deliver them and all later events again, run: annal "
-			"checkpoint put %s %" PRIu64 "\n",
-			name, name, handled);
+			"hidden. Rebuild it, or to deliver them and all later events again, run: "
+			"annal checkpoint put --force %s%s %" PRIu64 "\n",
+			name, options_end, name, handled);
 	buffer_close(&word);
 }
 

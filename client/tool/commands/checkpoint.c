@@ -8,14 +8,15 @@
 
 struct arguments {
 	struct annal_checkpoint checkpoint;
-	bool has_if_position, advance, at_end;
+	bool has_if_position, advance, at_end, force;
 	uint64_t if_position, ttl_ms;
 	struct annal_list list;
 };
 
 static const struct tool_verb verbs[] = {
 	{"get", 1, 1, "checkpoint get CONSUMER"},
-	{"put", 2, 2, "checkpoint put CONSUMER POSITION [--if-position N] [--epoch N] [--advance]"},
+	{"put", 2, 2,
+	 "checkpoint put CONSUMER POSITION [--if-position N] [--epoch N | --force] [--advance]"},
 	{"list", 0, 0, "checkpoint list [--prefix TEXT]"},
 	{"delete", 1, 1, "checkpoint delete CONSUMER"},
 	{"wait", 2, 2, "checkpoint wait CONSUMER POSITION"},
@@ -30,6 +31,8 @@ static void check_words(struct argp_state *state, struct arguments *arguments)
 
 	if (arguments->advance && arguments->has_if_position)
 		argp_error(state, "--advance cannot be combined with --if-position");
+	if (arguments->force && arguments->checkpoint.epoch != 0)
+		argp_error(state, "--force cannot be combined with --epoch");
 	if (tool_verb_is(tool, "put") || tool_verb_is(tool, "wait"))
 		arguments->checkpoint.position =
 			tool_number(state, "POSITION", tool->words[2], 0, UINT64_MAX);
@@ -41,6 +44,9 @@ static const struct tool_option options[] = {
 	 TOOL_NUMBER(if_position, 0, UINT64_MAX), TOOL_GIVEN(has_if_position), .verbs = "put"},
 	{"epoch", 'e', "N", "Fail if the stored epoch is higher than N",
 	 TOOL_NUMBER(checkpoint.epoch, 1, UINT64_MAX), .verbs = "put"},
+	{"force", 0, NULL,
+	 "Use the stored epoch, to move a consumer that holds or has held a claim",
+	 TOOL_FLAG(force), .verbs = "put"},
 	{"advance", 'a', NULL, "Only move forward, and print the stored position",
 	 TOOL_FLAG(advance), .verbs = "put"},
 	{"ttl", 0, "DURATION", "How long the claim lasts unless renewed",
@@ -133,6 +139,17 @@ static enum tool_exit run_claim(struct tool *tool, const struct arguments *argum
 	return TOOL_DONE;
 }
 
+/* Returns false if the stored epoch cannot be read. */
+static bool adopt_epoch(struct tool *tool, struct annal_checkpoint *checkpoint)
+{
+	struct annal_checkpoint_info stored;
+	enum annal_code code = annal_checkpoint_get(tool->client, checkpoint->consumer, &stored);
+
+	if (code == ANNAL_OK)
+		checkpoint->epoch = stored.epoch;
+	return code == ANNAL_OK || code == ANNAL_NOT_FOUND;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	struct arguments *arguments = tool->arguments;
@@ -143,6 +160,8 @@ static enum tool_exit run(struct tool *tool)
 		return run_get(tool, consumer);
 	if (tool_verb_is(tool, "list"))
 		return run_list(tool, &arguments->list);
+	if (arguments->force && !adopt_epoch(tool, &arguments->checkpoint))
+		return tool_failed(tool->client, "checkpoint");
 	if (arguments->advance || tool_verb_is(tool, "wait"))
 		return run_advance_or_wait(tool, arguments->advance, &arguments->checkpoint);
 	if (tool_verb_is(tool, "claim"))

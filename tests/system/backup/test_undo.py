@@ -422,11 +422,34 @@ class DependentRecordsTest(FollowCase):
         for consumer in ("lagging", "current"):
             self.call("checkpoint_put", consumer=consumer, position=later)
         commands = re.findall(r"run: annal (.*)", self.undo("deletion:Cart"))
-        self.assertEqual(commands, [f"group reset timers --after {handled}", f"checkpoint put lagging {handled}"])
-        for command, options in zip(commands, (["--yes"], [])):
-            words = [program("annal"), "--url", self.cluster.url(), *command.split(), *options]
-            subprocess.run(words, check=True, capture_output=True)
+        self.assertEqual(
+            commands, [f"group reset --after {handled} timers", f"checkpoint put --force lagging {handled}"]
+        )
+        self.run_commands(commands)
         self.assertEqual(deliver("timers"), [hidden, later])
+
+    def run_commands(self, commands):
+        for command in commands:
+            words = ["bash", "-c", f'"$0" --url "$1" {command}', program("annal"), self.cluster.url()]
+            subprocess.run(words, check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+
+    def test_the_printed_rewind_works_for_a_claimed_consumer(self):
+        def claim(consumer):
+            epoch = self.call("claim", consumer=consumer, holder="a", ttl_ms=60000)["epoch"]
+            self.call("checkpoint_put", consumer=consumer, position=self.call("ping")["head"], epoch=epoch)
+            self.call("release", consumer=consumer, holder="a")
+            return self.call("checkpoint_get", consumer=consumer)["position"]
+
+        handled = {consumer: claim(consumer) for consumer in ("mails", "-it's odd", "zero\u200bwidth", "restarted")}
+        self.add("Cart-1")
+        self.begin_mistake()
+        self.call("stream_tombstone", stream="Cart-1")
+        for consumer in handled:
+            claim(consumer)
+        commands = re.findall(r"run: annal (.*)", self.undo("deletion:Cart"))
+        claim("restarted")
+        self.run_commands(commands)
+        self.assertEqual({name: self.call("checkpoint_get", consumer=name)["position"] for name in handled}, handled)
 
     def test_what_stays_of_a_metadata_request_is_named(self):
         self.add("Order-1", count=3)
