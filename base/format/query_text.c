@@ -200,7 +200,8 @@ static int read_name(struct cursor *cursor, const char *separators, const char *
 				cursor, cursor->at,
 				"found a non-ASCII space, possibly copied from a web page; type a "
 				"plain space, or quote the value if the space is part of it");
-		if (*cursor->at == '\\' && *++cursor->at == '\0')
+		cursor->at += *cursor->at == '\\';
+		if (*cursor->at == '\0')
 			return wrong(cursor, begin, "expected a character after the backslash");
 		*cursor->out++ = *cursor->at++;
 		if (!blank)
@@ -216,7 +217,7 @@ static int read_name(struct cursor *cursor, const char *separators, const char *
 
 static int read_value(struct cursor *cursor, enum query_text_part part, uint32_t item)
 {
-	const char *begin = cursor->at, *value;
+	const char *begin = cursor->at, *value = "";
 	struct error unused;
 	int status = read_name(cursor, " \t\n\r,;", &value);
 
@@ -247,7 +248,7 @@ int query_text_parse_list(char *list, void (*add)(void *arg, const char *name), 
 {
 	char *copy = memory_copy_string(list);
 	struct cursor cursor = {.begin = copy, .at = copy, .out = list, .error = error};
-	const char *name;
+	const char *name = "";
 	int status;
 
 	while ((status = read_name(&cursor, ",", &name)) == 0) {

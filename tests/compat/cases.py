@@ -161,7 +161,7 @@ TOOL: list[tuple[str, str]] = [
     ("token make renewed --replaces limited", ""),
     ("token revoke renewed", ""),
     ("token revoke limited", ""),
-    ("group put timer --category Order --delay 15m", ""),
+    ("group put timer --category Order --delay 3650d", ""),
     ("group get timer", ""),
     ("ready --node 1", ""),
     ("compact --node 1", ""),
