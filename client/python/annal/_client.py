@@ -305,8 +305,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
         After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
         conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
-        None if `decision` returns no event. Calls of this client that conflict take turns, and raise Timeout if their
-        turn does not come in time."""
+        None if `decision` returns no event. Calls of this client that conflict take turns. The wait for a turn does
+        not count toward the timeout."""
         check_query(query)
         return await _decisions.decide(self, self._registry.expand(query), decision, timeout)
 

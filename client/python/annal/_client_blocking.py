@@ -141,8 +141,8 @@ class Client:
 
         After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
         conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
-        None if `decision` returns no event. Calls of this client that conflict take turns, and raise Timeout if their
-        turn does not come in time."""
+        None if `decision` returns no event. Calls of this client that conflict take turns. The wait for a turn does
+        not count toward the timeout."""
         return run(self._client.decide(query, decision, timeout=timeout))
 
     def update(

@@ -47,27 +47,23 @@ async def _retry(
     turn = Turn(store._queues, io)
     key = turn.contended(_queue_keys(target))
     appended: Appended | None = None
-    error: errors.AnnalError | None = None
     backoff = 1.0  # in multiples of the time that an attempt takes
     try:
         while True:
             begun = io.now()
             if key is not None and not turn.is_taken:
-                if not await turn.take(key, seconds / 2, last_start):
-                    raise error or errors.Timeout(
-                        f"this client's other decisions on {target} took all of {seconds:g} s; nothing was appended"
-                    )
-                # Otherwise, a long queue would admit only calls that have no time left to read.
-                deadline, begun = deadline + io.now() - begun, io.now()
+                await turn.take(key, seconds)
+                waited = io.now() - begun
+                deadline, last_start, begun = deadline + waited, last_start + waited, begun + waited
             try:
-                appended = await attempt(deadline)
+                appended = await turn.run(attempt(deadline))
                 return appended
             except _Conflict as conflict:
                 error = conflict.error
             store.observe(max([error.fields.get("position", 0), *(event.position for event in error.events)]))
             if io.now() > last_start:
                 raise error
-            if turn.is_taken:  # so the winner is probably another client, which no queue holds back
+            if turn.is_held:  # so the winner is probably another client, which no queue holds back
                 backoff = min(4 * backoff, BACKOFF_MAX)
                 longest = min((io.now() - begun) * backoff, seconds * BACKOFF_SHARE, 1.0, last_start - io.now())
                 await io.sleep(_random.uniform(0, max(longest, 0)))

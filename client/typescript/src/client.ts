@@ -167,8 +167,8 @@ export class Client<Events = AnyEvents> {
    *
    * After a conflict, the events are read again and `decision` is called again. ConditionFailed is thrown if the
    * conflicts continue until the timeout. Each read and append has its own timeout, so a slow decision is still stored.
-   * Returns null if `decision` returns no event. Calls of this client that conflict take turns, and throw Timeout if
-   * their turn does not come in time.
+   * Returns null if `decision` returns no event. Calls of this client that conflict take turns. The wait for a turn
+   * does not count toward the timeout.
    */
   async decide<const Asking extends Query<TypeOf<Events>>>(
     query: Asking,

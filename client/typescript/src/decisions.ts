@@ -15,7 +15,6 @@ import {
   ConditionFailed,
   InvalidArgument,
   StreamDeleted,
-  Timeout,
   WrongExpectedVersion,
 } from "./errors.js";
 import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
@@ -90,7 +89,7 @@ async function untilStored(
   attempt: (deadline: number) => Promise<[made: Made, guard: AppendOptions, checks?: Params[]]>,
 ): Promise<Appended | null> {
   const { io, machine } = appender.requests;
-  const [ms, deadline] = appender.requests.deadlineOf(options);
+  let [ms, deadline] = appender.requests.deadlineOf(options);
   const turn = new Turn(appender.requests, options.signal);
   let key = turn.contended(() => queueKeys(target));
   let appended: Appended | null = null;
@@ -98,12 +97,13 @@ async function untilStored(
   let backoff = 1; // in multiples of the time that an attempt takes
   try {
     for (;;) {
-      if (key !== undefined && !turn.isTaken && !(await turn.take(key, ms / 2, deadline)))
-        throw (
-          conflict ?? new Timeout(`this client's other decisions on ${key} took all of ${ms} ms; nothing was appended`)
-        );
+      if (key !== undefined && !turn.isTaken) {
+        const queuedAt = io.now();
+        await turn.take(key, ms);
+        deadline += io.now() - queuedAt;
+      }
       const begunAt = io.now();
-      const [made, guard, checks = []] = await attempt(begunAt + ms);
+      const [made, guard, checks = []] = await turn.run(() => attempt(begunAt + ms));
       const events = eventList(made);
       if (events.length === 0) return null;
       try {
@@ -118,7 +118,7 @@ async function untilStored(
       }
       machine.observe(conflict.fields.position);
       machine.observe(conflict.events.at(-1)?.position);
-      if (turn.isTaken) {
+      if (turn.isHeld) {
         // The winner is probably another client, which no queue holds back.
         backoff = Math.min(4 * backoff, BACKOFF_MAX);
         const longest = Math.min((io.now() - begunAt) * backoff, ms * BACKOFF_SHARE, 1000, deadline - io.now());

@@ -6,11 +6,22 @@
  * exists. Each call then needs at most about two attempts. Calls that never conflict are never queued.
  *
  * A queue admits one call at a time. Each call that ends without an append admits one more, so decisions that only read
- * still run in parallel. A waiting call also proceeds if the queue stands still, because the decision in front of it may
- * hang, or may itself be waiting for that call.
+ * still run in parallel.
+ *
+ * A queue only saves attempts, so it must not make a call fail:
+ *
+ * - The calls that a decision makes have their own queues, so they never wait for a turn that their caller holds or blocks.
+ * - A decision can also depend on a waiting call in a way that is invisible here, such as through a lock or a worker. So a
+ *   queue that stands still is dissolved, and its calls continue as if it had never existed.
+ * - The wait does not count toward a call's timeout. A call that has waited that long proceeds out of turn.
  */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import type { Requests } from "./requests.js";
+
+// How long a queue may stand still. Both limits are twice those of the pause between two attempts.
+const STALL_SHARE = 0.2; // of the timeout
+const STALL_MS_MAX = 2000;
 
 interface Queue {
   readonly key: string;
@@ -18,24 +29,32 @@ interface Queue {
   readonly waiting: Set<Turn>;
   active: number;
   activeMax: number;
-  ended: number;
+  /** When an attempt last began. */
+  movedAt: number;
+  isDissolved: boolean;
 }
 
-const queuesOfClients = new WeakMap<Requests, Map<string, Queue>>();
+/** Identifies the attempt that is running. */
+const caller = new AsyncLocalStorage<object>();
+/** By the attempt that makes the calls, or otherwise by their client. */
+const queuesOfOwners = new WeakMap<object, Map<string, Queue>>();
 
 /** One call's place in a queue. Call end() in any case. */
 export class Turn {
+  private readonly owner: object;
   private queue: Queue | undefined;
   private wake = () => {};
 
   constructor(
     private readonly requests: Requests,
     private readonly signal: AbortSignal | undefined,
-  ) {}
+  ) {
+    this.owner = caller.getStore() ?? requests;
+  }
 
   /** Returns the first of the keys that has a queue. */
   contended(keys: () => string[]): string | undefined {
-    const queues = queuesOfClients.get(this.requests);
+    const queues = queuesOfOwners.get(this.owner);
     return queues?.size ? keys().find((key) => queues.has(key)) : undefined;
   }
 
@@ -43,33 +62,47 @@ export class Turn {
     return this.queue !== undefined;
   }
 
-  /** Waits until the call is admitted, or no call has ended for `patienceMs`. Returns false at `until`. */
-  async take(key: string, patienceMs: number, until: number): Promise<boolean> {
-    const queues = queuesOfClients.get(this.requests) ?? new Map<string, Queue>();
-    const queue = queues.get(key) ?? { key, waiting: new Set(), active: 0, activeMax: 1, ended: 0 };
-    queuesOfClients.set(this.requests, queues.set(key, queue));
+  get isHeld(): boolean {
+    return this.queue?.isDissolved === false;
+  }
+
+  /** Waits until the call may proceed, but no longer than `timeoutMs`. */
+  async take(key: string, timeoutMs: number): Promise<void> {
+    const { io } = this.requests;
+    const [now, patienceMs] = [io.now(), Math.min(timeoutMs * STALL_SHARE, STALL_MS_MAX)];
+    const until = now + timeoutMs;
+    const queues = queuesOfOwners.get(this.owner) ?? new Map<string, Queue>();
+    const queue = queues.get(key) ?? { key, waiting: new Set(), active: 0, activeMax: 1, movedAt: now, isDissolved: false };
+    queuesOfOwners.set(this.owner, queues.set(key, queue));
     this.queue = queue;
     queue.waiting.add(this);
     Turn.admitNext(queue);
     while (queue.waiting.has(this)) {
-      const [ended, left] = [queue.ended, until - this.requests.io.now()];
-      if (left <= 0) return false;
-      await this.pause(Math.min(patienceMs, left));
-      if (queue.ended === ended && patienceMs < left && queue.waiting.has(this)) this.admit(queue);
+      await this.pause(Math.max(Math.min(queue.movedAt + patienceMs, until) - io.now(), 0));
+      if (!queue.waiting.has(this)) return;
+      if (io.now() >= queue.movedAt + patienceMs) {
+        queue.isDissolved = true;
+        queues.delete(key);
+        Turn.admitNext(queue);
+      } else if (io.now() >= until) this.admit(queue);
     }
-    return true;
+  }
+
+  /** Runs an attempt, and gives the calls that it makes their own queues. */
+  run<Result>(attempt: () => Result): Result {
+    if (this.queue) this.queue.movedAt = this.requests.io.now();
+    return caller.run({}, attempt);
   }
 
   end(hasAppended: boolean): void {
     const { queue } = this;
-    if (!queue) return;
+    if (!queue || queue.isDissolved) return;
     if (!queue.waiting.delete(this)) {
       queue.active--;
-      queue.ended++;
       queue.activeMax = hasAppended ? 1 : queue.activeMax + 1;
     }
     Turn.admitNext(queue);
-    if (queue.active === 0) queuesOfClients.get(this.requests)?.delete(queue.key);
+    if (queue.active === 0) queuesOfOwners.get(this.owner)?.delete(queue.key);
   }
 
   /** Waits for `ms`, or until the call is admitted. Throws the signal's reason if the call is aborted. */
@@ -98,7 +131,7 @@ export class Turn {
 
   private static admitNext(queue: Queue): void {
     for (const turn of queue.waiting) {
-      if (queue.active >= queue.activeMax) return;
+      if (!queue.isDissolved && queue.active >= queue.activeMax) return;
       turn.admit(queue);
     }
   }

@@ -98,14 +98,58 @@ class ContentionTest(NodeCase):
         self.holding_the_turn(lambda: in_thread(inner).result(PATIENCE))
         self.assertEqual(self.store.count(self.query), 2)
 
-    def test_a_call_whose_turn_does_not_come_times_out_without_deciding(self):
-        def inside():
-            with mock.patch("annal._decisions.LAST_ATTEMPT", 0.9), self.assertRaises(annal.Timeout) as failed:
-                self.update(self.store, self.fail, timeout=1)
-            self.assertFalse(failed.exception.outcome_unknown)
+    def test_a_call_whose_turn_does_not_come_still_gets_its_whole_timeout(self):
+        def decision(count):
+            if count == 1:
+                self.append(1)
+            return self.next_event(count)
 
-        self.holding_the_turn(inside)
+        inner = lambda: self.update(self.store, decision, timeout=2) and None  # noqa: E731
+        with mock.patch.multiple("annal._turns", STALL_SHARE=1000, STALL_SECONDS_MAX=1000):
+            self.holding_the_turn(lambda: in_thread(inner).result(PATIENCE))
+        self.assertEqual(self.attempts, [0, 1, 2])
         self.assertFalse(self.store._client._queues.by_key)
+
+    def transfer(self, store, number, reach=lambda call: call()):
+        """Appends to one of two streams. Its decision reads both with update(), which it calls through reach()."""
+        streams = [f"{self.stream}-{number % 2}", f"{self.stream}-{1 - number % 2}"]
+        event = new(streams[0], "T", number, tags=self.name)
+
+        def look(stream):
+            return reach(lambda: store.update(stream, lambda *_: 0, lambda _: None, 0))
+
+        def decision(_):
+            for stream in streams:
+                look(stream)
+            return event
+
+        async def async_decision(_):
+            await asyncio.gather(*map(look, streams))
+            return event
+
+        is_async = isinstance(store, annal.AsyncClient)
+        return store.update(streams[0], lambda *_: 0, async_decision if is_async else decision, 0)
+
+    def test_nested_calls_of_tasks_and_threads_never_wait_for_their_callers(self):
+        with mock.patch.multiple("annal._turns", STALL_SHARE=1000, STALL_SECONDS_MAX=1000):
+            self.gather(self.transfer)
+            self.in_threads(self.transfer)
+        self.assertEqual(self.store.count(query(tags=self.name)), 2 * CALLS)
+
+    def test_decisions_can_wait_for_other_threads_that_call_each_others_streams(self):
+        reach = lambda call: in_thread(call).result(PATIENCE)  # noqa: E731
+        self.in_threads(lambda store, number: number < 10 and self.transfer(store, number, reach))
+        self.assertEqual(self.store.count(query(tags=self.name)), 10)
+
+    def test_the_calls_of_one_decision_take_turns(self):
+        async def call(store, number):
+            async def decision(_):
+                await asyncio.gather(*(self.update(store) for _ in range(CALLS)))
+
+            return number or await self.update(store, decision)
+
+        self.gather(call)
+        self.check()
 
     def test_a_canceled_or_failing_call_passes_its_turn_on(self):
         has_conflicted = threading.Event()

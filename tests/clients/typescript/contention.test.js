@@ -1,6 +1,7 @@
 /** Concurrent decisions take about two attempts each, and queuing them makes no call fail or hang. */
 
 const assert = require("node:assert/strict");
+const { AsyncResource } = require("node:async_hooks");
 const { beforeEach, describe, it } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { all, useNode } = require("./fixture.js");
@@ -8,6 +9,8 @@ const { all, useNode } = require("./fixture.js");
 const CALLS = 60;
 const NUMBERS = Array.from({ length: CALLS }, (_, number) => number);
 const test = useNode();
+/** Runs a function as a worker would, so that the client cannot tell which decision waits for it. */
+const elsewhere = AsyncResource.bind((call) => call());
 
 describe("concurrent decisions", () => {
   let attempts;
@@ -59,13 +62,39 @@ describe("concurrent decisions", () => {
   });
 
   it("can wait for another call on their stream", async () => {
-    await holdingTheTurn(() => update(test.store, next, { timeoutMs: 2000 }));
+    await holdingTheTurn(() => elsewhere(() => update(test.store, next, { timeoutMs: 2000 })));
     assert.equal(await test.store.count({ streams: test.stream }), 2);
+  });
+
+  /** Appends to two streams, with decisions that read both. They call update() through `reach`. */
+  async function transfer(calls, reach) {
+    const streams = [`${test.stream}-0`, `${test.stream}-1`];
+    const how = { initial: 0, fold: () => 0 };
+    const look = (stream) => reach(() => test.store.update(stream, how, () => null));
+    const send = (stream) =>
+      test.store.update(stream, how, async () => {
+        attempts++;
+        await Promise.all(streams.map(look));
+        return { stream, type: "T", tags: test.name };
+      });
+    await Promise.all(NUMBERS.slice(0, calls).map((number) => send(streams[number % 2])));
+    assert.equal(await test.store.count({ tags: test.name }), calls);
+  }
+
+  it("keep taking turns if they make calls on each other's streams", async () => {
+    await transfer(CALLS, (call) => call());
+    assert.ok(attempts <= 2 * CALLS, `${attempts} attempts`);
+  });
+
+  it("can wait for a worker that makes calls on each other's streams", () => transfer(10, elsewhere));
+
+  it("take turns if one decision makes them", async () => {
+    await update(test.store, () => check(() => update(test.store)));
   });
 
   it("can be aborted while they wait, and pass their turn on", async () => {
     await holdingTheTurn(() =>
-      assert.rejects(update(test.store, assert.fail, { signal: AbortSignal.timeout(20) }), { name: "TimeoutError" }),
+      assert.rejects(elsewhere(() => update(test.store, assert.fail, { signal: AbortSignal.timeout(20) })), { name: "TimeoutError" }),
     );
     assert.equal((await update(test.store)).version, 2);
   });
