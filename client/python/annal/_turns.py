@@ -9,7 +9,8 @@ still run in parallel.
 
 A queue only saves attempts, so it must not make a call fail:
 
-- The calls that a decision makes have their own queues, so they never wait for a turn that their caller holds or blocks.
+- The calls that a decision makes have their own queues, so they never wait for a turn that their caller holds or
+  blocks.
 - A decision can also depend on a waiting call in a way that is invisible here, such as through a lock or a worker. So a
   queue that stands still is dissolved, and its calls continue as if it had never existed.
 - The wait does not count toward a call's timeout. A call that has waited that long proceeds out of turn.

@@ -242,12 +242,15 @@ static enum tool_exit refused(const struct tool *tool, bool missed)
 static enum annal_code append_step(struct tool *tool, const struct annal_append *append,
 				   struct annal_append_result *result)
 {
+	static const int64_t epoch_ns[LIMIT_APPEND_EVENTS]; /* a `created_ns` of 0 means no time */
 	const struct arguments *arguments = tool->arguments;
+	bool is_epoch = arguments->created.given && arguments->created.time_ns == 0;
 	const struct annal_append_options more = {
 		.size = sizeof more,
 		.if_position = arguments->has_if_position ? &arguments->if_position : NULL,
 		.refuse_duplicate = arguments->refuse_duplicate,
 		.first_versions = arguments->first_version != 0 ? &arguments->first_version : NULL,
+		.each_created_ns = is_epoch ? epoch_ns : NULL,
 		.created_ns = arguments->created.time_ns};
 
 	return annal_append_with(tool->client, append, &more, result);

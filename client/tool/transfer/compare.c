@@ -38,15 +38,16 @@ static bool same_tags(const struct tool_line *line, const uint8_t *bytes,
 /*
  * An event that was moved in behind later ones has their time, and its own in its metadata. Compares them without that.
  */
-static bool same_metadata(struct span wanted, int64_t created_ns, struct span stored)
+static bool same_metadata(struct span wanted, const struct tool_line *line, struct span stored)
 {
 	char begin[64];
-	int size = snprintf(begin, sizeof begin, "{\"original_created\":%" PRId64, created_ns);
+	int size =
+		snprintf(begin, sizeof begin, "{\"original_created\":%" PRId64, line->created_ns);
 	struct buffer rest;
 
 	if (tool_compare_payload(wanted, stored))
 		return true;
-	if (created_ns == 0 || stored.size <= (size_t)size ||
+	if (!line->has_created || stored.size <= (size_t)size ||
 	    memcmp(stored.data, begin, (size_t)size) != 0)
 		return false;
 	stored = span_of(stored.data + size, stored.size - (size_t)size);
@@ -67,6 +68,6 @@ bool tool_compare_content(const struct tool_line *line, const uint8_t *bytes,
 	       same_tags(line, bytes, event) &&
 	       tool_compare_payload(span_of(bytes + line->data_at, line->data_size),
 				    span_from(event->data)) &&
-	       same_metadata(span_of(bytes + line->metadata_at, line->metadata_size),
-			     line->created_ns, span_from(event->metadata));
+	       same_metadata(span_of(bytes + line->metadata_at, line->metadata_size), line,
+			     span_from(event->metadata));
 }

@@ -48,6 +48,9 @@ static void check(struct argp_state *state, struct arguments *arguments)
 		argp_error(state, "an input file is required; use '-' to read from standard input");
 	if (arguments->from == NULL)
 		arguments->from = "";
+	else if (arguments->from[0] == '\0')
+		argp_error(state,
+			   "--source must not be empty; give the file a name, or omit the option");
 }
 
 static const struct tool_option options[] = {
@@ -166,6 +169,8 @@ static void import_parts(struct import *import)
 {
 	for (bool has_more = true; has_more && !import->stop; import->check.part++) {
 		has_more = check_part(import);
+		while (!import->stop && import_ahead_ns(import, import->check.latest_ns) > 0)
+			import_poll(import, 1);
 		if (import->stop)
 			return;
 		if (import->check.part == 0) {
@@ -213,7 +218,7 @@ static struct import *new_import(struct tool *tool, const struct arguments *argu
 	import->sending = &import->batches[1];
 	import->append_limit = BATCH_EVENTS;
 	import->calls = memory_zeroed(BATCH_EVENTS, sizeof *import->calls);
-	import->begin_ns = clock_monotonic_ns();
+	import->begin_ns = import->acknowledged_ns = clock_monotonic_ns();
 	import->progress_ms = import->begin_ns / 1000000;
 	import->fields = arguments->fields;
 	import->fields.takes_documents = true;

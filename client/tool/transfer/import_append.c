@@ -25,23 +25,28 @@ static int64_t ask_clock(struct annal_client *client)
 	return time_ns > 0 ? time_ns - clock_monotonic_ns() : 0;
 }
 
-/*
- * Returns the timestamp to send, or 0 for the current time. A store whose clock was ahead exports future timestamps. In any
- * other file they are a mistake, which the node rejects.
- */
-static int64_t time_of(const struct import *import, const struct tool_line *line)
+int64_t import_ahead_ns(const struct import *import, int64_t time_ns)
 {
-	bool is_ahead = line->exported && import->clock_ns != 0 &&
-			line->created_ns > import->clock_ns + clock_monotonic_ns();
+	int64_t now_ns = import->clock_ns + clock_monotonic_ns();
 
-	return is_ahead ? 0 : line->created_ns;
+	return import->clock_ns != 0 && time_ns > now_ns ? time_ns - now_ns : 0;
+}
+
+/* A store whose clock was ahead exports future timestamps. Such events get the current time. */
+static bool keeps_time(const struct import *import, const struct tool_line *line)
+{
+	return line->has_created &&
+	       !(line->exported && import_ahead_ns(import, line->created_ns) > 0);
 }
 
 void import_inspect_cluster(struct import *import)
 {
 	struct annal_client *client = import->tool->client;
 	int64_t deadline_ms = clock_monotonic_ms() + LEVEL_WAIT_MS;
+	struct annal_server server;
 
+	import->max_event =
+		annal_hello(client, &server) == ANNAL_OK ? server.max_event : LIMIT_EVENT_BYTES;
 	import->clock_ns = ask_clock(client);
 	do {
 		json_t *status = tool_ask(client, "cluster_status");
@@ -58,13 +63,13 @@ void import_inspect_cluster(struct import *import)
 	} while (clock_monotonic_ms() < deadline_ms);
 }
 
-/* Returns the timestamp of the store's last event, or 1 if there is none or it cannot be read. */
+/* Returns the timestamp of the store's last event, or 0 if there is none or it cannot be read. */
 static int64_t read_latest(struct annal_client *client)
 {
 	const struct annal_read last = {.backward = true, .limit = 1};
 	struct annal_page *page = NULL;
 	bool found = annal_read(client, &last, &page) == ANNAL_OK && page->count > 0;
-	int64_t latest_ns = found ? page->events[0].created_ns : 1;
+	int64_t latest_ns = found ? page->events[0].created_ns : 0;
 
 	annal_page_free(page);
 	return latest_ns;
@@ -98,8 +103,8 @@ static void note_appended(struct import *import, const struct annal_append_resul
 		batch->events[index].match = MATCH_SETTLED;
 		import->adjusted += line->from_zero ||
 				    (line->version != 0 && line->version != version) ||
-				    line->created_ns != append->created_ns[i] ||
-				    (line->created_ns != 0 && line->created_ns < import->latest_ns);
+				    (line->has_created &&
+				     (!append->has_times || line->created_ns < import->latest_ns));
 		if (line->erased)
 			import_erased_add(import, index, result->first_position + i, version);
 		import->latest_ns = MAX(import->latest_ns, append->created_ns[i]);
@@ -182,7 +187,7 @@ static bool try_to_fit(struct import *import, uint32_t index)
 
 	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
 	       event->original == NULL && !event->line.is_document &&
-	       (time_of(import, &event->line) == 0) == (append->created_ns[0] == 0) &&
+	       keeps_time(import, &event->line) == append->has_times &&
 	       merge_expectation(append, event->line.expect, batch_stream(import->sending, index));
 }
 
@@ -216,9 +221,7 @@ static void add_event(struct import *import, uint32_t at)
 	append->indexes[index] = at;
 	tool_line_event(line, import->sending->bytes.data, &append->events[index],
 			&append->tags[(size_t)index * LIMIT_TAGS]);
-	/* An event may have stopped being in the future since it was fitted. */
-	append->created_ns[index] =
-		index > 0 && append->created_ns[0] == 0 ? 0 : time_of(import, line);
+	append->created_ns[index] = append->has_times ? line->created_ns : 0;
 	if (write > 0 && strcmp(append->writes[write - 1].stream, stream) == 0) {
 		append->writes[write - 1].events_count++;
 		return;
@@ -245,6 +248,7 @@ void import_append_start(struct import *import)
 
 	append->count = append->writes_count = 0;
 	append->retry = false;
+	append->has_times = keeps_time(import, &batch->events[batch->done].line);
 	map_clear(&append->streams);
 	add_event(import, batch->done);
 	for (uint32_t at = batch->done + 1; at < batch->count; at++) {
@@ -254,10 +258,12 @@ void import_append_start(struct import *import)
 			break;
 		add_event(import, at);
 	}
-	if (append->created_ns[0] != 0 && import->latest_ns == 0)
-		import->latest_ns = read_latest(client);
+	if (append->has_times && !import->has_read_latest) {
+		import->latest_ns = MAX(import->latest_ns, read_latest(client));
+		import->has_read_latest = true;
+	}
 	if (import->fields.keeps_times) {
-		options.each_created_ns = append->created_ns[0] != 0 ? append->created_ns : NULL;
+		options.each_created_ns = append->has_times ? append->created_ns : NULL;
 		options.first_versions = append->first_versions;
 	}
 	const struct annal_append request = {.writes = append->writes,

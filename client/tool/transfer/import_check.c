@@ -15,11 +15,16 @@
 #include "base/checksum.h"
 #include "base/clock.h"
 #include "client/tool/shared/progress.h"
+#include <errno.h>
 #include <inttypes.h>
 #include <sys/param.h>
 
 /* A reused ID shows among the first events, and remembering all IDs would take too much memory. */
 #define IDS_KEPT 200000u
+/* The import waits for a timestamp that is this close, because it knows the cluster's time only roughly. */
+#define AHEAD_NS_MAX 1000000000
+
+#define TIME_ADVICE "; correct it, or set it to 1970-01-01T00:00:00Z if it is unknown"
 
 struct stream {
 	uint64_t without_id[IMPORT_PASSES]; /* events without an ID that each pass has read */
@@ -185,6 +190,35 @@ static void probe_batch(struct import *import)
 }
 
 /* ---- the rules ---- */
+
+/* Returns -EINVAL if the node would reject the line, whatever the store contains. */
+static int check_limits(struct import *import, const struct tool_line *line, struct error *error)
+{
+	if (line->is_document) {
+		const char *problem = import_document_problem(line, import->filling->bytes.data);
+
+		return problem == NULL ? 0 : error_set(error, -EINVAL, "%s", problem);
+	}
+	if (line->data_size + line->metadata_size > import->max_event)
+		return error_set(error, -EINVAL,
+				 "TOO_LARGE: the event is larger than the node's max-event setting "
+				 "of %" PRIu64 " bytes",
+				 import->max_event);
+	if (!line->has_created || !import->fields.keeps_times)
+		return 0;
+	if (line->created_ns < 0)
+		return error_set(error, -EINVAL, "\"created\" is before 1970" TIME_ADVICE);
+	if (clock_is_of_larger_unit(line->created_ns))
+		return error_set(error, -EINVAL,
+				 "\"created\" is in early 1970, so it was probably converted with "
+				 "the wrong unit" TIME_ADVICE);
+	if (line->exported)
+		return 0;
+	if (import_ahead_ns(import, line->created_ns) > AHEAD_NS_MAX)
+		return error_set(error, -EINVAL, "\"created\" is in the future" TIME_ADVICE);
+	import->check.latest_ns = MAX(import->check.latest_ns, line->created_ns);
+	return 0;
+}
 
 /* Returns whether an earlier line has this event's ID, and sets `differs` if it has other content. */
 static bool repeats_id(struct import_check *check, const struct tool_line *line,
@@ -367,6 +401,8 @@ void import_check_line(struct import *import, struct span text, uint64_t number)
 	struct error error;
 	const struct batch_event *event = parse(import, IMPORT_CHECKING, text, number, &error);
 
+	if (event != NULL && check_limits(import, &event->line, &error) != 0)
+		event = NULL;
 	/* The node checks the order of metadata documents. */
 	batch->count += event != NULL && !event->line.is_document;
 	if (batch_is_full(batch) || (event == NULL && !import->arguments->skip_bad))

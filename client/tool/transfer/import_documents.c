@@ -8,26 +8,52 @@
 
 #define PREFIX_BYTES (sizeof TOOL_DOCUMENT_PREFIX - 1)
 
-/* The expected version keeps an old document from replacing one that the store got in another way. */
-static bool write_params(const struct tool_line *line, const uint8_t *bytes, struct buffer *params)
-{
-	json_int_t max_age_s = 0, max_count = 0;
-	json_t *policy =
-		json_loadb((const char *)bytes + line->metadata_at, line->metadata_size, 0, NULL);
-	bool has_policy = json_unpack(policy, "{s:I, s:I!}", "max_age_s", &max_age_s, "max_count",
-				      &max_count) == 0;
+struct policy {
+	json_int_t max_age_s, max_count;
+};
 
-	json_decref(policy);
+static bool read_policy(const struct tool_line *line, const uint8_t *bytes, struct policy *policy)
+{
+	json_t *json =
+		json_loadb((const char *)bytes + line->metadata_at, line->metadata_size, 0, NULL);
+	bool found = json_unpack(json, "{s:I, s:I!}", "max_age_s", &policy->max_age_s, "max_count",
+				 &policy->max_count) == 0;
+
+	json_decref(json);
+	return found;
+}
+
+const char *import_document_problem(const struct tool_line *line, const uint8_t *bytes)
+{
+	struct policy policy = {0};
+
+	if (line->data_size > LIMIT_STREAM_METADATA_BYTES)
+		return "the \"data\" of a metadata document must be at most 65536 bytes";
+	if (line->metadata_size > 0 && !read_policy(line, bytes, &policy))
+		return "the \"metadata\" of a metadata document must have exactly the "
+		       "integers \"max_age_s\" and \"max_count\"";
+	if ((uint64_t)policy.max_age_s > LIMIT_RETENTION_AGE_S ||
+	    (uint64_t)policy.max_count > LIMIT_FIRST_VERSION)
+		return "\"max_age_s\" or \"max_count\" is negative or too large; use 0 for no "
+		       "limit";
+	return NULL;
+}
+
+/* The expected version keeps an old document from replacing one that the store got in another way. */
+static void write_params(const struct tool_line *line, const uint8_t *bytes, struct buffer *params)
+{
+	struct policy policy = {0};
+	bool has_policy = read_policy(line, bytes, &policy);
+
 	mp_write_map(params, has_policy ? 6 : 4);
 	mp_put_string(params, "stream", (const char *)bytes + line->stream_at + PREFIX_BYTES);
 	mp_put_bin(params, "id", span_of(line->id, ANNAL_ID_BYTES));
 	mp_put_bin(params, "data", span_of(bytes + line->data_at, line->data_size));
 	mp_put_u64(params, "expected_version", line->version - 1);
 	if (has_policy) {
-		mp_put_i64(params, "max_age_s", max_age_s);
-		mp_put_i64(params, "max_count", max_count);
+		mp_put_i64(params, "max_age_s", policy.max_age_s);
+		mp_put_i64(params, "max_count", policy.max_count);
 	}
-	return has_policy || line->metadata_size == 0;
 }
 
 /* Prepares the next document of each stream, up to the next event. Returns their number. */
@@ -45,15 +71,9 @@ static uint32_t prepare_puts(struct import *import)
 		    *map_put(&streams, span_of_string(batch_stream(batch, i)), i) != i)
 			continue;
 		document->match = MATCH_SETTLED;
-		if (write_params(&document->line, batch->bytes.data,
-				 tool_call_leader(&import->calls[count], "metadata_put")))
-			import->calls[count++].index = i;
-		else
-			import_tell_rejected(
-				import, document->number, ANNAL_INVALID_ARGUMENT,
-				"the \"metadata\" of a metadata document must have exactly the "
-				"integers \"max_age_s\" and \"max_count\"",
-				batch_stream(batch, i));
+		write_params(&document->line, batch->bytes.data,
+			     tool_call_leader(&import->calls[count], "metadata_put"));
+		import->calls[count++].index = i;
 	}
 	map_close(&streams);
 	return count;

@@ -71,6 +71,7 @@ struct import_append {
 	struct annal_write writes[BATCH_EVENTS];
 	struct annal_new_event events[BATCH_EVENTS];
 	const char *tags[BATCH_EVENTS * LIMIT_TAGS];
+	bool has_times; /* otherwise, the events get the current time */
 	int64_t created_ns[BATCH_EVENTS];
 	uint64_t first_versions[BATCH_EVENTS];
 };
@@ -95,7 +96,8 @@ struct import_check {
 	uint32_t part;         /* how many parts of the input have been stored */
 	bool is_store_empty;   /* at the start, so nothing needs a probe */
 	bool found_without_id; /* an event without an ID was already stored */
-	int64_t progress_ms;   /* when progress is shown next */
+	int64_t latest_ns;   /* the highest timestamp that must have passed before storing begins */
+	int64_t progress_ms; /* when progress is shown next */
 };
 
 struct import {
@@ -116,7 +118,9 @@ struct import {
 	struct map ids;          /* of `sending` -> the first index */
 	uint64_t first_appended; /* the position of the first event that was appended, or 0 */
 	int64_t clock_ns;        /* the cluster's time minus the monotonic clock; 0: unknown */
-	int64_t latest_ns;       /* the log's last timestamp, or 0 until it is needed */
+	int64_t latest_ns;       /* the log's last timestamp, as far as it is known */
+	bool has_read_latest;
+	uint64_t max_event; /* the node's setting */
 
 	struct buffer marks;     /* the events to mark as erased */
 	struct map mark_streams; /* their stream names */
@@ -150,8 +154,10 @@ static inline bool batch_is_full(const struct batch *batch)
 
 /* ---- import_append.c ---- */
 
-/* Sets `fields.keeps_times`. */
+/* Sets `fields.keeps_times`, `clock_ns` and `max_event`. */
 void import_inspect_cluster(struct import *import);
+/* Returns how far a timestamp is in the cluster's future, or 0 if it is not or that is unknown. */
+int64_t import_ahead_ns(const struct import *import, int64_t time_ns);
 /*
  * Starts to append as many of the next events of `sending` as fit in one append, but at least one.
  * The response sets the outcome. If it succeeds, the events have their positions.
@@ -197,6 +203,8 @@ void import_check_reject_held(struct import *import, uint64_t number, const char
 
 /* ---- import_documents.c ---- */
 
+/* Returns why no node would accept this metadata document, or NULL. */
+const char *import_document_problem(const struct tool_line *line, const uint8_t *bytes);
 /* Settles the next metadata document of `sending`, and those of other streams that follow it. */
 void import_documents(struct import *import);
 

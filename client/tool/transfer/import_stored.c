@@ -36,8 +36,8 @@ static void on_page(struct tool_call *call, const struct annal_page *page)
 
 		event->version = stored->version;
 		/* Exports of release 0.1 have only microseconds. */
-		event->has_other_time = line->created_ns != 0 &&
-					line->created_ns / 1000 != stored->created_ns / 1000;
+		event->has_other_time =
+			line->has_created && line->created_ns / 1000 != stored->created_ns / 1000;
 		if (annal_page_is_erased(page, stored->position))
 			event->match = MATCH_ERASED;
 		else if (tool_compare_content(line, batch->bytes.data, stored))

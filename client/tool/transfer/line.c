@@ -531,18 +531,18 @@ static int take_place(const struct parts *parts, struct tool_line *line, struct 
 	struct span rest = parts->values[TOOL_FIELD_CREATED_REST];
 
 	if (is_given(version) && (!read_number(version, &line->version)))
-		return wrong(error, "version", "is not an integer");
+		return wrong(error, "version", "is not an integer of 0 or more");
 	line->from_zero = is_given(version) && line->version == 0;
 	line->exported = (size_t)is_given(position) + is_given(version) + is_given(created) +
 				 parts->settled ==
 			 3;
 	if (line->exported && is_given(position) && !read_number(position, &line->position))
-		return wrong(error, "position", "is not an integer");
-	if ((line->exported || parts->keeps_times) && is_given(created) &&
-	    !read_created(created, &line->created_ns))
+		return wrong(error, "position", "is not an integer of 0 or more");
+	line->has_created = (line->exported || parts->keeps_times) && is_given(created);
+	if (line->has_created && !read_created(created, &line->created_ns))
 		return wrong(error, "created", "is not a time such as 2026-01-31T12:00:00Z");
-	if (line->created_ns != 0 && is_given(rest) && !add_rest(rest, &line->created_ns))
-		return wrong(error, "created_nanoseconds", "is not an integer below 1000");
+	if (line->has_created && is_given(rest) && !add_rest(rest, &line->created_ns))
+		return wrong(error, "created_nanoseconds", "is not an integer from 0 to 999");
 	if (line->exported)
 		return 0;
 	if (is_given(created) && !parts->keeps_times)

@@ -36,13 +36,14 @@ struct tool_line {
 	size_t tags_count;
 	bool has_expect;
 	struct annal_expect expect;
-	uint64_t version;   /* in its stream, as the file says; 0: it does not … */
-	bool from_zero;     /* … or counts from 0, which annal does not */
-	bool is_document;   /* stream metadata, and not an event */
-	bool erased;        /* before it was exported */
-	bool exported;      /* by annal, so where and when it was is known to be given anew: */
-	uint64_t position;  /* 0: not said */
-	int64_t created_ns; /* 0: not said */
+	uint64_t version;  /* in its stream, as the file says; 0: it does not … */
+	bool from_zero;    /* … or counts from 0, which annal does not */
+	bool is_document;  /* stream metadata, and not an event */
+	bool erased;       /* before it was exported */
+	bool exported;     /* by annal, so where and when it was is known to be given anew: */
+	uint64_t position; /* 0: not said */
+	bool has_created;
+	int64_t created_ns;
 };
 
 /* 0, or -EINVAL with a message that says what is wrong and what is wanted; then `bytes` is as it was. */

@@ -10,7 +10,8 @@
  *
  * A queue only saves attempts, so it must not make a call fail:
  *
- * - The calls that a decision makes have their own queues, so they never wait for a turn that their caller holds or blocks.
+ * - The calls that a decision makes have their own queues, so they never wait for a turn that their caller holds or
+ *   blocks.
  * - A decision can also depend on a waiting call in a way that is invisible here, such as through a lock or a worker. So a
  *   queue that stands still is dissolved, and its calls continue as if it had never existed.
  * - The wait does not count toward a call's timeout. A call that has waited that long proceeds out of turn.
@@ -72,7 +73,14 @@ export class Turn {
     const [now, patienceMs] = [io.now(), Math.min(timeoutMs * STALL_SHARE, STALL_MS_MAX)];
     const until = now + timeoutMs;
     const queues = queuesOfOwners.get(this.owner) ?? new Map<string, Queue>();
-    const queue = queues.get(key) ?? { key, waiting: new Set(), active: 0, activeMax: 1, movedAt: now, isDissolved: false };
+    const queue = queues.get(key) ?? {
+      key,
+      waiting: new Set(),
+      active: 0,
+      activeMax: 1,
+      movedAt: now,
+      isDissolved: false,
+    };
     queuesOfOwners.set(this.owner, queues.set(key, queue));
     this.queue = queue;
     queue.waiting.add(this);

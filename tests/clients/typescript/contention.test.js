@@ -94,7 +94,10 @@ describe("concurrent decisions", () => {
 
   it("can be aborted while they wait, and pass their turn on", async () => {
     await holdingTheTurn(() =>
-      assert.rejects(elsewhere(() => update(test.store, assert.fail, { signal: AbortSignal.timeout(20) })), { name: "TimeoutError" }),
+      assert.rejects(
+        elsewhere(() => update(test.store, assert.fail, { signal: AbortSignal.timeout(20) })),
+        { name: "TimeoutError" },
+      ),
     );
     assert.equal((await update(test.store)).version, 2);
   });

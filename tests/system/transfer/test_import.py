@@ -6,6 +6,7 @@ from __future__ import annotations
 import gzip
 import json
 import subprocess
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import annal_rpc
@@ -372,9 +373,57 @@ class SmallMessagesTest(test_tool.Tool, OwnCase):
         lines = "".join(json.dumps({"stream": f"Order-{number}", "type": "T"}) + "\n" for number in range(4200))
         self.assertEqual(self.good("import", self.file(lines)).json()["new"], 4200)
 
+    def test_an_event_above_max_event_stores_nothing(self):
+        events = [{"stream": "Large-1", "type": "T", "data": "x" * size} for size in (1, 40000)]
+        result = self.bad(REFUSED, [":2: ", "max-event"], "import", self.file(lines_of(*events)))
+        self.assertEqual(result.json()["new"], 0)
+
     def test_an_oversized_request_is_rejected_without_being_sent(self):
         append = ("append", "Order-1", "--type", "T", "--data", json.dumps("x" * 70000))
         self.bad(test_tool.REFUSED, ["TOO_LARGE", "not sent"], *append)
+
+
+class LimitsTest(ImportCase):
+    def test_an_event_at_the_epoch_keeps_its_time_and_those_of_the_others(self) -> None:
+        url = test_tool.Other(self).url
+        days = ["1970-01-01", "2020-01-01", "1970-01-01", "2020-02-01"]
+        events = [{"stream": "Day-1", "type": "T", "created": f"{day}T00:00:00Z"} for day in days]
+        path = self.file(lines_of(*events))
+        self.assertIn("version of 1 events", self.good("import", path, url=url).err)
+        self.assertEqual(self.good("import", path, url=url).json()["already_there"], 4)
+        self.good("append", "Day-1", "--type", "T", "--created", "1970-01-01T00:00:00Z", url=url)
+        stored = [(one["created"][:10], one.get("metadata")) for one in self.good("read", "Day-1", url=url).lines()]
+        moved = {"original_created": 0}
+        self.assertEqual([day for day, _ in stored], [days[0], days[1], days[1], days[3], days[3]])
+        self.assertEqual([metadata for _, metadata in stored], [None, None, moved, None, moved])
+
+    def test_a_line_that_the_node_would_reject_stores_nothing(self) -> None:
+        document = {"stream": "$$Order-1", "type": "$metadata", "id": "1" * 32, "version": 1}
+        cases = [
+            ("before 1970", {"created": "1969-12-31T23:59:59Z"}),
+            ("wrong unit", {"created": "1970-01-19T00:00:00Z"}),
+            ("in the future", {"created": "2200-01-01T00:00:00Z"}),
+            ("0 or more", {"version": -1}),
+            ("65536 bytes", {**document, "data": "x" * 70000}),
+            ("exactly the integers", {**document, "metadata": {"max_count": 1}}),
+            ("negative or too large", {**document, "metadata": {"max_age_s": -1, "max_count": 1}}),
+        ]
+        for words, fields in cases:
+            with self.subTest(words):
+                stream, (first, second, third) = self.events("A", "B", "C")
+                content = lines_of(first, {**second, **fields}, third)
+                summary = self.refuse(content, [":2: ", words])
+                self.assertLessEqual(summary["longest_gap_seconds"], summary["seconds"])
+                self.bad(REFUSED, words, "import", "--skip-bad", self.file(content))
+                self.assertEqual(self.types(stream), "A C")
+
+    def test_a_timestamp_from_a_clock_that_is_slightly_ahead_is_stored(self) -> None:
+        soon = datetime.now(UTC) + timedelta(seconds=0.5)
+        _, events = self.events("A", created=soon.isoformat())
+        self.assertEqual(self.take(lines_of(*events))["new"], 1)
+
+    def test_an_empty_source_is_rejected(self) -> None:
+        self.bad(test_tool.USAGE, "--source", "import", self.file(lines_of(*self.events("A")[1])), "--source", "")
 
 
 class UnjoinedNodeTest(test_tool.Tool, OwnCase):
