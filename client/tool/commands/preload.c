@@ -6,6 +6,8 @@
  * A failure at any step removes the temporary files. The children are killed if this process dies.
  */
 #include "client/tool/commands/commands.h"
+
+#include "base/mp_tree.h"
 #include "client/tool/shared/child.h"
 
 #include <arpa/inet.h>
@@ -71,18 +73,29 @@ static void check(struct argp_state *state, struct arguments *arguments)
 
 /* ---- processes ---- */
 
-/* The terminal sends SIGINT to the awaited process too, and its exit code then decides. */
+/* The terminal sends SIGINT and SIGQUIT to the awaited process too. Its exit code then decides. */
 static void on_signal(int number)
 {
 	tool_interrupted = 1;
-	if (number == SIGTERM && awaited > 0)
+	if ((number == SIGTERM || number == SIGHUP) && awaited > 0)
 		kill(awaited, SIGTERM);
 }
 
-/* The node ignores the environment's settings, and has its own session so that it outlasts Ctrl-C. */
+static void catch_signals(void)
+{
+	struct sigaction hangup;
+
+	signal(SIGINT, on_signal);
+	signal(SIGQUIT, on_signal);
+	signal(SIGTERM, on_signal);
+	if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN) /* not nohup */
+		signal(SIGHUP, on_signal);
+}
+
+/* The node has its own session so that it outlasts Ctrl-C. It does not announce itself to a container or to systemd. */
 static pid_t start(const char *const *words, enum role role)
 {
-	char *const *argv = (char *const *)(uintptr_t)words, *const nothing[] = {NULL};
+	char *const *argv = (char *const *)(uintptr_t)words;
 	pid_t child = fork();
 
 	if (child < 0)
@@ -92,9 +105,12 @@ static pid_t start(const char *const *words, enum role role)
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	if (role != ROLE_SHOWN && freopen("/dev/null", "w", stdout) == NULL)
 		_exit(127);
-	if (role == ROLE_NODE)
+	if (role == ROLE_NODE) {
 		setsid();
-	execvpe(words[0], argv, role == ROLE_NODE ? nothing : environ);
+		unsetenv("ANNAL_CONTAINER");
+		unsetenv("NOTIFY_SOCKET");
+	}
+	execvp(words[0], argv);
 	tool_complain("preload: cannot run %s: %s", words[0], strerror(errno));
 	_exit(127);
 }
@@ -184,20 +200,71 @@ static int reserve_port(char address[ADDRESS_BYTES])
 	return fd;
 }
 
-/* Waits until the node can keep timestamps and store every kind of record, or has exited. */
+/* Returns whether the node has reached the highest feature level that its settings allow. */
+static bool has_final_level(struct annal_client *client)
+{
+	uint64_t supported = UINT64_MAX, hold = UINT64_MAX;
+	struct annal_cluster_identity identity;
+	struct annal_bytes hello;
+
+	if (annal_cluster_identity(client, &identity) != ANNAL_OK ||
+	    annal_call(client, ANNAL_TARGET_LEADER, "hello", (struct annal_bytes){0}, &hello) !=
+		    ANNAL_OK)
+		return false;
+	MP_UNPACK(fields, span_of(hello.data, hello.size));
+
+	(void)mp_u64(mp_get(fields, "level_hold"), &hold);
+	(void)mp_u64(mp_get(fields, "max_level"), &supported);
+	return identity.level >= supported || identity.level >= hold;
+}
+
+/* Waits until the node is ready for the import, or has exited. */
 static bool await_node(const struct tool *tool, const struct preload *preload, pid_t node)
 {
 	struct annal_client *client = tool_connect(tool, preload->url, TOOL_ONE_NODE TOOL_SOON);
-	struct annal_cluster_identity identity = {0};
 	siginfo_t ended = {0};
+	bool is_ready = false;
 
-	while (client != NULL && !tool_interrupted &&
-	       (annal_cluster_identity(client, &identity) != ANNAL_OK || identity.level <= 1) &&
+	while (client != NULL && !tool_interrupted && !is_ready &&
 	       waitid(P_PID, (id_t)node, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 &&
-	       ended.si_pid == 0)
+	       ended.si_pid == 0) {
 		(void)poll(NULL, 0, WAIT_STEP_MS);
+		is_ready = has_final_level(client);
+	}
 	annal_client_free(client);
-	return identity.level > 1 && !tool_interrupted;
+	return is_ready && !tool_interrupted;
+}
+
+/* The node has the new cluster's settings, except for those about membership, addresses and security. */
+static pid_t start_node(const struct preload *preload)
+{
+	const char *config = preload->arguments->config;
+
+	return start((const char *[]){preload->annald,
+				      "--data-dir",
+				      preload->node_data,
+				      "--client-listen",
+				      preload->client_address,
+				      "--peer-listen",
+				      preload->peer_address,
+				      "--client-advertise=",
+				      "--peer-advertise=",
+				      "--http-listen=",
+				      "--http-hosts=",
+				      "--http-origins=",
+				      "--node-id=1",
+				      "--initial-members=",
+				      "--auto-join=no",
+				      "--cluster-key-file=",
+				      "--tls-cert-file=",
+				      "--tls-key-file=",
+				      "--allow-plain=no",
+				      "--reset-login=no",
+				      "--log-level=error",
+				      config != NULL ? "--config" : NULL,
+				      config,
+				      NULL},
+		     ROLE_NODE);
 }
 
 static bool import_and_back_up(const struct tool *tool, struct preload *preload)
@@ -206,11 +273,7 @@ static bool import_and_back_up(const struct tool *tool, struct preload *preload)
 			  reserve_port(preload->peer_address)};
 	const char *const *command =
 		(const char *const *)(const void *)preload->arguments->command.data;
-	pid_t node =
-		start((const char *[]){preload->annald, "--data-dir", preload->node_data,
-				       "--client-listen", preload->client_address, "--peer-listen",
-				       preload->peer_address, "--log-level", "error", NULL},
-		      ROLE_NODE);
+	pid_t node = start_node(preload);
 
 	snprintf(preload->url, sizeof preload->url, "annal://%s", preload->client_address);
 	bool good = node > 0 && await_node(tool, preload, node) &&
@@ -264,8 +327,7 @@ static enum tool_exit run(struct tool *tool)
 	struct preload preload = {.arguments = arguments};
 	enum tool_exit outcome = TOOL_USAGE;
 
-	signal(SIGINT, on_signal);
-	signal(SIGTERM, on_signal);
+	catch_signals();
 	if (find_programs(&preload) && check_destination(&preload) &&
 	    make_work_directory(&preload)) {
 		bool has_backup = import_and_back_up(tool, &preload);
@@ -279,8 +341,8 @@ static enum tool_exit run(struct tool *tool)
 		if (outcome != TOOL_DONE)
 			tool_complain(has_backup ? "preload: the restore has failed; empty %s "
 						   "before you try again"
-						 : "preload: the import did not succeed, so %s was "
-						   "not created",
+						 : "preload: the import did not succeed, so its "
+						   "events are discarded, and %s was not created",
 				      arguments->data);
 	}
 	buffer_close(&arguments->command);

@@ -71,8 +71,31 @@ class PreloadTest(Tool, LoginCase):
         self.assert_has_history()
 
     def test_a_terminated_command_leaves_no_node_and_no_files(self):
-        process, address = self.start_script("echo $ANNAL_URL; exec sleep 600")
-        process.terminate()
-        self.assertEqual(process.wait(120), INTERRUPTED)
+        self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_DFL))  # under nohup
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            process, address = self.start_script("echo $ANNAL_URL; exec sleep 600")
+            process.send_signal(number)
+            self.assertEqual(process.wait(120), INTERRUPTED)
+            self.assert_nothing_is_left()
+            self.assertRaises(ConnectionRefusedError, socket.create_connection, address)
+
+    def configure(self, text):
+        with open(self.first.conf, "a", encoding="utf-8") as conf:
+            conf.write(f"\n{text}\n")
+
+    def test_the_level_hold_applies_to_the_import(self):
+        self.configure("[node]\nmax-feature-level = 14")
+        self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
+        self.assert_has_history()
+        self.assertEqual(self.connect(self.first).call("cluster_status")["level"], 14)
+
+    def test_a_level_that_cannot_keep_timestamps_fails_the_import(self):
+        self.configure("[node]\nmax-feature-level = 1")
+        self.bad(REFUSED, "would be lost", *self.preload, "--config", self.first.conf, "--", *self.importing)
         self.assert_nothing_is_left()
-        self.assertRaises(ConnectionRefusedError, socket.create_connection, address)
+
+    def test_the_size_limits_apply_to_the_import(self):
+        self.configure("[limits]\nmax-event = 1K")
+        importing = [program("annal"), "import", self.file(json.dumps({**LINE, "data": "x" * 2000}))]
+        self.bad(REFUSED, "1024", *self.preload, "--config", self.first.conf, "--", *importing)
+        self.assert_nothing_is_left()
