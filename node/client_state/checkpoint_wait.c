@@ -63,7 +63,12 @@ struct checkpoint_waits {
 
 /* ---- the look, on a worker ---- */
 
-/* Returns false at the first record that is work. */
+/*
+ * Returns false at the first record that is work, even if it is logically deleted, and at the end of the log.
+ *
+ * A hole may have held work. Garbage collection keeps the last record of each stream, so such a hole is followed by more work.
+ * A hole is therefore passed only if there is no work up to the head. Otherwise, a running consumer is told to move past it.
+ */
 static bool pass_records(struct look *look, const struct page *page)
 {
 	struct span left = buffer_span(&page->records);
@@ -74,15 +79,15 @@ static bool pass_records(struct look *look, const struct page *page)
 
 		ASSERT(rc == 0); /* the store has verified its checksum */
 		if (checkpoint_is_work(record.bytes.data)) {
-			look->reached = record.position - 1;
+			/* Only a new checkpoint can get a wait past this record, or past a hole before it. */
 			return false;
 		}
+		if (record.position == look->reached + 1)
+			look->reached = record.position;
 		left = span_of(left.data + record.bytes.size, left.size - record.bytes.size);
 	}
-	uint64_t passed = page->end ? page->head : page->next - 1;
-
-	if (passed > look->reached)
-		look->reached = passed;
+	if (page->end && page->head > look->reached)
+		look->reached = page->head;
 	look->is_at_head = page->end;
 	return !page->end;
 }
@@ -97,12 +102,13 @@ static void run_look(struct work *work)
 
 	look->status = checkpoint_find(node->store, consumer->name, &look->found, &look->error);
 	look->reached = look->found.position;
+	page.next = look->reached + 1;
 	while (look->status == 0 && look->found.stored && look->reached < look->wanted &&
 	       records < GAP_RECORDS) {
-		const struct read_range range = {.from = look->reached + 1,
+		const struct read_range range = {.from = page.next,
 						 .limit = PAGE_RECORDS,
 						 .bytes_max = PAGE_BYTES,
-						 .is_live = true};
+						 .with_hidden = true};
 
 		buffer_clear(&page.records);
 		page = (struct page){.records = page.records};

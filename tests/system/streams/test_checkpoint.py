@@ -138,6 +138,22 @@ class CheckpointTest(SharedCase):
                 self.client.call(method, {"stream": stream, **params})
                 self.assert_waits(self.client.call("ping")["head"], before)
 
+    def test_a_wait_does_not_pass_an_event_that_was_deleted_afterward(self):
+        for method, params in (
+            ("stream_delete", {}),
+            ("stream_tombstone", {}),
+            ("stream_truncate", {"before": 3}),
+            ("retention_put", {"max_count": 1}),
+        ):
+            with self.subTest(method):
+                stream = self.new_stream()
+                handled = self.append(self.client, stream)[0]["position"]
+                self.put(handled)
+                awaited = self.append(self.client, stream)[0]["position"]
+                self.append(self.client, stream)
+                self.client.call(method, {"stream": stream, **params})
+                self.assert_waits(awaited, handled)
+
     def test_who_waits_and_goes_leaves_nothing(self):
         for _ in range(50):
             connection = self.leader.connect()
@@ -329,6 +345,48 @@ class SnapshotTest(SharedCase):
         self.assertEqual((before["version"], before["count"]), (after["version"], after["count"]))
         listed = self.client.call("stream_list", {"prefix": self.stream})["streams"]
         self.assertEqual([name for name, _ in listed], [self.stream])
+
+
+class WaitOverHolesTest(OwnCase):
+    nodes = 1
+
+    def restart(self):
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        return self.connect(self.cluster[1])
+
+    def until(self, condition):
+        deadline = time.monotonic() + 60
+        while not condition():
+            self.assertLess(time.monotonic(), deadline, "garbage collection has not removed the records")
+            time.sleep(0.1)
+
+    def test_a_wait_passes_removed_checkpoints(self):
+        client = self.connect(self.cluster[1])
+        last = self.append(client, "Cart-1")[0]["position"]
+        for request in [client.begin("checkpoint_put", {"consumer": "c", "position": last}) for _ in range(3000)]:
+            request.wait(60)
+        client = self.restart()
+        self.until(lambda: len(self.cluster.read_all(self.cluster[1], system=True)) < 2000)
+        wait = {"consumer": "c", "position": client.call("ping")["head"]}
+        self.assertEqual(client.call("checkpoint_wait", wait)["position"], last)
+
+    def test_a_wait_does_not_pass_a_removed_event(self):
+        client = self.connect(self.cluster[1])
+        client.call("checkpoint_put", {"consumer": "c", "position": 0})
+        awaited = self.append(client, "Cart-1")[0]["position"]
+        client.call("checkpoint_put", {"consumer": "another", "position": 0})
+        self.append(client, "Cart-1")
+        client.call("stream_tombstone", {"stream": "Cart-1"})
+        self.cluster[1].stop()
+        self.cluster.shift_clocks(7200)
+        client = self.restart()
+        client.call("erase", {"positions": [self.append(client, "Tick")[0]["position"]]})  # starts a collection
+        self.until(lambda: client.call("stats")["removed_records"] > 0)
+        for position in (awaited, awaited + 1):
+            wait = {"consumer": "c", "position": position, "timeout_ms": 200}
+            self.assert_error("TIMEOUT", client, "checkpoint_wait", wait, outcome="none")
+        self.assertEqual(client.call("checkpoint_wait", {"consumer": "c", "position": awaited - 1})["position"], 0)
 
 
 class TrimTest(OwnCase):
