@@ -9,6 +9,9 @@
  * page. So the receiver can finish with any page that reaches the head, however often events are erased. It applies those later
  * erasures itself, from the Raft log.
  *
+ * An erasure cannot list events that the leader had already collected, but this node may still hold them (gc/gc.h). So until the
+ * erasure is complete here, every record that any node may have collected is sent emptied. A page never waits for garbage collection.
+ *
  * Threads: any worker. A read waits for the command that is being applied.
  */
 #ifndef STORAGE_TRANSFER_H

@@ -148,11 +148,26 @@ static bool failure_applies(const struct failure *failure, uint64_t checkpoint)
 		(checkpoint > failure->checkpoint && checkpoint < failure->position));
 }
 
-/* A reason can quote its event, so it is erased with the event. */
+/*
+ * A reason can quote its event, so it is erased with the event. The store knows an event in a copied hole as deleted only if a
+ * stored reason names it, and the holder's reason is not stored yet.
+ */
+static bool is_reason_erased(struct store *store, const struct failure *failure)
+{
+	const struct record_place place = {.position = failure->position};
+	struct buffer record = {0};
+	struct error error;
+	bool is_erased = store_is_reason_erased(store, failure->position, failure->head) ||
+			 (store_has_erased_after(store, failure->head) &&
+			  store_read_kept(store, &place, &record, &error) == -EIDRM);
+
+	buffer_close(&record);
+	return is_erased;
+}
+
 static struct span reason_of(const struct claim *claim, const struct failure *failure)
 {
-	return failure->position > 0 && store_is_reason_erased(claim->write.request->node->store,
-							       failure->position, failure->head)
+	return failure->position > 0 && is_reason_erased(claim->write.request->node->store, failure)
 		       ? span_of_string(CLAIM_ERASED_REASON)
 		       : span_of(failure->reason, failure->reason_bytes);
 }

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/format/feature_level.h"
+#include "base/mp_tree.h"
 #include "base/time_text.h"
 #include "node/core/data_dir.h"
 #include "node/offline/restore_consumers.h"
@@ -178,11 +179,32 @@ static void print_erasures(const struct restore *restore)
 			newer->path);
 }
 
+static void print_unverified(const struct restore *restore)
+{
+	struct span left = restore->survey.erased != NULL
+				   ? backup_erased_unverified(restore->survey.erased)
+				   : span_of(NULL, 0);
+	struct span stream;
+
+	if (left.size == 0)
+		return;
+	while (mp_next_bin(&left, &stream))
+		printf("unverified snapshots: %.*s\n", (int)stream.size, (const char *)stream.data);
+	fflush(stdout);
+	fprintf(stderr,
+		"annald: warning: the streams listed as `unverified snapshots` have snapshots of "
+		"events that the backup lacks, so these snapshots may contain erased data. For "
+		"each "
+		"stream that an erasure concerns, run `annal erase STREAM --versions 1` after the "
+		"node has started\n");
+}
+
 static void report_contents(const struct restore *restore)
 {
 	const struct buffer *accounts = &restore->survey.accounts.report;
 
 	fflush(stdout);
+	print_unverified(restore);
 	warn_of_age_limits(restore);
 	if (accounts->size > 0)
 		printf("%.*s", (int)accounts->size, (const char *)accounts->data);

@@ -249,6 +249,8 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 	if (undo != NULL) /* the backup's last record may have been left out */
 		manifest->created = store->contents.head.created;
 	if (rc == 0 && erased != NULL)
+		rc = backup_erased_check_snapshots(erased, store, error);
+	if (rc == 0 && erased != NULL)
 		rc = backup_erased_append(erased, store, manifest, error);
 	if (rc == 0 && erased != NULL)
 		rc = later_accounts_apply(&survey->accounts, store, manifest, error);

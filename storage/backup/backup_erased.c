@@ -4,6 +4,7 @@
 #include "base/format/feature_level.h"
 #include "base/format/seal.h"
 #include "base/memory.h"
+#include "base/mp.h"
 #include "base/uuid.h"
 #include "storage/backup/backup_items.h"
 #include "storage/backup/scope_index.h"
@@ -12,6 +13,7 @@
 #include "storage/format/system_record.h"
 #include "storage/tables/erasures.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 /* An erasure that came after the full backup. */
@@ -41,6 +43,9 @@ struct backup_erased {
 	struct snapshot_floors snapshots; /* by stream name */
 	struct buffer candidates; /* uint32_t: indexes of the erasures that may cover an event */
 	struct hidden intact;     /* the positions so far, without holes and emptied records */
+	uint64_t unsure_until;    /* the position of the last erasure for which is_unsure() holds */
+	struct map kept; /* stream → the lowest version of its kept snapshots before that */
+	struct buffer unverified; /* see backup_erased_unverified */
 	struct buffer emptied, scratch, filtered;
 	uint64_t hash; /* running hash after the items that were filtered */
 };
@@ -120,6 +125,8 @@ void backup_erased_free(struct backup_erased *erased)
 	buffer_close(&erased->scratch);
 	buffer_close(&erased->filtered);
 	hidden_close(&erased->intact);
+	map_close(&erased->kept);
+	buffer_close(&erased->unverified);
 	memory_free(erased);
 }
 
@@ -192,6 +199,22 @@ static void index_listed(struct backup_erased *erased, uint32_t index)
 		snapshot_floors_add(&erased->snapshots, stream, version, missed->position);
 }
 
+/* Returns whether the erasure may cover collected events, and their snapshots, in streams that it does not name. */
+static bool is_unsure(const struct missed *missed)
+{
+	struct span terms = missed->scope.terms;
+	struct scope_term term;
+
+	while (missed->scope.with_snapshots && scope_term_next(&terms, &term)) {
+		bool is_named = term.kind == SCOPE_STREAM || term.kind == SCOPE_VERSION ||
+				term.kind == SCOPE_SNAPSHOTS;
+
+		if (!is_named)
+			return true;
+	}
+	return false;
+}
+
 uint32_t backup_erased_prepare(struct backup_erased *erased, uint64_t applied, uint64_t end)
 {
 	erased->end = end;
@@ -203,6 +226,7 @@ uint32_t backup_erased_prepare(struct backup_erased *erased, uint64_t applied, u
 	scope_index_init(&erased->scopes);
 	buffer_clear(&erased->listed);
 	erased->next_listed = 0;
+	erased->unsure_until = 0;
 	for (uint32_t i = 0; i < count; i++) {
 		struct missed *missed = missed_at(erased, i);
 
@@ -211,6 +235,8 @@ uint32_t backup_erased_prepare(struct backup_erased *erased, uint64_t applied, u
 		index_listed(erased, i);
 		starts[i] = (struct placed){missed->scope.from, i};
 		later += missed->position > end;
+		if (missed->position > erased->unsure_until && is_unsure(missed))
+			erased->unsure_until = missed->position;
 	}
 	sort(&erased->listed, sizeof(struct placed), compare_positions);
 	qsort(starts, count, sizeof *starts, compare_positions);
@@ -314,6 +340,19 @@ static void filter_event(struct backup_erased *erased, struct record event)
 	}
 }
 
+static void note_kept(struct backup_erased *erased, struct span stream, const struct record *record)
+{
+	struct system_snapshot snapshot;
+
+	if (record->data.size == 0 || system_snapshot_parse(record, &snapshot) != 0 ||
+	    snapshot.deleted)
+		return;
+	uint64_t *lowest = map_put(&erased->kept, stream, snapshot.version);
+
+	if (snapshot.version < *lowest)
+		*lowest = snapshot.version;
+}
+
 /* A snapshot is stored after the events that it includes, so those were filtered already. */
 static void filter_snapshot(struct backup_erased *erased, const struct record *record)
 {
@@ -327,6 +366,8 @@ static void filter_snapshot(struct backup_erased *erased, const struct record *r
 		place.snapshot_from = by_event;
 	if (place.snapshot_from != UINT64_MAX && erasure_takes(&place, record->bytes))
 		erasure_empty(record, ERASE_ALL, span_of(NULL, 0), &erased->emptied);
+	else if (record->position < erased->unsure_until)
+		note_kept(erased, stream, record);
 }
 
 /* A failure reason follows its event. No scope can be tested against an event that the backup lacks, so its reason goes too. */
@@ -364,6 +405,53 @@ struct span backup_erased_filter(struct backup_erased *erased, struct span items
 	hidden_take_changes(&erased->intact, NULL); /* frees the full pages */
 	erased->hash = item.hash;
 	return buffer_span(into);
+}
+
+/* Finds out whether the store lacks the first event that a snapshot includes. A stream loses its oldest events first. */
+static int check_kept(struct backup_erased *erased, struct store *store, struct span stream,
+		      uint64_t version, bool *lacks, struct error *error)
+{
+	struct record_place place = {.stream = stream, .version = 1};
+	struct stream_status status = {0};
+	struct record event;
+	int rc = store_stream_status(store, stream, &status, error);
+
+	if (status.recreated_version > 0 && version >= status.recreated_version)
+		place.version = status.recreated_version;
+	buffer_clear(&erased->scratch);
+	if (rc == 0)
+		rc = store_read_kept(store, &place, &erased->scratch, error);
+	if (rc == -EIDRM || rc == -ENOENT) { /* the latter while the stream is only in the tail */
+		*lacks = true;
+		return 0;
+	}
+	/* Garbage collection leaves the last event of a stream in place, but empty. */
+	*lacks = rc == 0 && record_parse(buffer_span(&erased->scratch), &event) == 0 &&
+		 store_is_hidden(store, event.position) &&
+		 lacks_event(&erased->intact, event.position);
+	return rc;
+}
+
+int backup_erased_check_snapshots(struct backup_erased *erased, struct store *store,
+				  struct error *error)
+{
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < erased->kept.count; i++) {
+		const struct map_entry *entry = &erased->kept.entries[i];
+		const struct span stream = map_key(&erased->kept, entry);
+		bool lacks = false;
+
+		rc = check_kept(erased, store, stream, entry->value, &lacks, error);
+		if (lacks)
+			mp_write_bin(&erased->unverified, stream);
+	}
+	return rc;
+}
+
+struct span backup_erased_unverified(const struct backup_erased *erased)
+{
+	return buffer_span(&erased->unverified);
 }
 
 /* ---- 3. appending the erasures ---- */

@@ -32,6 +32,14 @@ uint64_t backup_erased_count(const struct backup_erased *erased, uint64_t applie
 bool backup_erased_is_foreign(struct backup_erased *erased, const struct record *record);
 /* Returns the next items of a pass without what was erased. They are valid until the next call. */
 struct span backup_erased_filter(struct backup_erased *erased, struct span items);
+/*
+ * Once the store has the filtered records, finds the *unverified* snapshots: they include events that the backup lacks, so no scope
+ * can be tested against those. The cluster may have collected such a snapshot before the erasure, and then has not named it.
+ */
+int backup_erased_check_snapshots(struct backup_erased *erased, struct store *store,
+				  struct error *error);
+/* Returns the names of the streams that have unverified snapshots, as consecutive MessagePack binary values. */
+struct span backup_erased_unverified(const struct backup_erased *erased);
 /* Once the store has the manifest's records, appends those of the later erasures, and advances the manifest. */
 int backup_erased_append(struct backup_erased *erased, struct store *store,
 			 struct manifest *manifest, struct error *error);

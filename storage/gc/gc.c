@@ -182,9 +182,7 @@ static int empty_record(struct gc *gc, struct span sealed, uint64_t hash_after)
 	buffer_clear(&gc->emptied);
 	gc_touch(gc, record, true);
 	gc->pass->removed += !gc->pass->sweeps;
-	if (next_candidate(gc)->fate == GC_REASONS)
-		gc_erase_reasons(gc, record, &emptied);
-	else if (gc->erasure == NULL)
+	if (gc->erasure == NULL && next_candidate(gc)->fate != GC_REASONS)
 		empty_wholly(record, &emptied);
 	else
 		(void)erasures_apply(gc->pass->erasures, record, gc->state->position, &emptied);

@@ -128,8 +128,6 @@ struct gc_candidate *gc_add_candidate(struct gc *gc, uint32_t stream, uint64_t p
 
 /* Advances the sweep (sweep.c) until it has candidates or has done enough for one step. */
 int gc_gather_sweep(struct gc *gc);
-/* Appends a candidate of the sweep without its erased reasons. */
-void gc_erase_reasons(struct gc *gc, struct span bytes, struct buffer *into);
 /* Takes a step of the phase GC_SWEEP_TAGS, in the write transaction. */
 int gc_sweep_tags(struct gc *gc);
 

@@ -13,7 +13,7 @@
 #include "storage/gc/gc_inside.h"
 
 #include "base/format/seal.h"
-#include "storage/format/reasons.h"
+#include "storage/format/system_record.h"
 #include "storage/tables/list.h"
 
 #include <errno.h>
@@ -41,63 +41,18 @@ static void end_phase(struct gc_sweep *sweep)
 
 /* ---- failure reasons ---- */
 
-struct reason_search {
-	struct gc *gc;
-	uint64_t stored; /* the position of the checkpoint record */
-	bool reads;      /* it may look for holes */
-	int rc;
-};
-
-/* A node that has received a hole from a peer or a backup has no hidden positions in it, so the event is looked up. */
-static bool is_covered(void *arg, uint64_t event)
-{
-	struct reason_search *search = arg;
-	struct gc *gc = search->gc;
-	struct span record;
-	uint64_t hash;
-
-	if (erasures_cover_reason(gc->pass->erasures, event, search->stored))
-		return true;
-	if (event == 0 || event >= search->stored ||
-	    search->stored >= atomic_load(&gc->pass->erasures->last_position))
-		return false;
-	if (search->reads && search->rc == 0) {
-		int rc = block_reader_get(&gc->blocks, event, &record, &hash, gc->error);
-
-		if (rc == -ENODATA)
-			hidden_set(gc->pass->gone, event);
-		else
-			search->rc = rc == -ENOENT ? gc_damaged_at(gc, event) : rc;
-	}
-	return is_hidden(gc->pass->gone, event);
-}
-
-void gc_erase_reasons(struct gc *gc, struct span bytes, struct buffer *into)
-{
-	struct reason_search search = {.gc = gc, .stored = record_position(bytes.data)};
-	struct record record;
-
-	if (record_parse(bytes, &record) == 0)
-		(void)reasons_erase(&record, is_covered, &search, into);
-}
-
 static int gather_if_covered(struct gc *gc, uint64_t position)
 {
-	struct reason_search search = {.gc = gc, .stored = position, .reads = true};
-	struct record record;
-	struct span bytes;
+	struct span record;
 	uint64_t hash;
-	int rc = block_reader_get(&gc->blocks, position, &bytes, &hash, gc->error);
+	int rc = block_reader_get(&gc->blocks, position, &record, &hash, gc->error);
 
 	if (rc != 0)
 		return rc == -ENOENT || rc == -ENODATA ? gc_damaged_at(gc, position) : rc;
-	buffer_clear(&gc->value); /* the reader moves on to the events */
-	buffer_append_span(&gc->value, bytes);
 	buffer_clear(&gc->emptied);
-	if (record_parse(buffer_span(&gc->value), &record) == 0 &&
-	    reasons_erase(&record, is_covered, &search, &gc->emptied))
+	if (erasures_apply(gc->pass->erasures, record, gc->state->position, &gc->emptied))
 		(void)gc_add_candidate(gc, 0, position, GC_REASONS);
-	return search.rc;
+	return 0;
 }
 
 static bool has_enough_reasons(const struct gc *gc, size_t looks)

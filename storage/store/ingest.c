@@ -295,6 +295,7 @@ static int take_hole(struct store *store, struct span left, size_t *size, struct
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	atomic_store_explicit(&store->head_position, store->contents.head.position,
 			      memory_order_release);
+	store->copied_until = hole.last;
 	*size = HOLE_BYTES;
 	return 0;
 }

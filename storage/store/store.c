@@ -230,6 +230,14 @@ int store_open(struct store **result, const struct store_options *options, struc
 	notices_init(&store->contents.notices);
 	stream_cache_init(&store->cache, LIMIT_STREAM_CACHE_BYTES);
 	store->machine = machine_new(&view);
+	store->copied_until = durable->horizon;
+	if (atomic_load(&store->contents.erasures.last) > durable->scrubbed)
+		rc = store_find_lacking(store, error);
+	store_end_lookup(store);
+	if (rc != 0) {
+		store_close(store);
+		return rc;
+	}
 	*result = store;
 	return 0;
 }

@@ -59,10 +59,12 @@ struct store {
 
 	uint64_t applied_index, applied_position; /* apply */
 	uint64_t stream_count;                    /* apply */
-	uint64_t last_event; /* apply: position of the last record outside of system streams */
-	bool ingesting;      /* apply */
-	uint64_t horizon;    /* apply: as store_ingest_horizon told it */
-	bool has_identity;   /* apply */
+	uint64_t last_event;      /* apply: position of the last record outside of system streams */
+	bool ingesting;           /* apply */
+	uint64_t horizon;         /* apply: as store_ingest_horizon told it */
+	uint64_t copied_until;    /* apply: no hole from a peer or a backup ends after it */
+	uint64_t reasons_checked; /* apply: the head at the last store_find_lacking */
+	bool has_identity;        /* apply */
 	struct store_identity identity; /* apply */
 	struct tables_state durable;    /* apply: as of the last flush or trim */
 	struct id_filter known_ids;     /* apply: a copy of that below, once it is whole */
@@ -157,6 +159,8 @@ void store_drop_prepared(struct store *store, uint32_t most);
 
 /* A record of `$erasures` is on its way into the tail: store_erase.c. */
 int store_erase(struct store *store, const struct record *record, struct error *error);
+/* Completes erasures.lacking for the checkpoint records up to the head. Under apply_lock; it may begin a lookup. */
+int store_find_lacking(struct store *store, struct error *error);
 int store_load_erasures(struct store *store, struct kv_txn *txn, struct error *error);
 
 /* True: some records were removed here, or where records were taken over from. */

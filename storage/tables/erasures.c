@@ -97,6 +97,7 @@ void erasures_close(struct erasures *erasures)
 	hidden_close(&erasures->pending);
 	hidden_close(&erasures->untagged);
 	hidden_close(&erasures->erased);
+	hidden_close(&erasures->lacking);
 	pthread_rwlock_destroy(&erasures->lock);
 }
 
@@ -175,7 +176,7 @@ bool erasures_cover_reason(const struct erasures *erasures, uint64_t event, uint
 {
 	return is_hidden(&erasures->erased, event) ||
 	       (stored < atomic_load(&erasures->last_position) &&
-		is_hidden(erasures->deleted, event));
+		(is_hidden(erasures->deleted, event) || is_hidden(&erasures->lacking, event)));
 }
 
 struct stored_reasons {

@@ -45,9 +45,11 @@ struct erasures {
 	struct hash_table by_position;  /* their places */
 	struct erasure_batch batch;     /* flush thread */
 	/* These sets can be read without the lock. */
-	struct hidden pending;              /* the keys of `by_position` */
-	struct hidden untagged;             /* events whose tags were erased */
-	struct hidden erased;               /* events that lost any field */
+	struct hidden pending;  /* the keys of `by_position` */
+	struct hidden untagged; /* events whose tags were erased */
+	struct hidden erased;   /* events that lost any field */
+	struct hidden
+		lacking; /* events in copied holes that have a failure reason (store_erase.c) */
 	const struct hidden *deleted;       /* the store's hidden positions */
 	atomic_uint_fast64_t last;          /* the number of the latest erasure */
 	atomic_uint_fast64_t last_position; /* of its record */

@@ -40,10 +40,6 @@ class Secret:
             return self.person.is_erased_whole
         return any(one.erased for one in self.events)
 
-    def is_deleted_snapshot(self):
-        person = self.person
-        return self.kind == "snapshot" and (person.state != "live" or self.events[0] is not person.incarnation[0])
-
     def must_be_readable(self):
         """An erasure may take more snapshots than it must, and the reasons of deleted events."""
         if self.kind not in (*FIELDS, "claim's reason", "group's reason") or self.is_erased():

@@ -1,21 +1,26 @@
 """Searches responses, backups, restored directories and the files of nodes for the markers of erased data."""
 
 import os
+import re
 import shutil
 
 import markers
 import tag_index
 from annal_rpc import POSITION
 from expect import require
-from people import FIELDS, SHARED_TAGS
+from people import SHARED_TAGS
 
 
-def judge(world, found, place, is_complete=False, except_for=lambda _: False):
-    """Fails if `found` has an erased marker. If the place is complete, it must have every readable marker."""
+def judge(world, found, place, is_complete=False, unverified=()):
+    """Fails if `found` has an erased marker. If the place is complete, it must have every readable marker.
+
+    `unverified` has the streams whose snapshots a restore has named.
+    """
     world.counts["searches"] += 1
     for marker, secret in world.secrets.items():
         what = f"the {secret.kind} of {secret.person.stream} (positions {[one.position for one in secret.events]})"
-        if marker in found and secret.is_erased() and not except_for(secret):
+        is_named = secret.kind == "snapshot" and secret.person.stream in unverified
+        if marker in found and secret.is_erased() and not is_named:
             world.report(f"{secret.kind} in {place}", f"{what} is still in {place}: {marker.decode()}")
         if is_complete and marker not in found and secret.must_be_readable():
             world.report(f"no {secret.kind} in {place}", f"{what} was not erased, but is missing from {place}")
@@ -57,17 +62,9 @@ def search_responses(world, node, stage):
         found = markers.markers_in(repr(response).encode())
         judge(world, found, f"the response to {name} ({stage})", **expectations)
 
-    def awaits_removal(secret):
-        """The guide names this limit: until then, a node sends its peers the garbage that the leader had collected."""
-        if stage != "hidden" or secret.kind not in (*FIELDS, "snapshot"):
-            return False
-        if secret.kind == "snapshot":
-            return secret.is_deleted_snapshot()
-        return any(one.version < secret.person.first_kept and one.position < world.expired_at for one in secret.events)
-
     world.bed.result(node, "digest", consistency={"at_least": world.call("ping")["head"]})
     search("read_all", list(pages(world, node, system=True)), is_complete=True)
-    search("read_all with raw", list(pages(world, node, system=True, raw=True)), except_for=awaits_removal)
+    search("read_all with raw", list(pages(world, node, system=True, raw=True)))
     search("read_all with text", list(pages(world, node, system=True, text="~mk")))
     with node.connect() as connection:
         search("subscribe", connection.subscribe(query="all", after=0, system=True).until_caught_up(), is_complete=True)
@@ -123,8 +120,12 @@ def search_restore(world, backup, place, *options, **expectations):
     """The restored node never runs, because erased data must not even be written."""
     directory = os.path.join(world.directory, "restored")
     world.counts["restores"] += 1
-    world.bed.must_run("annald", "restore", backup, *options, "--data", directory, "--config", world.bed.up[0].conf)
-    judge(world, markers.search(directory), place, **expectations)
+    conf = world.bed.up[0].conf
+    printed = world.bed.must_run("annald", "restore", backup, *options, "--data", directory, "--config", conf)
+    unverified = re.findall(r"^unverified snapshots: (.*)$", printed.decode(), re.MULTILINE)
+    for person in (person for person in world.people if person.stream in unverified and person.first_kept == 1):
+        world.report("unverified", f"{place} names {person.stream}, which has all its events")
+    judge(world, markers.search(directory), place, unverified=unverified, **expectations)
     search_index(world, directory, place)
     world.bed.must_run("annald", "verify", directory)
     shutil.rmtree(directory)

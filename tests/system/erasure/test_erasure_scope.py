@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import pathlib
+import re
 import subprocess
 import sys
 import time
@@ -44,10 +45,10 @@ class ScopeTest(BackupCase):
         self.call("append", stream=stream, events=[event(data=b"harmless")])
         return {"ids": [each["id"] for each in events], "positions": [last - 1, last]}
 
-    def collect_garbage(self) -> None:
-        """Restarts the node two hours later. It completes an erasure only after a full collection."""
+    def collect_garbage(self, hours: int = 2) -> None:
+        """Restarts the node with its clock ahead. It completes an erasure only after a full collection."""
         self.cluster[1].stop()
-        self.cluster.shift_clocks(7200)
+        self.cluster.shift_clocks(hours * 3600)
         self.cluster[1].restart()
         self.cluster.wait_writable()
         position = self.call("append", stream="Tick", events=[event()])["position"]
@@ -250,3 +251,49 @@ class ScopeTest(BackupCase):
         self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--yes").returncode, 0)
         self.assertEqual(self.call("load", stream="Cut-1")["snapshot"], None)
         self.assertEqual(unverified(**by_tag), ["Cut-2"])
+
+    def test_a_restore_names_snapshots_that_the_cluster_had_collected(self) -> None:
+        for stream in ("Cut-1", "Whole-1", "Named-1"):
+            self.fill(stream, tags=[TAG] if stream == "Cut-1" else [])
+        for stream in ("Cut-1", "Named-1"):
+            self.call("stream_truncate", stream=stream, before=3)
+        self.collect_garbage()
+        self.backup(self.cluster[1], "old")
+        self.call("stream_tombstone", stream="Cut-1")
+        self.collect_garbage(hours=4)
+        self.erase(streams=["Named-1"])
+        self.export("by-name")
+        self.assertNotIn("Cut-1", self.erase(tags=[TAG])["remains"].get("unverified_snapshots", []))
+        self.export("by-tag")
+
+        node = self.cluster[1]
+        node.stop()
+        for erasures, named in (("by-name", []), ("by-tag", ["Cut-1"])):
+            output = self.replace_data(node, self.path("old"), "--erasures", self.path(erasures))
+            self.assertEqual(re.findall(r"^unverified snapshots: (.*)$", output, re.MULTILINE), named)
+        node.restart()
+        self.cluster.wait_writable()
+        self.assertIsNotNone(self.call("load", stream="Cut-1")["snapshot"])
+        self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--yes").returncode, 0)
+        self.assertIsNone(self.call("load", stream="Cut-1")["snapshot"])
+        self.assertIsNotNone(self.call("load", stream="Whole-1")["snapshot"])
+
+    def test_a_restored_node_erases_the_reasons_of_collected_events(self) -> None:
+        positions = self.fill("Cut-1", tags=[TAG])["positions"]
+        self.call("stream_truncate", stream="Cut-1", before=3)
+        self.collect_garbage()
+        self.backup(self.cluster[1], "old")
+        self.export("none")
+        self.restore("old", "none", [])
+        for consumer, position in zip(("stored", "held"), positions, strict=True):
+            self.call("claim", consumer=consumer, holder="a", ttl_ms=60_000)
+            self.call("claim_fail", consumer=consumer, holder="a", position=position, reason="Anna")
+        self.call("release", consumer="stored", holder="a")
+
+        def reasons() -> list[str]:
+            return [self.call("claim_get", consumer=name)["failure"]["reason"] for name in ("stored", "held")]
+
+        self.assertEqual(reasons(), ["Anna"] * 2)
+        self.erase(tags=[TAG])
+        self.assertEqual(reasons(), ["erased"] * 2)
+        self.assertNotIn("Anna", repr(self.call("read_all", system=True)))

@@ -4,6 +4,7 @@
 #include "storage/backup/backup.h"
 #include "storage/read/contents.h"
 #include "storage/tables/list.h"
+#include "storage/transfer.h"
 
 static uint64_t completed_erasures(struct store *store)
 {
@@ -403,6 +404,128 @@ static void a_scrub_erases_the_reasons_of_erased_and_collected_events(void **sta
 	feed_place_close(&places[1]);
 }
 
+/* Copies the source in pages, as a node that catches up does. Returns whether a page had the text. */
+static bool catch_up(struct store *store, struct store *source, uint32_t limit, const char *text)
+{
+	struct read_range range = {.from = 1, .limit = limit, .bytes_max = MIB};
+	struct transfer transfer;
+	struct page page = {0};
+	struct error error;
+	bool has_text = false;
+
+	store_ingest_expect(store, &(struct manifest){.level = LEVEL_ENDS});
+	assert_ok(store_ingest_begin(store, &error));
+	do {
+		buffer_clear(&page.records);
+		assert_ok(store_read_transfer(source, &range, &page, &transfer, &error));
+		has_text = has_text || is_stored_in(buffer_span(&page.records), text);
+		store_ingest_horizon(store, transfer.horizon);
+		assert_ok(store_ingest(store, buffer_span(&page.records), &error));
+		range.from = page.next;
+	} while (!page.end);
+	assert_ok(store_ingest_end(store, &transfer.manifest, &error));
+	buffer_close(&page.records);
+	return has_text;
+}
+
+/* The leader had collected Customer-1, so the erasure does not list it. A backup keeps this store from collecting it. */
+static void a_node_that_catches_up_receives_no_unlisted_garbage(void **state)
+{
+	(void)state;
+	for (int flushes = 0; flushes < 2; flushes++) {
+		struct feed_place places[2];
+		struct error error;
+		uint64_t index = 0;
+
+		feed_place_init(&places[0], true);
+		feed_place_init(&places[1], true);
+		struct store *source = feed_store(&places[0]), *store = feed_store(&places[1]);
+
+		store_hold_gc(source);
+		while (index < EVENTS)
+			add_event(source, ++index);
+		if (flushes > 0)
+			assert_ok(store_flush(source, &error));
+		end_stream(source, ++index, "Customer-1", LIFE_TOMBSTONE, 0);
+		add_event_to(source, ++index, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
+		const uint64_t other = index;
+
+		erase(source, ++index, &other, 1, ERASE_ALL);
+		assert_true(is_told(source, MARKER));
+		assert_false(catch_up(store, source, 7, MARKER));
+		store_release_gc(source);
+		gc_all(store);
+		assert_int_equal(completed_erasures(store), 1);
+		store_close(store);
+		store_close(source);
+		check_whole(&places[1]);
+		feed_place_close(&places[0]);
+		feed_place_close(&places[1]);
+	}
+}
+
+static void a_node_that_catches_up_receives_what_can_be_undeleted(void **state)
+{
+	struct feed_place places[2];
+
+	(void)state;
+	feed_place_init(&places[0], true);
+	feed_place_init(&places[1], true);
+	struct store *source = feed_store(&places[0]), *store = feed_store(&places[1]);
+
+	add_event(source, 1);
+	add_event_to(source, 2, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
+	end_stream(source, 3, "Customer-1", LIFE_DELETE, LIMIT_ID_MEMORY_NS);
+	erase(source, 4, (const uint64_t[]){2}, 1, ERASE_ALL);
+	assert_true(store_is_hidden(source, 1));
+	assert_true(catch_up(store, source, 7, MARKER));
+	store_close(store);
+	store_close(source);
+	feed_place_close(&places[0]);
+	feed_place_close(&places[1]);
+}
+
+/* One reason is copied with the hole, and others follow it. The store may restart after each erasure. */
+static void an_erasure_hides_the_reasons_of_events_in_a_copied_hole(void **state)
+{
+	(void)state;
+	for (int restarts = 0; restarts < 2; restarts++) {
+		struct feed_place places[2];
+		struct error error;
+		uint64_t index = 0;
+
+		feed_place_init(&places[0], true);
+		feed_place_init(&places[1], true);
+		struct store *source = feed_store(&places[0]), *store = feed_store(&places[1]);
+
+		while (index < 5)
+			add_event(source, ++index);
+		add_failure(source, ++index, 1, "of a collected event");
+		add_failure(source, ++index, 4, "of a kept event");
+		end_stream(source, ++index, "Customer-1", LIFE_TRUNCATE, 4);
+		add_event_to(source, ++index, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
+		assert_ok(store_flush(source, &error));
+		gc_all(source);
+		assert_true(catch_up(store, source, 100, "of a collected event"));
+		for (uint64_t event = 2; event <= 3; event++) {
+			add_failure(store, ++index, event, "of a collected event");
+			assert_true(is_told(store, "of a collected event"));
+			erase(store, ++index, (const uint64_t[]){5}, 1, ERASE_DATA);
+			if (restarts > 0) {
+				assert_ok(store_flush(store, &error));
+				store_close(store);
+				store = feed_store(&places[1]);
+			}
+			assert_false(is_told(store, "of a collected event"));
+			assert_true(is_told(store, "of a kept event"));
+		}
+		store_close(store);
+		store_close(source);
+		feed_place_close(&places[0]);
+		feed_place_close(&places[1]);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -415,6 +538,9 @@ int main(void)
 		cmocka_unit_test(a_scrub_by_release_0_4_does_not_count),
 		cmocka_unit_test(waiting_erasures_share_their_steps),
 		cmocka_unit_test(a_scrub_erases_the_reasons_of_erased_and_collected_events),
+		cmocka_unit_test(a_node_that_catches_up_receives_no_unlisted_garbage),
+		cmocka_unit_test(a_node_that_catches_up_receives_what_can_be_undeleted),
+		cmocka_unit_test(an_erasure_hides_the_reasons_of_events_in_a_copied_hole),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
