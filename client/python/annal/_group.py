@@ -161,7 +161,8 @@ class Group(Consumer):
 
     def _check_matches(self, event: Event) -> None:
         """After a change of the group's query, this handler would acknowledge events that it was not written for."""
-        if not matches(self.query, event.stream, event.stored_type, event.tags) and not event.erased:
+        tags = None if event.erased else event.tags  # an erasure can remove tags, but never changes the stream or type
+        if not matches(self.query, event.stream, event.stored_type, tags):
             raise errors.InvalidArgument(
                 f"{self} delivered {describe(event)}, which does not match this worker's {self.query}; "
                 "the group was widened, or reset with another query",

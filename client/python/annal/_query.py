@@ -52,12 +52,12 @@ class Query:
         return list(self.items) or "all"
 
 
-def matches(wanted: Query, stream: str, type: str, tags: list[str]) -> bool:
-    """Return whether an event with these fields matches the query."""
+def matches(wanted: Query, stream: str, type: str, tags: list[str] | None) -> bool:
+    """Return whether an event with these fields matches the query. If its tags are None, any tags match."""
     names = {"types": type, "streams": stream, "categories": stream.partition("-")[0]}
     return not wanted.items or any(
         all(name in item[part] for part, name in names.items() if part in item)
-        and all(tag in tags for tag in item.get("tags", ()))
+        and (tags is None or all(tag in tags for tag in item.get("tags", ())))
         and stream.startswith(item.get("stream_prefix", ""))
         for item in wanted.items
     )

@@ -268,13 +268,15 @@ export class GroupWorker extends Runner {
   /** Checks whether the group has halted, or was reset with a query that this handler does not expect. */
   private async inspect({ events }: Lease, signal: AbortSignal): Promise<void> {
     const now = this.requests.io.now();
-    const foreign = events.find((event) => !event.erased && !matches(this.query, event));
-    if (!foreign && (events.length > 0 || now < this.inspectAt)) return;
+    // An erasure can remove tags, but never changes the stream or type.
+    const suspects = events.filter((event) => !matches(this.query, event, event.erased));
+    if (suspects.length === 0 && (events.length > 0 || now < this.inspectAt)) return;
     this.inspectAt = now + REPEAT_MS;
     const { query, halted, parked } = await this.client.groupGet(this.name, { limit: 1, signal });
     if (halted) this.warn(`has halted with ${parked} parked events; retry or skip them to continue`);
-    // An event that matches neither query lost its tags to an erasure while it was being delivered.
-    if (foreign && matches(query, foreign)) {
+    // An event that lacks the tags of both queries lost them to an erasure while it was being delivered.
+    const foreign = suspects.find((event) => !matches(this.query, event, true) || matches(query, event));
+    if (foreign) {
       const message = `the group was widened, or reset with another query: ${describeEvent(foreign)} does not match the handler's`;
       throw new InvalidArgument(message, { argument: "query" });
     }

@@ -96,11 +96,15 @@ function allows(names: Names | undefined, name: string): boolean {
 }
 
 /** @internal */
-export function matches(query: Query, event: Pick<StoredEvent, "type" | "storedType" | "stream" | "tags">): boolean {
+export function matches(
+  query: Query,
+  event: Pick<StoredEvent, "type" | "storedType" | "stream" | "tags">,
+  ignoresTags = false,
+): boolean {
   return withinStream(query, event.stream).some(
     ({ types, tags }) =>
       allows(types, event.storedType ?? event.type) &&
-      (!tags || nameList(tags, "").every((tag) => event.tags.includes(tag))),
+      (ignoresTags || !tags || nameList(tags, "").every((tag) => event.tags.includes(tag))),
   );
 }
 

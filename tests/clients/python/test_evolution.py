@@ -114,6 +114,27 @@ class RenameTest(EvolutionCase):
         in_thread(store.run).result(PATIENCE)
         self.assertEqual([event.data for event in handled], [Reserved(1)])
 
+    def test_an_erasure_excuses_only_a_mismatch_of_tags(self):
+        self.store.append(new(self.stream, "Held", 1, tags="t"), new(self.stream, "Reserved", 2, tags="t"))
+        store, handled = self.connect(), []
+        old, wider = (query(streams=self.stream, types=types, tags="t") for types in ("Held", ["Held", "Reserved"]))
+
+        @store.group(self.name, old)
+        def handle(event):
+            handled.append(event.version)
+            if event.version == 1:
+                self.store.erase(stream=self.stream, versions=[2], fields=["metadata"])
+                self.store.append(new(self.stream, "Held", 3, tags="t"))
+                self.store.group_get(self.name)
+                self.store.erase(stream=self.stream, versions=[3], fields=["tags"])
+            elif event.version == 3:
+                self.store.group_put(self.name, wider, widen="deliver")
+            else:
+                store.stop()
+
+        self.assertIsInstance(in_thread(store.run).exception(PATIENCE), annal.InvalidArgument)
+        self.assertEqual(handled, [1, 3])
+
 
 class UpcastTest(EvolutionCase):
     def test_an_upcaster_sees_the_stored_type_and_the_metadata_when_reading_and_appending(self):

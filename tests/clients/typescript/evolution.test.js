@@ -92,6 +92,25 @@ describe("a renamed type", () => {
     assert.deepEqual(handled.map(({ data }) => data).sort(), [1, 1, 2, 2, 2]);
   });
 
+  it("stops an old worker even at an event whose tags were erased", async () => {
+    const [store, handled, tags] = [test.connect(), [], ["t"]];
+    const erase = (version) => test.store.erase({ stream: test.stream, versions: [version] }, { fields: ["tags"] });
+    await store.append([event("Held", 1), event("Reserved", 2)].map((one) => ({ ...one, tags })));
+    await erase(2);
+    store.group(test.name, { ...ofType("Held"), tags }, async ({ version }) => {
+      handled.push(version);
+      if (version === 1) {
+        await test.store.append({ ...event("Held", 3), tags });
+        await test.store.groupGet(test.name);
+        await erase(3);
+      } else if (version === 3) {
+        await test.store.groupPut(test.name, { query: ofType(["Held", "Reserved"]), widen: "deliver" });
+      } else store.stop();
+    });
+    await assert.rejects(store.run(), { code: "INVALID_ARGUMENT", argument: "query" });
+    assert.deepEqual(handled, [1, 3]);
+  });
+
   it("must be unambiguous", () => {
     const A = { former: "B", write: "A" };
     for (const options of [
