@@ -22,6 +22,7 @@ static const struct {
 	{FEATURE_SUBSCRIBE_MARKS, "subscribe_marks"},
 	{FEATURE_GROUPS, "groups"},
 	{FEATURE_DELAY, "delay_ms"},
+	{FEATURE_WIDEN, "widen"},
 };
 
 #define COUNT (sizeof known / sizeof known[0])

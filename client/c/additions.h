@@ -24,6 +24,7 @@ enum feature {
 	FEATURE_SUBSCRIBE_MARKS = 8192,
 	FEATURE_GROUPS = 16384,
 	FEATURE_DELAY = 32768,
+	FEATURE_WIDEN = 65536,
 };
 
 /* Of the array of names in a greeting; those that this version does not know are left out. */

@@ -138,6 +138,8 @@ enum annal_code annal_group_put_with(struct annal_client *client, const struct a
 		buffer_append_span(&call->request.bytes, buffer_span(&definition));
 	if (call != NULL && has_delay)
 		call->needs |= FEATURE_DELAY;
+	if (call != NULL && widens)
+		call->needs |= FEATURE_WIDEN;
 	buffer_close(&definition);
 	if (call == NULL || call_run(client, call, 0, &answer) != ANNAL_OK)
 		return client->error.public.code;
