@@ -81,14 +81,26 @@ static void lower(struct consumer *consumer, uint64_t position)
 		consumer->handled = position;
 }
 
+static bool is_widened(const struct group_definition *before, const struct group_definition *after)
+{
+	return before != NULL && after != NULL &&
+	       group_query_includes(after->settings.query, before->settings.query) &&
+	       !group_query_includes(before->settings.query, after->settings.query);
+}
+
 static void note_group(struct consumer *consumer, const struct record *record, struct span entry,
 		       bool is_since)
 {
 	const bool is_snapshot = group_journal_is_snapshot(entry);
 
 	if (is_snapshot) {
+		struct group_definition *definition = group_journal_read_definition(entry);
+
+		/* A widening looks for earlier events in the whole log, whatever the floor is. */
+		if (is_since && is_widened(consumer->definition, definition))
+			lower(consumer, 0);
 		group_definition_release(consumer->definition);
-		consumer->definition = group_journal_read_definition(entry);
+		consumer->definition = definition;
 		consumer->is_deleted = group_journal_is_deleted(entry);
 	}
 	if (!is_since) {

@@ -451,6 +451,17 @@ class DependentRecordsTest(FollowCase):
         self.run_commands(commands)
         self.assertEqual({name: self.call("checkpoint_get", consumer=name)["position"] for name in handled}, handled)
 
+    def test_a_group_that_was_widened_while_events_were_hidden_is_named(self):
+        self.add("Cart-1")
+        start = self.add("Order-1")
+        for group in "carts", "other":
+            self.call("group_put", group=group, query=[{"categories": ["Order"]}], after=start)
+        self.begin_mistake()
+        self.call("stream_tombstone", stream="Cart-1")
+        for group, category in (("carts", "Cart"), ("other", "Tick")):
+            self.call("group_put", group=group, query=[{"categories": ["Order", category]}], widen="deliver")
+        self.assertEqual(re.findall(r"run: annal (.*)", self.undo("deletion:Cart")), ["group reset --after 0 carts"])
+
     def test_what_stays_of_a_metadata_request_is_named(self):
         self.add("Order-1", count=3)
         self.add("Order-2", count=3)
