@@ -15,7 +15,8 @@ struct group_survey {
 	struct request *request;
 	group_survey_resume *resume;
 	struct group_definition *old, *wanted; /* one reference each */
-	uint64_t counted, until;               /* positions */
+	uint64_t counted;                      /* a position */
+	struct group_earlier_bounds bounds;
 	struct group_earlier earlier;
 	int rc;
 	struct error error;
@@ -43,14 +44,25 @@ void group_survey_free(struct group_survey *survey)
 
 static bool is_earlier(const struct group_survey *survey, const struct record *record)
 {
-	return record->position <= survey->until && query_matches(&survey->wanted->query, record) &&
+	return record->position <= survey->bounds.until &&
+	       query_matches(&survey->wanted->query, record) &&
 	       !query_matches(&survey->old->query, record);
 }
 
 static void add(struct group_survey *survey, const struct record *record)
 {
-	if (survey->earlier.count++ == 0)
-		survey->earlier.first = record->position;
+	struct group_earlier *earlier = &survey->earlier;
+
+	if (earlier->not_due != 0)
+		return;
+	if (record->created > survey->bounds.horizon_ns &&
+	    record->position > survey->bounds.fired) {
+		earlier->not_due = record->position;
+		return;
+	}
+	if (earlier->count++ == 0)
+		earlier->first = record->position;
+	earlier->last = record->position;
 }
 
 /* Counts deleted events too while they can be undeleted, because a group delivers them then. */
@@ -78,7 +90,8 @@ static int count_page(struct group_survey *survey, struct store *store, const st
 		if (!is_gone)
 			add(survey, &record);
 	}
-	survey->counted = page.end || page.next > survey->until ? survey->until : page.next - 1;
+	survey->counted =
+		page.end || page.next > survey->bounds.until ? survey->bounds.until : page.next - 1;
 	buffer_close(&page.records);
 	return rc;
 }
@@ -109,7 +122,7 @@ static void run_count(struct work *work)
 	if (group_query_subtract(&survey->wanted->query, &survey->old->query, &added))
 		survey->rc = count_page(survey, node->store, &added);
 	else
-		survey->counted = survey->until;
+		survey->counted = survey->bounds.until;
 	query_close(&added);
 	survey->post.run = on_counted;
 	node_post(node, &survey->post);
@@ -125,22 +138,26 @@ static void visit_tail(void *arg, struct span bytes)
 }
 
 bool group_count_earlier(struct request *request, struct group_survey **survey,
-			 struct group_definition *old, struct span query, uint64_t until,
-			 group_survey_resume *resume, struct group_earlier *earlier)
+			 struct group_definition *old, struct span query,
+			 struct group_earlier_bounds bounds, group_survey_resume *resume,
+			 struct group_earlier *earlier)
 {
 	struct group_survey *own = *survey;
+	const uint64_t until = bounds.until;
 
 	if (own == NULL || own->counted > until ||
 	    !span_equal(own->old->settings.query, old->settings.query)) {
 		group_survey_free(own);
 		own = *survey = survey_new(old, query);
 	}
-	bool only_cursor_moved = own->until > 0 && own->counted == own->until;
+	bool only_log_grew = own->bounds.until > 0 && own->counted == own->bounds.until;
 
-	own->until = until;
-	if (own->counted == until || (only_cursor_moved && until - own->counted <= TAIL_POSITIONS &&
-				      store_visit_whole_tail(request->node->store, own->counted + 1,
-							     until, visit_tail, own) == 0)) {
+	own->bounds = bounds;
+	/* Timestamps never decrease, so no event is due after one that is not. */
+	if (own->counted == until || own->earlier.not_due != 0 ||
+	    (only_log_grew && until - own->counted <= TAIL_POSITIONS &&
+	     store_visit_whole_tail(request->node->store, own->counted + 1, until, visit_tail,
+				    own) == 0)) {
 		own->counted = until;
 		*earlier = own->earlier;
 		return true;

@@ -96,6 +96,13 @@ void group_journal_write_snapshot(struct group_table *table, struct buffer *into
 		else if (key->bookmark != 0)
 			write_bookmark(into, group_key_name(key), key->bookmark);
 	}
+	group_table_release_skip(table);
+	if (table->skip.until != 0) {
+		mp_write_u64(into, OP_SKIP);
+		mp_write_u64(into, table->skip.until);
+		mp_write_bin(into, table->skip.narrow->settings.query);
+		mp_write_bin(into, table->skip.wide->settings.query);
+	}
 	group_table_forget_changes(table);
 }
 
@@ -187,6 +194,7 @@ struct replay {
 	struct group_definition *definition;
 	uint64_t cursor;
 	struct span stop_reason;
+	struct group_skip skip;
 	struct buffer entries, leases;         /* struct saved_entry, struct saved_lease */
 	struct map entry_places, lease_places; /* position or number → offset in the buffer */
 	struct map bookmarks;
@@ -243,6 +251,24 @@ static bool replay_anchor(struct replay *replay, struct span *rest)
 					 span_of(&replay->position, sizeof replay->position), 0));
 }
 
+/* Returns a definition that has only the next query, or NULL if the record is malformed. */
+static struct group_definition *read_query(struct span *rest)
+{
+	struct group_settings settings = {0};
+
+	return mp_next_bin(rest, &settings.query) ? group_definition_new(&settings, 0) : NULL;
+}
+
+static bool replay_skip(struct group_skip *skip, struct span *rest)
+{
+	group_skip_close(skip);
+	if (!mp_next_u64(rest, &skip->until))
+		return false;
+	skip->narrow = read_query(rest);
+	skip->wide = read_query(rest);
+	return skip->until != 0 && skip->narrow != NULL && skip->wide != NULL;
+}
+
 static bool replay_operation(struct replay *replay, struct span *rest)
 {
 	struct saved_entry *entry;
@@ -275,6 +301,8 @@ static bool replay_operation(struct replay *replay, struct span *rest)
 		return true;
 	case OP_ANCHOR:
 		return replay_anchor(replay, rest);
+	case OP_SKIP:
+		return replay_skip(&replay->skip, rest);
 	case OP_STOPPED:
 		return mp_next_bin(rest, &replay->stop_reason) &&
 		       replay->stop_reason.size <= LIMIT_GROUP_REASON_BYTES;
@@ -322,6 +350,7 @@ static bool replay_records(struct replay *replay, const struct group_journal_loa
 static void close_replay(struct replay *replay)
 {
 	group_definition_release(replay->definition);
+	group_skip_close(&replay->skip);
 	buffer_close(&replay->entries);
 	buffer_close(&replay->leases);
 	map_close(&replay->entry_places);
@@ -500,6 +529,8 @@ static int build_table(struct replay *replay, const struct group_journal_load *l
 	buffer_append_span(&table->stale_anchors, buffer_span(&removed));
 	buffer_close(&removed);
 	buffer_append_span(&table->stop_reason, replay->stop_reason);
+	table->skip = replay->skip;
+	replay->skip = (struct group_skip){0};
 	note_unordered(table);
 	return rc;
 }

@@ -11,6 +11,7 @@
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
+#include "node/request/needs_level.h"
 #include "node/request/query_decode.h"
 
 #include <inttypes.h>
@@ -221,10 +222,10 @@ static void replace_table(struct group *group, struct group_table *table)
 
 /* Returns false if the request has to wait for the count. */
 static bool count_earlier(struct request *request, struct group_definition *old, struct put *put,
-			  uint64_t until)
+			  struct group_earlier_bounds bounds)
 {
 	put->has_counted = group_count_earlier(request, &put->survey, old, put->settings.query,
-					       until, resume_put, &put->earlier);
+					       bounds, resume_put, &put->earlier);
 	return put->has_counted;
 }
 
@@ -235,13 +236,43 @@ static void reject_wider_query(struct request *request, const struct group_earli
 
 	snprintf(message, sizeof message,
 		 "query is wider than the group's, and matches %" PRIu64
-		 " earlier event%s that the group has passed over; to change it, set 'widen' to "
+		 " earlier event%s that the group's query does not; to change it, set 'widen' to "
 		 "\"deliver\" or \"skip\", which says what happens to such events",
 		 earlier->count, earlier->count == 1 ? "" : "s");
 	error_answer_begin(&error, 2, STATUS_INVALID_ARGUMENT, message);
 	mp_put_string(&error, "argument", "query");
 	mp_put_u64(&error, "earlier_events", earlier->count);
 	groups_respond_if_leading(request_hold(request), &error, true);
+}
+
+/* Checks that the journal can store the skip that the group will have. */
+static bool check_skip(struct request *request, struct group_table *table, const struct put *put)
+{
+	const struct group_skip *skip = &table->skip;
+	bool skips = put->widening == WIDEN_SKIP && put->earlier.count > 0;
+	size_t bytes = put->settings.query.size;
+
+	if (skips && store_level(request->node->store) < LEVEL_DISPUTES)
+		return request_refuse_level(request, "widen", LEVEL_DISPUTES);
+	group_table_release_skip(table);
+	if (skip->until != 0)
+		bytes += skip->narrow->settings.query.size + skip->wide->settings.query.size;
+	if (skip->until != 0 && (skips || bytes > LIMIT_GROUP_QUERY_BYTES)) {
+		groups_reject_if_leading(
+			request, "widen",
+			"the group is still skipping the earlier events of its last "
+			"wider query; try again when it has handled its events up "
+			"to position %" PRIu64 ", including parked ones",
+			skip->until);
+		return false;
+	}
+	bytes += table->definition->settings.query.size + put->settings.query.size;
+	return request_arg_check(
+		request, "widen",
+		skips && bytes > LIMIT_GROUP_QUERY_BYTES
+			? "cannot skip events with a query this large; keep it under "
+			  "21 KiB, or reset the group"
+			: NULL);
 }
 
 /* Checks another query or key for a group that keeps its progress. Returns false if the request is rejected or has to wait. */
@@ -266,26 +297,38 @@ static bool check_widening(struct request *request, struct group *group, struct 
 		return false;
 	}
 	group_update_cursor(group);
-	if (!count_earlier(request, old, put, group->table->cursor))
+	/* The cursor is no bound, because it depends on how much of the backlog fits into the table. */
+	const struct group_earlier_bounds bounds = {store_head(request->node->store),
+						    group_progress_now(group).horizon_ns,
+						    group->table->fired};
+
+	if (!count_earlier(request, old, put, bounds))
 		return false;
 	if (put->widening == WIDEN_NOT)
 		reject_wider_query(request, &put->earlier);
-	return put->widening != WIDEN_NOT;
+	return put->widening != WIDEN_NOT && check_skip(request, group->table, put);
 }
 
 /* Takes the reference to the definition. */
 static void widen(struct group *group, struct group_definition *definition, const struct put *put)
 {
 	struct group_table *table = group->table;
+	const struct group_earlier *earlier = &put->earlier;
+	bool delivers = put->widening == WIDEN_DELIVER && earlier->count > 0;
 
 	group_leave_head(group);
 	group->pending_ns = 0;
-	if (put->widening == WIDEN_SKIP || put->earlier.count == 0) {
+	if (!delivers && earlier->count > 0)
+		table->skip =
+			(struct group_skip){earlier->last, group_definition_hold(table->definition),
+					    group_definition_hold(definition)};
+	if (!delivers && (earlier->not_due == 0 || group_table_rewind(table, earlier->not_due))) {
 		group_table_redefine(table, definition, clock_monotonic_ms());
 		return;
 	}
 	group->table = NULL; /* the new table takes it */
-	replace_table(group, group_table_new_wider(definition, table, put->earlier.first));
+	replace_table(group, group_table_new_wider(definition, table,
+						   delivers ? earlier->first : earlier->not_due));
 }
 
 /* Returns false if the request is rejected or has to wait. An error may be sent later, once leadership is confirmed. */
@@ -306,9 +349,10 @@ static bool apply_put(struct request *request, struct group *group, struct put *
 		keeps_progress && !group_settings_select_alike(&old->settings, &put->settings);
 	bool may_skip = old != NULL && put->resets && !put->is_from_end &&
 			!group_query_includes(old->settings.query, put->settings.query);
+	const struct group_earlier_bounds up_to_start = {put->after, INT64_MAX, 0};
 
 	if ((widens && !check_widening(request, group, put)) ||
-	    (may_skip && !count_earlier(request, old, put, put->after)) ||
+	    (may_skip && !count_earlier(request, old, put, up_to_start)) ||
 	    group_refuses_change(request, false))
 		return false;
 	struct group_definition *definition = group_definition_new(&put->settings, revision + 1);

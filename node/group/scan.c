@@ -42,25 +42,49 @@ static uint32_t room_of(const struct group *group)
 }
 
 /* Returns false, and leaves the cursor before the event, if it is not due or the table has no room. */
-static bool add_event(struct group *group, const struct record *record)
+static bool add_if_due(struct group *group, const struct group_event *event)
 {
-	if (group->table->former != NULL && group_table_was_done(group->table, record)) {
-		group->table->cursor = record->position;
-		return true;
-	}
-	bool is_due =
-		record->created <= group->horizon_ns || record->position <= group->table->fired;
+	bool is_due = event->created <= group->horizon_ns || event->position <= group->table->fired;
 
-	group->pending_ns = is_due ? 0 : record->created;
+	group->pending_ns = is_due ? 0 : event->created;
 	if (!is_due || room_of(group) == 0) {
-		group->table->cursor = record->position - 1;
+		group->table->cursor = event->position - 1;
 		return false;
 	}
-	const struct group_event event = group_event_of(group->table, record);
-
-	group_table_add_scanned(group->table, &event);
+	group_table_add_scanned(group->table, event);
 	group_count_bytes(group);
 	return true;
+}
+
+/* Adds the carried events up to a position. Returns false like add_if_due(). */
+static bool add_carried(struct group *group, uint64_t until)
+{
+	const struct group_table *table = group->table;
+	const struct group_event *event;
+
+	while ((event = group_table_next_carried(table, table->cursor, span_of(NULL, 0))) != NULL &&
+	       event->position <= until)
+		if (!add_if_due(group, event))
+			return false;
+	return true;
+}
+
+/* Adds an event that was read. Returns false like add_if_due(). */
+static bool add_event(struct group *group, const struct record *record)
+{
+	struct group_table *table = group->table;
+
+	if (table->former != NULL || table->skip.until != 0) {
+		if (!add_carried(group, record->position))
+			return false;
+		if (table->cursor == record->position || group_table_leaves_out(table, record)) {
+			table->cursor = record->position;
+			return true;
+		}
+	}
+	const struct group_event event = group_event_of(table, record);
+
+	return add_if_due(group, &event);
 }
 
 /* ---- at the head ---- */
@@ -217,6 +241,7 @@ struct scan {
 	uint64_t generation;
 	struct group_definition *definition; /* one reference */
 	struct buffer stream;                /* the bookmarked stream to refill; empty: a scan */
+	uint64_t from; /* where the read began; `range` moves on over deleted events */
 	struct read_range range;
 	struct page page;
 	int rc;
@@ -250,6 +275,8 @@ static void add_scanned(struct group *group, const struct scan *scan)
 	for (group->page_events = 0; next_event(&records, &record); group->page_events += 2)
 		if (!add_event(group, &record))
 			return;
+	if (!add_carried(group, scanned))
+		return;
 	group->page_events = 2 * scan->range.limit;
 	if (scanned > table->cursor)
 		table->cursor = scanned;
@@ -257,22 +284,43 @@ static void add_scanned(struct group *group, const struct scan *scan)
 		join_head(group);
 }
 
+/* Merges the page with the stream's carried events. */
 static void add_refilled(struct group *group, const struct scan *scan)
 {
 	struct group_table *table = group->table;
+	const struct span stream = buffer_span(&scan->stream);
 	struct span records = buffer_span(&scan->page.records);
 	uint64_t next = scan->page.end ? scan->page.head + 1 : scan->page.next;
+	const struct group_event *carried = group_table_next_carried(table, scan->from - 1, stream);
 	struct record record;
+	bool has_record = next_event(&records, &record);
 
 	group_update_cursor(group);
-	while (next_event(&records, &record) && record.position <= table->cursor) {
-		const struct group_event event = group_event_of(table, &record);
+	for (uint32_t count = 0;; count++) {
+		uint64_t position = has_record ? record.position : next;
+		bool is_carried = carried != NULL && carried->position <= position;
 
-		if (query_matches(&table->definition->query, &record) &&
-		    !group_table_was_done(table, &record))
+		if (is_carried)
+			position = carried->position;
+		if (position >= next || position > table->cursor)
+			break;
+		if (count == scan->range.limit) {
+			group_table_end_refill(table, stream, position, false);
+			return;
+		}
+		if (is_carried) {
+			(void)group_table_add(table, carried);
+			carried = group_table_next_carried(table, position, stream);
+		} else if (query_matches(&table->definition->query, &record) &&
+			   !group_table_leaves_out(table, &record)) {
+			const struct group_event event = group_event_of(table, &record);
+
 			(void)group_table_add(table, &event);
+		}
+		if (has_record && record.position == position)
+			has_record = next_event(&records, &record);
 	}
-	group_table_end_refill(table, buffer_span(&scan->stream), next, scan->page.end);
+	group_table_end_refill(table, stream, next, scan->page.end);
 }
 
 void group_end_read(struct group *group, int rc, const struct error *error)
@@ -371,6 +419,7 @@ static void start_read(struct group *group, struct span stream, uint64_t from, u
 	scan->generation = group->generation;
 	scan->definition = group_definition_hold(group->table->definition);
 	buffer_append_span(&scan->stream, stream);
+	scan->from = from;
 	scan->range = (struct read_range){.from = from,
 					  .limit = room < PAGE_EVENTS ? room : PAGE_EVENTS,
 					  .bytes_max = PAGE_BYTES};

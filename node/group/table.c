@@ -400,15 +400,21 @@ void group_table_add_scanned(struct group_table *table, const struct group_event
 	review_again(table, key);
 }
 
+bool group_table_has_yet_to_read(const struct group_table *table, uint64_t position,
+				 struct span key_name)
+{
+	const struct group_key *key = find_key(table, key_name);
+
+	return position > table->cursor ||
+	       (key != NULL && key->bookmark != 0 && position >= key->bookmark);
+}
+
 bool group_table_is_done(const struct group_table *table, const struct record *record)
 {
-	if (record->position > table->cursor || !query_matches(&table->definition->query, record) ||
-	    group_table_find(table, record->position) != NULL)
-		return false;
-	const struct group_key *key =
-		find_key(table, group_definition_key(table->definition, record));
-
-	return key == NULL || key->bookmark == 0 || record->position < key->bookmark;
+	return query_matches(&table->definition->query, record) &&
+	       group_table_find(table, record->position) == NULL &&
+	       !group_table_has_yet_to_read(table, record->position,
+					    group_definition_key(table->definition, record));
 }
 
 bool group_table_is_halted(const struct group_table *table)
@@ -656,6 +662,8 @@ static void free_one(struct group_table *table)
 	buffer_close(&table->stop_reason);
 	buffer_close(&table->retrying);
 	buffer_close(&table->changed_positions);
+	buffer_close(&table->carried);
+	group_skip_close(&table->skip);
 	group_definition_release(table->definition);
 	memory_free(table);
 }
@@ -691,7 +699,8 @@ uint64_t group_table_bytes(const struct group_table *table)
 				 (sizeof(struct group_entry) + ALLOCATION_OVERHEAD_BYTES) +
 			 table->leases_by_name.count * (sizeof(struct group_lease) +
 							2 * (size_t)LIMIT_GROUP_LABEL_BYTES) +
-			 table->key_bytes + table->reason_bytes + table->changed_positions.capacity;
+			 table->key_bytes + table->reason_bytes +
+			 table->changed_positions.capacity + table->carried.capacity;
 	return bytes;
 }
 

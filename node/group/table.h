@@ -101,6 +101,12 @@ struct group_limits {
 	uint32_t reason_bytes;
 };
 
+/* The events up to `until` that match the query of `wide`, but not that of `narrow`, are not delivered. */
+struct group_skip {
+	uint64_t until;                         /* 0: there is no skip */
+	struct group_definition *narrow, *wide; /* one reference each */
+};
+
 struct group_table {
 	struct group_definition *definition; /* one reference */
 	struct group_limits limits;
@@ -108,6 +114,10 @@ struct group_table {
 	uint64_t fired; /* `fire` has made the events up to this position due; not stored */
 	/* The table before the query was widened, until the scan has caught up with it again. Owned, constant and not stored. */
 	struct group_table *former;
+	struct buffer
+		carried;     /* the entries of the former tables: struct group_event, by position */
+	uint64_t known_from; /* a former table says nothing about earlier positions */
+	struct group_skip skip;
 	struct hash_table entries, keys_by_name, leases_by_name;
 	struct group_keys keys, parked, to_refill, to_review, suspended;
 	struct buffer ready, suspects;    /* heaps of keys, by the position of their first entry */
@@ -158,8 +168,22 @@ void group_table_check(const struct group_table *table);
  */
 struct group_table *group_table_new_wider(struct group_definition *definition,
 					  struct group_table *former, uint64_t first);
-/* Returns whether the event was done before the query was widened, so that it must not be added. */
-bool group_table_was_done(const struct group_table *table, const struct record *record);
+/*
+ * Makes the scan continue at the position `first` at the latest, without repeating the events that are done. Call it before the
+ * query changes. Returns false, and does nothing, if the table has a pending event from there on.
+ */
+bool group_table_rewind(struct group_table *table, uint64_t first);
+/*
+ * Returns the first event after a position that had an entry in a former table, or NULL. An empty key stands for any key. A read
+ * can miss such an event, because a count limit has removed it or its tags were erased.
+ */
+const struct group_event *group_table_next_carried(const struct group_table *table, uint64_t after,
+						   struct span key);
+/* Returns whether the event is skipped, or was done before the query was widened, so that it must not be added. */
+bool group_table_leaves_out(const struct group_table *table, const struct record *record);
+void group_skip_close(struct group_skip *skip);
+/* Ends the skip if no scan or refill can find its events any more. Takes time proportional to the keys. */
+void group_table_release_skip(struct group_table *table);
 /* Frees the former tables once no scan or refill can find an event that was done in them. */
 void group_table_release_former(struct group_table *table);
 
@@ -201,6 +225,9 @@ void group_table_drop(struct group_table *table, uint64_t position);
 /* ---- inspection ---- */
 
 struct group_entry *group_table_find(const struct group_table *table, uint64_t position);
+/* Returns whether the position lies after the cursor, or is covered by the key's bookmark. */
+bool group_table_has_yet_to_read(const struct group_table *table, uint64_t position,
+				 struct span key_name);
 /* Returns whether the event matches the table's query and is done. */
 bool group_table_is_done(const struct group_table *table, const struct record *record);
 /* A halted group has too many parked events, and neither scans nor leases. */

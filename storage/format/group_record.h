@@ -16,6 +16,7 @@ enum journal_operation {
 	OP_UNORDERED,
 	OP_ANCHOR,
 	OP_STOPPED,
+	OP_SKIP,
 	OPERATIONS
 };
 

@@ -99,6 +99,45 @@ class WidenTest(WideningCalls, SharedCase):
         self.call("group_put", fire=True)
         self.assertEqual(self.drain(), pending)
 
+    def test_a_timer_that_is_not_due_fires_even_if_no_other_is_pending(self):
+        for widen in "skip", "deliver":
+            self.name_group()
+            self.start(delay_ms=3_600_000)
+            (parked,), done = self.write("p", type="Old"), self.write("a", type="Old")
+            self.call("group_put", fire=True)
+            lease, _ = self.fetch()
+            self.ack(lease, done, failed=[{"position": parked, "park": True}])
+            pending = self.write("b", type="New")
+            self.drain()
+            self.assertEqual((self.widen(widen)["earlier_events"], self.drain()), (0, []))
+            self.call("group_put", fire=True)
+            self.assertEqual((self.drain(), self.call("group_get")["parked"]), (pending, 1))
+
+    def test_a_longer_delay_loses_no_timer_and_repeats_none(self):
+        for is_done in True, False:
+            self.name_group()
+            self.start()
+            new, old = self.write("a", type="New"), self.write("b", type="Old")
+            lease, _ = self.fetch()
+            self.ack(lease, old if is_done else [], release=True)
+            self.call("group_put", delay_ms=3_600_000)
+            self.assertEqual(self.widen("skip")["earlier_events"], 0)
+            self.call("group_put", fire=True)
+            self.assertEqual(self.drain(), new if is_done else new + old)
+
+    def test_deliver_keeps_the_pending_events_that_a_read_would_miss(self):
+        self.client.call("retention_put", {"stream": f"{self.category}-limited", "max_count": 1})
+        earlier = self.write("a", type="New", tags=["t"])
+        self.call("group_put", query=[{**self.of_types("Old")[0], "tags": ["t"]}])
+        self.drain()
+        pending = self.write("limited", 4, type="Old", tags=["t"]) + self.write("b", type="Old", tags=["t"])
+        self.until(lambda: self.call("group_get")["waiting"] == 5)
+        self.client.call("erase", {"positions": pending[-1:], "fields": ["tags"]})
+        earlier += self.write("a", type="Newer", tags=["t"])
+        for types in ("Old", "New"), ("Old", "New", "Newer"):
+            self.call("group_put", query=[{**self.of_types(*types)[0], "tags": ["t"]}], widen="deliver")
+        self.assertEqual(sorted(self.drain()), sorted(earlier + pending))
+
     def test_a_deleted_event_counts_only_while_it_can_be_undeleted(self):
         self.start()
         deleted = self.write("a", type="New")
@@ -188,6 +227,54 @@ class WidenManyTest(WideningCalls, OwnCase):
         self.assertEqual([position for position in delivered if position not in done], earlier)
         self.assertEqual(delivered[:1001], earlier[:1001])
 
+    def test_skip_does_not_depend_on_how_the_backlog_is_stored(self):
+        self.client = self.connect(self.cluster.followers()[0])
+
+        def backlog(count):
+            old = []
+            for _ in range(10):
+                self.write("a", type="New")
+                old += self.write("a", count, type="Old")
+            return old
+
+        for stored in "in the log", "in a bookmark", "in entries that a bookmark replaces later":
+            with self.subTest(stored):
+                self.name_group()
+                self.start()
+                old = self.write("a", type="Old")
+                self.ack(self.fetch()[0], failed=[{"position": old[0], "park": True}])
+                old += backlog(1 if "entries" in stored else 900)
+                if stored == "in a bookmark":
+                    other = self.write("b", type="Old")
+                    self.until(lambda other=other: self.drain() == other)
+                self.assertEqual(self.widen("skip")["earlier_events"], 10)
+                for _ in range(9 if "entries" in stored else 1):
+                    old += self.write("a", 1000, type="New")
+                self.write("c", type="Newer")
+                wider = self.of_types("Old", "New", "Newer")
+                self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=wider, widen="skip")
+                self.cluster.leader().call("cluster_transfer")
+                self.cluster.wait_writable()
+                other = self.write("b", type="New")
+                self.until(lambda other=other: self.drain() == other)
+                self.call("group_unpark")
+                self.assertEqual(self.drain(), old)
+                self.assertEqual((self.widen("skip", wider[0]["types"])["earlier_events"], self.drain()), (1, []))
+
+    def test_a_bookmark_keeps_the_pending_events_that_a_read_would_miss(self):
+        self.client = self.connect()
+        self.name_group()
+        self.call("group_put", query=[{"tags": ["old"]}], lease_ms=600_000)
+        earlier = [position for _ in range(9) for position in self.write("a", 1000, tags=["new"])]
+        other, pending = self.write("b", tags=["new"]), self.write("a", 3, tags=["old"])
+        self.until(lambda: self.call("group_get")["waiting"] == 3)
+        self.client.call("erase", {"positions": pending[1:], "fields": ["tags"]})
+        self.call("group_put", query=[{"tags": ["old"]}, {"tags": ["new"]}], widen="deliver")
+        self.ack(self.fetch(limit=1)[0], failed=[{"position": earlier[0], "park": True}])
+        self.until(lambda: self.drain() == other)
+        self.call("group_unpark")
+        self.assertEqual(self.drain(), earlier + pending)
+
     def test_a_blocked_stream_repeats_no_event_that_is_done(self):
         self.client = self.connect()
         self.name_group()
@@ -204,3 +291,16 @@ class WidenManyTest(WideningCalls, OwnCase):
         self.until(lambda: self.drain() == other)  # only after the first stream has been bookmarked
         self.call("group_unpark")
         self.assertEqual(self.drain(), earlier)
+
+
+class WidenDuringUpgradeTest(WideningCalls, OwnCase):
+    settings = ("max-feature-level=14",)
+
+    def test_earlier_events_can_be_delivered_but_not_skipped(self):
+        self.client = self.connect()
+        self.name_group()
+        self.start()
+        earlier = self.write("a", type="New")
+        wider = self.of_types("Old", "New")
+        self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=wider, widen="skip")
+        self.assertEqual((self.widen("deliver")["earlier_events"], self.drain()), (1, earlier))
