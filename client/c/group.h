@@ -25,10 +25,11 @@ struct group_batch {
 
 /*
  * Fetches once, under a new lease name, into a batch that is zeroed or no longer needed. If the error has outcome_unknown, the
- * caller must release batch->lease.
+ * caller must release batch->lease. `timeout_ms` does not include the wait for events.
  */
 enum annal_code group_batch_fetch(struct annal_client *client,
-				  const struct annal_group_fetch *fetch, struct group_batch *batch);
+				  const struct annal_group_fetch *fetch, uint32_t timeout_ms,
+				  struct group_batch *batch);
 void group_batch_close(struct group_batch *batch);
 
 /* The parameters of group_ack that only workers send. Nodes of earlier releases reject them. */

@@ -75,7 +75,8 @@ static bool decode_batch(struct span answer, struct group_batch *batch)
 }
 
 enum annal_code group_batch_fetch(struct annal_client *client,
-				  const struct annal_group_fetch *fetch, struct group_batch *batch)
+				  const struct annal_group_fetch *fetch, uint32_t timeout_ms,
+				  struct group_batch *batch)
 {
 	uint8_t id[ANNAL_ID_BYTES];
 	struct span answer;
@@ -101,8 +102,7 @@ enum annal_code group_batch_fetch(struct annal_client *client,
 	if (fetch->max_bytes > 0)
 		mp_put_u64(bytes, "max_bytes", fetch->max_bytes);
 	/* The node waits for at most half of the timeout. */
-	uint32_t timeout_ms = client->options.timeout_ms + 2 * fetch->wait_ms;
-
+	timeout_ms += 2 * fetch->wait_ms;
 	if (timeout_ms > LIMIT_TIMEOUT_MS_MAX)
 		timeout_ms = LIMIT_TIMEOUT_MS_MAX;
 	if (call_run_into(client, call, timeout_ms, &batch->raw, &answer) != ANNAL_OK)
@@ -153,7 +153,7 @@ enum annal_code annal_group_fetch(struct annal_client *client,
 	int64_t deadline_ms = clock_monotonic_ms() + client->options.timeout_ms + fetch->wait_ms;
 	struct group_batch *batch = memory_zeroed(1, sizeof *batch);
 
-	while (group_batch_fetch(client, fetch, batch) != ANNAL_OK) {
+	while (group_batch_fetch(client, fetch, client->options.timeout_ms, batch) != ANNAL_OK) {
 		if (client->error.public.outcome_unknown &&
 		    release_unknown(client, fetch->group, batch->lease) &&
 		    client_error_is_temporary(client) && clock_monotonic_ms() < deadline_ms)

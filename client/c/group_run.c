@@ -8,6 +8,7 @@
  * - If an event fails, the failure is reported at once, and the later events of its key are skipped.
  * - If the lease is lost, the rest of the batch is abandoned.
  * - If the cluster is unavailable, the request is repeated with a warning, without calling the handler again.
+ * - If a fetch or an append times out, the next attempt gets twice the time, because it may be too large for the link.
  * - Any other error ends the worker, after it has tried to acknowledge what is done and to report the error.
  *
  * Only a fetch can be interrupted. At all other times an interrupt stays pending, so that the current event is finished and
@@ -22,11 +23,13 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <sys/param.h>
 
 #define FETCH_WAIT_MS 5000u
 #define PAUSE_MS      1000         /* between the starts of two attempts that fail */
 #define BATCH_NS      1000000000LL /* the work that a fetch aims for */
 #define LIMIT_GROWTH  10
+#define DOUBLINGS_MAX 6u /* of a timeout */
 
 struct worker {
 	struct annal_client *client;
@@ -37,6 +40,7 @@ struct worker {
 	struct group_batch batch;
 	struct group_lease lease;
 	struct buffer failed_keys; /* uint64_t, of this batch */
+	uint32_t fetch_timeouts;   /* since the group was last idle */
 	bool is_lost;              /* the lease of this batch */
 	bool is_stopping;
 	char stop_reason[LIMIT_GROUP_REASON_BYTES + 1]; /* empty: there is nothing to report */
@@ -97,6 +101,14 @@ static bool should_retry(struct worker *worker, int64_t started_ms)
 	while ((left_ms = started_ms + PAUSE_MS - clock_monotonic_ms()) > 0 && !is_stopping(worker))
 		client_turn(client, left_ms);
 	return true;
+}
+
+/* Returns the timeout for a request after that many attempts have timed out. */
+static uint32_t timeout_after(const struct worker *worker, uint32_t timeouts)
+{
+	uint64_t usual_ms = worker->client->options.timeout_ms;
+
+	return (uint32_t)MIN(usual_ms << MIN(timeouts, DOUBLINGS_MAX), LIMIT_TIMEOUT_MS_MAX);
 }
 
 /* Sends the pending acknowledgments until the cluster confirms them. */
@@ -175,6 +187,7 @@ static enum annal_code append_output(struct worker *worker, const struct annal_d
 	const char *problem = wire_append_problem(append);
 	uint64_t position = delivery->event.position;
 	struct group_output output;
+	uint32_t timeouts = 0;
 	enum annal_code code;
 	int64_t started_ms;
 
@@ -188,7 +201,10 @@ static enum annal_code append_output(struct worker *worker, const struct annal_d
 	group_output_init(&output, append, worker->fetch.group, &delivery->event);
 	do {
 		started_ms = clock_monotonic_ms();
+		if (append->timeout_ms == 0)
+			output.append.timeout_ms = timeout_after(worker, timeouts);
 		code = group_lease_append(&worker->lease, worker->client, &output.append, position);
+		timeouts += code == ANNAL_TIMEOUT;
 	} while (code != ANNAL_OK && should_retry(worker, started_ms));
 	/* A derived ID that conflicts means that the event was handled before, with other output. */
 	bool was_handled = code == ANNAL_EVENT_ID_CONFLICT && !output.has_own_ids;
@@ -324,9 +340,14 @@ static enum annal_code fetch_and_handle(struct worker *worker)
 	int64_t started_ms = clock_monotonic_ms();
 
 	client->wake.defers_interrupt = false;
-	enum annal_code code = group_batch_fetch(client, &worker->fetch, &worker->batch);
+	enum annal_code code =
+		group_batch_fetch(client, &worker->fetch,
+				  timeout_after(worker, worker->fetch_timeouts), &worker->batch);
 
 	client->wake.defers_interrupt = true;
+	worker->fetch_timeouts += code == ANNAL_TIMEOUT;
+	if (code == ANNAL_OK && worker->batch.public.count == 0)
+		worker->fetch_timeouts = 0;
 	/* A fetch that does not wait has a shorter timeout, so an unreachable cluster is reported sooner. */
 	worker->fetch.wait_ms = code == ANNAL_OK ? FETCH_WAIT_MS : 0;
 	group_lease_begin(&worker->lease, &worker->batch.public);

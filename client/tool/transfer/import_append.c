@@ -267,7 +267,8 @@ void import_append_start(struct import *import)
 		options.first_versions = append->first_versions;
 	}
 	const struct annal_append request = {.writes = append->writes,
-					     .writes_count = append->writes_count};
+					     .writes_count = append->writes_count,
+					     .timeout_ms = import_timeout_ms(import)};
 	enum annal_code code =
 		annal_append_async_with(client, &request, &options, on_response, import);
 

@@ -4,7 +4,8 @@
  *
  * Usually a batch is one append. The other cases are:
  *
- *   no leader, timeout    The append is repeated. Its IDs prevent duplicates.
+ *   no leader, timeout    The append is repeated. Its IDs prevent duplicates. After a timeout, it
+ *                         gets more time, or is halved if --timeout is set.
  *   some IDs are stored   Probes find those events, and import_stored.c compares them with the file.
  *                         The rest are appended together.
  *   an event is rejected  The append is halved until it contains only that event.
@@ -12,6 +13,7 @@
 #include "client/tool/transfer/import_inside.h"
 
 #include "base/clock.h"
+#include "client/c/client.h"
 #include "client/tool/shared/progress.h"
 #include "client/tool/transfer/rate_limit.h"
 #include <inttypes.h>
@@ -19,8 +21,10 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#define PROGRESS_TERM_MS 200
-#define PROGRESS_LINE_MS 5000
+#define PROGRESS_TERM_MS  200
+#define PROGRESS_LINE_MS  5000
+#define SLOW_BYTES_PER_MS 64u /* a first attempt has enough time for a link this slow */
+#define DOUBLINGS_MAX     6u
 
 static void show_progress(struct import *import)
 {
@@ -96,6 +100,19 @@ void import_tell_rejected(struct import *import, uint64_t number, enum annal_cod
 			stream);
 }
 
+uint32_t import_timeout_ms(const struct import *import)
+{
+	uint64_t usual_ms = import->tool->client->options.timeout_ms;
+	uint64_t transfer_ms = (uint64_t)(import->sending->bytes.size / SLOW_BYTES_PER_MS)
+			       << MIN(import->timeouts, DOUBLINGS_MAX);
+
+	if (import->tool->timeout_ms > 0)
+		return import->tool->timeout_ms;
+	if (transfer_ms / 1000 >= import->arguments->give_up_seconds)
+		transfer_ms = import->arguments->give_up_seconds * 1000;
+	return (uint32_t)MIN(usual_ms + transfer_ms, LIMIT_TIMEOUT_MS_MAX);
+}
+
 bool import_has_responded(struct import *import, const struct annal_error *outcome)
 {
 	uint64_t limit = import->arguments->give_up_seconds;
@@ -105,8 +122,10 @@ bool import_has_responded(struct import *import, const struct annal_error *outco
 		import->longest_gap_ns =
 			MAX(import->longest_gap_ns, now_ns - import->acknowledged_ns);
 		import->acknowledged_ns = import->waiting_since_ns = now_ns;
+		import->timeouts = 0;
 		return true;
 	}
+	import->timeouts += outcome->code == ANNAL_TIMEOUT;
 	import->waiting_since_ns = MAX(import->waiting_since_ns, tool_rate_limit_hit_ns());
 	if (!import->stop && (now_ns - import->waiting_since_ns) / 1000000000 >= (int64_t)limit) {
 		tool_progress_clear();
@@ -123,6 +142,8 @@ void import_call_all(struct import *import, uint32_t count)
 	for (bool is_due = count > 0; is_due && !import->stop; import_poll(import, 0)) {
 		const struct annal_error *failure = NULL, success = {0};
 
+		for (uint32_t i = 0; i < count; i++)
+			import->calls[i].read.timeout_ms = import_timeout_ms(import);
 		tool_calls_run(import->tool->client, import->calls, count);
 		for (uint32_t i = 0; i < count; i++)
 			if (import->calls[i].is_due &&
@@ -167,6 +188,8 @@ static void finish_append(struct import *import)
 	append->count = 0;
 	enum annal_code code = append->outcome.code;
 
+	if (code == ANNAL_TIMEOUT && import->tool->timeout_ms > 0)
+		import->append_limit = MAX(count / 2, 1);
 	if (!import_has_responded(import, &append->outcome) || append->retry || import->stop)
 		return;
 	if (code == ANNAL_OK) {

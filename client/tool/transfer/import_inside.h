@@ -111,7 +111,9 @@ struct import {
 	struct batch batches[2];
 	struct batch *filling, *sending;
 	struct import_append append;
-	uint32_t append_limit; /* lowered while searching for a rejected event */
+	uint32_t
+		append_limit; /* lowered while searching for a rejected event, and by timeouts under --timeout */
+	uint32_t timeouts; /* since the last response */
 	struct tool_probe probes[BATCH_EVENTS];
 	struct map renumbered;   /* names of streams whose versions differ from the file's */
 	struct tool_call *calls; /* BATCH_EVENTS of them */
@@ -166,6 +168,8 @@ void import_append_start(struct import *import);
 
 /* ---- import_batches.c ---- */
 
+/* Returns the timeout of a request that may transfer all of `sending`. It grows with each timeout, unless --timeout is set. */
+uint32_t import_timeout_ms(const struct import *import);
 /* Finishes the previous batch, and starts to send the one that is being filled. */
 void import_submit(struct import *import);
 /* Stores all events that have been read. */
