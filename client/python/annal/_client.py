@@ -65,6 +65,7 @@ HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 
 MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
 PAGE_EVENTS = (1000, 10000)  # in the first page of a read, and at most
+PAGE_BYTES = (256 << 10, 4 << 20)  # likewise
 
 
 def _target(what: None | str | Query, registry: Registry) -> dict[str, Any]:
@@ -367,7 +368,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         left, page_size = limit, PAGE_EVENTS[0]
         request = {**_target(what, self._registry), "from": to if backward else after + 1}
         request["direction"] = "backward" if backward else None
-        request |= {"marks": marks or None, "erased": "skip" if skip_erased else None}
+        request |= {"marks": marks or None, "erased": "skip" if skip_erased else None, "max_bytes": PAGE_BYTES[0]}
         while True:
             request["limit"] = page_size if left is None else min(left, PAGE_EVENTS[1])
             seconds, deadline = self._left(timeout)
@@ -377,6 +378,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
                 return
             if deadline - self._io.now() > 0.9 * seconds:  # so a larger page will be in time too
                 page_size = min(4 * page_size, PAGE_EVENTS[1])
+                if len(page["events"]) < request["limit"]:  # otherwise, the link has not carried that many bytes yet
+                    request["max_bytes"] = min(4 * request["max_bytes"], PAGE_BYTES[1])
             for raw, event in zip(page["events"], self._events(page)):
                 if raw[place] <= after or (to is not None and raw[place] > to):
                     return

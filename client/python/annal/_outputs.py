@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 from uuid import uuid5
 
+from . import _errors as errors
+from ._calls import TIMEOUT_MAX
 from ._events import Conditions, Event, NewEvent, event_list, whole_number, with_defaults
 from ._group_types import Output
 from ._writes import expect_of
@@ -16,6 +18,9 @@ if TYPE_CHECKING:
 
 WAIT_SECONDS = 1.0  # how long an output waits for the handlers of later events
 BYTES_MAX = 1 << 20  # of data, after which no further output joins an append
+EVENT_BYTES = 128  # roughly what an event takes besides its data and metadata
+SLOW_BYTES_PER_SECOND = 1 << 16  # an append's first attempt has enough time for a link this slow
+DOUBLINGS_MAX = 6  # of the time for a transfer, after timeouts
 
 
 class Handled(NamedTuple):
@@ -67,6 +72,23 @@ def encode(store: AsyncClient, consumer: str, cause: Event, output: Output) -> H
 
 def writes_of(outputs: Sequence[Handled]) -> list[dict[str, Any]]:
     return [write for handled in outputs for write in handled.writes]
+
+
+class AppendTimeout:
+    """The client's timeout plus time to upload the writes. The upload time doubles whenever an attempt times out."""
+
+    def __init__(self, usual: float, writes: Sequence[dict[str, Any]]) -> None:
+        events = (event for write in writes for event in write["events"])
+        size = sum(EVENT_BYTES + len(event["data"]) + len(event.get("metadata") or b"") for event in events)
+        self._usual, self._upload, self._doublings = usual, size / SLOW_BYTES_PER_SECOND, 0
+
+    @property
+    def seconds(self) -> float:
+        return min(self._usual + self._upload * (1 << self._doublings), TIMEOUT_MAX)
+
+    def note_failure(self, error: errors.Unavailable) -> None:
+        if isinstance(error, errors.Timeout):
+            self._doublings = min(self._doublings + 1, DOUBLINGS_MAX)
 
 
 class Outputs:

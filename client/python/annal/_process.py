@@ -20,7 +20,7 @@ from . import _errors as errors
 from ._consumer import OnError, Restart, SingleConsumer, Start
 from ._events import Batch, Checkpoint, Event
 from ._group_types import Output
-from ._outputs import Handled, Outputs, check_batch, encode, writes_of
+from ._outputs import AppendTimeout, Handled, Outputs, check_batch, encode, writes_of
 from ._query import Query
 
 if TYPE_CHECKING:
@@ -129,13 +129,15 @@ class Process(SingleConsumer):
 
     async def _append(self, outputs: Sequence[Handled]) -> None:
         writes, position = writes_of(outputs), outputs[-1].cause.position
+        timeout = AppendTimeout(self.io.machine.address.timeout, writes)
         while writes:
             checkpoint = Checkpoint(self.name, position, self.epoch, self.stored)
             try:
-                appended = await self.store._write(writes, (), None, checkpoint, None, self.cluster_id, None)
+                appended = await self.store._write(writes, (), None, checkpoint, timeout.seconds, self.cluster_id, None)
             except errors.Unavailable as error:
                 if self.stopping:
                     return  # the next start finds out whether it was stored
+                timeout.note_failure(error)
                 await self._rest(error)
                 continue
             except errors.OtherStore as error:

@@ -2,14 +2,19 @@
 
 import { inspect } from "node:util";
 import { type Appender, type AppendOptions, type Encoded, withDefaults } from "./append.js";
-import { EventIdConflict } from "./errors.js";
+import { EventIdConflict, Timeout } from "./errors.js";
 import type { NewEvent, StoredEvent } from "./events.js";
 import { idFromName } from "./ids.js";
 import { isRecord } from "./options.js";
 import { parseJson } from "./payload.js";
+import { type Requests, TIMEOUT_MS_MAX } from "./requests.js";
 
 const WAIT_MS = 1000; // how long an output waits for the handlers of later events
 const BYTES_MAX = 1 << 20; // of data, after which no further output joins an append
+const EVENT_BYTES = 128; // roughly what an event takes besides its data and metadata
+const SLOW_BYTES_PER_MS = 64; // an append's first attempt has enough time for a link this slow
+/** How often the time for a transfer doubles after timeouts. */
+export const DOUBLINGS_MAX = 6;
 
 export interface BatchOptions {
   /**
@@ -55,6 +60,30 @@ export async function finish<Cause extends StoredEvent>(
 
 export function join(outputs: readonly Finished[]): Encoded {
   return { writes: outputs.flatMap(({ writes }) => writes), checks: outputs.flatMap(({ checks }) => checks) };
+}
+
+/**
+ * Returns a function that makes one attempt of an append, with the client's timeout plus time to upload the writes. The
+ * upload time doubles whenever an attempt times out.
+ */
+export function withUploadTime<Result>(
+  requests: Requests,
+  { writes }: Encoded,
+  send: (timeoutMs: number) => Promise<Result>,
+): () => Promise<Result> {
+  let [bytes, doublings] = [0, 0];
+  for (const { events } of writes) {
+    for (const { data, metadata } of events) bytes += EVENT_BYTES + data.length + (metadata?.length ?? 0);
+  }
+  return async () => {
+    const uploadMs = Math.floor((bytes * 2 ** doublings) / SLOW_BYTES_PER_MS);
+    try {
+      return await send(Math.min(requests.machine.address.timeoutMs + uploadMs, TIMEOUT_MS_MAX));
+    } catch (error) {
+      if (error instanceof Timeout) doublings = Math.min(doublings + 1, DOUBLINGS_MAX);
+      throw error;
+    }
+  };
 }
 
 /** Returns true if an append failed because its one event was handled before, when the handler returned other events. */

@@ -15,7 +15,16 @@ import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions } from "./consumer.js";
 import { AccessDenied, CheckpointConflict, OtherStore, Unauthenticated, Unavailable } from "./errors.js";
 import type { Batch, Made, NewCheckpoint, StoredEvent } from "./events.js";
-import { type BatchOptions, checkBatch, type Finished, finish, join, Outputs, wasHandledBefore } from "./outputs.js";
+import {
+  type BatchOptions,
+  checkBatch,
+  type Finished,
+  finish,
+  join,
+  Outputs,
+  wasHandledBefore,
+  withUploadTime,
+} from "./outputs.js";
 import type { Query } from "./query.js";
 import { Interrupted } from "./runner.js";
 
@@ -173,7 +182,8 @@ export class Process extends Consumer {
     const encoded = join(outputs);
     const { position } = (outputs.at(-1) as Finished).cause;
     const write = async (checkpoint: NewCheckpoint) => {
-      const appended = await this.persist(() => this.client.appender.send(encoded, { checkpoint }, this.store));
+      const send = (timeoutMs: number) => this.client.appender.send(encoded, { checkpoint, timeoutMs }, this.store);
+      const appended = await this.persist(withUploadTime(this.requests, encoded, send));
       // A duplicate does not store its checkpoint.
       const stored = appended.checkpoint?.position ?? (appended.duplicate ? this.stored : position);
       return stored < this.stored ? this.moved(stored) : stored;

@@ -8,6 +8,8 @@ import { type Consistency, EACH, type Options, type Params, type Requests, unles
 
 const PAGE_EVENTS_FIRST = 1000;
 const PAGE_EVENTS_MAX = 10_000;
+const PAGE_BYTES_FIRST = 256 << 10;
+const PAGE_BYTES_MAX = 4 << 20;
 
 /** `after` (exclusive) and `to` (inclusive) are versions for a stream, and positions otherwise. */
 export interface ReadOptions extends Options {
@@ -59,13 +61,18 @@ export async function* read(
   if (to <= after) return;
   let left = limit;
   let pageSize = left === Number.POSITIVE_INFINITY ? PAGE_EVENTS_FIRST : PAGE_EVENTS_MAX;
+  let pageBytes = PAGE_BYTES_FIRST;
   while (left > 0) {
-    request.limit = Math.min(left, pageSize);
+    const asked = Math.min(left, pageSize);
+    request.limit = asked;
+    request.max_bytes = pageBytes;
     const [ms, deadline] = requests.deadlineOf(options);
     const page = await unlessMissing(requests.query(method, request, options));
     if (page === null) return;
     const hasTimeToSpare = deadline - requests.io.now() > 0.9 * ms; // so a larger page will be in time too
     if (hasTimeToSpare) pageSize = Math.min(4 * pageSize, PAGE_EVENTS_MAX);
+    // A page that has reached its count does not show that the link can carry `pageBytes`.
+    if (hasTimeToSpare && page.events.length < asked) pageBytes = Math.min(4 * pageBytes, PAGE_BYTES_MAX);
     for (const event of await requests.events(page)) {
       if (event[key] <= after || event[key] > to) return;
       yield event;

@@ -64,6 +64,28 @@ class BatchTest(NodeCase):
         dice = random.Random(seed)
         return [dice.choice(FAULTS) if dice.random() < 0.06 else dice.randrange(3) for _ in range(300)]
 
+    def check_slow_link(self, register):
+        """The link needs 1000 s for an append of 1 MB, and 200 s for a fetch. Shorter calls time out at once."""
+        io, appends = self.worker._client._io, []
+        self.enterContext(mock.patch("annal._consumer.REST_SECONDS", 0.001))
+
+        async def slow(call, send=io.call):
+            if call.method == "append":
+                appends.append(call.timeout)
+            if call.timeout < {"append": 1000, "group_fetch": 200}.get(call.method, 0):
+                raise annal.Timeout("no response")
+            return await send(call)
+
+        self.put([1])
+        register(self.name, self.inputs, batch=10)(lambda _: new(f"Out{self.name}-1", "Done", "x" * (1 << 20)))
+        with mock.patch.object(io, "call", slow), self.assertLogs("annal"):
+            self.run_until(lambda: list(self.store.read(self.outputs)))
+        self.assertGreater(appends[0], io.machine.address.timeout + 16)
+        self.assertEqual(appends, sorted(set(appends)))
+
+    def test_a_process_gives_a_large_append_more_time_after_each_timeout(self):
+        self.check_slow_link(self.worker.process)
+
     def test_a_process_needs_one_append_for_a_batch_and_a_lone_event_does_not_wait(self):
         events = self.put([1] * 1000)
         self.worker.process(self.name, self.inputs, batch=250)(self.handle)

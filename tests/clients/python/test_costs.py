@@ -19,6 +19,14 @@ class CostTest(NodeCase):
             self.assertEqual(sum(1 for _ in self.store.read(self.stream)), 50000)
         self.assertLessEqual(start.call_count, 8)
 
+    def test_pages_grow_only_as_far_as_earlier_pages_have_tried_the_link(self):
+        self.store.append([new(self.stream, "T") for _ in range(1000)])
+        self.store.append([new(self.stream, "T", "x" * 100_000) for _ in range(30)])
+        client = self.store._client
+        with mock.patch.object(client, "_events", wraps=client._events) as pages:
+            self.assertEqual(sum(1 for _ in self.store.read(self.stream, timeout=3600)), 1030)
+        self.assertEqual([len(call.args[0]["events"]) for call in pages.call_args_list], [1000, 2, 10, 18])
+
     def test_a_call_wakes_no_thread_that_waits_for_something_else(self):
         waiting = [in_thread(lambda: self.store.checkpoint_wait(self.name, 1)) for _ in range(30)]
         self.until(lambda: len(self.store._client._io._sleepers) >= 29)

@@ -2,6 +2,7 @@
 
 const assert = require("node:assert/strict");
 const { beforeEach, describe, it, mock } = require("node:test");
+const { Timeout } = require("@annal/client");
 const { all, block, until, useNode } = require("./fixture.js");
 
 const FAULTS = ["throws", "unencodable", "rejected"];
@@ -170,5 +171,38 @@ describe("a long read", () => {
     const pages = mock.method(worker.requests, "query").mock;
     assert.equal((await all(worker.read(test.stream))).length, 50_000);
     assert.ok(pages.callCount() <= 8, `${pages.callCount()} pages`);
+  });
+});
+
+describe("a slow link", () => {
+  for (const kind of ["process"]) {
+    it(`gets more time from a ${kind} after each timeout`, async () => {
+      // The link needs 1000 s for an append of 1 MB, and 200 s for a fetch. Shorter calls time out at once.
+      const [{ requests }, needs, timeouts] = [worker, { append: 1_000_000, group_fetch: 200_000 }, []];
+      const send = requests.send.bind(requests);
+      mock.method(requests, "send", async (method, params, options, how) => {
+        const [timeoutMs] = requests.deadlineOf(options);
+        if (method === "append") timeouts.push(timeoutMs);
+        if (timeoutMs < needs[method]) throw new Timeout("no response");
+        return send(method, params, options, how);
+      });
+      await put([1]);
+      const output = { stream: `Out${test.name}-1`, type: "Done", data: { n: "x".repeat(1 << 20) } };
+      worker[kind](test.name, inputs, () => output, { batch: 10 });
+      await runUntil(async () => (await stored()).length === 1);
+      assert.ok(timeouts[0] > requests.machine.address.timeoutMs + 16_000);
+      assert.deepEqual(timeouts, ascending(new Set(timeouts)));
+    });
+  }
+
+  it("is tried with small pages before a read asks for large ones", async () => {
+    await test.store.append(Array.from({ length: 1000 }, () => ({ stream: `In${test.name}-0`, type: "T" })));
+    await put(Array(30).fill("x".repeat(100_000)), 1);
+    const pages = mock.method(worker.requests, "events").mock;
+    await all(worker.read(`In${test.name}-0`, { timeoutMs: 3_600_000 }));
+    assert.deepEqual(
+      pages.calls.map((call) => call.arguments[0].events.length),
+      [1000, 2, 10, 18],
+    );
   });
 });
