@@ -28,10 +28,11 @@ struct translator {
 	uint64_t messages_told;
 	uint32_t stranger_checks; /* without a login that the node requires */
 	uint32_t leaving_checks;  /* since the client was asked to reconnect */
-	uint32_t quiet_checks;    /* with open calls, since the client sent anything */
-	uint32_t idle_checks;     /* without calls, since the last one began */
-	int32_t last_stream_id;   /* at the previous check */
-	uint64_t data_sent;       /* likewise */
+	uint32_t quiet_checks;  /* with open calls, since the client last showed that it is alive */
+	uint32_t idle_checks;   /* without calls, since the last one began */
+	int32_t last_stream_id; /* at the previous check */
+	uint64_t data_sent;     /* likewise */
+	struct output_progress output; /* at the previous check with open calls */
 	uint32_t refused_checks;
 	bool closed;
 };
@@ -291,6 +292,18 @@ static void leave(struct translator *channel)
 }
 
 /*
+ * Returns whether the client is working through a queue of output, behind which a PING would wait. Output that does not queue up
+ * proves nothing, because the kernel of a frozen client accepts it too.
+ */
+static bool is_draining(struct translator *channel)
+{
+	struct output_progress before = channel->output;
+
+	channel->output = channel->way.progress(channel->way.arg);
+	return before.has_more && channel->output.sent > before.sent;
+}
+
+/*
  * PINGs keep proxies from ending idle subscriptions, and reveal a client that is frozen or gone. Under input pressure the node may
  * not be reading the socket, so silence then proves nothing.
  */
@@ -298,7 +311,7 @@ static void keep_alive(struct translator *channel, bool has_calls)
 {
 	struct host *host = &channel->sink.host;
 
-	channel->quiet_checks = has_calls ? channel->quiet_checks + 1 : 0;
+	channel->quiet_checks = has_calls && !is_draining(channel) ? channel->quiet_checks + 1 : 0;
 	if (channel->quiet_checks > PING_CHECKS && host->node->input->pressed)
 		channel->quiet_checks = 0;
 	if (channel->quiet_checks == PING_CHECKS || host->needs_ping) {

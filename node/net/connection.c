@@ -372,6 +372,11 @@ static void transport_dirty(void *arg)
 	mark_dirty(arg);
 }
 
+static struct output_progress transport_progress(void *arg)
+{
+	return connection_output_progress(arg, unsent(arg));
+}
+
 /* ---- the session, and what stands before it ---- */
 
 static void begin_session(struct connection *connection)
@@ -413,6 +418,7 @@ static void begin_translator(struct connection *connection, const struct transla
 					   .close = transport_close,
 					   .dirty = transport_dirty,
 					   .renew = renew_session,
+					   .progress = transport_progress,
 					   .encrypted = connection->tls != NULL,
 					   .figures_only = connection->http_only,
 					   .refused = connection->refused};

@@ -107,6 +107,8 @@ bool connection_must_wait(const struct connection *connection);
 /* In the middle of a message; or too much waits for the client, who does not read. */
 bool connection_is_in_stuck(struct connection *connection, int64_t now_ms);
 bool connection_is_out_stuck(struct connection *connection, size_t unsent, int64_t now_ms);
+struct output_progress connection_output_progress(const struct connection *connection,
+						  size_t unsent);
 /* One of too many that has encrypted to ask for what is free, and does not ask. */
 bool connection_is_refused_and_silent(const struct connection *connection, int64_t now_ms);
 /* A login is wanted, and nobody has logged in; and that for too long. */

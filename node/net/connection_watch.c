@@ -8,6 +8,8 @@
 #include "node/core/core.h"
 #include "node/net/listener.h"
 #include "node/net/session.h"
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
 #include <uv.h>
 
 /* Only a connection that was refused may have no session. */
@@ -82,6 +84,21 @@ bool connection_is_out_stuck(struct connection *connection, size_t unsent, int64
 	return pace_is_too_slow(&connection->out_pace, over,
 				connection->written + connection->pending.bytes - unsent,
 				CONNECTION_SLOWEST, now_ms);
+}
+
+struct output_progress connection_output_progress(const struct connection *connection,
+						  size_t unsent)
+{
+	int in_kernel = 0;
+	uv_os_fd_t fd;
+
+	if (uv_fileno((const uv_handle_t *)&connection->tcp, &fd) == 0)
+		(void)ioctl(fd, SIOCOUTQNSD, &in_kernel);
+	size_t waiting = unsent + (size_t)in_kernel;
+
+	return (struct output_progress){.sent = connection->written + connection->pending.bytes -
+						waiting,
+					.has_more = waiting > 0};
 }
 
 bool connection_is_refused_and_silent(const struct connection *connection, int64_t now_ms)

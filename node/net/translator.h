@@ -28,6 +28,12 @@ struct session;
 struct session_shared;
 struct translator;
 
+/* How far a connection's output has come. */
+struct output_progress {
+	uint64_t sent; /* bytes that the kernel has put on the network */
+	bool has_more; /* further bytes wait, in the node or in the kernel */
+};
+
 /* What a connection offers to its translator. */
 struct translator_way {
 	void *arg;
@@ -39,6 +45,7 @@ struct translator_way {
 	void (*dirty)(void *arg);
 	/* Ends the session, which has nothing in flight, and begins one for another user. Not from within answer(). */
 	struct session *(*renew)(void *arg);
+	struct output_progress (*progress)(void *arg);
 	/* Set if the request shares its connection with others. The connection then counts its input until it is complete. */
 	struct session_shared *shared;
 	bool encrypted;

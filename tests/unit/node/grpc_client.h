@@ -25,10 +25,18 @@ struct grpc_client {
 	struct whole_node *whole;
 	struct session *session;
 	struct translator *translator;
-	struct buffer out;  /* what the node has sent */
-	uint32_t stream_id; /* of the latest call */
+	struct buffer out;               /* what the node has sent */
+	uint32_t stream_id;              /* of the latest call */
+	struct output_progress progress; /* what the socket reports */
 	bool closed;
 };
+
+static struct output_progress grpc_client_progress(void *arg)
+{
+	const struct grpc_client *client = arg;
+
+	return client->progress;
+}
 
 static void grpc_client_write(void *arg, struct buffer *out)
 {
@@ -135,6 +143,7 @@ static inline void grpc_client_open(struct grpc_client *client, struct whole_nod
 						    .pause = grpc_client_pause,
 						    .close = grpc_client_end};
 	const struct translator_way way = {.arg = client,
+					   .progress = grpc_client_progress,
 					   .write = grpc_client_write,
 					   .close = grpc_client_end,
 					   .dirty = grpc_client_dirty};

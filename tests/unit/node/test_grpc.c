@@ -238,6 +238,34 @@ static void a_silent_client_with_a_call_is_pinged_and_then_disconnected(void **s
 	assert_int_equal(f.ends, 1);
 }
 
+static void send_in_silence(uint32_t ms)
+{
+	for (uint32_t i = 0; i < ms / CONNECTION_CHECK_MS; i++) {
+		f.client.progress.sent += KIB;
+		pass_in_silence(CONNECTION_CHECK_MS);
+	}
+}
+
+static void a_silent_client_stays_for_as_long_as_it_takes_queued_output(void **state)
+{
+	(void)state;
+	begin("/duplex");
+	f.client.progress.has_more = true;
+	send_in_silence(10 * GRPC_PING_MS);
+	pass_in_silence(2 * GRPC_PING_MS - CONNECTION_CHECK_MS);
+	assert_false(f.client.closed);
+	pass_in_silence(CONNECTION_CHECK_MS);
+	assert_true(f.client.closed);
+}
+
+static void output_that_does_not_queue_up_is_no_sign_of_life(void **state)
+{
+	(void)state;
+	begin("/duplex");
+	send_in_silence(2 * GRPC_PING_MS);
+	assert_true(f.client.closed);
+}
+
 static bool is_always_stranger(const struct node *node, const struct session *session)
 {
 	(void)node;
@@ -440,6 +468,8 @@ int main(void)
 		TEST(an_upload_gets_its_error_after_its_last_message),
 		TEST(a_call_may_idle_between_messages_but_not_within_its_request),
 		TEST(a_silent_client_with_a_call_is_pinged_and_then_disconnected),
+		TEST(a_silent_client_stays_for_as_long_as_it_takes_queued_output),
+		TEST(output_that_does_not_queue_up_is_no_sign_of_life),
 		TEST(a_busy_client_has_a_minute_to_make_its_first_call),
 		TEST(a_call_that_ends_before_its_headers_do_is_not_routed),
 		TEST(a_paused_call_gets_no_messages_and_returns_no_credit),
