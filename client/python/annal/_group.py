@@ -22,6 +22,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Callable
 
 from . import _errors as errors
+from ._calls import TIMEOUT_MAX
 from ._claim import RELEASE_SECONDS
 from ._consumer import Consumer, NeedsAsyncClient, Start, current, describe, log
 from ._events import Event, whole_number
@@ -29,7 +30,7 @@ from ._group_types import REASON_BYTES_MAX, Failure, Lease, Output, Park, shorte
 from ._held_lease import ACK_SECONDS, HeldLease
 from ._io import Io
 from ._node import Call
-from ._outputs import Handled, Outputs, check_batch, encode, writes_of
+from ._outputs import DOUBLINGS_MAX, AppendTimeout, Handled, Outputs, check_batch, encode, writes_of
 from ._query import Query, matches
 
 if TYPE_CHECKING:
@@ -74,6 +75,7 @@ class Group(Consumer):
         self.member = member
         self.options = options
         self._fetches: set[Call] = set()
+        self._fetch_doublings = 0  # of the timeout, until the group is idle again
         self._leases: set[HeldLease] = set()
         self._lease_ms = self._max_attempts = 0  # as last seen
         self._inspect_at = 0.0
@@ -177,6 +179,7 @@ class Group(Consumer):
         while not self.stopping:
             request = {"group": self.name, "limit": limit, "wait_ms": WAIT_MS, "member": self.member}
             fetch = self.store._fetch_call(request, None, self.cluster_id)
+            fetch.timeout = min(fetch.timeout * (1 << self._fetch_doublings), TIMEOUT_MAX)
             held = HeldLease(Lease(self.name, fetch.params["lease"], lease_ms=self._lease_ms), self.io.now())
             if limit > 1:  # another handler can block the event loop while the response waits
                 held.overdue_at = self.io.now() + WAIT_MS / 1000 + BATCH_SECONDS_MAX
@@ -211,12 +214,16 @@ class Group(Consumer):
         try:
             if not self.stopping:
                 held.lease = await self.store._fetch(fetch)
+                if not held.lease.events:
+                    self._fetch_doublings = 0
                 if not held.lease.events and self.io.now() >= self._inspect_at:
                     await self._inspect()
         except errors.OtherStore as error:  # the group may not be in the backup
             log.warning("%s: %s", self, error)
             await self._persist(self._join)
         except errors.Unavailable as error:
+            if isinstance(error, errors.Timeout):  # the events may be too large for the link
+                self._fetch_doublings = min(self._fetch_doublings + 1, DOUBLINGS_MAX)
             if not error.outcome_unknown:
                 return await self._rest(error)
             log.warning("%s: %s", self, error)
@@ -319,7 +326,16 @@ class Group(Consumer):
         while (earlier := held.take()) is None:
             await self._report(held)
         ack = held.lease.ack([*earlier, *positions])
-        write = partial(self.store._write, writes_of(outputs), checks, outputs[0].condition, None, None, "", ack)
+        writes = writes_of(outputs)
+        timeout = AppendTimeout(self.io.machine.address.timeout, writes)
+
+        async def write() -> None:
+            try:
+                await self.store._write(writes, checks, outputs[0].condition, None, timeout.seconds, "", ack)
+            except errors.Unavailable as error:
+                timeout.note_failure(error)
+                raise
+
         try:
             await self._persist(write)
         except BaseException:

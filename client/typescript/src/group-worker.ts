@@ -19,6 +19,7 @@ import {
   InvalidArgument,
   LeaseLost,
   NotFound,
+  Timeout,
   Unauthenticated,
   Unavailable,
   Unsupported,
@@ -39,11 +40,21 @@ import {
 } from "./groups.js";
 import { HeldLease, type LeaseOwner } from "./held-lease.js";
 import { checkEncodable, isRecord, refuseUnknown } from "./options.js";
-import { type BatchOptions, checkBatch, type Finished, finish, join, Outputs, wasHandledBefore } from "./outputs.js";
+import {
+  type BatchOptions,
+  checkBatch,
+  DOUBLINGS_MAX,
+  type Finished,
+  finish,
+  join,
+  Outputs,
+  wasHandledBefore,
+  withUploadTime,
+} from "./outputs.js";
 import { startsAtEnd } from "./process.js";
 import { matches, type Query, queryToWire } from "./query.js";
 import { BATCH_EVENTS_MAX, type RenewalThread, type Slot, WAIT_MS } from "./renewal-thread.js";
-import type { Options } from "./requests.js";
+import { type Options, TIMEOUT_MS_MAX } from "./requests.js";
 import { causeOf, describeEvent, FINISH_MS, Interrupted, Runner } from "./runner.js";
 import { classOf, isError, REPEAT_MS, reasonOf } from "./warnings.js";
 
@@ -99,6 +110,8 @@ export class GroupWorker extends Runner {
   private store: string | undefined;
   private leaseMs = 0;
   private inspectAt = 0;
+  /** How often the timeout of fetches has doubled since the group was last idle. */
+  private fetchDoublings = 0;
   /** The cause that finish() has to report. */
   private stoppedBy: string | undefined;
 
@@ -253,12 +266,16 @@ export class GroupWorker extends Runner {
   /** Returns nothing if the outcome is unknown, as it is after a failover. */
   private async fetch(lease: HeldLease, limit: number, signal: AbortSignal): Promise<Lease | undefined> {
     try {
-      const options = { limit, member: this.member, waitMs: WAIT_MS, signal };
+      const timeoutMs = Math.min(this.requests.machine.address.timeoutMs * 2 ** this.fetchDoublings, TIMEOUT_MS_MAX);
+      const options = { limit, member: this.member, waitMs: WAIT_MS, timeoutMs, signal };
       const fetched = await fetchAs(this.requests, this.name, lease.name, options);
       lease.fill(fetched);
+      if (fetched.events.length === 0) this.fetchDoublings = 0;
       this.leaseMs = fetched.leaseMs || this.leaseMs;
       return fetched;
     } catch (error) {
+      // The events may be too large for the link.
+      if (error instanceof Timeout) this.fetchDoublings = Math.min(this.fetchDoublings + 1, DOUBLINGS_MAX);
       if (error instanceof Unavailable && error.outcomeUnknown) return undefined;
       lease.mayExist = signal.aborted;
       throw error;
@@ -325,7 +342,8 @@ export class GroupWorker extends Runner {
     try {
       await lease.ackWith(outputs.length, (positions) => {
         const options = { condition: first.condition, ack: { group: this.name, lease: lease.name, positions } };
-        return this.persist(() => this.client.appender.send(encoded, options));
+        const send = (timeoutMs: number) => this.client.appender.send(encoded, { ...options, timeoutMs });
+        return this.persist(withUploadTime(this.requests, encoded, send));
       });
     } catch (error) {
       if (this.isInterruption(error)) throw error;

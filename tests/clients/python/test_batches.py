@@ -86,6 +86,9 @@ class BatchTest(NodeCase):
     def test_a_process_gives_a_large_append_more_time_after_each_timeout(self):
         self.check_slow_link(self.worker.process)
 
+    def test_a_group_gives_large_transfers_more_time_after_each_timeout(self):
+        self.check_slow_link(self.worker.group)
+
     def test_a_process_needs_one_append_for_a_batch_and_a_lone_event_does_not_wait(self):
         events = self.put([1] * 1000)
         self.worker.process(self.name, self.inputs, batch=250)(self.handle)

@@ -175,7 +175,7 @@ describe("a long read", () => {
 });
 
 describe("a slow link", () => {
-  for (const kind of ["process"]) {
+  for (const kind of ["process", "group"]) {
     it(`gets more time from a ${kind} after each timeout`, async () => {
       // The link needs 1000 s for an append of 1 MB, and 200 s for a fetch. Shorter calls time out at once.
       const [{ requests }, needs, timeouts] = [worker, { append: 1_000_000, group_fetch: 200_000 }, []];
