@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Runs read models in production-like, failing surroundings, and compares their tables with a plain replay.
 
-Each worker runs two models in one database (surroundings.py). Each model has a parent table with a row per stream, and
-a child table with a row per event. The first model meets the faults that worker.py or worker.js injects. The second has
-the default policy, and must never stop. Readers keep transactions open, and migrations lock, rename or forbid tables.
+Each worker runs its models in one database (surroundings.py). Two of them have a parent table with a row per
+stream, and a child table with a row per event. The third keeps a unique login, which streams give up and take over.
+The first model meets the faults that worker.py or worker.js injects. The others have the default policy, and must never
+stop. Readers keep transactions open, and migrations lock, rename or forbid tables.
 
 A seed determines the writes, the foreign key, the failure policy, the faults and the migrations. Once the checkpoint
 has reached the last event, the tables must equal a read of the log. A worker may stop instead only with an error that
@@ -44,8 +45,10 @@ KINDS = {
 # The other drivers share the code that notices a broken transaction with one of these.
 DRIVERS_FOR_ALL_KINDS = ("python", "libsql", "pg")
 SCHEMA = """
-CREATE TABLE IF NOT EXISTS {name}_totals (id text PRIMARY KEY, stream text UNIQUE, total bigint);
+CREATE TABLE IF NOT EXISTS {name}_totals (id text, stream text UNIQUE, total bigint, PRIMARY KEY ({parent_key}));
 CREATE TABLE IF NOT EXISTS {name} (position bigint, stream text, version bigint, owner text {key})"""
+# With the parent's key `id`, the model refills its tables. With `stream`, it applies single streams again.
+PARENT_KEYS = ["id", "stream", "stream"]
 FOREIGN_KEYS = [
     "REFERENCES {name}_totals",
     "REFERENCES {name}_totals ON DELETE RESTRICT",
@@ -53,6 +56,7 @@ FOREIGN_KEYS = [
     "REFERENCES {name}_totals DEFERRABLE INITIALLY DEFERRED",
     ", FOREIGN KEY (stream) REFERENCES {name}_totals (stream)",
 ]
+LOGINS = "CREATE TABLE IF NOT EXISTS {name} (stream text PRIMARY KEY, login bigint UNIQUE, total bigint)"
 
 
 def replay(events):
@@ -67,6 +71,19 @@ def replay(events):
     return rows, totals
 
 
+def replay_logins(events):
+    """Each event gives up its stream's login, and takes the one that its position selects, if that is free. The total
+    of the positions that took one keeps a wrong outcome visible after later events."""
+    logins, totals = {}, {}
+    for event in events:
+        logins[event.stream] = None
+        totals.setdefault(event.stream, 0)
+        if event.position % 2 not in logins.values():
+            logins[event.stream] = event.position % 2
+            totals[event.stream] += event.position
+    return {(stream, login, totals[stream]) for stream, login in logins.items()}
+
+
 class Trial:
     def __init__(self, store, url, database, driver, kind, seed):
         self.store, self.url, self.database, self.driver, self.kind = store, url, database, driver, kind
@@ -79,6 +96,11 @@ class Trial:
         self.is_sound = kind == "provided"
         self.names = [self.name, f"{self.name}_second"] if self.is_sound else [self.name]
         self.models = [self.draw_model(name) for name in self.names]
+        if self.is_sound:
+            logins = f"{self.name}_logins"
+            self.names.append(logins)
+            self.models.append({"name": logins, "schema": LOGINS.format(name=logins), "tables": [logins]})
+            database.provide(self.models[-1]["schema"])
         self.faults, self.causes = KINDS[kind]
         self.policy = self.random.choice(["retry", "skip"]) if self.faults else "stop"
         self.poison = 0.1 if self.policy == "skip" and kind != "apply_rolls_back" else 0
@@ -87,7 +109,7 @@ class Trial:
 
     def draw_model(self, name):
         key = self.random.choice(FOREIGN_KEYS) if self.is_sound else ""
-        schema = SCHEMA.format(name=name, key=key.format(name=name))
+        schema = SCHEMA.format(name=name, key=key.format(name=name), parent_key=self.random.choice(PARENT_KEYS))
         self.database.provide(schema)
         return {"name": name, "schema": schema, "tables": self.random.sample([name, f"{name}_totals"], 2)}
 
@@ -144,6 +166,9 @@ class Trial:
         for name, expected in zip(self.names, [replay(healthy), replay(events)]):
             rows = select(f"SELECT position, stream, version FROM {name} ORDER BY position").fetchall()
             found = rows, dict(select(f"SELECT stream, total FROM {name}_totals").fetchall())
+            assert found == expected, f"{name} has {found}, but a replay gives {expected}"
+        for name in self.names[2:]:
+            found, expected = set(select(f"SELECT * FROM {name}").fetchall()), replay_logins(events)
             assert found == expected, f"{name} has {found}, but a replay gives {expected}"
 
     def reached(self):

@@ -31,6 +31,8 @@ CREATE TABLE IF NOT EXISTS notes (position integer, stream text, version integer
 """
 FAMILY_STATEMENTS = ["INSERT INTO firsts VALUES ? ON CONFLICT DO NOTHING", "INSERT INTO notes VALUES ?"]
 WITHOUT_JOINED = {"schema": SCHEMA.split(";")[1], "tables": ["notes"], "statements": STATEMENTS[:1]}
+LOGINS = "CREATE TABLE IF NOT EXISTS logins (position integer, stream text PRIMARY KEY, version integer, text text{});"
+LOGIN_STATEMENTS = ["INSERT INTO logins VALUES ? ON CONFLICT (stream) DO UPDATE SET text = excluded.text"]
 SEARCH = "CREATE VIRTUAL TABLE IF NOT EXISTS search USING fts5(position, stream, version, text{});"
 TRIGGERS = """
 CREATE TRIGGER IF NOT EXISTS added AFTER INSERT ON notes BEGIN
@@ -134,6 +136,59 @@ class Tables:
         self.catch_up()
         self.assertEqual(self.texts("joined"), ["b"] * len(streams))
 
+    def assert_login_changes_hands(self, schema, policy="stop"):
+        settings = {"schema": schema, "tables": ["logins"], "statements": LOGIN_STATEMENTS, "policy": policy}
+        positions = [self.append("sam"), self.append("samuel"), self.append("sam", 3), self.append("samuel")]
+        self.store.erase(positions=positions[3:])
+        worker = self.start(**settings)
+        self.catch_up()
+        self.store.erase(positions=[self.append("samuel")])
+        self.catch_up()
+        self.assertEqual(self.texts("logins"), ["samuel", "sam"])
+        # A model that lags never receives the event that frees "sam", and learns of the deletion only later.
+        worker.terminate()
+        worker.wait(PATIENCE_S)
+        self.append("sammy", 3)
+        self.append("sam", 4)
+        self.store.stream_delete(f"{self.name}-3")
+        self.start(**settings)
+        self.catch_up()
+        owners = self.database.execute("SELECT stream FROM logins WHERE text = 'sam'").fetchall()
+        self.assertEqual(owners, [(f"{self.name}-4",)])
+
+    def test_a_unique_value_can_pass_to_another_stream(self):
+        self.assert_login_changes_hands(LOGINS.format(" UNIQUE"))
+
+    def test_a_value_in_a_unique_expression_can_pass_to_another_stream(self):
+        index = "CREATE UNIQUE INDEX IF NOT EXISTS lowered ON logins (lower(text))"
+        self.assert_login_changes_hands(LOGINS.format("") + index, policy="skip")
+
+    def test_a_true_collision_stops_the_model(self):
+        for stream in (1, 3):
+            self.append("sam", stream)
+        settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
+        self.assert_stops("version 1.*; stopping", **settings, policy="stop")
+
+    def test_keys_that_streams_cannot_share_cause_no_refill(self):
+        generated = "serial PRIMARY KEY" if self.is_postgres else "integer PRIMARY KEY AUTOINCREMENT"
+        columns = f"position integer UNIQUE, stream text, version integer, text text, id {generated}"
+        self.append("a")
+        self.append("b", 3)
+        statements = ["INSERT INTO notes (position, stream, version, text) VALUES ? ON CONFLICT DO NOTHING"]
+        self.start(f"CREATE TABLE IF NOT EXISTS notes ({columns}, UNIQUE (text, stream))", ["notes"], statements)
+        self.catch_up()
+        self.store.stream_delete(f"{self.name}-1")
+        self.catch_up()
+        self.assertEqual(self.database.execute("SELECT id, text FROM notes WHERE text <> ''").fetchall(), [(2, "b")])
+
+    def test_a_reference_that_a_refill_would_cascade_to_is_rejected(self):
+        self.database.execute("CREATE TABLE firsts (stream text, id integer PRIMARY KEY)")
+        self.database.execute("CREATE TABLE likes (id integer REFERENCES firsts ON DELETE CASCADE)")
+        self.assert_stops("foreign key of table likes .* refills", schema="", tables=["firsts"])
+
+    def test_a_name_that_needs_quotes_is_explained(self):
+        self.assert_stops("double quotes", schema='CREATE TABLE IF NOT EXISTS "order" (stream text)', tables=["order"])
+
     def test_a_rebuild_empties_a_parent_table_that_is_listed_first(self):
         self.append("a")
         for rebuild in (False, True):
@@ -154,7 +209,10 @@ class Tables:
         self.assert_stops("foreign key of table likes", schema="", tables=["firsts"])
 
     def test_dropped_tables_are_created_again_only_by_a_rebuild(self):
-        self.database.execute(f"INSERT INTO annal_bookmarks (name, value) VALUES ('{self.name}', 'a:1:1')")
+        # The waiting instance can load this bookmark while the rebuild is in progress, so it must be a valid one.
+        self.append("")
+        bookmark = f"{self.store.call('hello', {})['cluster_id']}:1:1"
+        self.database.execute(f"INSERT INTO annal_bookmarks (name, value) VALUES ('{self.name}', '{bookmark}')")
         waiting = self.start(stderr=subprocess.PIPE)
         self.assertIn("none of its tables exists", waiting.stderr.readline())
         self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
@@ -190,7 +248,7 @@ class Tables:
     def test_a_new_table_needs_a_rebuild_by_its_own_release(self):
         self.append("a")
         self.run_release(**WITHOUT_JOINED)
-        self.assert_stops("without its table joined, which lacks", policy="stop")
+        self.assert_stops("without its table joined, which lacks", policy="retry")
         self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
         self.assert_stops("other tables", **WITHOUT_JOINED)
         self.run_release()
@@ -315,11 +373,22 @@ class PostgresRoles:
         self.catch_up()
 
 
+class PostgresTables:
+    def test_a_value_under_an_exclusion_constraint_can_pass_to_another_stream(self):
+        self.assert_login_changes_hands(LOGINS.format(", EXCLUDE (text WITH =)"))
+
+    def test_a_partition_need_not_be_listed_and_its_unique_index_counts(self):
+        self.assert_login_changes_hands(
+            LOGINS.format("").replace(";", " PARTITION BY LIST (stream);")
+            + "CREATE TABLE IF NOT EXISTS rest PARTITION OF logins (UNIQUE (text)) DEFAULT"
+        )
+
+
 class PythonSqliteTest(Tables, SqliteFiles, Case):
     driver = "python"
 
 
-class PythonPostgresTest(Tables, PostgresRoles, Case):
+class PythonPostgresTest(Tables, PostgresTables, PostgresRoles, Case):
     driver = "python"
 
 
@@ -390,7 +459,7 @@ class NodeSqliteTest(SqliteFiles, SqliteEventLoop, Case):
     driver = "node:sqlite"
 
 
-class PgTest(Tables, PostgresRoles, Case):
+class PgTest(Tables, PostgresTables, PostgresRoles, Case):
     driver = "pg"
 
 

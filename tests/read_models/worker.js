@@ -4,7 +4,7 @@ const { connect } = require("@annal/client");
 const { open, openModel } = require("./drivers.js");
 
 const { url, target, driver, models, policy, plan, kind, rebuild } = JSON.parse(process.argv[2]);
-const [{ name }, second] = models;
+const [{ name }, ...others] = models;
 const isPostgres = driver === "pg";
 const run = async (tx, sql) => (isPostgres ? tx.query(sql) : tx.exec(sql));
 const DISCARD = new Error();
@@ -35,6 +35,13 @@ async function inject(tx, fault) {
 }
 
 async function write(tx, table, { position, stream, version, data }) {
+  if (table.endsWith("_logins")) {
+    const login = position % 2;
+    await run(tx, `INSERT INTO ${table} VALUES ('${stream}', NULL, 0) ON CONFLICT (stream) DO UPDATE SET login = NULL`);
+    const where = `stream = '${stream}' AND NOT EXISTS (SELECT 1 FROM ${table} WHERE login = ${login})`;
+    await run(tx, `UPDATE ${table} SET login = ${login}, total = total + ${position} WHERE ${where}`);
+    return;
+  }
   if (data.opens)
     await run(tx, `INSERT INTO ${table}_totals VALUES ('${stream}', '${stream}', 0) ON CONFLICT DO NOTHING`);
   await run(tx, `INSERT INTO ${table} VALUES (${position}, '${stream}', ${version}, '${stream}')`);
@@ -85,7 +92,7 @@ else Object.assign(model, { transaction: broken, apply });
   const store = connect(url);
   const query = { categories: name, types: "Added" };
   store.readModel(name, query, model, { onError: policy });
-  if (second) {
+  for (const second of others) {
     const options = { schema: second.schema, tables: second.tables, apply: (tx, one) => write(tx, second.name, one) };
     store.readModel(second.name, query, openModel(isPostgres ? database : open(driver, target), options));
   }

@@ -13,7 +13,7 @@ import annal._read_model
 
 settings = json.loads(sys.argv[1])
 models, kind, target = settings["models"], settings["kind"], settings["target"]
-first, second = models[0], models[-1]
+first = models[0]
 name = first["name"]
 query = annal.query(categories=name, types="Added")
 is_postgres = target.startswith("postgresql:")
@@ -26,6 +26,12 @@ class Discard(Exception):
 
 def statements(table, event):
     stream = f"'{event.stream}'"
+    if table.endswith("_logins"):
+        login = event.position % 2
+        yield f"INSERT INTO {table} VALUES ({stream}, NULL, 0) ON CONFLICT (stream) DO UPDATE SET login = NULL"
+        where = f"stream = {stream} AND NOT EXISTS (SELECT 1 FROM {table} WHERE login = {login})"
+        yield f"UPDATE {table} SET login = {login}, total = total + {event.position} WHERE {where}"
+        return
     if event.data["opens"]:
         yield f"INSERT INTO {table}_totals VALUES ({stream}, {stream}, 0) ON CONFLICT DO NOTHING"
     yield f"INSERT INTO {table} VALUES ({event.position}, {stream}, {event.version}, {stream})"
@@ -35,19 +41,19 @@ def statements(table, event):
 def open_model(model_class, declared):
     model = model_class(target)
     model.schema = "PRAGMA foreign_keys = ON; " * (not is_postgres) + declared["schema"]
-    model.tables = declared["tables"]
+    model.table, model.tables = declared["name"], declared["tables"]
     return model
 
 
 class Second(annal.PostgresModel if is_postgres else annal.SqliteModel):
     def apply(self, tx, event):
-        for statement in statements(second["name"], event):
+        for statement in statements(self.table, event):
             tx.execute(statement)
 
 
 class AsyncSecond(annal.AsyncPostgresModel if is_postgres else annal.SqliteModel):
     async def apply(self, tx, event):
-        for statement in statements(second["name"], event):
+        for statement in statements(self.table, event):
             cursor = tx.execute(statement)
             await (cursor if is_postgres else asyncio.sleep(0))
 
@@ -138,7 +144,7 @@ def stop(error):
 
 def register(store, second_class):
     store.read_model(name, query, open_model(Model, first), on_error=settings["policy"])
-    if second is not first:
+    for second in models[1:]:
         store.read_model(second["name"], query, open_model(second_class, second))
 
 
@@ -146,7 +152,7 @@ async def run_async():
     store = annal.AsyncClient(settings["url"])
     register(store, AsyncSecond)
     try:
-        await asyncio.gather(store.run(name), store.run(second["name"]))
+        await asyncio.gather(*(store.run(each["name"]) for each in models))
     except Exception as error:
         stop(error)
 

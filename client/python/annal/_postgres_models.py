@@ -27,6 +27,14 @@ FROM pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_n
      pg_attribute AS child, pg_attribute AS parent
 WHERE confrelid = to_regclass(%s) AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
 AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)"""
+SHARED_KEYS = """
+SELECT 1 FROM to_regclass(%s) AS t, pg_index
+WHERE (indrelid = t OR indrelid IN (SELECT relid FROM pg_partition_tree(t)))
+AND (indisexclusion OR indisunique AND NOT EXISTS (
+  SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+  WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
+  AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
+    OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))"""
 INSUFFICIENT_PRIVILEGE, UNTRANSLATABLE_CHARACTER = "42501", "22P05"
 
 
@@ -51,6 +59,9 @@ class _Postgres(SqlModel):
 
     def _references(self, table: str) -> Statement:
         return REFERENCES, (table,)
+
+    def _shared_keys(self, table: str) -> Statement:
+        return SHARED_KEYS, (table,)
 
     def _attempt(self, statement: Statement, state: str) -> Script[Exception | None]:
         """Run a statement. If it fails with this SQLSTATE, return its error and keep the transaction usable."""

@@ -18,7 +18,7 @@ import inspect
 import math
 import sys
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from contextvars import ContextVar
 from functools import partial
@@ -44,8 +44,11 @@ TURN_SECONDS = 0.005  # between checks while another transaction uses the model
 LOCKED_SECONDS = 30.0  # between warnings about a database that stays locked
 MIGRATION_RETRIES = 8  # about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
+REFILL_EVENTS = 1000  # that a refill holds in memory
+PROGRESS_SECONDS = 30.0  # between messages about a long refill
 
-Removal = Callable[[Any], Awaitable[None]]  # removes data in a transaction, before events are applied again
+Removal = Callable[[Any], Awaitable[bool]]
+"""Removes data in a transaction, before events are applied again. Returns True to ask for a refill instead."""
 
 _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 
@@ -53,6 +56,14 @@ _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 def _changed(bookmark: str) -> Restart:
     """A rebuild needs no warning."""
     return Restart() if is_reset(bookmark) else Restart("its bookmark was changed by another instance")
+
+
+async def _ask_for_refill(tx: Any) -> bool:
+    return True
+
+
+class NeedsRebuild(ValueError):
+    """No failure policy applies, because this instance cannot continue from the bookmark."""
 
 
 class OtherRelease(RuntimeError):
@@ -288,7 +299,7 @@ class Projection(SingleConsumer):
     async def _work(self) -> None:
         try:
             await super()._work()
-        except (Unfinished, InvalidTable, OtherRelease) as error:
+        except (Unfinished, InvalidTable, NeedsRebuild, OtherRelease) as error:
             await self._report(error, None)
             raise
 
@@ -325,7 +336,7 @@ class Projection(SingleConsumer):
                 if not self._has_worked:
                     raise
                 await self._failed(error, None, attempt)
-            except (Restart, Unfinished, InvalidTable, OtherRelease, errors.AnnalError):
+            except (Restart, Unfinished, InvalidTable, NeedsRebuild, OtherRelease, errors.AnnalError):
                 raise
             except Exception as error:
                 await self._failed(error, None, attempt)
@@ -346,7 +357,9 @@ class Projection(SingleConsumer):
         if old == UNFINISHED:
             raise Unfinished(self.name)
         if not found:
-            raise ValueError(f"read model '{self.name}' has the invalid bookmark {old!r}; call rebuild({self.name!r})")
+            raise NeedsRebuild(
+                f"read model '{self.name}' has the invalid bookmark {old!r}; call rebuild({self.name!r})"
+            )
         self._commits = self._purge_until = 0
         self._clean_until = 0 if position or not self.io.machine.address.session else self.io.machine.position
         if not is_reset(old) and (found.cluster_id != self.cluster_id or position > await self.store.head()):
@@ -360,7 +373,7 @@ class Projection(SingleConsumer):
                 f" asked for that, or call rebuild({self.name!r}) in this one"
             )
         if problem := await self._find_gap(found):
-            raise ValueError(problem)
+            raise NeedsRebuild(problem)
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
         if not await self.claim.is_current():
             raise Restart
@@ -553,55 +566,111 @@ class Projection(SingleConsumer):
         if is_news and replays:
             self._purge_until = self.io.machine.position
 
-        async def remove(tx: Any) -> None:
+        async def remove(tx: Any) -> bool:
+            if sql and self._has_default_forget and streams and await self._run(tx, sql._find_shared_key()):
+                return True
             if sql and replays:
                 count = await self._run(tx, sql._delete_streams(streams))
             else:
                 count = await self._call(self.model.forget, tx, life)
             if sql and (is_news or (position <= self._purge_until and count)):
                 await self._run(tx, sql._purge())
+            return False
 
         await self._commit_by_policy(events, position, remove)
 
     async def _commit_by_policy(self, events: Sequence[Event], position: int, remove: Removal | None = None) -> None:
         attempt = 0
+        skipped: set[int] = set()
         # A notification about a count limit can have the position that the model has already reached.
         while (self.done < position or remove) and not self.stopping:
             await self._tend()
             attempt += 1
             try:
-                return await self._commit(events, position, remove, omits_orphans=True)
+                return await self._commit(events, position, remove, skipped, omits_orphans=True)
             except (Restart, Unfinished, InvalidTable):
                 raise
             except Exception as error:
                 failed = self._at_fault
+                if failed and remove is not _ask_for_refill and self._may_be_stale_collision(error):
+                    remove, attempt = _ask_for_refill, 0
+                    continue
                 if remove or not (failed and self._sql and self._sql._foreign_keys and violates_foreign_key(error)):
-                    if await self._failed(error, failed, attempt):
-                        events, attempt = [event for event in events if event is not failed], 0
+                    if await self._failed(error, failed, attempt) and failed:
+                        skipped.add(failed.position)
+                        attempt = 0
                     continue
             # The model may have missed the stream's earlier events while the stream was deleted.
             return await self._take_life(Life("undeleted", failed.stream, failed.version), position)
 
+    def _may_be_stale_collision(self, error: Exception) -> bool:
+        """An event can collide with the row of a removed event, whose notification is still to come. Under "skip",
+        that notification's refill makes up for the event."""
+        is_rejected = blames_database(error, if_aborted=True) is False
+        return bool(self._sql and self._sql._has_shared_key and is_rejected and self.on_error != "skip")
+
+    def _applicable(self, events: Sequence[Event], skipped: Collection[int]) -> list[Event]:
+        return [
+            event
+            for event in events
+            if event.position not in skipped
+            and not (self._has_default_forget and event.erased and not event.data_bytes)
+        ]
+
+    async def _refill(self, tx: Any, skipped: Collection[int]) -> int:
+        """Empty the tables, and apply all events again. Returns the position that this reaches: the store's last, so
+        that one refill covers every notification that is waiting."""
+        assert self._sql
+        sql, head = self._sql, await self.store.head()
+        report_at = self.io.now() + PROGRESS_SECONDS
+        page: list[Event] = []
+
+        async def apply_page() -> None:
+            if self.stopping:
+                raise Restart
+            if sql._foreign_keys:
+                await self._apply_unless_orphans(tx, sql, self._applicable(page, skipped))
+            else:
+                await self._apply(tx, self._applicable(page, skipped), may_end_early=False)
+            page.clear()
+
+        await self._call(self.model.reset, tx)
+        async for event in self.store.read(self.query, to=head, consistency=head):
+            page.append(event)
+            if len(page) == REFILL_EVENTS:
+                await apply_page()
+            if self.io.now() >= report_at:
+                report_at = self.io.now() + PROGRESS_SECONDS
+                log.warning("%s is refilling its tables: at position %d of %d", self, event.position, head)
+        await apply_page()
+        await self._run(tx, sql._purge())
+        return head
+
     async def _commit(
-        self, events: Sequence[Event], position: int, remove: Removal | None = None, *, omits_orphans: bool = False
+        self,
+        events: Sequence[Event],
+        position: int,
+        remove: Removal | None = None,
+        skipped: Collection[int] = (),
+        *,
+        omits_orphans: bool = False,
     ) -> None:
         """Apply events in one transaction. Without `remove`, it ends early on stop() and after about a second."""
         assert self._bookmark is not None
         self._at_fault = None
-        if self._has_default_forget:
-            events = [event for event in events if not event.erased or event.data_bytes]
+        events, is_refill = self._applicable(events, skipped), False
         sql = self._sql if self._sql and self._sql._foreign_keys else None
 
         async def work(tx: Any) -> str:
-            nonlocal position
-            if remove:
-                await remove(tx)
-            if sql and omits_orphans:
+            nonlocal position, is_refill
+            if remove and await remove(tx):
+                position, is_refill = await self._refill(tx, skipped), True
+            elif sql and omits_orphans:
                 await self._apply_unless_orphans(tx, sql, events)
             elif (count := await self._apply(tx, events, may_end_early=not remove)) < len(events):
                 position = events[count - 1].position
             # The check reads whole tables, so its interval doubles. It also precedes every deletion.
-            if sql and events and self._commits & (self._commits + 1) == 0:
+            if sql and (events or is_refill) and self._commits & (self._commits + 1) == 0:
                 await self._run(tx, sql._check_references())
             return self._bookmark_at(position)
 
@@ -615,6 +684,8 @@ class Projection(SingleConsumer):
         self._bookmark, self.done = self._bookmark_at(position), position
         self._commits += bool(events)
         self._has_worked |= bool(events)
+        if is_refill:
+            raise Restart  # the subscription is behind the new bookmark
 
     async def _apply(self, tx: Any, events: Sequence[Event], *, may_end_early: bool) -> int:
         """Return the number of events that were applied."""

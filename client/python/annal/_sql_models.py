@@ -11,7 +11,7 @@ from collections.abc import Generator, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 from . import _bookmark
-from ._database_errors import InvalidTable, LostTables, MissingParent, UnusableTable
+from ._database_errors import InvalidTable, LostTables, MissingParent, UnusableTable, sqlstate
 from ._events import Life
 from ._log import log
 
@@ -21,10 +21,12 @@ Script = Generator[Statement, Any, Result]
 """A statement's result is its rows or, if it selects nothing, the number of rows that it has changed."""
 
 STREAMS_MAX = 500  # in one statement
+QUOTING = "in `tables`, write a name as in SQL, with double quotes if it needs them"
 COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
-# A full-text index with external content is left out, because triggers usually maintain it.
+# A full-text index with external content is left out, because triggers usually maintain it. So is a partition.
 CREATED_TABLE = re.compile(
-    r'CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])(?!\s+USING\s+fts[^;]*\bcontent\s*=)',
+    r'CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])'
+    r"(?!\s+USING\s+fts[^;]*\bcontent\s*=|\s+PARTITION\s+OF\b)",
     re.IGNORECASE,
 )
 
@@ -66,6 +68,7 @@ class SqlModel:
     _schema_problem = ""  # why `schema` could not run
     _foreign_keys: Sequence[ForeignKey] = ()
     _has_row_per_event = False  # so a truncation affects only the rows of its own events
+    _has_shared_key = False  # so one stream's rows can depend on the events of another
 
     # ---- for each database ----
 
@@ -76,6 +79,11 @@ class SqlModel:
     def _references(self, table: str) -> Statement:
         """Select a row for each column of each foreign key that references the table: the key's ID, its table, its
         column, the referenced column, whether it prevents deletions, and whether it is deferred."""
+        raise NotImplementedError
+
+    def _shared_keys(self, table: str) -> Statement:
+        """Select a row for each constraint on which the rows of two streams can collide. They cannot on a unique key
+        that includes the stream, an event's position, or a generated ID."""
         raise NotImplementedError
 
     def _create(self) -> Script[None]:
@@ -210,10 +218,12 @@ class SqlModel:
         forgets = self._inherits("forget")
         keys: list[ForeignKey] = []
         has_row_per_event = True
+        self._has_shared_key = False
         for table in self.tables if forgets or self._inherits("reset") else ():
             columns = dict((yield self._columns(table)))
             if not columns:
-                raise UnusableTable(f"table {table} of read model '{self._name}' must exist{self._schema_problem}")
+                hint = self._schema_problem or f"; {QUOTING}"
+                raise UnusableTable(f"table {table} of read model '{self._name}' must exist{hint}")
             if forgets and "stream" not in columns:
                 raise UnusableTable(
                     f"table {table} of read model '{self._name}' must have the column stream, unless you define"
@@ -224,9 +234,27 @@ class SqlModel:
             keys += yield from self._keys_to(table)
         self._foreign_keys = keys if forgets else ()
         self._has_row_per_event = has_row_per_event and not keys
+        if forgets:
+            yield from self._find_shared_key()
+
+    def _find_shared_key(self) -> Script[bool]:
+        """Return whether the tables have a shared key now, because a migration can add one at any time."""
+        self._has_shared_key = False
+        for table in self.tables:
+            self._has_shared_key |= bool((yield self._shared_keys(table)))
+        for table in self.tables if self._has_shared_key else ():
+            yield from self._keys_to(table)  # emptying the table must not change any other
+        return self._has_shared_key
 
     def _check_deletable(self, table: str) -> Script[None]:
-        yield self._sql(f"DELETE FROM {table} WHERE 1 = 0" + " AND stream = ''" * self._inherits("forget"))
+        try:
+            yield self._sql(f"DELETE FROM {table} WHERE 1 = 0" + " AND stream = ''" * self._inherits("forget"))
+        except Exception as error:
+            if sqlstate(error) == "42601" or "syntax error" in str(error):  # SQLite has no code for it
+                raise InvalidTable(
+                    f"table {table} of read model '{self._name}' has an invalid name; {QUOTING}"
+                ) from error
+            raise
 
     def _keys_to(self, parent: str) -> Script[list[ForeignKey]]:
         listed = {bare(table): table for table in self.tables}
@@ -239,6 +267,12 @@ class SqlModel:
                 raise InvalidTable(
                     f"a foreign key of table {child} would keep read model '{self._name}' from deleting rows of table"
                     f" {parent}; list {child} in `tables` if apply() writes it, or else drop the foreign key"
+                )
+            elif self._has_shared_key:
+                raise InvalidTable(
+                    f"a foreign key of table {child} would change its rows whenever read model '{self._name}' refills"
+                    f" table {parent}, as a unique key without the column stream requires; drop the foreign key, or"
+                    " define forget()"
                 )
         return list(keys.values())
 

@@ -19,6 +19,16 @@ SELECT t.name || '.' || k.id, t.name, lower(k."from"),
        k.on_delete IN ('NO ACTION', 'RESTRICT'), t.sql LIKE '%INITIALLY%DEFERRED%'
 FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
 WHERE t.type = 'table' AND lower(k."table") = ? AND (SELECT * FROM pragma_foreign_keys)"""
+# An INTEGER PRIMARY KEY has no index.
+SHARED_KEYS = """
+WITH t AS (SELECT ? AS name), fields AS (SELECT lower(c.name) AS name, pk FROM t, pragma_table_info(t.name) AS c),
+keys AS (
+  SELECT i.name AS id, lower(c.name) AS name
+  FROM t, pragma_index_list(t.name) AS i, pragma_index_info(i.name) AS c WHERE i."unique"
+  UNION ALL SELECT '', name FROM fields WHERE pk AND NOT EXISTS (
+    SELECT 1 FROM t, sqlite_master AS m WHERE lower(m.name) = t.name AND m.sql LIKE '%AUTOINCREMENT%'))
+SELECT 1 FROM keys GROUP BY id
+HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))"""
 # The name and definition of each full-text index, and whether a trigger maintains it.
 FULL_TEXT = """
 SELECT name, sql, EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND instr(lower(sql), lower(t.name)))
@@ -110,6 +120,9 @@ class SqliteModel(SqlModel):
 
     def _references(self, table: str) -> Statement:
         return REFERENCES, (bare(table),)
+
+    def _shared_keys(self, table: str) -> Statement:
+        return SHARED_KEYS, (bare(table),)
 
     def _inspect(self) -> Script[None]:
         self._deletion_order = None

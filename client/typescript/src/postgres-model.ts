@@ -36,6 +36,14 @@ const REFERENCES = `
     pg_attribute AS child, pg_attribute AS parent
   WHERE confrelid = to_regclass(?) AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
   AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)`;
+const SHARED_KEYS = `
+  SELECT 1 FROM to_regclass(?) AS t, pg_index
+  WHERE (indrelid = t OR indrelid IN (SELECT relid FROM pg_partition_tree(t)))
+  AND (indisexclusion OR indisunique AND NOT EXISTS (
+    SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+    WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
+    AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
+      OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))`;
 const INSUFFICIENT_PRIVILEGE = "42501";
 const UNTRANSLATABLE_CHARACTER = "22P05";
 
@@ -103,6 +111,10 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
 
   protected references(connection: PostgresConnection, table: string): Promise<Reference[]> {
     return this.select(connection, REFERENCES, table);
+  }
+
+  protected sharedKeys(connection: PostgresConnection, table: string): Promise<unknown[]> {
+    return this.select(connection, SHARED_KEYS, table);
   }
 
   /** Even CREATE TABLE IF NOT EXISTS needs the privilege. A role without it relies on the tables' owner. */

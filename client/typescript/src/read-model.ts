@@ -36,6 +36,7 @@ import { REPEAT_MS, reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
+const PROGRESS_MS = 30_000; // between messages about a long refill
 const MIGRATION_RETRIES = 8; // about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 const NO_ACTIVE_TRANSACTION = "25P01";
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
@@ -58,8 +59,10 @@ export interface ReadModel<Transaction, Event = StoredEvent> {
   reset(transaction: Transaction): unknown;
 }
 
-/** Removes data in a transaction, before events are applied again. */
-type Removal = (transaction: unknown) => Promise<void>;
+/** Removes data in a transaction, before events are applied again. Returns true to ask for a refill instead. */
+type Removal = (transaction: unknown) => Promise<boolean>;
+
+const askForRefill: Removal = async () => true;
 
 /** Rolls back a transaction whose compare-and-set has failed. */
 class BookmarkChanged extends Error {}
@@ -507,38 +510,80 @@ export class ReadModelConsumer extends Consumer {
     const events = hasEvents ? await this.persist(() => eventsOf(client, query, streams, position)) : [];
     if (isNews && replays) this.purgeUntil = this.requests.machine.position;
     await this.advance(position, events, async (transaction) => {
+      if (sql?.hasDefaultForget && streams.length > 0 && (await sql.findSharedKey(transaction))) return true;
       const count = await (replays ? sql.deleteStreams(transaction, streams) : this.model.forget(transaction, life));
       if (isNews || (position <= this.purgeUntil && count)) await sql?.purge(transaction);
+      return false;
     });
   }
 
   /** Commits `remove` and the events under the failure policy. A skipped event is left out of the next attempt. */
   private async advance(position: number, events: readonly StoredEvent[], remove?: Removal): Promise<void> {
-    const remaining = new Set(events);
+    const skipped = new Set<number>();
     for (let attempt = 1; ; attempt++) {
       let atFault: StoredEvent | undefined;
+      let isRefill = false;
       try {
-        return await this.commit(position, async (transaction) => {
-          await remove?.(transaction);
+        await this.commit(position, async (transaction) => {
           const withGaps = new Set<string>();
-          for (const event of remaining) {
+          const apply = async (event: StoredEvent) => {
             try {
-              await this.applyUnlessOrphan(transaction, event, withGaps);
+              if (!skipped.has(event.position)) await this.applyUnlessOrphan(transaction, event, withGaps);
             } catch (error) {
               atFault = (await this.hasDatabaseFailed(transaction, error)) ? undefined : event;
               throw error;
             }
-          }
+          };
+          isRefill = (await remove?.(transaction)) ?? false;
+          if (isRefill) return this.refill(transaction, apply);
+          for (const event of events) await apply(event);
+          return position;
         });
       } catch (error) {
+        if (atFault && remove !== askForRefill && this.mayBeStaleCollision(error)) {
+          [remove, attempt] = [askForRefill, 0];
+          continue;
+        }
         // The model may have missed the stream's earlier events while the stream was deleted.
         if (atFault && !remove && this.sql?.foreignKeys.length && violatesForeignKey(error))
           return this.takeLife({ what: "undeleted", stream: atFault.stream, version: atFault.version }, position);
         if ((await this.failed(error, atFault, attempt)) === "retry") continue;
-        if (atFault) remaining.delete(atFault);
+        if (atFault) skipped.add(atFault.position);
         attempt = 0;
+        continue;
       }
+      if (isRefill) this.startOver(); // the subscription is behind the new bookmark
+      return;
     }
+  }
+
+  /**
+   * An event can collide with the row of a removed event, whose notification is still to come. Under "skip", that
+   * notification's refill makes up for the event.
+   */
+  private mayBeStaleCollision(error: unknown): boolean {
+    const isRejected = blamesDatabase(error, { ifAborted: true }) === false;
+    return Boolean(this.sql?.hasSharedKey) && isRejected && this.onError !== "skip";
+  }
+
+  /**
+   * Empties the tables, and applies all events again. Returns the position that this reaches: the store's last, so that
+   * one refill covers every notification that is waiting.
+   */
+  private async refill(transaction: unknown, apply: (event: StoredEvent) => Promise<void>): Promise<number> {
+    const { io } = this.requests;
+    const head = await this.client.head();
+    let reportAt = io.now() + PROGRESS_MS;
+    await this.model.reset(transaction);
+    for await (const event of this.client.read(this.query, { to: head, consistency: head })) {
+      if (this.stopping) throw new Interrupted();
+      await apply(event);
+      if (io.now() < reportAt) continue;
+      reportAt = io.now() + PROGRESS_MS;
+      this.warn(`is refilling its tables: at position ${event.position} of ${head}`);
+    }
+    await this.sql?.purge(transaction);
+    return head;
   }
 
   /** Also starts over if the bookmark has changed, which is how an idle instance notices a rebuild. */

@@ -1,7 +1,7 @@
 /** What the read models for SQLite and PostgreSQL share. They need only apply(). The application brings the driver. */
 
 import { formatBookmark, isReset, parseBookmark } from "./bookmark.js";
-import { InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
+import { databaseCode, InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
 import { refuseUnknown } from "./options.js";
 import type { ReadModel } from "./read-model.js";
@@ -43,10 +43,11 @@ interface ForeignKey {
 /** The bookmark during a transaction. */
 export const UNFINISHED = "unfinished";
 const STREAMS_MAX = 500; // in one statement
+const QUOTING = "in `tables`, write a name as in SQL, with double quotes if it needs them";
 const COMMENT = /--[^\n]*|\/\*.*?\*\//gs;
-// A full-text index with external content is left out, because triggers usually maintain it.
+// A full-text index with external content is left out, because triggers usually maintain it. So is a partition.
 const CREATED_TABLE =
-  /CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])(?!\s+USING\s+fts[^;]*\bcontent\s*=)/gi;
+  /CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])(?!\s+USING\s+fts[^;]*\bcontent\s*=|\s+PARTITION\s+OF\b)/gi;
 
 export const bare = (table: string) => table.replace(/^.*\.|["`[\]]/g, "").toLowerCase();
 export const quoted = (name: string) => `"${name.replaceAll('"', '""')}"`;
@@ -64,6 +65,8 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   readonly hasDefaultReset: boolean;
   /** Whether a truncation affects only the rows of its own events. */
   hasRowPerEvent = false;
+  /** Whether one stream's rows can depend on the events of another. */
+  hasSharedKey = false;
   foreignKeys: readonly ForeignKey[] = [];
   /** The number of rebuilds in progress. */
   rebuilds = 0;
@@ -105,6 +108,11 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   protected abstract columns(transaction: Transaction, table: string): Promise<{ name: string; is_key: unknown }[]>;
   /** Returns the columns of all foreign keys that reference the table. */
   protected abstract references(transaction: Transaction, table: string): Promise<Reference[]>;
+  /**
+   * Returns a row for each constraint on which the rows of two streams can collide. They cannot on a unique key that
+   * includes the stream, an event's position, or a generated ID.
+   */
+  protected abstract sharedKeys(transaction: Transaction, table: string): Promise<unknown[]>;
   /** Runs `schema`. */
   protected abstract create(transaction: Transaction): unknown;
   /** Deletes rows from all tables, and checks foreign keys only afterward. */
@@ -187,10 +195,11 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   async inspect(transaction: Transaction): Promise<void> {
     const keys: ForeignKey[] = [];
     let hasRowPerEvent = true;
+    this.hasSharedKey = false;
     for (const table of this.hasDefaultForget || this.hasDefaultReset ? this.tables : []) {
       const columns = new Map((await this.columns(transaction, table)).map(({ name, is_key }) => [name, is_key]));
       const subject = `table ${table} of read model '${this.name}'`;
-      if (columns.size === 0) throw new UnusableTable(`${subject} must exist${this.schemaProblem}`);
+      if (columns.size === 0) throw new UnusableTable(`${subject} must exist${this.schemaProblem || `; ${QUOTING}`}`);
       if (this.hasDefaultForget && !columns.has("stream"))
         throw new UnusableTable(`${subject} must have the column stream, unless you define forget()`);
       hasRowPerEvent &&= columns.has("version") && Boolean(columns.get("version") || columns.get("position"));
@@ -199,13 +208,25 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     }
     this.foreignKeys = this.hasDefaultForget ? keys : [];
     this.hasRowPerEvent = hasRowPerEvent && keys.length === 0;
+    if (this.hasDefaultForget) await this.findSharedKey(transaction);
+  }
+
+  /** Returns whether the tables have a shared key now, because a migration can add one at any time. */
+  async findSharedKey(transaction: Transaction): Promise<boolean> {
+    this.hasSharedKey = false;
+    for (const table of this.tables) this.hasSharedKey ||= (await this.sharedKeys(transaction, table)).length > 0;
+    // Emptying a table must not change any other.
+    if (this.hasSharedKey) for (const table of this.tables) await this.keysTo(transaction, table);
+    return this.hasSharedKey;
   }
 
   protected async checkDeletable(transaction: Transaction, table: string): Promise<void> {
-    await this.change(
-      transaction,
-      `DELETE FROM ${table} WHERE 1 = 0${this.hasDefaultForget ? " AND stream = ''" : ""}`,
-    );
+    const probe = `DELETE FROM ${table} WHERE 1 = 0${this.hasDefaultForget ? " AND stream = ''" : ""}`;
+    await this.change(transaction, probe).catch((cause) => {
+      // SQLite has no code for a syntax error.
+      if (databaseCode(cause) !== "42601" && !String(cause).includes("syntax error")) throw cause;
+      throw new InvalidTable(`table ${table} of read model '${this.name}' has an invalid name; ${QUOTING}`, { cause });
+    });
   }
 
   private async keysTo(transaction: Transaction, parent: string): Promise<Iterable<ForeignKey>> {
@@ -218,6 +239,11 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
         throw new InvalidTable(
           `a foreign key of table ${reference.child} would keep read model '${this.name}' from deleting rows of table ` +
             `${parent}; list ${reference.child} in \`tables\` if apply() writes it, or else drop the foreign key`,
+        );
+      } else if (this.hasSharedKey) {
+        throw new InvalidTable(
+          `a foreign key of table ${reference.child} would change its rows whenever read model '${this.name}' refills ` +
+            `table ${parent}, as a unique key without the column stream requires; drop the foreign key, or define forget()`,
         );
       }
     }

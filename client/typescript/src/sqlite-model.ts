@@ -31,6 +31,16 @@ const REFERENCES = `
     k.on_delete IN ('NO ACTION', 'RESTRICT') AS prevents_deletion, t.sql LIKE '%INITIALLY%DEFERRED%' AS is_deferred
   FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
   WHERE t.type = 'table' AND lower(k."table") = ? AND (SELECT * FROM pragma_foreign_keys)`;
+// An INTEGER PRIMARY KEY has no index.
+const SHARED_KEYS = `
+  WITH t AS (SELECT ? AS name), fields AS (SELECT lower(c.name) AS name, pk FROM t, pragma_table_info(t.name) AS c),
+  keys AS (
+    SELECT i.name AS id, lower(c.name) AS name
+    FROM t, pragma_index_list(t.name) AS i, pragma_index_info(i.name) AS c WHERE i."unique"
+    UNION ALL SELECT '', name FROM fields WHERE pk AND NOT EXISTS (
+      SELECT 1 FROM t, sqlite_master AS m WHERE lower(m.name) = t.name AND m.sql LIKE '%AUTOINCREMENT%'))
+  SELECT 1 FROM keys GROUP BY id
+  HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))`;
 const FULL_TEXT = `
   SELECT name, sql,
     EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND instr(lower(sql), lower(t.name))) AS has_trigger
@@ -172,6 +182,10 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
 
   protected references(database: Database, table: string): Promise<Reference[]> {
     return this.select(database, REFERENCES, bare(table));
+  }
+
+  protected sharedKeys(database: Database, table: string): Promise<unknown[]> {
+    return this.select(database, SHARED_KEYS, bare(table));
   }
 
   private fullTextIndexes(): Promise<{ name: string; sql: string; has_trigger: unknown }[]> {
