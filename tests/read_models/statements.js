@@ -19,6 +19,7 @@ async function apply(tx, event) {
     unread = tx.prepare(event.data.query).iterate();
     unread.next();
   }
+  if ("value" in event.data) await tx.query(event.data.sql.replace("?", "$1"), [event.data.value]);
   const row = `(${event.position}, '${event.stream}', ${event.version}, '${event.data.text}')`;
   for (const statement of statements) await tx[isPostgres ? "query" : "exec"](statement.replace("?", row));
 }
@@ -31,8 +32,9 @@ function reportPauses() {
   }, 5);
 }
 
+const forget = JSON.parse(process.argv[2]).forgets ? () => {} : undefined;
 const store = connect(url);
-store.readModel(name, { tags: name }, openModel(database, { schema, tables, apply }), { onError: policy });
+store.readModel(name, { tags: name }, openModel(database, { schema, tables, apply, forget }), { onError: policy });
 if (pauses) reportPauses();
 if (rebuild) store.rebuild(name).then(() => process.exit());
 else store.run();

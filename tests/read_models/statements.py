@@ -19,9 +19,15 @@ class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.S
         list(self.unread)
         if "query" in event.data:  # it stays unfinished until the next event
             self.unread = tx.execute(event.data["query"])
+        if "value" in event.data:
+            tx.execute(event.data["sql"].replace("?", "%s"), [event.data["value"]])
         row = f"({event.position}, '{event.stream}', {event.version}, '{event.data['text']}')"
         for statement in settings["statements"]:
             tx.execute(statement.replace("?", row))
+
+
+if settings.get("forgets"):
+    Model.forget = lambda self, tx, life: None
 
 
 async def report_pauses():

@@ -3,14 +3,90 @@
 import subprocess
 import unittest
 
-from test_tables import SCHEMA, STATEMENTS, Case, setUpModule  # noqa: F401
+from surroundings import PATIENCE_S, wait_for
+from test_tables import SCHEMA, STATEMENTS, Case, servers, setUpModule  # noqa: F401
 
-NOTES = {"schema": SCHEMA.split(";")[1], "tables": ["notes"]}
+import annal
+
+NOTES = {"schema": SCHEMA.split(";")[1], "tables": ["notes"], "statements": STATEMENTS[:1]}
+LIKES = "CREATE TABLE likes (stream text REFERENCES joined ON DELETE {}); INSERT INTO likes SELECT stream FROM joined"
 
 
 def with_text(expression):
     """Returns the settings of a model that evaluates an expression after it has inserted an event's row."""
     return {**NOTES, "statements": [STATEMENTS[0], f"SELECT {expression} FROM notes"]}
+
+
+class Sharing:
+    def run_script(self, script):
+        for statement in script.split(";"):
+            self.database.execute(statement)
+
+    def assert_likes(self, count):
+        self.assertEqual(self.database.execute("SELECT count(stream) FROM likes").fetchone()[0], count)
+
+    def test_a_foreign_key_that_would_change_another_table_is_rejected(self):
+        self.run_script(SCHEMA.split(";")[2])
+        for action in ("CASCADE", "SET NULL"):
+            self.run_script("DROP TABLE IF EXISTS likes;" + LIKES.format(action))
+            self.assert_stops("foreign key of table likes would change")
+
+    def test_a_foreign_key_that_is_added_later_loses_no_row(self):
+        position = self.append("a")
+        worker = self.start(stderr=subprocess.PIPE)
+        self.catch_up()
+        self.run_script(LIKES.format("CASCADE"))
+        self.store.erase(positions=[position], fields=["metadata"])
+        self.assertIn("foreign key of table likes", worker.communicate(timeout=PATIENCE_S)[1])
+        self.assert_likes(2)
+
+    def test_a_model_with_its_own_forget_runs_but_its_rebuild_loses_no_row(self):
+        self.run_script(SCHEMA.split(";")[2] + ";" + LIKES.format("CASCADE"))
+        self.start(forgets=True)
+        self.catch_up()
+        self.database.execute("INSERT INTO likes SELECT stream FROM joined")
+        self.assert_stops("foreign key of table likes", forgets=True, rebuild=True)
+        self.assert_likes(1)
+
+    def truncate_revisions(self, columns, select):
+        """The events 3 and 4 write a row each, and only the events before them are truncated."""
+        for text in ("", "", "1", "2"):
+            self.append(text)
+        columns += "stream text, version integer, PRIMARY KEY (stream, version)"
+        schema = f"CREATE TABLE IF NOT EXISTS notes ({columns})"
+        insert = f"WITH e (p, s, v, t) AS (VALUES ?) INSERT INTO notes SELECT {select}s, v - 2 FROM e WHERE t <> ''"
+        self.start(schema, ["notes"], [insert], policy="stop")
+        self.catch_up()
+        self.store.stream_truncate(f"{self.name}-1", 3)
+        self.catch_up()
+        self.assertEqual(self.database.execute("SELECT version FROM notes ORDER BY 1").fetchall(), [(1,), (2,)])
+
+    def test_a_version_of_the_application_is_not_taken_for_that_of_the_event(self):
+        self.truncate_revisions("", "")
+
+    def test_a_version_of_the_application_is_recognized_beside_a_position(self):
+        self.truncate_revisions("position integer, ", "p, ")
+
+    def test_a_truncation_applies_nothing_again_with_one_row_per_event(self):
+        for text in "abc":
+            self.append(text)
+        self.start(**NOTES | {"schema": NOTES["schema"].replace("position integer", "position bigint PRIMARY KEY")})
+        self.catch_up()
+        self.database.execute("UPDATE notes SET text = upper(text)")
+        self.store.stream_truncate(f"{self.name}-1", 2)
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["B", "C"])
+
+    def test_an_event_that_violates_a_deferred_constraint_is_skipped_also_in_a_replay(self):
+        self.run_script("CREATE TABLE known (text text PRIMARY KEY); INSERT INTO known VALUES (''), ('a'), ('c')")
+        positions = [self.append(text) for text in "abc"]
+        key = "text text REFERENCES known DEFERRABLE INITIALLY DEFERRED"
+        self.start(**NOTES | {"schema": NOTES["schema"].replace("text text", key)})
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["a", "c"])
+        self.store.erase(positions=positions[:1])
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["c"])
 
 
 class SqliteSkipping:
@@ -22,8 +98,89 @@ class SqliteSkipping:
         self.assertEqual(self.texts("notes"), ["1", "2"])
 
 
-class PostgresSkipping:
+class PostgresOperations:
     is_postgres = True
+
+    def count(self, source):
+        return self.database.execute(f"SELECT count(*) FROM {source}").fetchone()[0]
+
+    def test_row_level_security_must_show_every_row(self):
+        self.surroundings.provide(f"{SCHEMA} ALTER TABLE notes ENABLE ROW LEVEL SECURITY")
+        self.database.execute("CREATE POLICY tenant ON notes USING (text = current_setting('app.tenant', true))")
+        self.assert_stops("row-level security .* table notes", target=self.surroundings.target)
+        self.database.execute("CREATE POLICY model ON notes TO worker USING (true)")
+        position = self.append("a")
+        worker = self.start(target=self.surroundings.target, stderr=subprocess.PIPE)
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["a"])
+        self.database.execute("CREATE POLICY keep ON notes AS RESTRICTIVE FOR DELETE USING (false)")
+        self.store.erase(positions=[position])
+        self.assertIn("row-level security", worker.communicate(timeout=PATIENCE_S)[1])
+
+    def test_an_unlogged_table_needs_an_unlogged_bookmark(self):
+        unlogged = NOTES | {"schema": NOTES["schema"].replace("TABLE", "UNLOGGED TABLE")}
+        self.assert_stops("table notes .* is unlogged", **unlogged, forgets=True)
+        self.database.execute("ALTER TABLE annal_bookmarks SET UNLOGGED")
+        self.start(**unlogged)
+        self.catch_up()
+
+    def test_a_read_only_session_is_replaced(self):
+        admin = servers["postgres"].admin
+        admin.execute(f"ALTER DATABASE {self.name} SET default_transaction_read_only = on")
+        worker = self.start(policy="retry", stderr=subprocess.PIPE)
+        next(line for line in worker.stderr if "attempt 1:" in line)
+        admin.execute(f"ALTER DATABASE {self.name} RESET default_transaction_read_only")
+        self.catch_up()
+
+    def test_a_start_during_a_long_query_does_not_block_other_queries(self):
+        schema = f"{SCHEMA} CREATE OR REPLACE VIEW seen AS SELECT * FROM notes"
+        self.database.execute(f"{schema}; SET statement_timeout = '{PATIENCE_S}s'")
+        with self.surroundings.reader("seen"):
+            self.start(schema, policy="stop")
+            wait_for(lambda: self.count("pg_locks WHERE NOT granted"))
+            self.assertEqual(self.count("seen"), 0)
+        self.catch_up()
+
+    def start_beside_a_slow_schema(self, slow, schema):
+        """The other model's schema runs `slow`, and then waits until the table `go` has a row."""
+        self.database.execute("CREATE TABLE go ()")
+        wait = "DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM go) LOOP PERFORM pg_sleep(0.05); END LOOP; END $$"
+        self.start(f"{slow}; {wait}", ["other"], name=f"{self.name}x", forgets=True)
+        wait_for(lambda: self.count(f"pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = '{self.name}'"))
+        self.start(schema, policy="stop")
+
+    def test_a_slow_schema_does_not_delay_another_model(self):
+        self.start_beside_a_slow_schema("CREATE TABLE IF NOT EXISTS other ()", SCHEMA)
+        self.catch_up()
+        self.database.execute("INSERT INTO go DEFAULT VALUES")
+
+    def test_two_models_can_create_the_same_object_at_once(self):
+        shared = "CREATE SCHEMA IF NOT EXISTS shared"
+        self.start_beside_a_slow_schema(shared, SCHEMA + shared)
+        wait_for(lambda: self.count("pg_locks WHERE NOT granted"))
+        self.database.execute("INSERT INTO go DEFAULT VALUES")
+        self.catch_up()
+
+    def append_value(self, text, sql, value):
+        self.store.append(annal.new(f"{self.name}-1", "Noted", {"text": text, "sql": sql, "value": value}, self.name))
+
+    def test_a_value_of_the_wrong_type_does_not_hold_up_the_model(self):
+        """pg sends values without a type, so the database accepts them as text."""
+        self.append_value("a", "DELETE FROM notes WHERE text = ?", 4711)
+        self.append_value("b", "SELECT lower(?)", 4711)
+        self.append("c")
+        self.start()
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), list("abc" if self.driver == "pg" else "c"))
+
+    def test_no_event_is_skipped_while_the_types_of_two_columns_differ(self):
+        self.database.execute("CREATE TABLE pairs (one text, other integer)")
+        self.append_value("a", "SELECT FROM pairs WHERE one = other AND one = ?", "x")
+        worker = self.start(stderr=subprocess.PIPE)
+        next(line for line in worker.stderr if "attempt 2:" in line)
+        self.database.execute("ALTER TABLE pairs ALTER other TYPE text")
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["a"])
 
     def test_no_event_is_skipped_while_a_function_is_missing(self):
         self.append("a")
@@ -34,15 +191,15 @@ class PostgresSkipping:
         self.assertEqual(self.texts("notes"), ["a"])
 
 
-class PythonSqliteTest(SqliteSkipping, Case):
+class PythonSqliteTest(Sharing, SqliteSkipping, Case):
     driver = "python"
 
 
-class PythonPostgresTest(PostgresSkipping, Case):
+class PythonPostgresTest(Sharing, PostgresOperations, Case):
     driver = "python"
 
 
-class LibsqlTest(SqliteSkipping, Case):
+class LibsqlTest(Sharing, SqliteSkipping, Case):
     driver = "libsql"
 
 
@@ -54,7 +211,7 @@ class NodeSqliteTest(SqliteSkipping, Case):
     driver = "node:sqlite"
 
 
-class PgTest(PostgresSkipping, Case):
+class PgTest(Sharing, PostgresOperations, Case):
     driver = "pg"
 
 

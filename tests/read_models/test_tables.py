@@ -184,7 +184,7 @@ class Tables:
     def test_a_reference_that_a_refill_would_cascade_to_is_rejected(self):
         self.database.execute("CREATE TABLE firsts (stream text, id integer PRIMARY KEY)")
         self.database.execute("CREATE TABLE likes (id integer REFERENCES firsts ON DELETE CASCADE)")
-        self.assert_stops("foreign key of table likes .* refills", schema="", tables=["firsts"])
+        self.assert_stops("foreign key of table likes would change", schema="", tables=["firsts"])
 
     def test_a_name_that_needs_quotes_is_explained(self):
         self.assert_stops("double quotes", schema='CREATE TABLE IF NOT EXISTS "order" (stream text)', tables=["order"])

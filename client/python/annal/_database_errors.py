@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 # Cardinality, data, constraints, check options, value sizes, exceptions that a function raises, and a value's type.
 EVENT_SQLSTATES = ("21", "22", "23", "44", "54", "P0", "42804", "42P18")
+# No operator, function or cast fits the types. The cause can be an event's value, or a migration.
+TYPE_SQLSTATES = ("42883", "42725", "42846")
 EVENT_SQLITE_CODES = (18, 19, 20)  # TOOBIG, CONSTRAINT and MISMATCH
 # SQLite has one code for these errors and for those of a missing table or column.
 EVENT_SQLITE_MESSAGES = re.compile(
@@ -68,6 +70,10 @@ def violates_foreign_key(error: BaseException) -> bool:
                 cause, FOREIGN_KEY_SQLITE_CODE, "FOREIGN KEY"
             )
     return False
+
+
+def is_type_mismatch(error: BaseException) -> bool:
+    return next(filter(None, map(sqlstate, _causes(error))), None) in TYPE_SQLSTATES
 
 
 def blames_database(error: BaseException, *, if_aborted: bool) -> bool | None:

@@ -4,19 +4,29 @@ from __future__ import annotations
 
 import inspect
 import os
-from collections.abc import AsyncIterator, Iterator, Sequence
+import time
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
-from ._database_errors import UnusableTable, sqlstate
+from ._database_errors import InvalidTable, Locked, UnusableTable, blames_database, is_type_mismatch, sqlstate
 from ._log import log
 from ._sql_models import Script, SqlModel, Statement
 
 # The bookmark's row lock serializes a model's transactions, so a stricter level would only add failures. An instance
 # that freezes inside a transaction must not keep that lock forever.
 BEGIN = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '30s'"
-# Instances that start together create the tables in turn.
-LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))"
+# Queries queue up behind a statement that waits for a lock, so `schema` gives up and tries again after a pause. The
+# timeout exceeds the second after which autovacuum gives way.
+LIMIT_WAITING = "SET LOCAL lock_timeout = '1500ms'"
+LOCKED_PAUSE_SECONDS = 3.0
+SCHEMA_LOCKED = "another connection holds a lock that `schema` needs"
+# The instances of a model run `schema` in turn. Different models do so only after a failure, which may have come from
+# creating the same object at the same time.
+LOCK_MODEL = """
+SELECT pg_advisory_xact_lock_shared(hashtext('annal read models')),
+       pg_advisory_xact_lock(hashtext('annal read models'), hashtext(%s))"""
+LOCK_ALL_MODELS = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))"
 COLUMNS = """
 SELECT attname::text, EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey))
 FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attnum > 0 AND NOT attisdropped"""
@@ -35,10 +45,32 @@ AND (indisexclusion OR indisunique AND NOT EXISTS (
   WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
   AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
     OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))"""
-INSUFFICIENT_PRIVILEGE, UNTRANSLATABLE_CHARACTER = "42501", "22P05"
+# Selects a row if row-level security applies, unless its policies let this role select and delete every row.
+HIDES_ROWS = """
+SELECT 1 FROM to_regclass(%s) AS t, unnest('{r,d}'::"char"[]) AS command
+WHERE row_security_active(t) AND (
+  SELECT bool_or(polpermissive AND rule = 'true') AND bool_and(polpermissive OR rule = 'true')
+  FROM pg_policy, pg_get_expr(polqual, polrelid) AS rule WHERE polrelid = t AND polcmd IN ('*', command)
+  AND EXISTS (SELECT FROM unnest(polroles) AS one WHERE one = 0 OR pg_has_role(one, 'USAGE'))) IS NOT TRUE"""
+# Selects the table or its partitions, and whether each survives a crash.
+DURABILITY = """
+SELECT c.oid::regclass::text, relpersistence = 'p' FROM to_regclass(%s) AS t, pg_class AS c
+WHERE c.oid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t)) AND relkind = 'r'"""
+INSUFFICIENT_PRIVILEGE, UNTRANSLATABLE_CHARACTER, LOCK_NOT_AVAILABLE = "42501", "22P05", "55P03"
+UNKNOWN_TYPE = "42P18"
+COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000")  # of concurrent DDL
+
+
+def _blames_session(error: Exception) -> bool:
+    """Return whether a new session may succeed, as after a switchover that has left this one read-only. Deadlocks and
+    the errors of a migration concern only their transaction."""
+    return bool(blames_database(error, if_aborted=False)) and not (sqlstate(error) or "").startswith(("40", "42"))
 
 
 class _Postgres(SqlModel):
+    _set_up_at = 0.0  # the end of the pause after a lock timeout
+    _sets_up_alone = False
+
     def __init__(self, url: str) -> None:
         try:
             import psycopg  # type: ignore[import-not-found, unused-ignore]
@@ -47,6 +79,21 @@ class _Postgres(SqlModel):
         self._psycopg: Any = psycopg
         self._url = url
         self._connection: Any = None
+
+    def _recording(self, base: Any) -> type:
+        """Return a cursor class that keeps the last statement and its rows of values, which psycopg's errors lack."""
+
+        def execute(cursor: Any, query: Any, params: Any = None, **options: Any) -> Any:
+            self._last_statement = query, [params]
+            return base.execute(cursor, query, params, **options)
+
+        def executemany(cursor: Any, query: Any, params_seq: Any, **options: Any) -> Any:
+            rows = list(params_seq)
+            self._last_statement = query, rows
+            return base.executemany(cursor, query, rows, **options)
+
+        methods: dict[str, Any] = {"execute": execute, "executemany": executemany}
+        return type(base.__name__, (base,), methods)
 
     def _options(self) -> dict[str, Any]:
         """A prepared statement is session state. Without an encoding, a SQL_ASCII database returns bytes for text."""
@@ -77,8 +124,66 @@ class _Postgres(SqlModel):
         return failure
 
     def _set_up(self) -> Script[None]:
-        yield f"{BEGIN}; {LOCK_SCHEMA}", ()
-        yield from super()._set_up()
+        is_alone, self._sets_up_alone = self._sets_up_alone, False
+        try:
+            yield f"{BEGIN}; {LIMIT_WAITING}", ()
+            yield (LOCK_ALL_MODELS, ()) if is_alone else (LOCK_MODEL, (self._name,))
+            yield from super()._set_up()
+        except self._psycopg.Error as error:
+            if sqlstate(error) == LOCK_NOT_AVAILABLE:
+                self._set_up_at = time.monotonic() + LOCKED_PAUSE_SECONDS
+            elif is_alone or not (sqlstate(error) or "").startswith(COLLISIONS):
+                raise
+            else:
+                self._sets_up_alone = True
+            raise Locked(SCHEMA_LOCKED) from None
+
+    def _check_pause(self) -> None:
+        if time.monotonic() < self._set_up_at:
+            raise Locked(SCHEMA_LOCKED)
+
+    def _inspect(self) -> Script[None]:
+        """A crash empties an unlogged table. The bookmark must then be lost with it."""
+        yield from super()._inspect()
+        durable: dict[str, bool] = {}
+        for table in (*self.tables, self.bookmarks):
+            durable.update((yield DURABILITY, (table,)))
+        if len(set(durable.values())) > 1:
+            table = min(durable, key=durable.__getitem__)
+            raise InvalidTable(
+                f"table {table} of read model '{self._name}' is unlogged or temporary, so after a crash the tables"
+                f" would not match the bookmark; make it an ordinary table (ALTER TABLE {table} SET LOGGED)"
+            )
+
+    def _check_sees_all_rows(self, table: str) -> Script[None]:
+        if (yield HIDES_ROWS, (table,)):
+            raise InvalidTable(
+                f"row-level security can hide rows of table {table} from read model '{self._name}', so deletions and"
+                " erasures would miss them; give its role BYPASSRLS, or a policy for all commands with USING (true)"
+            )
+
+    def _count_violations(self) -> Script[int]:
+        yield "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED", ()
+        return 0
+
+    def _blames_values(self, statement: Any) -> Script[bool]:
+        """Plan the statement with NULL, which fits any type, and then with its values. The first plan's locks keep a
+        migration from changing the tables in between."""
+        query, rows = statement
+        if not (rows and rows[0]):
+            return False
+        nulls: Any = dict.fromkeys(rows[0]) if isinstance(rows[0], Mapping) else [None] * len(rows[0])
+        sql = self._psycopg.sql
+        plan = sql.SQL("EXPLAIN ") + (query if isinstance(query, sql.Composable) else sql.SQL(query))
+        yield from self._attempt((plan, nulls), UNKNOWN_TYPE)
+        yield "SAVEPOINT annal_attempt", ()
+        try:
+            for values in rows:
+                yield plan, values
+        except Exception as error:
+            yield "ROLLBACK TO annal_attempt", ()
+            return is_type_mismatch(error)
+        return False
 
     def _create(self) -> Script[None]:
         """Even CREATE TABLE IF NOT EXISTS needs the privilege. A role without it relies on the tables' owner."""
@@ -115,7 +220,7 @@ class _Postgres(SqlModel):
 
 class PostgresModel(_Postgres):
     """A read model in the PostgreSQL database at `url`. Subclass it, set `schema` and `tables`, and define
-    apply(tx, event), where `tx` is a psycopg connection. A lost connection is opened again."""
+    apply(tx, event), where `tx` is a psycopg connection. A lost or read-only connection is replaced."""
 
     def _register(self, name: str) -> None:
         for method in ("apply", "forget", "reset"):
@@ -137,16 +242,23 @@ class PostgresModel(_Postgres):
 
     @contextmanager
     def transaction(self) -> Iterator[Any]:
+        self._check_pause()
         if self._connection is None or self._connection.closed:
             self._connection = self._psycopg.connect(self._url, **self._options())
+            self._connection.cursor_factory = self._recording(self._psycopg.Cursor)
         connection = self._connection
-        if not self._is_set_up:
+        try:
+            if not self._is_set_up:
+                with connection.transaction():
+                    self._run(connection, self._set_up())
+                self._is_set_up = True
             with connection.transaction():
-                self._run(connection, self._set_up())
-            self._is_set_up = True
-        with connection.transaction():
-            connection.execute(BEGIN)
-            yield connection
+                connection.execute(BEGIN)
+                yield connection
+        except Exception as error:
+            if _blames_session(error):
+                connection.close()
+            raise
 
     def close(self) -> None:
         if self._connection is not None:
@@ -172,16 +284,23 @@ class AsyncPostgresModel(_Postgres):
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Any]:
+        self._check_pause()
         if self._connection is None or self._connection.closed:
             self._connection = await self._psycopg.AsyncConnection.connect(self._url, **self._options())
+            self._connection.cursor_factory = self._recording(self._psycopg.AsyncCursor)
         connection = self._connection
-        if not self._is_set_up:
+        try:
+            if not self._is_set_up:
+                async with connection.transaction():
+                    await self._run(connection, self._set_up())
+                self._is_set_up = True
             async with connection.transaction():
-                await self._run(connection, self._set_up())
-            self._is_set_up = True
-        async with connection.transaction():
-            await connection.execute(BEGIN)
-            yield connection
+                await connection.execute(BEGIN)
+                yield connection
+        except Exception as error:
+            if _blames_session(error):
+                await connection.close()
+            raise
 
     async def close(self) -> None:
         if self._connection is not None:

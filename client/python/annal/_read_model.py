@@ -19,7 +19,7 @@ import math
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, Protocol
@@ -28,7 +28,16 @@ from . import _errors as errors
 from . import _replay
 from ._bookmark import Bookmark, Scope, is_reset, parse
 from ._consumer import STORE_SECONDS, Action, NeedsAsyncClient, OnError, Restart, SingleConsumer, current, describe, log
-from ._database_errors import InvalidTable, Locked, LostTables, UnusableTable, blames_database, violates_foreign_key
+from ._database_errors import (
+    InvalidTable,
+    Locked,
+    LostTables,
+    MissingParent,
+    UnusableTable,
+    blames_database,
+    is_type_mismatch,
+    violates_foreign_key,
+)
 from ._events import Batch, Event, Life
 from ._query import Query, matches
 from ._sql_models import Script, SqlModel, bare
@@ -135,6 +144,8 @@ class Projection(SingleConsumer):
         self._set_up_problem = ""
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
         self._at_fault: Event | None = None  # the event that made the last transaction fail
+        self._suspect: tuple[Event, Any] | None = None  # the event and statement of a type mismatch
+        self._checks_each_event = False  # against deferred constraints, because one of them has failed
         self._turns: deque[object] = deque()  # a fair lock that works for both threads and tasks
         self._has_worked = False  # the model has applied events, so a problem of its database is likely to pass
         self._commits = 0  # of transactions with events
@@ -533,6 +544,7 @@ class Projection(SingleConsumer):
     # ---- applying ----
 
     async def _take(self, batch: Batch) -> None:
+        self._checks_each_event = False
         if batch.life is not None:
             await self._take_life(batch.life, batch.position)
         while self.done < batch.position and not self.stopping:
@@ -556,7 +568,9 @@ class Projection(SingleConsumer):
         """A row can depend on any earlier event of its stream. The default forget() is therefore replaced by deleting
         all rows of the affected streams, and applying their remaining events again."""
         sql, streams = self._sql, [life.stream]
-        replays = sql and self._has_default_forget and not (life.what == "truncated" and sql._has_row_per_event)
+        replays = self._has_default_forget and not (
+            life.what == "truncated" and await self._has_row_per_event(life.stream, position)
+        )
         is_news = life.what == "erased" and position > self._clean_until
         if replays and life.what == "erased":
             streams = await _replay.erased_streams(self.store, self.query, life.positions, position)
@@ -579,6 +593,29 @@ class Projection(SingleConsumer):
 
         await self._commit_by_policy(events, position, remove)
 
+    async def _has_row_per_event(self, stream: str, position: int) -> bool:
+        """The columns position and version can be the application's own, so compare the last rows with their events."""
+        if not (self._sql and self._sql._has_row_per_event):
+            return False
+        try:
+            async with self._transaction() as tx:
+                rows = await self._run(tx, self._sql._last_rows(stream))
+        except Restart:
+            raise
+        except Exception:  # a replay is always right, and the failure policy applies to it
+            return False
+        return all([await _replay.is_event(self.store, stream, at, version, position) for at, version in rows])
+
+    async def _find_event_at_fault(self) -> Event | None:
+        """Settle a type mismatch, which takes a new transaction."""
+        if self._sql and self._suspect:
+            event, statement = self._suspect
+            with suppress(Exception):  # then the database is at fault
+                async with self._transaction() as tx:
+                    if await self._run(tx, self._sql._blames_values(statement)):
+                        return event
+        return self._at_fault
+
     async def _commit_by_policy(self, events: Sequence[Event], position: int, remove: Removal | None = None) -> None:
         attempt = 0
         skipped: set[int] = set()
@@ -591,7 +628,11 @@ class Projection(SingleConsumer):
             except (Restart, Unfinished, InvalidTable):
                 raise
             except Exception as error:
-                failed = self._at_fault
+                failed = await self._find_event_at_fault()
+                is_rejected = blames_database(error, if_aborted=True) is False
+                if self._sql and is_rejected and not (failed or self._checks_each_event):  # at the commit
+                    self._checks_each_event, attempt = True, attempt - 1
+                    continue
                 if failed and remove is not _ask_for_refill and self._may_be_stale_collision(error):
                     remove, attempt = _ask_for_refill, 0
                     continue
@@ -657,7 +698,7 @@ class Projection(SingleConsumer):
     ) -> None:
         """Apply events in one transaction. Without `remove`, it ends early on stop() and after about a second."""
         assert self._bookmark is not None
-        self._at_fault = None
+        self._at_fault = self._suspect = None
         events, is_refill = self._applicable(events, skipped), False
         sql = self._sql if self._sql and self._sql._foreign_keys else None
 
@@ -691,6 +732,8 @@ class Projection(SingleConsumer):
         """Return the number of events that were applied."""
         apply, now = self.model.apply, self.io.now
         count, until = 0, now() + STORE_SECONDS
+        checked = self._sql if self._checks_each_event else None
+        violations = await self._run(tx, checked._count_violations()) if checked else 0
 
         def is_last() -> bool:
             return count == len(events) or (may_end_early and (self.stopping or now() > until))
@@ -701,13 +744,17 @@ class Projection(SingleConsumer):
                 count += 1
                 self.store._registry.check_known(events[count - 1])
                 result = apply(tx, events[count - 1])
-                if is_last() or inspect.isawaitable(result):
+                if checked or is_last() or inspect.isawaitable(result):
                     return result
 
         while events and not (count and is_last()):
             try:
                 await self._call(apply_until_suspended)
+                if checked and await self._run(tx, checked._count_violations()) > violations:
+                    raise MissingParent("a row violates a deferred foreign key")
             except Exception as error:
+                if self._sql and is_type_mismatch(error):
+                    self._suspect = events[count - 1], self._sql._last_statement
                 self._at_fault = None if await self._database_failed(tx, error) else events[count - 1]
                 raise
         return count

@@ -55,6 +55,14 @@ async def events_of(store: AsyncClient, query: Query, streams: Sequence[str], po
     return [found[one] for one in sorted(found)]
 
 
+async def is_event(store: AsyncClient, stream: str, position: Any, version: Any, until: int) -> bool:
+    """Return whether these values, which can be anything, are the position and version of an event of the stream."""
+    if not (isinstance(position, int) and 0 < position <= until):
+        return False
+    found = store.read(Query(({"streams": [stream]},)), after=position - 1, to=position, consistency=until)
+    return [event.version async for event in found] == [version]
+
+
 async def follows_gap(store: AsyncClient, event: Event) -> bool:
     """Return whether an earlier event of the same stream was truncated, deleted or erased."""
     count = 0

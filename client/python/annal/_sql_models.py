@@ -67,7 +67,8 @@ class SqlModel:
     _is_rebuilding = False
     _schema_problem = ""  # why `schema` could not run
     _foreign_keys: Sequence[ForeignKey] = ()
-    _has_row_per_event = False  # so a truncation affects only the rows of its own events
+    _has_row_per_event = False  # by the names of the columns; a truncation then affects only the rows of its own events
+    _last_statement: Any = None  # that the driver was given
     _has_shared_key = False  # so one stream's rows can depend on the events of another
 
     # ---- for each database ----
@@ -98,6 +99,19 @@ class SqlModel:
         """Return the names that the database can store."""
         yield from ()
         return streams
+
+    def _check_sees_all_rows(self, table: str) -> Script[None]:
+        """Raise InvalidTable if a DELETE could miss rows without an error."""
+        yield from ()
+
+    def _count_violations(self) -> Script[int]:
+        """Check deferred constraints before the commit. Raises the database's error, or counts the violating rows."""
+        raise NotImplementedError
+
+    def _blames_values(self, statement: Any) -> Script[bool]:
+        """Return whether a statement fails only because of the types of its values."""
+        yield from ()
+        return False
 
     def _purge(self) -> Script[None]:
         """Remove the copies of deleted rows that the database keeps, as far as it allows."""
@@ -229,21 +243,52 @@ class SqlModel:
                     f"table {table} of read model '{self._name}' must have the column stream, unless you define"
                     " forget()"
                 )
-            has_row_per_event &= "version" in columns and bool(columns["version"] or columns.get("position"))
+            has_row_per_event &= {"position", "version"} <= set(columns) and bool(
+                columns["position"] or columns["version"]
+            )
             yield from self._check_deletable(table)
             keys += yield from self._keys_to(table)
         self._foreign_keys = keys if forgets else ()
         self._has_row_per_event = has_row_per_event and not keys
         if forgets:
+            yield from self._check_deletions()
             yield from self._find_shared_key()
+
+    def _check_deletions(self) -> Script[None]:
+        """Raise InvalidTable unless a deletion removes all the rows that it names, and changes no other table.
+
+        A migration can end that at any time. Each deletion is therefore followed by this check, under its locks."""
+        owned = {bare(table) for table in (*self.tables, *self._created_tables())}
+        for table in self.tables:
+            yield from self._check_sees_all_rows(table)
+            for _, child, *_ in (yield self._references(table)):
+                if bare(child) not in owned:
+                    raise InvalidTable(
+                        f"a foreign key of table {child} would change its rows whenever read model '{self._name}'"
+                        f" applies events again to table {table}; list {child} in `tables` if apply() writes it, or"
+                        " else drop the foreign key"
+                    )
+
+    def _delete_checked(self, where: str, *values: Any) -> Script[int]:
+        count = yield from self._delete(where, *values)
+        yield from self._check_deletions()
+        return count
+
+    def _last_rows(self, stream: str) -> Script[list[tuple[Any, Any]]]:
+        """Return the position and version of the stream's last row in each table that has one."""
+        rows = []
+        for table in self.tables:
+            select = f"SELECT position, version FROM {table} WHERE stream = ? ORDER BY version DESC LIMIT 1"
+            rows += yield self._sql(select, stream)
+        return rows
 
     def _find_shared_key(self) -> Script[bool]:
         """Return whether the tables have a shared key now, because a migration can add one at any time."""
         self._has_shared_key = False
         for table in self.tables:
             self._has_shared_key |= bool((yield self._shared_keys(table)))
-        for table in self.tables if self._has_shared_key else ():
-            yield from self._keys_to(table)  # emptying the table must not change any other
+        if self._has_shared_key and not self._inherits("reset"):  # the default reset() makes this check itself
+            yield from self._check_deletions()
         return self._has_shared_key
 
     def _check_deletable(self, table: str) -> Script[None]:
@@ -267,12 +312,6 @@ class SqlModel:
                 raise InvalidTable(
                     f"a foreign key of table {child} would keep read model '{self._name}' from deleting rows of table"
                     f" {parent}; list {child} in `tables` if apply() writes it, or else drop the foreign key"
-                )
-            elif self._has_shared_key:
-                raise InvalidTable(
-                    f"a foreign key of table {child} would change its rows whenever read model '{self._name}' refills"
-                    f" table {parent}, as a unique key without the column stream requires; drop the foreign key, or"
-                    " define forget()"
                 )
         return list(keys.values())
 
@@ -323,13 +362,14 @@ class SqlModel:
         applies their remaining events again. apply() then receives only those erased events that still have data."""
 
         def script() -> Script[int]:
+            delete = self._delete_checked if self._inherits("forget") else self._delete
             if life.what == "erased":
                 positions = ", ".join(str(int(one)) for one in life.positions)
-                return (yield from self._delete(f"position IN ({positions or 'NULL'})"))
+                return (yield from delete(f"position IN ({positions or 'NULL'})"))
             if not (yield from self._storable([life.stream])):
                 return 0
             last = life.version - 1 if life.what == "truncated" else life.version
-            return (yield from self._delete("stream = ? AND version <= ?", life.stream, last))
+            return (yield from delete("stream = ? AND version <= ?", life.stream, last))
 
         return self._run(tx, script())
 
@@ -339,9 +379,9 @@ class SqlModel:
         for first in range(0, len(streams), STREAMS_MAX):
             if some := (yield from self._storable(streams[first : first + STREAMS_MAX])):
                 yield from self._check_references(some)
-                count += yield from self._delete(f"stream IN ({', '.join('?' * len(some))})", *some)
+                count += yield from self._delete_checked(f"stream IN ({', '.join('?' * len(some))})", *some)
         return count
 
     def reset(self, tx: Any, /) -> Any:
         """Empty the tables."""
-        return self._run(tx, self._delete("1 = 1"))
+        return self._run(tx, self._delete_checked("1 = 1"))

@@ -155,6 +155,12 @@ class SqliteModel(SqlModel):
             yield "PRAGMA defer_foreign_keys = OFF", ()
         return count
 
+    def _count_violations(self) -> Script[int]:
+        count = 0
+        for table in self.tables:
+            count += (yield "SELECT count(*) FROM pragma_foreign_key_check(?)", (bare(table),))[0][0]
+        return count
+
     def _purge(self) -> Script[None]:
         self._must_scrub = True
         for name, _, _ in (yield FULL_TEXT, ()):  # such an index keeps deleted words until it is merged

@@ -1,6 +1,7 @@
 /** The read model for PostgreSQL. It keeps no session state, so it works behind a pooler in transaction mode. */
 
-import { databaseCode, UnusableTable } from "./database-errors.js";
+import { setTimeout } from "node:timers/promises";
+import { databaseCode, InvalidTable, UnusableTable } from "./database-errors.js";
 import type { StoredEvent } from "./events.js";
 import type { ReadModel } from "./read-model.js";
 import { type Reference, SqlModel, type SqlModelOptions, type Value } from "./sql-models.js";
@@ -23,8 +24,16 @@ export interface PostgresPool {
 // The bookmark's row lock serializes a model's transactions, so a stricter level would only add failures. An instance
 // that freezes inside a transaction must not keep that lock forever.
 const BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '30s'";
-// Instances that start together create the tables in turn.
-const LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))";
+// Queries queue up behind a statement that waits for a lock, so `schema` gives up and tries again after a pause. The
+// timeout exceeds the second after which autovacuum gives way.
+const LIMIT_WAITING = "SET LOCAL lock_timeout = '1500ms'";
+const LOCKED_PAUSE_MS = 3000;
+// The instances of a model run `schema` in turn. Different models do so only after a failure, which may have come from
+// creating the same object at the same time.
+const LOCK_MODEL = `
+  SELECT pg_advisory_xact_lock_shared(hashtext('annal read models')),
+    pg_advisory_xact_lock(hashtext('annal read models'), hashtext(?))`;
+const LOCK_ALL_MODELS = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))";
 const COLUMNS = `
   SELECT attname AS name,
     EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey)) AS is_key
@@ -44,6 +53,19 @@ const SHARED_KEYS = `
     WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
     AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
       OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))`;
+// Selects a row if row-level security applies, unless its policies let this role select and delete every row.
+const HIDES_ROWS = `
+  SELECT 1 FROM to_regclass(?) AS t, unnest('{r,d}'::"char"[]) AS command
+  WHERE row_security_active(t) AND (
+    SELECT bool_or(polpermissive AND rule = 'true') AND bool_and(polpermissive OR rule = 'true')
+    FROM pg_policy, pg_get_expr(polqual, polrelid) AS rule WHERE polrelid = t AND polcmd IN ('*', command)
+    AND EXISTS (SELECT FROM unnest(polroles) AS one WHERE one = 0 OR pg_has_role(one, 'USAGE'))) IS NOT TRUE`;
+// Selects the table or its partitions, and whether each survives a crash.
+const DURABILITY = `
+  SELECT c.oid::regclass::text AS name, relpersistence = 'p' AS is_durable FROM to_regclass(?) AS t, pg_class AS c
+  WHERE c.oid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t)) AND relkind = 'r'`;
+const COLLISIONS = ["23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000"]; // of concurrent DDL
+const LOCK_NOT_AVAILABLE = "55P03";
 const INSUFFICIENT_PRIVILEGE = "42501";
 const UNTRANSLATABLE_CHARACTER = "22P05";
 
@@ -77,15 +99,34 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
   }
 
   async transaction(work: (transaction: PostgresConnection) => Promise<void>): Promise<void> {
+    if (!this.isSetUp) await this.setUpWhenUnlocked();
+    await this.transact(work);
+  }
+
+  private async setUpWhenUnlocked(): Promise<void> {
+    const since = performance.now();
+    for (let isAlone = false; !this.isSetUp; ) {
+      try {
+        await this.transact(async (connection) => {
+          await connection.query(LIMIT_WAITING);
+          await (isAlone ? connection.query(LOCK_ALL_MODELS) : query(connection, LOCK_MODEL, [this.name]));
+          await this.setUp(connection);
+        });
+        this.isSetUp = true;
+      } catch (error) {
+        const code = databaseCode(error);
+        if (code !== LOCK_NOT_AVAILABLE && (isAlone || !COLLISIONS.includes(code))) throw error;
+        isAlone = code !== LOCK_NOT_AVAILABLE;
+        this.whileLocked(performance.now() - since);
+        if (!isAlone) await setTimeout(LOCKED_PAUSE_MS);
+      }
+    }
+  }
+
+  private async transact(work: (transaction: PostgresConnection) => Promise<void>): Promise<void> {
     const connection = await this.pool.connect();
     connection.on("error", ignore); // the next query reports it
     try {
-      if (!this.isSetUp) {
-        await connection.query(`${BEGIN}; ${LOCK_SCHEMA}`);
-        await this.setUp(connection);
-        await connection.query("COMMIT");
-        this.isSetUp = true;
-      }
       await connection.query(BEGIN);
       await work(connection);
       await connection.query("COMMIT");
@@ -121,6 +162,33 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
   protected async create(connection: PostgresConnection): Promise<void> {
     const denied = await attempt(connection, INSUFFICIENT_PRIVILEGE, () => connection.query(`;${this.schema}`));
     if (denied) this.schemaProblem = `, and this role cannot run \`schema\`: ${reasonOf(denied)}`;
+  }
+
+  /** A crash empties an unlogged table. The bookmark must then be lost with it. */
+  override async inspect(connection: PostgresConnection): Promise<void> {
+    await super.inspect(connection);
+    const tables: { name: string; is_durable: boolean }[] = [];
+    for (const table of [...this.tables, this.bookmarks])
+      tables.push(...(await query(connection, DURABILITY, [table])).rows);
+    const table = tables.find((one) => !one.is_durable)?.name;
+    if (!(table && tables.some((one) => one.is_durable))) return;
+    throw new InvalidTable(
+      `table ${table} of read model '${this.name}' is unlogged or temporary, so after a crash the tables would not ` +
+        `match the bookmark; make it an ordinary table (ALTER TABLE ${table} SET LOGGED)`,
+    );
+  }
+
+  protected override async checkSeesAllRows(connection: PostgresConnection, table: string): Promise<void> {
+    if ((await this.select(connection, HIDES_ROWS, table)).length === 0) return;
+    throw new InvalidTable(
+      `row-level security can hide rows of table ${table} from read model '${this.name}', so deletions and erasures ` +
+        "would miss them; give its role BYPASSRLS, or a policy for all commands with USING (true)",
+    );
+  }
+
+  async countViolations(connection: PostgresConnection): Promise<number> {
+    await connection.query("SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED");
+    return 0;
   }
 
   protected override async checkDeletable(connection: PostgresConnection, table: string): Promise<void> {

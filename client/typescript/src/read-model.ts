@@ -23,6 +23,7 @@ import {
   databaseCode,
   InvalidTable,
   LostTables,
+  MissingParent,
   UnusableTable,
   violatesForeignKey,
 } from "./database-errors.js";
@@ -500,7 +501,8 @@ export class ReadModelConsumer extends Consumer {
   private async takeLife(life: Life, position: number): Promise<void> {
     const { client, query, sql } = this;
     const { what, positions = [] } = life;
-    const replays = sql?.hasDefaultForget && !(what === "truncated" && sql.hasRowPerEvent);
+    const replays =
+      sql?.hasDefaultForget && !(what === "truncated" && (await this.hasRowPerEvent(life.stream, position)));
     const isNews = what === "erased" && position > this.cleanUntil;
     const streams =
       replays && what === "erased"
@@ -517,18 +519,38 @@ export class ReadModelConsumer extends Consumer {
     });
   }
 
+  /** The columns position and version can be the application's own, so this compares the last rows with their events. */
+  private async hasRowPerEvent(stream: string, until: number): Promise<boolean> {
+    const { sql } = this;
+    if (!sql?.hasRowPerEvent) return false;
+    // After an error, a replay is still right, and the failure policy applies to it.
+    const rows = await this.transaction((transaction) => sql.lastRows(transaction, stream)).catch(() => undefined);
+    for (const row of rows ?? []) {
+      const at = Number(row.position);
+      if (!(Number.isInteger(at) && at > 0 && at <= until)) return false;
+      const [event] = await this.readRange({ streams: stream }, at - 1, at);
+      if (event?.version !== Number(row.version)) return false;
+    }
+    return rows !== undefined;
+  }
+
   /** Commits `remove` and the events under the failure policy. A skipped event is left out of the next attempt. */
   private async advance(position: number, events: readonly StoredEvent[], remove?: Removal): Promise<void> {
     const skipped = new Set<number>();
+    let checksEachEvent = false; // against deferred constraints, because one of them has failed
     for (let attempt = 1; ; attempt++) {
       let atFault: StoredEvent | undefined;
       let isRefill = false;
       try {
         await this.commit(position, async (transaction) => {
           const withGaps = new Set<string>();
+          const countViolations = async () => (checksEachEvent && (await this.sql?.countViolations(transaction))) || 0;
           const apply = async (event: StoredEvent) => {
+            const violations = await countViolations();
             try {
               if (!skipped.has(event.position)) await this.applyUnlessOrphan(transaction, event, withGaps);
+              if ((await countViolations()) > violations)
+                throw new MissingParent("a row violates a deferred foreign key");
             } catch (error) {
               atFault = (await this.hasDatabaseFailed(transaction, error)) ? undefined : event;
               throw error;
@@ -540,6 +562,11 @@ export class ReadModelConsumer extends Consumer {
           return position;
         });
       } catch (error) {
+        const isRejected = blamesDatabase(error, { ifAborted: true }) === false;
+        if (this.sql && isRejected && !(atFault || checksEachEvent)) {
+          [checksEachEvent, attempt] = [true, attempt - 1]; // the commit has failed
+          continue;
+        }
         if (atFault && remove !== askForRefill && this.mayBeStaleCollision(error)) {
           [remove, attempt] = [askForRefill, 0];
           continue;

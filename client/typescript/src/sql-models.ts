@@ -23,6 +23,11 @@ export interface SqlModelOptions<Transaction, Event = StoredEvent> {
 
 export type Value = string | number;
 
+export interface EventRow {
+  position: unknown;
+  version: unknown;
+}
+
 /** A column of a foreign key. */
 export interface Reference {
   id: unknown;
@@ -63,7 +68,7 @@ function join({ child, parent, columns }: ForeignKey, how: string): string {
 export abstract class SqlModel<Transaction, Event> implements ReadModel<Transaction, Event> {
   readonly hasDefaultForget: boolean;
   readonly hasDefaultReset: boolean;
-  /** Whether a truncation affects only the rows of its own events. */
+  /** Whether, by the names of the columns, a truncation affects only the rows of its own events. */
   hasRowPerEvent = false;
   /** Whether one stream's rows can depend on the events of another. */
   hasSharedKey = false;
@@ -117,6 +122,12 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   protected abstract create(transaction: Transaction): unknown;
   /** Deletes rows from all tables, and checks foreign keys only afterward. */
   protected abstract delete(transaction: Transaction, where: string, ...values: Value[]): Promise<number>;
+
+  /** Checks deferred constraints before the commit. Throws the database's error, or counts the violating rows. */
+  abstract countViolations(transaction: Transaction): Promise<number>;
+
+  /** Throws InvalidTable if a DELETE could miss rows without an error. */
+  protected async checkSeesAllRows(_transaction: Transaction, _table: string): Promise<void> {}
 
   /** Returns the names that the database can store. */
   protected async storable(_transaction: Transaction, streams: string[]): Promise<string[]> {
@@ -202,21 +213,58 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       if (columns.size === 0) throw new UnusableTable(`${subject} must exist${this.schemaProblem || `; ${QUOTING}`}`);
       if (this.hasDefaultForget && !columns.has("stream"))
         throw new UnusableTable(`${subject} must have the column stream, unless you define forget()`);
-      hasRowPerEvent &&= columns.has("version") && Boolean(columns.get("version") || columns.get("position"));
+      hasRowPerEvent &&=
+        columns.has("position") && columns.has("version") && Boolean(columns.get("version") || columns.get("position"));
       await this.checkDeletable(transaction, table);
       keys.push(...(await this.keysTo(transaction, table)));
     }
     this.foreignKeys = this.hasDefaultForget ? keys : [];
     this.hasRowPerEvent = hasRowPerEvent && keys.length === 0;
-    if (this.hasDefaultForget) await this.findSharedKey(transaction);
+    if (!this.hasDefaultForget) return;
+    await this.checkDeletions(transaction);
+    await this.findSharedKey(transaction);
+  }
+
+  /**
+   * Throws InvalidTable unless a deletion removes all the rows that it names, and changes no other table. A migration can
+   * end that at any time. Each deletion is therefore followed by this check, under its locks.
+   */
+  private async checkDeletions(transaction: Transaction): Promise<void> {
+    const owned = [...this.tables, ...createdTables(this.schema)].map(bare);
+    for (const table of this.tables) {
+      await this.checkSeesAllRows(transaction, table);
+      const child = (await this.references(transaction, table)).find((one) => !owned.includes(bare(one.child)))?.child;
+      if (!child) continue;
+      throw new InvalidTable(
+        `a foreign key of table ${child} would change its rows whenever read model '${this.name}' applies events again ` +
+          `to table ${table}; list ${child} in \`tables\` if apply() writes it, or else drop the foreign key`,
+      );
+    }
+  }
+
+  private async deleteChecked(transaction: Transaction, where: string, ...values: Value[]): Promise<number> {
+    const count = await this.delete(transaction, where, ...values);
+    await this.checkDeletions(transaction);
+    return count;
+  }
+
+  /** Returns the position and version of the stream's last row in each table that has one. */
+  async lastRows(transaction: Transaction, stream: string): Promise<EventRow[]> {
+    const rows: EventRow[] = [];
+    for (const table of this.tables) {
+      const columns = "position AS position, version AS version"; // SQLite would keep the case of their names
+      const select = `SELECT ${columns} FROM ${table} WHERE stream = ? ORDER BY version DESC LIMIT 1`;
+      rows.push(...(await this.select<EventRow>(transaction, select, stream)));
+    }
+    return rows;
   }
 
   /** Returns whether the tables have a shared key now, because a migration can add one at any time. */
   async findSharedKey(transaction: Transaction): Promise<boolean> {
     this.hasSharedKey = false;
     for (const table of this.tables) this.hasSharedKey ||= (await this.sharedKeys(transaction, table)).length > 0;
-    // Emptying a table must not change any other.
-    if (this.hasSharedKey) for (const table of this.tables) await this.keysTo(transaction, table);
+    // The default reset() makes this check itself.
+    if (this.hasSharedKey && !this.hasDefaultReset) await this.checkDeletions(transaction);
     return this.hasSharedKey;
   }
 
@@ -239,11 +287,6 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
         throw new InvalidTable(
           `a foreign key of table ${reference.child} would keep read model '${this.name}' from deleting rows of table ` +
             `${parent}; list ${reference.child} in \`tables\` if apply() writes it, or else drop the foreign key`,
-        );
-      } else if (this.hasSharedKey) {
-        throw new InvalidTable(
-          `a foreign key of table ${reference.child} would change its rows whenever read model '${this.name}' refills ` +
-            `table ${parent}, as a unique key without the column stream requires; drop the foreign key, or define forget()`,
         );
       }
     }
@@ -297,10 +340,11 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   /** The default deletes the rows of single events, by the columns position, stream and version. */
   async forget(transaction: Transaction, life: Life): Promise<unknown> {
     if (this.options.forget) return this.options.forget(transaction, life);
-    if (life.what === "erased") return this.delete(transaction, `position IN (${life.positions?.join() || "NULL"})`);
+    if (life.what === "erased")
+      return this.deleteChecked(transaction, `position IN (${life.positions?.join() || "NULL"})`);
     if ((await this.storable(transaction, [life.stream])).length === 0) return 0;
     const last = life.what === "truncated" ? life.version - 1 : life.version;
-    return this.delete(transaction, "stream = ? AND version <= ?", life.stream, last);
+    return this.deleteChecked(transaction, "stream = ? AND version <= ?", life.stream, last);
   }
 
   /** Each statement names many streams, so that a table without an index is not scanned for each one. */
@@ -310,12 +354,12 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       const some = await this.storable(transaction, streams.slice(first, first + STREAMS_MAX));
       if (some.length === 0) continue;
       await this.checkReferences(transaction, some);
-      count += await this.delete(transaction, `stream IN (${placeholders(some)})`, ...some);
+      count += await this.deleteChecked(transaction, `stream IN (${placeholders(some)})`, ...some);
     }
     return count;
   }
 
   reset(transaction: Transaction): unknown {
-    return this.options.reset ? this.options.reset(transaction) : this.delete(transaction, "1 = 1");
+    return this.options.reset ? this.options.reset(transaction) : this.deleteChecked(transaction, "1 = 1");
   }
 }

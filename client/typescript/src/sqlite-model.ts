@@ -227,6 +227,13 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
     return count;
   }
 
+  async countViolations(database: Database): Promise<number> {
+    let count = 0;
+    for (const table of this.tables)
+      count += (await this.select(database, "SELECT 1 FROM pragma_foreign_key_check(?)", bare(table))).length;
+    return count;
+  }
+
   /** A full-text index keeps deleted words until it is merged. */
   override async purge(database: Database): Promise<void> {
     this.mustScrub = true;
