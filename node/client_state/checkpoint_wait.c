@@ -365,7 +365,7 @@ struct checkpoint_waits *checkpoint_waits_new(struct node *node)
 
 uint64_t checkpoint_waits_looks(const struct checkpoint_waits *waits)
 {
-	return waits->looks;
+	return waits != NULL ? waits->looks : 0;
 }
 
 void checkpoint_waits_free(struct checkpoint_waits *waits)

@@ -21,7 +21,7 @@ struct checkpoint_waits *checkpoint_waits_new(struct node *node);
 void checkpoint_waits_free(struct checkpoint_waits *waits);
 /* Call when these records have been applied, if node->awaited_by.checkpoints is set. */
 void checkpoint_waits_applied(struct checkpoint_waits *waits, uint64_t first, uint64_t last);
-/* Returns the number of looks since the start. */
+/* Returns the number of looks since the start. Accepts NULL. */
 uint64_t checkpoint_waits_looks(const struct checkpoint_waits *waits);
 /* Returns whether a consumer may have to act on the record: an event, or the source of a lifecycle notification. */
 static inline bool checkpoint_is_work(const uint8_t *record)
