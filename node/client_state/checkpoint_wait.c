@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/container_of.h"
+#include "base/format/import_checkpoint.h"
 #include "base/hash_table.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -92,6 +93,12 @@ static bool pass_records(struct look *look, const struct page *page)
 	return !page->end;
 }
 
+/* Only a consumer that claims its checkpoint is known to count in this log. Others may store a position in another system. */
+static bool follows_log(struct span name, const struct checkpoint_found *found)
+{
+	return found->stored && found->epoch > 0 && !span_extends(name, IMPORT_CHECKPOINT_PREFIX);
+}
+
 static void run_look(struct work *work)
 {
 	struct consumer *consumer = CONTAINER_OF(work, struct consumer, work);
@@ -103,8 +110,8 @@ static void run_look(struct work *work)
 	look->status = checkpoint_find(node->store, consumer->name, &look->found, &look->error);
 	look->reached = look->found.position;
 	page.next = look->reached + 1;
-	while (look->status == 0 && look->found.stored && look->reached < look->wanted &&
-	       records < GAP_RECORDS) {
+	while (look->status == 0 && follows_log(consumer->name, &look->found) &&
+	       look->reached < look->wanted && records < GAP_RECORDS) {
 		const struct read_range range = {.from = page.next,
 						 .limit = PAGE_RECORDS,
 						 .bytes_max = PAGE_BYTES,
@@ -118,7 +125,7 @@ static void run_look(struct work *work)
 			break;
 	}
 	/* A store that catches up can lack records that it will have. */
-	if (store_complete_from(node->store) > look->found.head) {
+	if (records > 0 && store_complete_from(node->store) > look->found.head) {
 		look->reached = look->found.position;
 		look->is_at_head = true;
 	}

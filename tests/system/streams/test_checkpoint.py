@@ -113,7 +113,7 @@ class CheckpointTest(SharedCase):
     def test_a_wait_passes_system_records_that_are_no_work(self):
         stream = self.new_stream()
         last = self.append(self.client, stream)[0]["position"]
-        self.put(last)
+        self.put(last, epoch=1)
         self.client.call("snapshot_put", {"stream": stream, "version": 1, "data": b""})
         head = self.client.call("ping")["head"]
         self.assertGreater(head, last + 1)
@@ -122,6 +122,17 @@ class CheckpointTest(SharedCase):
         self.assert_waits(head + 1, last)
         self.client.call("checkpoint_put", {"consumer": "another " + self.consumer, "position": 0})
         self.assertEqual(future.wait()["position"], last)
+
+    def test_a_wait_passes_nothing_for_a_checkpoint_that_may_count_in_another_system(self):
+        for prefix, epoch in ("", 0), ("moved-in:", 1):
+            self.consumer = prefix + self.consumer
+            with self.subTest(self.consumer):
+                head = self.client.call("ping")["head"]
+                self.put(head, epoch=epoch)
+                waiting = self.wait(head + 1, timeout_ms=60000)
+                self.assert_waits(head + 1, head)
+                self.put(head + 1, epoch=epoch)
+                self.assertEqual(waiting.wait()["position"], head + 1)
 
     def test_a_wait_does_not_pass_an_event_or_a_lifecycle_record(self):
         stream = self.new_stream()
@@ -134,7 +145,7 @@ class CheckpointTest(SharedCase):
         ):
             with self.subTest(method):
                 before = self.client.call("ping")["head"]
-                self.put(before)
+                self.put(before, epoch=1)
                 self.client.call(method, {"stream": stream, **params})
                 self.assert_waits(self.client.call("ping")["head"], before)
 
@@ -148,7 +159,7 @@ class CheckpointTest(SharedCase):
             with self.subTest(method):
                 stream = self.new_stream()
                 handled = self.append(self.client, stream)[0]["position"]
-                self.put(handled)
+                self.put(handled, epoch=1)
                 awaited = self.append(self.client, stream)[0]["position"]
                 self.append(self.client, stream)
                 self.client.call(method, {"stream": stream, **params})
@@ -364,7 +375,8 @@ class WaitOverHolesTest(OwnCase):
     def test_a_wait_passes_removed_checkpoints(self):
         client = self.connect(self.cluster[1])
         last = self.append(client, "Cart-1")[0]["position"]
-        for request in [client.begin("checkpoint_put", {"consumer": "c", "position": last}) for _ in range(3000)]:
+        checkpoint = {"consumer": "c", "position": last, "epoch": 1}
+        for request in [client.begin("checkpoint_put", checkpoint) for _ in range(3000)]:
             request.wait(60)
         client = self.restart()
         self.until(lambda: len(self.cluster.read_all(self.cluster[1], system=True)) < 2000)
@@ -373,7 +385,7 @@ class WaitOverHolesTest(OwnCase):
 
     def test_a_wait_does_not_pass_a_removed_event(self):
         client = self.connect(self.cluster[1])
-        client.call("checkpoint_put", {"consumer": "c", "position": 0})
+        client.call("checkpoint_put", {"consumer": "c", "position": 0, "epoch": 1})
         awaited = self.append(client, "Cart-1")[0]["position"]
         client.call("checkpoint_put", {"consumer": "another", "position": 0})
         self.append(client, "Cart-1")

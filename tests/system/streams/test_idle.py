@@ -80,8 +80,8 @@ class IdleTest(OwnCase):
         connection, last = self.connect(), self.append(self.client, "Order-busy")[0]["position"]
         consumers = [f"stalled{number}" for number in range(10)]
         for consumer in consumers:
-            self.client.call("checkpoint_put", {"consumer": consumer, "position": last - 1})
-        self.client.call("checkpoint_put", {"consumer": "ahead", "position": last})
+            self.client.call("checkpoint_put", {"consumer": consumer, "position": last - 1, "epoch": 1})
+        self.client.call("checkpoint_put", {"consumer": "ahead", "position": last, "epoch": 1})
         wanted = [(consumer, last) for consumer in [*consumers, "missing"]] + [("ahead", 10**9)]
         waits = [
             connection.begin("checkpoint_wait", {"consumer": consumer, "position": position, "timeout_ms": 600_000})
@@ -90,7 +90,7 @@ class IdleTest(OwnCase):
         connection.call("ping")
         # Each consumer may still owe one read to its newest request.
         self.assertLessEqual(self.cost("checkpoint_wait_reads"), len(wanted))
-        self.client.call("checkpoint_put", {"consumer": "stalled0", "position": last})
+        self.client.call("checkpoint_put", {"consumer": "stalled0", "position": last, "epoch": 1})
         for pending in waits[:: len(wanted)]:
             self.assertEqual(pending.wait()["position"], last)
         self.assertEqual(sum(pending.done.is_set() for pending in waits), 20)
