@@ -132,7 +132,8 @@ class SubscriptionTest(LimitCase):
             self.assertEqual(caught.exception.code, "OVERLOADED")
         self.assertIn(64 * MIB - self.stat("subscription_query_bytes"), range(2 * KIB))
         kind = "q" * 255
-        self.assert_rejected(OVERLOADED, lambda: self.subscribe_by_http(type=kind))
+        for version in 1, 2:
+            self.assert_rejected(OVERLOADED, lambda version=version: self.subscribe_by_http(version, type=kind))
         self.assert_rejected(OVERLOADED, lambda: list(self.subscribe_by_grpc(self.channel(), f"$et-{kind}")))
 
 
