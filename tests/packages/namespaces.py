@@ -1,7 +1,7 @@
 """Runs the entry points of cluster/packaging/containers without a container engine.
 
-Each container gets the image's user and environment, and its own /etc, /run and /var/lib. Each pod also gets its own
-network and a name in a small DNS server. Call isolate() first, so that none of this touches the host."""
+Each container gets the image's user and environment, and its own /etc, /run, /var/lib and /dev/shm. Each pod also gets
+its own network and a name in a small DNS server. Call isolate() first, so that none of this touches the host."""
 
 import itertools
 import json
@@ -23,7 +23,7 @@ PROGRAMS = os.environ.get("ANNAL_BIN_DIR", ROOT / "build" / "release")
 NETWORK = "10.89.7"
 ENTER = """set -e
 mount --bind "$2" "$1/run/bin"; mount --rbind "$1/run" /run; mount --bind "$1/etc" /etc; mount --bind "$1/lib" /var/lib
-user=$3; shift 3; cd /
+mount --bind "$1/shm" /dev/shm; user=$3; shift 3; cd /
 exec setpriv --reuid "$user" --regid "$user" --clear-groups "$@"
 """
 addresses = {}  # the DNS server's records
@@ -87,6 +87,8 @@ class Container:
         self.volume = self.path(instructions("VOLUME")[0])
         self.network, self.process = [], None
         self.path("/run/bin").mkdir(parents=True)
+        self.path("/shm").mkdir()
+        self.path("/shm").chmod(0o1777)
         self.write("/etc/nsswitch.conf", "hosts: dns\n")
         search = f"{namespace}.svc.cluster.local svc.cluster.local cluster.local"
         self.write("/etc/resolv.conf", f"nameserver {NETWORK}.1\nsearch {search}\noptions ndots:5\n")
