@@ -132,12 +132,13 @@ class OwnCase(Case):
     nodes = 3
     segments = SMALL_SEGMENTS  # () for the default sizes of segments, appends and events
     settings = ()
+    secure = False  # connections are encrypted
     one_for_all = False
 
     @classmethod
     def setUpClass(cls):
         if cls.one_for_all:
-            cls.cluster = Cluster(cls.nodes, (*cls.segments, *cls.settings), patient=True)
+            cls.cluster = Cluster(cls.nodes, (*cls.segments, *cls.settings), secure=cls.secure, patient=True)
             cls.addClassCleanup(lambda: cls.cluster.close(failed=cls.cluster in _failed))
             try:
                 cls.cluster.start()
@@ -156,7 +157,7 @@ class OwnCase(Case):
                 if node.pid() is None:
                     node.restart()
             return
-        self.cluster = Cluster(self.nodes, (*self.segments, *self.settings), patient=True)
+        self.cluster = Cluster(self.nodes, (*self.segments, *self.settings), secure=self.secure, patient=True)
         self.addCleanup(lambda: self.cluster.close(failed=self.has_failed()))
         self.cluster.start()
 

@@ -5,15 +5,18 @@ import struct
 import time
 from datetime import datetime
 
-from annal_rpc import event
+from annal_rpc import Connection, RpcError, event
 from case import OwnCase
 from follower import verify
+from grpc_client import Channel, GrpcError
+from http_client import Http
+from kurrent_case import Calls, events_of, pair, proposed
 
 MONTH = 30 * 86400
 SLACK_NS = 3600 * 10**9
 
 
-class WrongClockTest(OwnCase):
+class ClockCase(OwnCase):
     def give_own_clock(self, node, seconds):
         """Restarts the node with a clock that is this far ahead. Returns a function that moves the clock."""
         plain = self.cluster.environment
@@ -39,6 +42,8 @@ class WrongClockTest(OwnCase):
         self.assertIs(self.cluster.leader(), node)
         return self.connect(node)
 
+
+class WrongClockTest(ClockCase):
     def stamp_ahead_ns(self, connection):
         connection.append({"stream": "Order-1", "events": [event()]})
         return self.read(connection, "Order-1", direction="backward", limit=1)["events"][0][2] - time.time_ns()
@@ -124,3 +129,58 @@ class WrongClockTest(OwnCase):
         for each in move:
             each(7200 + 1000)
         self.assertEqual(len(self.until(fetch)), 1)
+
+
+class EveryApiTest(Calls, ClockCase):
+    """Each function named `use_…` appends an event with a token, and returns the event's time in nanoseconds."""
+
+    secure = True
+
+    def use_native(self, node, token):
+        with Connection(node.address, certificate=self.cluster.key) as connection:
+            connection.call("hello", {"token": token})
+            return self.append(connection, "Order-1")[0]["created"]
+
+    def use_http(self, node, token, version=1):
+        connection = Http(node, token, version=version)
+        self.addCleanup(connection.close)
+        connection.call("append", {"stream": "Order-1", "events": [{"type": "Placed", "data": {}}]})
+        (last,) = connection.call("read_stream", {"stream": "Order-1", "direction": "backward", "limit": 1})["events"]
+        return int(last["created"])
+
+    def use_http2(self, node, token):
+        return self.use_http(node, token, version=2)
+
+    def use_grpc(self, node, token):
+        self.grpc = Channel.to(node, authorization=f"Bearer {token}")
+        self.addCleanup(self.grpc.close)
+        self.written("Order-1", [proposed()])
+        return int(pair(events_of(self.fetch("Order-1"))[-1], "created")) * 100
+
+    def test_timestamps_and_token_expiry_follow_the_clusters_clock(self):
+        node, uses = self.cluster[1], (self.use_native, self.use_http, self.use_http2, self.use_grpc)
+        moves = [self.give_own_clock(each, 0) for each in self.cluster.nodes.values()]
+        leader = self.lead(node)
+
+        def make_token(name, seconds):
+            expires = time.time_ns() + seconds * 10**9
+            return leader.call("token_make", {"token": name, "grants": ["writer:*"], "expires": expires})["token"]
+
+        valid, expired = make_token("valid", 86400), make_token("brief", 600)
+        for move in moves:
+            move(1200)
+        self.until(lambda: self.is_rejected(self.use_native, node, expired))
+        for seconds in (MONTH, -MONTH):
+            moves[0](seconds)
+            for use in uses:
+                with self.subTest(use.__name__, seconds=seconds):
+                    self.assertLess(abs(use(node, valid) - time.time_ns()), SLACK_NS)
+                    self.assertTrue(self.is_rejected(use, node, expired))
+
+    def is_rejected(self, use, node, token):
+        try:
+            use(node, token)
+        except (RpcError, GrpcError) as error:
+            self.assertIn("has expired", str(error))
+            return True
+        return False
