@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/format/feature_level.h"
+#include "base/format/seal.h"
 #include "base/mp_tree.h"
 #include "base/time_text.h"
 #include "node/core/data_dir.h"
@@ -12,6 +13,7 @@
 #include "raft/offline.h"
 #include "storage/backup/backup.h"
 #include "storage/format/retention_record.h"
+#include "storage/format/system_record.h"
 #include "storage/tables/kv.h"
 #include <errno.h>
 #include <inttypes.h>
@@ -57,6 +59,7 @@ struct restore {
 	bool join, is_dry_run;
 	struct backup_survey survey;
 	bool is_surveyed;
+	bool has_snapshots, lacks_records; /* among the surveyed items */
 	struct backup_undo undo;
 	struct restore_consumers consumers;
 	struct node_settings settings;
@@ -179,24 +182,25 @@ static void print_erasures(const struct restore *restore)
 			newer->path);
 }
 
+/* Only the filled store can tell which streams are affected, so a dry run has the warning but no list. */
 static void print_unverified(const struct restore *restore)
 {
-	struct span left = restore->survey.erased != NULL
-				   ? backup_erased_unverified(restore->survey.erased)
-				   : span_of(NULL, 0);
-	struct span stream;
+	const struct backup_erased *erased = restore->survey.erased;
 
-	if (left.size == 0)
+	if (erased == NULL || !backup_erased_is_unsure(erased) || !restore->has_snapshots)
+		return;
+	struct span left = backup_erased_unverified(erased), stream;
+
+	if (left.size == 0 && !restore->lacks_records)
 		return;
 	while (mp_next_bin(&left, &stream))
 		printf("unverified snapshots: %.*s\n", (int)stream.size, (const char *)stream.data);
 	fflush(stdout);
 	fprintf(stderr,
-		"annald: warning: the streams listed as `unverified snapshots` have snapshots of "
-		"events that the backup lacks, so these snapshots may contain erased data. For "
-		"each "
-		"stream that an erasure concerns, run `annal erase STREAM --versions 1` after the "
-		"node has started\n");
+		"annald: warning: a snapshot of events that the backup lacks can contain erased "
+		"data. If there are such snapshots, the restore lists their streams as unverified, "
+		"but a dry run does not. For each listed stream that an erasure concerns, run "
+		"`annal erase STREAM --versions 1` after the node has started\n");
 }
 
 static void report_contents(const struct restore *restore)
@@ -244,6 +248,10 @@ static void on_surveyed(void *arg, const struct backup_item *item)
 
 	if (restore->undo.count > 0 && !item->is_hole)
 		restore_consumers_visit(&restore->consumers, &restore->undo, &item->record);
+	if (item->is_hole || seal_is_emptied(seal_size(item->bytes)))
+		restore->lacks_records = true;
+	else if (span_extends(item->record.stream, SYSTEM_SNAPSHOT_PREFIX))
+		restore->has_snapshots = true;
 	restore->surveyed_bytes += item->bytes.size;
 	if (restore->surveyed_bytes < MIB)
 		return;

@@ -449,6 +449,11 @@ int backup_erased_check_snapshots(struct backup_erased *erased, struct store *st
 	return rc;
 }
 
+bool backup_erased_is_unsure(const struct backup_erased *erased)
+{
+	return erased->unsure_until > 0;
+}
+
 struct span backup_erased_unverified(const struct backup_erased *erased)
 {
 	return buffer_span(&erased->unverified);

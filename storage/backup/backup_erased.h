@@ -40,6 +40,9 @@ int backup_erased_check_snapshots(struct backup_erased *erased, struct store *st
 				  struct error *error);
 /* Returns the names of the streams that have unverified snapshots, as consecutive MessagePack binary values. */
 struct span backup_erased_unverified(const struct backup_erased *erased);
+
+/* Whether an erasure can leave snapshots unverified. Unlike their list, this is known before the store is filled. */
+bool backup_erased_is_unsure(const struct backup_erased *erased);
 /* Once the store has the manifest's records, appends those of the later erasures, and advances the manifest. */
 int backup_erased_append(struct backup_erased *erased, struct store *store,
 			 struct manifest *manifest, struct error *error);

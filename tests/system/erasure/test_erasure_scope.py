@@ -14,7 +14,7 @@ from typing import Any
 from annal_rpc import event
 from cluster import ROOT, program
 from stored import files_with
-from test_backup import BackupCase
+from test_backup import BackupCase, annald
 
 sys.path.insert(0, str(pathlib.Path(ROOT, "client", "python")))
 
@@ -271,6 +271,8 @@ class ScopeTest(BackupCase):
         for erasures, named in (("by-name", []), ("by-tag", ["Cut-1"])):
             output = self.replace_data(node, self.path("old"), "--erasures", self.path(erasures))
             self.assertEqual(re.findall(r"^unverified snapshots: (.*)$", output, re.MULTILINE), named)
+            code, preview = annald("restore", self.path("old"), "--erasures", self.path(erasures), "--dry-run")
+            self.assertEqual((code, "can contain erased data" in preview), (0, bool(named)), preview)
         node.restart()
         self.cluster.wait_writable()
         self.assertIsNotNone(self.call("load", stream="Cut-1")["snapshot"])
