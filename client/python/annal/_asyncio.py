@@ -19,7 +19,7 @@ from ._machine import Machine
 from ._node import Call
 from ._places import look_up
 from ._secure import CLOSED
-from ._signals import ended_by_signal
+from ._signals import deferred_interrupt, ended_by_signal
 from ._subscription import Subscription
 
 OTHER_LOOP = "this AsyncClient is in use in another event loop; create one client per loop, or share a blocking Client"
@@ -251,9 +251,18 @@ class AsyncioIo(Io):
             except Exception as error:
                 failed.append(error)
 
+        def interrupt() -> None:
+            raise KeyboardInterrupt
+
+        def on_ctrl_c() -> None:
+            if not loop.is_running():
+                interrupt()
+            loop.call_soon_threadsafe(interrupt)
+
+        loop = asyncio.get_running_loop()
         running = [asyncio.ensure_future(work(task)) for task in tasks]
         try:
-            with ended_by_signal(stop):
+            with ended_by_signal(stop), deferred_interrupt(on_ctrl_c):
                 await asyncio.gather(*running)
         except BaseException:
             stop()

@@ -28,7 +28,7 @@ from ._machine import Machine
 from ._node import Call
 from ._places import Place, look_up
 from ._secure import CLOSED
-from ._signals import ended_by_signal
+from ._signals import deferred_interrupt, ended_by_signal
 from ._subscription import Subscription
 
 RECEIVE_BYTES = 256 << 10
@@ -419,17 +419,21 @@ class BlockingIo(Io):
             finally:
                 left.release()
 
+        def on_ctrl_c() -> None:
+            failed.insert(0, KeyboardInterrupt())
+            stop()
+
         begun = ended = 0
         try:
-            with ended_by_signal(stop):
+            with ended_by_signal(stop), deferred_interrupt(on_ctrl_c):
                 for task in tasks:
                     threading.Thread(target=work, args=(task,), daemon=True).start()
                     begun += 1
                 while ended < begun:
                     ended += left.acquire(timeout=SIGNAL_SECONDS)
-        except BaseException:  # Ctrl-C: each finishes the event it has
+        except BaseException:  # from a signal handler: finish the current events, unless this is the second Ctrl-C
             stop()
-            while ended < begun:
+            while ended < begun and not (failed and isinstance(failed[0], KeyboardInterrupt)):
                 ended += left.acquire(timeout=SIGNAL_SECONDS)
             raise
         if failed:

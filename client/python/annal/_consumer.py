@@ -197,13 +197,10 @@ class Consumer:
                     self._stopped_by = cause_of(error)
             raise
         finally:
-            await self.io.finish(self._end())
-
-    async def _end(self) -> None:
-        try:
-            await self.finish()
-        finally:
-            self._running_in = 0
+            try:
+                await self.io.finish(self.finish())
+            finally:
+                self._running_in = 0
 
     async def _result_of(self, value: Any) -> Any:
         """Await the result of an application's function. If that raises CancelledError although this task was not

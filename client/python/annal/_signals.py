@@ -1,8 +1,7 @@
-"""
-SIGTERM while processes run: without this it would end the program at once, with its claims.
+"""SIGTERM and Ctrl-C while consumers run.
 
-The first one stops all that runs, and ends the program when that has ended; a second one ends it at once. A program
-that handles the signal itself is left to it. Python makes of Ctrl-C a KeyboardInterrupt, which needs nothing of this.
+The first signal stops the consumers, so that they release their claims, and then ends the program. A second one ends it
+immediately. A handler that the program has installed is left in place.
 """
 
 from __future__ import annotations
@@ -57,3 +56,29 @@ def ended_by_signal(stop: Callable[[], None]) -> Iterator[None]:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
         if not _running and _came:
             os.kill(os.getpid(), signal.SIGTERM)
+
+
+@contextmanager
+def deferred_interrupt(notify: Callable[[], object]) -> Iterator[None]:
+    """Make the first Ctrl-C call `notify`, which must arrange for a KeyboardInterrupt at a safe point.
+
+    Python's own handler raises it between any two instructions. In an event loop, that can drop a task's wake-up, so
+    that the program never ends. Only asyncio.run() of Python 3.11 and later prevents this by itself."""
+    default = signal.default_int_handler
+    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGINT) is not default:
+        yield
+        return
+    process = os.getpid()
+
+    def handle(number: int, _frame: FrameType | None) -> None:
+        signal.signal(number, default)
+        if os.getpid() != process:  # a forked child runs none of the consumers
+            raise KeyboardInterrupt
+        notify()
+
+    signal.signal(signal.SIGINT, handle)
+    try:
+        yield
+    finally:
+        if signal.getsignal(signal.SIGINT) is handle:
+            signal.signal(signal.SIGINT, default)

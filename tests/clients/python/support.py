@@ -54,6 +54,18 @@ def diagnosis(store):
             raise AssertionError("the call succeeded")
 
 
+def assert_claim_is_released(store, name):
+    """Take a consumer's claim, long before one of ten minutes would expire."""
+    deadline = time.monotonic() + PATIENCE
+    while True:
+        try:
+            store.call("claim", {"consumer": name, "holder": "the next", "ttl_ms": 1000}, write=True)
+            return
+        except annal.ClaimHeld:
+            assert time.monotonic() < deadline, f"the claim of {name} is still held"
+            time.sleep(0.1)
+
+
 def skip_time(case, seconds):
     """Move the clock that the library reads ahead, until the test ends."""
     earlier = time.monotonic

@@ -20,7 +20,7 @@ import warnings
 from datetime import date, datetime
 from uuid import UUID, uuid4
 
-from support import PATIENCE, diagnosis, example, skip_time
+from support import PATIENCE, assert_claim_is_released, diagnosis, example, skip_time
 
 import annal
 import annal.testing
@@ -333,17 +333,6 @@ class ProcessTest(Case):
             self.until(lambda: len(list(self.store.read(f"Out-{self.name}"))) >= 4)
         self.assertEqual([event.data for event in self.store.read(f"Out-{self.name}")], [1, 2, 3, 4])
 
-    def assert_free(self, name):
-        """Long before the claim of ten minutes expires."""
-        deadline = time.monotonic() + PATIENCE
-        while True:
-            try:
-                self.store.call("claim", {"consumer": name, "holder": "the next", "ttl_ms": 1000}, write=True)
-                return
-            except annal.ClaimHeld:
-                self.assertLess(time.monotonic(), deadline)
-                time.sleep(0.1)
-
     def test_ctrl_c_and_sigterm_end_a_program_without_its_claim(self):
         for number, (program, how, status) in enumerate(
             (
@@ -365,7 +354,7 @@ class ProcessTest(Case):
                     self.assertTrue(errors.endswith("KeyboardInterrupt\n"), errors)
                 else:
                     self.assertEqual((process.returncode, errors), (status, ""))
-                self.assert_free(name)
+                assert_claim_is_released(self.store, name)
 
     def test_that_is_stopped_or_fails_gives_its_claim_up(self):
         self.enterContext(unittest.mock.patch("annal._claim.CLAIM_SECONDS", 600))
@@ -381,7 +370,7 @@ class ProcessTest(Case):
             self.store.append(new(f"In-{self.name}", "Asked"))
             with self.assertRaises(ValueError) if error else contextlib.nullcontext():
                 self.store.run(name)
-            self.assert_free(name)
+            assert_claim_is_released(self.store, name)
 
 
 class AsyncTest(unittest.TestCase):
