@@ -152,8 +152,10 @@ static bool open_sink(struct sink *sink, const char *path)
 		tool_complain("export: cannot open %s: %s", path, strerror(errno));
 		return false;
 	}
-	if (path != NULL && (ends_with(path, ".zst") || ends_with(path, ".zstd")))
+	if (path != NULL && (ends_with(path, ".zst") || ends_with(path, ".zstd"))) {
 		sink->zstd = memory_or_stop(ZSTD_createCStream());
+		(void)ZSTD_CCtx_setParameter(sink->zstd, ZSTD_c_checksumFlag, 1);
+	}
 	if (path != NULL && (ends_with(path, ".gz") || ends_with(path, ".gzip")))
 		sink->gzip = memory_or_stop(gzdopen(dup(fileno(sink->file)), "w"));
 	return true;

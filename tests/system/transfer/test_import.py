@@ -348,6 +348,15 @@ class ExactTest(ImportCase):
         self.assertEqual([event[6:8] for event in pages[0]["events"]], [event[6:8] for event in pages[1]["events"]])
         self.assertEqual(len(pages[0]["events"]), 2 * len(self.PAYLOADS))
 
+    def test_a_corrupt_zstd_export_is_rejected(self) -> None:
+        stream, path = self.new_stream(), self.file(b"", "exported.zst")
+        self.event(stream, data="1")
+        self.good("export", path, "--stream", stream)
+        with open(path, "rb") as file:
+            content = file.read()
+        self.assertTrue(content[4] & 4, "the frame header announces no checksum")
+        self.bad(test_tool.USAGE, "corrupt zstd data", "import", self.file(content[:-1] + bytes([content[-1] ^ 1])))
+
     def test_json_is_shown_as_json(self) -> None:
         stream = self.new_stream()
         for payload in ('{"account":18446744073709551615}', "1e999", '{"total":12}\n'):
