@@ -78,15 +78,18 @@ struct backup_upload {
 static void end_command(pid_t process)
 {
 	int64_t end_ms = clock_monotonic_ms() + GRACE_MS;
+	bool is_reaped = false;
 
 	kill(-process, SIGTERM);
 	while (clock_monotonic_ms() < end_ms) {
-		if (waitpid(process, NULL, WNOHANG) != 0)
-			return; /* closing the lifeline kills its descendants */
 		usleep(POLL_MS * 1000);
+		/* A shell ends at once, while the program that it has started still cleans up. */
+		is_reaped = is_reaped || waitpid(process, NULL, WNOHANG) != 0;
+		if (is_reaped && kill(-process, 0) != 0)
+			return;
 	}
 	kill(-process, SIGKILL);
-	while (waitpid(process, NULL, 0) < 0 && errno == EINTR)
+	while (!is_reaped && waitpid(process, NULL, 0) < 0 && errno == EINTR)
 		continue;
 }
 

@@ -150,6 +150,12 @@ class UploadTest(FollowCase):
         self.until(lambda: not any(is_running(one) for line in self.lines("hung") for one in line.split()))
         self.assertIn("--upload-timeout", follower.said())
 
+    def test_a_child_can_clean_up_after_sigterm_has_ended_its_script(self):
+        child = "(trap 'sleep 0.5; echo >>terminated; exit' TERM; sleep 3600 & wait)"
+        (self.storage / "upload").write_text(f'#!/bin/sh\ncd "$(dirname "$0")" && {child}\nexit 1\n')
+        self.upload("--upload-timeout", "500ms")
+        self.until(lambda: self.lines("terminated"), seconds=120)
+
     def test_increments_pass_a_full_backup_and_a_kill_repeats_only_that_upload(self):
         follower = self.upload()
         self.await_current(follower)
