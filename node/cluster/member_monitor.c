@@ -95,8 +95,9 @@ static void update_clock(struct member_monitor *monitor)
 	clock->log_ns = store.created;
 	clock->other_voters = clock->count = 0;
 	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
-		const struct monitored *member = &monitor->members[slot];
+		struct monitored *member = &monitor->members[slot];
 
+		member->clock.is_current = member->report.is_current;
 		clock->other_voters += member->is_voter;
 		if (member->is_voter && member->has_clock)
 			clock->readings[clock->count++] = member->clock;
@@ -111,15 +112,21 @@ static void update_clock(struct member_monitor *monitor)
 static void take_clock(struct monitored *member, int64_t member_ns, int64_t agreed_ns)
 {
 	struct cluster_clock *clock = &member->monitor->node->clock;
+	int64_t earliest_ns = member_ns - clock_monotonic_ns();
+	/* A member that has restarted confirms nothing, but its clock is as good as it was. */
+	bool stays_confirmed = agreed_ns <= 0 && member->clock.is_confirmed &&
+			       earliest_ns <= member->clock.latest_ns + CLUSTER_CLOCK_TOLERANCE_NS;
+	bool confirms = agreed_ns > 0 && member_ns - agreed_ns <= CLUSTER_CLOCK_TOLERANCE_NS;
 
 	if (clock->agreed_ns == 0 && agreed_ns > 0)
 		clock->agreed_ns = agreed_ns - clock_monotonic_ns();
 	member->report.clock_offset_ns = least_clock_offset_ns(member, member_ns);
 	member->has_clock = true;
 	member->clock =
-		(struct clock_reading){.earliest_ns = member_ns - clock_monotonic_ns(),
+		(struct clock_reading){.earliest_ns = earliest_ns,
 				       .latest_ns = member_ns - member->sent_monotonic_ns,
-				       .own_ns = member->sent_wall_ns - member->sent_monotonic_ns};
+				       .own_ns = member->sent_wall_ns - member->sent_monotonic_ns,
+				       .is_confirmed = confirms || stays_confirmed};
 	update_clock(member->monitor);
 }
 

@@ -34,6 +34,26 @@ static int64_t break_tie(const struct cluster_clock *clock, int64_t wall_ns, int
 	return early_ns;
 }
 
+/* Returns how far a confirmed clock is ahead of the median, or 0 if a majority of the voters responds with no later time. */
+static int64_t rival_ahead_ns(const struct cluster_clock *clock, int64_t own_ns, int64_t median_ns)
+{
+	/* Each of two nodes can be one tolerance away from the median. */
+	const int64_t limit_ns = 2 * CLUSTER_CLOCK_TOLERANCE_NS;
+	uint32_t objections = -median_ns <= limit_ns;
+	int64_t rival_ns = 0;
+
+	for (uint32_t i = 0; i < clock->count; i++) {
+		const struct clock_reading *reading = &clock->readings[i];
+		int64_t ahead_ns = reading->earliest_ns - own_ns - median_ns;
+
+		if (ahead_ns <= limit_ns)
+			objections += reading->is_current;
+		else if (reading->is_confirmed && ahead_ns > rival_ns)
+			rival_ns = ahead_ns;
+	}
+	return 2 * objections > clock->other_voters + 1 ? 0 : rival_ns;
+}
+
 struct cluster_time cluster_clock_at(const struct cluster_clock *clock, int64_t wall_ns,
 				     int64_t monotonic_ns)
 {
@@ -56,6 +76,8 @@ struct cluster_time cluster_clock_at(const struct cluster_clock *clock, int64_t 
 	int64_t ns = wall_ns + (llabs(median_ns) > CLUSTER_CLOCK_TOLERANCE_NS ? median_ns : 0);
 	bool is_recent = 2 * recent > clock->other_voters + 1;
 
+	if (dispute_ns == 0)
+		dispute_ns = rival_ahead_ns(clock, own_ns, median_ns);
 	return (struct cluster_time){.ns = ns,
 				     .is_confirmed = is_recent && dispute_ns == 0,
 				     .latest_ns = !is_recent && wall_ns > ns ? wall_ns : ns,

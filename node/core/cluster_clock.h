@@ -12,6 +12,9 @@
  * 3. Otherwise the time is disputed, and the earlier one counts, because timestamps can never go back.
  *    node/cluster/dispute_log.h keeps that choice from firing timers and expiring events early.
  *
+ * The monotonic clock of a paused virtual machine stands still, so its old readings and its agreed time fall behind together with
+ * its wall clock. The time is therefore also disputed if a voter has confirmed a later one, and no responding majority objects.
+ *
  * Loop thread, except for cluster_clock_ns().
  */
 #ifndef NODE_CORE_CLUSTER_CLOCK_H
@@ -33,6 +36,8 @@
 struct clock_reading {
 	int64_t earliest_ns, latest_ns; /* the voter's clock, bounded by the round trip */
 	int64_t own_ns;                 /* this node's clock when it asked */
+	bool is_current;                /* the voter has responded to its last ping */
+	bool is_confirmed;              /* the voter has confirmed that its clock is not ahead */
 };
 
 /* All zeros: this node's own clock. */
@@ -52,7 +57,7 @@ struct cluster_time {
 	bool is_confirmed;
 	/* Until then, this node's own clock may be the right one. This is the later of the two. */
 	int64_t latest_ns;
-	int64_t dispute_ns; /* how far the other middle value is ahead in a dispute; otherwise 0 */
+	int64_t dispute_ns; /* how far the other time is ahead in a dispute; otherwise 0 */
 };
 
 /* Returns the cluster's time, given this node's two clocks. That is `wall_ns` itself if it is within the tolerance of the median. */

@@ -130,6 +130,25 @@ class WrongClockTest(ClockCase):
             each(7200 + 1000)
         self.assertEqual(len(self.until(fetch)), 1)
 
+    def test_a_leader_whose_machine_was_paused_fires_no_timer_early(self):
+        paused, other, absent = self.cluster.nodes.values()
+        move = self.give_own_clock(other, 0)
+        self.lead(paused).call("group_put", {"group": "timers", "query": "all", "delay_ms": 900_000})
+        self.until(lambda: all("cluster_time" in node.call("ping") for node in (paused, other)))
+        absent.stop()
+        # Both clocks of the paused machine miss 90 minutes.
+        other.pause()
+        move(5400)
+        move(5400, is_monotonic=True)
+        other.resume()
+        self.until(lambda: "cluster_time" not in paused.call("ping"))
+        self.cluster.wait_writable()
+        self.append(self.connect(), "Order-1")
+        self.give_own_clock(absent, 5400)
+        leader = self.lead(other)
+        self.assertGreater(self.stamp_ahead_ns(leader), SLACK_NS)
+        self.assertEqual(leader.call("group_fetch", {"group": "timers", "lease": "a"})["events"], [])
+
 
 class EveryApiTest(Calls, ClockCase):
     """Each function named `use_…` appends an event with a token, and returns the event's time in nanoseconds."""

@@ -95,6 +95,24 @@ static void in_a_dispute_the_earlier_clock_counts(void **state)
 	assert_false(time.is_confirmed);
 }
 
+static void only_voters_that_respond_can_outvote_a_later_confirmed_clock(void **state)
+{
+	struct cluster_clock clock = {.other_voters = 2};
+
+	(void)state;
+	add(&clock, 0, -MONTH);
+	add(&clock, -MONTH, -MONTH);
+	clock.readings[0].is_current = true;
+	assert_true(cluster_clock_at(&clock, NOW - MONTH, MONOTONIC).is_confirmed);
+	clock.readings[0].is_confirmed = true;
+	struct cluster_time time = cluster_clock_at(&clock, NOW - MONTH, MONOTONIC);
+
+	assert_int_equal(time.ns, NOW - MONTH);
+	assert_int_equal(time.dispute_ns, MONTH);
+	clock.readings[1].is_current = true;
+	assert_true(cluster_clock_at(&clock, NOW - MONTH, MONOTONIC).is_confirmed);
+}
+
 static void disputed_timestamps_count_as_late_as_they_can_be(void **state)
 {
 	struct clock_disputes disputes = {1, {{.from_ns = 100, .until_ns = 200, .error_ns = 30}}};
@@ -159,6 +177,7 @@ int main(void)
 		cmocka_unit_test(of_two_clocks_the_one_nearer_to_the_agreed_time_counts),
 		cmocka_unit_test(a_clock_that_is_far_behind_the_log_does_not_count),
 		cmocka_unit_test(in_a_dispute_the_earlier_clock_counts),
+		cmocka_unit_test(only_voters_that_respond_can_outvote_a_later_confirmed_clock),
 		cmocka_unit_test(disputed_timestamps_count_as_late_as_they_can_be),
 		cmocka_unit_test(a_jump_of_the_own_clock_needs_new_readings),
 		cmocka_unit_test(small_differences_and_slow_round_trips_change_nothing),
