@@ -1,6 +1,6 @@
 /** The TypeScript read model of test_tables.py. Its apply() runs the given statements. */
 
-const { appendFileSync } = require("node:fs");
+const { appendFileSync, readFileSync } = require("node:fs");
 const { connect } = require("@annal/client");
 const { open, openModel } = require("./drivers.js");
 
@@ -32,9 +32,20 @@ function reportPauses() {
   }, 5);
 }
 
-const forget = JSON.parse(process.argv[2]).forgets ? () => {} : undefined;
+async function rebuildAndExit() {
+  await store.rebuild(name);
+  if (rebuild === "twice") {
+    console.log();
+    readFileSync(0);
+    await store.rebuild(name);
+  }
+  process.exit();
+}
+
+const { forgets, query = { tags: name } } = JSON.parse(process.argv[2]);
+const forget = forgets ? () => {} : undefined;
 const store = connect(url);
-store.readModel(name, { tags: name }, openModel(database, { schema, tables, apply, forget }), { onError: policy });
+store.readModel(name, query, openModel(database, { schema, tables, apply, forget }), { onError: policy });
 if (pauses) reportPauses();
-if (rebuild) store.rebuild(name).then(() => process.exit());
+if (rebuild) rebuildAndExit();
 else store.run();

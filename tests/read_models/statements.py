@@ -3,11 +3,17 @@
 import asyncio
 import json
 import sys
+from functools import partial
 
 import annal
 
 settings = json.loads(sys.argv[1])
 name, target = settings["name"], settings["target"]
+query = annal.query(**settings.get("query", {"tags": name}))
+
+
+def dict_row(cursor, row):
+    return {column[0]: row[index] for index, column in enumerate(cursor.description)}
 
 
 class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.SqliteModel):
@@ -17,6 +23,9 @@ class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.S
 
     def apply(self, tx, event):
         list(self.unread)
+        if settings.get("dict_rows"):
+            tx.row_factory = dict_row if isinstance(self, annal.SqliteModel) else lambda one: partial(dict_row, one)
+            assert tx.execute("SELECT 1 AS one").fetchall() == [{"one": 1}]
         if "query" in event.data:  # it stays unfinished until the next event
             self.unread = tx.execute(event.data["query"])
         if "value" in event.data:
@@ -41,15 +50,19 @@ async def report_pauses():
 
 async def run_async():
     async with annal.AsyncClient(settings["url"]) as store:
-        store.read_model(name, annal.query(tags=name), Model(target), on_error=settings["policy"])
+        store.read_model(name, query, Model(target), on_error=settings["policy"])
         await asyncio.gather(store.run(), *([report_pauses()] if settings["pauses"] else []))
 
 
 if settings["driver"] == "asyncio":
     asyncio.run(run_async())
 with annal.connect(settings["url"]) as blocking:
-    blocking.read_model(name, annal.query(tags=name), Model(target), on_error=settings["policy"])
+    blocking.read_model(name, query, Model(target), on_error=settings["policy"])
     if settings["rebuild"]:
         blocking.rebuild(name)
+        if settings["rebuild"] == "twice":
+            print(flush=True)
+            sys.stdin.read()
+            blocking.rebuild(name)
     else:
         blocking.run()

@@ -17,6 +17,11 @@ def with_text(expression):
     return {**NOTES, "statements": [STATEMENTS[0], f"SELECT {expression} FROM notes"]}
 
 
+def in_schema(name):
+    schema = f"CREATE SCHEMA IF NOT EXISTS {name};" + NOTES["schema"].replace('"notes"', f"{name}.notes")
+    return {"schema": schema, "tables": [f"{name}.notes"], "statements": [f"INSERT INTO {name}.notes VALUES ?"]}
+
+
 class Sharing:
     def run_script(self, script):
         for statement in script.split(";"):
@@ -47,6 +52,38 @@ class Sharing:
         self.database.execute("INSERT INTO likes SELECT stream FROM joined")
         self.assert_stops("foreign key of table likes", forgets=True, rebuild=True)
         self.assert_likes(1)
+
+    def test_a_second_model_gets_a_table_only_once_the_first_is_retired(self):
+        self.append("a")
+        self.run_release()
+        second = NOTES | {"name": f"{self.name}x"}
+        self.assert_stops(f"table notes .* also belongs to read model '{self.name}'", **second)
+        self.assertEqual(self.texts("notes"), ["a"])
+        self.database.execute(f"DELETE FROM annal_bookmarks WHERE name = '{self.name}'")
+        self.assertEqual(self.start(**second, rebuild=True).wait(PATIENCE_S), 0)
+
+    def test_a_second_model_of_other_streams_can_use_a_table_but_not_empty_it(self):
+        name = f"{self.name}x"
+        second = NOTES | {"name": name, "query": {"categories": name}}
+        self.append("a")
+        self.run_release(query={"categories": self.name})
+        self.start(**second)
+        appended = self.store.append([annal.new(f"{name}-1", "Noted", {"text": text}) for text in "bc"])
+        self.store.checkpoint_wait(name, appended.position, timeout=PATIENCE_S)
+        self.store.stream_delete(f"{self.name}-1")
+        self.store.stream_truncate(f"{name}-1", 2)
+        self.store.checkpoint_wait(name, self.append(""), timeout=PATIENCE_S)
+        self.assert_stops("also belongs", **second, rebuild=True)
+        self.assertEqual(self.texts("notes"), ["a", "c"])
+
+    def test_a_lost_bookmark_applies_no_event_twice(self):
+        self.append("a")
+        self.run_release()
+        self.database.execute("DELETE FROM annal_bookmarks")
+        self.assert_stops("has no bookmark, but")
+        self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
+        self.run_release()
+        self.assertEqual(self.texts("joined"), ["a"])
 
     def truncate_revisions(self, columns, select):
         """The events 3 and 4 write a row each, and only the events before them are truncated."""
@@ -98,6 +135,16 @@ class SqliteSkipping:
         self.assertEqual(self.texts("notes"), ["1", "2"])
 
 
+class PythonRows:
+    def test_apply_can_set_a_row_factory(self):
+        positions = [self.append(text) for text in "ab"]
+        self.start(dict_rows=True, policy="stop")
+        self.catch_up()
+        self.store.erase(positions=positions[:1])
+        self.catch_up()
+        self.assertEqual(self.texts("joined"), ["b"])
+
+
 class PostgresOperations:
     is_postgres = True
 
@@ -123,6 +170,22 @@ class PostgresOperations:
         self.database.execute("ALTER TABLE annal_bookmarks SET UNLOGGED")
         self.start(**unlogged)
         self.catch_up()
+
+    def test_a_foreign_key_of_a_namesake_in_another_schema_is_rejected(self):
+        self.database.execute(f"{SCHEMA} CREATE SCHEMA app; {LIKES.format('CASCADE').replace('likes', 'app.notes')}")
+        self.assert_stops("foreign key of table app.notes would change")
+
+    def test_a_namesake_in_another_schema_is_a_new_table(self):
+        self.append("a")
+        self.run_release(**in_schema("blue"))
+        self.database.execute(in_schema("green")["schema"])
+        self.assert_stops("without its table green.notes", **in_schema("green"))
+
+    def test_a_namesake_on_another_search_path_is_not_shared(self):
+        self.run_release(**NOTES)
+        self.database.execute(f"CREATE SCHEMA tenant; ALTER DATABASE {self.name} SET search_path = tenant, public")
+        self.name += "x"
+        self.run_release(**NOTES)
 
     def test_a_read_only_session_is_replaced(self):
         admin = servers["postgres"].admin
@@ -173,6 +236,15 @@ class PostgresOperations:
         self.catch_up()
         self.assertEqual(self.texts("notes"), list("abc" if self.driver == "pg" else "c"))
 
+    def test_a_value_with_a_syntax_error_is_skipped(self):
+        self.database.execute("CREATE EXTENSION ltree; CREATE EXTENSION hstore")
+        for kind in ("ltree", "ltxtquery", "hstore", "tsvector", "tsquery", "jsonpath"):
+            self.append_value(kind, f"SELECT ?::{kind}", "one 'two")
+        self.append("a")
+        self.start()
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["a"])
+
     def test_no_event_is_skipped_while_the_types_of_two_columns_differ(self):
         self.database.execute("CREATE TABLE pairs (one text, other integer)")
         self.append_value("a", "SELECT FROM pairs WHERE one = other AND one = ?", "x")
@@ -191,11 +263,11 @@ class PostgresOperations:
         self.assertEqual(self.texts("notes"), ["a"])
 
 
-class PythonSqliteTest(Sharing, SqliteSkipping, Case):
+class PythonSqliteTest(Sharing, PythonRows, SqliteSkipping, Case):
     driver = "python"
 
 
-class PythonPostgresTest(Sharing, PostgresOperations, Case):
+class PythonPostgresTest(Sharing, PythonRows, PostgresOperations, Case):
     driver = "python"
 
 

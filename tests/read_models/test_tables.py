@@ -67,7 +67,8 @@ class Case(unittest.TestCase):
         settings = {"url": servers["annal"], "target": target, "name": self.name, "driver": self.driver}
         settings |= {"schema": schema, "tables": tables, "statements": statements}
         settings |= {"policy": "skip", "rebuild": False, "pauses": None, **more}
-        worker = start_worker(self.driver, "statements", json.dumps(settings), stderr=stderr, text=True)
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE} if settings["rebuild"] == "twice" else {}
+        worker = start_worker(self.driver, "statements", json.dumps(settings), stderr=stderr, text=True, **pipes)
         self.addCleanup(self.enterContext(worker).kill)
         return worker
 
@@ -87,6 +88,12 @@ class Case(unittest.TestCase):
 
     def catch_up(self):
         self.store.checkpoint_wait(self.name, self.append("", stream=2), timeout=PATIENCE_S)
+
+    def run_release(self, **settings):
+        worker = self.start(**settings)
+        self.store.checkpoint_wait(self.name, self.store.append(annal.new("Other-1", "T")).position, timeout=PATIENCE_S)
+        worker.terminate()
+        worker.wait(PATIENCE_S)
 
 
 class Tables:
@@ -220,6 +227,13 @@ class Tables:
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["a"])
 
+    def test_a_rebuild_creates_a_table_that_was_dropped_since_the_start(self):
+        worker = self.start(rebuild="twice")
+        worker.stdout.readline()
+        self.database.execute("DROP TABLE joined")
+        worker.communicate(timeout=PATIENCE_S)
+        self.assertEqual([worker.returncode, self.texts("joined")], [0, []])
+
     def test_no_event_is_skipped_during_a_migration(self):
         self.surroundings.provide(SCHEMA)
         worker = self.start(target=self.surroundings.target, stderr=subprocess.PIPE)
@@ -230,12 +244,6 @@ class Tables:
                 next(line for line in worker.stderr if "attempt 1:" in line)
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["rename", "forbid"])
-
-    def run_release(self, **settings):
-        worker = self.start(**settings)
-        self.store.checkpoint_wait(self.name, self.store.append(annal.new("Other-1", "T")).position, timeout=PATIENCE_S)
-        worker.terminate()
-        worker.wait(PATIENCE_S)
 
     def test_a_table_that_missed_a_deletion_during_a_rollback_stops_the_model(self):
         self.run_release(**WITHOUT_JOINED)

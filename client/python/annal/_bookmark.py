@@ -27,6 +27,19 @@ class Scope(NamedTuple):
             items[:1] = [{**(items[0] if items else {}), "tables": self.tables}]
         return json.dumps(items, separators=(",", ":"), sort_keys=True)
 
+    def may_share_streams(self, other: Query) -> bool:
+        ours, theirs = _stream_prefixes(self.query), _stream_prefixes(other)
+        return any(one.startswith(theirs) for one in ours) or any(one.startswith(ours) for one in theirs)
+
+
+def _stream_prefixes(query: Query) -> tuple[str, ...]:
+    """Every matching stream's name, followed by a dash, begins with one of these."""
+    prefixes = []
+    for item in query.items or ({},):
+        names = item.get("streams") or item.get("categories")
+        prefixes += [f"{name}-" for name in names] if names else [item.get("stream_prefix", "")]
+    return tuple(prefixes)
+
 
 class Bookmark(NamedTuple):
     cluster_id: str = ""

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 # Cardinality, data, constraints, check options, value sizes, exceptions that a function raises, and a value's type.
 EVENT_SQLSTATES = ("21", "22", "23", "44", "54", "P0", "42804", "42P18")
+# The parsers of these types report a malformed value with the code of a malformed statement, or of an internal error.
+VALUE_PARSER_FILES = ("ltree_io.", "ltxtquery_io.", "hstore_io.", "tsvector_parser.", "tsquery.", "jsonpath_scan.")
 # No operator, function or cast fits the types. The cause can be an event's value, or a migration.
 TYPE_SQLSTATES = ("42883", "42725", "42846")
 EVENT_SQLITE_CODES = (18, 19, 20)  # TOOBIG, CONSTRAINT and MISMATCH
@@ -85,7 +87,8 @@ def blames_database(error: BaseException, *, if_aborted: bool) -> bool | None:
         if state == IN_FAILED_TRANSACTION:
             result = if_aborted
         elif state is not None:
-            return not state.startswith(EVENT_SQLSTATES)
+            file = getattr(getattr(cause, "diag", None), "source_file", None) or ""
+            return not (state.startswith(EVENT_SQLSTATES) or file.startswith(VALUE_PARSER_FILES))
         if type(cause).__module__ == "sqlite3" and EVENT_SQLITE_MESSAGES.match(str(cause)):
             return False
         code = getattr(cause, "sqlite_errorcode", None)

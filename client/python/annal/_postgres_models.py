@@ -11,7 +11,8 @@ from typing import Any
 
 from ._database_errors import InvalidTable, Locked, UnusableTable, blames_database, is_type_mismatch, sqlstate
 from ._log import log
-from ._sql_models import Script, SqlModel, Statement
+from ._query import Query
+from ._sql_models import Script, SqlModel, Statement, bare, full_name
 
 # The bookmark's row lock serializes a model's transactions, so a stricter level would only add failures. An instance
 # that freezes inside a transaction must not keep that lock forever.
@@ -45,6 +46,10 @@ AND (indisexclusion OR indisunique AND NOT EXISTS (
   WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
   AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
     OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))"""
+SAME_TABLE = "SELECT 1 WHERE to_regclass(%s) = to_regclass(%s)"
+NAMESAKES = """
+SELECT 1 FROM pg_class AS one JOIN pg_class AS other USING (relname)
+WHERE one.oid = to_regclass(%s) AND other.oid <> one.oid"""
 # Selects a row if row-level security applies, unless its policies let this role select and delete every row.
 HIDES_ROWS = """
 SELECT 1 FROM to_regclass(%s) AS t, unnest('{r,d}'::"char"[]) AS command
@@ -77,6 +82,7 @@ class _Postgres(SqlModel):
         except ImportError as error:
             raise ImportError(f"{type(self).__name__} requires psycopg: pip install 'annal[postgres]'") from error
         self._psycopg: Any = psycopg
+        self._tuple_row = self._psycopg.rows.tuple_row
         self._url = url
         self._connection: Any = None
 
@@ -109,6 +115,12 @@ class _Postgres(SqlModel):
 
     def _shared_keys(self, table: str) -> Statement:
         return SHARED_KEYS, (table,)
+
+    def _is_same_table(self, one: str, other: str) -> Script[bool]:
+        return one == other or (bare(one) == bare(other) and bool((yield SAME_TABLE, (one, other))))
+
+    def _is_ambiguous(self, table: str) -> Script[bool]:
+        return "." not in full_name(table) and bool((yield NAMESAKES, (table,)))
 
     def _attempt(self, statement: Statement, state: str) -> Script[Exception | None]:
         """Run a statement. If it fails with this SQLSTATE, return its error and keep the transaction usable."""
@@ -222,7 +234,7 @@ class PostgresModel(_Postgres):
     """A read model in the PostgreSQL database at `url`. Subclass it, set `schema` and `tables`, and define
     apply(tx, event), where `tx` is a psycopg connection. A lost or read-only connection is replaced."""
 
-    def _register(self, name: str) -> None:
+    def _register(self, name: str, query: Query) -> None:
         for method in ("apply", "forget", "reset"):
             if inspect.iscoroutinefunction(getattr(self, method)):
                 log.warning(
@@ -230,7 +242,7 @@ class PostgresModel(_Postgres):
                     " subclass AsyncPostgresModel and await them, or make it an ordinary method",
                     *(method, name),
                 )
-        super()._register(name)
+        super()._register(name, query)
 
     def _uses_threads(self) -> bool:
         return True
@@ -273,7 +285,7 @@ class AsyncPostgresModel(_Postgres):
             text, values = next(script)
             while True:
                 try:
-                    cursor = await tx.execute(text, values or self._no_values)
+                    cursor = self._with_tuples(await tx.execute(text, values or self._no_values), tx)
                     result = await cursor.fetchall() if cursor.description else cursor.rowcount
                 except Exception as error:
                     text, values = script.throw(error)

@@ -40,7 +40,7 @@ from ._database_errors import (
 )
 from ._events import Batch, Event, Life
 from ._query import Query, matches
-from ._sql_models import Script, SqlModel, bare
+from ._sql_models import Script, SqlModel, full_name
 from ._threads import in_thread
 
 if TYPE_CHECKING:
@@ -54,6 +54,7 @@ LOCKED_SECONDS = 30.0  # between warnings about a database that stays locked
 MIGRATION_RETRIES = 8  # about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
 REFILL_EVENTS = 1000  # that a refill holds in memory
+SAMPLE_EVENTS = 500  # whose streams a model without a bookmark looks for in its tables
 PROGRESS_SECONDS = 30.0  # between messages about a long refill
 
 Removal = Callable[[Any], Awaitable[bool]]
@@ -132,7 +133,7 @@ class Projection(SingleConsumer):
         self._sql = model if isinstance(model, SqlModel) else None
         self._has_default_forget = self._uses_threads = False
         if self._sql:
-            self._sql._register(name)
+            self._sql._register(name, query)
             self._sql._prepare(may_wait=not self.io.suspends)
             self._has_default_forget = self._sql._inherits("forget")
             self._uses_threads = self.io.suspends and self._sql._uses_threads()
@@ -383,6 +384,11 @@ class Projection(SingleConsumer):
                 f"read model '{self.name}' is to be rebuilt with another query or other tables; run the release that"
                 f" asked for that, or call rebuild({self.name!r}) in this one"
             )
+        if not old and await self._has_lost_bookmark():
+            raise NeedsRebuild(
+                f"read model '{self.name}' has no bookmark, but its tables have rows of its streams, so events would"
+                f" count twice; call rebuild({self.name!r})"
+            )
         if problem := await self._find_gap(found):
             raise NeedsRebuild(problem)
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
@@ -399,6 +405,19 @@ class Projection(SingleConsumer):
         if not fits:
             log.warning("%s cannot store its query in its bookmark, so it will not notice a change of the query", self)
         self._bookmark, self.done = new, position
+
+    async def _has_lost_bookmark(self) -> bool:
+        """Rows alone prove nothing, because they can come from `schema`, or from a model of other streams."""
+        sql = self._sql
+        if not (sql and self._has_default_forget and sql._inherits("reset")):
+            return False
+        async with self._transaction() as tx:
+            if not await self._run(tx, sql._has_rows(sql.tables)):
+                return False
+        streams = [event.stream async for event in self.store.read(self.query, limit=SAMPLE_EVENTS)]
+        async with self._transaction() as tx:
+            has_rows = streams and await self._run(tx, sql._has_rows(sql.tables, streams))
+            return bool(has_rows) and not await self._load(tx)  # a successor may have written them
 
     async def _fits(self, old: str | None, new: Bookmark) -> bool:
         """Return whether `new` can be stored, with any future position, in place of `old` or the current bookmark."""
@@ -423,7 +442,7 @@ class Projection(SingleConsumer):
         if scope is None:
             return None
         tables = self._sql.tables if self._sql else ()
-        new_tables = [table for table in tables if scope.tables is not None and bare(table) not in scope.tables]
+        new_tables = [table for table in tables if scope.tables is not None and full_name(table) not in scope.tables]
         fix = f"call rebuild({self.name!r})"
         unkept = f"read model '{self.name}' has run without its table {', '.join(new_tables)}"
         if self._sql and new_tables:
@@ -509,6 +528,7 @@ class Projection(SingleConsumer):
 
         if self._sql:
             self._sql._is_rebuilding = True
+        may_set_up = True
         while True:
             try:
                 request = await self._rebuild_request()
@@ -516,6 +536,10 @@ class Projection(SingleConsumer):
                 break
             except Restart:
                 pass  # the active instance committed in between
+            except UnusableTable:
+                if not (self._sql and may_set_up):
+                    raise
+                self._sql._is_set_up = may_set_up = False  # the table may have been dropped since `schema` ran
         self.rebuilt = True
         try:
             await self._reset_checkpoint()

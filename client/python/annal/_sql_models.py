@@ -14,6 +14,7 @@ from . import _bookmark
 from ._database_errors import InvalidTable, LostTables, MissingParent, UnusableTable, sqlstate
 from ._events import Life
 from ._log import log
+from ._query import Query
 
 Result = TypeVar("Result")
 Statement = tuple[str, Sequence[Any]]
@@ -21,6 +22,7 @@ Script = Generator[Statement, Any, Result]
 """A statement's result is its rows or, if it selects nothing, the number of rows that it has changed."""
 
 STREAMS_MAX = 500  # in one statement
+ALL_ROWS = "1 = 1"
 QUOTING = "in `tables`, write a name as in SQL, with double quotes if it needs them"
 COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
 # A full-text index with external content is left out, because triggers usually maintain it. So is a partition.
@@ -33,6 +35,11 @@ CREATED_TABLE = re.compile(
 
 def bare(table: str) -> str:
     return table.rpartition(".")[2].strip('"`[]').lower()
+
+
+def full_name(table: str) -> str:
+    """Return the name for a bookmark, which includes any schema but the default one."""
+    return re.sub(r"^(public|main)\.", "", re.sub(r'["`[\]]', "", table).lower())
 
 
 def quoted(name: str) -> str:
@@ -62,7 +69,9 @@ class SqlModel:
 
     _parameter = "%s"
     _no_values: Any = None  # psycopg accepts several statements only without values
+    _tuple_row: Any = None  # the driver's default row factory
     _name = ""
+    _registered_query = Query(())
     _is_set_up = False
     _is_rebuilding = False
     _schema_problem = ""  # why `schema` could not run
@@ -94,6 +103,15 @@ class SqlModel:
     def _delete(self, where: str, *values: Any) -> Script[int]:
         """Delete rows from all tables, and check foreign keys only afterward."""
         raise NotImplementedError
+
+    def _is_same_table(self, one: str, other: str) -> Script[bool]:
+        yield from ()
+        return bare(one) == bare(other)
+
+    def _is_ambiguous(self, table: str) -> Script[bool]:
+        """Return whether the table's full_name() can mean another table on another connection."""
+        yield from ()
+        return False
 
     def _storable(self, streams: Sequence[str]) -> Script[Sequence[str]]:
         """Return the names that the database can store."""
@@ -132,12 +150,18 @@ class SqlModel:
     def _sql(self, text: str, *values: Any) -> Statement:
         return text.replace("?", self._parameter), values
 
+    def _with_tuples(self, cursor: Any, tx: Any) -> Any:
+        """Make a new cursor ignore the row factory that the application has set on the connection."""
+        if cursor is not tx and hasattr(cursor, "row_factory"):
+            cursor.row_factory = self._tuple_row
+        return cursor
+
     def _run(self, tx: Any, script: Script[Any]) -> Any:
         try:
             text, values = next(script)
             while True:
                 try:
-                    cursor = tx.execute(text, values or self._no_values)
+                    cursor = self._with_tuples(tx.execute(text, values or self._no_values), tx)
                     result = cursor.fetchall() if cursor.description else cursor.rowcount
                 except Exception as error:
                     text, values = script.throw(error)
@@ -157,7 +181,7 @@ class SqlModel:
     def _created_tables(self) -> list[str]:
         return CREATED_TABLE.findall(COMMENT.sub(" ", self.schema))
 
-    def _register(self, name: str) -> None:
+    def _register(self, name: str, query: Query) -> None:
         if self._name not in ("", name):
             raise ValueError(f"this object is already the read model '{self._name}'; create another one for '{name}'")
         if isinstance(self.tables, str):
@@ -171,7 +195,7 @@ class SqlModel:
                     f"table {table} of read model '{name}' is not in `tables`, so events that are applied again would"
                     " count twice; list it, define forget(), or create it outside `schema` if apply() never changes it"
                 )
-        self._name = name
+        self._name, self._registered_query = name, query
 
     def _set_up(self) -> Script[None]:
         """Create what is missing. A role that finds everything in place needs no right to create anything."""
@@ -212,18 +236,22 @@ class SqlModel:
         if not (found and found.scope):
             return bookmark
         listed = self._table_names() if found.scope.tables is None else found.scope.tables
-        if bare(table) not in listed:
+        others = [one for one in listed if one != full_name(table)]
+        if others == listed:
             return bookmark
-        new = str(found._replace(scope=found.scope._replace(tables=[one for one in listed if one != bare(table)])))
+        new = str(found._replace(scope=found.scope._replace(tables=others)))
         yield self._replacement(bookmark, new)
         return new
 
     def _table_names(self) -> list[str]:
-        return sorted({bare(table) for table in self.tables})
+        return sorted({full_name(table) for table in self.tables})
 
-    def _has_rows(self, tables: Sequence[str]) -> Script[bool]:
+    def _has_rows(self, tables: Sequence[str], streams: Sequence[str] = ()) -> Script[bool]:
+        """Return whether a table has a row: of one of `streams`, if there are any."""
+        storable = yield from self._storable(streams)
+        where = f" WHERE stream IN ({', '.join('?' * len(storable)) or 'NULL'})" if streams else ""
         for table in tables:
-            if (yield self._sql(f"SELECT 1 FROM {table} LIMIT 1")):
+            if (yield self._sql(f"SELECT 1 FROM {table}{where} LIMIT 1", *storable)):
                 return True
         return False
 
@@ -251,18 +279,39 @@ class SqlModel:
         self._foreign_keys = keys if forgets else ()
         self._has_row_per_event = has_row_per_event and not keys
         if forgets:
-            yield from self._check_deletions()
-            yield from self._find_shared_key()
+            refills = yield from self._find_shared_key()
+            yield from self._check_deletions(of_all_rows=refills and self._inherits("reset"))
 
-    def _check_deletions(self) -> Script[None]:
-        """Raise InvalidTable unless a deletion removes all the rows that it names, and changes no other table.
+    def _find_table(self, name: str, tables: Sequence[str]) -> Script[str | None]:
+        for table in tables:
+            if (yield from self._is_same_table(name, table)):
+                return table
+        return None
+
+    def _check_other_models(self, *, of_all_rows: bool) -> Script[None]:
+        """Raise InvalidTable if a deletion could remove rows that only another model can write again."""
+        for name, value in (yield self._sql(f"SELECT name, value FROM {self.bookmarks} WHERE name <> ?", self._name)):
+            scope = (_bookmark.parse(str(value)) or _bookmark.Bookmark()).scope
+            if not (scope and scope.tables and (of_all_rows or scope.may_share_streams(self._registered_query))):
+                continue
+            for table in self.tables:
+                if full_name(table) in scope.tables and not (yield from self._is_ambiguous(table)):
+                    raise InvalidTable(
+                        f"table {table} of read model '{self._name}' also belongs to read model '{name}', whose rows it"
+                        f" would delete; give each model its own tables, or define forget() and reset(); if '{name}' is"
+                        f" retired, delete its row in {self.bookmarks}, and call rebuild({self._name!r})"
+                    )
+
+    def _check_deletions(self, *, of_all_rows: bool = False) -> Script[None]:
+        """Raise InvalidTable unless a deletion removes all the rows that it names, and none that belong to others.
 
         A migration can end that at any time. Each deletion is therefore followed by this check, under its locks."""
-        owned = {bare(table) for table in (*self.tables, *self._created_tables())}
+        yield from self._check_other_models(of_all_rows=of_all_rows)
+        owned = [*self.tables, *self._created_tables()]
         for table in self.tables:
             yield from self._check_sees_all_rows(table)
             for _, child, *_ in (yield self._references(table)):
-                if bare(child) not in owned:
+                if not (yield from self._find_table(child, owned)):
                     raise InvalidTable(
                         f"a foreign key of table {child} would change its rows whenever read model '{self._name}'"
                         f" applies events again to table {table}; list {child} in `tables` if apply() writes it, or"
@@ -271,7 +320,7 @@ class SqlModel:
 
     def _delete_checked(self, where: str, *values: Any) -> Script[int]:
         count = yield from self._delete(where, *values)
-        yield from self._check_deletions()
+        yield from self._check_deletions(of_all_rows=where == ALL_ROWS)
         return count
 
     def _last_rows(self, stream: str) -> Script[list[tuple[Any, Any]]]:
@@ -302,11 +351,10 @@ class SqlModel:
             raise
 
     def _keys_to(self, parent: str) -> Script[list[ForeignKey]]:
-        listed = {bare(table): table for table in self.tables}
         keys: dict[Any, ForeignKey] = {}
         for key, child, column, referenced, prevents_deletion, is_deferred in (yield self._references(parent)):
-            if bare(child) in listed:
-                keys.setdefault(key, ForeignKey(listed[bare(child)], parent, [], is_deferred))
+            if listed := (yield from self._find_table(child, self.tables)):
+                keys.setdefault(key, ForeignKey(listed, parent, [], is_deferred))
                 keys[key].columns.append((column, referenced))
             elif prevents_deletion:
                 raise InvalidTable(
@@ -384,4 +432,4 @@ class SqlModel:
 
     def reset(self, tx: Any, /) -> Any:
         """Empty the tables."""
-        return self._run(tx, self._delete_checked("1 = 1"))
+        return self._run(tx, self._delete_checked(ALL_ROWS))

@@ -63,10 +63,13 @@ class SqliteModel(SqlModel):
     def _uses_threads(self) -> bool:
         return self._inherits("transaction", SqliteModel)  # another one may use a connection that is bound to a thread
 
+    def _pragma_value(self, text: str) -> Any:
+        return self._run(self.database, self._execute(f"PRAGMA {text}"))[0][0]
+
     @contextmanager
     def _unless_locked(self, *, may_wait: bool = False) -> Iterator[None]:
         """Raise Locked instead of waiting for another connection, because nothing can interrupt that wait."""
-        timeout_ms = self.database.execute("PRAGMA busy_timeout").fetchone()[0]
+        timeout_ms = self._pragma_value("busy_timeout")
         self.database.execute(f"PRAGMA busy_timeout = {timeout_ms if may_wait else 0}")
         try:
             yield
@@ -111,7 +114,7 @@ class SqliteModel(SqlModel):
         if self._must_scrub:
             # If a reader or an unfinished query still uses the log, the next transaction tries again.
             with suppress(Locked, self.database.OperationalError), self._unless_locked():
-                self._must_scrub = bool(self.database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
+                self._must_scrub = bool(self._pragma_value("wal_checkpoint(TRUNCATE)"))
 
     # ---- tables ----
 

@@ -46,6 +46,19 @@ export function formatBookmark({ store, epoch, position, scope }: Bookmark): str
   return `${store}:${epoch}:${position}:${JSON.stringify(tables ? [{ ...items[0], tables }, ...items.slice(1)] : items)}`;
 }
 
+/** Every matching stream's name, followed by a dash, begins with one of these. */
+function streamPrefixes(items: Scope["items"]): string[] {
+  return (items.length > 0 ? items : [{}]).flatMap(({ streams, categories, stream_prefix = "" }) => {
+    const names = streams ?? categories;
+    return Array.isArray(names) ? names.map((name) => `${name}-`) : [String(stream_prefix)];
+  });
+}
+
+export function mayShareStreams(ours: Scope["items"], theirs: Scope["items"]): boolean {
+  const others = streamPrefixes(theirs);
+  return streamPrefixes(ours).some((one) => others.some((other) => one.startsWith(other) || other.startsWith(one)));
+}
+
 /** Returns whether no instance has taken over since the model was created or rebuilt. */
 export function isReset(text: string): boolean {
   return text === "" || /^[0-9a-f]*:0:0(:|$)/.test(text);

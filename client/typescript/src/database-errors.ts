@@ -3,6 +3,8 @@
 const SQLSTATE = /^(\d[0-9A-Z]|F0|HV|P0|XX)[0-9A-Z]{3}$/;
 // Cardinality, data, constraints, check options, value sizes, exceptions that a function raises, and a value's type.
 const EVENT_SQLSTATES = /^(21|22|23|44|54|P0|42804|42P18)/;
+// The parsers of these types report a malformed value with the code of a malformed statement, or of an internal error.
+const VALUE_PARSER_FILES = /^(ltree_io|ltxtquery_io|hstore_io|tsvector_parser|tsquery|jsonpath_scan)\./;
 const EVENT_SQLITE_CODES = /^SQLITE_(TOOBIG|CONSTRAINT|MISMATCH)/;
 // SQLite has one code for these errors and for those of a missing table or column.
 const EVENT_SQLITE_MESSAGES = new RegExp(
@@ -31,12 +33,12 @@ export class LostTables extends Error {}
 export class MissingParent extends Error {}
 
 /** Finds the database's error among an error and its causes. */
-function databaseError(error: unknown): { code: string; message: string } {
+function databaseError(error: unknown): { code: string; message: string; file?: unknown } {
   let cause = error;
   for (let depth = 0; depth < CAUSES && typeof cause === "object" && cause !== null; depth++) {
-    const { code, errcode, message: text, cause: next } = cause as Record<string, unknown>;
+    const { code, errcode, file, message: text, cause: next } = cause as Record<string, unknown>;
     const message = String(text);
-    if (typeof code === "string" && (SQLSTATE.test(code) || code.startsWith("SQLITE_"))) return { code, message };
+    if (typeof code === "string" && (SQLSTATE.test(code) || code.startsWith("SQLITE_"))) return { code, message, file };
     if (code === "ERR_SQLITE_ERROR") {
       const name = SQLITE_NAMES[Number(errcode)] ?? SQLITE_NAMES[Number(errcode) & 0xff] ?? errcode;
       return { code: `SQLITE_${name}`, message };
@@ -58,8 +60,9 @@ export function violatesForeignKey(error: unknown): boolean {
  * does not say. `ifAborted` is the result if it says only that an earlier error has aborted the transaction.
  */
 export function blamesDatabase(error: unknown, { ifAborted }: { ifAborted: boolean }): boolean | undefined {
-  const { code, message } = databaseError(error);
+  const { code, message, file } = databaseError(error);
   if (code === IN_FAILED_TRANSACTION) return ifAborted;
   if (code.startsWith("SQLITE_") && EVENT_SQLITE_MESSAGES.test(message)) return false;
+  if (VALUE_PARSER_FILES.test(String(file))) return false;
   return code ? !EVENT_SQLSTATES.test(code) && !EVENT_SQLITE_CODES.test(code) : undefined;
 }

@@ -4,7 +4,7 @@ import { setTimeout } from "node:timers/promises";
 import { databaseCode, InvalidTable, UnusableTable } from "./database-errors.js";
 import type { StoredEvent } from "./events.js";
 import type { ReadModel } from "./read-model.js";
-import { type Reference, SqlModel, type SqlModelOptions, type Value } from "./sql-models.js";
+import { bare, fullName, type Reference, SqlModel, type SqlModelOptions, type Value } from "./sql-models.js";
 import { reasonOf } from "./warnings.js";
 
 /** A connection from a pool of node-postgres (pg). */
@@ -53,6 +53,10 @@ const SHARED_KEYS = `
     WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
     AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
       OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))`;
+const SAME_TABLE = "SELECT 1 WHERE to_regclass(?) = to_regclass(?)";
+const NAMESAKES = `
+  SELECT 1 FROM pg_class AS one JOIN pg_class AS other USING (relname)
+  WHERE one.oid = to_regclass(?) AND other.oid <> one.oid`;
 // Selects a row if row-level security applies, unless its policies let this role select and delete every row.
 const HIDES_ROWS = `
   SELECT 1 FROM to_regclass(?) AS t, unnest('{r,d}'::"char"[]) AS command
@@ -88,8 +92,6 @@ async function attempt(connection: PostgresConnection, state: string, run: () =>
 }
 
 class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
-  private isSetUp = false;
-
   constructor(
     private readonly pool: PostgresPool,
     options: SqlModelOptions<PostgresConnection, Event>,
@@ -156,6 +158,15 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
 
   protected sharedKeys(connection: PostgresConnection, table: string): Promise<unknown[]> {
     return this.select(connection, SHARED_KEYS, table);
+  }
+
+  protected override async isSameTable(connection: PostgresConnection, one: string, other: string): Promise<boolean> {
+    if (one === other) return true;
+    return bare(one) === bare(other) && (await this.select(connection, SAME_TABLE, one, other)).length > 0;
+  }
+
+  protected override async isAmbiguous(connection: PostgresConnection, table: string): Promise<boolean> {
+    return !fullName(table).includes(".") && (await this.select(connection, NAMESAKES, table)).length > 0;
   }
 
   /** Even CREATE TABLE IF NOT EXISTS needs the privilege. A role without it relies on the tables' owner. */

@@ -32,11 +32,12 @@ import type { Batch, Life, StoredEvent } from "./events.js";
 import { matches, type Query, queryFromWire, queryToWire } from "./query.js";
 import { erasedStreams, eventsOf, followsGap } from "./replay.js";
 import { describeEvent, Interrupted } from "./runner.js";
-import { bare, SqlModel, UNFINISHED } from "./sql-models.js";
+import { fullName, SqlModel, UNFINISHED } from "./sql-models.js";
 import { REPEAT_MS, reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
+const SAMPLE_EVENTS = 500; // whose streams a model without a bookmark looks for in its tables
 const PROGRESS_MS = 30_000; // between messages about a long refill
 const MIGRATION_RETRIES = 8; // about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 const NO_ACTIVE_TRANSACTION = "25P01";
@@ -109,10 +110,10 @@ export class ReadModelConsumer extends Consumer {
     const lazy = METHODS.find((method) => types.isGeneratorFunction(model[method]));
     if (lazy) throw new TypeError(`${lazy}() of read model '${name}' is a generator, so it would never run`);
     this.sql = model instanceof SqlModel ? model : undefined;
-    this.sql?.register(name, (waitedMs) => this.whileLocked(waitedMs));
     const wire = queryToWire(query);
     const tables = this.sql?.tables.length ? this.sql.tableNames : undefined;
     this.scope = { items: wire === "all" ? [] : JSON.parse(JSON.stringify(wire)), tables };
+    this.sql?.register(name, this.scope.items, (waitedMs) => this.whileLocked(waitedMs));
   }
 
   // ---- the application's database ----
@@ -386,6 +387,10 @@ export class ReadModelConsumer extends Consumer {
       const problem = `read model '${this.name}' is to be rebuilt with another query or other tables`;
       this.giveUp(new TypeError(`${problem}; run the release that asked for that, or ${fix} in this one`));
     }
+    if (!this.bookmark && (await this.withPolicy(() => this.persist(() => this.hasLostBookmark())))) {
+      const problem = `read model '${this.name}' has no bookmark, but its tables have rows of its streams`;
+      this.giveUp(new TypeError(`${problem}, so events would count twice; ${fix}`));
+    }
     this.covered = undefined; // an undelete can bring events back
     const checkStop = () => {
       if (this.stopping) throw new Interrupted();
@@ -404,6 +409,19 @@ export class ReadModelConsumer extends Consumer {
     });
     if (this.done !== this.stored) await this.persist(() => this.putCheckpoint());
     return this.done;
+  }
+
+  /** Rows alone prove nothing, because they can come from `schema`, or from a model of other streams. */
+  private async hasLostBookmark(): Promise<boolean> {
+    const { sql } = this;
+    if (!(sql?.hasDefaultForget && sql.hasDefaultReset)) return false;
+    if (!(await this.transaction((transaction) => sql.hasRows(transaction, sql.tables)))) return false;
+    const streams: string[] = [];
+    for await (const event of this.client.read(this.query, { limit: SAMPLE_EVENTS })) streams.push(event.stream);
+    return this.transaction(async (transaction) => {
+      const hasRows = await sql.hasRows(transaction, sql.tables, streams);
+      return hasRows && !(await this.load(transaction)); // a successor may have written them
+    });
   }
 
   /** Returns whether `bookmark` can be stored, with any future position, in place of `old` or the current bookmark. */
@@ -432,7 +450,7 @@ export class ReadModelConsumer extends Consumer {
   private async findGap({ scope, position }: Bookmark, checkEnd: () => void): Promise<string | undefined> {
     if (!scope) return undefined;
     const { sql, covered } = this;
-    const newTables = sql?.tables.filter((table) => scope.tables && !scope.tables.includes(bare(table))) ?? [];
+    const newTables = sql?.tables.filter((table) => scope.tables && !scope.tables.includes(fullName(table))) ?? [];
     const fix = `call rebuild("${this.name}")`;
     const unkept = `read model '${this.name}' has run without its table ${newTables.join(", ")}`;
     if (sql && newTables.length > 0 && (await this.transaction((transaction) => sql.hasRows(transaction, newTables))))
@@ -702,10 +720,17 @@ export class ReadModelConsumer extends Consumer {
       await sql?.purge(transaction);
       return request;
     };
-    if (sql) sql.rebuilds++;
-    try {
+    const attempt = async () => {
       request = await this.rebuildRequest();
       while (!(await this.replace(null, reset)));
+    };
+    if (sql) sql.rebuilds++;
+    try {
+      await attempt();
+    } catch (error) {
+      if (!(sql && error instanceof UnusableTable)) throw error;
+      sql.isSetUp = false; // the table may have been dropped since `schema` ran
+      await attempt();
     } finally {
       if (sql) sql.rebuilds--;
     }

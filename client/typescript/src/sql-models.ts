@@ -1,6 +1,6 @@
 /** What the read models for SQLite and PostgreSQL share. They need only apply(). The application brings the driver. */
 
-import { formatBookmark, isReset, parseBookmark } from "./bookmark.js";
+import { formatBookmark, isReset, mayShareStreams, parseBookmark, type Scope } from "./bookmark.js";
 import { databaseCode, InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
 import { refuseUnknown } from "./options.js";
@@ -48,6 +48,7 @@ interface ForeignKey {
 /** The bookmark during a transaction. */
 export const UNFINISHED = "unfinished";
 const STREAMS_MAX = 500; // in one statement
+const ALL_ROWS = "1 = 1";
 const QUOTING = "in `tables`, write a name as in SQL, with double quotes if it needs them";
 const COMMENT = /--[^\n]*|\/\*.*?\*\//gs;
 // A full-text index with external content is left out, because triggers usually maintain it. So is a partition.
@@ -55,6 +56,12 @@ const CREATED_TABLE =
   /CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])(?!\s+USING\s+fts[^;]*\bcontent\s*=|\s+PARTITION\s+OF\b)/gi;
 
 export const bare = (table: string) => table.replace(/^.*\.|["`[\]]/g, "").toLowerCase();
+/** Returns the name for a bookmark, which includes any schema but the default one. */
+export const fullName = (table: string) =>
+  table
+    .replace(/["`[\]]/g, "")
+    .toLowerCase()
+    .replace(/^(public|main)\./, "");
 export const quoted = (name: string) => `"${name.replaceAll('"', '""')}"`;
 const placeholders = (values: readonly unknown[]) => values.map(() => "?").join();
 const createdTables = (schema: string) =>
@@ -75,7 +82,10 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   foreignKeys: readonly ForeignKey[] = [];
   /** The number of rebuilds in progress. */
   rebuilds = 0;
+  /** Whether `schema` has run. */
+  isSetUp = false;
   protected name = "";
+  private query: Scope["items"] = [];
   protected readonly schema: string;
   readonly tables: readonly string[];
   protected readonly bookmarks: string;
@@ -129,6 +139,15 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   /** Throws InvalidTable if a DELETE could miss rows without an error. */
   protected async checkSeesAllRows(_transaction: Transaction, _table: string): Promise<void> {}
 
+  protected async isSameTable(_transaction: Transaction, one: string, other: string): Promise<boolean> {
+    return bare(one) === bare(other);
+  }
+
+  /** Returns whether the table's fullName() can mean another table on another connection. */
+  protected async isAmbiguous(_transaction: Transaction, _table: string): Promise<boolean> {
+    return false;
+  }
+
   /** Returns the names that the database can store. */
   protected async storable(_transaction: Transaction, streams: string[]): Promise<string[]> {
     return streams;
@@ -139,10 +158,10 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
 
   // ---- starting ----
 
-  register(name: string, whileLocked: (waitedMs: number) => void): void {
+  register(name: string, query: Scope["items"], whileLocked: (waitedMs: number) => void): void {
     if (this.name && this.name !== name)
       throw new TypeError(`this object is already the read model '${this.name}'; create another one for '${name}'`);
-    [this.name, this.whileLocked] = [name, whileLocked];
+    [this.name, this.query, this.whileLocked] = [name, query, whileLocked];
   }
 
   /** Creates what is missing. A role that finds everything in place needs no right to create anything. */
@@ -188,17 +207,21 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       warn(`table ${table} of read model '${this.name}' is new, and lacks earlier events until a rebuild`);
     if (!found?.scope) return;
     const listed = found.scope.tables ?? this.tableNames;
-    const scope = { ...found.scope, tables: listed.filter((one) => one !== bare(table)) };
-    if (listed.includes(bare(table))) await this.save(transaction, old, formatBookmark({ ...found, scope }));
+    const scope = { ...found.scope, tables: listed.filter((one) => one !== fullName(table)) };
+    if (listed.includes(fullName(table))) await this.save(transaction, old, formatBookmark({ ...found, scope }));
   }
 
   get tableNames(): string[] {
-    return [...new Set(this.tables.map(bare))].sort();
+    return [...new Set(this.tables.map(fullName))].sort();
   }
 
-  async hasRows(transaction: Transaction, tables: readonly string[]): Promise<boolean> {
+  /** Returns whether a table has a row: of one of `streams`, if they are given. */
+  async hasRows(transaction: Transaction, tables: readonly string[], streams?: string[]): Promise<boolean> {
+    const storable = await this.storable(transaction, streams ?? []);
+    const where = streams ? ` WHERE stream IN (${placeholders(storable) || "NULL"})` : "";
     for (const table of tables)
-      if ((await this.select(transaction, `SELECT 1 FROM ${table} LIMIT 1`)).length > 0) return true;
+      if ((await this.select(transaction, `SELECT 1 FROM ${table}${where} LIMIT 1`, ...storable)).length > 0)
+        return true;
     return false;
   }
 
@@ -221,30 +244,58 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     this.foreignKeys = this.hasDefaultForget ? keys : [];
     this.hasRowPerEvent = hasRowPerEvent && keys.length === 0;
     if (!this.hasDefaultForget) return;
-    await this.checkDeletions(transaction);
-    await this.findSharedKey(transaction);
+    const refills = await this.findSharedKey(transaction);
+    await this.checkDeletions(transaction, refills && this.hasDefaultReset);
+  }
+
+  private async findTable(
+    transaction: Transaction,
+    name: string,
+    tables: readonly string[],
+  ): Promise<string | undefined> {
+    for (const table of tables) if (await this.isSameTable(transaction, name, table)) return table;
+    return undefined;
+  }
+
+  /** Throws InvalidTable if a deletion could remove rows that only another model can write again. */
+  private async checkOtherModels(transaction: Transaction, ofAllRows: boolean): Promise<void> {
+    const select = `SELECT name, value FROM ${this.bookmarks} WHERE name <> ?`;
+    for (const { name, value } of await this.select<{ name: string; value: string }>(transaction, select, this.name)) {
+      const scope = parseBookmark(value)?.scope;
+      if (!(scope?.tables && (ofAllRows || mayShareStreams(this.query, scope.items)))) continue;
+      for (const table of this.tables) {
+        if (!scope.tables.includes(fullName(table)) || (await this.isAmbiguous(transaction, table))) continue;
+        throw new InvalidTable(
+          `table ${table} of read model '${this.name}' also belongs to read model '${name}', whose rows it would ` +
+            `delete; give each model its own tables, or define forget() and reset(); if '${name}' is retired, ` +
+            `delete its row in ${this.bookmarks}, and call rebuild("${this.name}")`,
+        );
+      }
+    }
   }
 
   /**
-   * Throws InvalidTable unless a deletion removes all the rows that it names, and changes no other table. A migration can
-   * end that at any time. Each deletion is therefore followed by this check, under its locks.
+   * Throws InvalidTable unless a deletion removes all the rows that it names, and none that belong to others. A migration
+   * can end that at any time. Each deletion is therefore followed by this check, under its locks.
    */
-  private async checkDeletions(transaction: Transaction): Promise<void> {
-    const owned = [...this.tables, ...createdTables(this.schema)].map(bare);
+  private async checkDeletions(transaction: Transaction, ofAllRows = false): Promise<void> {
+    await this.checkOtherModels(transaction, ofAllRows);
+    const owned = [...this.tables, ...createdTables(this.schema)];
     for (const table of this.tables) {
       await this.checkSeesAllRows(transaction, table);
-      const child = (await this.references(transaction, table)).find((one) => !owned.includes(bare(one.child)))?.child;
-      if (!child) continue;
-      throw new InvalidTable(
-        `a foreign key of table ${child} would change its rows whenever read model '${this.name}' applies events again ` +
-          `to table ${table}; list ${child} in \`tables\` if apply() writes it, or else drop the foreign key`,
-      );
+      for (const { child } of await this.references(transaction, table)) {
+        if (await this.findTable(transaction, child, owned)) continue;
+        throw new InvalidTable(
+          `a foreign key of table ${child} would change its rows whenever read model '${this.name}' applies events ` +
+            `again to table ${table}; list ${child} in \`tables\` if apply() writes it, or else drop the foreign key`,
+        );
+      }
     }
   }
 
   private async deleteChecked(transaction: Transaction, where: string, ...values: Value[]): Promise<number> {
     const count = await this.delete(transaction, where, ...values);
-    await this.checkDeletions(transaction);
+    await this.checkDeletions(transaction, where === ALL_ROWS);
     return count;
   }
 
@@ -280,7 +331,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   private async keysTo(transaction: Transaction, parent: string): Promise<Iterable<ForeignKey>> {
     const keys = new Map<unknown, ForeignKey>();
     for (const reference of await this.references(transaction, parent)) {
-      const child = this.tables.find((table) => bare(table) === bare(reference.child));
+      const child = await this.findTable(transaction, reference.child, this.tables);
       if (child) {
         keys.set(reference.id, { child, parent, columns: [...(keys.get(reference.id)?.columns ?? []), reference] });
       } else if (reference.prevents_deletion) {
@@ -360,6 +411,6 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   reset(transaction: Transaction): unknown {
-    return this.options.reset ? this.options.reset(transaction) : this.deleteChecked(transaction, "1 = 1");
+    return this.options.reset ? this.options.reset(transaction) : this.deleteChecked(transaction, ALL_ROWS);
   }
 }

@@ -55,7 +55,6 @@ const isLocked = (error: unknown) => databaseCode(error).startsWith("SQLITE_BUSY
 const prepare = (database: SqliteDatabase, sql: string) => database.prepare(sql) as SqliteStatement;
 
 class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Database, Event> {
-  private isSetUp = false;
   private wantsWal = false;
   /** Erased data may remain in the write-ahead log, also from an earlier instance. */
   private mustScrub = true;
