@@ -135,9 +135,9 @@ static void begin(struct replica *replica)
 		return;
 	replica->witness.log_bytes = 0;
 	log_warn("replica",
-		 "entering witness mode: no reachable member has the records that this node is "
-		 "missing; the node will vote but will not apply log entries until the records are "
-		 "available",
+		 "entering witness mode: the records that this node is missing are unavailable or "
+		 "slow to arrive; the node will vote but will not apply log entries until the "
+		 "records are available",
 		 "index=%" PRIu64 " position=%" PRIu64, replica->manifest.applied_index,
 		 replica->manifest.position);
 	if (replica_open_instance(replica, false, &error) == 0)

@@ -400,7 +400,27 @@ void members_reached(struct members *members, uint64_t id, const char *problem)
 			       problem));
 }
 
-static void step_catch_up(struct members *members, struct instance *instance)
+/*
+ * Returns whether the member has stored the records that the leader had a moment ago. Its log index does not show that: a
+ * witness has the log without the records, and a few large entries can take minutes on a slow link.
+ */
+static bool has_recent_records(struct members *members, const struct instance *instance,
+			       uint64_t head)
+{
+	const struct transport *transport = instance->io.options.transport;
+	int64_t now = clock_monotonic_ms();
+	uint64_t reached = 0;
+
+	if (now >= members->recent_until_ms) {
+		members->recent_head = head;
+		members->recent_until_ms = now + MEMBERS_LAG_MS;
+	}
+	if (transport != NULL)
+		(void)transport_news_of(transport, members->id, &reached);
+	return reached >= members->recent_head;
+}
+
+static void step_catch_up(struct members *members, struct instance *instance, uint64_t head)
 {
 	const struct raft_progress *progress = instance_progress(instance, members->id);
 	uint64_t last = raft_last_index(&instance->raft);
@@ -409,16 +429,15 @@ static void step_catch_up(struct members *members, struct instance *instance)
 		over(members,
 		     error_set(&members->error, -ENOENT,
 			       "cannot complete the membership change: the member was removed"));
-	else if (progress->match_index + MEMBERS_CATCH_UP_ENTRIES >= last &&
+	else if (has_recent_records(members, instance, head) &&
+		 progress->match_index + MEMBERS_CATCH_UP_ENTRIES >= last &&
 		 progress->match_index > 0)
 		settle(members);
 	else if (clock_monotonic_ms() >= members->deadline_ms)
-		over(members,
-		     error_set(&members->error, -ETIMEDOUT,
-			       "node %" PRIu64
-			       " is now a standby and still catching up (log index %llu of %" PRIu64
-			       "); promote it to voter when it has caught up",
-			       members->id, progress->match_index, last));
+		over(members, error_set(&members->error, -ETIMEDOUT,
+					"node %" PRIu64 " is now a standby and still catching up; "
+					"promote it to voter when it has caught up",
+					members->id));
 }
 
 /*
@@ -461,7 +480,8 @@ static void step_taking_over(struct members *members, struct instance *instance)
 	}
 }
 
-static void step_leader(struct members *members, struct instance *instance, bool idle)
+static void step_leader(struct members *members, struct instance *instance, bool idle,
+			uint64_t head)
 {
 	switch (members->phase) {
 	case PHASE_REACH:
@@ -471,7 +491,7 @@ static void step_leader(struct members *members, struct instance *instance, bool
 		step_settle(members, instance, idle);
 		break;
 	case PHASE_CATCH_UP:
-		step_catch_up(members, instance);
+		step_catch_up(members, instance, head);
 		break;
 	case PHASE_IN_LOG:
 		if (members->status == 1)
@@ -519,7 +539,7 @@ static void members_check(const struct members *members)
 	ASSERT(members->hand_overs <= MEMBERS_HAND_OVERS_MAX);
 }
 
-void members_step(struct members *members, struct instance *instance, bool idle)
+void members_step(struct members *members, struct instance *instance, bool idle, uint64_t head)
 {
 	if (members->kind == MEMBERS_NONE)
 		return;
@@ -529,7 +549,7 @@ void members_step(struct members *members, struct instance *instance, bool idle)
 	if (instance != NULL && members->phase == PHASE_TAKING_OVER)
 		step_taking_over(members, instance);
 	else if (leads)
-		step_leader(members, instance, idle);
+		step_leader(members, instance, idle, head);
 	else if (members->phase != PHASE_OVER)
 		leadership_lost(members);
 	tell_if_over(members);

@@ -32,6 +32,8 @@
 #define MEMBERS_GREET_MS         1000 /* for a member to connect, when this node was just started */
 /* A member that lacks no more gets the rest while intake is held. */
 #define MEMBERS_CATCH_UP_ENTRIES 64u
+/* A standby is promoted only if its store lags behind the leader's by at most this time. */
+#define MEMBERS_LAG_MS 2000
 
 enum members_kind {
 	MEMBERS_NONE,
@@ -58,6 +60,8 @@ struct members {
 	uint64_t id;
 	struct endpoint endpoint; /* of a new member, or one that has moved */
 	int64_t deadline_ms;      /* of the phase */
+	uint64_t recent_head;     /* CATCH_UP: the position that the member's store must reach */
+	int64_t recent_until_ms;  /* when `recent_head` is renewed */
 	uint64_t term;            /* when it began */
 	bool removing_self;       /* a transfer that a removal asked for */
 	bool any_successor;       /* of a transfer that names none */
@@ -95,9 +99,9 @@ void members_reached(struct members *members, uint64_t id, const char *problem);
 bool members_hold(const struct members *members);
 /*
  * Call this in each turn of the loop and every few ms while members->kind is not NONE. `idle`: nothing that
- * this node has proposed is in flight. instance NULL: raft does not run.
+ * this node has proposed is in flight. instance NULL: raft does not run. `head`: the position of its last record.
  */
-void members_step(struct members *members, struct instance *instance, bool idle);
+void members_step(struct members *members, struct instance *instance, bool idle, uint64_t head);
 
 /* Whether the cluster has another voter than this node. */
 bool members_has_other_voter(const struct instance *instance);

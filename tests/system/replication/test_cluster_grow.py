@@ -3,6 +3,7 @@
 import os
 import random
 import signal
+import socket
 import subprocess
 import time
 
@@ -24,6 +25,34 @@ class SingleNodeTest(OwnCase):
             done = subprocess.run([program("annal"), *words], capture_output=True, text=True, check=False)
             self.assertEqual((done.returncode, done.stdout), (0, '{"add":"done"}\n'), done.stderr)
             self.assertEqual("initial-members on node 1 " in done.stderr, warns, done.stderr)
+
+
+class StalledCopyTest(OwnCase):
+    nodes = 1
+    settings = SMALL_LOG
+
+    def test_a_standby_that_has_the_log_but_not_the_records_is_not_promoted(self):
+        leader, closed = self.cluster[1], socket.socket()
+        self.addCleanup(closed.close)
+        closed.bind(("127.0.0.1", 0))  # not listening, so no records can be copied from this address
+        nowhere = f"127.0.0.1:{closed.getsockname()[1]}"
+        leader.configure("client", "client-advertise", nowhere)
+        leader.restart()
+        self.cluster.wait_writable()
+        client = self.connect()
+        client.call("cluster_move", {"id": 1, "peer_address": leader.peer_address, "client_address": nowhere})
+
+        def fill_until_compacted():
+            self.append(client, self.new_stream(), events=[event("T", os.urandom(50_000))])
+            return client.call("stats")["snapshot_index"] > 30
+
+        self.until(fill_until_compacted)
+        node = self.cluster.add(2)
+        addresses = {"peer_address": node.peer_address, "client_address": node.address}
+        client.call("cluster_add", {"id": 2, "role": "standby", **addresses})
+        self.until(lambda: "witness mode" in node.log_text())
+        self.assert_error("TIMEOUT", client, "cluster_assign", {"id": 2, "role": "voter", "timeout_ms": 3000})
+        self.assertEqual([one["role"] for one in client.call("cluster_status")["nodes"]], ["voter", "standby"])
 
 
 class GrowTest(LifeCase):

@@ -26,7 +26,7 @@ static void on_told(void *arg, int status, const struct error *error)
 
 static void turn(void)
 {
-	members_step(&members, &lone.instance, true);
+	members_step(&members, &lone.instance, true, 0);
 }
 
 static void expect_told(const char *what, int status, const char *said)
@@ -309,7 +309,7 @@ static void each_phase_ends_in_time(void **state)
 	lone_replicate_but(&lone, 4);
 	assign(3, MEMBER_SPARE);
 	lone_now_ms += MEMBERS_SETTLE_MS;
-	members_step(&members, &lone.instance, false);
+	members_step(&members, &lone.instance, false, 0);
 	expect_told("settle with proposals in flight", -ETIMEDOUT, "were not committed");
 	told.count = 0;
 
@@ -408,7 +408,7 @@ static void a_closed_raft_ends_a_change_once(void **state)
 		assert_int_equal(members.phase, PHASE_IN_LOG);
 		if (closed_first)
 			lone_close(&lone);
-		members_step(&members, NULL, true);
+		members_step(&members, NULL, true, 0);
 		expect_told("removal", -EINPROGRESS, "the change may still happen");
 		if (!closed_first)
 			lone_close(&lone);
@@ -420,7 +420,7 @@ static void a_closed_raft_ends_a_change_once(void **state)
 		assert_int_equal(members.phase, PHASE_TAKING_OVER);
 		if (closed_first)
 			lone_close(&lone);
-		members_step(&members, NULL, true);
+		members_step(&members, NULL, true, 0);
 		expect_told("transfer", -EINPROGRESS, "the change may still happen");
 		if (!closed_first)
 			lone_close(&lone);
@@ -541,7 +541,7 @@ static void a_hand_over_before_a_removal_leaves_no_doubt(void **state)
 	lead_with(3, NULL);
 	remove_one(1);
 	turn();
-	members_step(&members, NULL, true);
+	members_step(&members, NULL, true, 0);
 	expect_told("no raft", -EAGAIN, "before the operation made any change");
 	end();
 }

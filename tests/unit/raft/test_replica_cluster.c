@@ -620,7 +620,7 @@ static void a_change_that_was_not_proposed_can_be_asked_for_again(void **state)
 					  .done = keep_change,
 					  .arg = &status};
 
-		members_step(&members, NULL, true);
+		members_step(&members, NULL, true, 0);
 		assert_int_equal(status, i >= 2 ? -EINPROGRESS : -EAGAIN);
 		assert_int_equal(members.kind, MEMBERS_NONE);
 	}
