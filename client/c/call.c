@@ -13,6 +13,7 @@
 #define BACKOFF_MS_FIRST   10u
 #define BACKOFF_MS_MAX     400u
 #define RETRY_AFTER_MS_MAX 2000u
+#define EXTENSION_MS       100        /* of a patient call's deadline, at a time */
 #define ATTEMPT_MS_MIN     1000       /* a call with a shorter deadline gets it for one attempt */
 #define REQUEST_KEPT_BYTES (64 * KIB) /* a free call keeps no larger buffer */
 
@@ -107,6 +108,7 @@ void call_start(struct annal_client *client, struct call *call, uint32_t timeout
 	ASSERT(call->done != NULL && call->server == NULL);
 	call_check(client, call);
 	call->timeout_ms = timeout_ms > 0 ? timeout_ms : client->options.timeout_ms;
+	call->patient = timeout_ms == 0 && !call->writes;
 	/* Within a callback the clock of the turn is fresh enough. */
 	if (!client->calling_back)
 		client->now_ms = clock_monotonic_ms();
@@ -565,6 +567,12 @@ static void expire(struct annal_client *client, struct call *call)
 	call_fail(client, call);
 }
 
+static bool waits_for_download(const struct annal_client *client, const struct call *call)
+{
+	return call->patient && call->server != NULL &&
+	       client->now_ms - call->server->link.partial_ms < call->timeout_ms;
+}
+
 void call_expire(struct annal_client *client)
 {
 	if (client->now_ms < client->deadline_ms)
@@ -575,6 +583,8 @@ void call_expire(struct annal_client *client)
 
 		if (call->done == NULL)
 			continue;
+		if (call->deadline_ms <= client->now_ms && waits_for_download(client, call))
+			call->deadline_ms = client->now_ms + EXTENSION_MS;
 		if (call->deadline_ms <= client->now_ms)
 			expire(client, call);
 		else if (call->deadline_ms < client->deadline_ms)

@@ -55,6 +55,7 @@ struct call {
 	bool once; /* is not repeated after OVERLOADED, and the node gives it up when the client ends */
 	bool goes_on; /* with what an earlier call began on this connection: another one is of no use */
 	bool has_ids; /* its events have ids, by which a node recognizes an earlier attempt */
+	bool patient; /* a read without its own timeout: it outlasts its deadline during a download */
 	bool maybe_happened;
 	uint32_t events; /* in all writes of an append, to find their positions in the answer */
 	bool one_write;  /* the append has one write, so the answer has versions, too */

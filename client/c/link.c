@@ -300,6 +300,7 @@ int link_next(struct link *link, struct span *message, struct error *error)
 		return 0;
 	switch (mp_scan(&link->scanner, bytes, size)) {
 	case MP_SCAN_MORE:
+		link->partial_ms = link->heard_ms;
 		return 0;
 	case MP_SCAN_VALUE:
 		*message = span_of(bytes, link->scanner.offset);

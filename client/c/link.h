@@ -29,7 +29,8 @@ struct link {
 	struct buffer in;
 	size_t taken; /* bytes of `in` that were handed out */
 	struct mp_scanner scanner;
-	int64_t heard_ms; /* when bytes came last, or it opened */
+	int64_t heard_ms;   /* when bytes came last, or it opened */
+	int64_t partial_ms; /* when bytes last left a message incomplete */
 };
 
 void link_init(struct link *link);

@@ -18,7 +18,7 @@ class Proxy:
         self.flowing = threading.Event()  # not set: frozen, connections are accepted all the same
         self.flowing.set()
         self.delay = 0.0
-        self.upload_bytes_per_second = None  # no limit
+        self.upload_bytes_per_second = self.download_bytes_per_second = None  # no limit
         self.lose_answers = 0  # how many answers are swallowed, each with the end of its connection
         self.before_loss = lambda: None
         self.opening = b""  # the first bytes that the latest client sent
@@ -79,7 +79,7 @@ class Proxy:
                     self.opening, opens = data, False
                 self.flowing.wait()
                 time.sleep(self.delay)
-                if not answers and (rate := self.upload_bytes_per_second):
+                if rate := self.download_bytes_per_second if answers else self.upload_bytes_per_second:
                     time.sleep(len(data) / rate)
                 if answers and self.lose_answers > 0:
                     self.lose_answers -= 1

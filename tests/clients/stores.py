@@ -40,6 +40,8 @@ class One:
             self.proxy.flowing.clear()
         elif name == "slow_upload":
             self.proxy.upload_bytes_per_second = 128 * 1024
+        elif name == "slow_download":
+            self.proxy.download_bytes_per_second = 128 * 1024
         elif name == "lose_answer":
             self.proxy.lose_next_answer(meanwhile)
         elif name == "cut":
@@ -55,7 +57,7 @@ class One:
             self.heal()
 
     def heal(self):
-        self.proxy.upload_bytes_per_second = None
+        self.proxy.upload_bytes_per_second = self.proxy.download_bytes_per_second = None
         self.proxy.flowing.set()
 
     def close(self):

@@ -51,6 +51,7 @@ class Calls:
             repeatable=repeatable,
             has_ids=has_ids,
             in_session=in_session,
+            patient=timeout is None and not writes,
             needs=needs,
             store=store,
         )

@@ -82,7 +82,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     Every call has a deadline: `timeout` in seconds, by default 5 or the value in the URL. Until then, the client
     retries on other nodes when that is safe. Events keep their IDs across retries, so none is stored twice. Reads
-    include this client's earlier writes.
+    include this client's earlier writes. A read without its own `timeout` does not time out while a large response is
+    still arriving.
     """
 
     def __init__(
@@ -710,7 +711,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         snapshot = found and Snapshot(found["version"], found["type"], found["data"])
         events = self._events(answer)
         if not answer["end"]:
-            left = deadline - self._io.now()
+            left = None if timeout is None else max(deadline - self._io.now(), 0.001)
             async for event in self.read(stream, after=answer["next"] - 1, marks=marks, timeout=left):
                 events.append(event)
         return Loaded(snapshot, events, events[-1].version if events else answer["version"])

@@ -38,7 +38,8 @@ class Client:
 
     Every call has a deadline: `timeout` in seconds, by default 5 or the value in the URL. Until then, the client
     retries on other nodes when that is safe. Events keep their IDs across retries, so none is stored twice. Reads
-    include this client's earlier writes.
+    include this client's earlier writes. A read without its own `timeout` does not time out while a large response is
+    still arriving.
     """
 
     def __init__(

@@ -49,6 +49,7 @@ class Link:
         "is_open",
         "out",
         "owner",
+        "partial",
         "paused",
         "place",
         "secure",
@@ -60,6 +61,7 @@ class Link:
         self.owner = owner
         self.out = bytearray()
         self.heard = now
+        self.partial = float("-inf")  # when bytes last arrived without completing a message
         self.is_open = False
         self.closed = False
         self.greeted = False  # a node of the cluster has responded to the handshake

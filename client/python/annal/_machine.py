@@ -136,12 +136,15 @@ class Machine:
             self.changed[link] = None  # a handshake answers
         try:
             link.unpacker.feed(data)
+            message = None
             for message in link.unpacker:
                 if link.closed:
                     return
                 if not isinstance(message, list) or len(message) != (4 if message[0] == RESPONSE else 3):
                     raise ValueError(message)
                 link.owner.received(message)
+            if message is None and link.greeted:
+                link.partial = self.now
         except BAD_MESSAGE:
             if not link.closed:
                 link.owner.broken("the node sent a message that is not part of the annal protocol")
@@ -452,6 +455,10 @@ class Machine:
 
     def _expire_calls(self) -> None:
         calls = self.calls()
+        for call in calls:
+            link = call.node.link if call.patient and call.node is not None else None
+            if link is not None and call.deadline <= self.now < link.partial + call.timeout:
+                call.deadline = self.now + CHECK_SECONDS
         self._deadline = min((call.deadline for call in calls if call.deadline > self.now), default=float("inf"))
         for call in calls:
             if call.deadline <= self.now and not call.done:

@@ -41,6 +41,7 @@ class Call:
         "needs",
         "node",
         "params",
+        "patient",
         "repeatable",
         "result",
         "store",
@@ -59,6 +60,7 @@ class Call:
         repeatable: bool = True,
         has_ids: bool = False,
         in_session: bool = False,
+        patient: bool = False,
         needs: str = "",
         store: str = "",
     ) -> None:
@@ -70,6 +72,7 @@ class Call:
         self.repeatable = repeatable  # may be tried again although the outcome is unknown
         self.has_ids = has_ids  # what an earlier attempt did is recognized
         self.in_session = in_session  # a read that must see what this client knows of
+        self.patient = patient  # a read without its own timeout: it outlasts its deadline during a download
         self.needs = needs  # a feature of the node
         self.store = store  # the ID of the cluster that its positions belong to
         self.node: Node | None = None

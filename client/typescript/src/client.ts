@@ -658,7 +658,7 @@ export class Client<Events = AnyEvents> {
     if (answer === null) return { snapshot: null, events: [], version: 0 };
     const events = (await this.requests.events(answer)) as StoredEvent<Events>[];
     if (!answer.end) {
-      const rest = { ...this.requests.left(options, deadline), after: answer.next - 1 };
+      const rest = { ...(options.timeoutMs ? this.requests.left(options, deadline) : options), after: answer.next - 1 };
       for await (const event of this.read(stream, rest)) events.push(event);
     }
     const snapshot = answer.snapshot ? readSnapshot(answer.snapshot) : null;

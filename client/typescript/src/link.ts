@@ -24,6 +24,7 @@ export interface Owner {
 export class Link {
   out: Uint8Array[] = [];
   closed = false;
+  partial = Number.NEGATIVE_INFINITY; // when bytes last arrived without completing a message
   paused = false; // what has come is enough for now
   handle: unknown = null; // of whoever has the sockets
   trusted = false; // bytes may be sent: the node is the right one, or none is asked who it is

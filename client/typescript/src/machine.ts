@@ -129,8 +129,9 @@ export class Machine {
     link.heard = this.now;
     try {
       link.frames.feed(data);
-      while (!link.closed) {
+      for (let count = 0; !link.closed; count++) {
         const message = link.frames.next();
+        if (message === undefined && count === 0) link.partial = this.now;
         if (message === undefined) return;
         link.owner.received(message);
       }
@@ -457,6 +458,9 @@ export class Machine {
     this.deadline = Number.POSITIVE_INFINITY;
     for (const call of [...this.calls()]) {
       if (call.done) continue;
+      const link = call.patient && call.node?.link;
+      if (link && call.deadline <= this.now && this.now < link.partial + call.timeoutMs)
+        call.deadline = this.now + CHECK_MS;
       if (call.deadline <= this.now) this.expire(call);
       else this.deadline = Math.min(this.deadline, call.deadline);
     }

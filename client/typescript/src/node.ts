@@ -47,6 +47,7 @@ export class Call {
   attempts = 0;
   due = 0;
   deadline = 0;
+  patient = false; // a read without its own timeout: it outlasts its deadline during a download
   maybeHappened = false;
   lastError: AnnalError | null = null; // why it waits again
   done = false;

@@ -62,8 +62,10 @@ export class Requests {
       throw new TypeError("the 'signal' option is not an AbortSignal; pass the signal of an AbortController");
     }
     checkEncodable(params, method);
+    const call = new Call(method, params, timeoutMs, how);
+    call.patient = !options.timeoutMs && !call.toLeader;
     try {
-      return await this.io.call(new Call(method, params, timeoutMs, how), signal);
+      return await this.io.call(call, signal);
     } catch (error) {
       if (error instanceof AnnalError) await this.machine.reader.settle(error.events);
       if (error instanceof Error && error !== signal?.reason) Error.captureStackTrace(error); // the caller's stack
