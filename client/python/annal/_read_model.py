@@ -22,7 +22,7 @@ from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable, Protocol
+from typing import TYPE_CHECKING, Any, Callable
 
 from . import _errors as errors
 from . import _replay
@@ -39,6 +39,7 @@ from ._database_errors import (
     violates_foreign_key,
 )
 from ._events import Batch, Event, Life
+from ._model_contract import METHODS, NeedsRebuild, OtherRelease, ReadModel, Unfinished
 from ._query import Query, matches
 from ._sql_models import Script, SqlModel, full_name
 from ._threads import in_thread
@@ -46,7 +47,8 @@ from ._threads import in_thread
 if TYPE_CHECKING:
     from ._client import AsyncClient
 
-METHODS = ("transaction", "load", "save", "apply", "forget", "reset")
+__all__ = ["Projection", "ReadModel"]
+
 UNFINISHED = "unfinished"
 OPEN_SECONDS = 5.0  # after which an SQLite transaction that nothing writes to counts as left open
 TURN_SECONDS = 0.005  # between checks while another transaction uses the model
@@ -70,47 +72,6 @@ def _changed(bookmark: str) -> Restart:
 
 async def _ask_for_refill(tx: Any) -> bool:
     return True
-
-
-class NeedsRebuild(ValueError):
-    """No failure policy applies, because this instance cannot continue from the bookmark."""
-
-
-class OtherRelease(RuntimeError):
-    """No failure policy applies, because this instance must leave the claim to another one."""
-
-
-class Unfinished(RuntimeError):
-    """No failure policy applies, because the data no longer matches any position."""
-
-    def __init__(self, name: str) -> None:
-        super().__init__(
-            f"a transaction of read model '{name}' was committed in part; make transaction() roll back after an error"
-            f" (without autocommit), do not commit in the other methods, and then call rebuild({name!r})"
-        )
-
-
-class ReadModel(Protocol):
-    """What read_model() needs from the application. With AsyncClient, each method can be asynchronous. Calls never
-    overlap, but they can come from different threads."""
-
-    def transaction(self) -> Any:
-        """Return a context manager that commits, or rolls back on an error. Its value is passed on as `tx`."""
-
-    def load(self, tx: Any, /) -> Any:
-        """Return the stored bookmark, which is an empty string at first."""
-
-    def save(self, tx: Any, old: str, new: str, /) -> Any:
-        """Replace the bookmark if it equals `old`, and return whether it did."""
-
-    def apply(self, tx: Any, event: Event, /) -> Any:
-        """Update the data for an event."""
-
-    def forget(self, tx: Any, life: Life, /) -> Any:
-        """Remove the data of deleted or erased events. Treat "undeleted" as "deleted": the events are applied again."""
-
-    def reset(self, tx: Any, /) -> Any:
-        """Remove all data, for a rebuild."""
 
 
 class Projection(SingleConsumer):
