@@ -1,6 +1,7 @@
 /*
  * Widens a group's query. To find the events that the new query adds, the scan goes back. The former table then tells it which
- * events are done, and supplies those that were pending. A skip leaves out the added events up to a position.
+ * events are done, and supplies those that were pending. Skips, which the journal stores, leave out the added events
+ * that are not wanted, and the old query's events before its first pending one.
  */
 #include "node/group/table.h"
 
@@ -32,19 +33,30 @@ static struct buffer still_carried(const struct group_table *table)
 	return rest;
 }
 
+uint64_t group_table_done_until(const struct group_table *table)
+{
+	const struct group_key *key;
+	uint64_t done = table->cursor;
+
+	TAILQ_FOREACH (key, &table->keys, in_table) {
+		uint64_t oldest = key->first != NULL ? key->first->position : key->bookmark;
+
+		if (oldest <= done)
+			done = oldest - 1;
+	}
+	return done;
+}
+
 struct group_table *group_table_new_wider(struct group_definition *definition,
 					  struct group_table *former, uint64_t first)
 {
-	struct group_table *table = group_table_new(
-		definition, &former->limits, first <= former->cursor ? first - 1 : former->cursor);
+	uint64_t done = group_table_done_until(former);
+	struct group_table *table =
+		group_table_new(definition, &former->limits, first <= done ? first - 1 : done);
 	const struct group_key *key;
 
 	table->carried = still_carried(former);
 	TAILQ_FOREACH (key, &former->keys, in_table) {
-		uint64_t oldest = key->first != NULL ? key->first->position : key->bookmark;
-
-		if (oldest <= table->cursor)
-			table->cursor = oldest - 1;
 		for (const struct group_entry *entry = key->first; entry != NULL;
 		     entry = entry->next) {
 			const struct group_event event = {entry->position, entry->created,
@@ -57,8 +69,8 @@ struct group_table *group_table_new_wider(struct group_definition *definition,
 		qsort(table->carried.data, table->carried.size / sizeof(struct group_event),
 		      sizeof(struct group_event), compare_events);
 	table->fired = former->fired;
-	table->skip = former->skip;
-	former->skip = (struct group_skip){0};
+	table->skips = former->skips;
+	former->skips.count = 0;
 	table->former = former;
 	return table;
 }
@@ -108,44 +120,32 @@ const struct group_event *group_table_next_carried(const struct group_table *tab
 
 bool group_table_leaves_out(const struct group_table *table, const struct record *record)
 {
-	const struct group_skip *skip = &table->skip;
+	for (uint32_t i = 0; i < table->skips.count; i++) {
+		const struct group_skip *skip = &table->skips.items[i];
 
-	if (record->position <= skip->until && query_matches(&skip->wide->query, record) &&
-	    !query_matches(&skip->narrow->query, record))
-		return true;
+		if (record->position <= skip->until && query_matches(&skip->wide->query, record) &&
+		    (skip->narrow == NULL || !query_matches(&skip->narrow->query, record)))
+			return true;
+	}
 	for (table = table->former; table != NULL; table = table->former)
 		if (record->position >= table->known_from && group_table_is_done(table, record))
 			return true;
 	return false;
 }
 
-void group_skip_close(struct group_skip *skip)
+void group_skips_release(struct group_skips *skips, uint64_t position)
 {
-	group_definition_release(skip->narrow);
-	group_definition_release(skip->wide);
-	*skip = (struct group_skip){0};
-}
+	uint32_t kept = 0;
 
-/* Returns whether a scan or a refill can still read the position. A bookmark can replace any entry but the first of its key. */
-static bool may_read_again(const struct group_table *table, uint64_t position)
-{
-	const struct group_key *key;
-
-	if (table->cursor < position)
-		return true;
-	if (table->definition->settings.key_kind != GROUP_KEY_STREAM)
-		return false;
-	TAILQ_FOREACH (key, &table->keys, in_table)
-		if ((key->bookmark != 0 && key->bookmark <= position) ||
-		    (key->count > 1 && key->first->next->position <= position))
-			return true;
-	return false;
-}
-
-void group_table_release_skip(struct group_table *table)
-{
-	if (table->skip.until != 0 && !may_read_again(table, table->skip.until))
-		group_skip_close(&table->skip);
+	for (uint32_t i = 0; i < skips->count; i++) {
+		if (skips->items[i].until > position) {
+			skips->items[kept++] = skips->items[i];
+		} else {
+			group_definition_release(skips->items[i].narrow);
+			group_definition_release(skips->items[i].wide);
+		}
+	}
+	skips->count = kept;
 }
 
 void group_table_release_former(struct group_table *table)

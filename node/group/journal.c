@@ -96,12 +96,15 @@ void group_journal_write_snapshot(struct group_table *table, struct buffer *into
 		else if (key->bookmark != 0)
 			write_bookmark(into, group_key_name(key), key->bookmark);
 	}
-	group_table_release_skip(table);
-	if (table->skip.until != 0) {
+	group_skips_release(&table->skips, group_table_done_until(table));
+	for (uint32_t i = 0; i < table->skips.count; i++) {
+		const struct group_skip *skip = &table->skips.items[i];
+
 		mp_write_u64(into, OP_SKIP);
-		mp_write_u64(into, table->skip.until);
-		mp_write_bin(into, table->skip.narrow->settings.query);
-		mp_write_bin(into, table->skip.wide->settings.query);
+		mp_write_u64(into, skip->until);
+		mp_write_bin(into, skip->narrow != NULL ? skip->narrow->settings.query
+							: span_of(NULL, 0));
+		mp_write_bin(into, skip->wide->settings.query);
 	}
 	group_table_forget_changes(table);
 }
@@ -194,7 +197,7 @@ struct replay {
 	struct group_definition *definition;
 	uint64_t cursor;
 	struct span stop_reason;
-	struct group_skip skip;
+	struct group_skips skips;
 	struct buffer entries, leases;         /* struct saved_entry, struct saved_lease */
 	struct map entry_places, lease_places; /* position or number → offset in the buffer */
 	struct map bookmarks;
@@ -251,22 +254,26 @@ static bool replay_anchor(struct replay *replay, struct span *rest)
 					 span_of(&replay->position, sizeof replay->position), 0));
 }
 
-/* Returns a definition that has only the next query, or NULL if the record is malformed. */
-static struct group_definition *read_query(struct span *rest)
+/* Reads a definition that has only a query, or NULL for no bytes. Returns false if the record is malformed. */
+static bool read_query(struct span *rest, struct group_definition **definition)
 {
 	struct group_settings settings = {0};
 
-	return mp_next_bin(rest, &settings.query) ? group_definition_new(&settings, 0) : NULL;
+	if (!mp_next_bin(rest, &settings.query))
+		return false;
+	*definition = settings.query.size > 0 ? group_definition_new(&settings, 0) : NULL;
+	return *definition != NULL || settings.query.size == 0;
 }
 
-static bool replay_skip(struct group_skip *skip, struct span *rest)
+static bool replay_skip(struct group_skips *skips, struct span *rest)
 {
-	group_skip_close(skip);
-	if (!mp_next_u64(rest, &skip->until))
+	if (skips->count == GROUP_SKIPS_MAX)
 		return false;
-	skip->narrow = read_query(rest);
-	skip->wide = read_query(rest);
-	return skip->until != 0 && skip->narrow != NULL && skip->wide != NULL;
+	struct group_skip *skip = &skips->items[skips->count++];
+
+	return mp_next_u64(rest, &skip->until) && skip->until != 0 &&
+	       read_query(rest, &skip->narrow) && read_query(rest, &skip->wide) &&
+	       skip->wide != NULL;
 }
 
 static bool replay_operation(struct replay *replay, struct span *rest)
@@ -302,7 +309,7 @@ static bool replay_operation(struct replay *replay, struct span *rest)
 	case OP_ANCHOR:
 		return replay_anchor(replay, rest);
 	case OP_SKIP:
-		return replay_skip(&replay->skip, rest);
+		return replay_skip(&replay->skips, rest);
 	case OP_STOPPED:
 		return mp_next_bin(rest, &replay->stop_reason) &&
 		       replay->stop_reason.size <= LIMIT_GROUP_REASON_BYTES;
@@ -350,7 +357,7 @@ static bool replay_records(struct replay *replay, const struct group_journal_loa
 static void close_replay(struct replay *replay)
 {
 	group_definition_release(replay->definition);
-	group_skip_close(&replay->skip);
+	group_skips_release(&replay->skips, UINT64_MAX);
 	buffer_close(&replay->entries);
 	buffer_close(&replay->leases);
 	map_close(&replay->entry_places);
@@ -529,8 +536,8 @@ static int build_table(struct replay *replay, const struct group_journal_load *l
 	buffer_append_span(&table->stale_anchors, buffer_span(&removed));
 	buffer_close(&removed);
 	buffer_append_span(&table->stop_reason, replay->stop_reason);
-	table->skip = replay->skip;
-	replay->skip = (struct group_skip){0};
+	table->skips = replay->skips;
+	replay->skips.count = 0;
 	note_unordered(table);
 	return rc;
 }

@@ -18,7 +18,7 @@
  *   5 unordered  nothing: the preceding entry has no key, even on a node that still has its event
  *   6 anchor     position, and 1 + the distance back to the bookmark, or 0 to remove it (from LEVEL_REVISED)
  *   7 stopped    the error that has stopped a worker. A snapshot or delta without it clears the error (from LEVEL_REVISED)
- *   8 skip       absolute position, narrow query, wide query: in a snapshot, the table's skip (from LEVEL_DISPUTES)
+ *   8 skip       absolute position, narrow query or no bytes, wide query: in a snapshot, one per skip (from LEVEL_DISPUTES)
  *
  * An anchor is the last event that a bookmark covers, and stands for the stream's name so that every key's bookmark fits into a
  * snapshot. A stream loses its events oldest first, so a bookmark whose anchor has been garbage-collected covers nothing.

@@ -55,6 +55,8 @@ struct put {
 	struct group_survey *survey;
 	bool has_counted;
 	struct group_earlier earlier;
+	uint64_t
+		done_until; /* of the skip that a widening adds for the old query; 0: it adds none */
 };
 
 static void resume_put(struct request *request, struct group_survey *survey);
@@ -245,34 +247,47 @@ static void reject_wider_query(struct request *request, const struct group_earli
 	groups_respond_if_leading(request_hold(request), &error, true);
 }
 
-/* Checks that the journal can store the skip that the group will have. */
-static bool check_skip(struct request *request, struct group_table *table, const struct put *put)
+/* Returns the position of the first event in the log that the wider query adds and delivers, or 0. */
+static uint64_t first_added(const struct put *put)
 {
-	const struct group_skip *skip = &table->skip;
-	bool skips = put->widening == WIDEN_SKIP && put->earlier.count > 0;
-	size_t bytes = put->settings.query.size;
+	return put->widening == WIDEN_DELIVER && put->earlier.count > 0 ? put->earlier.first
+									: put->earlier.not_due;
+}
 
-	if (skips && store_level(request->node->store) < LEVEL_DISPUTES)
+/* Sets `done_until`, and checks that the journal can store the skips that the group will have. */
+static bool check_skips(struct request *request, struct group_table *table, struct put *put)
+{
+	bool skips = put->widening == WIDEN_SKIP && put->earlier.count > 0;
+	bool can_store = store_level(request->node->store) >= LEVEL_DISPUTES;
+	uint64_t done = group_table_done_until(table), first = first_added(put), last = 0;
+	bool rescans = can_store && first != 0 && first <= done;
+	uint32_t added = (uint32_t)skips + rescans;
+	size_t bytes = (1 + (size_t)skips) * put->settings.query.size +
+		       added * table->definition->settings.query.size;
+
+	if (skips && !can_store)
 		return request_refuse_level(request, "widen", LEVEL_DISPUTES);
-	group_table_release_skip(table);
-	if (skip->until != 0)
-		bytes += skip->narrow->settings.query.size + skip->wide->settings.query.size;
-	if (skip->until != 0 && (skips || bytes > LIMIT_GROUP_QUERY_BYTES)) {
-		groups_reject_if_leading(
-			request, "widen",
-			"the group is still skipping the earlier events of its last "
-			"wider query; try again when it has handled its events up "
-			"to position %" PRIu64 ", including parked ones",
-			skip->until);
-		return false;
+	if (bytes > LIMIT_GROUP_QUERY_BYTES)
+		return request_arg_check(request, "widen",
+					 "cannot be used with a query this large; keep it under 16 "
+					 "KiB, or reset the group");
+	put->done_until = rescans ? done : 0;
+	group_skips_release(&table->skips, done);
+	for (uint32_t i = 0; i < table->skips.count; i++) {
+		const struct group_skip *skip = &table->skips.items[i];
+
+		bytes += skip->wide->settings.query.size +
+			 (skip->narrow != NULL ? skip->narrow->settings.query.size : 0);
+		last = skip->until > last ? skip->until : last;
 	}
-	bytes += table->definition->settings.query.size + put->settings.query.size;
-	return request_arg_check(
-		request, "widen",
-		skips && bytes > LIMIT_GROUP_QUERY_BYTES
-			? "cannot skip events with a query this large; keep it under "
-			  "21 KiB, or reset the group"
-			: NULL);
+	if (table->skips.count + added <= GROUP_SKIPS_MAX && bytes <= LIMIT_GROUP_QUERY_BYTES)
+		return true;
+	groups_reject_if_leading(request, "widen",
+				 "the group has too many unfinished changes of its query; try "
+				 "again when it has handled its events up to position %" PRIu64
+				 ", including parked ones",
+				 last);
+	return false;
 }
 
 /* Checks another query or key for a group that keeps its progress. Returns false if the request is rejected or has to wait. */
@@ -306,7 +321,7 @@ static bool check_widening(struct request *request, struct group *group, struct 
 		return false;
 	if (put->widening == WIDEN_NOT)
 		reject_wider_query(request, &put->earlier);
-	return put->widening != WIDEN_NOT && check_skip(request, group->table, put);
+	return put->widening != WIDEN_NOT && check_skips(request, group->table, put);
 }
 
 /* Takes the reference to the definition. */
@@ -318,8 +333,11 @@ static void widen(struct group *group, struct group_definition *definition, cons
 
 	group_leave_head(group);
 	group->pending_ns = 0;
+	if (put->done_until != 0)
+		table->skips.items[table->skips.count++] = (struct group_skip){
+			put->done_until, NULL, group_definition_hold(table->definition)};
 	if (!delivers && earlier->count > 0)
-		table->skip =
+		table->skips.items[table->skips.count++] =
 			(struct group_skip){earlier->last, group_definition_hold(table->definition),
 					    group_definition_hold(definition)};
 	if (!delivers && (earlier->not_due == 0 || group_table_rewind(table, earlier->not_due))) {
@@ -327,8 +345,7 @@ static void widen(struct group *group, struct group_definition *definition, cons
 		return;
 	}
 	group->table = NULL; /* the new table takes it */
-	replace_table(group, group_table_new_wider(definition, table,
-						   delivers ? earlier->first : earlier->not_due));
+	replace_table(group, group_table_new_wider(definition, table, first_added(put)));
 }
 
 /* Returns false if the request is rejected or has to wait. An error may be sent later, once leadership is confirmed. */

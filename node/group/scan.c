@@ -74,7 +74,7 @@ static bool add_event(struct group *group, const struct record *record)
 {
 	struct group_table *table = group->table;
 
-	if (table->former != NULL || table->skip.until != 0) {
+	if (table->former != NULL || table->skips.count > 0) {
 		if (!add_carried(group, record->position))
 			return false;
 		if (table->cursor == record->position || group_table_leaves_out(table, record)) {

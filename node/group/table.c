@@ -663,7 +663,7 @@ static void free_one(struct group_table *table)
 	buffer_close(&table->retrying);
 	buffer_close(&table->changed_positions);
 	buffer_close(&table->carried);
-	group_skip_close(&table->skip);
+	group_skips_release(&table->skips, UINT64_MAX);
 	group_definition_release(table->definition);
 	memory_free(table);
 }

@@ -103,8 +103,17 @@ struct group_limits {
 
 /* The events up to `until` that match the query of `wide`, but not that of `narrow`, are not delivered. */
 struct group_skip {
-	uint64_t until;                         /* 0: there is no skip */
-	struct group_definition *narrow, *wide; /* one reference each */
+	uint64_t until;
+	struct group_definition *narrow,
+		*wide; /* one reference each; a NULL `narrow` matches nothing */
+};
+
+/* The queries of the skips and the group's own query share LIMIT_GROUP_QUERY_BYTES. */
+#define GROUP_SKIPS_MAX 16u
+
+struct group_skips {
+	struct group_skip items[GROUP_SKIPS_MAX];
+	uint32_t count;
 };
 
 struct group_table {
@@ -117,7 +126,7 @@ struct group_table {
 	struct buffer
 		carried;     /* the entries of the former tables: struct group_event, by position */
 	uint64_t known_from; /* a former table says nothing about earlier positions */
-	struct group_skip skip;
+	struct group_skips skips;
 	struct hash_table entries, keys_by_name, leases_by_name;
 	struct group_keys keys, parked, to_refill, to_review, suspended;
 	struct buffer ready, suspects;    /* heaps of keys, by the position of their first entry */
@@ -181,9 +190,10 @@ const struct group_event *group_table_next_carried(const struct group_table *tab
 						   struct span key);
 /* Returns whether the event is skipped, or was done before the query was widened, so that it must not be added. */
 bool group_table_leaves_out(const struct group_table *table, const struct record *record);
-void group_skip_close(struct group_skip *skip);
-/* Ends the skip if no scan or refill can find its events any more. Takes time proportional to the keys. */
-void group_table_release_skip(struct group_table *table);
+/* Returns the position up to which no event is pending or suspended. Takes time proportional to the keys. */
+uint64_t group_table_done_until(const struct group_table *table);
+/* Removes the skips that end at or before the position. */
+void group_skips_release(struct group_skips *skips, uint64_t position);
 /* Frees the former tables once no scan or refill can find an event that was done in them. */
 void group_table_release_former(struct group_table *table);
 

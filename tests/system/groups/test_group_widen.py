@@ -73,6 +73,25 @@ class WidenTest(WideningCalls, SharedCase):
         self.assertEqual((self.drain(), self.ack(lease, leased)["stale"]), (later, []))
         self.assertEqual(self.call("group_get")["parked"], 1)
 
+    def test_a_pending_event_limits_the_number_of_widenings(self):
+        self.start()
+        pending, types = self.write("a", type="Old"), ["Old", *"ABCDEFGHIJKLMNOPQ"]
+        for name in types[1:]:
+            self.write("b", type=name)
+        for count in range(2, len(types)):
+            self.widen("skip", types[:count])
+        self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=self.of_types(*types), widen="skip")
+        self.assertEqual(self.drain(), pending)
+        self.assertEqual((self.widen("skip", types)["earlier_events"], self.drain()), (1, []))
+
+    def test_a_query_that_the_journal_cannot_store_twice_is_rejected(self):
+        types = [f"{number:0200}" for number in range(200)]
+        self.write("a", type="New")
+        self.call("group_put", query=self.of_types(*types), after="end")
+        wider = self.of_types("New", *types)
+        for widen in "deliver", "skip":
+            self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=wider, widen=widen)
+
     def test_without_earlier_events_deliver_keeps_the_leases(self):
         self.start()
         leased = self.write("a", type="Old")
@@ -217,15 +236,43 @@ class WidenManyTest(WideningCalls, OwnCase):
         for _ in range(12):
             earlier += self.write("a", 1000, type="New")
             self.write("a", 10, type="Old")
-        done = self.drain()
+        self.drain()
         self.assertEqual(self.widen("deliver"), {"revision": 2, "earlier_events": 12000, "log_position": mock.ANY})
         lease, delivered = self.fetch(limit=1000)
         self.ack(lease, delivered)
         self.cluster.leader().call("cluster_transfer")
         self.cluster.wait_writable()
-        delivered += self.drain()
-        self.assertEqual([position for position in delivered if position not in done], earlier)
-        self.assertEqual(delivered[:1001], earlier[:1001])
+        self.assertEqual(delivered + self.drain(), earlier)
+
+    def test_a_new_leader_delivers_no_event_that_was_skipped_or_precedes_the_start(self):
+        self.client = self.connect(self.cluster.followers()[0])
+        self.name_group()
+        earlier = [position for _ in range(9) for position in self.write("a", 1000, type="New")]
+        earlier += self.write("a", type="Newer")
+        self.write("a", type="Old")
+        self.start(after="end")
+        (parked,) = self.write("p", type="Old")
+        self.ack(self.fetch()[0], failed=[{"position": parked, "park": True}])
+        self.write("a", type="Skipped")
+        self.widen("skip", ("Old", "Skipped"))
+        self.widen("deliver", ("Old", "Skipped", "Newer"))
+        self.widen("deliver", ("Old", "Skipped", "Newer", "New"))
+        self.cluster.leader().call("cluster_transfer")
+        self.cluster.wait_writable()
+        self.assertEqual(set(self.drain()), {*earlier, parked})
+
+    def test_a_new_leader_fires_no_timer_that_precedes_the_start(self):
+        self.client = self.connect(self.cluster.followers()[0])
+        self.name_group()
+        pending = self.write("a", type="New")
+        self.write("b", type="Old")
+        self.start(after="end", delay_ms=3_600_000)
+        pending += self.write("c", type="Old")
+        self.widen("skip")
+        self.cluster.leader().call("cluster_transfer")
+        self.cluster.wait_writable()
+        self.call("group_put", fire=True)
+        self.assertEqual(self.drain(), pending)
 
     def test_skip_does_not_depend_on_how_the_backlog_is_stored(self):
         self.client = self.connect(self.cluster.followers()[0])
@@ -251,15 +298,13 @@ class WidenManyTest(WideningCalls, OwnCase):
                 for _ in range(9 if "entries" in stored else 1):
                     old += self.write("a", 1000, type="New")
                 self.write("c", type="Newer")
-                wider = self.of_types("Old", "New", "Newer")
-                self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=wider, widen="skip")
+                self.assertEqual(self.widen("skip", ("Old", "New", "Newer"))["earlier_events"], 1)
                 self.cluster.leader().call("cluster_transfer")
                 self.cluster.wait_writable()
                 other = self.write("b", type="New")
                 self.until(lambda other=other: self.drain() == other)
                 self.call("group_unpark")
                 self.assertEqual(self.drain(), old)
-                self.assertEqual((self.widen("skip", wider[0]["types"])["earlier_events"], self.drain()), (1, []))
 
     def test_a_bookmark_keeps_the_pending_events_that_a_read_would_miss(self):
         self.client = self.connect()
