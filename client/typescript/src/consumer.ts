@@ -272,7 +272,7 @@ export abstract class Consumer extends Runner {
         else await this.pause(Claim.ttlMs / 10);
       }
     }
-    this.storeAt = this.requests.io.now() + STORE_MS;
+    if (this.stored >= position) this.storeAt = this.requests.io.now() + STORE_MS; // a duplicate append stores none
   }
 
   // ---- failures ----

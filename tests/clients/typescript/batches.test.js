@@ -76,6 +76,21 @@ describe("a process with batches", () => {
     assert.deepEqual(await stored(), outputOf(events.filter((event) => !isFault(event))));
   });
 
+  it("stores its progress while a rewind repeats only outputs that exist", async () => {
+    const [events, seen] = [await put([1, 1]), []];
+    const handler = async (event) => {
+      seen.push((await test.store.checkpointGet(test.name)).position);
+      if (seen.length === 3) block(1100); // until a checkpoint is due
+      return handle(event);
+    };
+    worker.process(test.name, inputs, handler);
+    await runUntil(isProcessed);
+    const { epoch } = await test.store.checkpointGet(test.name);
+    await test.store.checkpointPut(test.name, 0, { epoch });
+    await runUntil(isProcessed);
+    assert.equal(seen.at(-1), events[0].position);
+  });
+
   it("has stored everything before the fault that stops it", async () => {
     const events = await put([...Array(20).fill(1), "rejected", ...Array(20).fill(1)]);
     worker.process(test.name, inputs, handle, { batch: 100 });
