@@ -262,7 +262,6 @@ class Group(Consumer):
                 raise self._lost(event)
             try:
                 self._check_matches(event)
-                self.store._registry.check_known(event)  # stops the worker, so that a newer one gets the event
             except errors.AnnalError:
                 await self._store(held, outputs.take())
                 raise
@@ -280,12 +279,15 @@ class Group(Consumer):
     async def _handle(self, held: HeldLease, event: Event, outputs: Outputs) -> None:
         begun_at = self.io.now()
         try:
+            self.store._registry.check_known(event)
             result = await self._result_of(self.handler(event))
             handled = encode(self.store, self.name, event, result if isinstance(result, Output) else Output(result))
         except Exception as error:
             if isinstance(error, NeedsAsyncClient) or (isinstance(error, errors.Closed) and self.stopping):
                 raise
             await self._store(held, outputs.take())
+            if isinstance(error, errors.UnknownEventType):
+                raise  # stops the worker, so that a newer one gets the event
             if not held.has_failed(event):
                 await self._fail(held, event, error)
             return

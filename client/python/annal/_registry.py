@@ -210,11 +210,12 @@ class Registry:
         """Return the type and the data to store. Raises an error if a registered type would not be read back as it
         is."""
         stored = self.written.get(name, name)
-        name = self._all_names[name][0] if name in self._all_names else name
+        given, name = name, self._all_names[name][0] if name in self._all_names else name
         codec = self.codecs.get(name)
         if codec is None or isinstance(data, (bytes, bytearray, memoryview)):
             return stored, to_bytes(data)
-        encoded = to_bytes(codec.encode(data))
+        has_former_form = given != name and name in self._upcasters
+        encoded = to_bytes(data if has_former_form else codec.encode(data))
         try:
             parse, decode = self._parsers.get(name), self._decoders[name]
             if parse:

@@ -217,7 +217,7 @@ export class Appender {
     const stream = event.stream ?? tags[0]?.replace(":", "-") ?? `event-${id}`;
     const { registry } = this;
     const codec = registry.codecs.get(registry.currentName(event.type));
-    const data = encode(codec && isBytes(event.data) ? undefined : codec, event.data);
+    const data = encode(isBytes(event.data) || registry.hasFormerForm(event.type) ? undefined : codec, event.data);
     const wire: ReadyEvent["wire"] = { type: registry.writtenName(event.type), data, id: idToBytes(id) };
     const metadata = withDefaults(event.metadata, shared);
     if (metadata !== undefined && metadata !== null) wire.metadata = toBytes(metadata);
@@ -241,7 +241,9 @@ export class Appender {
         if (!codec) continue;
         const what = `the data of ${wire.type} for ${stream}`;
         const upcaster = registry.upcasterOf(wire.type, wire.metadata);
-        const check = checkReadBack({ data: events[index]?.data, bytes: wire.data, what, codec, upcaster });
+        const { type, data } = events[index] as NewEvent;
+        const hasFormerForm = registry.hasFormerForm(type);
+        const check = checkReadBack({ data, bytes: wire.data, what, codec, upcaster, hasFormerForm });
         if (check) waiting.push(check);
       }
     } catch (error) {

@@ -254,6 +254,7 @@ const CLASSES = {
   Overloaded,
   NotReady,
   OtherStore,
+  UnknownEventType,
   Closed,
 };
 

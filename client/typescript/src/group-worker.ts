@@ -22,6 +22,7 @@ import {
   Timeout,
   Unauthenticated,
   Unavailable,
+  UnknownEventType,
   Unsupported,
   WrongExpectedVersion,
 } from "./errors.js";
@@ -314,12 +315,13 @@ export class GroupWorker extends Runner {
 
   private async handle(event: Delivered, lease: HeldLease, outputs: Outputs<Delivered>): Promise<void> {
     const { handler, client, requests } = this;
-    client.appender.registry.checkKnown(event); // stops the worker, so that a newer one gets the event
     const begunAt = requests.io.now();
     let output: Finished<Delivered>;
     try {
+      client.appender.registry.checkKnown(event);
       output = await finish(client.appender, this.name, event, ...outputOf(await handler(event)));
     } catch (error) {
+      if (error instanceof UnknownEventType) throw error; // stops the worker, so that a newer one gets the event
       if (this.isInterruption(error)) throw error;
       await this.save(outputs.take(), lease);
       if (lease.holds(event)) await this.fail(error, event, lease);

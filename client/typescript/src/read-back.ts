@@ -121,6 +121,7 @@ interface Written {
   what: string;
   codec: Codec;
   upcaster: ((json: unknown) => unknown) | undefined;
+  hasFormerForm: boolean;
 }
 
 /** Tries a schema that adds or drops keys, once for each combination of such keys. */
@@ -163,13 +164,13 @@ async function checkThoroughly(written: Written, json: unknown, decoded: unknown
 
 /**
  * Throws a TypeError, or returns a promise if the check takes longer. A converter decides by itself what to keep, so it
- * only has to accept the stored data.
+ * only has to accept the stored data. The same holds for a former form, after its upcaster.
  */
 export function checkReadBack(written: Written): Promise<unknown> | undefined {
-  const { data, bytes, what, codec, upcaster } = written;
+  const { data, bytes, what, codec, upcaster, hasFormerForm } = written;
   const json = fromBytes(bytes, what);
-  const read = decode(codec, json, what);
-  if (!isSchema(codec)) return read instanceof Promise ? read : undefined;
+  const read = decode(codec, hasFormerForm && upcaster ? upcaster(json) : json, what);
+  if (hasFormerForm || !isSchema(codec)) return read instanceof Promise ? read : undefined;
   const shape = upcaster || read instanceof Promise ? undefined : quickShape(data, read);
   if (shape === undefined) return checkThoroughly(written, json, read);
   if (shape === "" || knownShapes.get(codec)?.has(shape)) return undefined;

@@ -112,6 +112,12 @@ export class Registry {
     return this.allNames.get(type)?.[0] ?? type;
   }
 
+  /** Returns whether data that is appended as this type has a former form, which only the upcaster understands. */
+  hasFormerForm(type: string): boolean {
+    const current = this.currentName(type);
+    return current !== type && this.upcasters.get(current) !== undefined;
+  }
+
   writtenName(type: string): string {
     return this.written.get(type) ?? type;
   }

@@ -146,6 +146,16 @@ class UpcastTest(EvolutionCase):
         self.assertEqual([event.data for event in store.read(self.stream)], [Reserved(1), Reserved(2)])
         self.assertEqual(seen, [("Reserved", {"v": 2}), ("Held", None), ("Reserved", {"v": 2})])
 
+    def test_the_former_form_is_appended_under_the_former_name(self):
+        upcast = annal.with_envelope(lambda data, one: {"seat": data["seat"] + 1} if one.type == "Held" else data)
+        options = {"renamed": {"Reserved": Renamed("Held", "Held")}, "upcast": {"Reserved": upcast}}
+        for kind in annal.Codec(vars, lambda data: Reserved(**data)), Reserved:
+            store = self.connect(types={"Reserved": kind}, **options)
+            store.append(new(self.stream, "Held", {"seat": 1}))
+            self.assertRaises(ValueError, store.append, new(self.stream, "Held", {}))
+        self.assertRaises(ValueError, store.append, new(self.stream, Reserved(2)))
+        self.assertEqual([event.data for event in store.read(self.stream)], [Reserved(2)] * 2)
+
     def test_an_upcaster_cannot_take_erased_metadata_for_absent_metadata(self):
         self.store.append(new(self.stream, "T", 250, metadata={"schema": 2}) for _ in range(3))
         self.store.erase(stream=self.stream, versions=[1], fields=["metadata"])
@@ -250,6 +260,15 @@ class StrictTest(EvolutionCase):
         self.assertEqual([self.store.checkpoint_get(name).position for name in names[:2]], [self.known] * 2)
         left = self.store.group_fetch(names[2]).events
         self.assertEqual([(event.position, event.attempt) for event in left], [(self.unknown, 1)])
+
+    def test_a_worker_stops_if_a_decision_in_its_handler_meets_the_event(self):
+        @self.strict.group(self.name, self.of_type("T"), max_attempts=1)
+        def handle(_):
+            self.strict.decide(self.query, self.fail)
+
+        self.assert_names_the_event(in_thread(self.strict.run).exception(PATIENCE))
+        left = self.store.group_fetch(self.name).events
+        self.assertEqual([(event.position, event.attempt) for event in left], [(self.known, 1)])
 
 
 class StatusTest(EvolutionCase):

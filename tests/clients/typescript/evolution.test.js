@@ -140,6 +140,21 @@ describe("an upcaster", () => {
     );
   });
 
+  it("converts the former form, which is appended under the former name", async () => {
+    const upcast = { Reserved: annal.withEnvelope((data, { type }) => (type === "Held" ? { seat: data.row } : data)) };
+    const decode = (data) => (data.seat ? data : assert.fail("no seat"));
+    const schema = { "~standard": { validate: (data) => ({ value: decode(data) }) } };
+    let store;
+    for (const Reserved of [{ encode: decode, decode }, schema]) {
+      store = renaming("Held", { upcast, types: { Reserved } });
+      await store.append(event("Held", { row: 1 }));
+      await assert.rejects(store.append(event("Held", { seat: 1 })), /no seat/);
+    }
+    await assert.rejects(store.append(event("Reserved", { seat: 1, row: 2 })), TypeError);
+    const seats = (await all(store.read(test.stream))).map(({ data }) => data.seat);
+    assert.deepEqual(seats, [1, 1]);
+  });
+
   it("cannot take erased metadata for absent metadata", async () => {
     const { store, stream } = test;
     await store.append([1, 2, 3].map(() => ({ ...event("T", 250), metadata: { schema: 2 } })));
@@ -221,6 +236,17 @@ describe("strictTypes", () => {
     for (const name of [process, model]) assert.equal((await store.checkpointGet(name)).position, known);
     const [left] = (await store.groupFetch(group)).events;
     assert.deepEqual([left.position, left.attempt], [position, 1]);
+  });
+
+  it("stops a worker if a decision in its handler meets an unknown event", async () => {
+    const known = await test.put([1]);
+    await test.store.append(event("Surprise"));
+    const store = test.connect({ strictTypes: ["T"] });
+    const handler = () => store.decide({ streams: test.stream }, assert.fail).finally(() => store.stop());
+    store.group(test.name, ofType("T"), handler, { maxAttempts: 1 });
+    await assert.rejects(store.run(), { name: "UnknownEventType" });
+    const [left] = (await store.groupFetch(test.name)).events;
+    assert.deepEqual([left.position, left.attempt], [known, 1]);
   });
 });
 
