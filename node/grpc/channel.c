@@ -226,13 +226,16 @@ static void check_input(const struct stream_sink *sink, struct grpc_call *call)
 
 	call->silent_checks =
 		is_mid_input(call) && !withholds_credit(sink) ? call->silent_checks + 1 : 0;
+	bool is_overdue = call->silent_checks >= SILENCE_CHECKS ||
+			  (is_http && arrives_too_slowly(sink, call));
+
+	if (!is_overdue)
+		return;
 	if (is_http && call->finished) {
-		/* Like HTTP/1, discard the rest of a rejected body for a while, so that the client gets to read the response. */
-		if (!call->input_ended && ++call->lingering_checks > GRACE_CHECKS &&
-		    call_unsent(call) == 0)
+		/* A rejected body has as much time as any other, because some clients read the response only after sending all of it. */
+		if (++call->lingering_checks > GRACE_CHECKS && call_unsent(call) == 0)
 			stream_reset(call);
-	} else if (call->silent_checks == SILENCE_CHECKS ||
-		   (is_http && arrives_too_slowly(sink, call))) {
+	} else {
 		call->is_http = is_http;
 		call_cut_short(call, GRPC_DEADLINE_EXCEEDED,
 			       "the client did not finish sending its request in time");

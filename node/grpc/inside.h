@@ -102,7 +102,7 @@ struct grpc_call {
 	bool is_chunked;         /* its body is passed to the bridge in chunks */
 	uint64_t content_length; /* UINT64_MAX: not declared */
 	struct pace pace;
-	uint32_t lingering_checks; /* since its response, while its input has not ended */
+	uint32_t lingering_checks; /* since its response, while its input is overdue */
 	struct bridge *bridge;
 	struct buffer request_head;    /* as HTTP/1.1, without its end */
 	struct buffer response_fields; /* in the format of `trailers` */

@@ -222,6 +222,19 @@ class OpenTest(LimitCase):
             self.assertNotIn(":status", call.trailers)
         self.assertEqual(post(channel, "append", {**json.loads(body), "expected_version": 0})[0], 200)
 
+    def test_a_rejected_body_can_be_finished_unless_it_stalls(self):
+        """httpx reads the response only after it has sent the whole body, and loses it if the stream is reset."""
+        moving, stalled = (open_post(self.channel(), "ping", {"content-length": str(1 << 30)}) for _ in range(2))
+        self.assertEqual([response_of(call)[0] for call in (moving, stalled)], [413, 413])
+        moving.ended = False  # only its response has ended
+
+        def is_reset(call):
+            call.channel.unary(MERGE)
+            return call.channel.http2.streams[call.stream_id].closed
+
+        self.until(lambda: moving.send_raw(bytes(128 * KIB)) or is_reset(stalled))
+        self.assertFalse(is_reset(moving))
+
     def test_headers_that_are_not_finished_are_given_up(self):
         channel = self.channel()
         self.assertEqual(post(channel, "ping")[0], 200)
