@@ -117,6 +117,7 @@ class UploadTest(BackupsCase):
         self.start_storage()
         self.await_current()
         self.shell("db1", f"{remove} full-0.annal")  # a repeated removal finds no file
+        self.shell("db1", f"env RCLONE_CONFIG_VAULT_REMOTE=objects {remove} full-0.annal")  # an error outside S3
 
         # A kill during an upload, which hangs because the server is frozen.
         self.storage.send_signal(signal.SIGSTOP)
