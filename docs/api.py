@@ -73,8 +73,8 @@ class Api:
         schema = self.resolve(schema)
         if "x-label" in schema:
             return str(schema["x-label"])
-        if "anyOf" in schema:
-            return " or ".join(self.type_text(part) for part in schema["anyOf"] if part != {"type": "null"})
+        if parts := schema.get("anyOf") or schema.get("oneOf"):
+            return " or ".join(self.type_text(part) for part in parts if part != {"type": "null"})
         if "enum" in schema:
             return ", ".join(f'`"{value}"`' for value in schema["enum"] if value is not None)
         kind = schema["type"] if isinstance(schema["type"], str) else schema["type"][0]

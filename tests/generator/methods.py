@@ -65,8 +65,8 @@ class Requests:
 
     def value(self, name, schema):
         values, schema = self.values, resolve(schema)
-        if "anyOf" in schema:
-            return self.value(name, values.choice([one for one in schema["anyOf"] if one.get("type") != "null"]))
+        if parts := schema.get("anyOf") or schema.get("oneOf"):
+            return self.value(name, values.choice([one for one in parts if one.get("type") != "null"]))
         if "enum" in schema:
             return values.choice(schema["enum"])
         if schema.get("x-label") == "bytes":

@@ -65,11 +65,27 @@ def check_methods(root, api):
                 yield f"{METHODS_H}: {name}: {key} in {DESCRIPTION_PATH} must be {value}"
 
 
+def any_of_lists(value):
+    if isinstance(value, dict):
+        if "anyOf" in value:
+            yield value["anyOf"]
+        value = list(value.values())
+    if isinstance(value, list):
+        for part in value:
+            yield from any_of_lists(part)
+
+
 def check_generated_clients(root, api):
     for name, method in api.methods.items():
         for parameter, schema in api.parameters(name).items():
             if method["x-write"] and "default" in schema and f"{name}.{parameter}" not in DEFAULTS_OF_WRITES:
                 yield f"{DESCRIPTION_PATH}: {name}: generated clients would always send the default of {parameter}"
+            if "enum" in schema and "default" in schema:
+                yield f"{DESCRIPTION_PATH}: {name}: a generated Go client cannot compile the default of {parameter}"
+    for parts in any_of_lists(api.description):
+        kinds = [api.resolve(part).get("type") for part in parts]
+        if "string" in kinds and ("object" in kinds or "array" in kinds):
+            yield f"{DESCRIPTION_PATH}: use oneOf for {kinds}, because generated TypeScript clients merge an anyOf"
     for name in sorted(set(re.findall(r'"format": "([^"]*)"', read(root, DESCRIPTION_PATH))) - FORMATS):
         yield f"{DESCRIPTION_PATH}: generated clients do not know the format {name}"
 

@@ -29,6 +29,8 @@ CHANGES = [
     (DESCRIPTION_PATH, '"maximum": 1048576', '"maximum": 1048577', "make docs"),
     (DESCRIPTION_PATH, '"maximum": 50000', '"maximum": 50000, "default": 1000', "max_parked"),
     (DESCRIPTION_PATH, '"int64"', '"uint64"', "uint64"),
+    (DESCRIPTION_PATH, '"oneOf"', '"anyOf"', "oneOf"),
+    (DESCRIPTION_PATH, '["keep", "skip", null]', '["keep", "skip", null], "default": "keep"', "default of erased"),
     (PROTOCOL, "openapi.json: ping -->", "openapi.json: pong -->", "ping"),
 ]
 
