@@ -15,15 +15,26 @@
 #define DISPUTE_POLL_MS 200
 
 /* Returns the latest timestamp that is due at `now_ns`. It is never negative, so a timestamp of 0 is always due. */
-static int64_t horizon_at(const struct group *group, int64_t now_ns)
+static int64_t horizon_of_delay(const struct group *group, int64_t delay_ns, int64_t now_ns)
 {
-	int64_t delay_ns = group_delay_ns(group);
-
 	if (delay_ns == 0)
 		return INT64_MAX;
 	if (now_ns <= delay_ns)
 		return 0;
 	return clock_disputes_horizon(&group->groups->node->clock.disputes, now_ns - delay_ns);
+}
+
+static int64_t horizon_at(const struct group *group, int64_t now_ns)
+{
+	return horizon_of_delay(group, group_delay_ns(group), now_ns);
+}
+
+int64_t group_horizon_with(const struct group *group, uint64_t delay_ms)
+{
+	int64_t own_ns = group_delay_ns(group), other_ns = (int64_t)delay_ms * NS_PER_MS;
+
+	return horizon_of_delay(group, own_ns > other_ns ? own_ns : other_ns,
+				cluster_clock_now(&group->groups->node->clock).ns);
 }
 
 void group_update_horizon(struct group *group)

@@ -148,10 +148,26 @@ void group_skips_release(struct group_skips *skips, uint64_t position)
 	skips->count = kept;
 }
 
+/* Returns whether a scan or a refill can still read the position. A bookmark can replace any entry but the first of its key. */
+static bool may_read_again(const struct group_table *table, uint64_t position)
+{
+	const struct group_key *key;
+
+	if (table->cursor < position)
+		return true;
+	if (table->definition->settings.key_kind != GROUP_KEY_STREAM)
+		return false;
+	TAILQ_FOREACH (key, &table->keys, in_table)
+		if ((key->bookmark != 0 && key->bookmark <= position) ||
+		    (key->count > 1 && key->first->next->position <= position))
+			return true;
+	return false;
+}
+
 void group_table_release_former(struct group_table *table)
 {
 	for (const struct group_table *one = table->former; one != NULL; one = one->former)
-		if (table->cursor < one->cursor || table->bookmark_count > 0)
+		if (may_read_again(table, one->cursor))
 			return;
 	buffer_close(&table->carried);
 	group_table_free(table->former);

@@ -255,6 +255,8 @@ void group_fire(struct group *group);
 int64_t group_delay_wait_ms(const struct group *group);
 /* Returns the table's progress by the cluster's clock. Its `pending_ns` also covers the events that are only in the log. */
 struct group_progress group_progress_now(const struct group *group);
+/* Returns the latest timestamp that is due now, both by the group's delay and by this one. */
+int64_t group_horizon_with(const struct group *group, uint64_t delay_ms);
 /* Writes a sentence if a retention policy deletes events of the group before they are due. */
 void group_warn_of_retention(const struct group *group, bool may_name, struct buffer *warning);
 

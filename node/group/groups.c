@@ -273,6 +273,8 @@ static void on_tick(uv_timer_t *timer)
 			group_follow_deletions(group);
 			group_purge_reasons(group, status.erased);
 			group_update_cursor(group);
+			group_table_release_former(group->table);
+			group_count_bytes(group);
 			if (group->table->cursor - group->journal.saved_cursor >=
 			    IDLE_SAVE_POSITIONS)
 				group->table->must_save = true;

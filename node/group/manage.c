@@ -313,9 +313,9 @@ static bool check_widening(struct request *request, struct group *group, struct 
 	}
 	group_update_cursor(group);
 	/* The cursor is no bound, because it depends on how much of the backlog fits into the table. */
-	const struct group_earlier_bounds bounds = {store_head(request->node->store),
-						    group_progress_now(group).horizon_ns,
-						    group->table->fired};
+	const struct group_earlier_bounds bounds = {
+		store_head(request->node->store), group_horizon_with(group, put->settings.delay_ms),
+		group->table->fired};
 
 	if (!count_earlier(request, old, put, bounds))
 		return false;

@@ -451,7 +451,6 @@ void group_scan(struct group *group)
 {
 	struct group_table *table = group->table;
 
-	group_table_release_former(table);
 	if (!group->is_reading && group_review(group))
 		return;
 	const struct group_key *refill = TAILQ_FIRST(&table->to_refill);

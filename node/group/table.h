@@ -121,7 +121,7 @@ struct group_table {
 	struct group_limits limits;
 	uint64_t cursor;
 	uint64_t fired; /* `fire` has made the events up to this position due; not stored */
-	/* The table before the query was widened, until the scan has caught up with it again. Owned, constant and not stored. */
+	/* The table before the query was widened, while its events can be read again. Owned, constant and not stored. */
 	struct group_table *former;
 	struct buffer
 		carried;     /* the entries of the former tables: struct group_event, by position */
@@ -194,7 +194,7 @@ bool group_table_leaves_out(const struct group_table *table, const struct record
 uint64_t group_table_done_until(const struct group_table *table);
 /* Removes the skips that end at or before the position. */
 void group_skips_release(struct group_skips *skips, uint64_t position);
-/* Frees the former tables once no scan or refill can find an event that was done in them. */
+/* Frees the former tables once no scan or refill can find an event that was done in them. Takes time proportional to the keys. */
 void group_table_release_former(struct group_table *table);
 
 /* ---- adding events ---- */

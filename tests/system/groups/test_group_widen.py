@@ -144,6 +144,13 @@ class WidenTest(WideningCalls, SharedCase):
             self.call("group_put", fire=True)
             self.assertEqual(self.drain(), new if is_done else new + old)
 
+    def test_skip_spares_the_timers_of_a_delay_in_the_same_request(self):
+        self.start()
+        new = self.write("a", type="New")
+        self.assertEqual((self.widen("skip", delay_ms=3_600_000)["earlier_events"], self.drain()), (0, []))
+        self.call("group_put", fire=True)
+        self.assertEqual(self.drain(), new)
+
     def test_deliver_keeps_the_pending_events_that_a_read_would_miss(self):
         self.client.call("retention_put", {"stream": f"{self.category}-limited", "max_count": 1})
         earlier = self.write("a", type="New", tags=["t"])
@@ -319,6 +326,23 @@ class WidenManyTest(WideningCalls, OwnCase):
         self.until(lambda: self.drain() == other)
         self.call("group_unpark")
         self.assertEqual(self.drain(), earlier + pending)
+
+    def test_a_stream_that_is_bookmarked_after_the_scan_repeats_no_event_that_is_done(self):
+        self.client = self.connect()
+        self.name_group()
+        self.start()
+        unfinished, pending = self.write("b", type="Old"), self.write("a", 2, type="New")
+        done = self.write("a", 3, type="Old")
+        self.ack(self.fetch()[0], done, release=True)
+        self.widen("deliver")
+        self.ack(self.fetch()[0], unfinished, failed=[{"position": pending[0], "park": True}])
+        self.until(lambda: self.call("group_get", details=True)["details"]["silent_ms"] > 1000)  # a tick has passed
+        for _ in range(9):
+            pending += self.write("a", 1000, type="Old")
+        other = self.write("b", type="Old")
+        self.until(lambda: self.drain() == other)
+        self.call("group_unpark")
+        self.assertEqual(self.drain(), pending)
 
     def test_a_blocked_stream_repeats_no_event_that_is_done(self):
         self.client = self.connect()
