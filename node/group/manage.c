@@ -11,7 +11,6 @@
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
-#include "node/request/needs_level.h"
 #include "node/request/query_decode.h"
 
 #include <inttypes.h>
@@ -55,8 +54,8 @@ struct put {
 	struct group_survey *survey;
 	bool has_counted;
 	struct group_earlier earlier;
-	uint64_t
-		done_until; /* of the skip that a widening adds for the old query; 0: it adds none */
+	/* The end of the skip that a widening adds for the old query, or 0 if it adds none. */
+	uint64_t done_until;
 };
 
 static void resume_put(struct request *request, struct group_survey *survey);
@@ -258,15 +257,12 @@ static uint64_t first_added(const struct put *put)
 static bool check_skips(struct request *request, struct group_table *table, struct put *put)
 {
 	bool skips = put->widening == WIDEN_SKIP && put->earlier.count > 0;
-	bool can_store = store_level(request->node->store) >= LEVEL_DISPUTES;
 	uint64_t done = group_table_done_until(table), first = first_added(put), last = 0;
-	bool rescans = can_store && first != 0 && first <= done;
+	bool rescans = first != 0 && first <= done;
 	uint32_t added = (uint32_t)skips + rescans;
 	size_t bytes = (1 + (size_t)skips) * put->settings.query.size +
 		       added * table->definition->settings.query.size;
 
-	if (skips && !can_store)
-		return request_refuse_level(request, "widen", LEVEL_DISPUTES);
 	if (bytes > LIMIT_GROUP_QUERY_BYTES)
 		return request_arg_check(request, "widen",
 					 "cannot be used with a query this large; keep it under 16 "

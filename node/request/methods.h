@@ -163,7 +163,7 @@ enum common_argument {
 	  "delay_ms", "fire", "metadata", "reset", "widen", "if_revision")                         \
 	SINCE("groups", LEVEL_GROUPS, NULL)                                                        \
 	SINCE("delay_ms", LEVEL_REVISED, "delay_ms")                                               \
-	SINCE("widen", LEVEL_FIRST, "widen")                                                       \
+	SINCE("widen", LEVEL_DISPUTES, "widen")                                                    \
 	SINCE("delay_ms", LEVEL_FIRST, "fire")                                                     \
 	X("group_get", method_group_get, NEEDS_CHECKPOINT,                                         \
 	  METHOD_BEGINS | METHOD_UNORDERED | METHOD_OBSERVES, "group", "after", "limit",           \

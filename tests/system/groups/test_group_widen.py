@@ -365,11 +365,12 @@ class WidenManyTest(WideningCalls, OwnCase):
 class WidenDuringUpgradeTest(WideningCalls, OwnCase):
     settings = ("max-feature-level=14",)
 
-    def test_earlier_events_can_be_delivered_but_not_skipped(self):
+    def test_a_widening_is_rejected_until_the_journal_can_store_it(self):
         self.client = self.connect()
         self.name_group()
         self.start()
-        earlier = self.write("a", type="New")
+        self.write("a", type="New")
         wider = self.of_types("Old", "New")
-        self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=wider, widen="skip")
-        self.assertEqual((self.widen("deliver")["earlier_events"], self.drain()), (1, earlier))
+        for widen in ("skip", "deliver"):
+            self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=wider, widen=widen)
+        self.assertEqual(self.drain(), [])
