@@ -17,6 +17,7 @@ check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_M
 	    NODE_PATH=$(abspath build/typescript/user/node_modules):$(abspath $(READ_MODEL_DRIVERS)/node_modules); \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_tables.py &&) \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_production.py &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_deletions.py &&) \
 	    build/frameworks/bin/python tests/read_models/faults.py $(ARGS)
 
 .PHONY: check-read-models

@@ -34,9 +34,10 @@ FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attnum > 0 AND NOT attisd
 REFERENCES = """
 SELECT k.oid, conrelid::regclass::text, child.attname::text, parent.attname::text,
        confdeltype IN ('a', 'r'), condeferred
-FROM pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
+FROM to_regclass(%s) AS t, pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
      pg_attribute AS child, pg_attribute AS parent
-WHERE confrelid = to_regclass(%s) AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
+WHERE confrelid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t) UNION SELECT pg_partition_ancestors(t))
+AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
 AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)"""
 SHARED_KEYS = """
 SELECT 1 FROM to_regclass(%s) AS t, pg_index
@@ -45,7 +46,11 @@ AND (indisexclusion OR indisunique AND NOT EXISTS (
   SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
   WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
   AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
-    OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))"""
+    OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))
+UNION ALL
+SELECT 1 FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
+WHERE attrelid = to_regclass(%s) AND attname = 'stream'
+AND NOT (typoutput::text IN ('textout', 'varcharout') AND collisdeterministic)"""
 SAME_TABLE = "SELECT 1 WHERE to_regclass(%s) = to_regclass(%s)"
 NAMESAKES = """
 SELECT 1 FROM pg_class AS one JOIN pg_class AS other USING (relname)
@@ -62,7 +67,7 @@ DURABILITY = """
 SELECT c.oid::regclass::text, relpersistence = 'p' FROM to_regclass(%s) AS t, pg_class AS c
 WHERE c.oid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t)) AND relkind = 'r'"""
 INSUFFICIENT_PRIVILEGE, UNTRANSLATABLE_CHARACTER, LOCK_NOT_AVAILABLE = "42501", "22P05", "55P03"
-UNKNOWN_TYPE = "42P18"
+UNKNOWN_TYPE, CHANGED_BY_TRIGGER = "42P18", "27000"
 COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000")  # of concurrent DDL
 
 
@@ -114,7 +119,7 @@ class _Postgres(SqlModel):
         return REFERENCES, (table,)
 
     def _shared_keys(self, table: str) -> Statement:
-        return SHARED_KEYS, (table,)
+        return SHARED_KEYS, (table, table)
 
     def _is_same_table(self, one: str, other: str) -> Script[bool]:
         return one == other or (bare(one) == bare(other) and bool((yield SAME_TABLE, (one, other))))
@@ -223,10 +228,16 @@ class _Postgres(SqlModel):
         return storable
 
     def _delete(self, where: str, *values: Any) -> Script[int]:
-        """Foreign keys are checked at the end of a statement, so one statement covers all tables."""
+        """Foreign keys are checked at the end of a statement, so one statement covers all tables. If a trigger
+        changes a row that the statement has yet to delete, the tables take turns in the same order instead.
+
+        Only _purge() depends on the count, so the combined statement returns 0."""
         *others, last = [f"DELETE FROM {table} WHERE {where}" for table in self.tables] or [""]
         parts = ", ".join(f"annal_{number} AS ({delete})" for number, delete in enumerate(others))
-        count: int = yield self._sql(f"WITH {parts} {last}" if others else last, *values * len(self.tables))
+        combined, count = self._sql(f"WITH {parts} {last}", *values * len(self.tables)), 0
+        if not others or (yield from self._attempt(combined, CHANGED_BY_TRIGGER)):
+            for delete in (last, *reversed(others)):
+                count += yield self._sql(delete, *values)
         return count
 
 

@@ -93,7 +93,8 @@ class SqlModel:
 
     def _shared_keys(self, table: str) -> Statement:
         """Select a row for each constraint on which the rows of two streams can collide. They cannot on a unique key
-        that includes the stream, an event's position, or a generated ID."""
+        that includes the stream, an event's position, or a generated ID. A column `stream` in which different names
+        can be equal counts as such a constraint."""
         raise NotImplementedError
 
     def _create(self) -> Script[None]:
@@ -319,9 +320,20 @@ class SqlModel:
                     )
 
     def _delete_checked(self, where: str, *values: Any) -> Script[int]:
-        count = yield from self._delete(where, *values)
-        yield from self._check_deletions(of_all_rows=where == ALL_ROWS)
-        return count
+        """A trigger can write to a table that is already done, so each table may need a pass of its own."""
+        count = 0
+        for _ in range(len(self.tables) + 1):
+            count += yield from self._delete(where, *values)
+            yield from self._check_deletions(of_all_rows=where == ALL_ROWS)
+            for table in self.tables:
+                if (yield self._sql(f"SELECT 1 FROM {table} WHERE {where} LIMIT 1", *values)):
+                    break
+            else:
+                return count
+        raise InvalidTable(
+            f"a trigger or rule keeps read model '{self._name}' from deleting rows of table {table}; drop it, or define"
+            " forget() and reset()"
+        )
 
     def _last_rows(self, stream: str) -> Script[list[tuple[Any, Any]]]:
         """Return the position and version of the stream's last row in each table that has one."""
@@ -342,7 +354,7 @@ class SqlModel:
 
     def _check_deletable(self, table: str) -> Script[None]:
         try:
-            yield self._sql(f"DELETE FROM {table} WHERE 1 = 0" + " AND stream = ''" * self._inherits("forget"))
+            yield self._sql(f"DELETE FROM {table} WHERE 1 = 0" + " AND stream IS NULL" * self._inherits("forget"))
         except Exception as error:
             if sqlstate(error) == "42601" or "syntax error" in str(error):  # SQLite has no code for it
                 raise InvalidTable(

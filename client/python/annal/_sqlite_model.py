@@ -19,16 +19,20 @@ SELECT t.name || '.' || k.id, t.name, lower(k."from"),
        k.on_delete IN ('NO ACTION', 'RESTRICT'), t.sql LIKE '%INITIALLY%DEFERRED%'
 FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
 WHERE t.type = 'table' AND lower(k."table") = ? AND (SELECT * FROM pragma_foreign_keys)"""
-# An INTEGER PRIMARY KEY has no index.
+# An INTEGER PRIMARY KEY has no index. A column of a type such as STRING stores the names 7 and 007 as one number.
 SHARED_KEYS = """
-WITH t AS (SELECT ? AS name), fields AS (SELECT lower(c.name) AS name, pk FROM t, pragma_table_info(t.name) AS c),
+WITH t AS (SELECT ? AS name),
+fields AS (SELECT lower(c.name) AS name, type, pk FROM t, pragma_table_info(t.name) AS c),
 keys AS (
-  SELECT i.name AS id, lower(c.name) AS name
-  FROM t, pragma_index_list(t.name) AS i, pragma_index_info(i.name) AS c WHERE i."unique"
+  SELECT i.name AS id, CASE upper(c.coll) WHEN 'BINARY' THEN lower(c.name) END AS name
+  FROM t, pragma_index_list(t.name) AS i, pragma_index_xinfo(i.name) AS c WHERE i."unique" AND c.key
   UNION ALL SELECT '', name FROM fields WHERE pk AND NOT EXISTS (
     SELECT 1 FROM t, sqlite_master AS m WHERE lower(m.name) = t.name AND m.sql LIKE '%AUTOINCREMENT%'))
 SELECT 1 FROM keys GROUP BY id
-HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))"""
+HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))
+UNION ALL
+SELECT 1 FROM fields WHERE name = 'stream'
+AND NOT (type = '' OR type LIKE '%TEXT%' OR type LIKE '%CHAR%' OR type LIKE '%LOB%')"""
 # The name and definition of each full-text index, and whether a trigger maintains it.
 FULL_TEXT = """
 SELECT name, sql, EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND instr(lower(sql), lower(t.name)))
@@ -125,7 +129,10 @@ class SqliteModel(SqlModel):
         return REFERENCES, (bare(table),)
 
     def _shared_keys(self, table: str) -> Statement:
-        return SHARED_KEYS, (bare(table),)
+        """No pragma reports a column's collation, but a UNION uses it."""
+        names = f"SELECT stream FROM {table} WHERE 0 UNION SELECT 'a' UNION SELECT 'A' UNION SELECT 'a '"
+        select = f"SELECT 1 FROM ({SHARED_KEYS}) UNION SELECT 1 WHERE (SELECT count(*) FROM ({names})) < 3"
+        return select, (bare(table),)
 
     def _inspect(self) -> Script[None]:
         self._deletion_order = None
@@ -166,6 +173,9 @@ class SqliteModel(SqlModel):
 
     def _purge(self) -> Script[None]:
         self._must_scrub = True
+        if (yield self._columns("sqlite_stat4")):  # ANALYZE copies index entries there
+            for table in (*self.tables, *self._created_tables()):
+                yield "DELETE FROM sqlite_stat4 WHERE lower(tbl) = ?", (bare(table),)
         for name, _, _ in (yield FULL_TEXT, ()):  # such an index keeps deleted words until it is merged
             try:
                 yield f"SELECT 1 FROM {quoted(name)} LIMIT 0", ()

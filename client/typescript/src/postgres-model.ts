@@ -41,9 +41,10 @@ const COLUMNS = `
 const REFERENCES = `
   SELECT k.oid AS id, conrelid::regclass::text AS child, child.attname AS child_column, parent.attname AS parent_column,
     confdeltype IN ('a', 'r') AS prevents_deletion, condeferred AS is_deferred
-  FROM pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
+  FROM to_regclass(?) AS t, pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
     pg_attribute AS child, pg_attribute AS parent
-  WHERE confrelid = to_regclass(?) AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
+  WHERE confrelid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t) UNION SELECT pg_partition_ancestors(t))
+  AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
   AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)`;
 const SHARED_KEYS = `
   SELECT 1 FROM to_regclass(?) AS t, pg_index
@@ -52,7 +53,11 @@ const SHARED_KEYS = `
     SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
     WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
     AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
-      OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))`;
+      OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))
+  UNION ALL
+  SELECT 1 FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
+  WHERE attrelid = to_regclass(?) AND attname = 'stream'
+  AND NOT (typoutput::text IN ('textout', 'varcharout') AND collisdeterministic)`;
 const SAME_TABLE = "SELECT 1 WHERE to_regclass(?) = to_regclass(?)";
 const NAMESAKES = `
   SELECT 1 FROM pg_class AS one JOIN pg_class AS other USING (relname)
@@ -72,6 +77,7 @@ const COLLISIONS = ["23505", "40P01", "42P06", "42P07", "42701", "42710", "42723
 const LOCK_NOT_AVAILABLE = "55P03";
 const INSUFFICIENT_PRIVILEGE = "42501";
 const UNTRANSLATABLE_CHARACTER = "22P05";
+const CHANGED_BY_TRIGGER = "27000";
 
 const ignore = () => {};
 
@@ -157,7 +163,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
   }
 
   protected sharedKeys(connection: PostgresConnection, table: string): Promise<unknown[]> {
-    return this.select(connection, SHARED_KEYS, table);
+    return this.select(connection, SHARED_KEYS, table, table);
   }
 
   protected override async isSameTable(connection: PostgresConnection, one: string, other: string): Promise<boolean> {
@@ -221,12 +227,21 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     return storable;
   }
 
-  /** Foreign keys are checked at the end of a statement, so one statement covers all tables. */
-  protected delete(connection: PostgresConnection, where: string, ...values: Value[]): Promise<number> {
-    const [last, ...others] = this.tables.map((table) => `DELETE FROM ${table} WHERE ${where}`);
-    const parts = others.map((statement, number) => `annal_${number} AS (${statement})`);
-    const sql = parts.length > 0 ? `WITH ${parts.join(", ")} ${last}` : `${last}`;
-    return this.change(connection, sql, ...this.tables.flatMap(() => values));
+  /**
+   * Foreign keys are checked at the end of a statement, so one statement covers all tables. If a trigger changes a row
+   * that the statement has yet to delete, the tables take turns in the same order instead.
+   *
+   * Only purge() depends on the count, so the combined statement returns 0.
+   */
+  protected async delete(connection: PostgresConnection, where: string, ...values: Value[]): Promise<number> {
+    const statements = this.tables.map((table) => `DELETE FROM ${table} WHERE ${where}`);
+    const parts = statements.slice(0, -1).map((statement, number) => `annal_${number} AS (${statement})`);
+    const sql = `WITH ${parts.join(", ")} ${statements.at(-1)}`;
+    const combined = () => this.change(connection, sql, ...this.tables.flatMap(() => values));
+    let count = 0;
+    if (parts.length === 0 || (await attempt(connection, CHANGED_BY_TRIGGER, combined)))
+      for (const statement of statements.reverse()) count += await this.change(connection, statement, ...values);
+    return count;
   }
 }
 

@@ -64,7 +64,7 @@ export const fullName = (table: string) =>
     .replace(/^(public|main)\./, "");
 export const quoted = (name: string) => `"${name.replaceAll('"', '""')}"`;
 const placeholders = (values: readonly unknown[]) => values.map(() => "?").join();
-const createdTables = (schema: string) =>
+export const createdTables = (schema: string) =>
   Array.from(schema.replace(COMMENT, " ").matchAll(CREATED_TABLE), ([, table = ""]) => table);
 
 function join({ child, parent, columns }: ForeignKey, how: string): string {
@@ -125,7 +125,8 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   protected abstract references(transaction: Transaction, table: string): Promise<Reference[]>;
   /**
    * Returns a row for each constraint on which the rows of two streams can collide. They cannot on a unique key that
-   * includes the stream, an event's position, or a generated ID.
+   * includes the stream, an event's position, or a generated ID. A column `stream` in which different names can be equal
+   * counts as such a constraint.
    */
   protected abstract sharedKeys(transaction: Transaction, table: string): Promise<unknown[]>;
   /** Runs `schema`. */
@@ -293,10 +294,23 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     }
   }
 
+  /** A trigger can write to a table that is already done, so each table may need a pass of its own. */
   private async deleteChecked(transaction: Transaction, where: string, ...values: Value[]): Promise<number> {
-    const count = await this.delete(transaction, where, ...values);
-    await this.checkDeletions(transaction, where === ALL_ROWS);
-    return count;
+    for (let count = 0, pass = 0; ; pass++) {
+      count += await this.delete(transaction, where, ...values);
+      await this.checkDeletions(transaction, where === ALL_ROWS);
+      let kept = "";
+      for (const table of this.tables) {
+        const rows = await this.select(transaction, `SELECT 1 FROM ${table} WHERE ${where} LIMIT 1`, ...values);
+        if (rows.length > 0) kept = table;
+      }
+      if (!kept) return count;
+      if (pass < this.tables.length) continue;
+      throw new InvalidTable(
+        `a trigger or rule keeps read model '${this.name}' from deleting rows of table ${kept}; drop it, or define ` +
+          "forget() and reset()",
+      );
+    }
   }
 
   /** Returns the position and version of the stream's last row in each table that has one. */
@@ -320,7 +334,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   protected async checkDeletable(transaction: Transaction, table: string): Promise<void> {
-    const probe = `DELETE FROM ${table} WHERE 1 = 0${this.hasDefaultForget ? " AND stream = ''" : ""}`;
+    const probe = `DELETE FROM ${table} WHERE 1 = 0${this.hasDefaultForget ? " AND stream IS NULL" : ""}`;
     await this.change(transaction, probe).catch((cause) => {
       // SQLite has no code for a syntax error.
       if (databaseCode(cause) !== "42601" && !String(cause).includes("syntax error")) throw cause;

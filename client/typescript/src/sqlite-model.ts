@@ -7,7 +7,16 @@ import { setImmediate, setTimeout } from "node:timers/promises";
 import { databaseCode, InvalidTable } from "./database-errors.js";
 import type { StoredEvent } from "./events.js";
 import type { ReadModel } from "./read-model.js";
-import { bare, quoted, type Reference, SqlModel, type SqlModelOptions, UNFINISHED, type Value } from "./sql-models.js";
+import {
+  bare,
+  createdTables,
+  quoted,
+  type Reference,
+  SqlModel,
+  type SqlModelOptions,
+  UNFINISHED,
+  type Value,
+} from "./sql-models.js";
 
 /** A connection of better-sqlite3, libsql or node:sqlite. */
 export interface SqliteDatabase {
@@ -31,16 +40,20 @@ const REFERENCES = `
     k.on_delete IN ('NO ACTION', 'RESTRICT') AS prevents_deletion, t.sql LIKE '%INITIALLY%DEFERRED%' AS is_deferred
   FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
   WHERE t.type = 'table' AND lower(k."table") = ? AND (SELECT * FROM pragma_foreign_keys)`;
-// An INTEGER PRIMARY KEY has no index.
+// An INTEGER PRIMARY KEY has no index. A column of a type such as STRING stores the names 7 and 007 as one number.
 const SHARED_KEYS = `
-  WITH t AS (SELECT ? AS name), fields AS (SELECT lower(c.name) AS name, pk FROM t, pragma_table_info(t.name) AS c),
+  WITH t AS (SELECT ? AS name),
+  fields AS (SELECT lower(c.name) AS name, type, pk FROM t, pragma_table_info(t.name) AS c),
   keys AS (
-    SELECT i.name AS id, lower(c.name) AS name
-    FROM t, pragma_index_list(t.name) AS i, pragma_index_info(i.name) AS c WHERE i."unique"
+    SELECT i.name AS id, CASE upper(c.coll) WHEN 'BINARY' THEN lower(c.name) END AS name
+    FROM t, pragma_index_list(t.name) AS i, pragma_index_xinfo(i.name) AS c WHERE i."unique" AND c.key
     UNION ALL SELECT '', name FROM fields WHERE pk AND NOT EXISTS (
       SELECT 1 FROM t, sqlite_master AS m WHERE lower(m.name) = t.name AND m.sql LIKE '%AUTOINCREMENT%'))
   SELECT 1 FROM keys GROUP BY id
-  HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))`;
+  HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))
+  UNION ALL
+  SELECT 1 FROM fields WHERE name = 'stream'
+  AND NOT (type = '' OR type LIKE '%TEXT%' OR type LIKE '%CHAR%' OR type LIKE '%LOB%')`;
 const FULL_TEXT = `
   SELECT name, sql,
     EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND instr(lower(sql), lower(t.name))) AS has_trigger
@@ -184,7 +197,10 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
   }
 
   protected sharedKeys(database: Database, table: string): Promise<unknown[]> {
-    return this.select(database, SHARED_KEYS, bare(table));
+    // No pragma reports a column's collation, but a UNION uses it.
+    const names = `SELECT stream FROM ${table} WHERE 0 UNION SELECT 'a' UNION SELECT 'A' UNION SELECT 'a '`;
+    const select = `SELECT 1 FROM (${SHARED_KEYS}) UNION SELECT 1 WHERE (SELECT count(*) FROM (${names})) < 3`;
+    return this.select(database, select, bare(table));
   }
 
   private fullTextIndexes(): Promise<{ name: string; sql: string; has_trigger: unknown }[]> {
@@ -233,9 +249,13 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
     return count;
   }
 
-  /** A full-text index keeps deleted words until it is merged. */
+  /** A full-text index keeps deleted words until it is merged, and ANALYZE copies index entries to sqlite_stat4. */
   override async purge(database: Database): Promise<void> {
     this.mustScrub = true;
+    if ((await this.columns(database, "sqlite_stat4")).length > 0) {
+      for (const table of [...this.tables, ...createdTables(this.schema)])
+        await this.change(database, "DELETE FROM sqlite_stat4 WHERE lower(tbl) = ?", bare(table));
+    }
     for (const table of (await this.fullTextIndexes()).map(({ name }) => quoted(name))) {
       // If the index needs an extension that this connection lacks, the model cannot have written it.
       const isUsable = await this.select(database, `SELECT 1 FROM ${table} LIMIT 0`).catch(() => false);
