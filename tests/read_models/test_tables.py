@@ -227,12 +227,15 @@ class Tables:
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["a"])
 
-    def test_a_rebuild_creates_a_table_that_was_dropped_since_the_start(self):
-        worker = self.start(rebuild="twice")
-        worker.stdout.readline()
-        self.database.execute("DROP TABLE joined")
-        worker.communicate(timeout=PATIENCE_S)
-        self.assertEqual([worker.returncode, self.texts("joined")], [0, []])
+    def test_a_rebuild_creates_a_table_or_bookmark_that_was_lost_since_the_start(self):
+        for loss in ("DROP TABLE joined", "DELETE FROM annal_bookmarks", "DROP TABLE annal_bookmarks"):
+            with self.subTest(loss):
+                worker = self.start(rebuild="twice")
+                worker.stdout.readline()
+                self.database.execute("INSERT INTO joined (stream, text) VALUES ('Old-1', 'old')")
+                self.database.execute(loss)
+                worker.communicate(timeout=PATIENCE_S)
+                self.assertEqual([worker.returncode, self.texts("joined")], [0, []])
 
     def test_no_event_is_skipped_during_a_migration(self):
         self.surroundings.provide(SCHEMA)

@@ -489,7 +489,8 @@ class Projection(SingleConsumer):
 
         if self._sql:
             self._sql._is_rebuilding = True
-        may_set_up = True
+            async with self._transaction() as tx:
+                await self._run(tx, self._sql._recheck_set_up())
         while True:
             try:
                 request = await self._rebuild_request()
@@ -497,10 +498,6 @@ class Projection(SingleConsumer):
                 break
             except Restart:
                 pass  # the active instance committed in between
-            except UnusableTable:
-                if not (self._sql and may_set_up):
-                    raise
-                self._sql._is_set_up = may_set_up = False  # the table may have been dropped since `schema` ran
         self.rebuilt = True
         try:
             await self._reset_checkpoint()

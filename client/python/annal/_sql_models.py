@@ -214,6 +214,15 @@ class SqlModel:
             insert = f"INSERT INTO {self.bookmarks} (name, value) VALUES (?, '') ON CONFLICT DO NOTHING"
             yield self._sql(insert, self._name)
 
+    def _recheck_set_up(self) -> Script[None]:
+        """Make the next transaction repeat the setup if a table or the bookmark's row is missing."""
+        for table in (*self.tables, self.bookmarks):
+            if not (yield self._columns(table)):
+                self._is_set_up = False
+                return
+        if not (yield self._sql(f"SELECT 1 FROM {self.bookmarks} WHERE name = ?", self._name)):
+            self._is_set_up = False
+
     def _missing_tables(self) -> Script[list[str]]:
         """`schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date."""
         missing = []

@@ -720,17 +720,11 @@ export class ReadModelConsumer extends Consumer {
       await sql?.purge(transaction);
       return request;
     };
-    const attempt = async () => {
-      request = await this.rebuildRequest();
-      while (!(await this.replace(null, reset)));
-    };
     if (sql) sql.rebuilds++;
     try {
-      await attempt();
-    } catch (error) {
-      if (!(sql && error instanceof UnusableTable)) throw error;
-      sql.isSetUp = false; // the table may have been dropped since `schema` ran
-      await attempt();
+      if (sql) await this.transaction((transaction) => sql.recheckSetUp(transaction));
+      request = await this.rebuildRequest();
+      while (!(await this.replace(null, reset)));
     } finally {
       if (sql) sql.rebuilds--;
     }

@@ -183,6 +183,12 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     await this.change(transaction, insert, this.name);
   }
 
+  /** Makes the next transaction repeat the setup if a table or the bookmark's row is missing. */
+  async recheckSetUp(transaction: Transaction): Promise<void> {
+    for (const table of [...this.tables, this.bookmarks]) this.isSetUp &&= await this.exists(transaction, table);
+    this.isSetUp &&= (await this.bookmarkRows(transaction)).length > 0;
+  }
+
   private async exists(transaction: Transaction, table: string): Promise<boolean> {
     return (await this.columns(transaction, table)).length > 0;
   }
