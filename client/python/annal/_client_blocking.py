@@ -354,7 +354,8 @@ class Client:
     def run(self, *names: str) -> None:
         """Run the named processes, groups and read models, or all of them, until stop() is called. A consumer that
         fails logs the error and stops alone; once all have stopped, the first error is raised. Ctrl-C or SIGTERM ends
-        the program after the current events; a second signal ends it immediately."""
+        the program after the current events; a second signal ends it immediately. With asyncio, Ctrl-C cancels the
+        current handlers instead, and their events are delivered again."""
         run(self._client.run(*names))
 
     def consumer_status(self) -> dict[str, ConsumerStatus]:
