@@ -4,6 +4,8 @@ them, and another takes over when it has its response.
 
 A finalizer or a signal handler can re-enter the client on a thread that is already inside it. Such a call uses a
 temporary connection, and closing is deferred until the interrupted code has finished its step.
+
+A signal handler can also raise an exception at any point, after which the program may continue to use the client.
 """
 
 from __future__ import annotations
@@ -109,8 +111,8 @@ class BlockingIo(Io):
         self._found: dict[Link, OSError | list[Place]] = {}  # resolved host names
         self._inside: set[int] = set()  # the threads that are in _locked()
         self._deferred: deque[Callable[[], None]] = deque()
-        self._lock = threading.Lock()  # of everything here, and of the machine
-        self._sleepers: dict[threading.Condition, None] = {}  # one for each thread that waits while another polls
+        self._lock = threading.RLock()  # of everything here, and of the machine
+        self._sleepers: dict[threading.Condition, Call | Subscription] = {}  # threads that wait while another polls
         self._selector = selectors.DefaultSelector()
         self._polling = False  # a thread waits for the sockets
         self._news = False  # a thread has what it waited for
@@ -152,6 +154,10 @@ class BlockingIo(Io):
                 self.machine.now = self.now()
                 try:
                     return work()
+                except BaseException:
+                    for sleeper in self._sleepers:  # the exception may have prevented a wake-up
+                        sleeper.notify()
+                    raise
                 finally:
                     self._run_deferred()
         finally:
@@ -169,7 +175,7 @@ class BlockingIo(Io):
     def _run_deferred(self) -> None:
         while self._deferred:
             self._deferred.popleft()()
-            self._apply()
+            self._guarded(self._apply)
             if self._polling:
                 self._ring()
 
@@ -177,6 +183,22 @@ class BlockingIo(Io):
         return time.monotonic()
 
     # ---- sockets; under the lock ----
+
+    def _holds_lock(self) -> bool:
+        return self._lock._is_owned()  # type: ignore[attr-defined, no-any-return]
+
+    def _guarded(self, step: Callable[[], None]) -> None:
+        """Run a step that moves bytes. An exception can make it lose or repeat some, so replace all connections."""
+        try:
+            step()
+        except BaseException:
+            if self._holds_lock():  # otherwise the step was only waiting
+                watched = [key.data for key in self._selector.get_map().values() if key.data is not None]
+                for link in (*watched, *self.machine.changed):
+                    self.machine.close(link)
+                self.machine.reconnect([what for what in self._sleepers.values() if isinstance(what, Call)])
+                self._ring()
+            raise
 
     def _lost(self, link: Link, error: OSError) -> None:
         self.machine.lost(link, error.strerror or str(error))
@@ -231,7 +253,7 @@ class BlockingIo(Io):
         self._locked(deliver)
 
     def _watch(self, link: Link, events: int) -> None:
-        known = self._selector.get_map().get(link.handle)
+        known = (self._selector.get_map() or {}).get(link.handle)  # a subscription can end after __del__()
         if known is None:
             if events:
                 self._selector.register(link.handle, events, link)
@@ -296,12 +318,9 @@ class BlockingIo(Io):
             until = machine.now
         self._polling = True
         self._lock.release()
-        try:
-            wait = None if until == float("inf") else max(0.0, until - self.now())
-            found = self._selector.select(wait)
-        finally:
-            self._lock.acquire()
-            self._polling = False
+        found = self._selector.select(None if until == float("inf") else max(0.0, until - self.now()))
+        self._lock.acquire()
+        self._polling = False
         machine.now = self.now()
         for key, events in found:
             if key.data is None:
@@ -318,17 +337,24 @@ class BlockingIo(Io):
             if sleeper is not None:
                 sleeper.notify()
 
-        what.wake = wake
+        what.wake, polls = wake, False
         try:
             while not ready() and (left := until - self.now()) > 0:
-                if not self._polling:
-                    self._turn(until)
+                polls = not self._polling
+                if polls:
+                    self._guarded(lambda: self._turn(until))
                     continue
                 if sleeper is None:
                     sleeper = threading.Condition(self._lock)
-                    self._sleepers[sleeper] = None
+                    self._sleepers[sleeper] = what
                     self._ring()  # the polling thread has to send what this one has begun
                 sleeper.wait(min(left, 3600.0))
+        except BaseException:
+            if not self._holds_lock():
+                self._lock.acquire()
+            if polls:
+                self._polling = False
+            raise
         finally:
             what.wake = None
             if sleeper is not None:
@@ -345,8 +371,8 @@ class BlockingIo(Io):
 
     async def call(self, call: Call) -> Any:
         def complete() -> None:
-            self.machine.start(call)
             try:
+                self.machine.start(call)
                 self._wait(call, lambda: call.done)
             except BaseException:
                 self.machine.cancel(call)
@@ -392,7 +418,7 @@ class BlockingIo(Io):
 
         def wait() -> None:
             self._wait(subscription, ready, float("inf") if until is None else until)
-            self._apply()  # allow the node to send more
+            self._guarded(self._apply)  # allow the node to send more
 
         self._locked(wait)
         if taken:

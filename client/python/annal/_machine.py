@@ -402,9 +402,9 @@ class Machine:
         if code == "NOT_LEADER" and self.leader not in (None, node) and call.attempts <= len(self.nodes):
             call.due = self.now
 
-    def call_lost(self, node: Node, call: Call) -> None:
+    def call_lost(self, call: Call, why: str) -> None:
         """Its connection has ended."""
-        error = errors.Unavailable(node.describe())
+        error = errors.Unavailable(why)
         call.maybe_happened |= call.to_leader
         if call.repeatable:
             self._wait_again(call, error)
@@ -495,16 +495,29 @@ class Machine:
         due = self._wanted = min(due, self.subscriptions_due)
         return due
 
-    def disown(self) -> None:
+    def disown(self, why: str = "the connection belonged to another process or event loop") -> None:
         """Forget the connections and calls of a parent process or of an earlier event loop."""
         self.waiting.clear()
         for node in self.nodes:
             node.in_flight.clear()
             if node.link is not None:
-                node.failed("the connection belonged to another process or event loop")
+                node.failed(why)
             node.retry_at, node.failures = 0.0, 0
         for one in list(self.subscriptions):
-            one.broken("the connection belonged to another process or event loop")
+            one.broken(why)
+
+    def reconnect(self, awaited: Sequence[Call]) -> None:
+        """Start over after an exception has interrupted a step, which may have lost track of an `awaited` call."""
+        why = "an exception interrupted the client"
+        calls, unsent = dict.fromkeys((*self.calls(), *awaited)), set(self.waiting)
+        self.disown(why)
+        self._deadline = self.now
+        for call in calls:
+            call.node = None
+            if call in unsent:
+                self.waiting[call] = None
+            elif not call.done:
+                self.call_lost(call, why)
 
     def shut(self) -> None:
         """Close everything; what waits ends."""

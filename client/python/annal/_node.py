@@ -178,7 +178,7 @@ class Node(Owner):
         calls, self.in_flight = list(self.in_flight.values()), {}
         for call in calls:
             call.node = None
-            machine.call_lost(self, call)
+            machine.call_lost(call, self.describe())
 
     def check_silence(self) -> None:
         link, now = self.link, self.machine.now

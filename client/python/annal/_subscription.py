@@ -288,34 +288,33 @@ class Subscription(Owner):
         events = [Event(raw, upcast) for raw in raws]
         mark_erased(events, erased)
         if place:
-            self.after = raws[-1][1] if raws else after
-        else:
-            self.after = max(after, position)
-        size = sum([len(raw[6]) for raw in raws])
-        self._queue.append((Batch(events, self.after, self._live), size))
-        self._queued_bytes += size
+            position = raws[-1][1] if raws else after
+        self._deliver(Batch(events, max(after, position), self._live), sum([len(raw[6]) for raw in raws]))
         self._pause(self._link)
+
+    def _deliver(self, batch: Batch, size: int = 0) -> None:
+        """Advance and queue without a call in between, because a signal handler could raise an exception there."""
+        self._queued_bytes += size
+        self.after = batch.position
+        self._queue.append((batch, size))
         self.tell()
 
     def _take_life(self, told: dict[str, Any], position: int) -> None:
         if position <= self.after and not told.get("count_limit"):  # which has no position of its own
             return
-        position = self.after = max(self.after, position)
+        position = max(self.after, position)
         version = told.get("before") or told.get("version", 0)
         life = Life(told["what"], told.get("stream", ""), version, tuple(told.get("positions", ())))
-        self._queue.append((Batch((), position, self._live, life), 0))
-        self.tell()
+        self._deliver(Batch((), position, self._live, life))
 
     def _take_mark(self, method: str, position: int) -> None:
         """Nothing matched up to there. Of a stream the position says nothing."""
         live, before = self._live, self.after
         if method != "checkpoint":
             self._live = method == "caught_up"
-        if not self.place:
-            self.after = max(self.after, position)
-        if self.after == before and self._live <= live:
+        position = before if self.place else max(before, position)
+        if position == before and self._live <= live:
             return
         if self._queue and not self._queue[-1][0] and self._queue[-1][0].life is None:
             self._queue.pop()  # told better by this one
-        self._queue.append((Batch((), self.after, self._live), 0))
-        self.tell()
+        self._deliver(Batch((), position, self._live))

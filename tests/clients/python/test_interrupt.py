@@ -1,7 +1,9 @@
-"""Ctrl-C ends a program with consumers cleanly, whichever function it interrupts."""
+"""Wherever a signal arrives, Ctrl-C ends consumers cleanly, and a client survives a handler's exception."""
 
 import subprocess
 import sys
+import threading
+from concurrent.futures import Future
 
 from support import PATIENCE, NodeCase, assert_claim_is_released
 
@@ -63,6 +65,15 @@ sys.setprofile(watch)
 store.run()
 """
 
+UNFINISHED = """
+import annal, gc, sys
+cycle = [annal.connect(sys.argv[1]).follow()]
+next(cycle[0])
+cycle.append(cycle)
+del cycle
+gc.collect()
+"""
+
 
 def run(program, *arguments):
     command = [sys.executable, "-c", program, *arguments]
@@ -91,3 +102,67 @@ class InterruptTest(NodeCase):
         errors = run(STARTING, self.url).stderr
         self.assertTrue(errors.endswith("KeyboardInterrupt\n"), errors)
         assert_claim_is_released(self.store, "starting")
+
+
+class TimeLimit(Exception):
+    """Raised by a signal handler, like Celery's soft time limit."""
+
+
+def in_thread(function):
+    """Return a future of the result. The thread does not keep the program alive if it hangs."""
+    future = Future()
+    threading.Thread(target=lambda: future.set_result(function()), daemon=True).start()
+    return future
+
+
+class HandlerExceptionTest(NodeCase):
+    def interrupt(self, name, function):
+        """Repeat `function` until it enters a Python function of that name, or a built-in one returns. Raise there."""
+
+        def watch(frame, what, argument):
+            if (what == "call" and frame.f_code.co_name == name) or (what == "c_return" and argument.__name__ == name):
+                raise TimeLimit
+
+        def repeat():
+            sys.setprofile(watch)
+            try:
+                while True:
+                    function()
+            except Exception as error:
+                return error
+
+        return in_thread(repeat)
+
+    def test_later_calls_work_and_a_subscription_has_no_gap(self):
+        for name in ("send", "release", "select", "acquire", "recv", "received", "_take_events", "sum", "tell"):
+            with self.subTest(name=name):
+                store = self.connect()
+                batches = store.follow(self.query, after=self.append(0))
+                next(batches)
+                self.append(1)
+                self.assertIsInstance(self.interrupt(name, store.head).result(PATIENCE), TimeLimit)
+                in_thread(store.head).result(PATIENCE)
+                self.append(2)
+                values = (event.data for batch in batches for event in batch)
+                self.assertEqual(list(iter(values.__next__, 2)), [1])
+
+    def test_another_thread_gets_the_response_that_was_being_handled(self):
+        for name in ("_send", "answered", "wake"):
+            with self.subTest(name=name):
+                store = self.connect()
+                batches = store.follow(self.stream)
+                next(batches)
+                poller = self.interrupt(name, batches.__next__)
+                self.until(lambda io=store._client._io, poller=poller: io._polling or poller.done())
+                in_thread(store.head).result(PATIENCE)
+                self.assertIsInstance(poller.result(PATIENCE), TimeLimit)
+
+    def test_an_interrupted_wait_keeps_the_connection(self):
+        self.store.head()
+        node = self.store._client._io.machine.nodes[0]
+        link = node.link
+        self.assertIsInstance(self.interrupt("select", self.store.head).result(PATIENCE), TimeLimit)
+        self.assertIs(node.link, link)
+
+    def test_an_abandoned_subscription_can_be_finalized_after_its_client(self):
+        self.assertEqual(run(UNFINISHED, self.url).stderr, "")
