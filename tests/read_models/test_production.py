@@ -171,6 +171,29 @@ class PostgresOperations:
         self.start(**unlogged)
         self.catch_up()
 
+    def test_nested_partitions_are_found_without_the_functions_of_postgresql_12(self):
+        self.database.execute("""
+        ALTER FUNCTION pg_partition_tree RENAME TO hidden_tree;
+        ALTER FUNCTION pg_partition_ancestors RENAME TO hidden_ancestors;
+        CREATE TABLE notes (stream text) PARTITION BY LIST (stream);
+        CREATE TABLE branch PARTITION OF notes DEFAULT PARTITION BY LIST (stream);
+        CREATE UNLOGGED TABLE leaf PARTITION OF branch DEFAULT""")
+        self.assert_stops("table leaf .* is unlogged", schema="", tables=["notes"], policy="stop")
+
+    def test_generated_uuids_cause_no_refill(self):
+        self.database.execute(f"""
+        {SCHEMA} CREATE EXTENSION "uuid-ossp";
+        CREATE FUNCTION uuidv7() RETURNS uuid LANGUAGE sql AS 'SELECT gen_random_uuid()';
+        ALTER TABLE notes ADD one uuid UNIQUE DEFAULT uuid_generate_v4(), ADD other uuid UNIQUE DEFAULT uuidv7()""")
+        self.append("a")
+        self.append("b", 3)
+        self.start(**NOTES)
+        self.catch_up()
+        self.database.execute("UPDATE notes SET text = upper(text)")
+        self.store.stream_delete(f"{self.name}-1")
+        self.catch_up()
+        self.assertEqual(self.texts("notes"), ["B"])
+
     def test_a_foreign_key_of_a_namesake_in_another_schema_is_rejected(self):
         self.database.execute(f"{SCHEMA} CREATE SCHEMA app; {LIKES.format('CASCADE').replace('likes', 'app.notes')}")
         self.assert_stops("foreign key of table app.notes would change")

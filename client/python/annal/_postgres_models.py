@@ -31,26 +31,37 @@ LOCK_ALL_MODELS = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))"
 COLUMNS = """
 SELECT attname::text, EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey))
 FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attnum > 0 AND NOT attisdropped"""
-REFERENCES = """
+# A table with its partitions, and with its ancestors. PostgreSQL 11 has no functions for that.
+PARTITIONS = """ARRAY(
+  WITH RECURSIVE tree (id) AS (SELECT to_regclass(%s)::oid UNION
+    SELECT inhrelid FROM tree, pg_inherits, pg_class AS p WHERE inhparent = id AND p.oid = inhrelid AND relispartition)
+  SELECT id FROM tree)"""
+ANCESTORS = """ARRAY(
+  WITH RECURSIVE tree (id) AS (SELECT to_regclass(%s)::oid UNION
+    SELECT inhparent FROM tree, pg_inherits, pg_class AS p WHERE inhrelid = id AND p.oid = inhrelid AND relispartition)
+  SELECT id FROM tree)"""
+REFERENCES = f"""
 SELECT k.oid, conrelid::regclass::text, child.attname::text, parent.attname::text,
        confdeltype IN ('a', 'r'), condeferred
-FROM to_regclass(%s) AS t, pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
+FROM pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
      pg_attribute AS child, pg_attribute AS parent
-WHERE confrelid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t) UNION SELECT pg_partition_ancestors(t))
+WHERE confrelid = ANY ({PARTITIONS} || {ANCESTORS})
 AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
 AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)"""
-SHARED_KEYS = """
-SELECT 1 FROM to_regclass(%s) AS t, pg_index
-WHERE (indrelid = t OR indrelid IN (SELECT relid FROM pg_partition_tree(t)))
+# to_jsonb() reads a column that PostgreSQL 11 lacks.
+SHARED_KEYS = f"""
+SELECT 1 FROM pg_index WHERE indrelid = ANY ({PARTITIONS})
 AND (indisexclusion OR indisunique AND NOT EXISTS (
   SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
   WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
-  AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
-    OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))
+  AND (attname = 'stream' OR attidentity <> ''
+    OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid|uuid_generate_v4|uuidv4|uuidv7)[(]'
+    OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid AND attname = 'version'))))
 UNION ALL
 SELECT 1 FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
 WHERE attrelid = to_regclass(%s) AND attname = 'stream'
-AND NOT (typoutput::text IN ('textout', 'varcharout') AND collisdeterministic)"""
+AND NOT (typoutput::text IN ('textout', 'varcharout')
+  AND to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false')"""
 SAME_TABLE = "SELECT 1 WHERE to_regclass(%s) = to_regclass(%s)"
 NAMESAKES = """
 SELECT 1 FROM pg_class AS one JOIN pg_class AS other USING (relname)
@@ -63,9 +74,9 @@ WHERE row_security_active(t) AND (
   FROM pg_policy, pg_get_expr(polqual, polrelid) AS rule WHERE polrelid = t AND polcmd IN ('*', command)
   AND EXISTS (SELECT FROM unnest(polroles) AS one WHERE one = 0 OR pg_has_role(one, 'USAGE'))) IS NOT TRUE"""
 # Selects the table or its partitions, and whether each survives a crash.
-DURABILITY = """
-SELECT c.oid::regclass::text, relpersistence = 'p' FROM to_regclass(%s) AS t, pg_class AS c
-WHERE c.oid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t)) AND relkind = 'r'"""
+DURABILITY = f"""
+SELECT c.oid::regclass::text, relpersistence = 'p' FROM pg_class AS c
+WHERE c.oid = ANY ({PARTITIONS}) AND relkind = 'r'"""
 INSUFFICIENT_PRIVILEGE, UNTRANSLATABLE_CHARACTER, LOCK_NOT_AVAILABLE = "42501", "22P05", "55P03"
 UNKNOWN_TYPE, CHANGED_BY_TRIGGER = "42P18", "27000"
 COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000")  # of concurrent DDL
@@ -116,7 +127,7 @@ class _Postgres(SqlModel):
         return COLUMNS, (table,)
 
     def _references(self, table: str) -> Statement:
-        return REFERENCES, (table,)
+        return REFERENCES, (table, table)
 
     def _shared_keys(self, table: str) -> Statement:
         return SHARED_KEYS, (table, table)

@@ -38,26 +38,37 @@ const COLUMNS = `
   SELECT attname AS name,
     EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey)) AS is_key
   FROM pg_attribute WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped`;
+// A table with its partitions, and with its ancestors. PostgreSQL 11 has no functions for that.
+const PARTITIONS = `ARRAY(
+  WITH RECURSIVE tree (id) AS (SELECT to_regclass(?)::oid UNION
+    SELECT inhrelid FROM tree, pg_inherits, pg_class AS p WHERE inhparent = id AND p.oid = inhrelid AND relispartition)
+  SELECT id FROM tree)`;
+const ANCESTORS = `ARRAY(
+  WITH RECURSIVE tree (id) AS (SELECT to_regclass(?)::oid UNION
+    SELECT inhparent FROM tree, pg_inherits, pg_class AS p WHERE inhrelid = id AND p.oid = inhrelid AND relispartition)
+  SELECT id FROM tree)`;
 const REFERENCES = `
   SELECT k.oid AS id, conrelid::regclass::text AS child, child.attname AS child_column, parent.attname AS parent_column,
     confdeltype IN ('a', 'r') AS prevents_deletion, condeferred AS is_deferred
-  FROM to_regclass(?) AS t, pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
+  FROM pg_constraint AS k, unnest(conkey, confkey) AS pair (child_number, parent_number),
     pg_attribute AS child, pg_attribute AS parent
-  WHERE confrelid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t) UNION SELECT pg_partition_ancestors(t))
+  WHERE confrelid = ANY (${PARTITIONS} || ${ANCESTORS})
   AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number)
   AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)`;
+// to_jsonb() reads a column that PostgreSQL 11 lacks.
 const SHARED_KEYS = `
-  SELECT 1 FROM to_regclass(?) AS t, pg_index
-  WHERE (indrelid = t OR indrelid IN (SELECT relid FROM pg_partition_tree(t)))
+  SELECT 1 FROM pg_index WHERE indrelid = ANY (${PARTITIONS})
   AND (indisexclusion OR indisunique AND NOT EXISTS (
     SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
     WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
-    AND (attname = 'stream' OR attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid)[(]'
-      OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t AND attname = 'version'))))
+    AND (attname = 'stream' OR attidentity <> ''
+      OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid|uuid_generate_v4|uuidv4|uuidv7)[(]'
+      OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid AND attname = 'version'))))
   UNION ALL
   SELECT 1 FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
   WHERE attrelid = to_regclass(?) AND attname = 'stream'
-  AND NOT (typoutput::text IN ('textout', 'varcharout') AND collisdeterministic)`;
+  AND NOT (typoutput::text IN ('textout', 'varcharout')
+    AND to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false')`;
 const SAME_TABLE = "SELECT 1 WHERE to_regclass(?) = to_regclass(?)";
 const NAMESAKES = `
   SELECT 1 FROM pg_class AS one JOIN pg_class AS other USING (relname)
@@ -71,8 +82,8 @@ const HIDES_ROWS = `
     AND EXISTS (SELECT FROM unnest(polroles) AS one WHERE one = 0 OR pg_has_role(one, 'USAGE'))) IS NOT TRUE`;
 // Selects the table or its partitions, and whether each survives a crash.
 const DURABILITY = `
-  SELECT c.oid::regclass::text AS name, relpersistence = 'p' AS is_durable FROM to_regclass(?) AS t, pg_class AS c
-  WHERE c.oid IN (SELECT t UNION SELECT relid FROM pg_partition_tree(t)) AND relkind = 'r'`;
+  SELECT c.oid::regclass::text AS name, relpersistence = 'p' AS is_durable FROM pg_class AS c
+  WHERE c.oid = ANY (${PARTITIONS}) AND relkind = 'r'`;
 const COLLISIONS = ["23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000"]; // of concurrent DDL
 const LOCK_NOT_AVAILABLE = "55P03";
 const INSUFFICIENT_PRIVILEGE = "42501";
@@ -159,7 +170,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
   }
 
   protected references(connection: PostgresConnection, table: string): Promise<Reference[]> {
-    return this.select(connection, REFERENCES, table);
+    return this.select(connection, REFERENCES, table, table);
   }
 
   protected sharedKeys(connection: PostgresConnection, table: string): Promise<unknown[]> {
