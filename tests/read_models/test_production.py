@@ -194,6 +194,20 @@ class PostgresOperations:
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["B"])
 
+    def test_a_deletion_does_not_scan_a_table_that_has_an_index(self):
+        """The event that is applied again records how many rows its transaction has scanned."""
+        self.database.execute(f"{SCHEMA} CREATE INDEX ON notes (stream); CREATE TABLE scans (size bigint)")
+        record = "INSERT INTO scans SELECT seq_tup_read FROM pg_stat_xact_user_tables WHERE relname = 'notes'"
+        for text in "ab":
+            self.append(text)
+        self.start(**NOTES | {"statements": [STATEMENTS[0], record]})
+        self.catch_up()
+        streams = f"SELECT '{self.name}-' || n / 200 FROM generate_series(1, 10000) AS n"
+        self.database.execute(f"INSERT INTO notes (stream) {streams}; ANALYZE notes")
+        self.store.stream_truncate(f"{self.name}-1", 2)
+        self.catch_up()
+        self.assertEqual([self.texts("notes"), self.count("scans WHERE size > 1000")], [["b"], 0])
+
     def test_a_foreign_key_of_a_namesake_in_another_schema_is_rejected(self):
         self.database.execute(f"{SCHEMA} CREATE SCHEMA app; {LIKES.format('CASCADE').replace('likes', 'app.notes')}")
         self.assert_stops("foreign key of table app.notes would change")

@@ -335,7 +335,8 @@ class SqlModel:
             count += yield from self._delete(where, *values)
             yield from self._check_deletions(of_all_rows=where == ALL_ROWS)
             for table in self.tables:
-                if (yield self._sql(f"SELECT 1 FROM {table} WHERE {where} LIMIT 1", *values)):
+                # With LIMIT 1, PostgreSQL would expect an early match and scan the table instead of its index.
+                if (yield self._sql(f"SELECT count(*) FROM {table} WHERE {where}", *values))[0][0]:
                     break
             else:
                 return count

@@ -307,8 +307,10 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       await this.checkDeletions(transaction, where === ALL_ROWS);
       let kept = "";
       for (const table of this.tables) {
-        const rows = await this.select(transaction, `SELECT 1 FROM ${table} WHERE ${where} LIMIT 1`, ...values);
-        if (rows.length > 0) kept = table;
+        // With LIMIT 1, PostgreSQL would expect an early match and scan the table instead of its index.
+        const select = `SELECT count(*) AS remaining FROM ${table} WHERE ${where}`;
+        const [row] = await this.select<{ remaining: unknown }>(transaction, select, ...values);
+        if (Number(row?.remaining) > 0) kept = table;
       }
       if (!kept) return count;
       if (pass < this.tables.length) continue;
