@@ -11,8 +11,9 @@
 #include "node/net/session.h"
 #include <nghttp2/nghttp2.h>
 
-#define SOCKET_BYTES                                                                               \
-	(1 * MIB) /* further output stays with its calls while the socket has this much */
+/* Further output stays with its calls while the socket has this much, so that the response to a PING can overtake it. */
+#define SOCKET_BYTES   (256 * KIB)
+#define CLOSING_BYTES  (1 * MIB) /* of output before the last GOAWAY, and again with it */
 #define GRACE_CHECKS   (LIMIT_HANDSHAKE_MS / CONNECTION_CHECK_MS)
 #define SILENCE_CHECKS (GRPC_SILENCE_MS / CONNECTION_CHECK_MS)
 #define PING_CHECKS    (GRPC_PING_MS / CONNECTION_CHECK_MS)
@@ -69,11 +70,11 @@ static void shut_down(struct translator *channel, uint32_t error, const char *re
 	LIST_FOREACH (call, &host->calls, in_host)
 		call_cut_short(call, GRPC_UNAVAILABLE, reason);
 	host_work(host);
-	write_frames(channel, SOCKET_BYTES);
+	write_frames(channel, CLOSING_BYTES);
 	(void)nghttp2_submit_goaway(host->http2, NGHTTP2_FLAG_NONE,
 				    nghttp2_session_get_last_proc_stream_id(host->http2), error,
 				    (const uint8_t *)reason, strlen(reason));
-	write_frames(channel, SOCKET_BYTES);
+	write_frames(channel, CLOSING_BYTES);
 	channel->way.close(channel->way.arg);
 }
 

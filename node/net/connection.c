@@ -426,6 +426,8 @@ static void begin_translator(struct connection *connection, const struct transla
 	connection->translator =
 		kind->begin(connection->connections->node, connection->session, &way);
 	connection->speaks = kind;
+	if (kind->multiplexing != NULL)
+		socket_limit_unsent(&connection->tcp);
 }
 
 /* ---- the end ---- */
@@ -551,10 +553,10 @@ static void flush_translator(struct connection *connection)
 {
 	if (connection->speaks == NULL || connection->state != CONNECTION_OPEN)
 		return;
-	size_t before = untranslated(connection);
+	size_t before = unsent(connection) + untranslated(connection);
 
 	connection->speaks->flush(connection->translator);
-	if (untranslated(connection) != before)
+	if (unsent(connection) + untranslated(connection) != before)
 		tell_unsent(connection);
 	go_on_reading(connection);
 }

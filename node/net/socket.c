@@ -1,12 +1,16 @@
 #include "node/net/socket.h"
 
 #include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 
 /* A client whose machine has gone stays silent for ever. The kernel finds that out within some minutes. */
 #define KEEPALIVE_SECONDS 60
+
+#define UNSENT_BYTES (128 * 1024)
 
 void socket_name_peer(int fd, char name[SOCKET_NAME_BYTES])
 {
@@ -27,4 +31,13 @@ void socket_prepare(uv_tcp_t *tcp)
 {
 	(void)uv_tcp_nodelay(tcp, 1);
 	(void)uv_tcp_keepalive(tcp, 1, KEEPALIVE_SECONDS);
+}
+
+void socket_limit_unsent(uv_tcp_t *tcp)
+{
+	const int bytes = UNSENT_BYTES;
+	uv_os_fd_t fd;
+
+	if (uv_fileno((const uv_handle_t *)tcp, &fd) == 0)
+		(void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
 }

@@ -10,5 +10,7 @@
 void socket_name_peer(int fd, char name[SOCKET_NAME_BYTES]);
 /* What is sent leaves at once, and a machine that has gone without a word is found out. */
 void socket_prepare(uv_tcp_t *tcp);
+/* Keeps the kernel from queuing megabytes ahead of later output. Data in flight does not count toward the limit. */
+void socket_limit_unsent(uv_tcp_t *tcp);
 
 #endif

@@ -4,8 +4,10 @@ import contextlib
 import json
 import os
 import shutil
+import socket
 import time
 
+import h2.events
 from case import OwnCase
 from cluster import is_free
 from grpc_client import FEATURES, Channel
@@ -66,6 +68,27 @@ class Http2Test(GrpcCase):
         channel.unary(MERGE)
         for call in reversed(calls):
             self.assertEqual(json.loads(response_of(call)[1])["events"][0]["data"], data)
+
+    def test_a_keepalive_ping_overtakes_most_of_a_large_response(self):
+        channel, stream = self.channel(), self.new_stream()
+        channel.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+        event = {"type": "T", "data": "x" * 3_000_000}
+        self.assertEqual(post(channel, "append", {"stream": stream, "events": [event]})[0], 200)
+        call = begin(channel, "POST", "/v1/read_stream", json.dumps({"stream": stream}).encode())
+        channel.http2.increment_flow_control_window(16 << 20, call.stream_id)
+        read_until(call, lambda: call.data)
+        for _ in range(100):  # each frame gives the node another occasion to queue output
+            channel.http2.increment_flow_control_window(1)
+            channel.flush()
+            self.client.call("ping", {}, 60)
+        channel.http2.ping(b"12345678")
+        channel.flush()
+        events = []
+        while not any(isinstance(event, h2.events.PingAckReceived) for event in events):
+            data = channel.socket.recv(1 << 14)
+            self.assertTrue(data)
+            events += channel.http2.receive_data(data)
+        self.assertLess(sum(len(event.data) for event in events if isinstance(event, h2.events.DataReceived)), 1 << 20)
 
     def test_each_request_has_its_own_credentials(self):
         channel, name = self.channel(), self.new_stream("reader").replace(".", "-")
