@@ -57,6 +57,7 @@ SUITES = [
     Suite("subscriptions", 4, "check-subscriptions ARGS='--seed {seed}'"),
     Suite("read-models", 2, "check-read-models ARGS='--seed {seed}'"),
     Suite("group-workers", 2, "check-clients CASES=\"--seed {seed} 'group workers under'\""),
+    Suite("widening", 2, "system TESTS=test_group_widen_model WIDEN_SEED={seed}"),
     Suite("http", 2, "system TESTS=test_http_connection.ConcurrentTest HTTP_SEED={seed}"),
     Suite("failover", 2, "failover ARGS='--seed {seed}'"),
     Suite("point-in-time", 2, "point-in-time ARGS='--seed {seed}'"),

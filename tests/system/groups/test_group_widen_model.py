@@ -1,4 +1,7 @@
-"""Compares widened groups with a model of the manual's rules, under deletions, timers, restarts and restores."""
+"""Compares widened groups with a model of the manual's rules, under deletions, timers, restarts and restores.
+
+WIDEN_SEED chooses the workload. `make hunt` tries fresh ones.
+"""
 
 import copy
 import itertools
@@ -36,7 +39,8 @@ class Group:
 
 class WideningModelTest(OwnCase):
     nodes = 1
-    seed, rounds, group_count, batch_sizes = 1, 12, 16, (1, 1, 2, 3)
+    seed = int(os.environ.get("WIDEN_SEED", "1"))
+    rounds, group_count, batch_sizes = 12, 16, (1, 1, 2, 3)
 
     def call(self, method, **params):
         return self.client.call(method, params)
