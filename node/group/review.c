@@ -62,7 +62,8 @@ int group_event_is_gone(struct store *store, const struct record *record, bool *
 	if (rc == 0 && status.state == STREAM_LIVE)
 		*is_gone = record->version < status.first_version;
 	else if (rc == 0)
-		*is_gone = status.state != STREAM_DELETED || status.undelete_until == 0;
+		*is_gone = status.state != STREAM_DELETED || status.undelete_until == 0 ||
+			   record->version < status.kept_from;
 	return rc;
 }
 

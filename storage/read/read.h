@@ -66,6 +66,7 @@ struct stream_status {
 	uint64_t
 		first_version; /* of the first event that can be read; above version: there is none */
 	uint64_t recreated_version; /* of the first event after the latest deletion; 0: none */
+	uint64_t kept_from;         /* no undelete restores an earlier version */
 	uint64_t count;             /* readable events */
 	int64_t updated;            /* ns: of the last event, whether it can be read or not */
 	int64_t undelete_until;     /* STREAM_DELETED: ns; 0: that cannot be undone any more */

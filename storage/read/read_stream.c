@@ -251,6 +251,7 @@ static void tell_status(const struct stream_facts *facts, uint64_t head, int64_t
 		.version = facts->version,
 		.first_version = facts->first_version,
 		.recreated_version = facts->begun_at,
+		.kept_from = facts->kept_from,
 		.updated = facts->updated,
 		.undelete_until = facts->undelete_until >= now ? facts->undelete_until : 0,
 		.head = head,

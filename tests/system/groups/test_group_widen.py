@@ -46,6 +46,21 @@ class WidenTest(WideningCalls, SharedCase):
         self.rejected("INVALID_ARGUMENT", "group_put", fields, query=self.of_types("New", "Old"))
         self.assertEqual(self.call("group_get")["revision"], 1)
 
+    def test_events_that_no_undelete_restores_are_not_earlier_events(self):
+        self.start()
+        truncated, recreated = {"stream": f"{self.category}-a"}, {"stream": f"{self.category}-b"}
+        kept = self.write("a", 3, type="New")[2:]
+        self.client.call("stream_truncate", {**truncated, "before": 3})
+        self.write("b", 2, type="New")
+        self.client.call("stream_delete", recreated)
+        kept += self.write("b", type="New")
+        for stream in truncated, recreated:
+            self.client.call("stream_delete", stream)
+        self.assertEqual(self.widen("deliver")["earlier_events"], len(kept))
+        for stream in truncated, recreated:
+            self.client.call("stream_undelete", stream)
+        self.assertEqual(sorted(self.drain()), kept)
+
     def test_deliver_adds_the_earlier_events_and_repeats_none_that_is_done(self):
         self.start()
         (parked,) = self.write("p", type="Old")
