@@ -4,7 +4,7 @@ import unittest
 import uuid
 
 from surroundings import PATIENCE_S
-from test_tables import STATEMENTS, Case, setUpModule  # noqa: F401
+from test_tables import SCHEMA, STATEMENTS, Case, setUpModule  # noqa: F401
 
 import annal
 
@@ -52,6 +52,30 @@ class Deletions:
         self.store.erase(positions=[self.append("a")], fields=["metadata"])
         schema = NOTES + self.on_delete("BEFORE", "RETURN NULL" if self.is_postgres else "SELECT RAISE(IGNORE)")
         self.assert_stops("trigger .* table notes", schema=schema, tables=["notes"], statements=STATEMENTS[:1])
+
+    def test_a_refill_restores_only_the_initial_rows(self):
+        schema = NOTES + TABLE.format("joined", "text") + "CREATE UNIQUE INDEX texts ON notes (text);"
+        schema += self.on_delete(
+            "AFTER", "DELETE FROM joined WHERE 1 = 0; INSERT INTO joined SELECT 0, old.stream, 0, 'x'"
+        )
+        schema += """
+        CREATE VIEW former AS SELECT 0 AS position, '' AS stream, 0 AS version, 'copied' AS text;
+        INSERT INTO joined SELECT * FROM former; -- it's a migration; INSERT INTO joined VALUES (0, '', 0, 'comment');
+        insert into "joined"(position, text) VALUES (1, 'it''s; -- 5% from here?');
+        INSERT INTO joined (position, text) SELECT 2, 'last'
+        WHERE NOT EXISTS (SELECT 1 FROM joined WHERE position = 2)"""
+        self.delete_first_of([f"{self.name}-1", f"{self.name}-2"], schema, ["notes", "joined"])
+        self.assertEqual(self.texts("joined"), ["it's; -- 5% from here?", "last"])
+
+    def test_a_rebuild_and_a_replay_begin_with_the_initial_rows(self):
+        schema = f"{SCHEMA} INSERT INTO joined VALUES (0, '{self.name}-1', 0, '>') ON CONFLICT DO NOTHING"
+        positions = [self.append(text) for text in "ab"]
+        self.assertEqual([self.start(schema, rebuild=True).wait(PATIENCE_S), self.texts("joined")], [0, [">"]])
+        self.start(schema)
+        self.catch_up()
+        self.store.erase(positions=positions[:1], fields=["data"])
+        self.catch_up()
+        self.assertEqual(self.texts("joined"), [">b"])
 
 
 class SqliteDeletions(Deletions):

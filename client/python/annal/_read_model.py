@@ -507,8 +507,9 @@ class Projection(SingleConsumer):
 
     async def _rebuild_request(self) -> str:
         """Return a bookmark that keeps the instances of another release from carrying out this one's rebuild."""
-        old = parse(await self._stored_bookmark())
-        if not (old and old.scope):
+        old = parse(await self._stored_bookmark()) or Bookmark()
+        # Beside initial rows, an empty bookmark could look like a lost one.
+        if not (old.scope or (self._sql and self._sql._initial_inserts)):
             return ""
         request = Bookmark(self.io.machine.store or old.cluster_id, scope=self._scope)
         return str(request) if await self._fits(None, request) else ""

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 from . import _bookmark
 from ._database_errors import InvalidTable, LostTables, MissingParent, UnusableTable, sqlstate
 from ._events import Life
+from ._initial_rows import inserts_of
 from ._log import log
 from ._query import Query
 
@@ -72,6 +73,7 @@ class SqlModel:
     _tuple_row: Any = None  # the driver's default row factory
     _name = ""
     _registered_query = Query(())
+    _initial_inserts: Sequence[str] = ()  # the statements of `schema` that write the tables' initial rows
     _is_set_up = False
     _is_rebuilding = False
     _schema_problem = ""  # why `schema` could not run
@@ -197,6 +199,9 @@ class SqlModel:
                     " count twice; list it, define forget(), or create it outside `schema` if apply() never changes it"
                 )
         self._name, self._registered_query = name, query
+        # Rows that are copied from another table may come from events, which would then count twice.
+        own = [{table} for table in self._table_names()]
+        self._initial_inserts = [sql for sql, tables in inserts_of(self.schema) if set(map(full_name, tables)) in own]
 
     def _set_up(self) -> Script[None]:
         """Create what is missing. A role that finds everything in place needs no right to create anything."""
@@ -450,8 +455,18 @@ class SqlModel:
             if some := (yield from self._storable(streams[first : first + STREAMS_MAX])):
                 yield from self._check_references(some)
                 count += yield from self._delete_checked(f"stream IN ({', '.join('?' * len(some))})", *some)
+        for insert in self._initial_inserts:
+            if any("'" + stream.replace("'", "''") + "'" in insert for stream in streams):
+                yield insert, ()
         return count
 
     def reset(self, tx: Any, /) -> Any:
-        """Empty the tables."""
-        return self._run(tx, self._delete_checked(ALL_ROWS))
+        """Empty the tables. Unless you override this method, it also restores the initial rows of `schema`."""
+
+        def script() -> Script[int]:
+            count = yield from self._delete_checked(ALL_ROWS)
+            for insert in self._initial_inserts if self._inherits("reset") else ():
+                yield insert, ()
+            return count
+
+        return self._run(tx, script())

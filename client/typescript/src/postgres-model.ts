@@ -93,6 +93,7 @@ const CHANGED_BY_TRIGGER = "27000";
 const ignore = () => {};
 
 function query(connection: PostgresConnection, sql: string, values: Value[]): ReturnType<PostgresConnection["query"]> {
+  if (values.length === 0) return connection.query(sql, values); // a question mark is then not a parameter
   let count = 0;
   return connection.query(
     sql.replaceAll("?", () => `$${++count}`),

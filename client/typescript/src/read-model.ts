@@ -697,8 +697,9 @@ export class ReadModelConsumer extends Consumer {
   private async rebuildRequest(): Promise<string> {
     for (;;) {
       const old = parseBookmark(await this.storedBookmark());
-      if (!old?.scope) return "";
-      const store = this.requests.machine.store || old.store;
+      // Beside initial rows, an empty bookmark could look like a lost one.
+      if (!(old?.scope || this.sql?.initialInserts.length)) return "";
+      const store = this.requests.machine.store || old?.store || "";
       const request = formatBookmark({ store, epoch: 0, position: 0, scope: this.scope });
       try {
         return (await this.fits(null, request)) ? request : "";

@@ -3,6 +3,7 @@
 import { formatBookmark, isReset, mayShareStreams, parseBookmark, type Scope } from "./bookmark.js";
 import { databaseCode, InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
+import { insertsOf } from "./initial-rows.js";
 import { refuseUnknown } from "./options.js";
 import type { ReadModel } from "./read-model.js";
 import { warn } from "./warnings.js";
@@ -88,6 +89,8 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   private query: Scope["items"] = [];
   protected readonly schema: string;
   readonly tables: readonly string[];
+  /** The statements of `schema` that write the tables' initial rows. */
+  readonly initialInserts: string[] = [];
   protected readonly bookmarks: string;
   /** Why `schema` could not run. */
   protected schemaProblem = "";
@@ -111,6 +114,9 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     }
     [this.hasDefaultForget, this.hasDefaultReset] = [!forget, !reset];
     [this.schema, this.tables, this.bookmarks, this.options] = [schema, tables, bookmarks, options];
+    // Rows that are copied from another table may come from events, which would then count twice.
+    for (const [insert, used] of insertsOf(schema))
+      if (this.tableNames.some((own) => used.every((one) => fullName(one) === own))) this.initialInserts.push(insert);
   }
 
   // ---- for each database ----
@@ -429,10 +435,16 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       await this.checkReferences(transaction, some);
       count += await this.deleteChecked(transaction, `stream IN (${placeholders(some)})`, ...some);
     }
+    for (const insert of this.initialInserts)
+      if (streams.some((stream) => insert.includes(`'${stream.replaceAll("'", "''")}'`)))
+        await this.change(transaction, insert);
     return count;
   }
 
-  reset(transaction: Transaction): unknown {
-    return this.options.reset ? this.options.reset(transaction) : this.deleteChecked(transaction, ALL_ROWS);
+  async reset(transaction: Transaction): Promise<unknown> {
+    if (this.options.reset) return this.options.reset(transaction);
+    const count = await this.deleteChecked(transaction, ALL_ROWS);
+    for (const insert of this.initialInserts) await this.change(transaction, insert);
+    return count;
   }
 }
