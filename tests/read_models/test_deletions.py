@@ -58,14 +58,29 @@ class Deletions:
         schema += self.on_delete(
             "AFTER", "DELETE FROM joined WHERE 1 = 0; INSERT INTO joined SELECT 0, old.stream, 0, 'x'"
         )
+        self.store.append(annal.new("Other-1", "T"))
         schema += """
-        CREATE VIEW former AS SELECT 0 AS position, '' AS stream, 0 AS version, 'copied' AS text;
+        CREATE VIEW former AS SELECT 0 AS position, 'Other-1' AS stream, 0 AS version, 'copied' AS text;
         INSERT INTO joined SELECT * FROM former; -- it's a migration; INSERT INTO joined VALUES (0, '', 0, 'comment');
         insert into "joined"(position, text) VALUES (1, 'it''s; -- 5% from here?');
         INSERT INTO joined (position, text) SELECT 2, 'last'
         WHERE NOT EXISTS (SELECT 1 FROM joined WHERE position = 2)"""
         self.delete_first_of([f"{self.name}-1", f"{self.name}-2"], schema, ["notes", "joined"])
         self.assertEqual(self.texts("joined"), ["it's; -- 5% from here?", "last"])
+
+    def test_a_refill_stops_rather_than_lose_rows_that_no_event_wrote(self):
+        schema = NOTES + "CREATE UNIQUE INDEX IF NOT EXISTS texts ON notes (text)"
+        settings = {"schema": schema, "tables": ["notes"], "statements": STATEMENTS[:1]}
+        self.append("a")
+        self.run_release(**settings)
+        self.store.stream_tombstone(f"{self.name}-1")
+        for stream in "NULL", "''", f"'{self.name}-admin'":
+            self.database.execute(f"INSERT INTO notes VALUES (0, {stream}, 0, 'migrated')")
+            self.assert_stops("table notes .* define reset", **settings)
+            self.assertEqual(self.texts("notes"), ["migrated", "a"])
+            self.database.execute("DELETE FROM notes WHERE position = 0")
+        self.run_release(**settings)
+        self.assertEqual(self.texts("notes"), [])
 
     def test_a_rebuild_and_a_replay_begin_with_the_initial_rows(self):
         schema = f"{SCHEMA} INSERT INTO joined VALUES (0, '{self.name}-1', 0, '>') ON CONFLICT DO NOTHING"

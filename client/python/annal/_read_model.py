@@ -658,6 +658,7 @@ class Projection(SingleConsumer):
                 await self._apply(tx, self._applicable(page, skipped), may_end_early=False)
             page.clear()
 
+        before = await self._run(tx, sql._streams_to_reset())
         await self._call(self.model.reset, tx)
         async for event in self.store.read(self.query, to=head, consistency=head):
             page.append(event)
@@ -667,6 +668,12 @@ class Projection(SingleConsumer):
                 report_at = self.io.now() + PROGRESS_SECONDS
                 log.warning("%s is refilling its tables: at position %d of %d", self, event.position, head)
         await apply_page()
+        for stream in before.keys() - await self._run(tx, sql._streams_to_reset()):
+            if not await _replay.is_stream(self.store, stream):
+                raise InvalidTable(
+                    f"table {before[stream]} of {self} has rows of the unknown stream {stream!r}, which a refill would"
+                    " lose; insert them in `schema`, or define reset() to keep them"
+                )
         await self._run(tx, sql._purge())
         return head
 

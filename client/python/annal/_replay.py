@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from . import _errors as errors
 from ._events import Event
 from ._query import Query, matches
 
@@ -61,6 +62,14 @@ async def is_event(store: AsyncClient, stream: str, position: Any, version: Any,
         return False
     found = store.read(Query(({"streams": [stream]},)), after=position - 1, to=position, consistency=until)
     return [event.version async for event in found] == [version]
+
+
+async def is_stream(store: AsyncClient, name: str | None) -> bool:
+    """Return whether a stream with this name has ever existed, among those that the client may read."""
+    try:
+        return bool(name and await store.stream_info(name))
+    except (errors.StreamNotFound, errors.InvalidArgument, errors.AccessDenied):
+        return False
 
 
 async def follows_gap(store: AsyncClient, event: Event) -> bool:

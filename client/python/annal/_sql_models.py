@@ -270,6 +270,14 @@ class SqlModel:
                 return True
         return False
 
+    def _streams_to_reset(self) -> Script[dict[str | None, str]]:
+        """Return each value of the column `stream` that the default reset() deletes, with a table that has it."""
+        found = {}
+        for table in self.tables if self._inherits("reset") else ():
+            for (stream,) in (yield self._sql(f"SELECT DISTINCT CAST(stream AS text) FROM {table}")):
+                found[stream] = table
+        return found
+
     def _inspect(self) -> Script[None]:
         """Learn the tables' keys. Raises InvalidTable if the default forget() or reset() could not work."""
         forgets = self._inherits("forget")

@@ -30,7 +30,7 @@ import {
 import { AnnalError, CheckpointConflict, OtherStore, Timeout } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
 import { matches, type Query, queryFromWire, queryToWire } from "./query.js";
-import { erasedStreams, eventsOf, followsGap } from "./replay.js";
+import { erasedStreams, eventsOf, followsGap, isStream } from "./replay.js";
 import { describeEvent, Interrupted } from "./runner.js";
 import { fullName, SqlModel, UNFINISHED } from "./sql-models.js";
 import { REPEAT_MS, reasonOf } from "./warnings.js";
@@ -619,6 +619,7 @@ export class ReadModelConsumer extends Consumer {
     const { io } = this.requests;
     const head = await this.client.head();
     let reportAt = io.now() + PROGRESS_MS;
+    const before = await this.sql?.streamsToReset(transaction);
     await this.model.reset(transaction);
     for await (const event of this.client.read(this.query, { to: head, consistency: head })) {
       if (this.stopping) throw new Interrupted();
@@ -626,6 +627,14 @@ export class ReadModelConsumer extends Consumer {
       if (io.now() < reportAt) continue;
       reportAt = io.now() + PROGRESS_MS;
       this.warn(`is refilling its tables: at position ${event.position} of ${head}`);
+    }
+    const after = await this.sql?.streamsToReset(transaction);
+    for (const [stream, table] of before ?? []) {
+      if (after?.has(stream) || (await isStream(this.client, stream))) continue;
+      throw new InvalidTable(
+        `table ${table} of read model '${this.name}' has rows of the unknown stream ${JSON.stringify(stream)}, which ` +
+          "a refill would lose; insert them in `schema`, or define reset() to keep them",
+      );
     }
     await this.sql?.purge(transaction);
     return head;

@@ -5,6 +5,7 @@
  */
 
 import type { Client } from "./client.js";
+import { AccessDenied, InvalidArgument, StreamNotFound } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import { matches, nameList, type Query, withinStream } from "./query.js";
 
@@ -55,6 +56,16 @@ export async function eventsOf(
     }
   }
   return [...found.values()].sort((a, b) => a.position - b.position);
+}
+
+/** Returns whether a stream with this name has ever existed, among those that the client may read. */
+export async function isStream(client: Client, name: string | null): Promise<boolean> {
+  try {
+    return Boolean(name && (await client.streamInfo(name)));
+  } catch (error) {
+    if ([StreamNotFound, InvalidArgument, AccessDenied].some((kind) => error instanceof kind)) return false;
+    throw error;
+  }
 }
 
 /** Returns whether an earlier event of the same stream was truncated, deleted or erased. */

@@ -238,6 +238,16 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     return false;
   }
 
+  /** Returns each value of the column `stream` that the default reset() deletes, with a table that has it. */
+  async streamsToReset(transaction: Transaction): Promise<Map<string | null, string>> {
+    const found = new Map<string | null, string>();
+    for (const table of this.hasDefaultReset ? this.tables : []) {
+      const select = `SELECT DISTINCT CAST(stream AS text) AS name FROM ${table}`;
+      for (const { name } of await this.select<{ name: string | null }>(transaction, select)) found.set(name, table);
+    }
+    return found;
+  }
+
   /** Learns the tables' keys. Throws InvalidTable if the default forget() or reset() could not work. */
   async inspect(transaction: Transaction): Promise<void> {
     const keys: ForeignKey[] = [];
