@@ -276,6 +276,9 @@ static void on_timer(uv_timer_t *timer)
 	const struct replica_status *status = node_replica_status(node);
 
 	follow_membership(monitor, status);
+	/* A voter that is catching up has no Raft connection, but its clock can settle a dispute. */
+	bool is_disputed = cluster_clock_now(&node->clock).dispute_ns > 0;
+
 	for (uint32_t i = 0; i < status->member_count; i++) {
 		uint32_t slot = find_slot(monitor, status->members[i].id);
 		bool reached = status->members[i].reached;
@@ -290,7 +293,7 @@ static void on_timer(uv_timer_t *timer)
 		member->rounds_failed =
 			reached && !member->report.is_current ? member->rounds_failed + 1 : 0;
 		member->report.is_unreachable = member->rounds_failed > PING_TIMEOUT_ROUNDS;
-		if (reached && !member->ping_in_flight)
+		if ((reached || (is_disputed && member->is_voter)) && !member->ping_in_flight)
 			send_ping(node, member);
 	}
 	monitor->on_round(node);

@@ -130,6 +130,26 @@ class WrongClockTest(ClockCase):
             each(7200 + 1000)
         self.assertEqual(len(self.until(fetch)), 1)
 
+    def test_a_voter_without_a_raft_connection_settles_a_dispute(self):
+        self.append(self.lead(self.cluster[1]), "Order-1")
+        for number in (1, 2, 3):
+            self.cluster[number].stop()
+        self.give_own_clock(self.cluster[1], 7200)
+        self.give_own_clock(self.cluster[2], 1800)
+        self.cluster.wait_writable()
+        leader, late = self.cluster.leader(), self.cluster[3]
+        self.append(self.connect(leader), "Order-1")
+        self.assertNotIn("cluster_time", leader.call("ping"))
+        # As during a catch-up, the other nodes can reach only its client port.
+        with open(late.conf) as file:
+            kept = [line for line in file if not line.startswith(("peer-listen", "peer-advertise"))]
+        elsewhere = late.peer_address.replace("127.0.0.1", "127.0.0.2")
+        with open(late.conf, "w") as file:
+            file.writelines([*kept, f"peer-listen = {elsewhere}\n", f"peer-advertise = {late.peer_address}\n"])
+        self.give_own_clock(late, 7200)
+        agreed_ns = self.until(lambda: leader.call("ping").get("cluster_time"))
+        self.assertGreater(agreed_ns - time.time_ns(), SLACK_NS)
+
     def test_a_leader_whose_machine_was_paused_fires_no_timer_early(self):
         paused, other, absent = self.cluster.nodes.values()
         move = self.give_own_clock(other, 0)
