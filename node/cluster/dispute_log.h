@@ -4,7 +4,10 @@
  *
  * A leader opens a dispute when it first uses a disputed time, and its record is proposed together with the first writes of that
  * time. The first leader that has an undisputed time closes the dispute. If the same leader opened it and the earlier clock has
- * turned out to be right, the dispute is dropped instead. Loop thread.
+ * turned out to be right, the dispute is dropped instead.
+ *
+ * A leader whose machine was paused notices that only with its next ping. A dispute therefore reaches back to the last ping that
+ * agreed with the leader's time. Loop thread.
  */
 #ifndef NODE_CLUSTER_DISPUTE_LOG_H
 #define NODE_CLUSTER_DISPUTE_LOG_H
@@ -20,6 +23,7 @@ struct dispute_log {
 	uint64_t term; /* in which the node's list was loaded from the store */
 	/* The lowest time of the open dispute minus the monotonic clock; 0: it was opened in another term. */
 	int64_t lowest_ns;
+	int64_t verified_ns; /* the last time that another voter's clock has agreed with; 0: none */
 	bool is_unsaved, is_saving;
 	struct proposal proposal;
 	struct buffer item;

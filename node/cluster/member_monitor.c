@@ -128,6 +128,12 @@ static void take_clock(struct monitored *member, int64_t member_ns, int64_t agre
 				       .own_ns = member->sent_wall_ns - member->sent_monotonic_ns,
 				       .is_confirmed = confirms || stays_confirmed};
 	update_clock(member->monitor);
+	struct cluster_time now = cluster_clock_now(clock);
+
+	if (member->is_voter && now.is_confirmed &&
+	    member_ns - now.ns <= 2 * CLUSTER_CLOCK_TOLERANCE_NS)
+		member->monitor->disputes.verified_ns =
+			now.ns - (clock_monotonic_ns() - member->sent_monotonic_ns);
 }
 
 static void on_pong(struct peer_call *call, enum peer_result result, struct span error,

@@ -161,6 +161,7 @@ class WrongClockTest(ClockCase):
         move(5400)
         move(5400, is_monotonic=True)
         other.resume()
+        self.append(self.connect(), "Order-2")  # the leader reads the other clock only once per second
         self.until(lambda: "cluster_time" not in paused.call("ping"))
         self.cluster.wait_writable()
         self.append(self.connect(), "Order-1")
