@@ -323,6 +323,25 @@ static void each_phase_ends_in_time(void **state)
 	end();
 }
 
+static void appends_continue_while_a_standby_lacks_a_few_large_entries(void **state)
+{
+	static const int roles[] = {0, RAFT_VOTER, RAFT_VOTER, RAFT_STANDBY};
+	static struct raft_apply request;
+
+	(void)state;
+	lead_with(3, roles);
+	lone_propose(&lone, &request, 8);
+	lone_replicate_but(&lone, 3);
+	assign(3, MEMBER_VOTER);
+	for (int waited_ms = 0; waited_ms <= 2 * MEMBERS_SETTLE_MS; waited_ms += 500) {
+		members_step(&members, &lone.instance, true, 1000);
+		assert_int_equal(members.phase, PHASE_CATCH_UP);
+		assert_false(members_hold(&members));
+		lone_now_ms += 500;
+	}
+	end();
+}
+
 /* Of a short log a member that has nothing is near the end, too. */
 static void a_member_without_any_log_is_waited_for(void **state)
 {
@@ -604,6 +623,7 @@ int main(void)
 		cmocka_unit_test(what_nobody_has_agreed_upon_is_not_told),
 		cmocka_unit_test(an_address_that_cannot_be_read_is_no_obstacle),
 		cmocka_unit_test(each_phase_ends_in_time),
+		cmocka_unit_test(appends_continue_while_a_standby_lacks_a_few_large_entries),
 		cmocka_unit_test(a_member_without_any_log_is_waited_for),
 		cmocka_unit_test(leadership_is_lost_in_a_phase),
 		cmocka_unit_test(a_change_does_not_outlive_its_term),
