@@ -11,7 +11,8 @@
 INTEGRATION_SUITES += asan-short
 INTEGRATION_SETUP  += all $(TYPESCRIPT_PACKAGE)
 # These take longest, so they start first.
-INTEGRATION_FIRST  := asan-short check-page check-packages check-openapi check-frameworks.postgres check-entry-points
+INTEGRATION_FIRST  := asan-short check-read-models check-page check-packages check-runbooks check-openapi \
+                      check-frameworks.postgres check-entry-points
 
 check-integration: deps
 	@$(INSTALL_NPM)
