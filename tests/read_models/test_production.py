@@ -85,6 +85,31 @@ class Sharing:
         self.run_release()
         self.assertEqual(self.texts("joined"), ["a"])
 
+    def test_a_lost_bookmark_is_noticed_if_only_late_events_have_rows(self):
+        self.store.append([annal.new(f"{self.name}-0", "Noted", {"text": ""}) for _ in range(600)])
+        self.append("a")
+        insert = "WITH e (p, s, v, t) AS (VALUES ?) INSERT INTO notes SELECT * FROM e WHERE t <> ''"
+        self.run_release(**NOTES | {"statements": [insert]})
+        self.database.execute("DELETE FROM annal_bookmarks")
+        self.assert_stops("has no bookmark, but", **NOTES | {"statements": [insert]})
+
+    def test_an_initial_row_counts_each_event_once_at_a_first_start_and_after_a_lost_bookmark(self):
+        insert = f"INSERT INTO joined VALUES (0, '{self.name}-1', 0, '>') ON CONFLICT DO NOTHING"
+        self.append("a")
+        for _ in range(2):
+            self.run_release(schema=f"{SCHEMA} {insert}", query={"streams": f"{self.name}-1"})
+            self.assertEqual([self.texts("joined"), self.texts("notes")], [[">a"], ["a"]])
+            self.database.execute("DELETE FROM annal_bookmarks")
+
+    def test_a_model_with_its_own_forget_warns_of_rows_without_a_bookmark(self):
+        self.append("a")
+        self.run_release(forgets=True)
+        self.database.execute("DELETE FROM annal_bookmarks")
+        worker = self.start(forgets=True, stderr=subprocess.PIPE)
+        self.catch_up()
+        worker.terminate()
+        self.assertIn("has no bookmark, but", worker.communicate(timeout=PATIENCE_S)[1])
+
     def truncate_revisions(self, columns, select):
         """The events 3 and 4 write a row each, and only the events before them are truncated."""
         for text in ("", "", "1", "2"):

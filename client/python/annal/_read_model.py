@@ -56,7 +56,6 @@ LOCKED_SECONDS = 30.0  # between warnings about a database that stays locked
 MIGRATION_RETRIES = 8  # about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
 REFILL_EVENTS = 1000  # that a refill holds in memory
-SAMPLE_EVENTS = 500  # whose streams a model without a bookmark looks for in its tables
 PROGRESS_SECONDS = 30.0  # between messages about a long refill
 
 Removal = Callable[[Any], Awaitable[bool]]
@@ -345,11 +344,8 @@ class Projection(SingleConsumer):
                 f"read model '{self.name}' is to be rebuilt with another query or other tables; run the release that"
                 f" asked for that, or call rebuild({self.name!r}) in this one"
             )
-        if not old and await self._has_lost_bookmark():
-            raise NeedsRebuild(
-                f"read model '{self.name}' has no bookmark, but its tables have rows of its streams, so events would"
-                f" count twice; call rebuild({self.name!r})"
-            )
+        if not old and self._sql:
+            await self._check_first_start(self._sql)
         if problem := await self._find_gap(found):
             raise NeedsRebuild(problem)
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
@@ -367,18 +363,26 @@ class Projection(SingleConsumer):
             log.warning("%s cannot store its query in its bookmark, so it will not notice a change of the query", self)
         self._bookmark, self.done = new, position
 
-    async def _has_lost_bookmark(self) -> bool:
-        """Rows alone prove nothing, because they can come from `schema`, or from a model of other streams."""
-        sql = self._sql
-        if not (sql and self._has_default_forget and sql._inherits("reset")):
-            return False
+    async def _check_first_start(self, sql: SqlModel) -> None:
+        """Look for rows that events may have written before the bookmark was lost."""
         async with self._transaction() as tx:
-            if not await self._run(tx, sql._has_rows(sql.tables)):
-                return False
-        streams = [event.stream async for event in self.store.read(self.query, limit=SAMPLE_EVENTS)]
-        async with self._transaction() as tx:
-            has_rows = streams and await self._run(tx, sql._has_rows(sql.tables, streams))
-            return bool(has_rows) and not await self._load(tx)  # a successor may have written them
+            streams = await self._run(tx, sql._streams_to_reset())
+        head = await self.store.head() if streams else 0
+        for stream in streams:
+            if self.stopping:
+                raise Restart
+            if not (stream and await _replay.has_events(self.store, self.query, stream, head)):
+                continue
+            async with self._transaction() as tx:
+                await self._save(tx, "", "")  # fails if the rows are those of a successor
+                if self._has_default_forget and sql._initial_inserts_of([stream]):
+                    await self._run(tx, sql._delete_streams([stream]))  # leaves only the initial rows
+                    continue
+            problem = f"{self} has no bookmark, but table {streams[stream]} has rows of its stream {stream!r}"
+            if self._has_default_forget:
+                raise NeedsRebuild(f"{problem}, so events would count twice; call rebuild({self.name!r})")
+            log.warning("%s; if it wrote them, events count twice until you call rebuild(%r)", problem, self.name)
+            return
 
     async def _fits(self, old: str | None, new: Bookmark) -> bool:
         """Return whether `new` can be stored, with any future position, in place of `old` or the current bookmark."""

@@ -56,6 +56,14 @@ async def events_of(store: AsyncClient, query: Query, streams: Sequence[str], po
     return [found[one] for one in sorted(found)]
 
 
+async def has_events(store: AsyncClient, query: Query, name: str, position: int) -> bool:
+    """Return whether this text, which can be anything, names a readable stream with an event that matches the query."""
+    try:
+        return bool(position and await events_of(store, query, [name], position))
+    except (errors.InvalidArgument, errors.AccessDenied):
+        return False
+
+
 async def is_event(store: AsyncClient, stream: str, position: Any, version: Any, until: int) -> bool:
     """Return whether these values, which can be anything, are the position and version of an event of the stream."""
     if not (isinstance(position, int) and 0 < position <= until):

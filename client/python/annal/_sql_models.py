@@ -261,12 +261,9 @@ class SqlModel:
     def _table_names(self) -> list[str]:
         return sorted({full_name(table) for table in self.tables})
 
-    def _has_rows(self, tables: Sequence[str], streams: Sequence[str] = ()) -> Script[bool]:
-        """Return whether a table has a row: of one of `streams`, if there are any."""
-        storable = yield from self._storable(streams)
-        where = f" WHERE stream IN ({', '.join('?' * len(storable)) or 'NULL'})" if streams else ""
+    def _has_rows(self, tables: Sequence[str]) -> Script[bool]:
         for table in tables:
-            if (yield self._sql(f"SELECT 1 FROM {table}{where} LIMIT 1", *storable)):
+            if (yield self._sql(f"SELECT 1 FROM {table} LIMIT 1")):
                 return True
         return False
 
@@ -274,6 +271,8 @@ class SqlModel:
         """Return each value of the column `stream` that the default reset() deletes, with a table that has it."""
         found = {}
         for table in self.tables if self._inherits("reset") else ():
+            if "stream" not in dict((yield self._columns(table))):
+                continue
             for (stream,) in (yield self._sql(f"SELECT DISTINCT CAST(stream AS text) FROM {table}")):
                 found[stream] = table
         return found
@@ -463,10 +462,13 @@ class SqlModel:
             if some := (yield from self._storable(streams[first : first + STREAMS_MAX])):
                 yield from self._check_references(some)
                 count += yield from self._delete_checked(f"stream IN ({', '.join('?' * len(some))})", *some)
-        for insert in self._initial_inserts:
-            if any("'" + stream.replace("'", "''") + "'" in insert for stream in streams):
-                yield insert, ()
+        for insert in self._initial_inserts_of(streams):
+            yield insert, ()
         return count
+
+    def _initial_inserts_of(self, streams: Sequence[str]) -> list[str]:
+        literals = ["'" + stream.replace("'", "''") + "'" for stream in streams]
+        return [insert for insert in self._initial_inserts if any(literal in insert for literal in literals)]
 
     def reset(self, tx: Any, /) -> Any:
         """Empty the tables. Unless you override this method, it also restores the initial rows of `schema`."""

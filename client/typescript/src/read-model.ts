@@ -30,14 +30,13 @@ import {
 import { AnnalError, CheckpointConflict, OtherStore, Timeout } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
 import { matches, type Query, queryFromWire, queryToWire } from "./query.js";
-import { erasedStreams, eventsOf, followsGap, isStream } from "./replay.js";
+import { erasedStreams, eventsOf, followsGap, hasEvents, isStream } from "./replay.js";
 import { describeEvent, Interrupted } from "./runner.js";
 import { fullName, SqlModel, UNFINISHED } from "./sql-models.js";
 import { REPEAT_MS, reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
-const SAMPLE_EVENTS = 500; // whose streams a model without a bookmark looks for in its tables
 const PROGRESS_MS = 30_000; // between messages about a long refill
 const MIGRATION_RETRIES = 8; // about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 const NO_ACTIVE_TRANSACTION = "25P01";
@@ -387,10 +386,10 @@ export class ReadModelConsumer extends Consumer {
       const problem = `read model '${this.name}' is to be rebuilt with another query or other tables`;
       this.giveUp(new TypeError(`${problem}; run the release that asked for that, or ${fix} in this one`));
     }
-    if (!this.bookmark && (await this.withPolicy(() => this.persist(() => this.hasLostBookmark())))) {
-      const problem = `read model '${this.name}' has no bookmark, but its tables have rows of its streams`;
-      this.giveUp(new TypeError(`${problem}, so events would count twice; ${fix}`));
-    }
+    const leftover = !this.bookmark && (await this.withPolicy(() => this.persist(() => this.findLeftoverRows())));
+    if (leftover && this.sql?.hasDefaultForget)
+      this.giveUp(new TypeError(`read model '${this.name}' ${leftover}, so events would count twice; ${fix}`));
+    if (leftover) this.warn(`${leftover}; if it wrote them, events count twice until you ${fix}`);
     this.covered = undefined; // an undelete can bring events back
     const checkStop = () => {
       if (this.stopping) throw new Interrupted();
@@ -411,17 +410,25 @@ export class ReadModelConsumer extends Consumer {
     return this.done;
   }
 
-  /** Rows alone prove nothing, because they can come from `schema`, or from a model of other streams. */
-  private async hasLostBookmark(): Promise<boolean> {
+  /** Describes rows that events may have written before the bookmark was lost. */
+  private async findLeftoverRows(): Promise<string | undefined> {
     const { sql } = this;
-    if (!(sql?.hasDefaultForget && sql.hasDefaultReset)) return false;
-    if (!(await this.transaction((transaction) => sql.hasRows(transaction, sql.tables)))) return false;
-    const streams: string[] = [];
-    for await (const event of this.client.read(this.query, { limit: SAMPLE_EVENTS })) streams.push(event.stream);
-    return this.transaction(async (transaction) => {
-      const hasRows = await sql.hasRows(transaction, sql.tables, streams);
-      return hasRows && !(await this.load(transaction)); // a successor may have written them
-    });
+    if (!sql) return undefined;
+    const streams = await this.transaction((transaction) => sql.streamsToReset(transaction));
+    const head = streams.size > 0 ? await this.client.head() : 0;
+    for (const [stream, table] of streams) {
+      if (this.stopping) throw new Interrupted();
+      if (!(stream && (await hasEvents(this.client, this.query, stream, head)))) continue;
+      const hasInitialRows = sql.hasDefaultForget && sql.initialInsertsOf([stream]).length > 0;
+      const isCurrent = await this.transaction(async (transaction) => {
+        if (!(await this.save(transaction, "", ""))) return false; // the rows are those of a successor
+        if (hasInitialRows) await sql.deleteStreams(transaction, [stream]); // leaves only the initial rows
+        return true;
+      });
+      if (!isCurrent) break;
+      if (!hasInitialRows) return `has no bookmark, but table ${table} has rows of its stream '${stream}'`;
+    }
+    return undefined;
   }
 
   /** Returns whether `bookmark` can be stored, with any future position, in place of `old` or the current bookmark. */

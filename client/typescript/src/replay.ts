@@ -58,6 +58,16 @@ export async function eventsOf(
   return [...found.values()].sort((a, b) => a.position - b.position);
 }
 
+/** Returns whether this text, which can be anything, names a readable stream with an event that matches the query. */
+export async function hasEvents(client: Client, query: Query, name: string, position: number): Promise<boolean> {
+  try {
+    return position > 0 && (await eventsOf(client, query, [name], position)).length > 0;
+  } catch (error) {
+    if (error instanceof InvalidArgument || error instanceof AccessDenied) return false;
+    throw error;
+  }
+}
+
 /** Returns whether a stream with this name has ever existed, among those that the client may read. */
 export async function isStream(client: Client, name: string | null): Promise<boolean> {
   try {

@@ -228,13 +228,9 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     return [...new Set(this.tables.map(fullName))].sort();
   }
 
-  /** Returns whether a table has a row: of one of `streams`, if they are given. */
-  async hasRows(transaction: Transaction, tables: readonly string[], streams?: string[]): Promise<boolean> {
-    const storable = await this.storable(transaction, streams ?? []);
-    const where = streams ? ` WHERE stream IN (${placeholders(storable) || "NULL"})` : "";
+  async hasRows(transaction: Transaction, tables: readonly string[]): Promise<boolean> {
     for (const table of tables)
-      if ((await this.select(transaction, `SELECT 1 FROM ${table}${where} LIMIT 1`, ...storable)).length > 0)
-        return true;
+      if ((await this.select(transaction, `SELECT 1 FROM ${table} LIMIT 1`)).length > 0) return true;
     return false;
   }
 
@@ -242,6 +238,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   async streamsToReset(transaction: Transaction): Promise<Map<string | null, string>> {
     const found = new Map<string | null, string>();
     for (const table of this.hasDefaultReset ? this.tables : []) {
+      if (!(await this.columns(transaction, table)).some(({ name }) => name === "stream")) continue;
       const select = `SELECT DISTINCT CAST(stream AS text) AS name FROM ${table}`;
       for (const { name } of await this.select<{ name: string | null }>(transaction, select)) found.set(name, table);
     }
@@ -445,10 +442,13 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       await this.checkReferences(transaction, some);
       count += await this.deleteChecked(transaction, `stream IN (${placeholders(some)})`, ...some);
     }
-    for (const insert of this.initialInserts)
-      if (streams.some((stream) => insert.includes(`'${stream.replaceAll("'", "''")}'`)))
-        await this.change(transaction, insert);
+    for (const insert of this.initialInsertsOf(streams)) await this.change(transaction, insert);
     return count;
+  }
+
+  initialInsertsOf(streams: readonly string[]): string[] {
+    const literals = streams.map((stream) => `'${stream.replaceAll("'", "''")}'`);
+    return this.initialInserts.filter((insert) => literals.some((literal) => insert.includes(literal)));
   }
 
   async reset(transaction: Transaction): Promise<unknown> {
