@@ -7,7 +7,7 @@ import sys
 import unittest
 
 from cluster import ROOT, Cluster
-from conformance import DESCRIPTION, METHODS, mismatches
+from conformance import API, DESCRIPTION, METHODS, mismatches
 from http_client import HttpConnection, both_versions, http1_only
 from openapi_spec_validator import validate
 from test_http import get, post
@@ -59,6 +59,12 @@ class OpenApiTest(unittest.TestCase):
             self.addCleanup(connection.close)
             connection.request("POST", "/v1/ping", body, {"Content-Type": "application/json"})
             self.assertEqual(connection.getresponse().status, status, body)
+
+    @http1_only
+    def test_no_method_is_described_as_accepting_a_misspelled_parameter(self):
+        for method, operation in METHODS.items():
+            schema = API.resolve(operation["requestBody"]["content"]["application/json"]["schema"])
+            self.assertIs(schema.get("additionalProperties"), False, method)
 
     def test_each_method_requires_its_grant(self):
         self.start_node(secure=True)
