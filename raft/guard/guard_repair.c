@@ -19,6 +19,7 @@
 #include "raft/guard/guard_inside.h"
 
 #include "base/log.h"
+#include "raft/peer/wire.h"
 
 static bool is_before(struct log_end a, struct log_end b)
 {
@@ -170,13 +171,14 @@ static void request_probe(struct guard *guard, const struct raft_message *heartb
 	guard_tell(guard, &rejection);
 }
 
-/* A leader sends a message without entries only from the end of its log. */
+/* A leader sends a message without entries only from the end of its log. A message that is still arriving does not count. */
 static void note_heartbeat(struct guard *guard, const struct raft_message *message)
 {
 	const struct raft_append_entries *append = &message->append_entries;
 	const struct raft *raft = guard->raft;
 
-	if (append->n_entries > 0 || append->term != raft->current_term || guard->installing)
+	if (append->n_entries > 0 || append->leader_commit == WIRE_ENTRIES_OMITTED ||
+	    append->term != raft->current_term || guard->installing)
 		return;
 	if (guard_term_at(raft, append->prev_log_index) != append->prev_log_term)
 		request_probe(guard, message);

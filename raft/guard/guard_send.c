@@ -290,14 +290,17 @@ static bool is_too_much(const struct guard *guard, const struct guard_peer *peer
 	       peer->messages >= options->peer_in_flight_messages;
 }
 
-/* Returns whether a copy of the message's entries may still be on its way to the peer. */
+/*
+ * Returns whether a copy of the message's entries may still be on its way to the peer. The peer gets no heartbeats meanwhile, so
+ * the wait ends well before its election timeout.
+ */
 static bool repeats_large_entry(const struct guard *guard, const struct guard_peer *peer,
 				const struct raft_append_entries *append)
 {
 	raft_time since_ms = guard->inner->time(guard->inner) - peer->large_left_ms;
 
 	return peer->large_term == append->term && append->prev_log_index < peer->large_index &&
-	       (peer->bytes > 0 || since_ms < guard->raft->election_timeout);
+	       (peer->bytes > 0 || since_ms < guard->raft->election_timeout / 2);
 }
 
 /*
@@ -345,8 +348,10 @@ static int send_bounded(struct guard *guard, struct raft_io_send *request,
 
 	shorten_probe(guard, peer, &bounded.append_entries);
 	size_t bytes = bytes_of(&bounded.append_entries);
+	/* A follower would take an empty message for the end of the log (guard_repair.c). */
+	bool is_emptied = bytes == 0 && message->append_entries.n_entries > 0;
 
-	if (is_too_much(guard, peer, bytes)) {
+	if (is_emptied || is_too_much(guard, peer, bytes)) {
 		guard->counters.flow_refused++;
 		return RAFT_NOCONNECTION;
 	}

@@ -600,7 +600,10 @@ int wire_decode_heartbeat(const struct wire_header *header, struct span meta, ui
 	empty.payload_checksum = 0;
 	memset(message, 0, sizeof *message);
 	message->server_id = sender;
-	return decode_any(&empty, span_of(meta.data, WIRE_APPEND_META_BYTES), NULL, message, error);
+	meta.size = WIRE_APPEND_META_BYTES;
+	status = decode_any(&empty, meta, NULL, message, error);
+	message->append_entries.leader_commit = WIRE_ENTRIES_OMITTED;
+	return status;
 }
 
 void wire_release(struct raft_message *message)

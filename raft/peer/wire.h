@@ -99,7 +99,12 @@ int wire_check_meta(const struct wire_header *header, struct span meta, struct e
 int wire_decode(const struct wire_header *header, struct span meta, void *payload, uint64_t sender,
 		struct raft_message *message, struct error *error);
 /*
- * Decodes an APPEND whose payload has not arrived yet as the same message without its entries, which is a valid heartbeat.
+ * The commit index of an APPEND whose entries were left out. It commits nothing, and distinguishes the message from an ordinary
+ * heartbeat, which shows where the leader's log ends (raft/guard/guard_repair.c).
+ */
+#define WIRE_ENTRIES_OMITTED 0
+/*
+ * Decodes an APPEND whose payload has not arrived yet as the same message with WIRE_ENTRIES_OMITTED.
  * -EBADMSG: the frame is not a valid APPEND.
  */
 int wire_decode_heartbeat(const struct wire_header *header, struct span meta, uint64_t sender,

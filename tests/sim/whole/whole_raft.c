@@ -9,6 +9,7 @@
  *   at any time                     the members that a node uses are those of the newest change in its log
  *   a node votes                    for one candidate in a term, whatever happened to the node in between
  *   a node starts                   its log has all that was said to be stored
+ *   a log counts as repaired        it has every committed entry that it had stored before a bit flipped
  *   a node is told to be removed    a change that is agreed upon did it
  */
 #include "raft/format/configuration.h"
@@ -55,6 +56,8 @@ struct log {
 
 	/* Of the run under way. */
 	struct raft *raft;
+	struct guard *guard;
+	bool awaits_repair;
 	struct raft_io inner; /* its functions */
 	void (*changed)(void *arg);
 	struct writing *writing;
@@ -271,12 +274,29 @@ static void check_new_commits(struct log *log)
 		check_committed(log, ++log->seen_commit);
 }
 
+static void check_repaired(struct log *log)
+{
+	bool was_waiting = log->awaits_repair;
+
+	log->awaits_repair = guard_awaits_repair(log->guard);
+	if (!was_waiting || log->awaits_repair)
+		return;
+	raft_index lacked = log->stored + 1;
+
+	if (lacked <= log->rotten_stored && lacked <= agreed.last &&
+	    log->rotten_terms[lacked] == agreed.term[lacked])
+		os_violation(
+			"node %llu ends the repair of its log without the committed index %llu",
+			log->raft->id, lacked);
+}
+
 static void on_changed(void *arg)
 {
 	struct log *log = own_log();
 
 	check_members(log);
 	check_leader(log);
+	check_repaired(log);
 	check_new_commits(log);
 	log->changed(arg);
 }
@@ -447,7 +467,9 @@ struct guard *__wrap_guard_new(struct raft *raft, struct raft_io *inner,
 	inner->snapshot_put = on_put_snapshot;
 	inner->send = on_send;
 	inner->close = on_close;
-	return __real_guard_new(raft, inner, &watched);
+	log->awaits_repair = false;
+	log->guard = __real_guard_new(raft, inner, &watched);
+	return log->guard;
 }
 
 /* ---- removed ---- */
