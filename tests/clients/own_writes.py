@@ -10,6 +10,7 @@ import os
 import re
 import subprocess
 import threading
+import time
 import unittest
 from typing import NamedTuple
 
@@ -259,15 +260,22 @@ class OwnWritesTest(unittest.TestCase):
             return done.returncode, done.stdout
 
         def stable(result):
-            return result[0], re.sub(r'"(silent|lag)_ms": ?\d+', "", result[1])
+            return result[0], re.sub(r'"(silent_ms|lag_ms|lag_seconds)": ?\d+', "", result[1])
+
+        def ages(result):
+            return map(int, re.findall(r'"lag_seconds": ?(\d+)', result[1]))
 
         for name, row in WRITES.items():
             if not row.command:
                 self.leader.call(name, row.params)
                 continue
+            begun = time.monotonic()
             found, _ = self.after_lag(
                 lambda row=row: self.assertEqual(annal(row.command, self.url)[0], 0, row.command),
                 lambda row=row: annal(row.read_command, self.url),
             )
-            self.assertEqual(stable(found), stable(annal(row.read_command, f"annal://{self.leader.address}")), name)
+            expected = annal(row.read_command, f"annal://{self.leader.address}")
+            self.assertEqual(stable(found), stable(expected), name)
+            for earlier, later in zip(ages(found), ages(expected)):  # an age grows between the two reads
+                self.assertTrue(0 <= later - earlier < time.monotonic() - begun + 1, (name, earlier, later))
             self.assertEqual(found[0], 1 if row.shows == "NOT_FOUND" else 0, name)

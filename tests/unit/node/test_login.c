@@ -4,6 +4,8 @@
  */
 #include "tests/unit/node/secure_node.h"
 
+#include "base/tls/openssl.h"
+
 #include "base/container_of.h"
 
 static void until_a_login_there_are_hello_and_ping(void **state)
@@ -260,6 +262,18 @@ static void wait_for_release(struct work *work)
 		usleep(1000);
 }
 
+static __typeof__(openssl.EVP_PBE_scrypt) real_scrypt;
+
+/* Hashes at the lowest cost, so that a queue of checks does not outlast its timeout on a busy machine. */
+static int cheap_scrypt(const char *password, size_t password_size, const unsigned char *salt,
+			size_t salt_size, uint64_t n, uint64_t r, uint64_t p, uint64_t memory,
+			unsigned char *key, size_t key_size)
+{
+	(void)n;
+	return real_scrypt(password, password_size, salt, salt_size, 2, r, p, memory, key,
+			   key_size);
+}
+
 static void a_repeated_password_shares_the_pending_check(void **state)
 {
 	static const struct {
@@ -277,6 +291,8 @@ static void a_repeated_password_shares_the_pending_check(void **state)
 	struct buffer bytes = {0};
 
 	(void)state;
+	real_scrypt = openssl.EVP_PBE_scrypt;
+	openssl.EVP_PBE_scrypt = cheap_scrypt;
 	raise_level(world);
 	call(world, admin, "user_put", "{user: 'anna', password: 'long enough', grants: []}");
 	workers_free(access->workers);
@@ -302,6 +318,7 @@ static void a_repeated_password_shares_the_pending_check(void **state)
 	buffer_close(&bytes);
 	disconnect(admin);
 	close_world(world);
+	openssl.EVP_PBE_scrypt = real_scrypt;
 }
 
 /* What a node has done is read back from the stream, whoever asked for it. */
