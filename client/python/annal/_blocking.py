@@ -66,7 +66,7 @@ def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
 def connect(place: Place) -> socket.socket:
     """A socket that is on its way there."""
     family, kind, protocol, _, where = place
-    connection = socket.socket(family, kind, protocol)
+    connection = _Socket(family, kind, protocol)
     connection.setblocking(False)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     try:
@@ -99,6 +99,12 @@ def repeat_in_thread(
     return stop
 
 
+class _Socket(socket.socket):
+    def __del__(self) -> None:
+        """Close without a ResourceWarning. An abandoned client and its sockets are finalized in any order."""
+        self.close()
+
+
 class BlockingIo(Io):
     suspends = False
 
@@ -116,17 +122,10 @@ class BlockingIo(Io):
         self._selector = selectors.DefaultSelector()
         self._polling = False  # a thread waits for the sockets
         self._news = False  # a thread has what it waited for
-        self._alarm, self._bell = socket.socketpair()
+        self._alarm, self._bell = (_Socket(fileno=end.detach()) for end in socket.socketpair())
         for end in (self._alarm, self._bell):
             end.setblocking(False)
         self._selector.register(self._alarm, selectors.EVENT_READ)
-
-    def __del__(self) -> None:
-        """Nobody has closed the client: sockets would complain."""
-        for key in list((self._selector.get_map() or {}).values()):
-            key.fileobj.close()  # type: ignore[union-attr]
-        self._bell.close()
-        self._selector.close()
 
     def _leave_parent(self) -> None:
         """Give a forked child its own connections. Several of its threads can get here at once."""
@@ -253,7 +252,9 @@ class BlockingIo(Io):
         self._locked(deliver)
 
     def _watch(self, link: Link, events: int) -> None:
-        known = (self._selector.get_map() or {}).get(link.handle)  # a subscription can end after __del__()
+        if link.handle.fileno() < 0:  # a subscription can be finalized after its socket
+            return
+        known = self._selector.get_map().get(link.handle)
         if known is None:
             if events:
                 self._selector.register(link.handle, events, link)

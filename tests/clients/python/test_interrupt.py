@@ -165,4 +165,6 @@ class HandlerExceptionTest(NodeCase):
         self.assertIs(node.link, link)
 
     def test_an_abandoned_subscription_can_be_finalized_after_its_client(self):
-        self.assertEqual(run(UNFINISHED, self.url).stderr, "")
+        for threshold in (1, 2, 5, 10, 20, 50, 700):  # earlier collections change the order of the finalizers
+            setup = f"import annal, gc, warnings; warnings.simplefilter('error'); gc.set_threshold({threshold})"
+            self.assertEqual(run(setup + UNFINISHED, self.url).stderr, "", threshold)
