@@ -60,7 +60,7 @@ from ._read_model import ReadModel
 from ._registry import Envelope, Renamed, with_envelope
 from ._sqlite_model import SqliteModel
 
-__version__ = "0.5.0.dev0"
+__version__ = "0.6.0.dev0"
 
 
 def connect(

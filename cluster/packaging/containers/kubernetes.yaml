@@ -72,7 +72,7 @@ spec:
                 matchLabels: { app: annal }
       containers:
         - name: annald
-          image: localhost/annal:0.5.0-dev # replace with the name in your registry
+          image: localhost/annal:0.6.0-dev # replace with the name in your registry
           command: ["sh", "-c"]
           # annal-0 starts as node 1. A pod that loses its volume rejoins under a random ID (auto-join).
           args: ["exec annald --node-id $((${POD##*-} + 1))"]
