@@ -229,7 +229,7 @@ PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake 
 deps-build:
 	@cluster/install-packages.sh $(PACKAGES_BUILD)
 	@$(MAKE) --no-print-directory libraft
-# The test tools are downloaded into build/, which tests/check.sh does during the build.
+# The test tools are downloaded into build/.
 deps:
 	@cluster/install-packages.sh $(PACKAGES_BUILD) $(PACKAGES_TEST)
 	@$(MAKE) --no-print-directory -s libraft $(LINT_TOOLS)/.complete
@@ -254,7 +254,7 @@ check:
 
 # Longer runs of the randomized suites, the full static analysis, arm64, and the KurrentDB clients that are slow to install.
 check-long: all $(B)/model/shifted_clock.so
-	@$(MAKE) --no-print-directory compat TESTS='long_upgrade long_clients'
+	@$(MAKE) --no-print-directory compat UPGRADE_FROM=all TESTS='test_upgrade rollback long_upgrade long_clients'
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
 	@$(MAKE) --no-print-directory lint TIDY_STATES=225000
@@ -319,7 +319,7 @@ PACKAGES_OF_PACKAGES := build-essential debhelper dpkg-dev
 deb: deps-build
 	@cluster/install-packages.sh $(PACKAGES_OF_PACKAGES)
 	@$(MAKE) --no-print-directory $(PINNED_LIBRAFT)
-	@cluster/packaging/deb.sh $(subst -dev,~dev$(shell git rev-list --count HEAD 2>/dev/null),$(VERSION)) build/packages
+	@tests/fast-malloc.sh cluster/packaging/deb.sh $(subst -dev,~dev$(shell git rev-list --count HEAD 2>/dev/null),$(VERSION)) build/packages
 # Every library goes into the programs but what each Linux has.
 # Debian 12 calls libuv's archive libuv_a.a.
 STATIC_UV = $(if $(filter /%,$(shell $(CC) -print-file-name=libuv_a.a)),-luv_a,-luv)
@@ -382,7 +382,7 @@ define HELP
   make release            build all of these in build/dist, with checksums
 
 Test (docs/internals/testing.md lists every suite)
-  make check              lint, unit and system tests: about 12 minutes
+  make check              lint, unit and system tests
   make check-integration  packages, frameworks, web UI, ASan (ONLY=check-page)
   make check-long         the long-running suites
   make hunt               look for new faults with fresh seeds (MINUTES=60)

@@ -15,15 +15,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        runner: [ubuntu-24.04]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
         debian: [12, 13]
-        include:
-          - {runner: ubuntu-24.04-arm, debian: 12}
+        group: [check, integration]
+        exclude:
+          - {runner: ubuntu-24.04-arm, debian: 13}
     container:
       image: debian:${{ matrix.debian }}
       # --init reaps the nodes that tests kill. The package test and others create namespaces, which needs --privileged.
       options: --init --privileged
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       # Without git, the checkout would have no history, which the compatibility tests need to build earlier releases.
       - run: apt-get update -qq && apt-get install -y -qq git ca-certificates
@@ -31,12 +32,11 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - name: make check and make check-integration
-        run: .ci/run
+      - run: .ci/run ${{ matrix.group }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: check-logs-debian-${{ matrix.debian }}-${{ runner.arch }}
+          name: ${{ matrix.group }}-logs-debian-${{ matrix.debian }}-${{ runner.arch }}
           path: |
             build/check/
             build/integration/

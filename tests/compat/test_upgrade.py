@@ -7,7 +7,7 @@ import unittest
 
 from nodes import BUILD, digest_at, use_build
 from release import Release, all_releases
-from release_build import build_of
+from release_build import build_of, upgrade_sources
 from released_case import ReleasedCase
 from upgrade import APPENDS_MIN, Upgrade
 
@@ -23,7 +23,7 @@ MIXTURES = {
 
 class UpgradeTest(unittest.TestCase):
     def test_node_by_node_and_back(self) -> None:
-        for release in all_releases():
+        for release in upgrade_sources(all_releases()):
             with self.subTest(release.name):
                 self.check_upgrade(release)
 
@@ -56,12 +56,12 @@ class PullTest(ReleasedCase):
     version."""
 
     def test_from_released_nodes(self) -> None:
-        for release in all_releases():
+        for release in upgrade_sources(all_releases()):
             with self.subTest(release.name):
                 self.check_pull(release, build_of(release), BUILD)
 
     def test_from_new_nodes(self) -> None:
-        for release in all_releases():
+        for release in upgrade_sources(all_releases()):
             with self.subTest(release.name):
                 self.check_pull(release, BUILD, build_of(release))
 

@@ -6,10 +6,12 @@
 #   INTEGRATION_PACKAGES  Debian packages to install first
 #   INTEGRATION_SERVERS   Debian packages to unpack into build/servers, because installing them would start a service
 #   INTEGRATION_SETUP     targets that several suites need; they are made before any suite starts
+#   INTEGRATION_IN_MEMORY targets that start many nodes and need no real disk; their TMPDIR is /dev/shm if it has room
 # A suite must fail if something that it needs is missing. A skipped test counts as a failure.
 
 INTEGRATION_SUITES += asan-short
 INTEGRATION_SETUP  += all $(TYPESCRIPT_PACKAGE)
+INTEGRATION_IN_MEMORY += asan-short check-versions check-kurrent check-openapi check-subscriptions compat generate
 # These take longest, so they start first.
 INTEGRATION_FIRST  := asan-short check-read-models check-page check-packages check-runbooks check-openapi \
                       check-frameworks.postgres check-entry-points
@@ -18,7 +20,7 @@ check-integration: deps
 	@$(INSTALL_NPM)
 	@cluster/install-packages.sh $(INTEGRATION_PACKAGES)
 	@tests/integration/unpack-server.sh $(INTEGRATION_SERVERS)
-	@tests/integration/run.sh '$(INTEGRATION_SETUP)' \
+	@IN_MEMORY='$(INTEGRATION_IN_MEMORY)' tests/integration/run.sh '$(INTEGRATION_SETUP)' \
 	    $(or $(ONLY),$(INTEGRATION_FIRST) $(filter-out $(INTEGRATION_FIRST),$(INTEGRATION_SUITES)))
 
 # asan-short: the fuzzers' corpus and a sample of the system tests, under the address and undefined behavior sanitizers.
@@ -30,7 +32,7 @@ ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_er
 SANITIZED_BUILD := build/asan-clang
 SANITIZED_MAKE = $(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_CC) B=$(SANITIZED_BUILD) CFLAGS='$(CFLAGS) -gline-tables-only'
 # Suites that run at the same time share this build, so they take turns making it.
-make_sanitized = mkdir -p build && flock $(SANITIZED_BUILD).lock nice -n 5 $(SANITIZED_MAKE) -s -j2 $(1)
+make_sanitized = mkdir -p build && flock $(SANITIZED_BUILD).lock nice -n 5 tests/fast-malloc.sh $(SANITIZED_MAKE) -s -j2 $(1)
 
 asan-short:
 	@+$(call make_sanitized,$(SYSTEM_PROGRAMS:$(B)/%=$(SANITIZED_BUILD)/%))

@@ -3,6 +3,7 @@
 # it ends, and `N passed, N failed` at the end. `make check-integration` calls this script.
 #
 # usage: tests/integration/run.sh 'SETUP_TARGET...' SUITE...     Exit codes: 0 all passed, 1 otherwise.
+# IN_MEMORY names the targets whose temporary files may be kept in memory.
 set -u -o pipefail
 cd "$(dirname "$0")/../.." || exit 1
 JOBS=${JOBS:-3} # the suites wait about as much as they compute
@@ -21,13 +22,26 @@ fi
 read -ra setup <<<"$1"
 shift
 
-# Runs each suite that no other worker has taken.
+# wait_for_idle_cpu SUITE: returns when the CPUs have been 40% idle for ten seconds, or another worker has the suite.
+wait_for_idle_cpu() {
+	local ticks
+	while [ ! -e "$logs/$1.taken" ]; do
+		ticks=$(cpu_ticks)
+		sleep 10
+		(($(idle_percent "$ticks") < 40)) || return 0
+	done
+}
+
+# work WAIT SUITE...: runs each suite that no other worker has taken, after calling WAIT with its name.
 work() {
-	local name
-	for name in "$@"; do
+	local name place
+	for name in "${@:2}"; do
+		"$1" "$name"
 		mkdir "$logs/$name.taken" 2>/dev/null || continue
 		echo "$name started, log: $logs/$name.log"
-		suite "$name" "$0" --suite "$name"
+		place=()
+		[[ " ${IN_MEMORY-} " != *" ${name%%.*} "* ]] || place=("${in_memory[@]}")
+		suite "$name" "${place[@]}" "$0" --suite "$name"
 	done
 }
 
@@ -36,10 +50,12 @@ work() {
 
 suites_begin build/integration
 echo "setup started, log: $logs/setup.log"
-suite setup make --no-print-directory -k -j2 "${setup[@]}"
+suite setup tests/fast-malloc.sh make --no-print-directory -k -j2 "${setup[@]}"
 for ((job = 0; job < JOBS; job++)); do
-	work "$@" &
+	work true "$@" &
 done
+# One more suite runs when the others mostly wait.
+((JOBS == 1 || $# <= JOBS)) || work wait_for_idle_cpu "$@" &
 wait
 rmdir "$logs"/*.taken
 suites_end
