@@ -201,7 +201,8 @@ void replica_open_handles(struct replica *replica)
 	propose_init(&replica->propose, &propose);
 	barrier_init(&replica->barrier);
 	witness_init(&replica->witness);
-	disk_watch_start(&replica->disk, loop, replica->data_dir, replica->options.disk_free_bytes);
+	disk_watch_start(&replica->disk, loop, replica->data_dir, replica->options.store,
+			 replica->options.disk_free_bytes);
 	if (replica->options.kept_file != NULL)
 		disk_watch_keep(&replica->disk, replica->options.kept_file, on_folder_gone,
 				replica);
@@ -346,6 +347,7 @@ void replica_get_status(struct replica *replica, struct replica_status *status)
 	status->disk_full = replica->disk.low;
 	status->disk_free_bytes = replica->disk.free_bytes;
 	status->disk_size_bytes = replica->disk.size_bytes;
+	status->pull_lacks_space = replica->disk.low && replica_pull_lacks_reserve(replica);
 	if (replica->instance != NULL)
 		fill_from_raft(replica, status);
 	else

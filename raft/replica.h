@@ -46,6 +46,7 @@ struct replica_status {
 	bool ready; /* as a leader: everything of earlier terms is applied, so appends are decided at once */
 	bool has_applied_term; /* an entry of the current leader was applied since Raft started here */
 	bool disk_full;        /* below options.disk_free_bytes: only the reserve is left */
+	bool pull_lacks_space; /* catch-up must wait for disk space */
 	uint64_t disk_free_bytes,
 		disk_size_bytes; /* of the file system of data_dir; 0: not known yet */
 	uint64_t term;

@@ -135,7 +135,9 @@ void replica_on_receive(void *arg, struct raft_message *message)
 {
 	struct replica *replica = arg;
 
-	if (replica->instance == NULL || replica->pull_wanted || replica->failed)
+	/* Storing a snapshot on an exhausted disk could fail and stop the node. The leader sends it again. */
+	if (replica->instance == NULL || replica->pull_wanted || replica->failed ||
+	    (replica->disk.exhausted && message->type == RAFT_IO_INSTALL_SNAPSHOT))
 		wire_release(message);
 	else
 		io_receive(&replica->instance->io, message);

@@ -226,6 +226,7 @@ void replica_step_barrier(struct replica *replica);
 /* The level of commands that are proposed now. */
 uint32_t replica_level(const struct replica *replica);
 void replica_step_pull(struct replica *replica);
+bool replica_pull_lacks_reserve(const struct replica *replica);
 
 /* witness.c */
 void witness_init(struct witness *witness);

@@ -24,10 +24,10 @@ static bool on_snapshot_begin(void *arg, uint64_t index)
 	/*
 	 * No snapshot is taken inside raft_start, where `instance` is not set yet: there is no need to drop
 	 * log at once. At the index of a barrier or a configuration the store has nothing to make durable, and
-	 * the next command comes soon.
+	 * the next command comes soon. Without a reserve, writing the snapshot's file could fail and stop the node.
 	 */
 	if (replica->pull_wanted || replica->instance == NULL || witness_runs(replica) ||
-	    apply_put_index(replica->apply) != index)
+	    apply_put_index(replica->apply) != index || replica->disk.exhausted)
 		return false;
 	instance_set_trailing(replica->instance, index);
 	flusher_request(replica->options.flusher, index);
@@ -218,6 +218,18 @@ void replica_step_barrier(struct replica *replica)
 }
 
 /* ---- pulling ---- */
+
+/*
+ * Like log entries, a catch-up may use the reserve only during a shortage, when it brings the operator's deletions to this node.
+ * It stops early enough for the node to store entries as a witness.
+ */
+bool replica_pull_lacks_reserve(const struct replica *replica)
+{
+	const struct disk_watch *disk = &replica->disk;
+
+	return !replica->disk_shortage || disk->exhausted ||
+	       disk->free_bytes < 2 * disk_watch_last_bytes(disk->floor_bytes);
+}
 
 static void on_drained(void *arg, uint64_t head)
 {

@@ -136,8 +136,8 @@ static void begin(struct replica *replica)
 	replica->witness.log_bytes = 0;
 	log_warn("replica",
 		 "entering witness mode: the records that this node is missing are unavailable or "
-		 "slow to arrive; the node will vote but will not apply log entries until the "
-		 "records are available",
+		 "slow to arrive, or its disk is full; the node will vote but will not apply log "
+		 "entries until it has the records",
 		 "index=%" PRIu64 " position=%" PRIu64, replica->manifest.applied_index,
 		 replica->manifest.position);
 	if (replica_open_instance(replica, false, &error) == 0)

@@ -542,11 +542,29 @@ static void work_done(struct node_post *post)
 	advance(catch_up);
 }
 
+/* Pauses or resumes the catch-up. Returns whether it may write. */
+static bool check_space(struct catch_up *catch_up)
+{
+	bool lacks_space = node_replica_status(catch_up->node)->pull_lacks_space;
+
+	if (lacks_space && !catch_up->is_paused)
+		log_warn("catch_up",
+			 "catch-up is paused because the disk is full; free up space, or replace "
+			 "this node",
+			 "");
+	catch_up->is_paused = lacks_space;
+	return !lacks_space;
+}
+
 /* Does whatever can be done now. */
 static void advance(struct catch_up *catch_up)
 {
 	catch_up_check(catch_up);
-	if (catch_up->state != CATCH_UP_FETCHING || catch_up->node->stopping)
+	if (catch_up->node->stopping)
+		return;
+	if (catch_up->state == CATCH_UP_BEGINNING && !catch_up->working && check_space(catch_up))
+		work_start(catch_up);
+	if (catch_up->state != CATCH_UP_FETCHING)
 		return;
 	ranges_make(catch_up);
 	ask_what_is_wanted(catch_up);
@@ -555,7 +573,7 @@ static void advance(struct catch_up *catch_up)
 	if (catch_up->used == 0) {
 		move(catch_up, CATCH_UP_ENDING);
 		work_start(catch_up);
-	} else if (slot_at(catch_up, 0)->state == SLOT_FILLED) {
+	} else if (slot_at(catch_up, 0)->state == SLOT_FILLED && check_space(catch_up)) {
 		slot_move(slot_at(catch_up, 0), SLOT_INGESTING);
 		work_start(catch_up);
 	}
@@ -583,6 +601,8 @@ static void report(struct catch_up *catch_up, int64_t now)
 	catch_up->rate = (head - catch_up->reported_head) * 1000 / (uint64_t)past_ms;
 	catch_up->reported_head = head;
 	catch_up->reported_ms = now;
+	if (catch_up->is_paused)
+		return;
 	log_info("catch_up", "catch-up in progress",
 		 "head=%llu wanted=%llu percent=%llu records_per_second=%llu",
 		 (unsigned long long)head, (unsigned long long)wanted,
@@ -595,12 +615,12 @@ static void tick(uv_timer_t *timer)
 	struct catch_up *catch_up = CONTAINER_OF(timer, struct catch_up, timer);
 	int64_t now = clock_monotonic_ms();
 
-	if (catch_up->state != CATCH_UP_FETCHING || catch_up->node->stopping)
-		return;
-	look_for_silence(catch_up, now);
-	if (catch_up->peer_lost != NULL)
-		leave_peer(catch_up);
-	report(catch_up, now);
+	if (catch_up->state == CATCH_UP_FETCHING && !catch_up->node->stopping) {
+		look_for_silence(catch_up, now);
+		if (catch_up->peer_lost != NULL)
+			leave_peer(catch_up);
+		report(catch_up, now);
+	}
 	advance(catch_up);
 }
 
@@ -649,7 +669,7 @@ void catch_up_pull(struct catch_up *catch_up, const struct manifest *manifest)
 	catch_up->rate = 0;
 	catch_up->range_records = LIMIT_PULL_RECORDS;
 	uv_timer_start(&catch_up->timer, tick, TICK_MS, TICK_MS);
-	work_start(catch_up);
+	advance(catch_up);
 }
 
 void catch_up_get_status(const struct catch_up *catch_up, struct catch_up_status *status)

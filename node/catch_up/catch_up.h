@@ -15,6 +15,9 @@
  * beyond the manifest, the peer's own manifest, which comes with each page, becomes the one to reach, and the hard state notes
  * that the store is ahead of what Raft knows (replica_note_pulled).
  *
+ * While the disk is full, no page is ingested, and the replica soon votes as a witness. A catch-up that has not begun waits in
+ * BEGINNING, where garbage collection still runs and can make room.
+ *
  * A peer is left for the next one, followers first, when it cannot be reached, does not answer, answers with an error, does
  * not have the records yet, or sends records that do not parse or do not follow the head. When all have been tried there is
  * a growing pause, and they are tried again, for ever. A node that is killed meanwhile goes on at its head, because the

@@ -51,6 +51,7 @@ struct catch_up {
 	 */
 	uint64_t needed;
 	uv_timer_t timer;
+	bool is_paused; /* for lack of disk space */
 
 	/* The ring of slots: `first` holds the lowest positions. */
 	struct slot slots[LIMIT_PULLS_IN_FLIGHT];

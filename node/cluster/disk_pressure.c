@@ -10,12 +10,14 @@
 #include <inttypes.h>
 #include <uv.h>
 
-#define TICK_MS 250
+#define TICK_MS       250
+#define CONNECT_TICKS 12 /* for the other voters to connect after Raft has started */
 
 struct disk_pressure {
 	struct node *node;
 	uv_timer_t timer;
 	bool has_shortage, is_transferring, knows_corruption;
+	uint32_t raft_ticks;     /* since Raft started, up to CONNECT_TICKS */
 	uint64_t last_successor; /* tried in the previous transfer */
 };
 
@@ -56,17 +58,40 @@ static struct voters count_voters(const struct disk_pressure *pressure,
 	return voters;
 }
 
-static void set_shortage(struct disk_pressure *pressure, bool has_shortage)
+/* Just after a start, and while Raft is closed for a catch-up, a missing connection says nothing about a voter. */
+static bool knows_who_is_reachable(struct disk_pressure *pressure,
+				   const struct replica_status *status)
 {
+	if (status->last_index == 0)
+		pressure->raft_ticks = 0;
+	else if (pressure->raft_ticks < CONNECT_TICKS)
+		pressure->raft_ticks++;
+	return pressure->raft_ticks == CONNECT_TICKS || status->role == REPLICA_LEADER;
+}
+
+static void update_shortage(struct disk_pressure *pressure, const struct replica_status *status,
+			    const struct voters *voters)
+{
+	bool is_mostly_full = voters->all - voters->full <= voters->all / 2;
+	bool is_known = knows_who_is_reachable(pressure, status) || is_mostly_full ||
+			pressure->has_shortage;
+	bool has_shortage = is_known && voters->full > 0 && voters->available <= voters->all / 2;
+
 	if (has_shortage == pressure->has_shortage)
 		return;
 	pressure->has_shortage = has_shortage;
 	replica_set_disk_shortage(pressure->node->replica, has_shortage);
-	if (has_shortage)
+	if (has_shortage && is_mostly_full)
 		log_error("disk",
 			  "appends are rejected because a majority of the voting nodes no longer "
 			  "have enough disk space; free up space or add nodes",
 			  "");
+	else if (has_shortage)
+		log_error("disk",
+			  "this node cannot reach a majority of voting nodes that have enough disk "
+			  "space; start the missing nodes or free up space",
+			  "full=%u unreachable=%u", voters->full,
+			  voters->all - voters->full - voters->available);
 	else
 		log_info("disk", "a majority of the voting nodes have enough disk space again", "");
 }
@@ -103,7 +128,7 @@ static void on_tick(uv_timer_t *timer)
 	const struct replica_status *status = node_replica_status(node);
 	const struct voters voters = count_voters(pressure, status);
 
-	set_shortage(pressure, voters.full > 0 && voters.available <= voters.all / 2);
+	update_shortage(pressure, status, &voters);
 	if (!pressure->knows_corruption && store_is_corrupt(node->store)) {
 		pressure->knows_corruption = true;
 		node_record_corruption(node);

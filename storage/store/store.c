@@ -17,6 +17,7 @@
 #include "storage/flush/flush.h"
 #include "storage/store/store_inside.h"
 #include "storage/tables/hidden_pages.h"
+#include "storage/tables/old_files.h"
 #include "storage/tables/waiting_rows.h"
 
 #include <errno.h>
@@ -275,6 +276,15 @@ void store_close(struct store *store)
 uint64_t store_reclaimable_bytes(struct store *store)
 {
 	return kv_free_bytes(store->contents.kv);
+}
+
+uint64_t store_reusable_bytes(struct store *store)
+{
+	struct kv *kv = store->contents.kv;
+	uint64_t free_bytes = kv_free_bytes(kv);
+	uint64_t scattered_bytes = free_bytes > 0 ? old_files_database_bytes(kv->name) / 20 : 0;
+
+	return free_bytes > scattered_bytes ? free_bytes - scattered_bytes : 0;
 }
 
 uint64_t store_id_bytes(struct store *store)

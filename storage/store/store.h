@@ -80,6 +80,11 @@ void store_get_status(struct store *store, struct store_status *status);
 uint64_t store_head(struct store *store); /* cheap: one atomic load */
 /* Of the tables' files, what holds nothing and is used again before they grow. For a worker: reads the tables. */
 uint64_t store_reclaimable_bytes(struct store *store);
+/*
+ * Returns the reclaimable bytes beyond 5% of the file. Even a growing database has some free pages, which are too scattered for
+ * new records. Blocking; any thread.
+ */
+uint64_t store_reusable_bytes(struct store *store);
 /* Of the tables' files, what the ids of events take. Cheap. */
 uint64_t store_id_bytes(struct store *store);
 uint64_t store_last_event(

@@ -78,8 +78,9 @@ int lmdb_count_free(struct lmdb_kv *kv, size_t from, size_t *count)
 		while ((rc = mdb_cursor_get(cursor, &key, &list, MDB_NEXT)) == 0) {
 			const size_t *pages = list.mv_data;
 
-			for (size_t i = 1; i <= pages[0]; i++)
-				*count += pages[i] >= from;
+			*count += pages[0];
+			for (size_t i = 1; from > 0 && i <= pages[0]; i++)
+				*count -= pages[i] < from;
 		}
 		mdb_cursor_close(cursor);
 	}
