@@ -13,7 +13,7 @@ from typing import Any
 import churn
 from nodes import BUILD, annal_rpc, run_tool
 from release import releases_with
-from release_build import build_of
+from release_build import build_of, upgrade_sources
 from upgrade import GROUP, Upgrade, level_of
 
 grpc_client: Any = importlib.import_module("grpc_client")
@@ -28,7 +28,7 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
     upgrade: Upgrade
 
     def test_a_held_cluster_returns_to_the_release(self) -> None:
-        for release in releases_with("secure.json"):
+        for release in upgrade_sources(releases_with("secure.json")):
             with self.subTest(release.name):
                 self.upgrade = Upgrade(release, build_of(release), BUILD, seed=2)
                 wrong = ["the test did not finish"]
