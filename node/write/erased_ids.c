@@ -2,6 +2,7 @@
 #include "node/write/erased_ids.h"
 
 #include "base/container_of.h"
+#include "base/format/feature_level.h"
 #include "base/format/seal.h"
 #include "base/hash.h"
 #include "base/log.h"
@@ -146,14 +147,34 @@ void erased_ids_resolve(struct store *store, struct erased_retry *retry)
 	retry->is_resolved = true;
 }
 
+const uint8_t *erased_ids_first(struct span item)
+{
+	struct command_section section;
+	struct span sections = {0};
+	const uint8_t *record = NULL;
+
+	(void)command_next_item(&item, &sections);
+	while (record == NULL && command_next_section(&sections, &section))
+		record = erasable_record(&section);
+	return record != NULL ? record_id(record) : NULL;
+}
+
 /* All IDs of a retry are stored, so one lookup is enough. */
 bool erased_ids_check(struct erased_ids *ids, struct span item, struct erased_retry *retry)
 {
 	struct command_section section;
 	struct span sections;
 
-	if (retry->is_resolved ||
-	    (ids->proposed == 0 && store_last_erasure(ids->node->store) == 0) ||
+	if (retry->is_resolved)
+		return true;
+	if (item.size >= LARGE_WRITE_BYTES && store_level(ids->node->store) >= LEVEL_ENDS) {
+		retry->id = erased_ids_first(item);
+		if (retry->id != NULL && !look_up(ids->node->store, retry, false))
+			return false;
+		if (retry->is_stored)
+			return true;
+	}
+	if ((ids->proposed == 0 && store_last_erasure(ids->node->store) == 0) ||
 	    !command_next_item(&item, &sections))
 		return true;
 	while (command_next_section(&sections, &section)) {
@@ -170,6 +191,7 @@ bool erased_ids_check(struct erased_ids *ids, struct span item, struct erased_re
 void erased_ids_strip(struct buffer *item)
 {
 	const struct expectation never = {.kind = EXPECTATION_VERSION,
+					  .version = INT64_MAX,
 					  .stream = span_of_string(ERASURE_STREAM)};
 	struct span items = buffer_span(item), sections = {0};
 	struct command_section section;

@@ -8,6 +8,7 @@
 #include "node/leader/route.h"
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
+#include "node/write/large_writes.h"
 #include "node/write/write_line.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -70,6 +71,8 @@ static struct request *free_write(struct pending_write *write)
 	struct request *request = write->request;
 
 	write_check(write);
+	if (write->large != NULL)
+		large_write_end(write->large);
 	request->node->writes_in_flight--;
 	clear_buffer(&write->item);
 	clear_buffer(&write->answer);

@@ -58,6 +58,7 @@ struct pending_write {
 	struct write_deletion deletion; /* make() may set it */
 	/* These belong to write_line.c. */
 	struct erased_retry retry;
+	struct large_write *large; /* its entry in large_writes.h, or NULL */
 	bool is_large_deletion;
 	struct write_line *line;
 	TAILQ_ENTRY(pending_write) in_line;

@@ -3,6 +3,7 @@
 #include "base/memory.h"
 #include "node/net/session.h"
 #include "node/write/append.h"
+#include "node/write/large_writes.h"
 #include "storage/format/command.h"
 
 #define WORKING_MAX 16u /* deletions of one connection */
@@ -10,6 +11,7 @@
 struct write_lines {
 	struct erased_ids *erased_ids;
 	struct overlong *overlong;
+	struct hash_table large_writes;
 };
 
 /* Exists while it has a write, and may outlive its session. */
@@ -25,6 +27,7 @@ struct write_lines *write_lines_new(struct node *node)
 
 	lines->erased_ids = erased_ids_new(node);
 	lines->overlong = overlong_new(node);
+	hash_table_init(&lines->large_writes);
 	return lines;
 }
 
@@ -32,6 +35,7 @@ void write_lines_free(struct write_lines *lines)
 {
 	erased_ids_free(lines->erased_ids);
 	overlong_free(lines->overlong);
+	hash_table_close(&lines->large_writes);
 	memory_free(lines);
 }
 
@@ -132,6 +136,25 @@ static void finish_work(struct pending_write *write)
 	deletion->kind = DELETION_NONE;
 }
 
+static struct large_write *find_original(const struct pending_write *write)
+{
+	if (write->item.size < LARGE_WRITE_BYTES || write->deletion.kind != DELETION_NONE)
+		return NULL;
+	return large_writes_find(&append_lines(write->request->node)->large_writes, write);
+}
+
+static void begin_work(struct pending_write *write)
+{
+	struct large_write *original = find_original(write);
+
+	if (original == NULL) {
+		write_on_worker(write, work);
+		return;
+	}
+	write->retry = (struct erased_retry){0};
+	large_write_await(original, write, on_worked);
+}
+
 static bool needs_work(struct pending_write *write)
 {
 	struct node *node = write->request->node;
@@ -142,7 +165,8 @@ static bool needs_work(struct pending_write *write)
 	if (write->deletion.kind != DELETION_NONE && store_head(node->store) >= STORE_LARGE_CHANGE)
 		return true;
 	write->deletion.kind = DELETION_NONE;
-	return !erased_ids_check(lines->erased_ids, buffer_span(&write->item), &write->retry);
+	return find_original(write) != NULL ||
+	       !erased_ids_check(lines->erased_ids, buffer_span(&write->item), &write->retry);
 }
 
 /* ---- the line ---- */
@@ -161,6 +185,13 @@ static bool make(struct pending_write *write)
 		return true;
 	write_end(write);
 	return false;
+}
+
+static void propose(struct pending_write *write)
+{
+	if (write->item.size >= LARGE_WRITE_BYTES && !write->retry.is_stored)
+		large_writes_add(&append_lines(write->request->node)->large_writes, write);
+	write_propose(write);
 }
 
 /* `line` is NULL if the write's session has none yet. */
@@ -225,14 +256,14 @@ static bool start(struct write_line *line, struct pending_write *write)
 		return false;
 	}
 	if (!needs_work(write)) {
-		write_propose(write);
+		propose(write);
 		return true;
 	}
 	join(line, write);
 	TAILQ_INSERT_TAIL(&write->line->working, write, in_line);
 	write->line->working_count++;
 	undo_make(write);
-	write_on_worker(write, work);
+	begin_work(write);
 	return true;
 }
 
@@ -262,13 +293,13 @@ static void on_worked(struct node_post *post)
 
 	finish_work(write);
 	if (!write_is_abandoned(write) && !write->request->node->stopping && needs_work(write)) {
-		write_on_worker(write, work);
+		begin_work(write);
 		return;
 	}
 	TAILQ_REMOVE(&line->working, write, in_line);
 	line->working_count--;
 	if (!is_rejected(write) && (write->kind->refused == NULL || make(write)))
-		write_propose(write);
+		propose(write);
 	advance(line);
 }
 

@@ -1,9 +1,10 @@
 /*
- * Holds back writes that need a worker before they are proposed, so that neither the event loop nor apply does that work:
+ * Holds back writes that cannot be proposed at once. Most need a worker, so that neither the event loop nor apply does that work:
  *
  *   - A write that may hide or restore very many events has their positions found first (store_prepare_deletion). Besides
  *     deletions, that is the append that applies a category's count limit to a long stream (overlong.h).
  *   - A possible retry of an erased event has its ID looked up (erased_ids.h), if the event is compressed.
+ *   - The retry of a large write waits while the original is being replicated (large_writes.h).
  *
  *   waiting ─► make() ─► working ─► proposed
  *      ▲          │ depends on a working write
