@@ -158,6 +158,7 @@ void replica_review(struct replica *replica)
 	replica_step_barrier(replica);
 	replica_keep_connected(replica);
 	replica_step_reach(replica);
+	slow_leader_step(replica);
 	if (replica->instance != NULL) {
 		instance_steer(replica->instance);
 		guard_give_way(replica->instance->guard, replica->disk.low);
@@ -314,6 +315,15 @@ static void fill_without_raft(struct replica *replica, struct replica_status *st
 	}
 }
 
+uint64_t replica_awaited_index(struct replica *replica)
+{
+	struct raft *raft = &replica->instance->raft;
+
+	return raft_last_index(raft) +
+	       (raft->state == RAFT_FOLLOWER &&
+		transport_is_receiving(replica->transport, raft->follower_state.current_leader.id));
+}
+
 static void fill_from_raft(struct replica *replica, struct replica_status *status)
 {
 	struct raft *raft = &replica->instance->raft;
@@ -327,6 +337,9 @@ static void fill_from_raft(struct replica *replica, struct replica_status *statu
 					   : replica->applied_term == raft->current_term;
 	status->commit_index = raft->commit_index;
 	status->last_index = raft_last_index(raft);
+	status->awaited_index = replica_awaited_index(replica);
+	status->applying_index = apply_put_index(replica->apply);
+	status->unsynced_entries = guard_unsynced_entries(replica->instance->guard);
 	status->snapshot_index = instance_snapshot_index(replica->instance);
 	status->log_bytes = guard_log_bytes(replica->instance->guard);
 	status->wants_cut = replica->state == REPLICA_RUNNING && !replica->pull_wanted &&

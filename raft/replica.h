@@ -53,7 +53,11 @@ struct replica_status {
 	uint64_t leader_id;                      /* 0: none known */
 	char leader_address[ADDRESS_TEXT_BYTES]; /* its client address, "" when none */
 	uint64_t commit_index, applied_index, last_index, snapshot_index;
-	uint32_t level; /* base/format/feature_level.h */
+	uint64_t
+		awaited_index; /* last_index, or one more while entries are arriving from the leader */
+	uint64_t applying_index;   /* of the last committed command */
+	uint64_t unsynced_entries; /* at the end of this node's log */
+	uint32_t level;            /* base/format/feature_level.h */
 	uint64_t log_bytes, queued_bytes, entries_in_flight;
 	bool wants_cut; /* the log is longer than it should be, and can be cut when the next entry is applied */
 	uint32_t member_count;
@@ -133,6 +137,12 @@ static inline uint64_t replica_furthest_head(const struct replica_status *status
 static inline bool replica_knows_lag(const struct replica_status *status)
 {
 	return !status->joining && (status->leader_id != 0 || status->state == REPLICA_PULLING);
+}
+
+/* Returns how long work may wait before a node counts as stalled. */
+static inline uint64_t replica_stall_ms(uint64_t election_timeout_ms)
+{
+	return election_timeout_ms > 2000 ? 4 * election_timeout_ms : 8000;
 }
 
 bool replica_is_leader(const struct replica *replica); /* cheap */

@@ -137,7 +137,8 @@ void replica_on_receive(void *arg, struct raft_message *message)
 
 	/* Storing a snapshot on an exhausted disk could fail and stop the node. The leader sends it again. */
 	if (replica->instance == NULL || replica->pull_wanted || replica->failed ||
-	    (replica->disk.exhausted && message->type == RAFT_IO_INSTALL_SNAPSHOT))
+	    (replica->disk.exhausted && message->type == RAFT_IO_INSTALL_SNAPSHOT) ||
+	    (replica->slow_leader.commit.is_late && !slow_leader_admits(replica, message)))
 		wire_release(message);
 	else
 		io_receive(&replica->instance->io, message);

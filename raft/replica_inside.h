@@ -7,6 +7,7 @@
  *   replica_raft.c    terms, snapshots, pulls, connections
  *   replica_stop.c    stopping, step by step
  *   witness.c         raft while a pull finds nothing
+ *   slow_leader.c     replaces a leader whose link has collapsed
  *   moved.c           a start at another address than the log has
  */
 #ifndef RAFT_REPLICA_INSIDE_H
@@ -19,6 +20,7 @@
 #include "raft/members/founding.h"
 #include "raft/members/members.h"
 #include "raft/replica.h"
+#include "raft/slow_leader.h"
 
 #define REPLICA_PATH_BYTES 4096
 #define REPLICA_STEP_MS    20  /* between reviews while something waits to come to rest */
@@ -117,6 +119,7 @@ struct replica {
 	struct disk_watch disk;
 	bool disk_shortage; /* see replica_set_disk_shortage() */
 	struct witness witness;
+	struct slow_leader slow_leader;
 	int lock; /* the lock on the data directory; -1: none */
 
 	uv_prepare_t prepare; /* calls a turn before the loop waits … */
@@ -186,6 +189,8 @@ bool replica_may_propose(const struct replica *replica);
  */
 #define STANDBY_SILENT_TIMEOUTS 6u
 bool replica_standby_lost_leader(const struct replica *replica);
+/* Returns replica_status.awaited_index. Raft must be running. */
+uint64_t replica_awaited_index(struct replica *replica);
 void replica_review(struct replica *replica);
 void replica_open_handles(struct replica *replica);
 

@@ -373,6 +373,13 @@ uint64_t guard_log_bytes(const struct guard *guard)
 	return guard->log_bytes;
 }
 
+uint64_t guard_unsynced_entries(const struct guard *guard)
+{
+	raft_index last = raft_last_index(guard->raft);
+
+	return last > guard->hard.synced_index ? last - guard->hard.synced_index : 0;
+}
+
 void guard_get_counters(const struct guard *guard, struct guard_counters *counters)
 {
 	ASSERT(guard != NULL);

@@ -108,6 +108,8 @@ bool guard_snapshot_allowed(const struct guard *guard);
 bool guard_is_quiet(const struct guard *guard);
 /* Bytes of the entries that libraft keeps in memory. */
 uint64_t guard_log_bytes(const struct guard *guard);
+/* Returns how many entries are waiting for this node's disk. */
+uint64_t guard_unsynced_entries(const struct guard *guard);
 /* The entry at an index of libraft's log in memory, or NULL. */
 const struct raft_entry *guard_entry(const struct raft *raft, raft_index index);
 
@@ -128,6 +130,8 @@ int guard_campaign(struct guard *guard);
  * would. It votes as ever, and leads if nobody else can.
  */
 void guard_give_way(struct guard *guard, bool gives_way);
+/* As a follower, sends a member a pre-vote request only to get a response, which libraft ignores. */
+void guard_ask_pre_vote(struct guard *guard, raft_id member);
 
 /*
  * Call this at the end of a turn of the loop, after its proposals. If this node leads, and no entry is on its

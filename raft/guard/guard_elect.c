@@ -21,6 +21,8 @@
  */
 #include "raft/guard/guard_inside.h"
 
+#include "raft/format/configuration.h"
+
 #define CAMPAIGN_FIRST_MS 10 /* at least: by then every node has heard of the leader's end */
 #define CAMPAIGN_ATTEMPTS 4  /* after these libraft's own timeout counts again */
 #define STALL_TIMEOUTS    6  /* election timeouts that a leader's write may take … */
@@ -207,6 +209,28 @@ void guard_elect_tick(struct guard *guard)
 	excuse_stall(guard, now);
 	heed_disk(guard, now);
 	let_others_try(guard);
+}
+
+void guard_ask_pre_vote(struct guard *guard, raft_id member)
+{
+	const struct raft *raft = guard->raft;
+	const struct raft_server *server = configuration_find(&raft->configuration, member);
+	raft_index last = raft_last_index(guard->raft);
+
+	if (guard->over || guard->installing || !follows(raft) || server == NULL)
+		return;
+	const struct raft_message request = {
+		.type = RAFT_IO_REQUEST_VOTE,
+		.server_id = member,
+		.server_address = server->address,
+		.request_vote = {.term = raft->current_term + 1,
+				 .candidate_id = raft->id,
+				 .last_log_index = last,
+				 .last_log_term = guard_term_at(raft, last),
+				 .pre_vote = true},
+	};
+
+	guard_tell(guard, &request);
 }
 
 /* ---- the leader is gone ---- */

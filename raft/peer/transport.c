@@ -436,12 +436,22 @@ void transport_send_news(struct transport *transport, uint64_t peer, uint64_t he
 {
 	struct link *link = link_find(transport, peer, HANDSHAKE_RAFT);
 
-	if (link == NULL || link->state != LINK_UP ||
-	    uv_stream_get_write_queue_size((uv_stream_t *)&link->connection->tcp) > 0)
+	if (link != NULL && link->state == LINK_UP &&
+	    uv_stream_get_write_queue_size((uv_stream_t *)&link->connection->tcp) == 0)
+		transport_send_padding(transport, peer, head, 0);
+}
+
+void transport_send_padding(struct transport *transport, uint64_t peer, uint64_t head, size_t bytes)
+{
+	struct link *link = link_find(transport, peer, HANDSHAKE_RAFT);
+
+	if (link == NULL || link->state != LINK_UP)
 		return;
 	struct sending *sending = memory_zeroed(1, sizeof *sending);
 
-	wire_encode_news(head, &sending->head);
+	do
+		wire_encode_news(head, &sending->head);
+	while (sending->head.size < bytes);
 	transport_sending_put(sending, link->connection, NULL);
 }
 

@@ -22,6 +22,7 @@
  * Heartbeats queue behind a large AppendEntries message. While its bytes keep arriving, the receiver therefore delivers the
  * message without its entries once per heartbeat interval. The follower keeps its leader, and its responses show the leader that
  * it still has a majority. A sender keeps little unsent data in its socket, so this ends soon after the sender stalls.
+ * raft/slow_leader.h deals with a leader whose bytes only trickle.
  *
  * A link that was not used for 10 s is closed. A message for a link that is not UP is refused; libraft expects that
  * and sends it again. Entries are written from where they lie in libraft's log, which keeps them until the
@@ -98,6 +99,9 @@ void transport_send_or_lose(struct transport *transport, const char *endpoint,
 void transport_keep(struct transport *transport, uint64_t peer, const char *endpoint);
 /* Tell this peer how far this node's records go, if there is a connection. */
 void transport_send_news(struct transport *transport, uint64_t peer, uint64_t head);
+/* Repeats that news until it fills `bytes`, to measure the link. */
+void transport_send_padding(struct transport *transport, uint64_t peer, uint64_t head,
+			    size_t bytes);
 /* The position that this peer has told last; false: none. */
 bool transport_news_of(const struct transport *transport, uint64_t peer, uint64_t *head);
 /*
@@ -121,6 +125,10 @@ void transport_review(struct transport *transport,
 /* The time since the last raft message of this peer; -1: there was none. */
 int64_t transport_last_contact_ms(const struct transport *transport, uint64_t peer);
 bool transport_is_up(const struct transport *transport, uint64_t peer);
+/* Returns whether entries from this peer have arrived in part. */
+bool transport_is_receiving(const struct transport *transport, uint64_t peer);
+/* Returns how much this peer has sent on its current connection. */
+uint64_t transport_received_bytes(const struct transport *transport, uint64_t peer);
 
 void transport_close(struct transport *transport, void (*closed)(void *arg), void *arg);
 void transport_free(struct transport *transport); /* once closed */

@@ -59,6 +59,7 @@ struct connection {
 	uint64_t peer;
 	struct handshake hello; /* of an incoming peer */
 	struct reader reader;
+	uint64_t received_bytes;
 };
 
 struct link {

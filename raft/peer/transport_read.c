@@ -308,6 +308,7 @@ void transport_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer
 
 	if (connection->closing || size == 0)
 		return;
+	connection->received_bytes += size > 0 ? (uint64_t)size : 0;
 	if (size < 0) {
 		bool broken = connection->incoming && connection->greeted;
 
@@ -326,4 +327,27 @@ void transport_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer
 	}
 	if (!connection->closing && connection->reader.part == READ_PAYLOAD)
 		on_partial_payload(connection);
+}
+
+static const struct connection *find_incoming(const struct transport *transport, uint64_t peer)
+{
+	const struct connection *at = transport->connections;
+
+	while (at != NULL && (at->peer != peer || !at->incoming || !at->greeted || at->closing))
+		at = at->next;
+	return at;
+}
+
+bool transport_is_receiving(const struct transport *transport, uint64_t peer)
+{
+	const struct connection *connection = find_incoming(transport, peer);
+
+	return connection != NULL && connection->reader.part == READ_PAYLOAD;
+}
+
+uint64_t transport_received_bytes(const struct transport *transport, uint64_t peer)
+{
+	const struct connection *connection = find_incoming(transport, peer);
+
+	return connection != NULL ? connection->received_bytes : 0;
 }
