@@ -32,6 +32,7 @@
 #include "node/cluster/level_watch.h"
 #include "node/cluster/member_file.h"
 #include "node/cluster/member_monitor.h"
+#include "node/cluster/stall.h"
 #include "node/core/container.h"
 #include "node/core/data_dir.h"
 #include "node/core/page_pool.h"
@@ -309,6 +310,7 @@ static void begin_services(struct node *node)
 	node->idle_log = idle_log_new(node);
 	node->catch_up = catch_up_new(node);
 	node->backup = backup_service_new(node);
+	node->stall_watch = stall_watch_new(node);
 	node->contact = leader_contact_new(node);
 	node->member_monitor = member_monitor_new(node, level_watch_check);
 	node->inside->auto_join = auto_join_new(node, restart);
@@ -500,6 +502,7 @@ static void take_down(struct node *node)
 	expirer_free(node->expirer);
 	scrubber_free(node->scrubber);
 	leader_contact_free(node->contact);
+	stall_watch_free(node->stall_watch);
 	member_monitor_free(node->member_monitor);
 	auto_join_free(node->inside->auto_join);
 	disk_pressure_free(node->disk_pressure);

@@ -18,6 +18,12 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the leader has not heard of node {{ $labels.peer }} for {{ $value | humanizeDuration }}"
+      - alert: AnnalNodeStalled
+        expr: annal_stalled > 0
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }}: the node is running but not making progress; its log has the reason"
       - alert: AnnalDiverged
         expr: max by (job) (annal_diverged_members) > 0
         labels: {severity: page}

@@ -53,6 +53,13 @@ static void write_cluster_id(struct buffer *into, struct node *node)
 	write_text_or_nil(into, "cluster_id", known, text);
 }
 
+/* Writes one pair if the node is stalled. */
+static void write_stall(struct buffer *into, enum stall stall)
+{
+	if (stall != STALL_NONE)
+		mp_put_string(into, "stalled", stall_name(stall));
+}
+
 static void answer(struct request *request, struct buffer *result)
 {
 	request_answer_result(request, buffer_span(result));
@@ -90,10 +97,12 @@ static void answer_hello(struct request *request)
 {
 	struct node *node = request->node;
 	const struct replica_status *status = node_replica_status(node);
+	enum stall stall = stall_of(node);
 	struct buffer result;
 
 	buffer_init(&result);
-	mp_write_map(&result, node->settings.max_feature_level != 0 ? 16 : 15);
+	mp_write_map(&result,
+		     15u + (node->settings.max_feature_level != 0) + (stall != STALL_NONE));
 	mp_put_string(&result, "server", "annal");
 	mp_put_string(&result, "version", version_text());
 	mp_put_u64(&result, "protocol", 1);
@@ -115,6 +124,7 @@ static void answer_hello(struct request *request)
 	mp_put_u64(&result, "max_level", node->settings.level_highest);
 	if (node->settings.max_feature_level != 0)
 		mp_put_u64(&result, "level_hold", node->settings.max_feature_level);
+	write_stall(&result, stall);
 	features_write(&result);
 	write_other_members(&result, request);
 	answer(request, &result);
@@ -150,8 +160,10 @@ void method_ping(struct request *request)
 	bool is_corrupt = store_is_corrupt(node->store);
 	struct cluster_time now = cluster_clock_now(&node->clock);
 	bool has_time = now.is_confirmed && node->clock.count > 0;
+	enum stall stall = stall_of(node);
 
-	mp_write_map(&result, 5u + status->disk_full + is_corrupt + has_time);
+	mp_write_map(&result,
+		     5u + status->disk_full + is_corrupt + has_time + (stall != STALL_NONE));
 	mp_put_i64(&result, "time", cluster_clock_own_ns());
 	if (has_time)
 		mp_put_i64(&result, "cluster_time", now.ns);
@@ -163,6 +175,7 @@ void method_ping(struct request *request)
 	}
 	if (is_corrupt)
 		mp_put_bool(&result, "corrupt", true);
+	write_stall(&result, stall);
 	write_other_members(&result, request);
 	answer(request, &result);
 }
@@ -266,13 +279,15 @@ static void write_member(struct buffer *into, const struct node *node,
 	bool is_known = self || member->told;
 	uint64_t furthest = replica_furthest_head(status, own);
 	const char *unreachable = unreachable_address(node, status, member);
+	enum stall stall = stall_of_member(node, member->id);
 
-	mp_write_map(into, polled != NULL ? 14 : 10);
+	mp_write_map(into, (polled != NULL ? 14u : 10u) + (stall != STALL_NONE));
 	mp_put_u64(into, "id", member->id);
 	mp_put_string(into, "address", member->peer_address);
 	mp_put_string(into, "client_address", member->client_address);
 	mp_put_string(into, "role", member_role_name(member->role));
 	mp_put_string(into, "state", member_state(node, status, member));
+	write_stall(into, stall);
 	write_number_or_nil(into, "match", known, match);
 	write_number_or_nil(into, "head", is_known, head);
 	write_number_or_nil(into, "lag", self ? replica_knows_lag(status) : member->told,

@@ -5,9 +5,9 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/cluster/member_monitor.h"
+#include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include "node/leader/route.h"
-#include "node/subscribe/notify.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -134,7 +134,7 @@ static void tick(uv_timer_t *timer)
 	node->leaderless = contact->silent_ticks >= WARN_MS / TICK_MS;
 	if (node->leaderless && !was_leaderless)
 		router_changed(node->router);
-	notifier_cut_off(node->notifier, contact->silent_ticks >= cut_off_ticks(node));
+	stall_watch_tick(node->stall_watch, TICK_MS, contact->silent_ticks >= cut_off_ticks(node));
 	warn_of_silence(contact, status);
 	compare_clocks(contact, status);
 }

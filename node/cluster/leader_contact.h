@@ -1,8 +1,6 @@
 /*
- * Whether this node hears the rest of its cluster. A node that a partition has cut off still answers local reads,
- * and to a subscriber it looks as if nothing happened. So subscribers are told (notifier_cut_off), writes do not
- * wait here for their whole time, and the log says it. It also warns when the members' clocks differ.
- * Loop thread.
+ * Measures how long this node has had no leader. After a few seconds it logs a warning, and writes fail at once instead of waiting.
+ * Its timer also drives the stall watch (stall.h), and the warning about members whose clocks differ. Loop thread.
  */
 #ifndef NODE_CLUSTER_LEADER_CONTACT_H
 #define NODE_CLUSTER_LEADER_CONTACT_H

@@ -142,6 +142,7 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	struct monitored *member = CONTAINER_OF(call, struct monitored, ping);
 	struct member_report report = {.received_ms = clock_monotonic_ms(), .is_current = true};
 	MP_UNPACK(pong, value);
+	struct span stalled;
 	uint64_t time_ns;
 	int64_t agreed_ns = 0;
 
@@ -154,6 +155,8 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	report.reports_disk = mp_get(pong, "last_event") != NULL;
 	report.disk_full = mp_get(pong, "disk_full") != NULL;
 	report.is_corrupt = mp_get(pong, "corrupt") != NULL;
+	if (mp_str(mp_get(pong, "stalled"), &stalled))
+		report.stall = stall_parse(stalled);
 	member->report = report;
 	(void)mp_i64(mp_get(pong, "cluster_time"), &agreed_ns);
 	if (mp_u64(mp_get(pong, "time"), &time_ns) && time_ns <= INT64_MAX)

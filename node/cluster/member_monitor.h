@@ -12,6 +12,7 @@
 #define NODE_CLUSTER_MEMBER_MONITOR_H
 
 #include "base/limits.h"
+#include "node/cluster/stall.h"
 #include "node/leader/peer_client.h"
 
 #include <stdbool.h>
@@ -32,6 +33,7 @@ struct member_report {
 	uint64_t head;
 	bool reports_disk; /* false for the first release, which never sets disk_full */
 	bool disk_full, is_corrupt;
+	enum stall stall;
 	/* How far the member's wall clock is at least ahead of this node's; negative if it is behind. */
 	int64_t clock_offset_ns;
 };

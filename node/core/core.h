@@ -33,6 +33,7 @@ struct disk_pressure;
 struct divergence;
 struct member_monitor;
 struct sampler;
+struct stall_watch;
 struct node_inside;
 struct catch_up;
 struct checkpoint_waits;
@@ -82,6 +83,7 @@ struct node {
 	struct catch_up *catch_up;
 	struct backup_service *backup;
 	struct leader_contact *contact;
+	struct stall_watch *stall_watch;
 	struct member_monitor *member_monitor;
 	struct disk_pressure *disk_pressure;
 	struct divergence *divergence;

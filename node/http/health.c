@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/json/write.h"
+#include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -145,6 +146,7 @@ static void check_disk(struct checks *checks, const struct replica_status *statu
 bool health_write(struct buffer *into, struct node *node, bool write)
 {
 	const struct replica_status *status = node_replica_status(node);
+	enum stall stall = stall_of(node);
 	struct buffer list;
 	struct checks checks = {.into = &list, .all_ok = true};
 
@@ -155,6 +157,9 @@ bool health_write(struct buffer *into, struct node *node, bool write)
 	check_member(&checks, status);
 	check_leader(&checks, node, status);
 	check_applied(&checks, node, status);
+	/* While no node can write, this one still has every event, and readers would gain nothing elsewhere. */
+	if (stall == STALL_BEHIND || (write && stall == STALL_WRITES))
+		add(&checks, "progress", false, stall_message(stall));
 	if (write) {
 		check_quorum(&checks, node, status);
 		check_disk(&checks, status);

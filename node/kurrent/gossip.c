@@ -34,7 +34,7 @@ struct gossip_member {
 	struct address address;
 };
 
-/* A node that is cut off from the majority must not attract clients, whatever role it still has. */
+/* A node that is cut off from the majority, or does not keep up with it, must not attract clients. */
 static enum state state_of(const struct node *node, const struct replica_status *status,
 			   const struct member *member)
 {
@@ -48,6 +48,8 @@ static enum state state_of(const struct node *node, const struct replica_status 
 		return STATE_UNKNOWN;
 	if (member->id == status->leader_id)
 		return STATE_LEADER;
+	if (stall_of_member(node, member->id) == STALL_BEHIND)
+		return STATE_CATCHING_UP;
 	return member->role == MEMBER_STANDBY ? STATE_READ_ONLY_REPLICA : STATE_FOLLOWER;
 }
 

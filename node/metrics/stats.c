@@ -8,6 +8,7 @@
 #include "node/catch_up/catch_up.h"
 #include "node/client_state/checkpoint_wait.h"
 #include "node/cluster/divergence.h"
+#include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include "node/metrics/memory_bound.h"
 #include "node/metrics/sampler.h"
@@ -25,7 +26,7 @@ struct stats_now {
 	int64_t log_ahead_ms;
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
 	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, store_corrupt, level;
-	uint64_t checkpoint_wait_reads;
+	uint64_t checkpoint_wait_reads, stalled;
 	const struct node_settings *settings;
 	struct store_status store;
 	const struct replica_status *replica;
@@ -68,6 +69,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	now->settings = &node->settings;
 	now->level = store_level(node->store);
 	now->store_corrupt = store_is_corrupt(node->store);
+	now->stalled = stall_of(node) != STALL_NONE;
 	now->diverged_members = divergence_member_count(node->divergence);
 	take_usage(now);
 	now->memory_bound = memory_bound(&node->settings);

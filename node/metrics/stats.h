@@ -76,6 +76,7 @@ struct request;
 	X(entries_in_flight, now->replica->entries_in_flight, "Raft entries not yet committed")    \
 	X(store_corrupt, now->store_corrupt,                                                       \
 	  "1 if this node has found corruption in its database")                                   \
+	X(stalled, now->stalled, "1 if this node is not making progress")                          \
 	X(diverged_members, now->diverged_members, "Members whose log differs from this node's")   \
 	X(catch_up_active, now->catch_up.active ? 1u : 0u, "1 during catch-up, otherwise 0")       \
 	X(catch_up_wanted, now->catch_up.wanted, "Position at which catch-up will end")            \

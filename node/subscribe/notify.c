@@ -201,18 +201,31 @@ void notifier_role_changed(struct notifier *notifier)
 		drop_all(notifier, STATUS_NOT_READY, NODE_REMOVED_MESSAGE);
 }
 
-void notifier_cut_off(struct notifier *notifier, bool cut_off)
+/* A subscription that is still reading history may continue, unless a catch-up has paused it. */
+static void cut_off(struct subscription *subscription, const char *problem)
+{
+	bool is_waiting = subscription->state == SUBSCRIPTION_LIVE ||
+			  (subscription->state == SUBSCRIPTION_QUEUED &&
+			   !store_is_complete(subscription->notifier->node->store));
+
+	if (problem != NULL && subscription->need_leader && is_waiting)
+		subscription_drop(subscription, STATUS_NO_LEADER, problem);
+	else
+		subscription_cut_off(subscription, problem != NULL);
+}
+
+void notifier_cut_off(struct notifier *notifier, const char *problem)
 {
 	struct hash_table_link *next;
 
-	if (!cut_off && !notifier->cut_off)
+	if (problem == NULL && !notifier->cut_off)
 		return;
-	notifier->cut_off = cut_off;
+	notifier->cut_off = problem != NULL;
 	for (size_t i = 0; i < notifier->numbers.slots_count; i++)
 		for (struct hash_table_link *at = notifier->numbers.slots[i]; at != NULL;
 		     at = next) {
 			next = at->next;
-			subscription_cut_off(CONTAINER_OF(at, struct subscription, link), cut_off);
+			cut_off(CONTAINER_OF(at, struct subscription, link), problem);
 		}
 }
 

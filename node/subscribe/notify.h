@@ -34,10 +34,10 @@ void notifier_see_applied(struct notifier *notifier);
  */
 void notifier_role_changed(struct notifier *notifier);
 /*
- * Whether this node has heard no leader for a while; to be called again and again while that is so. Each live
+ * Says why this node may lack events that others have, or NULL. Call it repeatedly while the problem lasts. Each live
  * subscription gets `fell_behind` once and `caught_up` later, or ends if it asked for that (`need_leader`).
  */
-void notifier_cut_off(struct notifier *notifier, bool cut_off);
+void notifier_cut_off(struct notifier *notifier, const char *problem);
 /* Sessions may read less than before: subscriptions to what they do not read any more end (`dropped`, ACCESS_DENIED). */
 void notifier_rights_changed(struct notifier *notifier);
 /* The node is stopping: every subscription ends (`dropped`, SHUTTING_DOWN). */

@@ -425,7 +425,7 @@ static void cross(struct subscription *subscription)
 		}
 	}
 	move(subscription, SUBSCRIPTION_LIVE);
-	/* Where no leader is heard, a subscription that needs one ends soon: subscription_cut_off. */
+	/* Otherwise, the next call of notifier_cut_off() ends the subscription. */
 	if (!(notifier->cut_off && subscription->need_leader))
 		notify_place(subscription, "caught_up");
 }
@@ -788,12 +788,6 @@ void subscription_cut_off(struct subscription *subscription, bool cut_off)
 	subscription_check(subscription);
 	if (subscription->state != SUBSCRIPTION_LIVE || subscription->cut_off == cut_off)
 		return;
-	if (cut_off && subscription->need_leader) {
-		subscription_drop(subscription, STATUS_NO_LEADER,
-				  "this node has no contact with a leader: it may be cut off from "
-				  "the cluster");
-		return;
-	}
 	subscription->cut_off = cut_off;
 	subscription->position = subscription_cursor(subscription);
 	notify_place(subscription, cut_off ? "fell_behind" : "caught_up");

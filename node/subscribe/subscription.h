@@ -62,8 +62,8 @@ struct subscription {
 	bool skip_erased;
 	bool marks;       /* notifications list their erased events */
 	bool narrowed;    /* the answer says so */
-	bool need_leader; /* it ends when this node hears no leader */
-	bool cut_off;     /* LIVE: its client was told that this node hears no leader */
+	bool need_leader; /* notifier_cut_off() ends it */
+	bool cut_off;     /* LIVE: its client was told that this node may lack events */
 	bool at_end;      /* `after` was "end"; otherwise a stream must have reached `version` */
 	bool sure;        /* the same: see subscription_beyond */
 };
@@ -125,7 +125,7 @@ struct notifier {
 	struct feed_page *page; /* being read for the live ones, NULL: none */
 	struct buffer message;
 	uint64_t events, bytes, fell_behind, feeds;
-	bool cut_off; /* this node hears no leader */
+	bool cut_off; /* see notifier_cut_off() */
 	bool paused;  /* the queue waits until catch-up has made the store complete */
 };
 
@@ -206,10 +206,7 @@ void subscription_credit(struct subscription *subscription, uint64_t count);
 void subscription_feed(struct subscription *subscription);
 /* LIVE: tells its client by a `checkpoint` how far the log has gone. False: its session does not keep up. */
 bool subscription_checkpoint(struct subscription *subscription);
-/*
- * LIVE: tells its client, unless it knows, that this node hears no leader, or hears one again. A subscription that
- * needs a leader ends.
- */
+/* Sends a live subscription `fell_behind` or `caught_up` if `cut_off` has changed. */
 void subscription_cut_off(struct subscription *subscription, bool cut_off);
 /* Tells its client that it is over, and why; then it ends. */
 void subscription_drop(struct subscription *subscription, enum status_code code,

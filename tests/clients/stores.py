@@ -129,11 +129,12 @@ class Secure(One):
 
 
 class Three:
-    """A cluster whose leader is killed, paused or removed."""
+    """A cluster whose leader is killed, paused, out of space or removed."""
 
     def __init__(self):
         self.cluster = Cluster(3).start()
         self.struck = []
+        self.full = []
 
     def url(self):
         """The leader first, so that followers of events begin there."""
@@ -154,6 +155,13 @@ class Three:
             for node in self.cluster.nodes.values():
                 if node is not leader:
                     leader.call("cluster_assign", {"id": node.number, "role": role, "timeout_ms": 120000}, 130)
+            return
+        if name == "fill_leader":
+            leader.configure("limits", "disk-free-bytes", "1000T")
+            leader.reload()
+            self.full.append(leader)
+            while self.cluster.leader() is leader:
+                time.sleep(0.1)
             return
         if name == "remove_leader":
             self.cluster.wait_converged()  # a voter that was struck before is heard again
@@ -182,6 +190,10 @@ class Three:
             else:
                 node.resume()
         self.struck.clear()
+        for node in self.full:
+            node.configure("limits", "disk-free-bytes", None)
+            node.reload()
+        self.full.clear()
 
     def close(self):
         self.heal()

@@ -15,6 +15,8 @@ tests:
       - {series: 'up{job="something else", instance="c"}', values: "0x400"}
       - {series: 'annal_peer_last_contact_seconds{job="bad", instance="a", peer="2"}', values: "0x5 1+10x400"}
       - {series: 'annal_peer_last_contact_seconds{job="bad", instance="a", peer="3"}', values: "0.05x400"}
+      - {series: 'annal_stalled{instance="a"}', values: "0x400"}
+      - {series: 'annal_stalled{instance="b"}', values: "0x5 1x400"}
       - {series: 'annal_store_corrupt{instance="a"}', values: "0x400"}
       - {series: 'annal_store_corrupt{instance="b"}', values: "0x5 1x400"}
       - {series: 'annal_diverged_members{job="good", instance="a"}', values: "0x400"}
@@ -101,6 +103,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: bad, group: billing}
             exp_annotations: {summary: "bad: the group billing has reached max_parked and delivers nothing; retry or skip its parked events"}
+      - alertname: AnnalNodeStalled
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: page, instance: b}
+            exp_annotations: {summary: "b: the node is running but not making progress; its log has the reason"}
       - alertname: AnnalStoreCorrupt
         eval_time: 3600s
         exp_alerts:

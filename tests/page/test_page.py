@@ -434,6 +434,21 @@ class LeaderKilledTest(OwnCase):
         browser.wait_for("the new leader", lambda: other.address in browser.all("tr:has(.leader)")[0].text)
         self.assertIs(self.cluster.leader(), other)
 
+    def test_a_stalled_node_is_shown(self):
+        browser = Browser()
+        self.addCleanup(browser.close)
+        full = self.cluster.followers()[0]
+        self.addCleanup(full.reload)
+        self.addCleanup(full.configure, "limits", "disk-free-bytes", None)
+        full.configure("limits", "disk-free-bytes", "1000T")
+        full.reload()
+        self.until(lambda: "disk_full" in full.call("ping"))
+        self.append(self.connect(), "Missed-1")
+        self.until(lambda: "stalled" in full.call("ping"))
+        browser.open(self.cluster.leader(), "#/cluster")
+        browser.wait_for("the stall", lambda: "stalled (behind)" in browser.text())
+        self.assertIn("Can lose one more node: no", browser.text())
+
     def test_the_page_goes_on(self):
         browser = Browser()
         self.addCleanup(browser.close)

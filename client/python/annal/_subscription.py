@@ -258,9 +258,10 @@ class Subscription(Owner):
         self.store = store or self.store
 
     def _check_leader(self, answer: dict[str, Any]) -> None:
-        """Nodes that were cut off or removed may go on for ever with what they have."""
+        """Leave a node that is cut off, removed or stalled, because other nodes may have newer events."""
         now = self.machine.now
-        if answer.get("leader_id") or answer.get("role") == "leader":
+        is_behind = answer.get("stalled") == "behind"
+        if not is_behind and (answer.get("leader_id") or answer.get("role") == "leader"):
             self._leaderless = self._moves = 0
             return
         self._leaderless += 1
@@ -271,7 +272,7 @@ class Subscription(Owner):
             self._moves = 0
             self._patient_until = now + LEADERLESS_SECONDS
         else:
-            self.broken("the node has no contact with a leader")
+            self.broken("the node is stalled" if is_behind else "the node has no contact with a leader")
 
     def _refused(self, fields: Any) -> None:
         error = errors.of_answer(fields)

@@ -41,6 +41,7 @@ struct row {
 	/* The members as this node knows them; "": it did not say, or is still learning them. */
 	char members[MEMBERS_BYTES];
 	char version[48];
+	char stalled[32]; /* why it makes no progress, or "" */
 	struct missing_connections missing;
 };
 
@@ -89,6 +90,19 @@ static void ask_figures(struct annal_client *client, struct row *row)
 		row->pulled_percent = (int)(head * 100 / wanted);
 }
 
+static void ask_hello(struct annal_client *client, struct row *row)
+{
+	json_t *hello = tool_ask(client, "hello");
+	const json_t *version = json_object_get(hello, "version");
+	const json_t *stalled = json_object_get(hello, "stalled");
+
+	if (json_is_string(version))
+		snprintf(row->version, sizeof row->version, "%s", json_string_value(version));
+	if (json_is_string(stalled))
+		snprintf(row->stalled, sizeof row->stalled, "%s", json_string_value(stalled));
+	json_decref(hello);
+}
+
 /* Takes from a node's answer what it knows best: its own state, and which members it counts. */
 static void take_own_view(struct row *row, const struct annal_cluster_status *status)
 {
@@ -118,7 +132,6 @@ static void *ask_node(void *arg)
 {
 	struct annal_cluster_status *status = memory_zeroed(1, sizeof *status);
 	struct row *row = arg;
-	struct annal_server server;
 	struct annal_pong pong;
 
 	struct annal_client *client = tool_connect_to_any_cluster(
@@ -131,8 +144,7 @@ static void *ask_node(void *arg)
 	if (responds && !is_other_cluster(client, row)) {
 		row->answered = true;
 		row->head = pong.head;
-		if (annal_hello(client, &server) == ANNAL_OK)
-			tool_copy_text(row->version, sizeof row->version, server.version);
+		ask_hello(client, row);
 		if (annal_cluster_status(client, status) == ANNAL_OK)
 			take_own_view(row, status);
 		ask_figures(client, row);
@@ -157,7 +169,7 @@ static bool ask_nodes(struct row *rows, size_t count)
 		thread_start(&rows[i].asking, ask_node, &rows[i]);
 	for (size_t i = 0; i < count; i++) {
 		pthread_join(rows[i].asking, NULL);
-		all_well = all_well && rows[i].answered &&
+		all_well = all_well && rows[i].answered && rows[i].stalled[0] == '\0' &&
 			   strcmp(rows[i].state, "disk-full") != 0 &&
 			   strcmp(rows[i].state, "corrupt") != 0;
 	}
@@ -226,6 +238,16 @@ static void print_rows(const struct row *rows, size_t count)
 		print_disk(row);
 		printf("  %s\n", row->version[0] != '\0' ? row->version : "-");
 	}
+}
+
+static void print_stalls(const struct row *rows, size_t count)
+{
+	for (const struct row *row = rows; row < rows + count; row++)
+		if (row->stalled[0] != '\0')
+			printf("node %" PRIu64
+			       " is stalled (%s); see its log, and \"Stalled nodes\" in "
+			       "docs/operations/monitoring.md\n",
+			       row->id, row->stalled);
 }
 
 static void print_last_backup(const struct row *rows, size_t count)
@@ -301,7 +323,7 @@ static json_t *rows_as_json(const struct row *rows, size_t count)
 		json_array_append_new(
 			array,
 			json_pack("{s:I, s:s, s:s, s:s, s:s, s:I, s:o, s:o, s:o, s:s*, s:o, s:o, "
-				  "s:o, s:o}",
+				  "s:o, s:o, s:s*}",
 				  "id", (json_int_t)row->id, "address", row->address, "role",
 				  row->role, "member", row->member, "state", row->state, "term",
 				  (json_int_t)row->term, "head", number_or_null(row->head), "lag",
@@ -312,7 +334,8 @@ static json_t *rows_as_json(const struct row *rows, size_t count)
 				  row->disk_size_bytes > 0 ? json_integer(row->disk_free_bytes)
 							   : json_null(),
 				  "disk_size_bytes", above_zero(row->disk_size_bytes), "level_hold",
-				  above_zero(row->level_hold)));
+				  above_zero(row->level_hold), "stalled",
+				  row->stalled[0] != '\0' ? row->stalled : NULL));
 	}
 	return array;
 }
@@ -447,6 +470,7 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 	else
 		printf("no leader\n");
 	print_rows(rows, status->nodes_count);
+	print_stalls(rows, status->nodes_count);
 	print_last_backup(rows, status->nodes_count);
 	print_log_ahead(rows, status->nodes_count);
 	print_level_holds(rows, status->nodes_count, identity.level);
@@ -543,8 +567,8 @@ static enum tool_exit run_status(struct tool *tool)
 const struct tool_command tool_status = {
 	.name = "status",
 	.summary = "Show the status of every node in the cluster.",
-	.details = "Exits with code 1 if a node does not respond, has a full disk or a corrupt "
-		   "database, or cannot "
+	.details = "Exits with code 1 if a node does not respond, is stalled, has a full disk "
+		   "or a corrupt database, or cannot "
 		   "connect to another node's peer address, if there is no leader, if the nodes "
 		   "disagree about the membership, or if the URL leads to several clusters.\n\n"
 		   "Example:\n"

@@ -291,10 +291,11 @@ export class Subscription implements Owner {
     this.store = store;
   }
 
-  /** Nodes that were cut off or removed may go on for ever with what they have. */
+  /** Leaves a node that is cut off, removed or stalled, because other nodes may have newer events. */
   private checkLeader(answer: Record<string, unknown>): void {
     const now = this.machine.now;
-    if (answer.leader_id || answer.role === "leader") {
+    const isBehind = answer.stalled === "behind";
+    if (!isBehind && (answer.leader_id || answer.role === "leader")) {
       this.leaderless = this.moves = 0;
       return;
     }
@@ -305,7 +306,7 @@ export class Subscription implements Owner {
       this.moves = 0;
       this.patientUntil = now + LEADERLESS_MS;
     } else {
-      this.broken("the node has no contact with a leader");
+      this.broken(isBehind ? "the node is stalled" : "the node has no contact with a leader");
     }
   }
 

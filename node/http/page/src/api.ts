@@ -47,6 +47,7 @@ export interface Member {
   client_address: string;
   role: string;
   state: string;
+  stalled?: string; // why it makes no progress
   lag?: number | null;
   last_contact_ms?: number | null;
   // With `figures`: what the member says itself. null: it does not answer, or is of a version that does not tell it.

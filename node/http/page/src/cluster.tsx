@@ -31,6 +31,8 @@ export function standing(status: ClusterStatus): {
 } {
   const voters = status.nodes.filter((node) => node.role === "voter");
   const majority = Math.floor(voters.length / 2) + 1;
+  if (voters.some((node) => node.id === status.leader_id && node.stalled))
+    return { good: false, text: "The leader is stalled: appends do not complete. Check the disks and the network" };
   if (voters.length === 1 && status.leader_id !== null)
     return { good: null, text: "Single node: the data is not replicated" };
   if (status.leader_id === null)
@@ -44,7 +46,7 @@ export function standing(status: ClusterStatus): {
       text: "The cluster has a leader. For its fault tolerance, see the leader:",
       ask: status.nodes.find((node) => node.id === status.leader_id),
     };
-  const spare = voters.filter((node) => node.state !== "unreachable").length - majority;
+  const spare = voters.filter((node) => node.state !== "unreachable" && !node.stalled).length - majority;
   if (spare > 0)
     return {
       good: true,
@@ -128,6 +130,7 @@ function MemberRow({ node, report, lead }: RowProps): JSX.Element {
       <td data-name="role">{node.role}</td>
       <td data-name="state">
         <span class={`state ${node.state}`}>{node.state}</span>
+        {node.stalled && <span class="late"> stalled ({node.stalled})</span>}
         {away && silence > 0 && ` for ${duration(silence / 1000)}`}
       </td>
       <td data-name="behind" class="number">
@@ -135,7 +138,7 @@ function MemberRow({ node, report, lead }: RowProps): JSX.Element {
       </td>
       {ReportCells({ report })}
       <td>
-        {node.role === "voter" && node.state === "follower" && (
+        {node.role === "voter" && node.state === "follower" && !node.stalled && (
           <button type="button" class="quiet" aria-label={`Make node ${node.id} the leader`} onClick={lead}>
             Make leader
           </button>

@@ -1,0 +1,205 @@
+#include "node/cluster/stall.h"
+
+#include "base/lag_watch.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "node/cluster/member_monitor.h"
+#include "node/core/core.h"
+#include "node/subscribe/notify.h"
+
+#include <inttypes.h>
+
+#define WARN_AGAIN_MS 60000
+
+struct stall_watch {
+	struct node *node;
+	enum stall stall, logged;
+	bool is_cut_off;
+	struct lag_watch head, commit, apply;
+	uint64_t since_logged_ms, copying_ms, unfit_ms;
+};
+
+static const struct {
+	const char *name, *message;
+} stalls[] = {
+	[STALL_NONE] = {"", "this node is making progress"},
+	[STALL_NO_LEADER] = {"no_leader", "this node has no contact with a leader: it may be cut "
+					  "off from the cluster"},
+	[STALL_BEHIND] = {"behind", "this node is stalled: it does not keep up with the other "
+				    "members; check its disk and its network"},
+	[STALL_WRITES] = {"writes", "this node is stalled: writes do not complete; check the "
+				    "voters' disks and the network between them"},
+};
+
+const char *stall_name(enum stall stall)
+{
+	return stalls[stall].name;
+}
+
+const char *stall_message(enum stall stall)
+{
+	return stalls[stall].message;
+}
+
+enum stall stall_parse(struct span name)
+{
+	for (size_t i = 0; i < sizeof stalls / sizeof stalls[0]; i++)
+		if (span_equal_string(name, stalls[i].name))
+			return (enum stall)i;
+	return STALL_NONE;
+}
+
+/* ---- the verdict ---- */
+
+static uint64_t limit_ms(const struct stall_watch *watch)
+{
+	return replica_stall_ms(watch->node->settings.election_timeout_ms);
+}
+
+/* Returns the position that this node should have. A copy of the store can take hours, so it only has to advance. */
+static uint64_t expected_head(const struct node *node, const struct replica_status *status,
+			      uint64_t head)
+{
+	uint64_t furthest = head;
+
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		const struct member *member = &status->members[i];
+		const struct member_report *report =
+			member_monitor_report(node->member_monitor, member->id);
+
+		if (member->reached && member->told && member->head > furthest)
+			furthest = member->head;
+		/* A leader's news waits behind its entries, but a ping has its own connection. */
+		if (report->is_current && report->head > furthest)
+			furthest = report->head;
+	}
+	if (status->state == REPLICA_PULLING || (status->joining && furthest > head))
+		return head + 1;
+	return furthest;
+}
+
+static enum stall judge(struct stall_watch *watch, uint64_t elapsed_ms)
+{
+	struct node *node = watch->node;
+	const struct replica_status *status = node_replica_status(node);
+	const struct member *self = replica_find_member(status, node->settings.node_id);
+	bool is_idle = status->removed || (self != NULL && self->role == MEMBER_SPARE);
+	uint64_t head = store_head(node->store), limit = limit_ms(watch);
+
+	watch->is_cut_off &= status->leader_id == 0;
+	if (is_idle || watch->is_cut_off) {
+		watch->commit = watch->apply = (struct lag_watch){0};
+		return is_idle ? STALL_NONE : STALL_NO_LEADER;
+	}
+	lag_watch_step(&watch->head, head, expected_head(node, status, head), elapsed_ms, limit);
+	lag_watch_step(&watch->commit, status->commit_index, status->awaited_index, elapsed_ms,
+		       limit);
+	/* A full tail rejects writes, so it counts like one that waits. */
+	lag_watch_step(&watch->apply, status->applied_index,
+		       status->applying_index + store_is_full(node->store), elapsed_ms, limit);
+	if (watch->head.is_late)
+		return STALL_BEHIND;
+	return status->state == REPLICA_RUNNING && (watch->commit.is_late || watch->apply.is_late)
+		       ? STALL_WRITES
+		       : STALL_NONE;
+}
+
+enum stall stall_of(const struct node *node)
+{
+	struct stall_watch *watch = node->stall_watch;
+
+	if (watch->stall != STALL_NONE && !node->stopping)
+		watch->stall = judge(watch, 0);
+	return watch->stall;
+}
+
+enum stall stall_of_member(const struct node *node, uint64_t id)
+{
+	const struct member_report *report = member_monitor_report(node->member_monitor, id);
+
+	if (id == node->settings.node_id)
+		return stall_of(node);
+	return report->is_current ? report->stall : STALL_NONE;
+}
+
+/* ---- its consequences ---- */
+
+/* leader_contact.c logs a missing leader, with the voters that it can reach. */
+static void log_stall(struct stall_watch *watch, uint64_t elapsed_ms)
+{
+	const struct replica_status *status = node_replica_status(watch->node);
+
+	watch->since_logged_ms += elapsed_ms;
+	if (watch->stall == STALL_NO_LEADER ||
+	    (watch->stall == watch->logged &&
+	     (watch->stall == STALL_NONE || watch->since_logged_ms < WARN_AGAIN_MS)))
+		return;
+	watch->logged = watch->stall;
+	watch->since_logged_ms = 0;
+	if (watch->stall == STALL_NONE)
+		log_info("stall", "this node is making progress again", "");
+	else
+		log_warn("stall", stall_message(watch->stall),
+			 "stalled=%s head=%" PRIu64 " disk_full=%s unsynced_entries=%" PRIu64,
+			 stall_name(watch->stall), store_head(watch->node->store),
+			 status->disk_full ? "yes" : "no", status->unsynced_entries);
+}
+
+static void on_transferred(void *arg, int status, const struct error *error)
+{
+	(void)arg, (void)status, (void)error; /* a leader that is still unfit tries again */
+}
+
+/* raft/ replaces a leader that cannot commit. The second wait gives the others time to report the same stall. */
+static void give_way(struct stall_watch *watch, uint64_t elapsed_ms)
+{
+	struct node *node = watch->node;
+	const struct replica_status *status = node_replica_status(node);
+
+	watch->unfit_ms = status->ready && watch->apply.is_late ? watch->unfit_ms + elapsed_ms : 0;
+	for (uint32_t i = 0; watch->unfit_ms >= limit_ms(watch) && i < status->member_count; i++) {
+		const struct member *member = &status->members[i];
+		const struct member_report *report =
+			member_monitor_report(node->member_monitor, member->id);
+
+		if (member->role != MEMBER_VOTER || !report->is_current || report->disk_full ||
+		    report->is_corrupt || report->stall != STALL_NONE)
+			continue;
+		log_warn("stall", "this node's database does not keep up; transferring leadership",
+			 "to=%" PRIu64, member->id);
+		watch->unfit_ms = 0;
+		replica_transfer(node->replica, member->id, on_transferred, NULL);
+	}
+}
+
+void stall_watch_tick(struct stall_watch *watch, uint64_t elapsed_ms, bool is_cut_off)
+{
+	bool is_copying = node_replica_status(watch->node)->state == REPLICA_PULLING;
+	const char *problem = NULL;
+
+	watch->is_cut_off = is_cut_off;
+	watch->stall = judge(watch, elapsed_ms);
+	watch->copying_ms = is_copying ? watch->copying_ms + elapsed_ms : 0;
+	if (is_cut_off)
+		problem = stall_message(STALL_NO_LEADER);
+	else if (watch->stall == STALL_BEHIND)
+		problem = stall_message(STALL_BEHIND);
+	else if (watch->copying_ms >= limit_ms(watch))
+		problem = "this node is catching up from other members";
+	notifier_cut_off(watch->node->notifier, problem);
+	log_stall(watch, elapsed_ms);
+	give_way(watch, elapsed_ms);
+}
+
+struct stall_watch *stall_watch_new(struct node *node)
+{
+	struct stall_watch *watch = memory_zeroed(1, sizeof *watch);
+
+	watch->node = node;
+	return watch;
+}
+
+void stall_watch_free(struct stall_watch *watch)
+{
+	memory_free(watch);
+}
