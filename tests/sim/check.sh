@@ -101,6 +101,7 @@ check_whole() {
 		"$sim" --seeds 1-4 --seconds 1 --nodes 3 --faults 'wrong clocks while a voter is down'
 	expect "large appends on slow links cause no election" \
 		"$sim" --seeds 1-4 --nodes 3 --faults 'large appends on slow links'
+	expect "work moves away from a sick node" "$sim" --seeds 1-4 --nodes 3 --faults 'sick nodes'
 	while read -r nodes seed cause; do
 		[[ $nodes == [0-9]* ]] && expect "seed $seed, $nodes nodes: ${cause%% (*}" \
 			"$sim" --one "$seed" --nodes "$nodes"

@@ -219,6 +219,8 @@ void os_io_changed(struct os_process *process);
 /* The link from one host to another, in this direction. */
 void os_link_cut(unsigned from, unsigned to, bool cut);
 void os_link_delay(unsigned from, unsigned to, uint64_t ns); /* more, for each message */
+/* Overrides the profile's bandwidth. */
+void os_link_limit(unsigned from, unsigned to, uint64_t bytes_per_second);
 void os_links_heal(void);
 uint64_t os_link_bytes(unsigned from, unsigned to); /* sent so far */
 /* Break the connections between two hosts; how many there were. */
@@ -250,6 +252,11 @@ void os_disk_wipe(struct os_disk *disk);
 const char *os_disk_flip(struct os_disk *disk);
 /* Each write and sync takes so much longer; 0: no longer. */
 void os_disk_slow(struct os_disk *disk, uint64_t ns);
+/* No write or sync that begins from now on ends before that time. */
+void os_disk_hang(struct os_disk *disk, uint64_t until);
+/* Sets the free space that the disk reports, although writes succeed; 0: plenty. */
+void os_disk_limit_space(struct os_disk *disk, uint64_t free_bytes);
+uint64_t os_disk_space_limit(const struct os_disk *disk);
 /* So many writes and syncs that come next fail with EIO. */
 void os_disk_fail(struct os_disk *disk, unsigned count);
 /* What needs room fails with ENOSPC. */

@@ -62,7 +62,7 @@ struct os_disk {
 	unsigned journal_count;
 	struct os_inode *inodes;
 	struct os_write *writes;
-	uint64_t slow_ns;
+	uint64_t slow_ns, hung_until, space_limit;
 	unsigned failures; /* that come next */
 	bool full;
 };
@@ -74,6 +74,11 @@ void os_disk_slow(struct os_disk *disk, uint64_t ns)
 	disk->slow_ns = ns;
 }
 
+void os_disk_hang(struct os_disk *disk, uint64_t until)
+{
+	disk->hung_until = until;
+}
+
 uint64_t os_disk_draw_delay(struct os_disk *disk)
 {
 	uint64_t ns = os_between(os.profile.disk_low_ns, os.profile.disk_high_ns);
@@ -82,7 +87,7 @@ uint64_t os_disk_draw_delay(struct os_disk *disk)
 		os.counters.slow_writes++;
 		ns += os_between(disk->slow_ns / 2, disk->slow_ns);
 	}
-	return ns;
+	return ns + (disk->hung_until > os.now ? disk->hung_until - os.now : 0);
 }
 
 void os_disk_delay(struct os_disk *disk)
@@ -95,6 +100,16 @@ void os_disk_delay(struct os_disk *disk)
 void os_disk_fail(struct os_disk *disk, unsigned count)
 {
 	disk->failures = count;
+}
+
+void os_disk_limit_space(struct os_disk *disk, uint64_t free_bytes)
+{
+	disk->space_limit = free_bytes;
+}
+
+uint64_t os_disk_space_limit(const struct os_disk *disk)
+{
+	return disk->space_limit;
 }
 
 void os_disk_fill(struct os_disk *disk, bool full)

@@ -400,6 +400,8 @@ int statvfs(const char *restrict path, struct statvfs *restrict into)
 	into->f_blocks = FREE_BYTES / BLOCK;
 	if (is_ours(path) && !os_disk_is_full(disk()))
 		into->f_bfree = into->f_bavail = into->f_blocks;
+	if (is_ours(path) && os_disk_space_limit(disk()) > 0)
+		into->f_bfree = into->f_bavail = os_disk_space_limit(disk()) / BLOCK;
 	return 0;
 }
 

@@ -9,11 +9,12 @@
 #include <poll.h>
 #include <string.h>
 
-#define BACKLOG       64
-#define RETRY_LOW_NS  (20 * OS_MS) /* what a cut link held is sent again after */
-#define RETRY_HIGH_NS (200 * OS_MS)
-#define BURST_BYTES   ((size_t)16 * 1024) /* arrive together on a link with limited bandwidth */
-#define FIRST_PORT    40000
+#define BACKLOG           64
+#define RETRY_LOW_NS      (20 * OS_MS) /* what a cut link held is sent again after */
+#define RETRY_HIGH_NS     (200 * OS_MS)
+#define BURST_BYTES       ((size_t)16 * 1024) /* arrive together on a link with limited bandwidth */
+#define PIECES_PER_SECOND 50                  /* arrive on a link that has its own limit */
+#define FIRST_PORT        40000
 
 enum segment_kind {
 	SEGMENT_SYN,
@@ -64,7 +65,7 @@ struct os_listener {
 
 static struct {
 	bool cut[OS_PROCESSES][OS_PROCESSES];
-	uint64_t delay[OS_PROCESSES][OS_PROCESSES];
+	uint64_t delay[OS_PROCESSES][OS_PROCESSES], limit[OS_PROCESSES][OS_PROCESSES];
 	uint64_t busy_until[OS_PROCESSES][OS_PROCESSES], bytes[OS_PROCESSES][OS_PROCESSES];
 	struct os_listener *listeners;
 	struct os_stream **streams;
@@ -86,8 +87,14 @@ void os_link_delay(unsigned from, unsigned to, uint64_t ns)
 	net.delay[from][to] = ns;
 }
 
+void os_link_limit(unsigned from, unsigned to, uint64_t bytes_per_second)
+{
+	net.limit[from][to] = bytes_per_second;
+}
+
 void os_links_heal(void)
 {
+	memset(net.limit, 0, sizeof net.limit);
 	memset(net.cut, 0, sizeof net.cut);
 	memset(net.delay, 0, sizeof net.delay);
 }
@@ -105,7 +112,9 @@ static uint64_t transmit(unsigned from, unsigned to, size_t size)
 	net.bytes[from][to] += size;
 	if (*busy_until < os.now)
 		*busy_until = os.now;
-	if (os.profile.bytes_per_second > 0)
+	if (net.limit[from][to] > 0)
+		*busy_until += size * OS_SECOND / net.limit[from][to];
+	else if (os.profile.bytes_per_second > 0)
 		*busy_until += size * OS_SECOND / os.profile.bytes_per_second;
 	return *busy_until;
 }
@@ -175,6 +184,10 @@ ssize_t os_stream_send(struct os_stream *stream, const struct iovec *parts, int 
 		return -EAGAIN;
 	if (os.profile.bytes_per_second > 0 && space > BURST_BYTES)
 		space = BURST_BYTES;
+	size_t piece = net.limit[stream->host][stream->peer_host] / PIECES_PER_SECOND;
+
+	if (piece > 0 && space > piece)
+		space = piece;
 	struct segment *segment = send_segment(stream, SEGMENT_DATA, all < space ? all : space);
 
 	for (int i = 0; i < count && filled < segment->size; i++) {

@@ -65,7 +65,8 @@ struct kv_memory_disk;
 	X(WRONG_CLOCK, "wall clocks wrong by a month")                                             \
 	X(BEHIND, "followers that catch up slowly")                                                \
 	X(CLOCK_ALONE, "wrong clocks while a voter is down")                                       \
-	X(LARGE_ALONE, "large appends on slow links")
+	X(LARGE_ALONE, "large appends on slow links")                                              \
+	X(SICK_ALONE, "sick nodes")
 
 enum whole_fault {
 #define X(name, text) WHOLE_FAULT_##name,
@@ -343,6 +344,13 @@ void clock_check_response(struct span response);
 
 void whole_large_prepare(void); /* changes the machine and the limits that the seed has drawn */
 void whole_large_start(void);   /* `extra` ends with the scenario */
+
+/* ---- whole_sick.c: a scenario with nodes that are alive but cannot keep up ---- */
+
+void whole_sick_prepare(void); /* changes the machine and the limits that the seed has drawn */
+bool whole_sick_step(void);    /* false: the scenario is over */
+void whole_sick_note_progress(void);                 /* of the current program */
+void whole_sick_look(const struct whole_node *node); /* on the node's loop */
 
 /* ---- whole_feed.c: what a subscription delivers ---- */
 

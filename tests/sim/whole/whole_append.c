@@ -232,6 +232,7 @@ static void acknowledged(struct whole_client *client, uint32_t number,
 	whole_raise(&model.acknowledged, result->position);
 	whole_raise(&client->floor, result->position);
 	whole_saw(WHOLE_SEEN_ACKNOWLEDGED);
+	whole_sick_note_progress();
 	if (result->duplicate)
 		whole_saw(WHOLE_SEEN_DUPLICATE);
 	if (!client->calm && append->sent_at > whole.calm_at) {

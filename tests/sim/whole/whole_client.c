@@ -73,7 +73,8 @@ struct annal_client *whole_log_in(unsigned node, const char *read_from, const ch
 
 struct annal_client *client_handle(struct whole_client *client)
 {
-	struct annal_client *handle = client->handles[os_between(0, 1)];
+	bool needs_all_nodes = whole.outcome->planned[WHOLE_FAULT_SICK_ALONE] > 0;
+	struct annal_client *handle = client->handles[needs_all_nodes ? 0 : os_between(0, 1)];
 
 	/* What the program has seen by the one, it hands to the other. */
 	annal_client_observe(handle, client->floor);

@@ -131,6 +131,7 @@ static bool fetch(struct worker *worker, uint32_t group)
 		call_add_number(&call, "max_bytes", os_between(1, 2000));
 	if (!call_write(&call) || group_is_absent(&call))
 		return false;
+	whole_sick_note_progress();
 	/* A reset may discard a lease before the journal has it. */
 	if (lease->count == 0 && whole_groups[group].changed_at > call.floor)
 		return false;

@@ -4,9 +4,12 @@
  *
  * - Sent to the leader or through a follower, an append succeeds without an election, and no link carries it twice.
  * - That also holds if a follower goes down before or during the message. When it returns, it gets one more copy at most.
+ * - If all links between the nodes are so slow that the event takes 20 seconds, it is stored without an election too. The
+ *   program's calls time out meanwhile, and neither their retries nor a later one make a link carry the event again.
  * - If the leader dies or stalls in the middle of sending the event, a follower gives it up as early as it would in an idle
  *   cluster, counted from the last byte that was already under way.
  */
+#include "base/format/feature_level.h"
 #include "tests/sim/whole/whole.h"
 
 #include <string.h>
@@ -16,6 +19,8 @@
 #define OTHER_BYTES  (EVENT_BYTES / 4) /* heartbeats, pings and the like */
 #define POLL_NS      (5 * OS_MS)
 #define LOOK_NS      (100 * OS_MS) /* how old a look at a node can be */
+#define CRAWL_RATE   200000        /* bytes per second */
+#define HASTY_MS     6000
 #define PATIENCE_NS  (30 * OS_SECOND)
 
 static struct {
@@ -86,8 +91,8 @@ static void wait_until_idle(const struct whole_node *node)
 	} while (sent_to(node) > before + WINDOW_BYTES && !os.violated);
 }
 
-/* Appends one large event. `node` is the only one that the client knows, or NULL. */
-static void append_large(const struct whole_node *node)
+/* Appends one large event. `node` is the only one that the client knows, or NULL. A hasty program needs several calls. */
+static void append_large(const struct whole_node *node, bool is_hasty)
 {
 	struct annal_client *handle =
 		whole_connect(node != NULL ? node->process->number : 0, "leader");
@@ -102,7 +107,9 @@ static void append_large(const struct whole_node *node)
 	event.data = (struct annal_bytes){scenario.data, EVENT_BYTES};
 	write.events = &event;
 	request.writes = &write;
-	request.timeout_ms = (uint32_t)(PATIENCE_NS / OS_MS);
+	request.timeout_ms = is_hasty ? HASTY_MS : (uint32_t)(PATIENCE_NS / OS_MS);
+	for (uint64_t end = os.now + PATIENCE_NS; is_hasty && os.now < end;)
+		is_hasty = annal_append(handle, &request, &result) != ANNAL_OK;
 	if (annal_append(handle, &request, &result) != ANNAL_OK)
 		os_violation("a large append fails: %s", annal_client_error(handle)->message);
 	else if (append->copies_count != 1 || result.position != append->copies[0])
@@ -148,7 +155,7 @@ static void append_without_election(bool is_forwarded, bool has_absent)
 	scenario.sent_before = before;
 	if (has_absent)
 		os_at(os.now, os_chance(700) ? kill_during_message : kill_node, follower(1));
-	append_large(asked);
+	append_large(asked, false);
 	if (has_absent)
 		os_at(os.now, start_node, follower(1));
 	wait_until_settled();
@@ -158,6 +165,21 @@ static void append_without_election(bool is_forwarded, bool has_absent)
 	check_bytes("the client's link",
 		    os_link_bytes(os_current()->number, asked->process->number) - uploaded, 1);
 	check_bytes("a follower's link", sent_to(follower(1)) - before, has_absent ? 2 : 1);
+}
+
+static void append_on_crawling_links(void)
+{
+	uint64_t term = whole.leader_term, before = sent_to(follower(0));
+
+	for (unsigned from = 1; from <= whole.nodes_count; from++)
+		for (unsigned to = 1; to <= whole.nodes_count; to++)
+			os_link_limit(from, to, CRAWL_RATE);
+	append_large(leader(), true);
+	os_links_heal();
+	wait_until_settled();
+	if (whole.leader_term != term)
+		os_violation("the leader was replaced although all links are equally slow");
+	check_bytes("with retries, a link", sent_to(follower(0)) - before, 1);
 }
 
 /* ---- a leader that fails in the middle of the message ---- */
@@ -213,7 +235,7 @@ static void append_while_leader_fails(void)
 	scenario.victim = leader();
 	scenario.sent_before = sent_to(follower(0));
 	os_at(os.now, watch_leader, NULL);
-	append_large(NULL);
+	append_large(NULL, false);
 	if (!scenario.is_noticed)
 		os_violation("a large append succeeded before its leader was replaced");
 	os_at(os.now, revive, scenario.victim);
@@ -229,6 +251,9 @@ static void *run(void *unused)
 		append_without_election(os_chance(500), false);
 	if (!os.violated)
 		append_without_election(os_chance(500), true);
+	/* At the first release's feature level, a retry keeps its data. */
+	if (!os.violated && whole.first_level != LEVEL_FIRST)
+		append_on_crawling_links();
 	if (!os.violated)
 		append_while_leader_fails();
 	whole.outcome->struck[WHOLE_FAULT_LARGE_ALONE]++;

@@ -296,6 +296,7 @@ static void look(struct node_post *post)
 	node->leader_id = node_replica_status(node->node)->leader_id;
 	check_removal(node, &status);
 	whole_join_look(node);
+	whole_sick_look(node);
 	if (node_replica_status(node->node)->state == REPLICA_RUNNING)
 		whole_rot_look(node, node_replica_status(node->node)->awaits_repair);
 	note_pulling(node, node_replica_status(node->node));

@@ -203,6 +203,8 @@ static bool strike(bool ending)
 {
 	if (whole.outcome->planned[WHOLE_FAULT_CLOCK_ALONE] > 0)
 		return whole_clock_step(ending);
+	if (whole.outcome->planned[WHOLE_FAULT_SICK_ALONE] > 0)
+		return whole_sick_step();
 	if (!nemesis_step(ending))
 		return false;
 	whole_garbage_step();
@@ -413,6 +415,8 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	draw_limits(&whole.limits);
 	if (scenario == WHOLE_FAULT_LARGE_ALONE)
 		whole_large_prepare();
+	if (scenario == WHOLE_FAULT_SICK_ALONE)
+		whole_sick_prepare();
 	note_limits(&whole.limits);
 	make_processes();
 	model_begin();
