@@ -11,7 +11,7 @@
 
 INTEGRATION_SUITES += asan-short
 INTEGRATION_SETUP  += all $(TYPESCRIPT_PACKAGE)
-INTEGRATION_IN_MEMORY += asan-short check-versions check-kurrent check-openapi check-subscriptions compat generate
+INTEGRATION_IN_MEMORY += check-versions
 # These take longest, so they start first.
 INTEGRATION_FIRST  := asan-short check-read-models check-page check-packages check-runbooks check-openapi \
                       check-frameworks.postgres check-entry-points

@@ -54,8 +54,11 @@ suite setup tests/fast-malloc.sh make --no-print-directory -k -j2 "${setup[@]}"
 for ((job = 0; job < JOBS; job++)); do
 	work true "$@" &
 done
-# One more suite runs when the others mostly wait.
-((JOBS == 1 || $# <= JOBS)) || work wait_for_idle_cpu "$@" &
+# Up to two more suites run when the others mostly wait.
+if ((JOBS > 1 && $# > JOBS)); then
+	work wait_for_idle_cpu "$@" &
+	work wait_for_idle_cpu "$@" &
+fi
 wait
 rmdir "$logs"/*.taken
 suites_end
