@@ -369,6 +369,30 @@ compile_commands.json: always | $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	       NR == 1 ? "[" : ",", dir, $$0, cc, $$0 } END { print "\n]" }' >$@
 .PHONY: docs
 
+# The manual as a web site with navigation, search and API pages, in build/site. A broken link fails the build.
+SITE_TOOLS  := build/site-tools
+SITE_SOURCE := build/site-source
+
+$(SITE_TOOLS)/.complete: docs/site/requirements.txt docs/site/package.json
+	@echo "  FETCH Zensical and TypeDoc into $(@D)"
+	@cluster/install-packages.sh python3-venv
+	@$(INSTALL_NPM)
+	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile --requirement $<
+	@cp docs/site/package.json $(@D)
+	@cd $(@D) && npm install --ignore-scripts --no-audit --no-fund --no-package-lock --loglevel=error
+	@touch $@
+
+site: $(SITE_TOOLS)/.complete $(TYPESCRIPT_PACKAGE)
+	@echo "  SITE  build/site"
+	@rm -rf $(SITE_SOURCE)
+	@$(SITE_TOOLS)/bin/python docs/site/collect.py $(SITE_SOURCE)
+	@$(SITE_TOOLS)/node_modules/.bin/typedoc --plugin typedoc-plugin-markdown --options docs/site/typedoc.json \
+	    --out $(SITE_SOURCE)/pages/api/typescript
+	@cd $(SITE_SOURCE) && PATH="$(abspath $(SITE_TOOLS))/bin:$$PATH" zensical build --strict
+	@rm -rf build/site && mv $(SITE_SOURCE)/site build/site
+	@echo "To read it, run: python3 -m http.server --bind 127.0.0.1 --directory build/site"
+.PHONY: site
+
 clean:
 	rm -rf build
 
@@ -397,6 +421,7 @@ Measure (tests/bench/README.md lists every benchmark)
 Develop
   make format             format the sources
   make docs               regenerate the reference pages
+  make site               build the manual as a web site in build/site
   make clean              remove the build directory
 endef
 

@@ -40,3 +40,17 @@ jobs:
           path: |
             build/check/
             build/integration/
+
+  site:
+    runs-on: ubuntu-24.04
+    container: debian:12
+    timeout-minutes: 20
+    steps:
+      - run: apt-get update -qq && apt-get install -y -qq git ca-certificates make
+      - uses: actions/checkout@v4
+      - run: make site
+      - uses: actions/upload-artifact@v4
+        with:
+          name: site
+          path: build/site/
+          if-no-files-found: error

@@ -210,10 +210,10 @@ def publish(part: str, results: dict[str, Any]) -> None:
     save(f"tests/bench/results/{part}.json", results)
     if part == "peers":
         paste(MANUAL, "<!-- peers -->", table.published(Results(results)))
+        paste("README.md", "<!-- peers -->", table.headlines(Results(results)))
         print("", table.markdown(Results(results)), table.diagnostics(Results(results)), sep="\n\n")
     elif part == "alone":
         paste(MANUAL, "<!-- bench -->", readme.complete(results))
-        paste("README.md", "<!-- bench -->", readme.headlines(results))
     else:
         paste(MANUAL, f"<!-- {part} -->", ONCE.get(part, boundaries_table)(results))
     print(f"Published: {part}")

@@ -1,4 +1,4 @@
-"""Formats several runs of `annal bench` as the tables of README.md and docs/reference/benchmarks.md."""
+"""Formats several runs of `annal bench` as the table of docs/reference/benchmarks.md."""
 
 from summary import count, markdown_table, summarize, two_digits
 
@@ -27,13 +27,6 @@ APPENDS = {
 SECONDS = {
     "failover": "Failover: leader killed to next acknowledged append ({samples} times)",
     "restart": "Restart until caught up ({samples} times)",
-}
-HEADLINES = {
-    "append-1": "Appends, 1 in flight",
-    "append-64": "Appends, 64 in flight",
-    "batch-100": "Appends in batches of 100",
-    "read-all": "Sequential read from a follower",
-    "failover": "Failover: leader killed to next acknowledged append",
 }
 # These have their own baseline, so their rates are not comparable with that of append-64.
 RATIO_ONLY = ("condition", "backup")
@@ -82,10 +75,6 @@ def provenance(results):
         f"Medians of {len(results['rounds'])} runs, with their range. "
         "The maximum latency is the highest of all runs."
     )
-
-
-def headlines(results):
-    return f"{table(results, HEADLINES)}\n\n{provenance(results)}"
 
 
 def complete(results):

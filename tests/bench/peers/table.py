@@ -130,6 +130,15 @@ def factors(results: Results) -> str:
     return markdown_table(["Workload", *results.peers()], [row for row in rows if set(row[1:]) != {"–"}])
 
 
+def headlines(results: Results) -> str:
+    """Returns the README's table: annal's relative throughput against replicated stores that sync."""
+    peers = {"postgres": "PostgreSQL", "nats-sync": "NATS JetStream", "kafka-sync": "Kafka"}
+    titles = {"append-64": "Appends, 64 in flight", "read-all": "Reading the whole log"}
+    lines = [line for line in LINES if line.row in titles and line.field == "events_per_s"]
+    rows = [[titles[line.row], *(factor_cell(results, line, peer) for peer in peers)] for line in lines]
+    return markdown_table(["Workload", *peers.values()], rows)
+
+
 def noise(rows: list[Row]) -> Iterator[str]:
     other = [row["other_cores"] for row in rows if "other_cores" in row]
     steal = [row["steal_cores"] for row in rows if "steal_cores" in row]
