@@ -46,7 +46,7 @@ work() {
 }
 
 # A suite cannot prompt for a password, so sudo asks now.
-[ "$(id -u)" = 0 ] || [[ ! " $* " =~ \ check-(packages|containers|entry-points|second-site|sniffer)\  ]] || sudo true
+[ "$(id -u)" = 0 ] || [[ ! " $* " =~ \ check-(packages|containers|entry-points|full-disks|runbooks|second-site|sniffer)\  ]] || sudo true
 
 suites_begin build/integration
 echo "setup started, log: $logs/setup.log"
