@@ -1,9 +1,12 @@
 #include "base/file.h"
 
+#include "base/checksum.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 void file_fill_standard_streams(void)
@@ -40,6 +43,51 @@ int file_sync_parent(const char *path, struct error *error)
 	memcpy(directory, path, (size_t)(slash - path) + 1);
 	directory[slash - path + 1] = '\0';
 	return file_sync_directory(directory, error);
+}
+
+int file_sync_name(const char *path, int file, struct error *error)
+{
+	int status = file_sync_parent(path, error);
+
+	if (status != -EACCES && status != -EPERM && status != -EINVAL && status != -ENOTSUP)
+		return status;
+	return syncfs(file) == 0 ? 0 : error_set_errno(error, errno, "cannot sync %s", path);
+}
+
+int file_make_directory(const char *path, unsigned mode, struct error *error)
+{
+	char sibling[PATH_MAX];
+
+	/* The text of a path such as "." or "backups/" does not name its parent. */
+	if ((size_t)snprintf(sibling, sizeof sibling, "%s/../.", path) >= sizeof sibling)
+		return error_set(error, -ENAMETOOLONG,
+				 "the path '%.100s…' is too long; use a shorter path", path);
+	if (mkdir(path, mode) != 0 && errno != EEXIST)
+		return error_set_errno(error, errno, "cannot create %s", path);
+	int directory = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	if (directory < 0)
+		return error_set_errno(error, errno, "cannot open the directory %s", path);
+	int status = file_sync_name(sibling, directory, error);
+
+	close(directory);
+	return status;
+}
+
+uint64_t file_system_id(const char *path)
+{
+	char boot_id[36];
+	struct stat found;
+	int file = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+
+	if (file < 0)
+		return 0;
+	bool is_known =
+		read(file, boot_id, sizeof boot_id) == sizeof boot_id && stat(path, &found) == 0;
+
+	close(file);
+	/* JSON numbers hold 53 bits exactly. */
+	return is_known ? checksum64_seeded(boot_id, sizeof boot_id, found.st_dev) >> 11 : 0;
 }
 
 int file_write_and_close(int file, const char *path, struct span bytes, struct error *error)

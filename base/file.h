@@ -18,6 +18,15 @@ void file_fill_standard_streams(void);
 int file_sync_directory(const char *directory, struct error *error);
 /* Syncs the directory that holds the name of `path`. */
 int file_sync_parent(const char *path, struct error *error);
+/*
+ * Like file_sync_parent, for a place that a user has chosen. If the parent cannot be read or does not support syncing, this
+ * syncs the whole file system of `file`, which is an open descriptor of `path`.
+ */
+int file_sync_name(const char *path, int file, struct error *error);
+/* Creates a directory unless it exists, and makes its name durable. */
+int file_make_directory(const char *path, unsigned mode, struct error *error);
+/* Returns a number that identifies the path's file system among all machines until the next boot, or 0 if it is unknown. */
+uint64_t file_system_id(const char *path);
 /* Writes and syncs an open file, and closes it in any case. */
 int file_write_and_close(int file, const char *path, struct span bytes, struct error *error);
 /*

@@ -69,10 +69,11 @@ struct workers *workers_new(uint32_t threads, const char *thread_name)
 	workers->threads_count = threads;
 	snprintf(workers->name, sizeof workers->name, "%s", thread_name);
 	/*
-	 * The new threads inherit a mask that blocks all signals: those are for the thread that
-	 * handles them.
+	 * The new threads leave signals to the thread that handles them. SIGBUS is the exception: a failed read of a mapped file
+	 * raises it on the reading thread, and if it were blocked, the kernel would kill the process without calling the handler.
 	 */
 	sigfillset(&all);
+	sigdelset(&all, SIGBUS);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
 	for (uint32_t i = 0; i < threads; i++)
 		thread_start(&workers->threads[i], run_worker, workers);

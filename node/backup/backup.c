@@ -6,6 +6,7 @@
 #include "base/checksum.h"
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/file.h"
 #include "base/hex.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -116,6 +117,9 @@ static void answer_failure(struct backup_job *job, struct request *request)
 	case -EACCES:
 	case -EPERM:
 	case -EROFS:
+	case -ENOSPC:
+	case -EDQUOT:
+	case -EFBIG:
 	case -ELOOP:
 	case -ENAMETOOLONG:
 		request_answer_invalid(request, "path", "%s", message);
@@ -170,14 +174,22 @@ static struct request *take_reading(struct backup_job *job)
 	return request;
 }
 
+/* A continuous backup, which names the cluster, must leave the node's reserve if it writes to the same disk. */
+static bool describes_disk(struct request *request)
+{
+	struct span cluster_id = {0};
+
+	return request_arg_str(request, "cluster_id", &cluster_id) && cluster_id.data != NULL;
+}
+
 /* Begins a response in pooled memory, which saves a page fault for every 4 KiB. The piece is appended to it. */
-static void begin_piece(struct node *node, struct buffer *page)
+static void begin_piece(struct request *request, struct buffer *page)
 {
 	static const uint8_t headroom[SESSION_PAGE_HEADROOM], bin_header[MP_WIDE_HEADER_BYTES];
 
-	page_pool_take(node->page_pool, true, page);
+	page_pool_take(request->node->page_pool, true, page);
 	buffer_append(page, headroom, sizeof headroom);
-	mp_write_map(page, 4);
+	mp_write_map(page, describes_disk(request) ? 6 : 4);
 	mp_write_string(page, "piece");
 	buffer_append(page, bin_header, sizeof bin_header); /* send_piece fills it in */
 	ASSERT(page->size == PIECE_OFFSET);
@@ -193,6 +205,10 @@ static void send_piece(struct request *request, struct buffer *page, uint64_t po
 	mp_put_bool(page, "end", size == 0);
 	mp_put_u64(page, "position", position);
 	mp_put_u64(page, "reached", reached);
+	if (describes_disk(request)) {
+		mp_put_u64(page, "file_system_id", request->node->backup->file_system_id);
+		mp_put_u64(page, "disk_reserve_bytes", request->node->settings.disk_free_bytes);
+	}
 	request_answer_page(request, page);
 	request_release(request);
 }
@@ -202,7 +218,7 @@ static void send_end(struct request *request, uint64_t position)
 	struct node *node = request->node;
 	struct buffer page;
 
-	begin_piece(node, &page);
+	begin_piece(request, &page);
 	send_piece(request, &page, position, position);
 	page_pool_give(node->page_pool, &page);
 }
@@ -370,7 +386,7 @@ static void hand_out(struct backup_job *job)
 	if (job->reading == NULL)
 		return;
 	(void)request_arg_u64(job->reading, "limit", 1, BACKUP_PIPE_BYTES, &limit);
-	begin_piece(job->node, &page);
+	begin_piece(job->reading, &page);
 	/* The end is answered when the thread has ended, so that the next backup may begin at once. */
 	if (backup_pipe_take(&job->pipe, limit, &page) == BACKUP_TAKEN_SOME)
 		send_piece(take_reading(job), &page, atomic_load(&job->wanted),
@@ -614,6 +630,7 @@ struct backup_service *backup_service_new(struct node *node)
 	}
 	pthread_mutex_init(&service->history_lock, NULL);
 	pthread_mutex_init(&service->save_lock, NULL);
+	service->file_system_id = file_system_id(node->settings.data_dir);
 	service->save.run = save_confirmations;
 	backup_history_load(&service->history, node->settings.data_dir);
 	return service;

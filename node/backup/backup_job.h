@@ -55,6 +55,7 @@ struct backup_service {
 	uint64_t audited
 		[BACKUP_AUDITED_READERS]; /* hashes of the last accounts and connections that read increments */
 	uint32_t audited_count;
+	uint64_t file_system_id; /* of the data directory */
 };
 
 /* Writes the history's file, including `made` unless it is NULL, and logs a failure. Any thread. */

@@ -312,7 +312,7 @@ static void change_in_place(const char *path)
 	close(fd);
 }
 
-/* A crash may cut the line short. That does no harm: an empty name counts as none. */
+/* A crash may cut the line short. That does no harm: an empty mark counts as none. */
 static int write_line(int fd, const char *path, const char *line, struct error *error)
 {
 	if (ftruncate(fd, 0) != 0 || dprintf(fd, "%s\n", line) < 0)
@@ -322,24 +322,33 @@ static int write_line(int fd, const char *path, const char *line, struct error *
 
 static int write_name(const char *path, const char *cluster_name, struct error *error)
 {
-	char name_path[PATH_BYTES];
+	char name_path[PATH_BYTES], line[SETTING_TEXT_BYTES + 1];
 
 	path_in(path, "cluster", name_path);
 	if (access(name_path, F_OK) == 0)
 		return 0;
-	int fd = open(name_path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+	/* The lock file identifies a data directory, so it must be durable before any other file. */
+	int status = file_sync_directory(path, error);
 
-	if (fd < 0)
-		return error_set_errno(error, errno, "cannot create %s", name_path);
-	int status = write_line(fd, name_path, cluster_name, error);
+	snprintf(line, sizeof line, "%s\n", cluster_name);
+	return status != 0 ? status : file_replace(name_path, span_of_string(line), error);
+}
 
-	close(fd);
-	return status;
+/* The process ID only serves error messages, so a full disk must not prevent the start. Overwriting needs no new block. */
+static int write_process_id(int fd, const char *path, struct error *error)
+{
+	char line[32];
+	int size = snprintf(line, sizeof line, "%ld\n", (long)getpid());
+
+	if ((pwrite(fd, line, (size_t)size, 0) >= 0 && ftruncate(fd, size) == 0) ||
+	    errno == ENOSPC || errno == EDQUOT)
+		return 0;
+	return error_set_errno(error, errno, "cannot write %s", path);
 }
 
 int data_dir_make(const char *path, const char *cluster_name, int *lock_fd, struct error *error)
 {
-	char lock_path[PATH_BYTES], pid[32];
+	char lock_path[PATH_BYTES];
 	int status = make_directories(path, error);
 
 	if (status != 0)
@@ -350,9 +359,7 @@ int data_dir_make(const char *path, const char *cluster_name, int *lock_fd, stru
 		status = lock_file(lock_path, O_CREAT, lock_fd, error);
 	if (status != 0)
 		return status;
-	/* The process id is for people only: the lock itself is the kernel's. */
-	snprintf(pid, sizeof pid, "%ld", (long)getpid());
-	status = write_line(*lock_fd, lock_path, pid, error);
+	status = write_process_id(*lock_fd, lock_path, error);
 	if (status != 0)
 		return status;
 	return write_name(path, cluster_name, error);

@@ -1,5 +1,6 @@
 #include "node/offline/connection_text.h"
 
+#include "base/file.h"
 #include "base/tls/authority.h"
 #include "base/tls/cluster_key.h"
 #include "node/cluster/member_file.h"
@@ -49,8 +50,8 @@ int make_certificate_command(int argc, char **argv)
 				"name or IP address that clients connect to");
 	snprintf(authority, sizeof authority, "%s/" AUTHORITY_FILE, argv[0]);
 	snprintf(node, sizeof node, "%s/" NODE_FILE, argv[0]);
-	(void)mkdir(argv[0], 0755); /* creating the files reports a failure */
-	if (authority_make(authority, node, argv + 1, (size_t)argc - 1, &error) != 0)
+	if (file_make_directory(argv[0], 0755, &error) != 0 ||
+	    authority_make(authority, node, argv + 1, (size_t)argc - 1, &error) != 0)
 		return complain(error.message);
 	printf("Created %s, valid for %d days. Copy it to every node, make it readable only by\n"
 	       "the user that runs annald, and set tls-cert-file to its path.\n"

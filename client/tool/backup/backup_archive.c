@@ -13,15 +13,9 @@
 
 static int make_directory(const struct backup_archive *archive, struct error *error)
 {
-	char path[PATH_MAX];
-
 	if (strlen(archive->path) > BACKUP_DIR_PATH_BYTES_MAX)
 		return error_set(error, -EINVAL, "the path of the backup directory is too long");
-	if (mkdir(archive->path, 0700) != 0 && errno != EEXIST)
-		return error_set_errno(error, errno, "cannot create %s", archive->path);
-	snprintf(path, sizeof path, "%s/..", archive->path);
-	(void)file_sync_directory(path, error); /* the parent may not be readable */
-	return 0;
+	return file_make_directory(archive->path, 0700, error);
 }
 
 /* Reads only the full backups and the newest increments, so that a start takes no longer than listing the directory. */

@@ -26,7 +26,6 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <sys/param.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #define CLOCK_SKEW_MS     5000 /* by which two correct clocks may differ */
@@ -35,7 +34,6 @@
 #define FULL_RETRY_MS_MAX (3600 * 1000)
 #define REPEAT_MS         60000 /* between two reports of a lasting failure */
 #define UPLOAD_LAG_MS     60000 /* beyond the interval, up to which a remote copy is current */
-#define RESERVED_BYTES    (256 * MIB) /* that a periodic full backup leaves for increments */
 
 /* Increments or full backups. */
 struct task {
@@ -152,6 +150,7 @@ static enum backup_outcome attempt_increment(void *arg, struct backup_source *so
 	struct backup_archive *archive = &follower->archive;
 	const struct backup_archive_end end = backup_archive_end(archive);
 	struct backup_download download = {.path = archive->increment_partial,
+					   .directory = archive->path,
 					   .is_increment = true,
 					   .after = end.position,
 					   .after_hash = end.hash};
@@ -196,25 +195,12 @@ static bool take_increment(struct follower *follower)
 
 /* ---- full backups ---- */
 
-static uint64_t reserve_of(const char *directory)
-{
-	struct statvfs disk;
-
-	if (statvfs(directory, &disk) != 0)
-		return 0;
-	uint64_t part = (uint64_t)disk.f_blocks * disk.f_frsize / 20;
-
-	return part < RESERVED_BYTES ? part : RESERVED_BYTES;
-}
-
 static enum backup_outcome attempt_full(void *arg, struct backup_source *source)
 {
 	struct follower *follower = arg;
 	struct backup_archive *archive = &follower->archive;
-	const struct backup_archive_end end = backup_archive_end(archive);
-	struct backup_download download = {
-		.path = archive->full_partial,
-		.reserved_bytes = end.exists && !end.needs_full ? reserve_of(archive->path) : 0};
+	struct backup_download download = {.path = archive->full_partial,
+					   .directory = archive->path};
 
 	if (!source->is_current)
 		return BACKUP_UNAVAILABLE;

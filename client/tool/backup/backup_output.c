@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "client/tool/shared/progress.h"
+#include "client/tool/shared/replace.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
@@ -35,12 +36,6 @@ bool backup_output_write_all(int file, struct annal_bytes bytes)
 		left -= (size_t)written;
 	}
 	return true;
-}
-
-/* Of a file, the end of a backup is its being on the disk. Pipes and devices have no such thing. */
-static bool sync_output(void)
-{
-	return fsync(STDOUT_FILENO) == 0 || errno == EINVAL || errno == EROFS || errno == ENOTSUP;
 }
 
 static enum tool_exit output_failed(void)
@@ -102,7 +97,7 @@ enum tool_exit backup_output_write(struct tool *tool, uint64_t *position)
 			show_ms = clock_monotonic_ms() + tool_progress_ms();
 		}
 	}
-	if (!sync_output())
+	if (!tool_sync_output(STDOUT_FILENO))
 		return output_failed();
 	tool_progress_clear();
 	tool_complain("backup: complete; wrote %" PRIu64

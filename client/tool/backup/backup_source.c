@@ -1,6 +1,7 @@
 #include "client/tool/backup/backup_source.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/format/backup_sums.h"
 #include "base/hex.h"
 #include "base/mp.h"
@@ -12,12 +13,15 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <sys/param.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #define TIMEOUT_MS_FIRST 2000u /* one silent node must not delay an increment for long */
 #define TIMEOUT_MS_MAX   32000u
 #define ID_TEXT_BYTES    (2 * BACKUP_CLUSTER_ID_BYTES + 1)
+#define MARGIN_BYTES     (64 * MIB) /* that a full backup leaves above a node's reserve */
+#define NODE_INODES      64         /* that a backup leaves to a node */
 
 /* ---- nodes ---- */
 
@@ -269,17 +273,16 @@ enum backup_outcome backup_source_try(struct backup_source *source,
 
 /* ---- downloads ---- */
 
-/* Calls backup_read with `after`, `cluster_id` and the `count` further parameters in `pairs`. */
-static enum annal_code call_after(struct backup_source *source, uint64_t after, uint32_t count,
-				  struct buffer *pairs, struct span *result)
+/* Calls backup_read with `cluster_id` and the `count` parameters in `pairs`. */
+static enum annal_code call_read(struct backup_source *source, uint32_t timeout_ms, uint32_t count,
+				 struct buffer *pairs, struct span *result)
 {
 	char id[ID_TEXT_BYTES];
 
 	format_id(source, id);
-	mp_put_u64(pairs, "after", after);
 	mp_put_string(pairs, "cluster_id", id);
-	enum annal_code code = call(source, "backup_read", count + 2, buffer_span(pairs),
-				    2 * source->timeout_ms, result);
+	enum annal_code code =
+		call(source, "backup_read", count + 1, buffer_span(pairs), timeout_ms, result);
 
 	buffer_close(pairs);
 	return code;
@@ -291,28 +294,39 @@ enum backup_outcome backup_source_confirm(struct backup_source *source, uint64_t
 	struct buffer pairs = {0};
 	struct span result;
 
+	mp_put_u64(&pairs, "after", position);
 	mp_put_bool(&pairs, "confirm", true);
 	if (name != NULL)
 		mp_put_string(&pairs, "name", name);
-	enum annal_code code = call_after(source, position, 1u + (name != NULL), &pairs, &result);
+	enum annal_code code =
+		call_read(source, 2 * source->timeout_ms, 2u + (name != NULL), &pairs, &result);
 
 	if (code == ANNAL_INVALID_ARGUMENT && name != NULL) /* release 0.3 has no names */
 		return backup_source_confirm(source, position, NULL);
 	return code == ANNAL_OK ? BACKUP_DONE : failed(source);
 }
 
-static enum backup_outcome begin_increment(struct backup_source *source,
-					   const struct backup_download *download,
-					   struct annal_backup_piece *piece)
+/* Reads an increment's first piece or a later piece of a full backup, and learns whether the node shares the disk. */
+static enum backup_outcome read_piece_and_reserve(struct backup_source *source,
+						  const struct backup_download *download,
+						  struct annal_backup_piece *piece)
 {
 	struct buffer pairs = {0};
 	struct span result, bytes;
+	enum annal_code code;
+	uint64_t id;
 	char hash[24];
 
-	snprintf(hash, sizeof hash, "%016" PRIx64, download->after_hash);
-	mp_put_string(&pairs, "hash", hash);
-	enum annal_code code = call_after(source, download->after, 1, &pairs, &result);
-
+	if (download->is_increment) {
+		snprintf(hash, sizeof hash, "%016" PRIx64, download->after_hash);
+		mp_put_string(&pairs, "hash", hash);
+		mp_put_u64(&pairs, "after", download->after);
+		code = call_read(source, 2 * source->timeout_ms, 2, &pairs, &result);
+	} else {
+		mp_put_u64(&pairs, "offset", download->bytes);
+		mp_put_u64(&pairs, "limit", 1); /* a slow link must not cause a timeout */
+		code = call_read(source, 4 * source->timeout_ms, 2, &pairs, &result);
+	}
 	if (code != ANNAL_OK)
 		return failed(source);
 	MP_UNPACK(response, result);
@@ -322,7 +336,10 @@ static enum backup_outcome begin_increment(struct backup_source *source,
 				"the response to backup_read is malformed");
 		return BACKUP_UNAVAILABLE;
 	}
-	*piece = (struct annal_backup_piece){.bytes = {bytes.data, bytes.size}};
+	piece->bytes = (struct annal_bytes){bytes.data, bytes.size};
+	if (mp_u64(mp_get(response, "file_system_id"), &id) && id != 0 &&
+	    id == file_system_id(download->directory))
+		(void)mp_u64(mp_get(response, "disk_reserve_bytes"), &source->node_reserve_bytes);
 	return BACKUP_DONE;
 }
 
@@ -331,7 +348,7 @@ static enum backup_outcome read_piece(struct backup_source *source,
 				      struct annal_backup_piece *piece)
 {
 	if (download->is_increment && download->bytes == 0)
-		return begin_increment(source, download, piece);
+		return read_piece_and_reserve(source, download, piece);
 	/* A full backup cannot resume on another node, so it is worth a longer wait. */
 	uint32_t timeout_ms = download->bytes == 0 || download->is_increment
 				      ? 4 * source->timeout_ms
@@ -350,12 +367,41 @@ static enum backup_outcome cannot_write(struct backup_source *source,
 	return BACKUP_CANNOT_WRITE;
 }
 
-static bool leaves_room(const struct backup_download *download, int file)
+/*
+ * Returns the free space that a download must leave. A full backup leaves room for increments, and for a node with the default
+ * reserve that this source does not know of. Increments protect acknowledged writes, so they continue into a node's reserve.
+ */
+static uint64_t bytes_to_leave(uint64_t node_bytes, bool is_increment, uint64_t disk_bytes)
+{
+	if (is_increment)
+		return MIN(node_bytes, LIMIT_DISK_FREE_BYTES) / 2;
+	uint64_t least = MIN(disk_bytes / 20, LIMIT_DISK_FREE_BYTES + MARGIN_BYTES);
+
+	return MAX(least, node_bytes + MIN(node_bytes / 4, MARGIN_BYTES));
+}
+
+static int check_room(struct backup_source *source, const struct backup_download *download,
+		      int file, size_t size)
 {
 	struct statvfs disk;
 
-	return download->reserved_bytes == 0 || fstatvfs(file, &disk) != 0 ||
-	       (uint64_t)disk.f_bavail * disk.f_frsize >= download->reserved_bytes;
+	if (fstatvfs(file, &disk) != 0)
+		return 0;
+	uint64_t left = bytes_to_leave(source->node_reserve_bytes, download->is_increment,
+				       (uint64_t)disk.f_blocks * disk.f_frsize);
+
+	if (left > 0 && (uint64_t)disk.f_bavail * disk.f_frsize < left + size)
+		return error_set(&source->error, -ENOSPC,
+				 "cannot write %s: the disk must keep %" PRIu64
+				 " MiB free; free up space, or back up to another disk",
+				 download->path, (uint64_t)(left / MIB));
+	/* Some file systems have no limit on inodes, and report 0. */
+	if (source->node_reserve_bytes > 0 && disk.f_favail > 0 && disk.f_favail < NODE_INODES)
+		return error_set(&source->error, -ENOSPC,
+				 "cannot write %s: a node needs the file system's last inodes; "
+				 "delete files, or back up to another disk",
+				 download->path);
+	return 0;
 }
 
 /* Writes the first piece, which has arrived, and all that follow. */
@@ -374,16 +420,18 @@ static enum backup_outcome write_pieces(struct backup_source *source,
 			return cannot_write(source, download, EINTR);
 		if (backup_sums_add(sums, bytes, &source->error) != 0)
 			return BACKUP_UNAVAILABLE;
+		if (check_room(source, download, file->descriptor, bytes.size) != 0)
+			return BACKUP_CANNOT_WRITE;
 		if (!direct_file_write(file, bytes))
 			return cannot_write(source, download, errno);
-		if (!leaves_room(download, file->descriptor))
-			return cannot_write(source, download, ENOSPC);
 		download->bytes += bytes.size;
 		if (!download->is_increment && clock_monotonic_ms() >= show_ms) {
 			tool_progress_show("backup", piece->reached, piece->position, "position");
 			show_ms = clock_monotonic_ms() + tool_progress_ms();
 		}
-		outcome = read_piece(source, download, piece);
+		outcome = !download->is_increment && download->bytes == bytes.size
+				  ? read_piece_and_reserve(source, download, piece)
+				  : read_piece(source, download, piece);
 	}
 	return outcome == BACKUP_DONE && !direct_file_finish(file)
 		       ? cannot_write(source, download, errno)

@@ -30,6 +30,8 @@ struct backup_source {
 	uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES];
 	/* Whether the leader confirmed that the current node had every acknowledged write when the attempt began. */
 	bool is_current;
+	uint64_t
+		node_reserve_bytes; /* disk-free-bytes of a node that shares the destination's disk; 0: none is known */
 	struct error error; /* why the last call failed */
 };
 
@@ -51,13 +53,14 @@ struct backup_download {
 	const char *path; /* created or replaced; removed after a failure */
 	bool is_increment;
 	uint64_t after, after_hash;
-	uint64_t reserved_bytes; /* fail before the destination's free space falls below this */
+	const char *directory; /* that contains `path` */
 	/* Results. The file is synced and checked. There is none if the log has not grown. */
 	bool is_empty;
 	struct backup_header header;
 	uint64_t bytes;
 };
 
+/* Fails before it takes the disk space that increments or a node on the same disk need. */
 enum backup_outcome backup_source_download(struct backup_source *source,
 					   struct backup_download *download);
 /* Tell the current node that the backup is stored up to this position, for its metrics. `name` can be NULL. */

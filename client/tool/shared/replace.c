@@ -66,9 +66,27 @@ FILE *tool_replace_open(struct tool_replacement *replacement, const char *path)
 /* Gives the part the old file's owner and permissions. Returns false if renaming it would still change something. */
 static bool imitate(const char *target, const struct stat *old, int part)
 {
-	return old->st_nlink == 1 && listxattr(target, NULL, 0) <= 0 &&
-	       flistxattr(part, NULL, 0) <= 0 && fchown(part, old->st_uid, old->st_gid) == 0 &&
+	return listxattr(target, NULL, 0) <= 0 && flistxattr(part, NULL, 0) <= 0 &&
+	       fchown(part, old->st_uid, old->st_gid) == 0 &&
 	       fchmod(part, old->st_mode & 07777) == 0;
+}
+
+/* Gives the part as many of the old file's attributes as this user may set. */
+static void copy_attributes(const char *target, const struct stat *old, int part)
+{
+	static char names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
+	ssize_t size = listxattr(target, names, sizeof names);
+
+	for (ssize_t at = 0; at < size; at += (ssize_t)strlen(names + at) + 1) {
+		ssize_t value_size = getxattr(target, names + at, value, sizeof value);
+
+		if (value_size >= 0)
+			(void)fsetxattr(part, names + at, value, (size_t)value_size, 0);
+	}
+	bool has_group = fchown(part, old->st_uid, old->st_gid) == 0 ||
+			 fchown(part, (uid_t)-1, old->st_gid) == 0;
+
+	(void)fchmod(part, old->st_mode & (has_group ? 0777 : 0707));
 }
 
 /* The space is reserved first, so that a full disk does not destroy the old contents. */
@@ -94,22 +112,33 @@ static bool publish(const struct tool_replacement *replacement, int part)
 {
 	struct error error;
 	struct stat old;
+	bool exists = stat(replacement->target, &old) == 0;
+	bool has_links =
+		exists && old.st_nlink > 1; /* an archived copy, which must not be overwritten */
 
-	if (stat(replacement->target, &old) == 0 && !imitate(replacement->target, &old, part))
+	if (has_links)
+		copy_attributes(replacement->target, &old, part);
+	else if (exists && !imitate(replacement->target, &old, part))
 		return overwrite(replacement->target, part);
-	if (rename(replacement->part, replacement->target) !=
-	    0) /* EBUSY: the file is a mount point */
-		return errno == EBUSY && overwrite(replacement->target, part);
-	(void)file_sync_parent(replacement->target,
-			       &error); /* the directory need not be readable */
-	return true;
+	if (exists && !tool_sync_output(part)) /* the new attributes */
+		return false;
+	/* EBUSY means that the file is a mount point. */
+	if (rename(replacement->part, replacement->target) != 0)
+		return errno == EBUSY && !has_links && overwrite(replacement->target, part);
+	errno = -file_sync_name(replacement->target, part, &error);
+	return errno == 0;
+}
+
+bool tool_sync_output(int file)
+{
+	/* EROFS is an error: ext4 reports it after a disk failure. */
+	return fsync(file) == 0 || errno == EINVAL || errno == ENOTSUP;
 }
 
 bool tool_replace_close(const struct tool_replacement *replacement, FILE *file, bool is_complete)
 {
 	bool has_part = replacement->part[0] != '\0';
-	bool is_done = is_complete && fflush(file) == 0 &&
-		       (fsync(fileno(file)) == 0 || errno == EINVAL || errno == EROFS) &&
+	bool is_done = is_complete && fflush(file) == 0 && tool_sync_output(fileno(file)) &&
 		       (!has_part || publish(replacement, fileno(file)));
 	int problem = errno;
 

@@ -1,6 +1,6 @@
 /*
- * Writes a user's output file. An existing file keeps its contents until the new ones are complete, and nothing else about
- * it changes: not its owner, permissions or extended attributes, and no link that leads to it.
+ * Writes a user's output file durably. An existing file keeps its contents until the new ones are complete. It also keeps its
+ * owner, permissions and extended attributes, and the symbolic links to it. Other hard links keep the old contents.
  */
 #ifndef CLIENT_TOOL_REPLACE_H
 #define CLIENT_TOOL_REPLACE_H
@@ -19,5 +19,7 @@ struct tool_replacement {
 FILE *tool_replace_open(struct tool_replacement *replacement, const char *path);
 /* Closes the stream, and publishes the contents if they are complete. Returns false if it has not; errno says why. */
 bool tool_replace_close(const struct tool_replacement *replacement, FILE *file, bool is_complete);
+/* Syncs a descriptor, unless it is a pipe or device that cannot be synced. Returns false with errno set. */
+bool tool_sync_output(int file);
 
 #endif

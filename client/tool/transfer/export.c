@@ -174,8 +174,13 @@ static enum tool_exit close_file(struct sink *sink, enum tool_exit outcome)
 
 static enum tool_exit close_sink(struct sink *sink, enum tool_exit outcome)
 {
-	if (sink->path != NULL)
+	if (sink->path != NULL) {
 		outcome = close_file(sink, outcome);
+	} else if (outcome == TOOL_DONE && fflush(stdout) == 0 &&
+		   !tool_sync_output(STDOUT_FILENO)) {
+		tool_complain("export: cannot sync standard output: %s", strerror(errno));
+		outcome = TOOL_REFUSED;
+	}
 	ZSTD_freeCStream(sink->zstd);
 	buffer_close(&sink->text);
 	buffer_close(&sink->packed);

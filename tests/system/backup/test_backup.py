@@ -360,7 +360,7 @@ class BackupTest(BackupCase):
         self.addCleanup(process.kill)
         self.wait_answers(node)
         answer = self.assert_error(
-            "INTERNAL", self.connect(node), "backup",
+            "INVALID_ARGUMENT", self.connect(node), "backup",
             {"path": os.path.join(node.folder, "backup"), "timeout_ms": 20000}
         )
         self.assertIn("disk", answer["message"])

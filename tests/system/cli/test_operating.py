@@ -30,7 +30,7 @@ class OutputTest(Tool, SharedCase):
             target.chmod(0o640)
             os.chown(target, *((1, 1) if os.getuid() == 0 else (-1, -1)))
 
-        ways = {"mode": restrict, "symbolic": link(lambda to, at: at.symlink_to(to.name)), "hard": link(os.link)}
+        ways = {"mode": restrict, "symbolic": link(lambda to, at: at.symlink_to(to.name))}
         for name, prepare in ways.items():
             with self.subTest(name):
                 target = self.directory / name
@@ -42,6 +42,15 @@ class OutputTest(Tool, SharedCase):
                 after = [(one.st_mode, one.st_uid, one.st_gid, one.st_nlink) for one in map(os.lstat, (given, target))]
                 self.assertEqual(after, before)
         self.assertEqual(list(self.directory.glob("*.part")), [])
+
+    def test_an_export_leaves_a_hard_link_to_the_previous_one_unchanged(self):
+        latest, archived = self.directory / "latest", self.directory / "monday"
+        latest.write_text("old")
+        latest.chmod(0o640)
+        os.link(latest, archived)
+        self.export(latest)
+        self.assertIn("Exported", latest.read_text())
+        self.assertEqual((archived.read_text(), latest.stat().st_mode), ("old", archived.stat().st_mode))
 
     def test_an_export_reaches_a_missing_target_and_an_open_descriptor(self):
         (self.directory / "latest").symlink_to("new")
