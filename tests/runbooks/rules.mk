@@ -1,8 +1,8 @@
 # check-runbooks: runs the commands of docs/operations on secure clusters in private namespaces. It needs root or sudo.
 #         TESTS='test_backups test_security.SecurityTest.test_rotate_the_cluster_key' runs these alone.
 INTEGRATION_SUITES   += check-runbooks
-INTEGRATION_PACKAGES += iproute2 curl openssl rclone
-INTEGRATION_SETUP    += $(B)/mutant/annald
+INTEGRATION_PACKAGES += iproute2 curl openssl rclone e2fsprogs
+INTEGRATION_SETUP    += $(B)/mutant/annald $(B)/model/shifted_clock.so
 RUNBOOK_TESTS := $(basename $(notdir $(wildcard tests/runbooks/test_*.py)))
 
 # Debian has no S3 server, and no client for conda-forge either.
@@ -16,7 +16,7 @@ build/minio/bin/minio:
 	    build/rattler/bin/python tests/runbooks/fetch_conda_package.py $(abspath build/minio) $(MINIO); \
 	fi
 
-check-runbooks: all $(B)/mutant/annald build/minio/bin/minio
+check-runbooks: all $(B)/mutant/annald $(B)/model/shifted_clock.so build/minio/bin/minio
 	@printf '%s\n' $(or $(TESTS),$(RUNBOOK_TESTS)) | xargs -n 1 -P 3 \
 	    $$([ "$$(id -u)" = 0 ] || echo sudo) env -C tests/runbooks ANNAL_BIN_DIR=$(abspath $(B)) \
 	    unshare --pid --fork --kill-child --mount-proc $(PYTHON) -B -m unittest
