@@ -73,12 +73,18 @@ static void check(struct argp_state *state, struct arguments *arguments)
 
 /* ---- processes ---- */
 
+static volatile sig_atomic_t is_terminated; /* while no process was awaited */
+
 /* The terminal sends SIGINT and SIGQUIT to the awaited process too. Its exit code then decides. */
 static void on_signal(int number)
 {
 	tool_interrupted = 1;
-	if ((number == SIGTERM || number == SIGHUP) && awaited > 0)
+	if (number != SIGTERM && number != SIGHUP)
+		return;
+	if (awaited > 0)
 		kill(awaited, SIGTERM);
+	else
+		is_terminated = 1;
 }
 
 static void catch_signals(void)
@@ -121,6 +127,9 @@ static bool finish(pid_t child)
 	int status = -1;
 
 	awaited = child;
+	if (is_terminated && child > 0)
+		kill(child, SIGTERM);
+	is_terminated = 0;
 	while (child > 0 && waitpid(child, &status, 0) < 0 && errno == EINTR)
 		continue;
 	awaited = 0;
