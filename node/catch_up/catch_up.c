@@ -545,7 +545,11 @@ static void work_done(struct node_post *post)
 /* Pauses or resumes the catch-up. Returns whether it may write. */
 static bool check_space(struct catch_up *catch_up)
 {
-	bool lacks_space = node_replica_status(catch_up->node)->pull_lacks_space;
+	const struct replica_status *status = node_replica_status(catch_up->node);
+	bool lacks_space = status->pull_lacks_space;
+	/* The disk is checked only now and then, so one tick may take only a part of the free space. */
+	bool is_too_fast =
+		status->disk_size_bytes > 0 && catch_up->tick_bytes > status->disk_free_bytes / 16;
 
 	if (lacks_space && !catch_up->is_paused)
 		log_warn("catch_up",
@@ -553,7 +557,7 @@ static bool check_space(struct catch_up *catch_up)
 			 "this node",
 			 "");
 	catch_up->is_paused = lacks_space;
-	return !lacks_space;
+	return !lacks_space && !is_too_fast;
 }
 
 /* Does whatever can be done now. */
@@ -574,6 +578,7 @@ static void advance(struct catch_up *catch_up)
 		move(catch_up, CATCH_UP_ENDING);
 		work_start(catch_up);
 	} else if (slot_at(catch_up, 0)->state == SLOT_FILLED && check_space(catch_up)) {
+		catch_up->tick_bytes += slot_at(catch_up, 0)->answer.size;
 		slot_move(slot_at(catch_up, 0), SLOT_INGESTING);
 		work_start(catch_up);
 	}
@@ -615,6 +620,7 @@ static void tick(uv_timer_t *timer)
 	struct catch_up *catch_up = CONTAINER_OF(timer, struct catch_up, timer);
 	int64_t now = clock_monotonic_ms();
 
+	catch_up->tick_bytes = 0;
 	if (catch_up->state == CATCH_UP_FETCHING && !catch_up->node->stopping) {
 		look_for_silence(catch_up, now);
 		if (catch_up->peer_lost != NULL)

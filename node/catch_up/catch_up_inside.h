@@ -51,7 +51,8 @@ struct catch_up {
 	 */
 	uint64_t needed;
 	uv_timer_t timer;
-	bool is_paused; /* for lack of disk space */
+	bool is_paused;      /* for lack of disk space */
+	uint64_t tick_bytes; /* of the pages ingested since the last tick */
 
 	/* The ring of slots: `first` holds the lowest positions. */
 	struct slot slots[LIMIT_PULLS_IN_FLIGHT];
