@@ -105,6 +105,28 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: a certificate ends in {{ $value | humanizeDuration }}"
+      # A token that is made for less than two hours is meant to expire.
+      - alert: AnnalTokenExpires
+        expr: max by (job, token) (annal_token_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 2h
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the token {{ $labels.token }} expires in {{ $value | humanizeDuration }}"
+      # A node rests for up to a day between two scrubs.
+      - alert: AnnalErasureUnscrubbed
+        expr: annal_erasure_unscrubbed_seconds > 48 * 3600
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }}: erased data is still on the disk after {{ $value | humanizeDuration }}"
+      - alert: AnnalMetricsIncomplete
+        expr: >-
+          annal_metrics_incomplete > 0
+          or (1 - up and on (job, instance) last_over_time(annal_build_info[1d])) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }}: metrics are missing, so other alerts cannot fire"
       - alert: AnnalInternalError
         expr: sum by (job, instance) (increase(annal_errors_total{code="INTERNAL"}[10m])) > 0
         labels: {severity: page}

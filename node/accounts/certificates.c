@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/tls/identity.h"
+#include "node/access/token_expiry.h"
 #include "node/core/core.h"
 #include <inttypes.h>
 #include <sys/stat.h>
@@ -25,6 +26,7 @@ struct certificates {
 	uint64_t refused;
 	int64_t reminded_ms,
 		warned_ms; /* when the log said that it is insecure, or that a certificate ends */
+	int64_t tokens_due_ms;      /* when to look for expiring tokens */
 	uint8_t hash[SECRET_BYTES]; /* of the files that were looked at last */
 	/* what a look has found, between the threads */
 	uint8_t found[SECRET_BYTES];
@@ -101,6 +103,9 @@ static void remind(struct certificates *certificates)
 			 "TLS connections working",
 			 "days=%" PRId64, days_left(node));
 	}
+	if (now_ms >= certificates->tokens_due_ms)
+		certificates->tokens_due_ms =
+			now_ms + (token_expiry_warn(node->access) ? REMIND_DAY_MS : REMIND_MS);
 }
 
 static void warn_of_open_key(const char *path)

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/tls/identity.h"
 #include "base/version.h"
+#include "node/access/token_expiry.h"
 #include "node/backup/backup.h"
 #include "node/core/core.h"
 #include "node/group/groups.h"
@@ -249,9 +250,17 @@ static void write_groups(struct buffer *into, struct node *node)
 static void write_sample(struct buffer *into, struct node *node)
 {
 	const struct sample *found = sampler_get(node->sampler);
+	bool is_current = found->known && clock_monotonic_ms() - found->begun_ms < SAMPLER_MS;
+	int64_t unscrubbed_ns = cluster_clock_ns(&node->clock) - found->unscrubbed_ns;
 
+	gauge(into, "annal_metrics_incomplete",
+	      "1 if a measurement has failed or is late, so that metrics are missing or outdated",
+	      !is_current || found->has_failed ? 1 : 0);
 	if (!found->known)
 		return;
+	gauge(into, "annal_erasure_unscrubbed_seconds",
+	      "Age of the oldest erasure that this node has not scrubbed; 0 if there is none",
+	      found->unscrubbed_ns != 0 && unscrubbed_ns > 0 ? (double)unscrubbed_ns / 1e9 : 0);
 	begin(into, "annal_disk_used_bytes", "gauge", "Size of this node's files");
 	buffer_append_format(into, "annal_disk_used_bytes{what=\"tables\"} %" PRIu64 "\n",
 			     found->table_bytes);
@@ -267,8 +276,24 @@ static void write_sample(struct buffer *into, struct node *node)
 	      (double)found->address_bytes);
 	gauge(into, "process_open_fds", "Open files and connections", (double)found->open_files);
 	/* An outdated lag could raise or hide an alert, so it is left out. */
-	if (clock_monotonic_ms() - found->begun_ms < SAMPLER_MS)
+	if (is_current)
 		write_consumers(into, found);
+}
+
+static void write_tokens(struct buffer *into, struct node *node)
+{
+	static const char name[] = "annal_token_expiry_timestamp_seconds";
+	struct buffer list = {0};
+	size_t count = token_expiry_list(node->access, &list);
+	const struct token_expiry *tokens = (const void *)list.data;
+
+	begin(into, name, "gauge", "Unix time at which a token expires");
+	for (size_t i = 0; i < count; i++) {
+		buffer_append_string(into, name);
+		write_label(into, "token", tokens[i].name);
+		buffer_append_format(into, " %" PRId64 "\n", tokens[i].at_ns / 1000000000);
+	}
+	buffer_close(&list);
 }
 
 /* ---- this process ---- */
@@ -303,6 +328,7 @@ void metrics_write(struct buffer *into, struct node *node)
 	write_stats(into, node);
 	write_sample(into, node);
 	write_groups(into, node);
+	write_tokens(into, node);
 	backup_service_get_status(node->backup, &backup);
 	if (backup.last_ns > 0)
 		gauge(into, "annal_backup_last_success_timestamp_seconds",

@@ -7,10 +7,13 @@
 #include "base/memory.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"
+#include "node/metrics/next_events.h"
 #include "node/request/request.h"
+#include "storage/format/erasure.h"
 #include "storage/format/record.h"
 #include "storage/format/system_record.h"
 #include <dirent.h>
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -31,7 +34,8 @@ struct sampler {
 	uint64_t round; /* samples started so far */
 	LIST_HEAD(, sampler_waiter) waiters;
 	struct sample found;
-	struct sample next; /* the worker's, while it works */
+	struct sample next;             /* the worker's, while it works */
+	struct next_events next_events; /* the worker's */
 };
 
 /* ---- on a worker ---- */
@@ -89,24 +93,21 @@ static void look_at_process(struct sample *found)
 	found->open_files = count_open_files();
 }
 
-/* When the first event behind the position was stored; 0: there is none. */
-static int64_t first_unseen(struct store *store, uint64_t position)
+/* Finds when the oldest erasure was stored that this node has not scrubbed. */
+static void look_at_erasures(struct store *store, struct sample *found)
 {
-	struct read_range range = {.from = position + 1, .limit = 1, .bytes_max = 1};
-	struct page page = {0};
-	struct record record;
+	struct store_status status;
+	struct buffer record = {0};
 	struct error error;
-	int64_t created = 0;
 
-	buffer_init(&page.records);
-	/* A page is empty, too, when it has passed over many records that cannot be seen. */
-	while (store_read_all(store, &range, false, &page, &error) == 0 && page.count == 0 &&
-	       !page.end)
-		range.from = page.next;
-	if (page.count > 0 && record_parse(buffer_span(&page.records), &record) == 0)
-		created = record.created;
-	buffer_close(&page.records);
-	return created;
+	store_get_status(store, &status);
+	int rc = store_read_version(store, span_of_string(ERASURE_STREAM), status.scrubbed + 1,
+				    &record, &error);
+
+	if (rc == 0)
+		found->unscrubbed_ns = record_created(record.data);
+	found->has_failed |= rc != 0 && rc != -ENOENT;
+	buffer_close(&record);
 }
 
 /* A consumer that may be among those with the most lag. */
@@ -118,17 +119,20 @@ struct candidate {
 	uint8_t name[LIMIT_STREAM_NAME_BYTES];
 };
 
-static void add_consumer(struct store *store, int64_t now_ns, struct sample *found,
-			 const struct candidate *candidate)
+static void add_consumer(struct store *store, struct next_events *next, int64_t now_ns,
+			 struct sample *found, const struct candidate *candidate)
 {
 	struct span name = span_of(candidate->name, candidate->size);
 	uint64_t last = store_last_event(store);
 	struct sample_consumer consumer = {.offset = (uint32_t)found->names.size,
 					   .size = (uint32_t)name.size};
+	int64_t since_ns = 0;
 
-	int64_t since_ns =
-		last > candidate->position ? first_unseen(store, candidate->position) : 0;
-
+	if (last > candidate->position &&
+	    next_events_find(next, candidate->position, &since_ns) != 0) {
+		found->has_failed = true;
+		return;
+	}
 	/* Later events that were deleted or have expired are no lag. */
 	if (since_ns != 0) {
 		consumer.positions = last - candidate->position;
@@ -148,21 +152,22 @@ static int by_position(const void *left, const void *right)
 	return a->number < b->number ? -1 : a->number > b->number;
 }
 
-/* Keeps the SAMPLER_CONSUMERS candidates with the lowest positions, and returns how many remain. */
+/* Keeps the SAMPLER_CONSUMERS candidates with the lowest positions, in that order, and returns how many remain. */
 static size_t keep_slowest(struct buffer *candidates)
 {
 	size_t count = candidates->size / sizeof(struct candidate);
 
+	if (count > 1)
+		qsort(candidates->data, count, sizeof(struct candidate), by_position);
 	if (count <= SAMPLER_CONSUMERS)
 		return count;
-	qsort(candidates->data, count, sizeof(struct candidate), by_position);
 	candidates->size = SAMPLER_CONSUMERS * sizeof(struct candidate);
 	return SAMPLER_CONSUMERS;
 }
 
 /* Adds the consumers among a page of checkpoint streams, and counts them in *total. */
 static void add_candidates(struct store *store, const struct name_page *page,
-			   struct buffer *candidates, uint32_t *total)
+			   struct buffer *candidates, uint32_t *total, struct sample *found)
 {
 	for (uint32_t i = 0; i < page->count; i++) {
 		struct span stream = name_page_name(page, i);
@@ -172,8 +177,12 @@ static void add_candidates(struct store *store, const struct name_page *page,
 
 		if (span_extends(stream, SYSTEM_GROUP_PREFIX) ||
 		    span_extends(name, IMPORT_CHECKPOINT_PREFIX) ||
-		    name.size > LIMIT_STREAM_NAME_BYTES ||
-		    checkpoint_find(store, name, &checkpoint, &error) != 0 || !checkpoint.stored)
+		    name.size > LIMIT_STREAM_NAME_BYTES)
+			continue;
+		int rc = checkpoint_find(store, name, &checkpoint, &error);
+
+		found->has_failed |= rc != 0;
+		if (rc != 0 || !checkpoint.stored)
 			continue;
 		struct candidate candidate = {.position = checkpoint.position,
 					      .number = (*total)++,
@@ -184,7 +193,8 @@ static void add_candidates(struct store *store, const struct name_page *page,
 	}
 }
 
-static void look_at_consumers(struct store *store, int64_t now_ns, struct sample *found)
+static void look_at_consumers(struct store *store, struct next_events *next, int64_t now_ns,
+			      struct sample *found)
 {
 	struct name_range range = {.kind = NAMES_STREAMS,
 				   .prefix = span_of_string(SYSTEM_CHECKPOINT_PREFIX),
@@ -196,7 +206,7 @@ static void look_at_consumers(struct store *store, int64_t now_ns, struct sample
 	size_t kept = 0;
 
 	while (!page.end && store_list_names(store, &range, &page, &error) == 0 && page.count > 0) {
-		add_candidates(store, &page, &candidates, &total);
+		add_candidates(store, &page, &candidates, &total, found);
 		kept = keep_slowest(&candidates);
 		buffer_clear(&after);
 		buffer_append_span(&after, name_page_name(&page, page.count - 1));
@@ -204,8 +214,10 @@ static void look_at_consumers(struct store *store, int64_t now_ns, struct sample
 		buffer_clear(&page.entries);
 		buffer_clear(&page.text);
 	}
+	found->has_failed |= !page.end;
+	next_events_begin(next, store);
 	for (size_t i = 0; i < kept; i++)
-		add_consumer(store, now_ns, found,
+		add_consumer(store, next, now_ns, found,
 			     (const struct candidate *)(const void *)candidates.data + i);
 	found->left_out = total - found->count;
 	buffer_close(&candidates);
@@ -222,9 +234,10 @@ static void run(struct work *work)
 	sampler->next.reclaimable_bytes = store_reclaimable_bytes(sampler->node->store);
 	sampler->next.id_bytes = store_id_bytes(sampler->node->store);
 	look_at_process(&sampler->next);
+	look_at_erasures(sampler->node->store, &sampler->next);
 	if (sampler->with_consumers)
-		look_at_consumers(sampler->node->store, cluster_clock_ns(&sampler->node->clock),
-				  &sampler->next);
+		look_at_consumers(sampler->node->store, &sampler->next_events,
+				  cluster_clock_ns(&sampler->node->clock), &sampler->next);
 	sampler->next.known = true;
 	node_post(sampler->node, &sampler->post);
 }
@@ -331,5 +344,6 @@ void sampler_free(struct sampler *sampler)
 {
 	ASSERT(!sampler->working && LIST_EMPTY(&sampler->waiters));
 	clear(&sampler->found);
+	next_events_close(&sampler->next_events);
 	memory_free(sampler);
 }

@@ -51,14 +51,24 @@ int life_parse(const struct record *record, struct life_record *life)
 	return 0;
 }
 
-bool life_is_undelete(struct span bytes)
+static bool has_action(struct span bytes, enum life_action action)
 {
 	struct life_record life;
 	struct record record;
 
 	return span_extends(record_stream(bytes.data), LIFE_PREFIX) &&
 	       record_parse(bytes, &record) == 0 && life_parse(&record, &life) == 0 &&
-	       life.action == LIFE_UNDELETE;
+	       life.action == action;
+}
+
+bool life_is_undelete(struct span bytes)
+{
+	return has_action(bytes, LIFE_UNDELETE);
+}
+
+bool life_is_tombstone(struct span bytes)
+{
+	return has_action(bytes, LIFE_TOMBSTONE);
 }
 
 void life_note_prior(const struct record *prior, struct span stream, struct stream_facts *facts)

@@ -58,6 +58,7 @@ void life_encode(const struct life_record *life, const uint8_t id[UUID_BYTES], s
 /* 0, or -EBADMSG: it is no such record. */
 int life_parse(const struct record *record, struct life_record *life);
 bool life_is_undelete(struct span bytes); /* of any stored record */
+bool life_is_tombstone(struct span bytes);
 
 /*
  * Applies to a stream's facts the record that precedes its lifecycle record in one item: the stream's first event, its retention

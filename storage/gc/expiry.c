@@ -139,6 +139,8 @@ static void know_settings(struct expiry *expiry)
 	expiry->noted = store_last_retention(store);
 	pthread_mutex_lock(&store->apply_lock);
 	pthread_mutex_lock(&store->retentions_lock);
+	if (expiry->retentions.purges != store->retentions.purges)
+		expiry_forget(expiry);
 	retentions_update(&store->retentions, &expiry->retentions);
 	pthread_mutex_unlock(&store->retentions_lock);
 	pthread_mutex_unlock(&store->apply_lock);

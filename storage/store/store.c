@@ -317,6 +317,11 @@ void store_note_system(struct store *store, struct span record)
 		retentions_note_undelete(&store->retentions, life_stream(stream));
 		pthread_mutex_unlock(&store->retentions_lock);
 		atomic_store(&store->retention_position, record_position(record.data));
+		atomic_store(&store->undelete_position, record_position(record.data));
+	} else if (life_is_tombstone(record)) {
+		pthread_mutex_lock(&store->retentions_lock);
+		retentions_end(&store->retentions, life_stream(stream));
+		pthread_mutex_unlock(&store->retentions_lock);
 	}
 	if (!retention_is_stream(stream, &kind, &name) || record_parse(record, &parsed) != 0)
 		return;
@@ -338,6 +343,11 @@ bool store_has_retention(struct store *store)
 uint64_t store_last_retention(struct store *store)
 {
 	return atomic_load_explicit(&store->retention_position, memory_order_acquire);
+}
+
+uint64_t store_last_undelete(struct store *store)
+{
+	return atomic_load(&store->undelete_position);
 }
 
 void store_find_policy(struct store *store, store_policy_visitor *visit, void *arg)

@@ -109,9 +109,10 @@ typedef bool store_policy_visitor(void *arg, enum retention_kind kind, struct sp
 void store_find_policy(struct store *store, store_policy_visitor *visit, void *arg);
 /* Returns the position of the last retention policy or undelete since the store was opened, or 0. One atomic load. */
 uint64_t store_last_retention(struct store *store);
-uint32_t store_level(struct store *store);  /* the same; see base/format/feature_level.h */
-bool store_is_full(struct store *store);    /* cheap: the tail has passed its bound */
-bool store_is_corrupt(struct store *store); /* cheap: corruption has been found */
+uint64_t store_last_undelete(struct store *store); /* the same for undeletes alone */
+uint32_t store_level(struct store *store);         /* the same; see base/format/feature_level.h */
+bool store_is_full(struct store *store);           /* cheap: the tail has passed its bound */
+bool store_is_corrupt(struct store *store);        /* cheap: corruption has been found */
 
 /* ---- identity: written once, when the directory is made; -ENODATA before ---- */
 

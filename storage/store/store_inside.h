@@ -94,16 +94,17 @@ struct store {
 	void *account_watcher_arg;
 	atomic_bool has_life; /* there are records of streams' lives, or of erasures */
 	atomic_uint_fast64_t retention_position; /* see store_last_retention */
-	atomic_int_fast64_t gc_due_ms;           /* when the next pass of the collector may begin */
-	atomic_int_fast64_t gc_due;              /* as the last pass has found it (gc.h) */
-	atomic_bool hidden_changed;              /* since it began */
-	atomic_uint_fast64_t gc_position;        /* the durable position when it began */
-	atomic_bool gc_sweeps_ids;               /* a copy of gc_ids_come_first() */
-	atomic_uint_fast64_t scrub_wanted;       /* an erasure, see store_ask_scrub */
-	atomic_uint_fast64_t swept;              /* the last erasure whose sweep has ended */
-	atomic_int_fast64_t scrub_due_ms;        /* when the next try may begin */
-	atomic_uint_fast64_t gc_retained;        /* a copy of the pass's */
-	atomic_uint_fast64_t gc_holds;           /* calls of store_hold_gc not released yet */
+	atomic_uint_fast64_t undelete_position;
+	atomic_int_fast64_t gc_due_ms;     /* when the next pass of the collector may begin */
+	atomic_int_fast64_t gc_due;        /* as the last pass has found it (gc.h) */
+	atomic_bool hidden_changed;        /* since it began */
+	atomic_uint_fast64_t gc_position;  /* the durable position when it began */
+	atomic_bool gc_sweeps_ids;         /* a copy of gc_ids_come_first() */
+	atomic_uint_fast64_t scrub_wanted; /* an erasure, see store_ask_scrub */
+	atomic_uint_fast64_t swept;        /* the last erasure whose sweep has ended */
+	atomic_int_fast64_t scrub_due_ms;  /* when the next try may begin */
+	atomic_uint_fast64_t gc_retained;  /* a copy of the pass's */
+	atomic_uint_fast64_t gc_holds;     /* calls of store_hold_gc not released yet */
 };
 
 static_assert(offsetof(struct store, contents) == 0, "contents_of takes the one for the other");

@@ -6,6 +6,8 @@
 
 #include <errno.h>
 
+#define PURGE_MIN 256u
+
 void retentions_close(struct retentions *retentions)
 {
 	for (unsigned kind = 0; kind < RETENTION_KINDS; kind++) {
@@ -75,6 +77,39 @@ struct retention_setting retentions_get(const struct retentions *retentions,
 			     : (struct retention_setting){0};
 }
 
+/* A map cannot remove a key, so the remaining policies are copied. */
+static void purge(struct retentions *retentions)
+{
+	struct map *names = &retentions->names[RETENTION_STREAM], kept_names = {0};
+	struct buffer kept = {0};
+
+	for (uint32_t i = 0; i < names->count; i++) {
+		const struct retention_setting *setting =
+			&settings_of(retentions, RETENTION_STREAM)[names->entries[i].value];
+
+		if (setting->revision == 0)
+			continue;
+		(void)map_put(&kept_names, map_key(names, &names->entries[i]), kept_names.count);
+		buffer_append(&kept, setting, sizeof *setting);
+	}
+	map_close(names);
+	buffer_close(&retentions->settings[RETENTION_STREAM]);
+	*names = kept_names;
+	retentions->settings[RETENTION_STREAM] = kept;
+	retentions->ended = 0;
+	retentions->purges++;
+}
+
+void retentions_end(struct retentions *retentions, struct span stream)
+{
+	if (retentions_get(retentions, RETENTION_STREAM, stream).revision == 0)
+		return;
+	set(retentions, RETENTION_STREAM, stream, &(struct retention_setting){0});
+	if (++retentions->ended >= PURGE_MIN &&
+	    retentions->ended > retentions->names[RETENTION_STREAM].count / 2)
+		purge(retentions);
+}
+
 void retentions_update(struct retentions *retentions, struct retentions *copy)
 {
 	copy->has_changes = copy->noted > 0 && retentions->has_changes;
@@ -94,6 +129,7 @@ void retentions_update(struct retentions *retentions, struct retentions *copy)
 		map_clear(&retentions->changed[kind]);
 	}
 	retentions->has_changes = true;
+	copy->purges = retentions->purges;
 }
 
 uint64_t retentions_find_count(const struct retentions *retentions, struct span stream)
@@ -129,6 +165,20 @@ static int read_last(struct kv_txn *txn, struct span stream, struct buffer *into
 		       : rc;
 }
 
+/* A row that cannot be read counts as not tombstoned, because keeping a policy is always right. */
+static bool is_of_tombstoned(struct kv_txn *txn, struct span policies)
+{
+	enum retention_kind kind;
+	struct tables_key key;
+	struct tables_row row;
+	struct error ignored;
+	struct span name;
+
+	return retention_is_stream(policies, &kind, &name) && kind == RETENTION_STREAM &&
+	       tables_get_row(txn, TABLES_STREAMS, name, &key, &row, &ignored) == 0 &&
+	       row.facts.state == STREAM_TOMBSTONED;
+}
+
 static int read_one(struct kv_txn *txn, const struct kv_pair *pair, struct retentions *retentions,
 		    struct error *error)
 {
@@ -138,8 +188,12 @@ static int read_one(struct kv_txn *txn, const struct kv_pair *pair, struct reten
 
 	if (tables_row_decode(pair->key, pair->value, &row) != 0)
 		return tables_damage(txn->kv, error, "a row in the 'stream' table");
+	const struct span policies = row.name.size > 0 ? row.name : pair->key;
+
+	if (is_of_tombstoned(txn, policies))
+		return 0;
 	buffer_init(&bytes);
-	int rc = read_last(txn, row.name.size > 0 ? row.name : pair->key, &bytes, error);
+	int rc = read_last(txn, policies, &bytes, error);
 
 	if (rc == 0 && record_parse(buffer_span(&bytes), &record) != 0)
 		rc = tables_damage(txn->kv, error, "the retention policy of a stream or category");

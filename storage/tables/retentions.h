@@ -20,6 +20,8 @@ struct retentions {
 	struct buffer settings[RETENTION_KINDS]; /* struct retention_setting */
 	uint64_t counts;                         /* how many have a max_count */
 	uint64_t noted;                          /* how often one was set */
+	uint32_t ended;  /* entries of tombstoned streams that still take memory */
+	uint64_t purges; /* how often those were freed */
 	/* The names that changed since retentions_update. Without `has_changes`, they are unknown or were too many. */
 	struct map changed[RETENTION_KINDS];
 	bool has_changes;
@@ -28,7 +30,9 @@ struct retentions {
 void retentions_close(struct retentions *retentions);
 /* Takes over the record if it is a retention; one that cannot be parsed says nothing. */
 void retentions_note(struct retentions *retentions, const struct record *record);
-/* Reads those that are in the tables into an empty set. */
+/* Forgets the policy of a tombstoned stream, which can never apply again. */
+void retentions_end(struct retentions *retentions, struct span stream);
+/* Reads the policies in the database into an empty set, except those of tombstoned streams. */
 int retentions_read(struct kv_txn *txn, struct retentions *retentions, struct error *error);
 
 /* What is said about this stream itself, or about this category itself. */

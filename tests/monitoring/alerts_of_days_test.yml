@@ -76,3 +76,33 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: bad}
             exp_annotations: {summary: "bad: there are events, and no node has ever made a backup"}
+  - interval: 4m
+    input_series:
+      - {series: 'annal_token_expiry_timestamp_seconds{job="a", token="fresh"}', values: "7776000x60"}
+      - {series: 'annal_token_expiry_timestamp_seconds{job="a", token="checkout"}', values: "874800x60"}
+      - {series: 'annal_erasure_unscrubbed_seconds{instance="a"}', values: "90000x60"}
+      - {series: 'annal_erasure_unscrubbed_seconds{instance="b"}', values: "259200x60"}
+      - {series: 'annal_metrics_incomplete{instance="a"}', values: "0x60"}
+      - {series: 'annal_metrics_incomplete{instance="b"}', values: "1x60"}
+      - {series: 'annal_build_info{instance="c"}', values: "1 stale"}
+      - {series: 'up{instance="c"}', values: "1 0x60"}
+      - {series: 'up{instance="another-product"}', values: "0x60"}
+    alert_rule_test:
+      - {alertname: AnnalTokenExpires, eval_time: 1h, exp_alerts: []}
+      - alertname: AnnalTokenExpires
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: a, token: checkout}
+            exp_annotations: {summary: "a: the token checkout expires in 10d 0h 0m 0s"}
+      - alertname: AnnalErasureUnscrubbed
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: b}
+            exp_annotations: {summary: "b: erased data is still on the disk after 3d 0h 0m 0s"}
+      - alertname: AnnalMetricsIncomplete
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: b}
+            exp_annotations: {summary: "b: metrics are missing, so other alerts cannot fire"}
+          - exp_labels: {severity: ticket, instance: c}
+            exp_annotations: {summary: "c: metrics are missing, so other alerts cannot fire"}

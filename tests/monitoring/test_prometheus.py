@@ -224,7 +224,7 @@ class EncryptedTest(unittest.TestCase):
         with open(path, "w", encoding="utf-8") as file:
             file.write(rules)
         subprocess.run(["openssl", "x509", "-in", self.cluster.key, "-out", certificate], check=True)
-        token = json.loads(self.tool("token", "make", "prometheus", "operator"))["token"]
+        token = json.loads(self.tool("token", "make", "prometheus", "operator", "--expires", "90d"))["token"]
         prometheus = Prometheus(
             [node.address for node in self.cluster.nodes.values()],
             rules=path,
