@@ -44,7 +44,10 @@
 /* The periods in which the voters' clocks disagreed are recorded. */
 #define LEVEL_DISPUTES UINT32_C(15)
 
-#define LEVEL_HIGHEST LEVEL_DISPUTES /* the highest level that this version supports */
+/* A stream of snapshots can be truncated. */
+#define LEVEL_SNAPSHOT_EXPIRY UINT32_C(16)
+
+#define LEVEL_HIGHEST LEVEL_SNAPSHOT_EXPIRY /* the highest level that this version supports */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

@@ -247,7 +247,8 @@ static int look_for_any(struct deletion *deletion, struct store *store)
 			rc = store_stream_status(store, buffer_span(&name), &status,
 						 &deletion->error);
 	} while (rc == 0 && status.version != deletion->version);
-	deletion->any = found.found;
+	/* The response does not depend on whether the leader has removed the unusable snapshots yet. */
+	deletion->any = found.found || (status.state == STREAM_LIVE && status.count == 0);
 	buffer_close(&name);
 	buffer_close(&found.record);
 	return rc;

@@ -6,7 +6,7 @@
 #include "base/memory.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
-#include "storage/gc/expiry.h"
+#include "storage/gc/snapshot_expiry.h"
 
 #include <uv.h>
 
@@ -23,6 +23,7 @@ struct expiring {
 struct expirer {
 	struct node *node;
 	struct expiry *expiry;
+	struct snapshot_expiry *snapshots;
 	uv_timer_t timer;
 	uint64_t term;       /* in which this node has begun to look */
 	uint64_t head;       /* at the last look */
@@ -69,6 +70,7 @@ static void go_on(struct expirer *expirer)
 		return;
 	}
 	expiry_forget(expirer->expiry);
+	snapshot_expiry_forget(expirer->snapshots);
 	expirer->busy = false;
 }
 
@@ -128,6 +130,11 @@ static void run(struct work *work)
 	expirer->status =
 		expiry_look(expirer->expiry, expirer->now_ns, clock_monotonic_ms(), &expirer->items,
 			    &expirer->places, &expirer->more, &expirer->error);
+	if (expirer->status == 0 && !expirer->more &&
+	    snapshot_expiry_look(expirer->snapshots, clock_monotonic_ms(), &expirer->items,
+				 &expirer->places, &expirer->more, &expirer->error) != 0)
+		log_error("expirer", "cannot scan for snapshots that are no longer usable",
+			  "reason=\"%s\"", expirer->error.message);
 	node_post(expirer->node, &expirer->post);
 }
 
@@ -186,6 +193,7 @@ struct expirer *expirer_new(struct node *node)
 
 	expirer->node = node;
 	expirer->expiry = expiry_new(node->store, node->settings.audit_days * 86400);
+	expirer->snapshots = snapshot_expiry_new(node->store, clock_monotonic_ms());
 	expirer->work.run = run;
 	expirer->post.run = on_looked;
 	uv_timer_init(node->loop, &expirer->timer);
@@ -198,6 +206,7 @@ void expirer_free(struct expirer *expirer)
 	if (expirer == NULL)
 		return;
 	expiry_free(expirer->expiry);
+	snapshot_expiry_free(expirer->snapshots);
 	buffer_close(&expirer->items);
 	buffer_close(&expirer->places);
 	node_free_with_timer(expirer, &expirer->timer);

@@ -77,6 +77,8 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		into,
 		"- One bit per position in log ranges that contain deleted events, up to 120 MiB "
 		"per billion positions.\n"
+		"- About 150 bytes per retention policy of a stream that is not tombstoned, or 450 "
+		"on the leader, and about 1 KiB per user or token name.\n"
 		"- Allocator fragmentation.\n"
 		"- Mapped database pages. They belong to the page cache, which the kernel "
 		"reclaims as needed.\n");

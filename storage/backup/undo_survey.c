@@ -502,6 +502,15 @@ static void note_life(struct undo_survey *survey, const struct record *record,
 	note_harm(stream, &before);
 }
 
+/* Events that return may need the snapshots that expired with them. The leader truncates those that stay unusable again. */
+static void note_snapshot_expiry(struct undo_survey *survey, const struct record *record)
+{
+	const struct span name = system_name(life_stream(record->stream), SYSTEM_SNAPSHOT_PREFIX);
+
+	if (backup_undo_is_since(survey->undo, record) && follow(survey, name) != NULL)
+		(void)map_put(&survey->undo->left_out, record->stream, record->position);
+}
+
 void backup_undo_visit(struct backup_undo *undo, const struct backup_item *item)
 {
 	struct undo_survey *survey = undo->survey;
@@ -517,6 +526,8 @@ void backup_undo_visit(struct backup_undo *undo, const struct backup_item *item)
 		undo->reused_from = record->position;
 	if (record->stream.data[0] != '$')
 		note_event(survey, item);
+	else if (span_extends(record->stream, LIFE_TRUNCATIONS_PREFIX SYSTEM_SNAPSHOT_PREFIX))
+		note_snapshot_expiry(survey, record);
 	else if (life_is_stream(record->stream) && life_parse(record, &life) == 0)
 		note_life(survey, record, &life);
 	else if (retention_is_stream(record->stream, &kind, &name))

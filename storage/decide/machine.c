@@ -256,6 +256,11 @@ static int add_life(struct machine *machine, struct span content, struct error *
 		rc = error_set(error, -EBADMSG,
 			       "invalid command in the raft log: truncating or deleting the audit "
 			       "log requires feature level 7");
+	if (rc == 0 && span_extends(life->asked.stream, SYSTEM_SNAPSHOT_PREFIX) &&
+	    (machine->level < LEVEL_SNAPSHOT_EXPIRY || life->asked.action != LIFE_TRUNCATE))
+		rc = error_set(error, -EBADMSG,
+			       "invalid command in the raft log: a stream of snapshots can only be "
+			       "truncated, from feature level 16");
 	if (rc == 0)
 		rc = find_or_add_target(machine, life->asked.stream, &life->target, error);
 	if (rc != 0)

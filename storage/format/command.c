@@ -409,9 +409,11 @@ int command_parse_created(struct span content, struct span *times, struct error 
 	return 0;
 }
 
-/* Of the streams of the system only the audit can lose entries. */
+/* Among the system streams, only the audit log and the streams of snapshots can lose records. */
 static bool may_end(struct span stream)
 {
+	if (span_extends(stream, SYSTEM_SNAPSHOT_PREFIX))
+		stream = system_name(stream, SYSTEM_SNAPSHOT_PREFIX);
 	return stream.size > 0 && stream.size <= LIMIT_STREAM_NAME_BYTES &&
 	       (stream.data[0] != '$' || span_equal_string(stream, SYSTEM_AUDIT_STREAM));
 }

@@ -17,7 +17,7 @@
  *   $audit                   login, refused, or the method that was called; JSON (node/access/audit.h)
  *
  * A checkpoint is superseded when another one follows it in its stream. The store may drop it then (store_gc), which
- * leaves a hole in the positions. Snapshots are kept, since a client can ask for an older one.
+ * leaves a hole in the positions. A snapshot stays while a client can ask for it (gc/snapshot_expiry.h).
  *
  * The journal of a consumer group is a checkpoint stream (node/group/journal.h), from feature level 11 on. `position` is the record's
  * sequence number. Its records are superseded only before the log position `keep` of its last record.

@@ -10,6 +10,7 @@
 #include "storage/tables/waiting_rows.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <stdlib.h>
 
 static const struct gc_candidate *next_candidate(const struct gc *gc)
@@ -517,6 +518,10 @@ static void end_pass(struct store *store)
 	pass->begun_ms = 0;
 	pass->ids = (struct gc_ids){0};
 	hidden_close(pass->marked);
+	/* The allocator keeps freed memory for reuse. What the start and the first pass needed may never be needed again. */
+	if (!pass->has_ever_ended)
+		(void)malloc_trim(0);
+	pass->has_ever_ended = true;
 	atomic_store(&store->oldest_hidden, pass->oldest);
 	atomic_store(&store->gc_due, pass->due);
 	atomic_store(&store->gc_due_ms, now_ms + (rest_ms > GC_PASS_MS ? rest_ms : GC_PASS_MS));

@@ -69,6 +69,7 @@ struct gc_pass {
 		retained; /* records of groups' journals that count as superseded, but had to stay in the last step */
 	int64_t due; /* nothing of what is left can be removed before the store is behind this time */
 	int64_t oldest; /* when the first record was created that stays with what it says; 0: there is none */
+	bool has_ever_ended; /* since the store was opened */
 };
 
 #endif

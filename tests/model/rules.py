@@ -397,10 +397,21 @@ def retention_put(state, params, _outcome):
     return {"revision": revision + 1, "position": position}
 
 
+def has_dead_snapshot(stream, records):
+    """Returns whether the leader must truncate these records, which are what remains of the stream's snapshots."""
+    if any(record[5] == "$snapshot-deleted" and record[6] for record in records[1:]):
+        return True
+    versions = [msgpack.unpackb(record[6])["version"] for record in records if record[5] == "$snapshot" and record[6]]
+    return bool(versions) and versions[0] + 1 < stream.first
+
+
 def expire(state, record, now):
-    """Applies a record that the leader wrote by itself. It must be a truncation of events that are past their age."""
+    """Applies a record that the leader wrote by itself. It must truncate expired events, or snapshots."""
     position, _, _, _, name, kind, data = record[:7]
     require(kind == "$truncated", f"the cluster wrote a record that nobody asked for: {record}")
+    if name.startswith("$truncated-$snapshot-"):  # no read may change, so the model keeps its snapshots
+        state.head = position
+        return
     stream, before = state.stream(name.removeprefix("$truncated-")), msgpack.unpackb(data)["first_version"]
     early = [event for event in stream.kept() if event.version < before and not state.is_too_old(event, now)]
     require(not early, f"the age limit removed an event too early: {early[:1]}")

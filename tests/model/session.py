@@ -133,8 +133,8 @@ class Session:
         observed = self.check_observed(observed)
         self.apply(node, method, params, outcome)
         observed = self.check_observed(observed)
-        if not self.state.overdue(self.bed.now()):
-            require(not observed, f"a read saw a state in the middle of a write: {brief(observed)}")
+        if observed:
+            require(self.expects_expiry(), f"a read saw a state in the middle of a write: {brief(observed)}")
         if has_id(method, params) and len(params.get("events", ())) < 10 and "on_duplicate" not in params:
             self.draw.repeatable.append((method, params))
         self.await_expiry()
@@ -172,11 +172,26 @@ class Session:
         for claim in self.state.claims.values():
             claim.may_have_expired = True
 
+    def expects_expiry(self):
+        """Returns whether the leader must truncate events or snapshots, or has just done so."""
+        if self.state.overdue(self.bed.now()):
+            return True
+        for stream in self.state.streams.values():
+            if stream.state == "live" and any(
+                one.dropped or one.version + 1 < stream.first for one in stream.snapshots
+            ):
+                page = self.bed.result(
+                    self.bed.leader(), "read_stream", stream=f"$snapshot-{stream.name}", **self.at_head()
+                )
+                if page["head"] > self.state.head or rules.has_dead_snapshot(stream, page["events"]):
+                    return True
+        return False
+
     def await_expiry(self):
         """Waits until the leader has truncated what is past its age limit, and applies those records to the model."""
         hurried_at = -1
         for waited in self.bed.attempts("the events past their age limit are truncated", 0.05):
-            if not self.state.overdue(self.bed.now()):
+            if not self.expects_expiry():
                 return
             leader = self.bed.leader()
             if waited > hurried_at + 0.7:

@@ -125,6 +125,7 @@ const char *whole_fault_name(unsigned fault);
 	X(COLLECTED, "records removed by garbage collection")                                      \
 	X(HOLE, "holes received by catching up")                                                   \
 	X(LOOKUP, "reads without a page")                                                          \
+	X(SNAPSHOT_EXPIRED, "streams of snapshots truncated")                                      \
 	X(SNAPSHOT_READ, "snapshots read")                                                         \
 	X(READ_ERASED, "erased events read")                                                       \
 	X(ERASED_REMOVED, "events erased after their removal")                                     \

@@ -169,7 +169,8 @@ static bool is_garbage(const struct whole_snapshot *snapshot)
 {
 	const struct whole_state *state = model_state(snapshot->stream, model.head);
 
-	return snapshot->version < state->begun_at || was_deleted_while_hidden(snapshot) ||
+	return snapshot->has_expired || snapshot->version < state->begun_at ||
+	       was_deleted_while_hidden(snapshot) ||
 	       (state->life != WHOLE_LIVE &&
 		state->undelete_until < model.records[model.head].created);
 }

@@ -141,7 +141,7 @@ void lifecycle_take_record(const struct record *record)
 				.stream = model_find_stream(life_stream(record->stream))};
 	struct change *change = find_change(record->id);
 
-	if (expiry.stream == WHOLE_STREAMS_MAX) /* the audit log */
+	if (expiry.stream == WHOLE_STREAMS_MAX) /* the audit log, or snapshots */
 		return;
 	if (change == NULL && !is_expiry(record, &expiry)) {
 		os_violation("position %" PRIu64

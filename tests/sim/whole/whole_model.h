@@ -230,10 +230,11 @@ void model_check_appends(void);
 
 /* ---- system records: each function checks a new record and updates the model ---- */
 
-void lifecycle_take_record(const struct record *record);  /* whole_lifecycle.c */
-void document_take_record(const struct record *record);   /* whole_lifecycle.c */
-void retention_take_record(const struct record *record);  /* whole_retention.c */
-void erasure_take_record(const struct record *record);    /* whole_erasure.c */
+void lifecycle_take_record(const struct record *record); /* whole_lifecycle.c */
+void document_take_record(const struct record *record);  /* whole_lifecycle.c */
+void retention_take_record(const struct record *record); /* whole_retention.c */
+void erasure_take_record(const struct record *record);   /* whole_erasure.c */
+void snapshot_take_expiry(const struct record *record);
 void snapshot_take_record(const struct record *record);   /* whole_snapshot.c */
 void checkpoint_take_record(const struct record *record); /* whole_checkpoint.c */
 void group_take_record(const struct record *record);      /* whole_group_model.c */
@@ -256,6 +257,7 @@ struct whole_snapshot {
 	uint64_t deleted_at, erased_at; /* positions; 0: it was not */
 	uint64_t erasure;               /* the first whose request covered it; 0: none did */
 	bool rejected;                  /* its program was told that it is not stored */
+	bool has_expired;               /* the leader has truncated it */
 };
 
 /* Returns the snapshot with this number, or NULL after the last one. */

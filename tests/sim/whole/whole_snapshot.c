@@ -1,5 +1,7 @@
 /* Stores, deletes and loads the snapshots of streams while those streams are truncated, deleted and erased. */
+#include "storage/format/life.h"
 #include "storage/format/system_record.h"
+#include "storage/gc/snapshot_expiry.h"
 #include "tests/sim/whole/whole_call.h"
 
 #define SNAPSHOTS_MAX 16384U
@@ -86,6 +88,36 @@ void snapshot_take_record(const struct record *record)
 		return;
 	}
 	snapshot->position = record->position;
+}
+
+void snapshot_take_expiry(const struct record *record)
+{
+	uint32_t stream =
+		model_find_stream(system_name(life_stream(record->stream), SYSTEM_SNAPSHOT_PREFIX));
+	struct life_record life = {0};
+
+	(void)life_parse(record, &life);
+	whole_saw(WHOLE_SEEN_SNAPSHOT_EXPIRED);
+	for (struct whole_snapshot *at = snapshots; at < snapshots + snapshots_count; at++) {
+		if (at->stream != stream || at->position == 0 ||
+		    model.records[at->position].version >= life.first_version)
+			continue;
+		at->has_expired = true;
+		if (exists(at, model.head) &&
+		    at->version + 1 >= model_state(stream, model.head)->kept_from)
+			os_violation("position %" PRIu64 " removes a snapshot that is still usable",
+				     record->position);
+	}
+}
+
+WHOLE_WRAP(snapshot_expiry_look);
+
+/* Under faults, a pass is due every second instead of every hour. */
+int wrap_snapshot_expiry_look(struct snapshot_expiry *expiry, int64_t now_ms, struct buffer *items,
+			      struct buffer *places, bool *more, struct error *error)
+{
+	return real_snapshot_expiry_look(expiry, whole.under_faults ? now_ms * 3600 : 0, items,
+					 places, more, error);
 }
 
 /* ---- writing ---- */

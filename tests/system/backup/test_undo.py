@@ -124,6 +124,24 @@ class UndoTest(FollowCase):
         for text in (preview, output):
             self.assertEqual(re.findall(r"(\d+) was appended again at position (\d+)", text), [(str(again), str(copy))])
 
+    def test_a_snapshot_that_expired_through_the_mistake_returns(self):
+        self.cluster.shift_clocks(0)
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        self.add("Order-1", count=5)
+        self.call("snapshot_put", stream="Order-1", version=2, data=b"state")
+        self.call("stream_truncate", stream="Order-1", before=3)
+        follower = self.start_following()
+        since = self.call("stream_truncate", stream="Order-1", before=6)["position"]
+        self.cluster.skip_time(1, 3600)
+        self.until(lambda: not self.call("read_stream", stream="$snapshot-Order-1")["events"])
+        self.catch_up(follower)
+        follower.stop()
+        self.restore(follower.directory, "--undo", "truncation:Order", "--since", str(since))
+        for _ in range(2):
+            self.assertEqual(self.call("load", stream="Order-1")["snapshot"]["data"], b"state")
+            self.restore_again()
+
     def test_a_recreated_stream_keeps_the_snapshots_that_are_still_right(self):
         for stream in ("Order-1", "Order-2"):
             self.add(stream)
