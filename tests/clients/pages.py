@@ -18,7 +18,7 @@ from cluster import ROOT, Cluster, program
 
 PAGES = (
     "exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups", "timers", "changing",
-    "erasure", "deletion-and-retention",
+    "erasure", "deletion-and-retention", "../reference/read-models",
 )  # fmt: skip
 # By client: the column of its code in a table, and how a block of it begins.
 LANGUAGES = {"python": (1, "python"), "typescript": (2, "ts")}
@@ -108,7 +108,7 @@ def programs(client):
     for page in PAGES:
         text = read(page)
         for number, block in enumerate(re.findall(rf"^```{fence}\n(.*?)^```$", text, re.M | re.S)):
-            yield f"{page}-{number}", block, PRINTED.findall(block)
+            yield f"{page.replace('../reference/', 'reference-')}-{number}", block, PRINTED.findall(block)
         rows = ROW.findall(text)
         if rows:
             await_it = "await " if client == "typescript" else ""

@@ -18,6 +18,8 @@ check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_M
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_tables.py &&) \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_production.py &&) \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_deletions.py &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_plans.py &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/releases.py &&) \
 	    build/frameworks/bin/python tests/read_models/faults.py $(ARGS)
 
 .PHONY: check-read-models

@@ -42,10 +42,11 @@ async function rebuildAndExit() {
   process.exit();
 }
 
-const { forgets, query = { tags: name } } = JSON.parse(process.argv[2]);
+const { forgets, plan, query = { tags: name } } = JSON.parse(process.argv[2]);
 const forget = forgets ? () => {} : undefined;
+const onRemoval = plan ?? undefined;
 const store = connect(url);
-store.readModel(name, query, openModel(database, { schema, tables, apply, forget }), { onError: policy });
+store.readModel(name, query, openModel(database, { schema, tables, apply, forget, onRemoval }), { onError: policy });
 if (pauses) reportPauses();
 if (rebuild) rebuildAndExit();
 else store.run();

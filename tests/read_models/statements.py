@@ -19,6 +19,7 @@ def dict_row(cursor, row):
 class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.SqliteModel):
     schema = settings["schema"]
     tables = settings["tables"]
+    on_removal = settings.get("plan")
     unread = ()
 
     def apply(self, tx, event):
@@ -30,6 +31,8 @@ class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.S
             self.unread = tx.execute(event.data["query"])
         if "value" in event.data:
             tx.execute(event.data["sql"].replace("?", "%s"), [event.data["value"]])
+        if "values" in event.data:
+            tx.execute(event.data["sql"], event.data["values"])
         row = f"({event.position}, '{event.stream}', {event.version}, '{event.data['text']}')"
         for statement in settings["statements"]:
             tx.execute(statement.replace("?", row))

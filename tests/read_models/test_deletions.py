@@ -20,11 +20,11 @@ class Deletions:
         CREATE OR REPLACE FUNCTION removed() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {body}; RETURN old; END $$;
         CREATE OR REPLACE TRIGGER removed {when} DELETE ON notes FOR EACH ROW EXECUTE FUNCTION removed();"""
 
-    def delete_first_of(self, streams, schema, tables=("notes",), statements=STATEMENTS[:1]):
+    def delete_first_of(self, streams, schema, tables=("notes",), statements=STATEMENTS[:1], plan=None):
         """The streams have the texts "a" and "b". The model receives no other event."""
         for stream, text in zip(streams, "ab", strict=True):
             self.store.append(annal.new(stream, "Noted", {"text": text}, self.name))
-        worker = self.start(schema, tables, statements, policy="stop")
+        worker = self.start(schema, tables, statements, policy="stop", plan=plan)
         self.store.checkpoint_wait(self.name, self.store.position, timeout=PATIENCE_S)
         self.store.stream_delete(streams[0])
         self.store.checkpoint_wait(self.name, self.store.position, timeout=PATIENCE_S)
@@ -65,12 +65,12 @@ class Deletions:
         insert into "joined"(position, text) VALUES (1, 'it''s; -- 5% from here?');
         INSERT INTO joined (position, text) SELECT 2, 'last'
         WHERE NOT EXISTS (SELECT 1 FROM joined WHERE position = 2)"""
-        self.delete_first_of([f"{self.name}-1", f"{self.name}-2"], schema, ["notes", "joined"])
+        self.delete_first_of([f"{self.name}-1", f"{self.name}-2"], schema, ["notes", "joined"], plan="refill")
         self.assertEqual(self.texts("joined"), ["it's; -- 5% from here?", "last"])
 
     def test_a_refill_stops_rather_than_lose_rows_that_no_event_wrote(self):
         schema = NOTES + "CREATE UNIQUE INDEX IF NOT EXISTS texts ON notes (text)"
-        settings = {"schema": schema, "tables": ["notes"], "statements": STATEMENTS[:1]}
+        settings = {"schema": schema, "tables": ["notes"], "statements": STATEMENTS[:1], "plan": "refill"}
         self.append("a")
         self.run_release(**settings)
         self.store.stream_tombstone(f"{self.name}-1")
@@ -99,7 +99,8 @@ class SqliteDeletions(Deletions):
 
     def test_a_unique_index_can_ignore_the_case_of_streams(self):
         index = "CREATE UNIQUE INDEX IF NOT EXISTS streams ON notes (stream COLLATE NOCASE)"
-        self.assert_case_matters(NOTES + index, statements=["INSERT OR IGNORE INTO notes VALUES ?"])
+        notes = NOTES.replace("version", "revision")  # so that the keys decide the plan
+        self.assert_case_matters(notes + index, statements=["INSERT OR IGNORE INTO notes VALUES ?"])
 
     def test_a_stream_column_can_convert_names_to_numbers(self):
         number = uuid.uuid4().int % 10**15
@@ -131,12 +132,12 @@ class PostgresDeletions(Deletions):
     def test_a_stream_column_can_hold_uuids(self):
         self.delete_first_of([str(uuid.uuid4()), str(uuid.uuid4())], TABLE.format("notes", "uuid"))
 
-    def test_a_foreign_key_that_cascades_through_a_partition_is_rejected(self):
+    def test_a_foreign_key_that_cascades_through_a_partition_is_warned_of(self):
         self.database.execute("CREATE TABLE notes (stream text PRIMARY KEY) PARTITION BY LIST (stream)")
         self.database.execute("CREATE TABLE rest PARTITION OF notes DEFAULT")
         for listed, referenced in (("notes", "rest"), ("rest", "notes")):
             self.database.execute(f"CREATE TABLE likes (stream text REFERENCES {referenced} ON DELETE CASCADE)")
-            self.assert_stops("foreign key of table likes would change", schema="", tables=[listed])
+            self.assert_warns("foreign key of table likes would change", schema="", tables=[listed])
             self.database.execute("DROP TABLE likes")
 
 

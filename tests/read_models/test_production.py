@@ -30,11 +30,11 @@ class Sharing:
     def assert_likes(self, count):
         self.assertEqual(self.database.execute("SELECT count(stream) FROM likes").fetchone()[0], count)
 
-    def test_a_foreign_key_that_would_change_another_table_is_rejected(self):
+    def test_a_foreign_key_that_would_change_another_table_is_warned_of(self):
         self.run_script(SCHEMA.split(";")[2])
         for action in ("CASCADE", "SET NULL"):
             self.run_script("DROP TABLE IF EXISTS likes;" + LIKES.format(action))
-            self.assert_stops("foreign key of table likes would change")
+            self.assert_warns("foreign key of table likes would change")
 
     def test_a_foreign_key_that_is_added_later_loses_no_row(self):
         position = self.append("a")
@@ -56,7 +56,7 @@ class Sharing:
     def test_a_second_model_gets_a_table_only_once_the_first_is_retired(self):
         self.append("a")
         self.run_release()
-        second = NOTES | {"name": f"{self.name}x"}
+        second = NOTES | {"name": f"{self.name}x", "query": {"tags": self.name}}
         self.assert_stops(f"table notes .* also belongs to read model '{self.name}'", **second)
         self.assertEqual(self.texts("notes"), ["a"])
         self.database.execute(f"DELETE FROM annal_bookmarks WHERE name = '{self.name}'")
@@ -95,11 +95,15 @@ class Sharing:
 
     def test_an_initial_row_counts_each_event_once_at_a_first_start_and_after_a_lost_bookmark(self):
         insert = f"INSERT INTO joined VALUES (0, '{self.name}-1', 0, '>') ON CONFLICT DO NOTHING"
+        settings = {"schema": f"{SCHEMA} {insert}", "query": {"streams": f"{self.name}-1"}}
         self.append("a")
         for _ in range(2):
-            self.run_release(schema=f"{SCHEMA} {insert}", query={"streams": f"{self.name}-1"})
-            self.assertEqual([self.texts("joined"), self.texts("notes")], [[">a"], ["a"]])
+            self.run_release(**settings, statements=STATEMENTS[1:])
+            self.assertEqual(self.texts("joined"), [">a"])
             self.database.execute("DELETE FROM annal_bookmarks")
+        self.database.execute(f"INSERT INTO notes VALUES (0, '{self.name}-1', 0, 'by an operator')")
+        self.assert_stops("has no bookmark, but", **settings)
+        self.assertEqual(self.texts("notes"), ["by an operator"])
 
     def test_a_model_with_its_own_forget_warns_of_rows_without_a_bookmark(self):
         self.append("a")
@@ -179,7 +183,7 @@ class PostgresOperations:
     def test_row_level_security_must_show_every_row(self):
         self.surroundings.provide(f"{SCHEMA} ALTER TABLE notes ENABLE ROW LEVEL SECURITY")
         self.database.execute("CREATE POLICY tenant ON notes USING (text = current_setting('app.tenant', true))")
-        self.assert_stops("row-level security .* table notes", target=self.surroundings.target)
+        self.assert_warns("row-level security .* table notes", target=self.surroundings.target)
         self.database.execute("CREATE POLICY model ON notes TO worker USING (true)")
         position = self.append("a")
         worker = self.start(target=self.surroundings.target, stderr=subprocess.PIPE)
@@ -191,7 +195,7 @@ class PostgresOperations:
 
     def test_an_unlogged_table_needs_an_unlogged_bookmark(self):
         unlogged = NOTES | {"schema": NOTES["schema"].replace("TABLE", "UNLOGGED TABLE")}
-        self.assert_stops("table notes .* is unlogged", **unlogged, forgets=True)
+        self.assert_warns("table notes .* is unlogged", **unlogged, forgets=True)
         self.database.execute("ALTER TABLE annal_bookmarks SET UNLOGGED")
         self.start(**unlogged)
         self.catch_up()
@@ -203,13 +207,14 @@ class PostgresOperations:
         CREATE TABLE notes (stream text) PARTITION BY LIST (stream);
         CREATE TABLE branch PARTITION OF notes DEFAULT PARTITION BY LIST (stream);
         CREATE UNLOGGED TABLE leaf PARTITION OF branch DEFAULT""")
-        self.assert_stops("table leaf .* is unlogged", schema="", tables=["notes"], policy="stop")
+        self.assert_warns("table leaf .* is unlogged", schema="", tables=["notes"], policy="stop")
 
     def test_generated_uuids_cause_no_refill(self):
         self.database.execute(f"""
         {SCHEMA} CREATE EXTENSION "uuid-ossp";
         CREATE FUNCTION uuidv7() RETURNS uuid LANGUAGE sql AS 'SELECT gen_random_uuid()';
         ALTER TABLE notes ADD one uuid UNIQUE DEFAULT uuid_generate_v4(), ADD other uuid UNIQUE DEFAULT uuidv7()""")
+        self.database.execute("ALTER TABLE notes RENAME version TO revision")  # so that the keys decide the plan
         self.append("a")
         self.append("b", 3)
         self.start(**NOTES)
@@ -225,7 +230,7 @@ class PostgresOperations:
         record = "INSERT INTO scans SELECT seq_tup_read FROM pg_stat_xact_user_tables WHERE relname = 'notes'"
         for text in "ab":
             self.append(text)
-        self.start(**NOTES | {"statements": [STATEMENTS[0], record]})
+        self.start(**NOTES | {"statements": [STATEMENTS[0], record]}, plan="replay")
         self.catch_up()
         streams = f"SELECT '{self.name}-' || n / 200 FROM generate_series(1, 10000) AS n"
         self.database.execute(f"INSERT INTO notes (stream) {streams}; ANALYZE notes")
@@ -233,15 +238,15 @@ class PostgresOperations:
         self.catch_up()
         self.assertEqual([self.texts("notes"), self.count("scans WHERE size > 1000")], [["b"], 0])
 
-    def test_a_foreign_key_of_a_namesake_in_another_schema_is_rejected(self):
+    def test_a_foreign_key_of_a_namesake_in_another_schema_is_warned_of(self):
         self.database.execute(f"{SCHEMA} CREATE SCHEMA app; {LIKES.format('CASCADE').replace('likes', 'app.notes')}")
-        self.assert_stops("foreign key of table app.notes would change")
+        self.assert_warns("foreign key of table app.notes would change")
 
     def test_a_namesake_in_another_schema_is_a_new_table(self):
         self.append("a")
         self.run_release(**in_schema("blue"))
         self.database.execute(in_schema("green")["schema"])
-        self.assert_stops("without its table green.notes", **in_schema("green"))
+        self.assert_warns("without its table green.notes", **in_schema("green"))
 
     def test_a_namesake_on_another_search_path_is_not_shared(self):
         self.run_release(**NOTES)

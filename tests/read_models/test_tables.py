@@ -5,6 +5,8 @@ import contextlib
 import json
 import os
 import pathlib
+import shutil
+import sqlite3
 import subprocess
 import tempfile
 import unittest
@@ -77,6 +79,9 @@ class Case(unittest.TestCase):
         self.assertRegex(worker.communicate(timeout=PATIENCE_S)[1], pattern)
         self.assertEqual(worker.returncode, 1)
 
+    def assert_warns(self, pattern, **settings):
+        self.assertRegex(self.run_release(**settings, stderr=subprocess.PIPE), pattern)
+
     def texts(self, table):
         return [
             text for (text,) in self.database.execute(f"SELECT text FROM {table} WHERE text <> '' ORDER BY position")
@@ -93,7 +98,7 @@ class Case(unittest.TestCase):
         worker = self.start(**settings)
         self.store.checkpoint_wait(self.name, self.store.append(annal.new("Other-1", "T")).position, timeout=PATIENCE_S)
         worker.terminate()
-        worker.wait(PATIENCE_S)
+        return worker.communicate(timeout=PATIENCE_S)[1]
 
 
 class Tables:
@@ -188,10 +193,17 @@ class Tables:
         self.catch_up()
         self.assertEqual(self.database.execute("SELECT id, text FROM notes WHERE text <> ''").fetchall(), [(2, "b")])
 
-    def test_a_reference_that_a_refill_would_cascade_to_is_rejected(self):
+    def test_a_reference_that_a_refill_would_cascade_to_stops_the_refill(self):
         self.database.execute("CREATE TABLE firsts (stream text, id integer PRIMARY KEY)")
         self.database.execute("CREATE TABLE likes (id integer REFERENCES firsts ON DELETE CASCADE)")
-        self.assert_stops("foreign key of table likes would change", schema="", tables=["firsts"])
+        settings = {"schema": "", "tables": ["firsts"], "statements": []}
+        self.append("a")
+        self.assert_warns("foreign key of table likes would change", **settings)
+        self.database.execute(f"INSERT INTO firsts VALUES ('{self.name}-3', 1)")
+        self.database.execute("INSERT INTO likes VALUES (1)")
+        self.store.stream_delete(f"{self.name}-1")
+        self.assert_stops("foreign key of table likes would change", **settings)
+        self.assertEqual(self.database.execute("SELECT id FROM likes").fetchall(), [(1,)])
 
     def test_a_name_that_needs_quotes_is_explained(self):
         self.assert_stops("double quotes", schema='CREATE TABLE IF NOT EXISTS "order" (stream text)', tables=["order"])
@@ -205,15 +217,25 @@ class Tables:
                 worker.kill()
         self.assertEqual([worker.wait(PATIENCE_S), self.texts("firsts"), self.texts("notes")], [0, [], []])
 
-    def test_a_reference_to_another_stream_is_rejected(self):
-        for stream in (1, 3):
+    def test_a_reference_to_another_stream_stops_only_the_deletion_that_it_blocks(self):
+        settings = {"schema": FAMILY, "tables": ["firsts", "notes"], "statements": FAMILY_STATEMENTS, "policy": "stop"}
+        for stream in (1, 3, 4):
             self.append("shared", stream)
-        self.assert_stops("another stream", schema=FAMILY, tables=["firsts", "notes"], statements=FAMILY_STATEMENTS)
+        self.run_release(**settings)
+        for stream in (4, 1):
+            self.store.stream_delete(f"{self.name}-{stream}")
+        self.assert_stops("(?i)foreign key constraint", **settings)
+        self.assertEqual([self.texts("firsts"), self.texts("notes")], [["shared"], ["shared"] * 2])
 
-    def test_a_reference_from_an_unlisted_table_is_rejected(self):
-        self.database.execute("CREATE TABLE firsts (stream text, text text PRIMARY KEY)")
-        self.database.execute("CREATE TABLE likes (text text REFERENCES firsts)")
-        self.assert_stops("foreign key of table likes", schema="", tables=["firsts"])
+    def test_a_reference_from_an_unlisted_table_stops_only_the_deletion_that_it_blocks(self):
+        self.append("a")
+        self.database.execute(SCHEMA.split(";")[2])
+        self.database.execute("CREATE TABLE likes (stream text REFERENCES joined)")
+        self.run_release()
+        self.database.execute("INSERT INTO likes SELECT stream FROM joined")
+        self.store.stream_delete(f"{self.name}-1")
+        self.assert_stops("(?i)foreign key constraint", policy="stop")
+        self.assertEqual(self.texts("joined"), ["a"])
 
     def test_dropped_tables_are_created_again_only_by_a_rebuild(self):
         # The waiting instance can load this bookmark while the rebuild is in progress, so it must be a valid one.
@@ -248,29 +270,28 @@ class Tables:
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["rename", "forbid"])
 
-    def test_a_table_that_missed_a_deletion_during_a_rollback_stops_the_model(self):
+    def test_a_table_that_missed_a_deletion_during_a_rollback_is_warned_of(self):
         self.run_release(**WITHOUT_JOINED)
         self.append("a")
         self.run_release()
         self.store.stream_delete(f"{self.name}-1")
         self.run_release(**WITHOUT_JOINED)
-        self.assert_stops("without its table joined, whose rows", policy="stop")
+        self.assert_warns("without its table joined", policy="stop")
 
-    def test_a_new_table_needs_a_rebuild_by_its_own_release(self):
+    def test_a_new_table_is_filled_in_a_rebuild_by_its_own_release(self):
         self.append("a")
         self.run_release(**WITHOUT_JOINED)
-        self.assert_stops("without its table joined, which lacks", policy="retry")
+        self.assert_warns("without its table joined", policy="retry")
         self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
         self.assert_stops("other tables", **WITHOUT_JOINED)
         self.run_release()
         self.assertEqual([self.texts("notes"), self.texts("joined")], [["a"], ["a"]])
 
-    def test_a_table_that_is_created_again_stops_every_start(self):
+    def test_a_table_that_is_created_again_is_warned_of(self):
         self.append("a")
         self.run_release()
         self.database.execute("DROP TABLE joined")
-        for _ in range(2):
-            self.assert_stops("without its table joined", policy="stop")
+        self.assert_warns("without its table joined", policy="stop")
 
     def test_an_instance_that_stands_by_runs_its_schema(self):
         self.start()
@@ -358,8 +379,24 @@ class SqliteFiles:
     def test_an_erased_word_leaves_a_full_text_index_that_triggers_maintain(self):
         self.assert_erased_word_leaves_the_index(schema=SCHEMA + SEARCH.format(", content=notes") + TRIGGERS)
 
-    def test_a_contentless_index_is_rejected(self):
-        self.assert_stops("contentless table search", schema=SEARCH.format(", content=''"), tables=["search"])
+    def test_a_contentless_index_stops_a_deletion(self):
+        settings = {"schema": SEARCH.format(", content=''"), "tables": ["search"]}
+        self.append("a")
+        self.assert_warns("contentless table search", **settings, statements=["INSERT INTO search VALUES ?"])
+        self.store.stream_delete(f"{self.name}-1")
+        self.assert_stops("contentless table search", **settings)
+
+    def test_a_stopped_model_leaves_all_rows_in_one_file_with_its_former_journal_mode(self):
+        self.database.close()
+        for count, mode in enumerate(["delete", "wal"], 1):
+            with self.surroundings.connect() as database:
+                database.execute(f"PRAGMA journal_mode = {mode}")
+            self.append("a")
+            self.run_release()
+            copy = shutil.copy(self.surroundings.target, f"{self.surroundings.target}.{mode}")
+            with contextlib.closing(sqlite3.connect(copy)) as database:
+                self.assertEqual(database.execute("PRAGMA journal_mode").fetchall(), [(mode,)])
+                self.assertEqual(database.execute("SELECT count(*) FROM notes").fetchall(), [(count,)])
 
     def await_scrub(self):
         wait_for(lambda: not self.files_contain("confidential"))
@@ -368,10 +405,17 @@ class SqliteFiles:
 class PostgresRoles:
     is_postgres = True
 
-    def test_a_role_that_cannot_delete_is_rejected(self):
+    def test_a_role_that_cannot_delete_runs_until_a_deletion(self):
         self.surroundings.provide(SCHEMA)
         self.database.execute("REVOKE DELETE ON joined FROM worker")
-        self.assert_stops("cannot delete rows of table joined", target=self.surroundings.target)
+        self.append("a")
+        worker = self.start(target=self.surroundings.target, stderr=subprocess.PIPE)
+        self.catch_up()
+        self.store.stream_delete(f"{self.name}-1")
+        next(line for line in worker.stderr if "permission denied" in line)
+        self.surroundings.provide(SCHEMA)
+        self.catch_up()
+        self.assertEqual(self.texts("joined"), [])
 
     def test_a_role_that_cannot_create_a_missing_table_is_rejected(self):
         self.assert_stops("table notes .* must exist, and this role cannot", target=self.surroundings.target)

@@ -54,11 +54,10 @@ from ._events import (
     new_id,
 )
 from ._group_types import Ack, Acked, Failure, GroupMember, GroupStatus, Lease, Output, Park, ParkedEvent
-from ._postgres_models import AsyncPostgresModel, PostgresModel
 from ._query import Names, Query, query
 from ._read_model import ReadModel
 from ._registry import Envelope, Renamed, with_envelope
-from ._sqlite_model import SqliteModel
+from ._sql_models import AsyncPostgresModel, PostgresModel, SqliteModel
 
 __version__ = "0.6.0.dev0"
 

@@ -18,7 +18,8 @@ EVENT_SQLITE_MESSAGES = re.compile(
     r"|Expression tree|user-defined|fts5: syntax|malformed MATCH|unterminated string|unrecognized token|near \""
 )
 IN_FAILED_TRANSACTION = "25P02"  # the result of an earlier error, on a connection that works
-FOREIGN_KEY_SQLSTATE, FOREIGN_KEY_SQLITE_CODE = "23503", 787
+KEY_SQLSTATES = {"23503": "foreign", "23001": "foreign", "23505": "unique", "23P01": "unique"}
+SERIALIZATION_FAILURE = "40001"
 
 
 class Locked(RuntimeError):
@@ -26,11 +27,11 @@ class Locked(RuntimeError):
 
 
 class InvalidTable(TypeError):
-    """No failure policy applies, because deletions, erasures or rebuilds could never succeed."""
+    """No failure policy applies, because the tables or the model must be changed first."""
 
 
 class UnusableTable(InvalidTable):
-    """A table, column or privilege is missing. If the model has worked before, a migration may bring it back."""
+    """A table or column is missing. If the model has worked before, a migration may bring it back."""
 
 
 class LostTables(RuntimeError):
@@ -62,16 +63,26 @@ def has_sqlite_code(error: BaseException, code: int, text: str) -> bool:
     return code in (found, found & 0xFF)
 
 
-def violates_foreign_key(error: BaseException) -> bool:
-    """Only the latest error of the database counts."""
+def violated_key(error: BaseException) -> str | None:
+    """Return "foreign" or "unique" if the latest error of the database is the violation of such a key."""
     for cause in _causes(error):
         if isinstance(cause, MissingParent):
-            return True
-        if sqlstate(cause) or type(cause).__module__ == "sqlite3":
-            return sqlstate(cause) == FOREIGN_KEY_SQLSTATE or has_sqlite_code(
-                cause, FOREIGN_KEY_SQLITE_CODE, "FOREIGN KEY"
-            )
-    return False
+            return "foreign"
+        if state := sqlstate(cause):
+            return KEY_SQLSTATES.get(state)
+        if type(cause).__module__ == "sqlite3":  # ON DELETE RESTRICT has no code of its own
+            return {"FOREIGN": "foreign", "UNIQUE": "unique"}.get(str(cause).partition(" ")[0])
+    return None
+
+
+def is_conflict(error: BaseException) -> bool:
+    return SERIALIZATION_FAILURE in map(sqlstate, _causes(error))
+
+
+def needs_loop_thread(error: BaseException) -> bool:
+    """Return whether sqlite3 or asyncio has rejected a call from another thread. Neither has a code for that."""
+    texts = (str(one) for one in _causes(error) if type(one) is RuntimeError or type(one).__module__ == "sqlite3")
+    return any(re.search("in that same thread|no (running|current) event loop", text) for text in texts)
 
 
 def is_type_mismatch(error: BaseException) -> bool:

@@ -17,7 +17,10 @@ STATEMENT = re.compile(
     r"CREATE\s+(?:\w+\s+){0,2}(?:TRIGGER|FUNCTION|PROCEDURE)\b[^;]*\bBEGIN\b.*?;\s*END\b|\w[^;]*", FLAGS
 )
 INSERT = re.compile(rf"(?:INSERT(?:\s+OR\s+\w+)?|REPLACE)\s+INTO\s+{NAME}", FLAGS)
-SOURCE = re.compile(rf"\b(?:DISTINCT\s+FROM|(?:FROM|JOIN)\s+(?![\w.]+\s*\(){NAME})", FLAGS)
+SOURCE = re.compile(
+    rf"\b(?:(?:DISTINCT|(?:EXTRACT|SUBSTRING|TRIM|OVERLAY)\s*\([\w\s]*?)\s+FROM|(?:FROM|JOIN)\s+(?![\w.]+\s*\(){NAME})",
+    FLAGS,
+)
 
 
 def inserts_of(schema: str) -> Iterator[tuple[str, list[str]]]:

@@ -25,7 +25,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Callable
 
 from . import _errors as errors
-from . import _replay
 from ._bookmark import Bookmark, Scope, is_reset, parse
 from ._consumer import STORE_SECONDS, Action, NeedsAsyncClient, OnError, Restart, SingleConsumer, current, describe, log
 from ._database_errors import (
@@ -35,13 +34,17 @@ from ._database_errors import (
     MissingParent,
     UnusableTable,
     blames_database,
+    is_conflict,
     is_type_mismatch,
-    violates_foreign_key,
+    needs_loop_thread,
+    violated_key,
 )
 from ._events import Batch, Event, Life
 from ._model_contract import METHODS, NeedsRebuild, OtherRelease, ReadModel, Unfinished
 from ._query import Query, matches
-from ._sql_models import Script, SqlModel, full_name
+from ._removals import DELETIONS, Notice, Removal, Removals
+from ._sql_models import SqlModel
+from ._sql_tables import Script, Tables, full_name
 from ._threads import in_thread
 
 if TYPE_CHECKING:
@@ -55,11 +58,8 @@ TURN_SECONDS = 0.005  # between checks while another transaction uses the model
 LOCKED_SECONDS = 30.0  # between warnings about a database that stays locked
 MIGRATION_RETRIES = 8  # about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
-REFILL_EVENTS = 1000  # that a refill holds in memory
-PROGRESS_SECONDS = 30.0  # between messages about a long refill
-
-Removal = Callable[[Any], Awaitable[bool]]
-"""Removes data in a transaction, before events are applied again. Returns True to ask for a refill instead."""
+NOTICES_MAX = 1000  # deletions that a model handles together while it catches up
+CONFLICT_RETRIES = 3  # after serialization failures, without a pause or a warning
 
 _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 
@@ -67,10 +67,6 @@ _own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 def _changed(bookmark: str) -> Restart:
     """A rebuild needs no warning."""
     return Restart() if is_reset(bookmark) else Restart("its bookmark was changed by another instance")
-
-
-async def _ask_for_refill(tx: Any) -> bool:
-    return True
 
 
 class Projection(SingleConsumer):
@@ -90,43 +86,47 @@ class Projection(SingleConsumer):
             function = getattr(model, method)
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError(f"{method}() of read model '{name}' is a generator, so it would never run")
-        self._sql = model if isinstance(model, SqlModel) else None
-        self._has_default_forget = self._uses_threads = False
-        if self._sql:
-            self._sql._register(name, query)
-            self._sql._prepare(may_wait=not self.io.suspends)
-            self._has_default_forget = self._sql._inherits("forget")
-            self._uses_threads = self.io.suspends and self._sql._uses_threads()
+        self._is_ready_made = isinstance(model, SqlModel)
+        # Any other model has no tables to look after, and its plan is its own forget().
+        self._sql: Tables = model._annal if isinstance(model, SqlModel) else Tables(SqlModel(), SqlModel)
+        if self._is_ready_made:
+            self._sql.register(name, query)
+            self._sql.prepare(may_wait=not self.io.suspends)
+        self._uses_threads = self.io.suspends and self._sql.uses_threads()
         self.model = model
-        self._scope = Scope(query, (self._sql and self._sql._table_names()) or None)
+        self._scope = Scope(query, self._sql.table_names() or None)
         self._suffix = ""  # the bookmark's last part: the scope, if it fits
         self._covered = (self._scope, 0)  # up to this position, a model with this scope has missed no event
         self._is_set_up = False
         self._set_up_problem = ""
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
-        self._at_fault: Event | None = None  # the event that made the last transaction fail
+        self.at_fault: Event | None = None  # the event that made the last transaction fail
         self._suspect: tuple[Event, Any] | None = None  # the event and statement of a type mismatch
         self._checks_each_event = False  # against deferred constraints, because one of them has failed
         self._turns: deque[object] = deque()  # a fair lock that works for both threads and tasks
+        self._has_applied = False  # events, in the current transaction
         self._has_worked = False  # the model has applied events, so a problem of its database is likely to pass
-        self._commits = 0  # of transactions with events
-        self._clean_until = 0  # erasures up to here precede every event that the model has received
-        self._purge_until = 0  # removals up to here may include erased events that could no longer be read
+        self._removals = Removals(self, self._sql, 0)
+        self._notices: list[Notice] = []  # deletions that are received, but not yet carried out
 
     # ---- the application's database ----
 
-    async def _call(self, function: Callable[..., Any], *arguments: Any) -> Any:
+    async def call(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Call a function that uses the database, and await its result if it is asynchronous."""
-        if self._sql and self._uses_threads:
-            return await self._result_of(await in_thread(partial(function, *arguments), self._sql._interrupt))
+        if self._uses_threads:
+            return await self._result_of(await in_thread(partial(function, *arguments), self._sql.interrupt))
         return await self._result_of(function(*arguments))
 
-    async def _run(self, tx: Any, script: Script[Any]) -> Any:
-        assert self._sql
-        return await self._call(self._sql._run, tx, script)
+    async def execute(self, tx: Any, *scripts: Script[Any]) -> Any:
+        """Return the last script's result."""
+        return [await self.call(self._sql.run, tx, script) for script in scripts][-1]
+
+    async def ask(self, *scripts: Script[Any]) -> Any:
+        async with self.transaction() as tx:
+            return await self.execute(tx, *scripts)
 
     @asynccontextmanager
-    async def _transaction(self, deadline: float = math.inf) -> AsyncIterator[Any]:
+    async def _turn(self, deadline: float) -> AsyncIterator[None]:
         turn = object()
         self._turns.append(turn)
         outer = _own_turn.get()
@@ -136,19 +136,23 @@ class Projection(SingleConsumer):
                 if self.io.now() >= deadline:
                     raise TimeoutError("another transaction is using the model")
                 await self.io.sleep(TURN_SECONDS)
-            failure = None
-            async with AsyncExitStack() as stack:
-                tx = await self._begin_when_unlocked(stack, deadline)
-                try:
-                    yield tx
-                except BaseException as error:
-                    failure = error
-                    raise
-            if failure is not None:  # the context manager has suppressed it
-                raise failure
+            yield
         finally:
             self._turns.remove(turn)
             _own_turn.set(outer)
+
+    @asynccontextmanager
+    async def transaction(self, deadline: float = math.inf) -> AsyncIterator[Any]:
+        failure = None
+        async with self._turn(deadline), AsyncExitStack() as stack:
+            tx = await self._begin_when_unlocked(stack, deadline)
+            try:
+                yield tx
+            except BaseException as error:
+                failure = error
+                raise
+        if failure is not None:  # the context manager has suppressed it
+            raise failure
 
     async def _begin_when_unlocked(self, stack: AsyncExitStack, deadline: float) -> Any:
         warn_at = self.io.now() + LOCKED_SECONDS
@@ -174,23 +178,23 @@ class Projection(SingleConsumer):
                 return await stack.enter_async_context(manager)
             if not hasattr(manager, "__enter__"):
                 raise NeedsAsyncClient("an async transaction")
-        if not (self._sql and self._uses_threads):
+        if not self._uses_threads:
             return stack.enter_context(manager)
         blocking = ExitStack()  # it ends the transaction even if a cancellation discards the result of its start
-        stack.push_async_exit(lambda *error: self._call(blocking.__exit__, *error))
-        return await in_thread(partial(blocking.enter_context, manager), self._sql._interrupt)
+        stack.push_async_exit(lambda *error: self.call(blocking.__exit__, *error))
+        return await in_thread(partial(blocking.enter_context, manager), self._sql.interrupt)
 
     async def _load(self, tx: Any) -> str:
-        bookmark = await self._call(self.model.load, tx)
+        bookmark = await self.call(self.model.load, tx)
         if not isinstance(bookmark, str):
             raise TypeError(
                 f"load() of read model '{self.name}' returned {bookmark!r}: expected the saved bookmark, or ''"
             )
         return bookmark
 
-    async def _save(self, tx: Any, old: str, new: str) -> None:
+    async def save(self, tx: Any, old: str, new: str) -> None:
         """Replace the bookmark. Raises Restart if another writer has changed it."""
-        saved = await self._call(self.model.save, tx, old, new)
+        saved = await self.call(self.model.save, tx, old, new)
         if not isinstance(saved, int):
             raise TypeError(
                 f"save() of read model '{self.name}' returned {saved!r}: expected True if it replaced the bookmark,"
@@ -209,7 +213,7 @@ class Projection(SingleConsumer):
             )
 
     async def _stored_bookmark(self, deadline: float = math.inf) -> str:
-        async with self._transaction(deadline) as tx:
+        async with self.transaction(deadline) as tx:
             return await self._load(tx)
 
     def _bookmark_at(self, position: int) -> str:
@@ -217,15 +221,27 @@ class Projection(SingleConsumer):
 
     async def _change(self, old: str | None, work: Callable[[Any], Awaitable[str]]) -> None:
         """In one transaction, replace the bookmark `old`, or else the current one, with the result of `work`."""
-        async with self._transaction() as tx:
+        for _ in range(CONFLICT_RETRIES * self._is_ready_made):
+            try:
+                return await self._change_once(old, work)
+            except Exception as error:
+                if self._uses_threads and needs_loop_thread(error):
+                    log.warning("%s runs on the event loop from now on, because of %r", self, error)
+                    self._uses_threads = False
+                elif not is_conflict(error):
+                    raise
+        await self._change_once(old, work)
+
+    async def _change_once(self, old: str | None, work: Callable[[Any], Awaitable[str]]) -> None:
+        async with self.transaction() as tx:
             old = await self._load(tx) if old is None else old
-            await self._save(tx, old, UNFINISHED)
+            await self.save(tx, old, UNFINISHED)
             new = await work(tx)
             try:
-                await self._save(tx, UNFINISHED, new)
+                await self.save(tx, UNFINISHED, new)
             except Restart:
                 # The database has rolled back the start. If it committed the rest, it commits this mark too.
-                await self._save(tx, old, UNFINISHED)
+                await self.save(tx, old, UNFINISHED)
                 raise RuntimeError(
                     f"a transaction of read model '{self.name}' was rolled back before its end; do not roll back or"
                     " catch database errors in the model's methods"
@@ -244,11 +260,11 @@ class Projection(SingleConsumer):
         """Raise an error if transaction() leaves its transaction open, where only its own connection sees the data."""
         ids = []
         for _ in range(2):
-            async with self._transaction() as tx:
+            async with self.transaction() as tx:
                 driver = type(tx).__module__
                 connection = getattr(tx, "connection", tx) if driver in ("psycopg", "sqlite3") else tx
                 if driver == "psycopg":
-                    cursor = await self._call(connection.execute, "SELECT txid_current()")
+                    cursor = await self.call(connection.execute, "SELECT txid_current()")
                     ids.append(await self._result_of(cursor.fetchone()))
         if ids and ids[0] == ids[-1]:
             raise self._not_committed()
@@ -270,14 +286,22 @@ class Projection(SingleConsumer):
 
     async def _work(self) -> None:
         try:
+            await self._set_running(True)
             await super()._work()
         except (Unfinished, InvalidTable, NeedsRebuild, OtherRelease) as error:
             await self._report(error, None)
             raise
+        finally:
+            await self._set_running(False)
+
+    async def _set_running(self, is_running: bool) -> None:
+        with suppress(TimeoutError):
+            async with self._turn(math.inf if is_running else self.io.now() + STORE_SECONDS):
+                await self.call(self._sql.set_running, is_running)
 
     async def _stand_by(self, seconds: float) -> bool:
         """Run `schema`, which the first transaction does, because this program's queries may depend on it."""
-        if self._sql and not self._is_set_up:
+        if self._is_ready_made and not self._is_set_up:
             try:
                 await self._stored_bookmark()
                 self._is_set_up = True
@@ -291,7 +315,9 @@ class Projection(SingleConsumer):
 
     async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
         """Give a migration, a failover or a restart of the database time to end before the model stops."""
-        if self._sql and self.on_error == "stop" and event is None and attempt <= MIGRATION_RETRIES:
+        if self._is_ready_made and is_conflict(error):
+            return "retry"
+        if self._is_ready_made and self.on_error == "stop" and event is None and attempt <= MIGRATION_RETRIES:
             is_of_database = isinstance(error, UnusableTable) or blames_database(error, if_aborted=False)
             if isinstance(error, LostTables) or (is_of_database and self._has_worked):
                 return "retry"
@@ -318,22 +344,22 @@ class Projection(SingleConsumer):
             greeting = await self.store.call("hello", self.io.machine.greeting)
             self.io.machine.note_store(greeting["cluster_id"])
             raise Restart
-        async with self._transaction() as tx:
+        async with self.transaction() as tx:
             self.rebuilt = False
             old = await self._load(tx)
             found = parse(old)
             position = found.position if found else 0
             self._has_worked |= position > 0
-            if self._sql:
-                await self._run(tx, self._sql._inspect())
+            if self._is_ready_made:
+                await self.execute(tx, self._sql.inspect())
         if old == UNFINISHED:
             raise Unfinished(self.name)
         if not found:
             raise NeedsRebuild(
                 f"read model '{self.name}' has the invalid bookmark {old!r}; call rebuild({self.name!r})"
             )
-        self._commits = self._purge_until = 0
-        self._clean_until = 0 if position or not self.io.machine.address.session else self.io.machine.position
+        clean_until = 0 if position or not self.io.machine.address.session else self.io.machine.position
+        self._removals, self._notices = Removals(self, self._sql, clean_until), []
         if not is_reset(old) and (found.cluster_id != self.cluster_id or position > await self.store.head()):
             raise errors.OtherStore(
                 f"read model '{self.name}' was built from another store, or the store was restored; check the URL, "
@@ -344,8 +370,11 @@ class Projection(SingleConsumer):
                 f"read model '{self.name}' is to be rebuilt with another query or other tables; run the release that"
                 f" asked for that, or call rebuild({self.name!r}) in this one"
             )
-        if not old and self._sql:
-            await self._check_first_start(self._sql)
+        if not old and self._is_ready_made:
+            await self._removals.check_first_start()
+        for table in self._sql.model.tables:
+            if position and found.scope and found.scope.tables and full_name(table) not in found.scope.tables:
+                self._sql.warn_of_new(table)
         if problem := await self._find_gap(found):
             raise NeedsRebuild(problem)
         # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
@@ -354,8 +383,8 @@ class Projection(SingleConsumer):
         fits = await self._fits(old, Bookmark(self.cluster_id, self.epoch, position, self._scope))
         self._suffix = f":{self._scope}" if fits else ""
         new = self._bookmark_at(position)
-        async with self._transaction() as tx:
-            await self._save(tx, old, new)
+        async with self.transaction() as tx:
+            await self.save(tx, old, new)
         await self._check_ends()
         if new != old and await self._stored_bookmark() == old:
             raise self._not_committed()
@@ -363,38 +392,17 @@ class Projection(SingleConsumer):
             log.warning("%s cannot store its query in its bookmark, so it will not notice a change of the query", self)
         self._bookmark, self.done = new, position
 
-    async def _check_first_start(self, sql: SqlModel) -> None:
-        """Look for rows that events may have written before the bookmark was lost."""
-        async with self._transaction() as tx:
-            streams = await self._run(tx, sql._streams_to_reset())
-        head = await self.store.head() if streams else 0
-        for stream in streams:
-            if self.stopping:
-                raise Restart
-            if not (stream and await _replay.has_events(self.store, self.query, stream, head)):
-                continue
-            async with self._transaction() as tx:
-                await self._save(tx, "", "")  # fails if the rows are those of a successor
-                if self._has_default_forget and sql._initial_inserts_of([stream]):
-                    await self._run(tx, sql._delete_streams([stream]))  # leaves only the initial rows
-                    continue
-            problem = f"{self} has no bookmark, but table {streams[stream]} has rows of its stream {stream!r}"
-            if self._has_default_forget:
-                raise NeedsRebuild(f"{problem}, so events would count twice; call rebuild({self.name!r})")
-            log.warning("%s; if it wrote them, events count twice until you call rebuild(%r)", problem, self.name)
-            return
-
     async def _fits(self, old: str | None, new: Bookmark) -> bool:
         """Return whether `new` can be stored, with any future position, in place of `old` or the current bookmark."""
         longest = f"{new.cluster_id}:{new.epoch}:{new.position:016}:{new.scope}"
         try:
-            async with self._transaction() as tx:
+            async with self.transaction() as tx:
                 old = await self._load(tx) if old is None else old
-                await self._save(tx, old, longest)
+                await self.save(tx, old, longest)
                 found = await self._load(tx)
                 if not longest.startswith(found) or not found:  # some databases cut a long value without an error
                     raise _changed(found)
-                await self._save(tx, found, old)
+                await self.save(tx, found, old)
         except Exception as error:
             if isinstance(error, Restart) or blames_database(error, if_aborted=False):
                 raise
@@ -402,30 +410,18 @@ class Projection(SingleConsumer):
         return found == longest
 
     async def _find_gap(self, bookmark: Bookmark, deadline: float = math.inf) -> str | None:
-        """Describe what a database with this bookmark lacks, compared to a replay with this instance's scope."""
+        """Describe what a database with this bookmark lacks, compared to a replay with this instance's query."""
         scope, position = bookmark.scope, bookmark.position
-        if scope is None:
-            return None
-        tables = self._sql.tables if self._sql else ()
-        new_tables = [table for table in tables if scope.tables is not None and full_name(table) not in scope.tables]
-        fix = f"call rebuild({self.name!r})"
-        unkept = f"read model '{self.name}' has run without its table {', '.join(new_tables)}"
-        if self._sql and new_tables:
-            async with self._transaction(deadline) as tx:
-                if await self._run(tx, self._sql._has_rows(new_tables)):
-                    return f"{unkept}, whose rows may be out of date; {fix}"
         # A takeover checks everything again, because an undelete can bring events back.
         after = self._covered[1] if self._covered[0] == scope and current.get() is not self else 0
-        if position <= after or (scope.query == self.query and not new_tables):
+        if scope is None or position <= after or scope.query == self.query:
             return None
         timeout = None if deadline == math.inf else max(deadline - self.io.now(), 0.001)
         async for event in self.store.read(self.query, after=after, to=position, consistency=position, timeout=timeout):
-            if new_tables:
-                return f"{unkept}, which lacks earlier events, such as {describe(event)}; {fix} to apply them"
             if not matches(scope.query, event.stream, event.stored_type, event.tags):
                 return (
                     f"the query of read model '{self.name}' has changed, and now matches earlier events, such as"
-                    f" {describe(event)}; {fix} to apply them"
+                    f" {describe(event)}; call rebuild({self.name!r}) to apply them"
                 )
             self._covered = scope, event.position
             if self.stopping and current.get() is self:
@@ -457,7 +453,7 @@ class Projection(SingleConsumer):
 
     async def wait_for_bookmark(self, position: int, deadline: float) -> None:
         """Wait until this program's database includes `position`. The checkpoint cannot tell: it may describe a
-        database that was lost or restored, or that of another instance, or a narrower query or fewer tables."""
+        database that was lost or restored, or that of another instance, or a narrower query."""
         while position and not (self.running and self._subscription is not None and self.done >= position):
             try:
                 found = parse(await self._stored_bookmark(deadline)) or Bookmark()
@@ -484,24 +480,21 @@ class Projection(SingleConsumer):
             raise RuntimeError(f"rebuild({self.name!r}) cannot be called from a method of that read model")
 
         async def reset(tx: Any) -> str:
-            if self._sql and self._sql._inherits("reset"):
-                await self._run(tx, self._sql._inspect())
-            await self._call(self.model.reset, tx)
-            if self._sql:
-                await self._run(tx, self._sql._purge())
+            await self.call(self.model.reset, tx)
+            await self.execute(tx, self._sql.purge())
             return request
 
-        if self._sql:
-            self._sql._is_rebuilding = True
-            async with self._transaction() as tx:
-                await self._run(tx, self._sql._recheck_set_up())
+        if self._is_ready_made:
+            self._sql.is_rebuilding = True
+            await self.ask(self._sql.recheck_set_up())
         while True:
             try:
                 request = await self._rebuild_request()
                 await self._change(None, reset)
                 break
-            except Restart:
-                pass  # the active instance committed in between
+            except Exception as error:  # go on if the active instance has committed in between
+                if not (isinstance(error, Restart) or is_conflict(error)):
+                    raise
         self.rebuilt = True
         try:
             await self._reset_checkpoint()
@@ -513,7 +506,7 @@ class Projection(SingleConsumer):
         """Return a bookmark that keeps the instances of another release from carrying out this one's rebuild."""
         old = parse(await self._stored_bookmark()) or Bookmark()
         # Beside initial rows, an empty bookmark could look like a lost one.
-        if not (old.scope or (self._sql and self._sql._initial_inserts)):
+        if not (old.scope or self._sql.initial_inserts):
             return ""
         request = Bookmark(self.io.machine.store or old.cluster_id, scope=self._scope)
         return str(request) if await self._fits(None, request) else ""
@@ -532,13 +525,23 @@ class Projection(SingleConsumer):
 
     async def _take(self, batch: Batch) -> None:
         self._checks_each_event = False
-        if batch.life is not None:
-            await self._take_life(batch.life, batch.position)
+        life = batch.life
+        if life and life.what in DELETIONS:
+            self._notices.append((life, batch.position))
+            life = None
+        if self._notices:
+            if not (batch or life or batch.live or len(self._notices) >= NOTICES_MAX):
+                return  # another batch follows, at the latest when the subscription has caught up
+            for group in await self._removals.group(self._notices):
+                await self._commit_by_policy([], group[-1][1], [one for one, _ in group])
+            self._notices = []
+        if life:
+            await self._commit_by_policy([], batch.position, [life])
         while self.done < batch.position and not self.stopping:
             events = [event for event in batch if event.position > self.done]
             has_failed = False
             try:
-                await self._commit(events, batch.position)
+                await self._commit(partial(self._apply_some, events, batch.position))
             except (Restart, Unfinished, InvalidTable):
                 raise
             except Exception:
@@ -551,183 +554,100 @@ class Projection(SingleConsumer):
                 await self._commit_by_policy([], batch.position)
             await self._tend()
 
-    async def _take_life(self, life: Life, position: int) -> None:
-        """A row can depend on any earlier event of its stream. The default forget() is therefore replaced by deleting
-        all rows of the affected streams, and applying their remaining events again."""
-        sql, streams = self._sql, [life.stream]
-        replays = self._has_default_forget and not (
-            life.what == "truncated" and await self._has_row_per_event(life.stream, position)
-        )
-        is_news = life.what == "erased" and position > self._clean_until
-        if replays and life.what == "erased":
-            streams = await _replay.erased_streams(self.store, self.query, life.positions, position)
-        events = []
-        if life.what == "undeleted" or (replays and life.what in ("truncated", "erased")):
-            events = await _replay.events_of(self.store, self.query, streams, position)
-        if is_news and replays:
-            self._purge_until = self.io.machine.position
-
-        async def remove(tx: Any) -> bool:
-            if sql and self._has_default_forget and streams and await self._run(tx, sql._find_shared_key()):
-                return True
-            if sql and replays:
-                count = await self._run(tx, sql._delete_streams(streams))
-            else:
-                count = await self._call(self.model.forget, tx, life)
-            if sql and (is_news or (position <= self._purge_until and count)):
-                await self._run(tx, sql._purge())
-            return False
-
-        await self._commit_by_policy(events, position, remove)
-
-    async def _has_row_per_event(self, stream: str, position: int) -> bool:
-        """The columns position and version can be the application's own, so compare the last rows with their events."""
-        if not (self._sql and self._sql._has_row_per_event):
-            return False
-        try:
-            async with self._transaction() as tx:
-                rows = await self._run(tx, self._sql._last_rows(stream))
-        except Restart:
-            raise
-        except Exception:  # a replay is always right, and the failure policy applies to it
-            return False
-        return all([await _replay.is_event(self.store, stream, at, version, position) for at, version in rows])
+    async def _apply_some(self, events: Sequence[Event], position: int, tx: Any) -> int:
+        """Apply events until stop() is called or about a second has passed. Returns the position that this reaches."""
+        events = self.applicable(events, ())
+        count = await self.apply(tx, events, may_end_early=True)
+        return position if count == len(events) else events[count - 1].position
 
     async def _find_event_at_fault(self) -> Event | None:
         """Settle a type mismatch, which takes a new transaction."""
-        if self._sql and self._suspect:
-            event, statement = self._suspect
-            with suppress(Exception):  # then the database is at fault
-                async with self._transaction() as tx:
-                    if await self._run(tx, self._sql._blames_values(statement)):
-                        return event
-        return self._at_fault
+        with suppress(Exception):  # then the database is at fault
+            if self._suspect and await self.ask(self._sql.blames_values(self._suspect[1])):
+                return self._suspect[0]
+        return self.at_fault
 
-    async def _commit_by_policy(self, events: Sequence[Event], position: int, remove: Removal | None = None) -> None:
-        attempt = 0
-        skipped: set[int] = set()
+    async def _commit_by_policy(self, events: Sequence[Event], position: int, lives: Sequence[Life] = ()) -> None:
+        """Commit at most one event, or else notifications."""
+        removals, attempt, skipped = self._removals, 0, set[int]()
+        removal: Removal | None = None
+        violation: Exception | None = None  # of a key, for which the next attempt looks for a remedy
+        may_try_remedy = self._sql.plan != "forget"
+
+        async def work(tx: Any) -> int:
+            if removal:
+                return await removals.carry_out(tx, removal, position, skipped)
+            await removals.apply_unless_orphans(tx, self.applicable(events, skipped))
+            return position
+
         # A notification about a count limit can have the position that the model has already reached.
-        while (self.done < position or remove) and not self.stopping:
+        while (self.done < position or lives) and not self.stopping:
             await self._tend()
-            attempt += 1
+            self.at_fault = self._suspect = None
             try:
-                return await self._commit(events, position, remove, skipped, omits_orphans=True)
-            except (Restart, Unfinished, InvalidTable):
+                if violation and removal:
+                    plan = await removals.next_plan(removal, violation)
+                    removal = await removals.prepare(lives, position, plan) if plan else removal
+                    may_try_remedy = plan == "replay"
+                elif violation:
+                    removal, may_try_remedy = await removals.look_ahead(events[0]), False
+                elif lives and not removal:
+                    removal = await removals.prepare(lives, position, None)
+                violation = None
+                await self._commit(work)
+                if self.done > position:
+                    raise Restart  # a refill has overtaken the subscription
+                return
+            except (Restart, Unfinished):
                 raise
             except Exception as error:
                 failed = await self._find_event_at_fault()
-                is_rejected = blames_database(error, if_aborted=True) is False
-                if self._sql and is_rejected and not (failed or self._checks_each_event):  # at the commit
-                    self._checks_each_event, attempt = True, attempt - 1
-                    continue
-                if failed and remove is not _ask_for_refill and self._may_be_stale_collision(error):
-                    remove, attempt = _ask_for_refill, 0
-                    continue
-                if remove or not (failed and self._sql and self._sql._foreign_keys and violates_foreign_key(error)):
-                    if await self._failed(error, failed, attempt) and failed:
-                        skipped.add(failed.position)
-                        attempt = 0
-                    continue
-            # The model may have missed the stream's earlier events while the stream was deleted.
-            return await self._take_life(Life("undeleted", failed.stream, failed.version), position)
+                is_rejected = not failed and blames_database(error, if_aborted=True) is False
+                if self._is_ready_made and is_rejected and not self._checks_each_event:
+                    self._checks_each_event = True
+                elif removal and events and (failed == events[0] or is_rejected or isinstance(error, InvalidTable)):
+                    removal = None  # looking ahead has not helped
+                elif isinstance(error, InvalidTable):
+                    raise
+                elif may_try_remedy and violated_key(error) and (lives or failed):
+                    violation = error
+                elif await self._failed(error, failed, attempt := attempt + 1) and failed:
+                    skipped.add(failed.position)
+                    attempt, may_try_remedy = 0, bool(removal and lives and removal.plan in ("rows", "replay"))
 
-    def _may_be_stale_collision(self, error: Exception) -> bool:
-        """An event can collide with the row of a removed event, whose notification is still to come. Under "skip",
-        that notification's refill makes up for the event."""
-        is_rejected = blames_database(error, if_aborted=True) is False
-        return bool(self._sql and self._sql._has_shared_key and is_rejected and self.on_error != "skip")
-
-    def _applicable(self, events: Sequence[Event], skipped: Collection[int]) -> list[Event]:
+    def applicable(self, events: Sequence[Event], skipped: Collection[int]) -> list[Event]:
+        wants_all = self._sql.plan == "forget"
         return [
-            event
-            for event in events
-            if event.position not in skipped
-            and not (self._has_default_forget and event.erased and not event.data_bytes)
+            one for one in events if one.position not in skipped and (wants_all or not one.erased or one.data_bytes)
         ]
 
-    async def _refill(self, tx: Any, skipped: Collection[int]) -> int:
-        """Empty the tables, and apply all events again. Returns the position that this reaches: the store's last, so
-        that one refill covers every notification that is waiting."""
-        assert self._sql
-        sql, head = self._sql, await self.store.head()
-        report_at = self.io.now() + PROGRESS_SECONDS
-        page: list[Event] = []
-
-        async def apply_page() -> None:
-            if self.stopping:
-                raise Restart
-            if sql._foreign_keys:
-                await self._apply_unless_orphans(tx, sql, self._applicable(page, skipped))
-            else:
-                await self._apply(tx, self._applicable(page, skipped), may_end_early=False)
-            page.clear()
-
-        before = await self._run(tx, sql._streams_to_reset())
-        await self._call(self.model.reset, tx)
-        async for event in self.store.read(self.query, to=head, consistency=head):
-            page.append(event)
-            if len(page) == REFILL_EVENTS:
-                await apply_page()
-            if self.io.now() >= report_at:
-                report_at = self.io.now() + PROGRESS_SECONDS
-                log.warning("%s is refilling its tables: at position %d of %d", self, event.position, head)
-        await apply_page()
-        for stream in before.keys() - await self._run(tx, sql._streams_to_reset()):
-            if not await _replay.is_stream(self.store, stream):
-                raise InvalidTable(
-                    f"table {before[stream]} of {self} has rows of the unknown stream {stream!r}, which a refill would"
-                    " lose; insert them in `schema`, or define reset() to keep them"
-                )
-        await self._run(tx, sql._purge())
-        return head
-
-    async def _commit(
-        self,
-        events: Sequence[Event],
-        position: int,
-        remove: Removal | None = None,
-        skipped: Collection[int] = (),
-        *,
-        omits_orphans: bool = False,
-    ) -> None:
-        """Apply events in one transaction. Without `remove`, it ends early on stop() and after about a second."""
+    async def _commit(self, work: Callable[[Any], Awaitable[int]]) -> None:
+        """Run `work` in a transaction, and move the bookmark to the position that it returns."""
         assert self._bookmark is not None
-        self._at_fault = self._suspect = None
-        events, is_refill = self._applicable(events, skipped), False
-        sql = self._sql if self._sql and self._sql._foreign_keys else None
+        position = 0
 
-        async def work(tx: Any) -> str:
-            nonlocal position, is_refill
-            if remove and await remove(tx):
-                position, is_refill = await self._refill(tx, skipped), True
-            elif sql and omits_orphans:
-                await self._apply_unless_orphans(tx, sql, events)
-            elif (count := await self._apply(tx, events, may_end_early=not remove)) < len(events):
-                position = events[count - 1].position
-            # The check reads whole tables, so its interval doubles. It also precedes every deletion.
-            if sql and (events or is_refill) and self._commits & (self._commits + 1) == 0:
-                await self._run(tx, sql._check_references())
+        async def advance(tx: Any) -> str:
+            nonlocal position
+            self.at_fault, self._suspect, self._has_applied = None, None, False
+            position = await work(tx)
             return self._bookmark_at(position)
 
         try:
-            await self._change(self._bookmark, work)
+            await self._change(self._bookmark, advance)
         except Restart:
             raise
         except Exception as error:
             await self._check_rolled_back(error)
             raise
         self._bookmark, self.done = self._bookmark_at(position), position
-        self._commits += bool(events)
-        self._has_worked |= bool(events)
-        if is_refill:
-            raise Restart  # the subscription is behind the new bookmark
+        self._has_worked |= self._has_applied
 
-    async def _apply(self, tx: Any, events: Sequence[Event], *, may_end_early: bool) -> int:
+    async def apply(self, tx: Any, events: Sequence[Event], *, may_end_early: bool = False) -> int:
         """Return the number of events that were applied."""
         apply, now = self.model.apply, self.io.now
-        count, until = 0, now() + STORE_SECONDS
-        checked = self._sql if self._checks_each_event else None
-        violations = await self._run(tx, checked._count_violations()) if checked else 0
+        count, until, checked = 0, now() + STORE_SECONDS, self._checks_each_event
+        violations = await self.execute(tx, self._sql.count_violations()) if checked else 0
+        self._has_applied |= bool(events)
 
         def is_last() -> bool:
             return count == len(events) or (may_end_early and (self.stopping or now() > until))
@@ -743,35 +663,15 @@ class Projection(SingleConsumer):
 
         while events and not (count and is_last()):
             try:
-                await self._call(apply_until_suspended)
-                if checked and await self._run(tx, checked._count_violations()) > violations:
+                await self.call(apply_until_suspended)
+                if checked and await self.execute(tx, self._sql.count_violations()) > violations:
                     raise MissingParent("a row violates a deferred foreign key")
             except Exception as error:
-                if self._sql and is_type_mismatch(error):
-                    self._suspect = events[count - 1], self._sql._last_statement
-                self._at_fault = None if await self._database_failed(tx, error) else events[count - 1]
+                if self._is_ready_made and is_type_mismatch(error):
+                    self._suspect = events[count - 1], self._sql.last_statement
+                self.at_fault = None if await self._database_failed(tx, error) else events[count - 1]
                 raise
         return count
-
-    async def _apply_unless_orphans(self, tx: Any, sql: SqlModel, events: Sequence[Event]) -> None:
-        """Leave out each event whose rows would reference those of a truncated, deleted or erased event."""
-        with_gaps: set[str] = set()
-        for event in events:
-            await self._run(tx, sql._execute("SAVEPOINT annal_event"))
-            try:
-                await self._apply(tx, [event], may_end_early=False)
-                await self._run(tx, sql._check_deferred_keys(event.stream))
-            except Exception as error:
-                if not violates_foreign_key(error):
-                    raise
-                await self._run(tx, sql._execute("ROLLBACK TO annal_event"))
-                if event.stream not in with_gaps and not await _replay.follows_gap(self.store, event):
-                    self._at_fault = event
-                    raise
-                self._at_fault = None
-                with_gaps.add(event.stream)
-                log.info("%s leaves out %s, whose rows need those of a removed event", self, describe(event))
-            await self._run(tx, sql._execute("RELEASE annal_event"))
 
     async def _database_failed(self, tx: Any, error: Exception) -> bool:
         """Return whether apply() has failed because of the database, in which case its event must not be skipped."""

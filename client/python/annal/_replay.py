@@ -1,6 +1,6 @@
 """Finds the events that a read model must apply again after a truncation, an undelete or an erasure.
 
-Every read includes the notification at `position`, and returns nothing after it.
+Every read includes the notification at `position`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
-from ._events import Event
+from ._events import Event, Life
 from ._query import Query, matches
 
 if TYPE_CHECKING:
@@ -20,22 +20,33 @@ GAP_MAX = 50  # one read covers erased positions that are at most this far apart
 STREAM_PARTS = ("streams", "categories", "stream_prefix")
 
 
-async def erased_streams(store: AsyncClient, query: Query, erased: Sequence[int], position: int) -> list[str]:
-    """Return the streams in which an erasure may affect a model with this query."""
-    # The erasure may have removed the tags by which an event matched.
-    items = tuple({part: item[part] for part in item if part != "tags"} for item in query.items)
-    untagged, wanted = Query(items if all(items) else ()), set(erased)
+def widened(query: Query, parts: Sequence[str] = STREAM_PARTS) -> Query:
+    """Return the query with only these parts."""
+    items = tuple({part: item[part] for part in item if part in parts} for item in query.items)
+    return Query(items if all(items) else ())
+
+
+async def origins(store: AsyncClient, query: Query, wanted: set[int], position: int) -> dict[int, tuple[str, int]]:
+    """Return the stream and version of each event at the wanted positions that matches the query."""
     ranges: list[list[int]] = []
     for one in sorted(wanted):
         if not ranges or one - ranges[-1][1] > GAP_MAX:
             ranges.append([one, one])
         ranges[-1][1] = one
-    streams = set()
+    found = {}
     for first, last in ranges:
-        async for event in store.read(untagged, after=first - 1, to=last, consistency=position):
+        async for event in store.read(query, after=first - 1, to=last, consistency=position):
             if event.position in wanted:
-                streams.add(event.stream)
-    return sorted(streams)
+                found[event.position] = event.stream, event.version
+    return found
+
+
+async def streams_of(store: AsyncClient, query: Query, life: Life, position: int) -> list[str]:
+    """Return the streams in which a notification may affect a model with this query."""
+    if life.what != "erased":
+        return [life.stream]
+    untagged = widened(query, (*STREAM_PARTS, "types"))  # the erasure may have removed the tags that matched
+    return sorted({stream for stream, _ in (await origins(store, untagged, set(life.positions), position)).values()})
 
 
 async def events_of(store: AsyncClient, query: Query, streams: Sequence[str], position: int) -> list[Event]:
@@ -62,14 +73,6 @@ async def has_events(store: AsyncClient, query: Query, name: str, position: int)
         return bool(position and await events_of(store, query, [name], position))
     except (errors.InvalidArgument, errors.AccessDenied):
         return False
-
-
-async def is_event(store: AsyncClient, stream: str, position: Any, version: Any, until: int) -> bool:
-    """Return whether these values, which can be anything, are the position and version of an event of the stream."""
-    if not (isinstance(position, int) and 0 < position <= until):
-        return False
-    found = store.read(Query(({"streams": [stream]},)), after=position - 1, to=position, consistency=until)
-    return [event.version async for event in found] == [version]
 
 
 async def is_stream(store: AsyncClient, name: str | None) -> bool:

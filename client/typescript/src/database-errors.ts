@@ -14,18 +14,12 @@ const EVENT_SQLITE_MESSAGES = new RegExp(
 );
 const IN_FAILED_TRANSACTION = "25P02"; // the result of an earlier error, on a connection that works
 /** node:sqlite reports numbers. These are the ones that matter here. */
-const SQLITE_NAMES: Record<number, string> = {
-  5: "BUSY",
-  18: "TOOBIG",
-  19: "CONSTRAINT",
-  20: "MISMATCH",
-  787: "CONSTRAINT_FOREIGNKEY",
-};
+const SQLITE_NAMES: Record<number, string> = { 5: "BUSY", 18: "TOOBIG", 19: "CONSTRAINT", 20: "MISMATCH" };
 const CAUSES = 10;
 
-/** No failure policy applies, because deletions, erasures or rebuilds could never succeed. */
+/** No failure policy applies, because the tables or the model must be changed first. */
 export class InvalidTable extends TypeError {}
-/** A table, column or privilege is missing. If the model has worked before, a migration may bring it back. */
+/** A table or column is missing. If the model has worked before, a migration may bring it back. */
 export class UnusableTable extends InvalidTable {}
 /** A model has a bookmark, but none of its tables. */
 export class LostTables extends Error {}
@@ -40,7 +34,7 @@ function databaseError(error: unknown): { code: string; message: string; file?: 
     const message = String(text);
     if (typeof code === "string" && (SQLSTATE.test(code) || code.startsWith("SQLITE_"))) return { code, message, file };
     if (code === "ERR_SQLITE_ERROR") {
-      const name = SQLITE_NAMES[Number(errcode)] ?? SQLITE_NAMES[Number(errcode) & 0xff] ?? errcode;
+      const name = SQLITE_NAMES[Number(errcode) & 0xff] ?? errcode;
       return { code: `SQLITE_${name}`, message };
     }
     cause = next;
@@ -51,8 +45,14 @@ function databaseError(error: unknown): { code: string; message: string; file?: 
 /** Returns the SQLSTATE or the name of the SQLite code of an error or its causes, or else an empty string. */
 export const databaseCode = (error: unknown): string => databaseError(error).code;
 
-export function violatesForeignKey(error: unknown): boolean {
-  return error instanceof MissingParent || ["23503", "SQLITE_CONSTRAINT_FOREIGNKEY"].includes(databaseCode(error));
+/** Returns whether a transaction has failed to serialize. */
+export const isConflict = (error: unknown): boolean => databaseCode(error) === "40001";
+
+export function violatedKey(error: unknown): "foreign" | "unique" | undefined {
+  const { code, message } = databaseError(error);
+  const text = code.startsWith("SQLITE_CONSTRAINT") ? message : code; // ON DELETE RESTRICT has no code of its own
+  if (error instanceof MissingParent || /^23503|^23001|FOREIGN KEY constraint/.test(text)) return "foreign";
+  return /^23505|^23P01|UNIQUE constraint/.test(text) ? "unique" : undefined;
 }
 
 /**

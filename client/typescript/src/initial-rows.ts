@@ -9,7 +9,8 @@ const TEXT = /("[^"]*")|--[^\n]*|\/\*.*?\*\/|\bE'(?:[^'\\]|\\.|'')*'|'[^']*'|(\$
 // The semicolons in the body of a trigger or function do not end its statement.
 const STATEMENT = /CREATE\s+(?:\w+\s+){0,2}(?:TRIGGER|FUNCTION|PROCEDURE)\b[^;]*\bBEGIN\b.*?;\s*END\b|\w[^;]*/gis;
 const INSERT = /^(?:INSERT(?:\s+OR\s+\w+)?|REPLACE)\s+INTO\s+((?:"[^"]*"|[^\s(),])+)/i;
-const SOURCE = /\b(?:DISTINCT\s+FROM|(?:FROM|JOIN)\s+(?![\w.]+\s*\()((?:"[^"]*"|[^\s(),])+))/gi;
+const SOURCE =
+  /\b(?:(?:DISTINCT|(?:EXTRACT|SUBSTRING|TRIM|OVERLAY)\s*\([\w\s]*?)\s+FROM|(?:FROM|JOIN)\s+(?![\w.]+\s*\()((?:"[^"]*"|[^\s(),])+))/gi;
 
 /** Yields each INSERT statement, with the tables that it writes and reads. */
 export function* insertsOf(schema: string): Iterable<[statement: string, tables: string[]]> {

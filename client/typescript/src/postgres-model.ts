@@ -1,7 +1,7 @@
 /** The read model for PostgreSQL. It keeps no session state, so it works behind a pooler in transaction mode. */
 
 import { setTimeout } from "node:timers/promises";
-import { databaseCode, InvalidTable, UnusableTable } from "./database-errors.js";
+import { databaseCode, isConflict } from "./database-errors.js";
 import type { StoredEvent } from "./events.js";
 import type { ReadModel } from "./read-model.js";
 import { bare, fullName, type Reference, SqlModel, type SqlModelOptions, type Value } from "./sql-models.js";
@@ -21,9 +21,9 @@ export interface PostgresPool {
   on(event: "error", listener: () => void): unknown;
 }
 
-// The bookmark's row lock serializes a model's transactions, so a stricter level would only add failures. An instance
-// that freezes inside a transaction must not keep that lock forever.
-const BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '30s'";
+// An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
+const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '30s'";
+const TURNS = 10; // after a serialization failure, this many transactions exclude other models, so a long one can finish
 // Queries queue up behind a statement that waits for a lock, so `schema` gives up and tries again after a pause. The
 // timeout exceeds the second after which autovacuum gives way.
 const LIMIT_WAITING = "SET LOCAL lock_timeout = '1500ms'";
@@ -37,7 +37,8 @@ const LOCK_ALL_MODELS = "SELECT pg_advisory_xact_lock(hashtext('annal read model
 const COLUMNS = `
   SELECT attname AS name,
     EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey)) AS is_key
-  FROM pg_attribute WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped`;
+  FROM pg_attribute WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped
+  AND (attname NOT IN ('position', 'version') OR (SELECT typcategory FROM pg_type WHERE oid = atttypid) = 'N')`;
 // A table with its partitions, and with its ancestors. PostgreSQL 11 has no functions for that.
 const PARTITIONS = `ARRAY(
   WITH RECURSIVE tree (id) AS (SELECT to_regclass(?)::oid UNION
@@ -57,7 +58,7 @@ const REFERENCES = `
   AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)`;
 // to_jsonb() reads a column that PostgreSQL 11 lacks.
 const SHARED_KEYS = `
-  SELECT 1 FROM pg_index WHERE indrelid = ANY (${PARTITIONS})
+  SELECT indexrelid::regclass::text AS name FROM pg_index WHERE indrelid = ANY (${PARTITIONS})
   AND (indisexclusion OR indisunique AND NOT EXISTS (
     SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
     WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
@@ -65,7 +66,7 @@ const SHARED_KEYS = `
       OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid|uuid_generate_v4|uuidv4|uuidv7)[(]'
       OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid AND attname = 'version'))))
   UNION ALL
-  SELECT 1 FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
+  SELECT '' FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
   WHERE attrelid = to_regclass(?) AND attname = 'stream'
   AND NOT (typoutput::text IN ('textout', 'varcharout')
     AND to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false')`;
@@ -87,7 +88,7 @@ const DURABILITY = `
 const COLLISIONS = ["23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000"]; // of concurrent DDL
 const LOCK_NOT_AVAILABLE = "55P03";
 const INSUFFICIENT_PRIVILEGE = "42501";
-const UNTRANSLATABLE_CHARACTER = "22P05";
+const INVALID_DATA = "22";
 const CHANGED_BY_TRIGGER = "27000";
 
 const ignore = () => {};
@@ -101,15 +102,18 @@ function query(connection: PostgresConnection, sql: string, values: Value[]): Re
   );
 }
 
-/** Runs a statement. If it fails with this SQLSTATE, returns its error and keeps the transaction usable. */
+/** Runs a statement. If it fails with this SQLSTATE or class, returns its error and keeps the transaction usable. */
 async function attempt(connection: PostgresConnection, state: string, run: () => Promise<unknown>): Promise<unknown> {
   await connection.query("SAVEPOINT annal_attempt");
-  const failure = await run().then(ignore, (error) => (databaseCode(error) === state ? error : Promise.reject(error)));
+  const failure = await run().then(ignore, (error) => error);
+  if (failure && !databaseCode(failure).startsWith(state)) throw failure;
   await connection.query(`${failure ? "ROLLBACK TO annal_attempt; " : ""}RELEASE annal_attempt`);
   return failure;
 }
 
 class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
+  private turns = 0;
+
   constructor(
     private readonly pool: PostgresPool,
     options: SqlModelOptions<PostgresConnection, Event>,
@@ -128,7 +132,8 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     for (let isAlone = false; !this.isSetUp; ) {
       try {
         await this.transact(async (connection) => {
-          await connection.query(LIMIT_WAITING);
+          // The setup must see what another instance has created while this one waited for the lock.
+          await connection.query(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ${LIMIT_WAITING}`);
           await (isAlone ? connection.query(LOCK_ALL_MODELS) : query(connection, LOCK_MODEL, [this.name]));
           await this.setUp(connection);
         });
@@ -148,9 +153,12 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     connection.on("error", ignore); // the next query reports it
     try {
       await connection.query(BEGIN);
+      if (this.isSetUp && this.turns-- > 0)
+        await connection.query(`LOCK ${this.bookmarks} IN SHARE ROW EXCLUSIVE MODE`);
       await work(connection);
       await connection.query("COMMIT");
     } catch (error) {
+      if (isConflict(error)) this.turns = TURNS;
       connection.release(true); // closing the connection rolls back
       throw error;
     }
@@ -174,7 +182,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     return this.select(connection, REFERENCES, table, table);
   }
 
-  protected sharedKeys(connection: PostgresConnection, table: string): Promise<unknown[]> {
+  protected sharedKeys(connection: PostgresConnection, table: string): Promise<{ name: string }[]> {
     return this.select(connection, SHARED_KEYS, table, table);
   }
 
@@ -189,8 +197,12 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
 
   /** Even CREATE TABLE IF NOT EXISTS needs the privilege. A role without it relies on the tables' owner. */
   protected async create(connection: PostgresConnection): Promise<void> {
-    const denied = await attempt(connection, INSUFFICIENT_PRIVILEGE, () => connection.query(`;${this.schema}`));
-    if (denied) this.schemaProblem = `, and this role cannot run \`schema\`: ${reasonOf(denied)}`;
+    // The savepoint is never released, because `schema` may commit.
+    await connection.query(`SAVEPOINT annal_schema; ${this.schema}`).catch(async (error) => {
+      if (databaseCode(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+      await connection.query("ROLLBACK TO annal_schema");
+      this.schemaProblem = `, and this role cannot run \`schema\`: ${reasonOf(error)}`;
+    });
   }
 
   /** A crash empties an unlogged table. The bookmark must then be lost with it. */
@@ -201,17 +213,17 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
       tables.push(...(await query(connection, DURABILITY, [table])).rows);
     const table = tables.find((one) => !one.is_durable)?.name;
     if (!(table && tables.some((one) => one.is_durable))) return;
-    throw new InvalidTable(
+    this.warn(
       `table ${table} of read model '${this.name}' is unlogged or temporary, so after a crash the tables would not ` +
         `match the bookmark; make it an ordinary table (ALTER TABLE ${table} SET LOGGED)`,
     );
   }
 
-  protected override async checkSeesAllRows(connection: PostgresConnection, table: string): Promise<void> {
-    if ((await this.select(connection, HIDES_ROWS, table)).length === 0) return;
-    throw new InvalidTable(
+  protected async blindSpot(connection: PostgresConnection, table: string): Promise<string | undefined> {
+    if ((await this.select(connection, HIDES_ROWS, table)).length === 0) return undefined;
+    return (
       `row-level security can hide rows of table ${table} from read model '${this.name}', so deletions and erasures ` +
-        "would miss them; give its role BYPASSRLS, or a policy for all commands with USING (true)",
+      "would miss them; give its role BYPASSRLS, or a policy for all commands with USING (true)"
     );
   }
 
@@ -220,21 +232,13 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     return 0;
   }
 
-  protected override async checkDeletable(connection: PostgresConnection, table: string): Promise<void> {
-    await super.checkDeletable(connection, table).catch((cause) => {
-      if (databaseCode(cause) !== INSUFFICIENT_PRIVILEGE) throw cause;
-      const problem = `read model '${this.name}' cannot delete rows of table ${table}`;
-      throw new UnusableTable(`${problem}; grant its role SELECT and DELETE`, { cause });
-    });
-  }
-
-  /** A database in an encoding such as LATIN1 rejects every statement with a name that it cannot represent. */
+  /** An encoding such as LATIN1, or a type such as uuid, rejects statements with a name that it cannot hold. */
   protected override async storable(connection: PostgresConnection, streams: string[]): Promise<string[]> {
     const storable = [];
     for (const stream of streams) {
-      const probe = () => connection.query("SELECT $1::text", [stream]);
-      if (/^\p{ASCII}*$/u.test(stream) || !(await attempt(connection, UNTRANSLATABLE_CHARACTER, probe)))
-        storable.push(stream);
+      const probe = () => connection.query(`SELECT FROM ${this.tables[0]} WHERE stream = $1 LIMIT 0`, [stream]);
+      const isPlain = /^\p{ASCII}*$/u.test(stream) && !this.confusesStreams;
+      if (isPlain || !(await attempt(connection, INVALID_DATA, probe))) storable.push(stream);
     }
     return storable;
   }
@@ -242,18 +246,14 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
   /**
    * Foreign keys are checked at the end of a statement, so one statement covers all tables. If a trigger changes a row
    * that the statement has yet to delete, the tables take turns in the same order instead.
-   *
-   * Only purge() depends on the count, so the combined statement returns 0.
    */
-  protected async delete(connection: PostgresConnection, where: string, ...values: Value[]): Promise<number> {
+  protected async delete(connection: PostgresConnection, where: string, ...values: Value[]): Promise<void> {
     const statements = this.tables.map((table) => `DELETE FROM ${table} WHERE ${where}`);
     const parts = statements.slice(0, -1).map((statement, number) => `annal_${number} AS (${statement})`);
     const sql = `WITH ${parts.join(", ")} ${statements.at(-1)}`;
     const combined = () => this.change(connection, sql, ...this.tables.flatMap(() => values));
-    let count = 0;
     if (parts.length === 0 || (await attempt(connection, CHANGED_BY_TRIGGER, combined)))
-      for (const statement of statements.reverse()) count += await this.change(connection, statement, ...values);
-    return count;
+      for (const statement of statements.reverse()) await this.change(connection, statement, ...values);
   }
 }
 

@@ -20,26 +20,27 @@ import type { Client } from "./client.js";
 import { Consumer, type ConsumerOptions, type FailureAction, Fatal } from "./consumer.js";
 import {
   blamesDatabase,
-  databaseCode,
   InvalidTable,
+  isConflict,
   LostTables,
   MissingParent,
   UnusableTable,
-  violatesForeignKey,
+  violatedKey,
 } from "./database-errors.js";
 import { AnnalError, CheckpointConflict, OtherStore, Timeout } from "./errors.js";
 import type { Batch, Life, StoredEvent } from "./events.js";
 import { matches, type Query, queryFromWire, queryToWire } from "./query.js";
-import { erasedStreams, eventsOf, followsGap, hasEvents, isStream } from "./replay.js";
+import { hasData, isDeletion, type Notice, type Removal, Removals } from "./removals.js";
+import { eventsOf } from "./replay.js";
 import { describeEvent, Interrupted } from "./runner.js";
 import { fullName, SqlModel, UNFINISHED } from "./sql-models.js";
 import { REPEAT_MS, reasonOf } from "./warnings.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
-const PROGRESS_MS = 30_000; // between messages about a long refill
+const NOTICES_MAX = 1000; // deletions that a model handles together while it catches up
 const MIGRATION_RETRIES = 8; // about 25 seconds, for which the policy "stop" waits for a ready-made model's database
-const NO_ACTIVE_TRANSACTION = "25P01";
+const CONFLICT_RETRIES = 3; // after serialization failures, without a pause or a warning
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
 
 /** A read model in your database. The methods may be asynchronous, and their calls never overlap. */
@@ -60,11 +61,6 @@ export interface ReadModel<Transaction, Event = StoredEvent> {
   reset(transaction: Transaction): unknown;
 }
 
-/** Removes data in a transaction, before events are applied again. Returns true to ask for a refill instead. */
-type Removal = (transaction: unknown) => Promise<boolean>;
-
-const askForRefill: Removal = async () => true;
-
 /** Rolls back a transaction whose compare-and-set has failed. */
 class BookmarkChanged extends Error {}
 
@@ -82,13 +78,12 @@ export class ReadModelConsumer extends Consumer {
   private readonly sql: SqlModel<unknown, StoredEvent> | undefined;
   /** The model has applied events, so a problem of its database is likely to pass. */
   private hasWorked = false;
-  /** The number of transactions with events. */
-  private commits = 0;
   private hasApplied = false;
-  /** Erasures up to here precede every event that the model has received. */
-  private cleanUntil = 0;
-  /** Removals up to here may include erased events that could no longer be read. */
-  private purgeUntil = 0;
+  private removals: Removals | undefined;
+  /** Deletions that are received, but not yet carried out. */
+  private notices: Notice[] = [];
+  /** Ends a wait of `removals`. */
+  onStop = () => {};
   private warnOfLockAt = 0;
   private lastTransaction: Promise<unknown> = Promise.resolve();
   /** Identifies the transaction that the caller is in. It is disabled between transactions, because it slows promises. */
@@ -118,7 +113,7 @@ export class ReadModelConsumer extends Consumer {
   // ---- the application's database ----
 
   /** Runs `work` in a transaction, after all earlier ones have ended. */
-  private transaction<Result>(work: (transaction: unknown) => Promise<Result>): Promise<Result> {
+  transaction<Result>(work: (transaction: unknown) => Promise<Result>): Promise<Result> {
     const run = async (): Promise<Result> => {
       this.activeTransaction = run;
       let outcome: Promise<Result> | undefined;
@@ -144,6 +139,10 @@ export class ReadModelConsumer extends Consumer {
     });
     this.lastTransaction = result.catch(() => {});
     return result;
+  }
+
+  checkStop(): void {
+    if (this.stopping) throw new Interrupted();
   }
 
   private whileLocked(waitedMs: number): void {
@@ -187,7 +186,11 @@ export class ReadModelConsumer extends Consumer {
    * In one transaction, replaces the bookmark `old`, or else the current one, with the result of `work`. Returns false
    * if the bookmark has changed.
    */
-  private async replace(old: string | null, work: (transaction: unknown) => Promise<string>): Promise<boolean> {
+  private async replace(
+    old: string | null,
+    work: (transaction: unknown) => Promise<string>,
+    retries = 0,
+  ): Promise<boolean> {
     try {
       const bookmark = await this.transaction(async (transaction) => {
         old ??= await this.load(transaction);
@@ -204,6 +207,7 @@ export class ReadModelConsumer extends Consumer {
       return true;
     } catch (error) {
       if (error instanceof BookmarkChanged) return false;
+      if (this.sql && isConflict(error) && retries < CONFLICT_RETRIES) return this.replace(old, work, retries + 1);
       throw error;
     }
   }
@@ -226,7 +230,7 @@ export class ReadModelConsumer extends Consumer {
   }
 
   /**
-   * Runs `work`, and moves the bookmark to `position`, or to an earlier position that `work` returns. Starts over if
+   * Runs `work`, and moves the bookmark to `position`, or to the position that `work` returns. Starts over if
    * someone else has changed the bookmark.
    */
   private async commit(position: number, work: (transaction: unknown) => unknown): Promise<void> {
@@ -234,13 +238,10 @@ export class ReadModelConsumer extends Consumer {
     const isReplaced = await this.replace(this.bookmark, async (transaction) => {
       this.hasApplied = false;
       reached = ((await work(transaction)) as number | undefined) ?? position;
-      // The check reads whole tables, so its interval doubles. It also precedes every deletion.
-      if (this.hasApplied && (this.commits & (this.commits + 1)) === 0) await this.sql?.checkReferences(transaction);
       return this.bookmarkAt(reached);
     }).catch(async (error) => {
       // If the database is down, the compare-and-set of the next transaction finds out.
       if ((await this.storedBookmark().catch(() => "")) === UNFINISHED) this.giveUp(this.unfinished(error));
-      if (error instanceof InvalidTable) this.giveUp(error);
       throw error;
     });
     if (!isReplaced) {
@@ -251,7 +252,6 @@ export class ReadModelConsumer extends Consumer {
       this.startOver();
     }
     [this.bookmark, this.done] = [this.bookmarkAt(reached), reached];
-    this.commits += Number(this.hasApplied);
     this.hasWorked ||= this.hasApplied;
   }
 
@@ -265,31 +265,9 @@ export class ReadModelConsumer extends Consumer {
 
   private apply(transaction: unknown, event: StoredEvent): unknown {
     this.client.appender.registry.checkKnown(event);
-    if (this.sql?.hasDefaultForget && event.erased && event.dataBytes.length === 0) return undefined;
+    if (this.sql && this.sql.plan !== "forget" && !hasData(event)) return undefined;
     this.hasApplied = true;
     return this.model.apply(transaction, event);
-  }
-
-  /** Leaves out an event whose rows would reference those of a truncated, deleted or erased event. */
-  private async applyUnlessOrphan(transaction: unknown, event: StoredEvent, withGaps: Set<string>): Promise<unknown> {
-    const { sql } = this;
-    if (!sql?.foreignKeys.length) return this.apply(transaction, event);
-    // If apply() has ended the transaction, the bookmark must get the chance to show that.
-    const savepoint = (verb: string) =>
-      sql.change(transaction, `${verb} annal_event`).catch((error) => {
-        if (databaseCode(error) !== NO_ACTIVE_TRANSACTION) throw error;
-      });
-    await savepoint("SAVEPOINT");
-    try {
-      await this.apply(transaction, event);
-      await sql.checkDeferredKeys(transaction, event.stream);
-    } catch (error) {
-      if (!violatesForeignKey(error)) throw error;
-      await savepoint("ROLLBACK TO");
-      if (!withGaps.has(event.stream) && !(await followsGap(this.client, event))) throw error;
-      withGaps.add(event.stream);
-    }
-    return savepoint("RELEASE");
   }
 
   /** Gives a migration, a failover or a restart of the database time to end before the model stops. */
@@ -298,6 +276,7 @@ export class ReadModelConsumer extends Consumer {
     event: StoredEvent | undefined,
     attempt: number,
   ): Promise<FailureAction> {
+    if (this.sql && isConflict(error)) return "retry";
     if (this.sql && this.onError === "stop" && !event && attempt <= MIGRATION_RETRIES) {
       // The errors of a lost connection have no code. A TypeError is a mistake in the model.
       const isOfDatabase = blamesDatabase(error, { ifAborted: false }) ?? !(error instanceof TypeError);
@@ -337,6 +316,22 @@ export class ReadModelConsumer extends Consumer {
 
   // ---- following ----
 
+  protected override async runUntilInterrupted(): Promise<void> {
+    let hasFailed = true;
+    try {
+      await this.sql?.setRunning(true);
+      await super.runUntilInterrupted();
+      hasFailed = false;
+    } finally {
+      if (hasFailed || this.stopping) await this.sql?.setRunning(false);
+    }
+  }
+
+  override stop(): void {
+    super.stop();
+    this.onStop();
+  }
+
   /** Runs `schema`, which the first transaction does, because this program's queries may depend on it. */
   protected override async standBy(): Promise<void> {
     try {
@@ -370,8 +365,9 @@ export class ReadModelConsumer extends Consumer {
     const { epoch, position, scope } = found;
     const store = isReset(this.bookmark) ? "" : found.store;
     const { machine } = this.requests;
-    this.commits = this.purgeUntil = 0;
-    this.cleanUntil = position === 0 && machine.address.session ? machine.position : 0;
+    const cleanUntil = position === 0 && machine.address.session ? machine.position : 0;
+    const removals = this.sql && new Removals(this, this.sql, this.client, this.query, cleanUntil);
+    [this.removals, this.notices] = [removals, []];
     this.store ||= store;
     if (store && store !== this.store) {
       this.giveUp(
@@ -386,15 +382,11 @@ export class ReadModelConsumer extends Consumer {
       const problem = `read model '${this.name}' is to be rebuilt with another query or other tables`;
       this.giveUp(new TypeError(`${problem}; run the release that asked for that, or ${fix} in this one`));
     }
-    const leftover = !this.bookmark && (await this.withPolicy(() => this.persist(() => this.findLeftoverRows())));
-    if (leftover && this.sql?.hasDefaultForget)
-      this.giveUp(new TypeError(`read model '${this.name}' ${leftover}, so events would count twice; ${fix}`));
-    if (leftover) this.warn(`${leftover}; if it wrote them, events count twice until you ${fix}`);
+    if (removals && !this.bookmark) await this.withPolicy(() => this.persist(() => removals.checkFirstStart()));
+    for (const table of this.sql?.tables ?? [])
+      if (position > 0 && scope?.tables?.includes(fullName(table)) === false) this.sql?.warnOfNew(table);
     this.covered = undefined; // an undelete can bring events back
-    const checkStop = () => {
-      if (this.stopping) throw new Interrupted();
-    };
-    const gap = await this.withPolicy(() => this.persist(() => this.findGap(found, checkStop)));
+    const gap = await this.withPolicy(() => this.persist(() => this.findGap(found, () => this.checkStop())));
     if (gap) this.giveUp(new TypeError(gap));
     await this.withPolicy(async () => {
       await this.checkEnds();
@@ -408,27 +400,6 @@ export class ReadModelConsumer extends Consumer {
     });
     if (this.done !== this.stored) await this.persist(() => this.putCheckpoint());
     return this.done;
-  }
-
-  /** Describes rows that events may have written before the bookmark was lost. */
-  private async findLeftoverRows(): Promise<string | undefined> {
-    const { sql } = this;
-    if (!sql) return undefined;
-    const streams = await this.transaction((transaction) => sql.streamsToReset(transaction));
-    const head = streams.size > 0 ? await this.client.head() : 0;
-    for (const [stream, table] of streams) {
-      if (this.stopping) throw new Interrupted();
-      if (!(stream && (await hasEvents(this.client, this.query, stream, head)))) continue;
-      const hasInitialRows = sql.hasDefaultForget && sql.initialInsertsOf([stream]).length > 0;
-      const isCurrent = await this.transaction(async (transaction) => {
-        if (!(await this.save(transaction, "", ""))) return false; // the rows are those of a successor
-        if (hasInitialRows) await sql.deleteStreams(transaction, [stream]); // leaves only the initial rows
-        return true;
-      });
-      if (!isCurrent) break;
-      if (!hasInitialRows) return `has no bookmark, but table ${table} has rows of its stream '${stream}'`;
-    }
-    return undefined;
   }
 
   /** Returns whether `bookmark` can be stored, with any future position, in place of `old` or the current bookmark. */
@@ -451,24 +422,18 @@ export class ReadModelConsumer extends Consumer {
   }
 
   /**
-   * Describes what a database with this bookmark lacks, compared to a replay with this instance's scope. `checkEnd`
+   * Describes what a database with this bookmark lacks, compared to a replay with this instance's query. `checkEnd`
    * throws to end the search.
    */
   private async findGap({ scope, position }: Bookmark, checkEnd: () => void): Promise<string | undefined> {
     if (!scope) return undefined;
-    const { sql, covered } = this;
-    const newTables = sql?.tables.filter((table) => scope.tables && !scope.tables.includes(fullName(table))) ?? [];
-    const fix = `call rebuild("${this.name}")`;
-    const unkept = `read model '${this.name}' has run without its table ${newTables.join(", ")}`;
-    if (sql && newTables.length > 0 && (await this.transaction((transaction) => sql.hasRows(transaction, newTables))))
-      return `${unkept}, whose rows may be out of date; ${fix}`;
+    const { covered } = this;
     const after = covered && isDeepStrictEqual(covered.scope, scope) ? covered.position : 0;
-    if (position <= after || (newTables.length === 0 && isDeepStrictEqual(scope.items, this.scope.items)))
-      return undefined;
+    if (position <= after || isDeepStrictEqual(scope.items, this.scope.items)) return undefined;
     const old = queryFromWire(scope.items.length > 0 ? scope.items : "all");
     for await (const event of this.client.read(this.query, { after, to: position, consistency: position })) {
-      const missed = () => `earlier events, such as ${describeEvent(event)}; ${fix} to apply them`;
-      if (newTables.length > 0) return `${unkept}, which lacks ${missed()}`;
+      const missed = () =>
+        `earlier events, such as ${describeEvent(event)}; call rebuild("${this.name}") to apply them`;
       if (!matches(old, event))
         return `the query of read model '${this.name}' has changed, and now matches ${missed()}`;
       this.covered = { scope, position: event.position };
@@ -483,8 +448,21 @@ export class ReadModelConsumer extends Consumer {
     throw new Fatal("", { cause });
   }
 
-  protected async take({ events, life, position }: Batch): Promise<void> {
-    if (life) return this.takeLife(life, position);
+  protected async take({ events, life, live, position }: Batch): Promise<void> {
+    if (life && isDeletion(life)) this.notices.push({ life, position });
+    const change = life && !isDeletion(life) ? life : undefined;
+    if (this.notices.length > 0) {
+      // Another batch follows, at the latest when the subscription has caught up.
+      if (!(events.length > 0 || change || live || this.notices.length >= NOTICES_MAX)) return;
+      const notices = this.notices.splice(0);
+      for (const group of (await this.removals?.group(notices)) ?? [notices]) {
+        await this.checkIn();
+        const lives = group.map((one) => one.life);
+        await this.advance(group.at(-1)?.position ?? position, undefined, lives);
+        if (this.isCheckpointDue()) await this.storeProgress();
+      }
+    }
+    if (change) return this.advance(position, undefined, [change]);
     const rest = () => events.filter((event) => event.position > this.done);
     while (rest().length > 1 && (await this.applyTogether(rest(), position))) {
       if (position === this.done) return;
@@ -494,10 +472,10 @@ export class ReadModelConsumer extends Consumer {
     // After a failure, one transaction per event isolates it and reports it.
     for (const event of rest()) {
       await this.checkIn();
-      await this.advance(event === events.at(-1) ? position : event.position, [event]);
+      await this.advance(event === events.at(-1) ? position : event.position, event);
       if (this.isCheckpointDue()) await this.storeProgress();
     }
-    if (position > this.done) await this.advance(position, []);
+    if (position > this.done) await this.advance(position);
   }
 
   /** Applies the events, or as many as time permits, in one transaction. Returns false if it has failed. */
@@ -519,132 +497,74 @@ export class ReadModelConsumer extends Consumer {
     }
   }
 
-  /**
-   * A row can depend on any earlier event of its stream. The default forget() is therefore replaced by deleting all rows
-   * of the affected streams, and applying their remaining events again.
-   */
-  private async takeLife(life: Life, position: number): Promise<void> {
-    const { client, query, sql } = this;
-    const { what, positions = [] } = life;
-    const replays =
-      sql?.hasDefaultForget && !(what === "truncated" && (await this.hasRowPerEvent(life.stream, position)));
-    const isNews = what === "erased" && position > this.cleanUntil;
-    const streams =
-      replays && what === "erased"
-        ? await this.persist(() => erasedStreams(client, query, positions, position))
-        : [life.stream];
-    const hasEvents = what === "undeleted" || (replays && (what === "truncated" || what === "erased"));
-    const events = hasEvents ? await this.persist(() => eventsOf(client, query, streams, position)) : [];
-    if (isNews && replays) this.purgeUntil = this.requests.machine.position;
-    await this.advance(position, events, async (transaction) => {
-      if (sql?.hasDefaultForget && streams.length > 0 && (await sql.findSharedKey(transaction))) return true;
-      const count = await (replays ? sql.deleteStreams(transaction, streams) : this.model.forget(transaction, life));
-      if (isNews || (position <= this.purgeUntil && count)) await sql?.purge(transaction);
-      return false;
-    });
-  }
-
-  /** The columns position and version can be the application's own, so this compares the last rows with their events. */
-  private async hasRowPerEvent(stream: string, until: number): Promise<boolean> {
-    const { sql } = this;
-    if (!sql?.hasRowPerEvent) return false;
-    // After an error, a replay is still right, and the failure policy applies to it.
-    const rows = await this.transaction((transaction) => sql.lastRows(transaction, stream)).catch(() => undefined);
-    for (const row of rows ?? []) {
-      const at = Number(row.position);
-      if (!(Number.isInteger(at) && at > 0 && at <= until)) return false;
-      const [event] = await this.readRange({ streams: stream }, at - 1, at);
-      if (event?.version !== Number(row.version)) return false;
-    }
-    return rows !== undefined;
-  }
-
-  /** Commits `remove` and the events under the failure policy. A skipped event is left out of the next attempt. */
-  private async advance(position: number, events: readonly StoredEvent[], remove?: Removal): Promise<void> {
+  /** Commits an event or notifications under the failure policy. A skipped event is left out of the next attempt. */
+  private async advance(position: number, event?: StoredEvent, lives: readonly Life[] = []): Promise<void> {
+    const [{ client, query, sql }, [life]] = [this, lives];
+    const planner = sql?.plan === "forget" ? undefined : this.removals;
     const skipped = new Set<number>();
+    let events = event ? [event] : [];
+    if (life?.what === "undeleted" && !planner)
+      events = await this.persist(() => eventsOf(client, query, [life.stream], position));
+    let removal: Removal | undefined;
+    let violation: unknown; // of a key, for which the next attempt looks for a remedy
+    let mayTryRemedy = planner !== undefined;
     let checksEachEvent = false; // against deferred constraints, because one of them has failed
-    for (let attempt = 1; ; attempt++) {
+    for (let attempt = 0; ; ) {
       let atFault: StoredEvent | undefined;
-      let isRefill = false;
+      const work = async (transaction: unknown) => {
+        const applyChecked = (one: StoredEvent) => this.applyChecked(transaction, one, checksEachEvent);
+        const applyUnlessOrphan = planner?.withoutOrphans(transaction, applyChecked) ?? applyChecked;
+        const apply = async (one: StoredEvent) => {
+          if (skipped.has(one.position)) return;
+          await applyUnlessOrphan(one).catch(async (error) => {
+            atFault = (await this.hasDatabaseFailed(transaction, error)) ? undefined : one;
+            throw error;
+          });
+        };
+        if (removal) return planner?.carryOut(transaction, removal, position, apply);
+        for (const one of lives) {
+          this.checkStop();
+          await this.model.forget(transaction, one);
+          await this.removals?.purge(transaction, one, position);
+        }
+        for (const one of events) await apply(one);
+        return position;
+      };
       try {
-        await this.commit(position, async (transaction) => {
-          const withGaps = new Set<string>();
-          const countViolations = async () => (checksEachEvent && (await this.sql?.countViolations(transaction))) || 0;
-          const apply = async (event: StoredEvent) => {
-            const violations = await countViolations();
-            try {
-              if (!skipped.has(event.position)) await this.applyUnlessOrphan(transaction, event, withGaps);
-              if ((await countViolations()) > violations)
-                throw new MissingParent("a row violates a deferred foreign key");
-            } catch (error) {
-              atFault = (await this.hasDatabaseFailed(transaction, error)) ? undefined : event;
-              throw error;
-            }
-          };
-          isRefill = (await remove?.(transaction)) ?? false;
-          if (isRefill) return this.refill(transaction, apply);
-          for (const event of events) await apply(event);
-          return position;
-        });
+        if (violation && removal && life) {
+          const plan = await planner?.nextPlan(removal, violation);
+          if (plan) removal = await planner?.prepare(life, position, plan);
+          mayTryRemedy = plan === "replay";
+        } else if (violation && event) [removal, mayTryRemedy] = [await planner?.lookAhead(event), false];
+        else if (life) removal ??= await planner?.prepare(life, position);
+        violation = undefined;
+        await this.commit(position, work);
+        break;
       } catch (error) {
-        const isRejected = blamesDatabase(error, { ifAborted: true }) === false;
-        if (this.sql && isRejected && !(atFault || checksEachEvent)) {
-          [checksEachEvent, attempt] = [true, attempt - 1]; // the commit has failed
-          continue;
+        if (error instanceof Fatal) throw error;
+        const isRejected = !atFault && blamesDatabase(error, { ifAborted: true }) === false;
+        const isFutile = atFault?.position === event?.position || isRejected || error instanceof InvalidTable;
+        if (sql && isRejected && !checksEachEvent) checksEachEvent = true;
+        else if (removal && event && isFutile)
+          removal = undefined; // looking ahead has not helped
+        else if (error instanceof InvalidTable) this.giveUp(error);
+        else if (mayTryRemedy && violatedKey(error) && (life || atFault)) violation = error;
+        else if ((await this.failed(error, atFault, ++attempt)) === "skip" && atFault) {
+          skipped.add(atFault.position);
+          [attempt, mayTryRemedy] = [0, removal?.life !== undefined && removal.plan !== "refill"];
         }
-        if (atFault && remove !== askForRefill && this.mayBeStaleCollision(error)) {
-          [remove, attempt] = [askForRefill, 0];
-          continue;
-        }
-        // The model may have missed the stream's earlier events while the stream was deleted.
-        if (atFault && !remove && this.sql?.foreignKeys.length && violatesForeignKey(error))
-          return this.takeLife({ what: "undeleted", stream: atFault.stream, version: atFault.version }, position);
-        if ((await this.failed(error, atFault, attempt)) === "retry") continue;
-        if (atFault) skipped.add(atFault.position);
-        attempt = 0;
-        continue;
       }
-      if (isRefill) this.startOver(); // the subscription is behind the new bookmark
-      return;
     }
+    if (this.done > position) this.startOver(); // a refill has overtaken the subscription
   }
 
-  /**
-   * An event can collide with the row of a removed event, whose notification is still to come. Under "skip", that
-   * notification's refill makes up for the event.
-   */
-  private mayBeStaleCollision(error: unknown): boolean {
-    const isRejected = blamesDatabase(error, { ifAborted: true }) === false;
-    return Boolean(this.sql?.hasSharedKey) && isRejected && this.onError !== "skip";
-  }
-
-  /**
-   * Empties the tables, and applies all events again. Returns the position that this reaches: the store's last, so that
-   * one refill covers every notification that is waiting.
-   */
-  private async refill(transaction: unknown, apply: (event: StoredEvent) => Promise<void>): Promise<number> {
-    const { io } = this.requests;
-    const head = await this.client.head();
-    let reportAt = io.now() + PROGRESS_MS;
-    const before = await this.sql?.streamsToReset(transaction);
-    await this.model.reset(transaction);
-    for await (const event of this.client.read(this.query, { to: head, consistency: head })) {
-      if (this.stopping) throw new Interrupted();
-      await apply(event);
-      if (io.now() < reportAt) continue;
-      reportAt = io.now() + PROGRESS_MS;
-      this.warn(`is refilling its tables: at position ${event.position} of ${head}`);
-    }
-    const after = await this.sql?.streamsToReset(transaction);
-    for (const [stream, table] of before ?? []) {
-      if (after?.has(stream) || (await isStream(this.client, stream))) continue;
-      throw new InvalidTable(
-        `table ${table} of read model '${this.name}' has rows of the unknown stream ${JSON.stringify(stream)}, which ` +
-          "a refill would lose; insert them in `schema`, or define reset() to keep them",
-      );
-    }
-    await this.sql?.purge(transaction);
-    return head;
+  private async applyChecked(transaction: unknown, event: StoredEvent, checksEachEvent: boolean): Promise<void> {
+    const count = async () => (checksEachEvent && (await this.sql?.countViolations(transaction))) || 0;
+    const violations = await count();
+    await this.apply(transaction, event);
+    // Under "rows", a later event may still write the missing row.
+    if (this.sql?.plan !== "rows") await this.sql?.checkDeferredKeys(transaction, event.stream);
+    if ((await count()) > violations) throw new MissingParent("a row violates a deferred foreign key");
   }
 
   /** Also starts over if the bookmark has changed, which is how an idle instance notices a rebuild. */
@@ -669,7 +589,7 @@ export class ReadModelConsumer extends Consumer {
 
   /**
    * Waits until this program's database includes `position`. The checkpoint cannot tell: it may describe a database
-   * that was lost or restored, or that of another instance, or a narrower query or fewer tables.
+   * that was lost or restored, or that of another instance, or a narrower query.
    */
   async waitForBookmark(position: number, deadline: number, signal: AbortSignal | undefined): Promise<void> {
     const { io, machine } = this.requests;
@@ -720,7 +640,7 @@ export class ReadModelConsumer extends Consumer {
       try {
         return (await this.fits(null, request)) ? request : "";
       } catch (error) {
-        if (!(error instanceof BookmarkChanged)) throw error;
+        if (!(error instanceof BookmarkChanged || isConflict(error))) throw error;
       }
     }
   }
@@ -732,7 +652,6 @@ export class ReadModelConsumer extends Consumer {
     const { sql } = this;
     let request = "";
     const reset = async (transaction: unknown) => {
-      if (sql?.hasDefaultReset) await sql.inspect(transaction);
       await this.model.reset(transaction);
       await sql?.purge(transaction);
       return request;

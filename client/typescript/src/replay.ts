@@ -1,39 +1,43 @@
 /**
  * Finds the events that a read model must apply again after a truncation, an undelete or an erasure.
  *
- * Every read includes the notification at `position`, and returns nothing after it.
+ * Every read includes the notification at `position`.
  */
 
 import type { Client } from "./client.js";
 import { AccessDenied, InvalidArgument, StreamNotFound } from "./errors.js";
-import type { StoredEvent } from "./events.js";
+import type { Life, StoredEvent } from "./events.js";
 import { matches, nameList, type Query, withinStream } from "./query.js";
 
 const NAMES_MAX = 1024; // in one query
 const GAP_MAX = 50; // one read covers erased positions that are at most this far apart
 
-/** Returns the streams in which an erasure may affect a model with this query. */
-export async function erasedStreams(
-  client: Client,
-  query: Query,
-  erased: readonly number[],
-  position: number,
-): Promise<string[]> {
-  // The erasure may have removed the tags by which an event matched.
-  const untagged = [query].flat().map((item) => ({ ...item, tags: undefined }));
-  const wanted = new Set(erased);
+type Origins = Map<number, { stream: string; version: number }>;
+
+/** Returns the stream and version of each event at these positions that matches the query. */
+export async function origins(client: Client, query: Query, at: Iterable<number>, position: number): Promise<Origins> {
+  const wanted = new Set(at);
   const ranges: { after: number; to: number }[] = [];
   for (const one of [...wanted].sort((a, b) => a - b)) {
     const last = ranges.at(-1);
     if (last && one - last.to <= GAP_MAX) last.to = one;
     else ranges.push({ after: one - 1, to: one });
   }
-  const streams = new Set<string>();
+  const found: Origins = new Map();
   for (const range of ranges) {
-    for await (const event of client.read(untagged, { ...range, consistency: position }))
-      if (wanted.has(event.position)) streams.add(event.stream);
+    for await (const event of client.read(query, { ...range, consistency: position }))
+      if (wanted.has(event.position)) found.set(event.position, { stream: event.stream, version: event.version });
   }
-  return [...streams];
+  return found;
+}
+
+/** Returns the streams in which a notification may affect a model with this query. */
+export async function streamsOf(client: Client, query: Query, life: Life, position: number): Promise<string[]> {
+  if (life.what !== "erased") return [life.stream];
+  // The erasure may have removed the tags by which an event matched.
+  const untagged = [query].flat().map((item) => ({ ...item, tags: undefined }));
+  const found = await origins(client, untagged, life.positions ?? [], position);
+  return [...new Set(Array.from(found.values(), ({ stream }) => stream))];
 }
 
 /** Returns the events of these streams that match the query, in log order. */

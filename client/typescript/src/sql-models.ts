@@ -1,6 +1,7 @@
 /** What the read models for SQLite and PostgreSQL share. They need only apply(). The application brings the driver. */
 
-import { formatBookmark, isReset, mayShareStreams, parseBookmark, type Scope } from "./bookmark.js";
+import { debuglog, isDeepStrictEqual } from "node:util";
+import { isReset, mayShareStreams, parseBookmark, type Scope } from "./bookmark.js";
 import { databaseCode, InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
 import { insertsOf } from "./initial-rows.js";
@@ -15,7 +16,12 @@ export interface SqlModelOptions<Transaction, Event = StoredEvent> {
   schema?: string | undefined;
   /** The tables that apply() changes, in any order. Unless you define forget(), each needs the column `stream`. */
   tables?: readonly string[] | undefined;
-  /** By default, the model deletes all rows of the affected streams, and applies their remaining events again. */
+  /**
+   * What a deletion, truncation or erasure does: "rows" deletes the rows of its events, "replay" writes its stream's
+   * rows again, and "refill" writes all rows again. The default depends on the tables.
+   */
+  onRemoval?: "rows" | "replay" | "refill" | undefined;
+  /** Removes data in your own way, instead of `onRemoval`. */
   forget?(transaction: Transaction, life: Life): unknown;
   reset?(transaction: Transaction): unknown;
   /** The table of bookmarks, which has one row for each read model. The default is annal_bookmarks. */
@@ -23,11 +29,7 @@ export interface SqlModelOptions<Transaction, Event = StoredEvent> {
 }
 
 export type Value = string | number;
-
-export interface EventRow {
-  position: unknown;
-  version: unknown;
-}
+export type Plan = "rows" | "replay" | "refill" | "forget";
 
 /** A column of a foreign key. */
 export interface Reference {
@@ -39,11 +41,11 @@ export interface Reference {
   is_deferred: unknown;
 }
 
-/** A foreign key between two of a model's tables. */
-interface ForeignKey {
-  child: string;
+interface ForeignKey extends Reference {
   parent: string;
-  columns: Reference[];
+  columns: [child: string, parent: string][];
+  /** Whether the child is one of the model's tables. */
+  isListed: boolean;
 }
 
 /** The bookmark during a transaction. */
@@ -56,7 +58,9 @@ const COMMENT = /--[^\n]*|\/\*.*?\*\//gs;
 const CREATED_TABLE =
   /CREATE\s+(?:\w+\s+)?TABLE\s+IF\s+NOT\s+EXISTS\s+((?:"[^"]*"|[^\s(])+)(?=[\s(])(?!\s+USING\s+fts[^;]*\bcontent\s*=|\s+PARTITION\s+OF\b)/gi;
 
-export const bare = (table: string) => table.replace(/^.*\.|["`[\]]/g, "").toLowerCase();
+// Databases fold only ASCII letters.
+export const bare = (table: string) =>
+  table.replace(/^.*\.|["`[\]]/g, "").replace(/[A-Z]/g, (one) => one.toLowerCase());
 /** Returns the name for a bookmark, which includes any schema but the default one. */
 export const fullName = (table: string) =>
   table
@@ -64,22 +68,17 @@ export const fullName = (table: string) =>
     .toLowerCase()
     .replace(/^(public|main)\./, "");
 export const quoted = (name: string) => `"${name.replaceAll('"', '""')}"`;
-const placeholders = (values: readonly unknown[]) => values.map(() => "?").join();
+export const atPositions = (positions: readonly number[]) => `position IN (${positions.join() || "NULL"})`;
 export const createdTables = (schema: string) =>
   Array.from(schema.replace(COMMENT, " ").matchAll(CREATED_TABLE), ([, table = ""]) => table);
 
-function join({ child, parent, columns }: ForeignKey, how: string): string {
-  const pairs = columns.map((one) => `child.${quoted(one.child_column)} = parent.${quoted(one.parent_column)}`);
-  return `${child} AS child ${how} ${parent} AS parent ON ${pairs.join(" AND ")}`;
-}
-
 export abstract class SqlModel<Transaction, Event> implements ReadModel<Transaction, Event> {
-  readonly hasDefaultForget: boolean;
-  readonly hasDefaultReset: boolean;
-  /** Whether, by the names of the columns, a truncation affects only the rows of its own events. */
-  hasRowPerEvent = false;
-  /** Whether one stream's rows can depend on the events of another. */
-  hasSharedKey = false;
+  /** The plan for removals, which inspect() chooses unless the model has its own forget(). */
+  plan: Plan = "forget";
+  isKeyedByEvent = false;
+  /** Whether different names can be equal in the column `stream`. */
+  confusesStreams = false;
+  /** Those between the model's tables. */
   foreignKeys: readonly ForeignKey[] = [];
   /** The number of rebuilds in progress. */
   rebuilds = 0;
@@ -96,14 +95,17 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   protected schemaProblem = "";
   /** Is called while another connection has locked the database, and throws to end the wait. */
   protected whileLocked: (waitedMs: number) => void = () => {};
-  private readonly options: SqlModelOptions<Transaction, Event>;
+  private readonly warnings = new Set<string>();
 
-  constructor(options: SqlModelOptions<Transaction, Event>) {
-    refuseUnknown(options, ["apply", "schema", "tables", "forget", "reset", "bookmarks"], "a read model");
-    const { apply, schema = "", tables = [], forget, reset, bookmarks = "annal_bookmarks" } = options;
+  constructor(readonly options: SqlModelOptions<Transaction, Event>) {
+    refuseUnknown(options, ["apply", "schema", "tables", "onRemoval", "forget", "reset", "bookmarks"], "a read model");
+    const { apply, schema = "", tables = [], onRemoval, forget, reset, bookmarks = "annal_bookmarks" } = options;
     if (typeof apply !== "function") throw new TypeError("the read model does not implement the method apply");
     if (!(Array.isArray(tables) && tables.length > 0) && !(forget && reset))
       throw new TypeError("a read model must list its tables in the array `tables`, or define forget() and reset()");
+    if (![undefined, "rows", "replay", "refill"].includes(onRemoval))
+      throw new TypeError(`invalid onRemoval '${onRemoval}': expected "rows", "replay" or "refill"`);
+    if (onRemoval && forget) throw new TypeError("the read model has both onRemoval and forget(); remove one of them");
     const listed = [...tables, bookmarks].map(bare);
     const table = forget ? undefined : createdTables(schema).find((one) => !listed.includes(bare(one)));
     if (table) {
@@ -112,8 +114,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
           "list it, define forget(), or create it outside `schema` if apply() never changes it",
       );
     }
-    [this.hasDefaultForget, this.hasDefaultReset] = [!forget, !reset];
-    [this.schema, this.tables, this.bookmarks, this.options] = [schema, tables, bookmarks, options];
+    [this.schema, this.tables, this.bookmarks] = [schema, tables, bookmarks];
     // Rows that are copied from another table may come from events, which would then count twice.
     for (const [insert, used] of insertsOf(schema))
       if (this.tableNames.some((own) => used.every((one) => fullName(one) === own))) this.initialInserts.push(insert);
@@ -130,21 +131,21 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   /** Returns the columns of all foreign keys that reference the table. */
   protected abstract references(transaction: Transaction, table: string): Promise<Reference[]>;
   /**
-   * Returns a row for each constraint on which the rows of two streams can collide. They cannot on a unique key that
-   * includes the stream, an event's position, or a generated ID. A column `stream` in which different names can be equal
-   * counts as such a constraint.
+   * Names each constraint on which the rows of two streams can collide, and adds an empty name if different names can
+   * be equal in the column `stream`. This is the rule of release 0.5: add no case to it.
    */
-  protected abstract sharedKeys(transaction: Transaction, table: string): Promise<unknown[]>;
+  protected abstract sharedKeys(transaction: Transaction, table: string): Promise<{ name: string }[]>;
   /** Runs `schema`. */
   protected abstract create(transaction: Transaction): unknown;
-  /** Deletes rows from all tables, and checks foreign keys only afterward. */
-  protected abstract delete(transaction: Transaction, where: string, ...values: Value[]): Promise<number>;
-
+  /** Deletes rows from all tables, in an order that their foreign keys allow. */
+  protected abstract delete(transaction: Transaction, where: string, ...values: Value[]): Promise<void>;
   /** Checks deferred constraints before the commit. Throws the database's error, or counts the violating rows. */
   abstract countViolations(transaction: Transaction): Promise<number>;
+  /** Describes why a statement could miss rows of the table without an error. */
+  protected abstract blindSpot(transaction: Transaction, table: string): Promise<string | undefined>;
 
-  /** Throws InvalidTable if a DELETE could miss rows without an error. */
-  protected async checkSeesAllRows(_transaction: Transaction, _table: string): Promise<void> {}
+  /** Is called when the model starts and stops. */
+  async setRunning(_isRunning: boolean): Promise<void> {}
 
   protected async isSameTable(_transaction: Transaction, one: string, other: string): Promise<boolean> {
     return bare(one) === bare(other);
@@ -183,7 +184,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       await this.change(transaction, `CREATE TABLE IF NOT EXISTS ${bookmarks} (${columns})`);
     }
     await this.create(transaction);
-    for (const table of missing) if (await this.exists(transaction, table)) await this.markNew(transaction, table);
+    for (const table of missing) if (await this.exists(transaction, table)) this.warnOfNew(table);
     if ((await this.bookmarkRows(transaction)).length > 0) return;
     const insert = `INSERT INTO ${bookmarks} (name, value) VALUES (?, '') ON CONFLICT DO NOTHING`;
     await this.change(transaction, insert, this.name);
@@ -212,32 +213,25 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     return missing;
   }
 
-  /** Takes a table that `schema` has just created out of the bookmark's scope. */
-  private async markNew(transaction: Transaction, table: string): Promise<void> {
-    const old = await this.load(transaction);
-    const found = parseBookmark(old);
-    if (!found?.scope?.tables)
-      warn(`table ${table} of read model '${this.name}' is new, and lacks earlier events until a rebuild`);
-    if (!found?.scope) return;
-    const listed = found.scope.tables ?? this.tableNames;
-    const scope = { ...found.scope, tables: listed.filter((one) => one !== fullName(table)) };
-    if (listed.includes(fullName(table))) await this.save(transaction, old, formatBookmark({ ...found, scope }));
+  warn(problem: string | undefined): void {
+    if (!problem || this.warnings.has(problem)) return;
+    this.warnings.add(problem);
+    warn(problem);
+  }
+
+  warnOfNew(table: string): void {
+    const fix = `if earlier events or removals affect that table, call rebuild("${this.name}")`;
+    this.warn(`read model '${this.name}' has run without its table ${table}; ${fix}`);
   }
 
   get tableNames(): string[] {
     return [...new Set(this.tables.map(fullName))].sort();
   }
 
-  async hasRows(transaction: Transaction, tables: readonly string[]): Promise<boolean> {
-    for (const table of tables)
-      if ((await this.select(transaction, `SELECT 1 FROM ${table} LIMIT 1`)).length > 0) return true;
-    return false;
-  }
-
   /** Returns each value of the column `stream` that the default reset() deletes, with a table that has it. */
   async streamsToReset(transaction: Transaction): Promise<Map<string | null, string>> {
     const found = new Map<string | null, string>();
-    for (const table of this.hasDefaultReset ? this.tables : []) {
+    for (const table of this.options.reset ? [] : this.tables) {
       if (!(await this.columns(transaction, table)).some(({ name }) => name === "stream")) continue;
       const select = `SELECT DISTINCT CAST(stream AS text) AS name FROM ${table}`;
       for (const { name } of await this.select<{ name: string | null }>(transaction, select)) found.set(name, table);
@@ -245,163 +239,184 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     return found;
   }
 
-  /** Learns the tables' keys. Throws InvalidTable if the default forget() or reset() could not work. */
+  /** Chooses the plan for removals, and warns of whatever can stop one. */
   async inspect(transaction: Transaction): Promise<void> {
-    const keys: ForeignKey[] = [];
-    let hasRowPerEvent = true;
-    this.hasSharedKey = false;
-    for (const table of this.hasDefaultForget || this.hasDefaultReset ? this.tables : []) {
+    const { forget, onRemoval } = this.options;
+    if (forget) return;
+    let hasOrigins = true;
+    this.isKeyedByEvent = true;
+    for (const table of this.tables) {
       const columns = new Map((await this.columns(transaction, table)).map(({ name, is_key }) => [name, is_key]));
       const subject = `table ${table} of read model '${this.name}'`;
       if (columns.size === 0) throw new UnusableTable(`${subject} must exist${this.schemaProblem || `; ${QUOTING}`}`);
-      if (this.hasDefaultForget && !columns.has("stream"))
+      if (!columns.has("stream"))
         throw new UnusableTable(`${subject} must have the column stream, unless you define forget()`);
-      hasRowPerEvent &&=
-        columns.has("position") && columns.has("version") && Boolean(columns.get("version") || columns.get("position"));
-      await this.checkDeletable(transaction, table);
-      keys.push(...(await this.keysTo(transaction, table)));
+      hasOrigins &&= columns.has("position") && columns.has("version");
+      if (onRemoval === "rows" && !hasOrigins)
+        throw new UnusableTable(`${subject} must have the integer columns position and version for the plan "rows"`);
+      this.isKeyedByEvent &&= Boolean(columns.get("version") || columns.get("position"));
+      await this.select(transaction, `SELECT stream FROM ${table} LIMIT 0`).catch((cause) => {
+        // SQLite has no code for a syntax error.
+        if (databaseCode(cause) !== "42601" && !String(cause).includes("syntax error")) throw cause;
+        throw new InvalidTable(`${subject} has an invalid name; ${QUOTING}`, { cause });
+      });
+      this.warn(await this.blindSpot(transaction, table));
     }
-    this.foreignKeys = this.hasDefaultForget ? keys : [];
-    this.hasRowPerEvent = hasRowPerEvent && keys.length === 0;
-    if (!this.hasDefaultForget) return;
-    const refills = await this.findSharedKey(transaction);
-    await this.checkDeletions(transaction, refills && this.hasDefaultReset);
+    const [sharedKey, keys] = [await this.sharedKey(transaction), await this.keys(transaction)];
+    this.foreignKeys = keys.filter((key) => key.isListed);
+    this.plan = onRemoval ?? (hasOrigins ? "rows" : sharedKey ? "refill" : "replay");
+    debuglog("annal")(`read model '%s' follows removals with the plan "%s"`, this.name, this.plan);
+    if (this.plan === "refill" && !onRemoval) {
+      const fix = 'set onRemoval to "replay" to rewrite only the affected streams, or to "refill" to confirm';
+      this.warn(`read model '${this.name}' will refill its tables after each removal, because of ${sharedKey}; ${fix}`);
+    }
+    for (const key of keys) if (!(key.prevents_deletion || key.isListed)) this.warn(this.describeCascade(key));
+    for (const [problem] of await this.otherModels(transaction, this.plan === "refill")) this.warn(problem);
   }
 
-  private async findTable(
-    transaction: Transaction,
-    name: string,
-    tables: readonly string[],
-  ): Promise<string | undefined> {
-    for (const table of tables) if (await this.isSameTable(transaction, name, table)) return table;
-    return undefined;
+  /** Describes a key through which one stream's rows can depend on the events of another. */
+  async sharedKey(transaction: Transaction): Promise<string | undefined> {
+    let found: string | undefined;
+    this.confusesStreams = false;
+    for (const table of this.tables) {
+      for (const { name } of await this.sharedKeys(transaction, table)) {
+        found = `the ${name ? `key ${name}` : "column stream"} of table ${table}`;
+        this.confusesStreams ||= !name;
+      }
+    }
+    return found;
   }
 
-  /** Throws InvalidTable if a deletion could remove rows that only another model can write again. */
-  private async checkOtherModels(transaction: Transaction, ofAllRows: boolean): Promise<void> {
+  // ---- checks against a silent loss ----
+
+  private async keys(transaction: Transaction): Promise<ForeignKey[]> {
+    const keys = new Map<string, ForeignKey>();
+    for (const parent of this.tables) {
+      for (const one of await this.references(transaction, parent)) {
+        const key = keys.get(`${one.id} ${parent}`) ?? { ...one, parent, columns: [], isListed: false };
+        key.columns.push([quoted(one.child_column), quoted(one.parent_column)]);
+        for (const table of [...this.tables, ...createdTables(this.schema)])
+          key.isListed ||= await this.isSameTable(transaction, one.child, table);
+        keys.set(`${one.id} ${parent}`, key);
+      }
+    }
+    return [...keys.values()];
+  }
+
+  private describeCascade({ child, parent }: ForeignKey): string {
+    return (
+      `a foreign key of table ${child.replaceAll("`", "")} would change its rows if read model '${this.name}' wrote ` +
+      `rows of table ${parent} again; drop the foreign key, or define forget() and reset()`
+    );
+  }
+
+  /** Describes each model whose rows a deletion could remove, and tells whether it has the same query. */
+  async otherModels(transaction: Transaction, ofAllRows = false): Promise<[string, boolean][]> {
+    const found: [string, boolean][] = [];
     const select = `SELECT name, value FROM ${this.bookmarks} WHERE name <> ?`;
     for (const { name, value } of await this.select<{ name: string; value: string }>(transaction, select, this.name)) {
       const scope = parseBookmark(value)?.scope;
       if (!(scope?.tables && (ofAllRows || mayShareStreams(this.query, scope.items)))) continue;
       for (const table of this.tables) {
         if (!scope.tables.includes(fullName(table)) || (await this.isAmbiguous(transaction, table))) continue;
-        throw new InvalidTable(
-          `table ${table} of read model '${this.name}' also belongs to read model '${name}', whose rows it would ` +
-            `delete; give each model its own tables, or define forget() and reset(); if '${name}' is retired, ` +
-            `delete its row in ${this.bookmarks}, and call rebuild("${this.name}")`,
-        );
+        const problem =
+          `table ${table} of read model '${this.name}' also belongs to read model '${name}', whose rows it cannot ` +
+          `write again; give each model its own tables, or define forget() and reset(); if '${name}' is retired, ` +
+          `delete its row in ${this.bookmarks}, and call rebuild("${this.name}")`;
+        found.push([problem, isDeepStrictEqual(scope.items, this.query)]);
+      }
+    }
+    return found;
+  }
+
+  async checkUnshared(transaction: Transaction, ofAllRows = false): Promise<void> {
+    for (const [problem] of await this.otherModels(transaction, ofAllRows)) throw new InvalidTable(problem);
+  }
+
+  async checkSeesAllRows(transaction: Transaction): Promise<void> {
+    for (const table of this.tables) {
+      const problem = await this.blindSpot(transaction, table);
+      if (problem) throw new InvalidTable(problem);
+    }
+  }
+
+  /** Throws InvalidTable if writing the rows of these streams, or all rows, again would change other rows. */
+  async checkCascades(transaction: Transaction, streams?: string[]): Promise<void> {
+    const own = new Set(streams);
+    for (const key of await this.keys(transaction)) {
+      if (key.prevents_deletion || (key.isListed && !streams)) continue;
+      const [ours, theirs] = [0, 1].map((side) => key.columns.map((pair) => pair[side]).join());
+      const select = `SELECT DISTINCT ${key.isListed ? "CAST(stream AS text)" : "NULL"} AS name FROM ${key.child}`;
+      for (const [where, ...values] of await this.chunks(transaction, streams)) {
+        const children = `${select} WHERE (${ours}) IN (SELECT ${theirs} FROM ${key.parent} WHERE ${where})`;
+        const rows = await this.select<{ name: string }>(transaction, children, ...values);
+        if (rows.some(({ name }) => !own.has(name)) || (await this.blindSpot(transaction, key.child)))
+          throw new InvalidTable(this.describeCascade(key));
       }
     }
   }
 
-  /**
-   * Throws InvalidTable unless a deletion removes all the rows that it names, and none that belong to others. A migration
-   * can end that at any time. Each deletion is therefore followed by this check, under its locks.
-   */
-  private async checkDeletions(transaction: Transaction, ofAllRows = false): Promise<void> {
-    await this.checkOtherModels(transaction, ofAllRows);
-    const owned = [...this.tables, ...createdTables(this.schema)];
-    for (const table of this.tables) {
-      await this.checkSeesAllRows(transaction, table);
-      for (const { child } of await this.references(transaction, table)) {
-        if (await this.findTable(transaction, child, owned)) continue;
-        throw new InvalidTable(
-          `a foreign key of table ${child} would change its rows whenever read model '${this.name}' applies events ` +
-            `again to table ${table}; list ${child} in \`tables\` if apply() writes it, or else drop the foreign key`,
-        );
-      }
+  async checkDeferredKeys(transaction: Transaction, stream: string): Promise<void> {
+    for (const { child, parent, columns } of this.foreignKeys.filter((key) => key.is_deferred)) {
+      const isSet = columns.map(([ours]) => `child.${ours} IS NOT NULL`).join(" AND ");
+      const on = columns.map(([ours, theirs]) => `child.${ours} = ${theirs}`).join(" AND ");
+      const where = `stream = ? AND ${isSet} AND NOT EXISTS (SELECT 1 FROM ${parent} WHERE ${on})`;
+      if ((await this.select(transaction, `SELECT 1 FROM ${child} AS child WHERE ${where}`, stream)).length > 0)
+        throw new MissingParent(`a row of table ${child} references a missing row of table ${parent}`);
     }
+  }
+
+  // ---- rows ----
+
+  /** Returns conditions that name many streams each, so that a table without an index is scanned less often. */
+  private async chunks(transaction: Transaction, streams: string[] | undefined): Promise<string[][]> {
+    const chunks = streams ? [] : [[ALL_ROWS]];
+    for (let first = 0; streams && first < streams.length; first += STREAMS_MAX) {
+      const some = await this.storable(transaction, streams.slice(first, first + STREAMS_MAX));
+      if (some.length > 0) chunks.push([`stream IN (${some.map(() => "?").join()})`, ...some]);
+    }
+    return chunks;
+  }
+
+  /** Selects the rows of these streams, or all rows, from each table, as text. `rest` continues the WHERE clause. */
+  async rows(transaction: Transaction, columns: string, streams?: string[], rest = ""): Promise<string[][]> {
+    const found: object[][] = [];
+    for (const [where, ...values] of await this.chunks(transaction, streams)) {
+      for (const table of this.tables)
+        found.push(await this.select(transaction, `SELECT ${columns} FROM ${table} WHERE ${where} ${rest}`, ...values));
+    }
+    return found.flat().map((row) => Object.values(row).map(String));
   }
 
   /** A trigger can write to a table that is already done, so each table may need a pass of its own. */
-  private async deleteChecked(transaction: Transaction, where: string, ...values: Value[]): Promise<number> {
-    for (let count = 0, pass = 0; ; pass++) {
-      count += await this.delete(transaction, where, ...values);
-      await this.checkDeletions(transaction, where === ALL_ROWS);
-      let kept = "";
+  async deleteChecked(transaction: Transaction, where: string, values: Value[] = [], mayKeep = false): Promise<void> {
+    let kept = "";
+    for (let pass = Number(mayKeep); pass <= this.tables.length; pass++) {
+      await this.delete(transaction, where, ...values);
+      await this.checkSeesAllRows(transaction); // under the deletion's locks
+      kept = "";
       for (const table of this.tables) {
         // With LIMIT 1, PostgreSQL would expect an early match and scan the table instead of its index.
         const select = `SELECT count(*) AS remaining FROM ${table} WHERE ${where}`;
         const [row] = await this.select<{ remaining: unknown }>(transaction, select, ...values);
         if (Number(row?.remaining) > 0) kept = table;
       }
-      if (!kept) return count;
-      if (pass < this.tables.length) continue;
-      throw new InvalidTable(
-        `a trigger or rule keeps read model '${this.name}' from deleting rows of table ${kept}; drop it, or define ` +
-          "forget() and reset()",
-      );
+      if (!kept) return;
     }
+    const problem = `a trigger or rule keeps read model '${this.name}' from deleting rows of table ${kept}`;
+    if (!mayKeep) throw new InvalidTable(`${problem}; drop it, or define forget() and reset()`);
+    this.warn(problem);
   }
 
-  /** Returns the position and version of the stream's last row in each table that has one. */
-  async lastRows(transaction: Transaction, stream: string): Promise<EventRow[]> {
-    const rows: EventRow[] = [];
-    for (const table of this.tables) {
-      const columns = "position AS position, version AS version"; // SQLite would keep the case of their names
-      const select = `SELECT ${columns} FROM ${table} WHERE stream = ? ORDER BY version DESC LIMIT 1`;
-      rows.push(...(await this.select<EventRow>(transaction, select, stream)));
-    }
-    return rows;
+  async deleteStreams(transaction: Transaction, streams: string[], rest = "", mayKeep = false): Promise<void> {
+    for (const [where, ...values] of await this.chunks(transaction, streams))
+      await this.deleteChecked(transaction, `${where} ${rest}`, values, mayKeep);
+    for (const insert of this.initialInsertsOf(streams)) await this.change(transaction, insert);
   }
 
-  /** Returns whether the tables have a shared key now, because a migration can add one at any time. */
-  async findSharedKey(transaction: Transaction): Promise<boolean> {
-    this.hasSharedKey = false;
-    for (const table of this.tables) this.hasSharedKey ||= (await this.sharedKeys(transaction, table)).length > 0;
-    // The default reset() makes this check itself.
-    if (this.hasSharedKey && !this.hasDefaultReset) await this.checkDeletions(transaction);
-    return this.hasSharedKey;
-  }
-
-  protected async checkDeletable(transaction: Transaction, table: string): Promise<void> {
-    const probe = `DELETE FROM ${table} WHERE 1 = 0${this.hasDefaultForget ? " AND stream IS NULL" : ""}`;
-    await this.change(transaction, probe).catch((cause) => {
-      // SQLite has no code for a syntax error.
-      if (databaseCode(cause) !== "42601" && !String(cause).includes("syntax error")) throw cause;
-      throw new InvalidTable(`table ${table} of read model '${this.name}' has an invalid name; ${QUOTING}`, { cause });
-    });
-  }
-
-  private async keysTo(transaction: Transaction, parent: string): Promise<Iterable<ForeignKey>> {
-    const keys = new Map<unknown, ForeignKey>();
-    for (const reference of await this.references(transaction, parent)) {
-      const child = await this.findTable(transaction, reference.child, this.tables);
-      if (child) {
-        keys.set(reference.id, { child, parent, columns: [...(keys.get(reference.id)?.columns ?? []), reference] });
-      } else if (reference.prevents_deletion) {
-        throw new InvalidTable(
-          `a foreign key of table ${reference.child} would keep read model '${this.name}' from deleting rows of table ` +
-            `${parent}; list ${reference.child} in \`tables\` if apply() writes it, or else drop the foreign key`,
-        );
-      }
-    }
-    return keys.values();
-  }
-
-  // ---- foreign keys, whose rows must belong to one stream ----
-
-  /** Throws InvalidTable if a row references a row of another stream: of one of `streams`, if there are any. */
-  async checkReferences(transaction: Transaction, streams: readonly string[] = []): Promise<void> {
-    const where = streams.length > 0 ? ` AND parent.stream IN (${placeholders(streams)})` : "";
-    for (const key of this.foreignKeys) {
-      if (key.columns.some((one) => one.child_column === "stream" && one.parent_column === "stream")) continue;
-      const select = `SELECT 1 FROM ${join(key, "JOIN")} WHERE child.stream <> parent.stream${where} LIMIT 1`;
-      if ((await this.select(transaction, select, ...streams)).length === 0) continue;
-      throw new InvalidTable(
-        `a row of table ${key.child} references a row of table ${key.parent} from another stream, so read model ` +
-          `'${this.name}' could not delete that stream; drop the foreign key, or define forget()`,
-      );
-    }
-  }
-
-  async checkDeferredKeys(transaction: Transaction, stream: string): Promise<void> {
-    for (const key of this.foreignKeys.filter(({ columns }) => columns[0]?.is_deferred)) {
-      const isSet = key.columns.map((one) => `child.${quoted(one.child_column)} IS NOT NULL`).join(" AND ");
-      const select = `SELECT 1 FROM ${join(key, "LEFT JOIN")} WHERE child.stream = ? AND parent.stream IS NULL`;
-      if ((await this.select(transaction, `${select} AND ${isSet} LIMIT 1`, stream)).length > 0)
-        throw new MissingParent(`a row of table ${key.child} references a missing row of table ${key.parent}`);
-    }
+  initialInsertsOf(streams: readonly string[]): string[] {
+    const literals = streams.map((stream) => `'${stream.replaceAll("'", "''")}'`);
+    return this.initialInserts.filter((insert) => literals.some((literal) => insert.includes(literal)));
   }
 
   // ---- the methods of ReadModel ----
@@ -426,35 +441,17 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   /** The default deletes the rows of single events, by the columns position, stream and version. */
   async forget(transaction: Transaction, life: Life): Promise<unknown> {
     if (this.options.forget) return this.options.forget(transaction, life);
-    if (life.what === "erased")
-      return this.deleteChecked(transaction, `position IN (${life.positions?.join() || "NULL"})`);
-    if ((await this.storable(transaction, [life.stream])).length === 0) return 0;
-    const last = life.what === "truncated" ? life.version - 1 : life.version;
-    return this.deleteChecked(transaction, "stream = ? AND version <= ?", life.stream, last);
-  }
-
-  /** Each statement names many streams, so that a table without an index is not scanned for each one. */
-  async deleteStreams(transaction: Transaction, streams: readonly string[]): Promise<number> {
-    let count = 0;
-    for (let first = 0; first < streams.length; first += STREAMS_MAX) {
-      const some = await this.storable(transaction, streams.slice(first, first + STREAMS_MAX));
-      if (some.length === 0) continue;
-      await this.checkReferences(transaction, some);
-      count += await this.deleteChecked(transaction, `stream IN (${placeholders(some)})`, ...some);
-    }
-    for (const insert of this.initialInsertsOf(streams)) await this.change(transaction, insert);
-    return count;
-  }
-
-  initialInsertsOf(streams: readonly string[]): string[] {
-    const literals = streams.map((stream) => `'${stream.replaceAll("'", "''")}'`);
-    return this.initialInserts.filter((insert) => literals.some((literal) => insert.includes(literal)));
+    if (life.what === "erased") return this.delete(transaction, atPositions(life.positions ?? []));
+    const last = life.version - Number(life.what === "truncated");
+    return this.deleteStreams(transaction, [life.stream], `AND version <= ${last}`, true);
   }
 
   async reset(transaction: Transaction): Promise<unknown> {
     if (this.options.reset) return this.options.reset(transaction);
-    const count = await this.deleteChecked(transaction, ALL_ROWS);
+    await this.checkUnshared(transaction, true);
+    await this.checkCascades(transaction);
+    await this.deleteChecked(transaction, ALL_ROWS);
     for (const insert of this.initialInserts) await this.change(transaction, insert);
-    return count;
+    return undefined;
   }
 }

@@ -4,7 +4,7 @@
  */
 
 import { setImmediate, setTimeout } from "node:timers/promises";
-import { databaseCode, InvalidTable } from "./database-errors.js";
+import { databaseCode, violatedKey } from "./database-errors.js";
 import type { StoredEvent } from "./events.js";
 import type { ReadModel } from "./read-model.js";
 import {
@@ -34,8 +34,9 @@ interface SqliteStatement {
 
 const LOCKED_MS = 5; // between attempts to get a lock
 const TURN_MS = 10; // after applying events for this long, the model lets the event loop run
+const WAL_MARK = "annal_temporary_wal"; // a view, which records that a model has turned on WAL mode, not the application
 const REFERENCES = `
-  SELECT t.name || '.' || k.id AS id, t.name AS child, lower(k."from") AS child_column,
+  SELECT t.name || '.' || k.id AS id, '\`' || t.name || '\`' AS child, lower(k."from") AS child_column,
     lower(coalesce(k."to", (SELECT name FROM pragma_table_info(k."table") WHERE pk = k.seq + 1))) AS parent_column,
     k.on_delete IN ('NO ACTION', 'RESTRICT') AS prevents_deletion, t.sql LIKE '%INITIALLY%DEFERRED%' AS is_deferred
   FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
@@ -49,10 +50,10 @@ const SHARED_KEYS = `
     FROM t, pragma_index_list(t.name) AS i, pragma_index_xinfo(i.name) AS c WHERE i."unique" AND c.key
     UNION ALL SELECT '', name FROM fields WHERE pk AND NOT EXISTS (
       SELECT 1 FROM t, sqlite_master AS m WHERE lower(m.name) = t.name AND m.sql LIKE '%AUTOINCREMENT%'))
-  SELECT 1 FROM keys GROUP BY id
+  SELECT coalesce(group_concat(name, ', '), id) AS label FROM keys GROUP BY id
   HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))
   UNION ALL
-  SELECT 1 FROM fields WHERE name = 'stream'
+  SELECT '' FROM fields WHERE name = 'stream'
   AND NOT (type = '' OR type LIKE '%TEXT%' OR type LIKE '%CHAR%' OR type LIKE '%LOB%')`;
 const FULL_TEXT = `
   SELECT name, sql,
@@ -68,10 +69,9 @@ const isLocked = (error: unknown) => databaseCode(error).startsWith("SQLITE_BUSY
 const prepare = (database: SqliteDatabase, sql: string) => database.prepare(sql) as SqliteStatement;
 
 class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Database, Event> {
-  private wantsWal = false;
+  private isRunning = false;
   /** Erased data may remain in the write-ahead log, also from an earlier instance. */
   private mustScrub = true;
-  private deletionOrder: string[] | undefined;
   private yieldAt = 0;
 
   constructor(
@@ -88,14 +88,21 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
 
   transaction(work: (transaction: Database) => Promise<void>): Promise<void> {
     const { database } = this;
+    return this.inTurn(async () => {
+      await this.whenUnlocked(() => this.begin());
+      await work(database);
+      await this.whenUnlocked(() => database.exec("COMMIT"));
+      if (this.mustScrub) this.scrub();
+    });
+  }
+
+  private inTurn(work: () => Promise<void>): Promise<void> {
+    const { database } = this;
     const result = (turns.get(database) ?? Promise.resolve()).then(async () => {
       const { timeout } = this.pragma("busy_timeout");
       this.pragma("busy_timeout = 0");
       try {
-        await this.whenUnlocked(() => this.begin());
-        await work(database);
-        await this.whenUnlocked(() => database.exec("COMMIT"));
-        if (this.mustScrub) this.scrub();
+        await work();
       } finally {
         this.rollBack();
         this.pragma(`busy_timeout = ${timeout}`);
@@ -133,23 +140,33 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
       // This is outside a transaction, where most pragmas would have no effect. The schema may begin its own.
       await this.setUp(this.database).finally(() => this.rollBack());
       this.isSetUp = true;
-      this.wantsWal = !/journal_mode/i.test(this.schema) || this.pragma("journal_mode").journal_mode === "wal";
     }
-    if (this.wantsWal) this.useWal();
+    if (this.isRunning) this.useWal();
     this.database.exec("BEGIN IMMEDIATE");
   }
 
   /** In WAL mode, readers and the model do not wait for each other. If one is active now, the next call tries again. */
   private useWal(): void {
     try {
-      this.database.exec("PRAGMA journal_mode = WAL");
-      this.wantsWal = false;
+      if (this.pragma("journal_mode").journal_mode === "delete" && !/journal_mode/i.test(this.schema))
+        this.database.exec(`CREATE VIEW IF NOT EXISTS ${WAL_MARK} AS SELECT 1; PRAGMA journal_mode = WAL`);
     } catch (error) {
       if (!isLocked(error)) throw error;
     }
     // A commit then waits for no disk. If a power failure undoes it, the bookmark makes the model apply it again.
-    if (!this.wantsWal && !/synchronous/i.test(this.schema) && this.pragma("journal_mode").journal_mode === "wal")
+    if (!/synchronous/i.test(this.schema) && this.pragma("journal_mode").journal_mode === "wal")
       this.database.exec("PRAGMA synchronous = NORMAL");
+  }
+
+  /** Leaves a single file at the end. If other connections prevent that, the main file still gets all rows. */
+  override async setRunning(isRunning: boolean): Promise<void> {
+    this.isRunning = isRunning;
+    if (isRunning) return;
+    await this.inTurn(async () => {
+      this.scrub();
+      if ((await this.columns(this.database, WAL_MARK)).length > 0)
+        this.database.exec(`PRAGMA journal_mode = DELETE; PRAGMA synchronous = FULL; DROP VIEW ${WAL_MARK}`);
+    }).catch(() => {}); // the application may also have closed the connection
   }
 
   /** Empties the write-ahead log. If a reader or an unfinished query still uses it, the next transaction tries again. */
@@ -189,17 +206,17 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
   }
 
   protected columns(database: Database, table: string): Promise<{ name: string; is_key: unknown }[]> {
-    return this.select(database, "SELECT lower(name) AS name, pk AS is_key FROM pragma_table_info(?)", bare(table));
+    return this.select(database, "SELECT lower(name) AS name, pk AS is_key FROM pragma_table_xinfo(?)", bare(table));
   }
 
   protected references(database: Database, table: string): Promise<Reference[]> {
     return this.select(database, REFERENCES, bare(table));
   }
 
-  protected sharedKeys(database: Database, table: string): Promise<unknown[]> {
+  protected sharedKeys(database: Database, table: string): Promise<{ name: string }[]> {
     // No pragma reports a column's collation, but a UNION uses it.
     const names = `SELECT stream FROM ${table} WHERE 0 UNION SELECT 'a' UNION SELECT 'A' UNION SELECT 'a '`;
-    const select = `SELECT 1 FROM (${SHARED_KEYS}) UNION SELECT 1 WHERE (SELECT count(*) FROM (${names})) < 3`;
+    const select = `SELECT label AS name FROM (${SHARED_KEYS}) UNION SELECT '' WHERE (SELECT count(*) FROM (${names})) < 3`;
     return this.select(database, select, bare(table));
   }
 
@@ -207,39 +224,27 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
     return this.select(this.database, FULL_TEXT);
   }
 
-  override inspect(database: Database): Promise<void> {
-    this.deletionOrder = undefined;
-    return super.inspect(database);
-  }
-
-  protected override async checkDeletable(database: Database, table: string): Promise<void> {
+  protected async blindSpot(_database: Database, table: string): Promise<string | undefined> {
     const index = (await this.fullTextIndexes()).find(({ name }) => bare(name) === bare(table));
-    if (index && CONTENT.exec(index.sql)?.[1] === "") {
-      throw new InvalidTable(
-        `read model '${this.name}' cannot find the rows of the contentless table ${table}; remove the option ` +
-          "content='', or define forget() and reset()",
-      );
-    }
-    await super.checkDeletable(database, table);
+    if (!index || CONTENT.exec(index.sql)?.[1] !== "") return undefined;
+    const fix = "remove the option content='', or define forget() and reset()";
+    return `read model '${this.name}' cannot find the rows of the contentless table ${table}; ${fix}`;
   }
 
   /** An index with external content needs the rows that it forgets, and must not forget them twice. */
-  private async orderDeletions(): Promise<string[]> {
+  protected async delete(database: Database, where: string, ...values: Value[]): Promise<void> {
     const external = (await this.fullTextIndexes()).filter(({ sql }) => CONTENT.test(sql));
     const indexOf = (table: string) => external.find(({ name }) => bare(name) === bare(table));
     const tables = this.tables.filter((table) => !indexOf(table)?.has_trigger);
-    return [...tables.filter(indexOf), ...tables.filter((table) => !indexOf(table))];
-  }
-
-  protected async delete(database: Database, where: string, ...values: Value[]): Promise<number> {
-    this.deletionOrder ??= await this.orderDeletions();
-    let count = 0;
-    database.exec("PRAGMA defer_foreign_keys = ON");
-    for (const table of this.deletionOrder)
-      count += await this.change(database, `DELETE FROM ${table} WHERE ${where}`, ...values);
-    // Deferring further would hide which event violates a key. inspect() and checkReferences() replace the checks.
-    database.exec("PRAGMA defer_foreign_keys = OFF");
-    return count;
+    const queue = [...tables.filter(indexOf), ...tables.filter((table) => !indexOf(table))];
+    for (const [turn, table] of queue.entries()) {
+      // If no order satisfies the foreign keys, the commit decides.
+      if (turn === tables.length ** 2) database.exec("PRAGMA defer_foreign_keys = ON");
+      await this.change(database, `DELETE FROM ${table} WHERE ${where}`, ...values).catch((error) => {
+        if (violatedKey(error) !== "foreign" || turn >= tables.length ** 2) throw error;
+        queue.push(table);
+      });
+    }
   }
 
   async countViolations(database: Database): Promise<number> {

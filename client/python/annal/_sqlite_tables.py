@@ -1,20 +1,19 @@
-"""The read model for SQLite."""
+"""The transactions and tables of a read model in SQLite."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from os import PathLike
 from typing import Any
 
-from ._database_errors import InvalidTable, Locked, LostTables, has_sqlite_code
-from ._sql_models import Script, SqlModel, Statement, bare, quoted
+from ._database_errors import Locked, LostTables, has_sqlite_code, violated_key
+from ._sql_tables import Script, Statement, Tables, bare, quoted
 
-BUSY_SECONDS = 60  # how long a commit waits for readers, if the file is not in WAL mode
+WAL_MARK = "annal_temporary_wal"  # a view, which records that a model has turned on WAL mode, and not the application
 BUSY = 5  # SQLite's error code
 REFERENCES = """
-SELECT t.name || '.' || k.id, t.name, lower(k."from"),
+SELECT t.name || '.' || k.id, '`' || t.name || '`', lower(k."from"),
        lower(coalesce(k."to", (SELECT name FROM pragma_table_info(k."table") WHERE pk = k.seq + 1))),
        k.on_delete IN ('NO ACTION', 'RESTRICT'), t.sql LIKE '%INITIALLY%DEFERRED%'
 FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
@@ -28,10 +27,10 @@ keys AS (
   FROM t, pragma_index_list(t.name) AS i, pragma_index_xinfo(i.name) AS c WHERE i."unique" AND c.key
   UNION ALL SELECT '', name FROM fields WHERE pk AND NOT EXISTS (
     SELECT 1 FROM t, sqlite_master AS m WHERE lower(m.name) = t.name AND m.sql LIKE '%AUTOINCREMENT%'))
-SELECT 1 FROM keys GROUP BY id
+SELECT coalesce(group_concat(name, ', '), id) FROM keys GROUP BY id
 HAVING NOT max(name IS 'stream' OR name IS 'position' AND 'version' IN (SELECT name FROM fields))
 UNION ALL
-SELECT 1 FROM fields WHERE name = 'stream'
+SELECT '' FROM fields WHERE name = 'stream'
 AND NOT (type = '' OR type LIKE '%TEXT%' OR type LIKE '%CHAR%' OR type LIKE '%LOB%')"""
 # The name and definition of each full-text index, and whether a trigger maintains it.
 FULL_TEXT = """
@@ -41,89 +40,89 @@ AND sql NOT LIKE '%fts4aux%' AND sql NOT LIKE '%fts3tokenize%'"""
 CONTENT = re.compile(r"""\bcontent\s*=\s*['"]?(\w*)""", re.IGNORECASE)
 
 
-class SqliteModel(SqlModel):
-    """A read model in an SQLite file. Subclass it, set `schema` and `tables`, and define apply(tx, event), where `tx`
-    is the sqlite3 connection. That connection, `database`, is for the model alone: open another one for queries."""
-
+class SqliteTables(Tables):
     _parameter = "?"
     _no_values = ()
     _wants_wal = False
     _must_scrub = True  # erased data may remain in the write-ahead log, also from an earlier instance
-    _deletion_order: list[str] | None = None
-
-    def __init__(self, path: str | PathLike[str]) -> None:
-        import sqlite3  # some builds of Python lack it
-
-        # With an isolation level, a statement that follows a rollback by SQLite does not commit by itself.
-        self.database = sqlite3.connect(
-            path, timeout=BUSY_SECONDS, isolation_level="IMMEDIATE", check_same_thread=False
-        )
-
-    def close(self) -> None:
-        self.database.close()
 
     # ---- transactions ----
 
-    def _uses_threads(self) -> bool:
-        return self._inherits("transaction", SqliteModel)  # another one may use a connection that is bound to a thread
+    def uses_threads(self) -> bool:
+        return self.inherits("transaction")  # another one may use a connection that is bound to a thread
 
     def _pragma_value(self, text: str) -> Any:
-        return self._run(self.database, self._execute(f"PRAGMA {text}"))[0][0]
+        return self.run(self.model.database, self.execute(f"PRAGMA {text}"))[0][0]
 
     @contextmanager
     def _unless_locked(self, *, may_wait: bool = False) -> Iterator[None]:
         """Raise Locked instead of waiting for another connection, because nothing can interrupt that wait."""
         timeout_ms = self._pragma_value("busy_timeout")
-        self.database.execute(f"PRAGMA busy_timeout = {timeout_ms if may_wait else 0}")
+        self.model.database.execute(f"PRAGMA busy_timeout = {timeout_ms if may_wait else 0}")
         try:
             yield
-        except self.database.OperationalError as error:
+        except self.model.database.OperationalError as error:
             if has_sqlite_code(error, BUSY, "database is locked"):
                 raise Locked("another connection has locked the database") from error
             raise
         finally:
-            self.database.execute(f"PRAGMA busy_timeout = {timeout_ms}")
+            self.model.database.execute(f"PRAGMA busy_timeout = {timeout_ms}")
 
-    def _prepare(self, *, may_wait: bool) -> None:
+    def prepare(self, *, may_wait: bool) -> None:
         """Create the tables at once, so that the program can query them. The first transaction tries again."""
         with suppress(Locked, LostTables):
             self._ensure_set_up(may_wait=may_wait)
 
     def _ensure_set_up(self, *, may_wait: bool) -> None:
         if not self._is_set_up:
-            with self._unless_locked(may_wait=may_wait), self.database:
-                self._run(self.database, self._set_up())
+            with self._unless_locked(may_wait=may_wait), self.model.database:
+                self.run(self.model.database, self._set_up())
             self._is_set_up = True
-            self._wants_wal = "journal_mode" not in self.schema.lower()
         if self._wants_wal:  # in WAL mode, readers and the model do not wait for each other
             with suppress(Locked), self._unless_locked():
-                self.database.execute("PRAGMA journal_mode = WAL").fetchall()
+                if self._pragma_value("journal_mode") == "delete":
+                    self.model.database.execute(f"CREATE VIEW IF NOT EXISTS {WAL_MARK} AS SELECT 1")
+                    self._pragma_value("journal_mode = WAL")
+                self.run(self.model.database, self.load())  # after a read, no other connection can end WAL mode
                 self._wants_wal = False
+
+    def set_running(self, is_running: bool) -> None:
+        """Leave a single file at the end. If other connections prevent that, the main file still gets all rows."""
+        self._wants_wal = is_running and "journal_mode" not in self.model.schema.lower()
+        with suppress(Locked, LostTables, self.model.database.Error), self._unless_locked():
+            if is_running:
+                return self._ensure_set_up(may_wait=False)
+            self._pragma_value("wal_checkpoint(TRUNCATE)")
+            if self.model.database.execute(*self._columns(WAL_MARK)).fetchall():
+                self._pragma_value("journal_mode = DELETE")
+                self.model.database.execute(f"DROP VIEW {WAL_MARK}")
 
     def _create(self) -> Script[None]:
         # This is outside a transaction, where most pragmas would have no effect.
-        self.database.executescript(f"PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0; {self.schema}")
+        self.model.database.executescript(
+            f"PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0; {self.model.schema}"
+        )
         yield from ()
 
     @contextmanager
     def transaction(self) -> Iterator[Any]:
         self._ensure_set_up(may_wait=False)
         with self._unless_locked():
-            self.database.execute("BEGIN IMMEDIATE")
+            self.model.database.execute("BEGIN IMMEDIATE")
         try:
-            yield self.database
-            self.database.commit()
+            yield self.model.database
+            self.model.database.commit()
         finally:
-            self.database.rollback()
+            self.model.database.rollback()
         if self._must_scrub:
             # If a reader or an unfinished query still uses the log, the next transaction tries again.
-            with suppress(Locked, self.database.OperationalError), self._unless_locked():
+            with suppress(Locked, self.model.database.OperationalError), self._unless_locked():
                 self._must_scrub = bool(self._pragma_value("wal_checkpoint(TRUNCATE)"))
 
     # ---- tables ----
 
     def _columns(self, table: str) -> Statement:
-        return "SELECT lower(name), pk FROM pragma_table_info(?)", (bare(table),)
+        return "SELECT lower(name), pk FROM pragma_table_xinfo(?)", (bare(table),)
 
     def _references(self, table: str) -> Statement:
         return REFERENCES, (bare(table),)
@@ -131,54 +130,47 @@ class SqliteModel(SqlModel):
     def _shared_keys(self, table: str) -> Statement:
         """No pragma reports a column's collation, but a UNION uses it."""
         names = f"SELECT stream FROM {table} WHERE 0 UNION SELECT 'a' UNION SELECT 'A' UNION SELECT 'a '"
-        select = f"SELECT 1 FROM ({SHARED_KEYS}) UNION SELECT 1 WHERE (SELECT count(*) FROM ({names})) < 3"
+        select = f"SELECT * FROM ({SHARED_KEYS}) UNION SELECT '' WHERE (SELECT count(*) FROM ({names})) < 3"
         return select, (bare(table),)
 
-    def _inspect(self) -> Script[None]:
-        self._deletion_order = None
-        yield from super()._inspect()
-
-    def _check_deletable(self, table: str) -> Script[None]:
+    def _blind_spot(self, table: str) -> Script[str | None]:
         for name, definition, _ in (yield FULL_TEXT, ()):
             if bare(name) == bare(table) and (content := CONTENT.search(definition)) and not content[1]:
-                raise InvalidTable(
-                    f"read model '{self._name}' cannot find the rows of the contentless table {table}; remove the"
+                return (
+                    f"read model '{self.name}' cannot find the rows of the contentless table {table}; remove the"
                     " option content='', or define forget() and reset()"
                 )
-        yield from super()._check_deletable(table)
+        return None
 
-    def _delete(self, where: str, *values: Any) -> Script[int]:
-        if self._deletion_order is None:
-            # An index with external content needs the rows that it forgets, and must not forget them twice.
-            indexes = {
-                bare(name): has_trigger for name, sql, has_trigger in (yield FULL_TEXT, ()) if CONTENT.search(sql)
-            }
-            tables = [table for table in self.tables if not indexes.get(bare(table))]
-            self._deletion_order = sorted(tables, key=lambda table: bare(table) not in indexes)
-        count = 0
-        yield "PRAGMA defer_foreign_keys = ON", ()
-        for table in self._deletion_order:
-            count += yield f"DELETE FROM {table} WHERE {where}", values
-        # Deferring further would hide which event violates a key. Ending it drops the checks, which _inspect() and
-        # _check_references() replace only for the default forget().
-        if self._inherits("forget"):
-            yield "PRAGMA defer_foreign_keys = OFF", ()
-        return count
+    def _delete(self, where: str, *values: Any) -> Script[None]:
+        # An index with external content needs the rows that it forgets, and must not forget them twice.
+        indexes = {bare(name): has_trigger for name, sql, has_trigger in (yield FULL_TEXT, ()) if CONTENT.search(sql)}
+        tables = [table for table in self.model.tables if not indexes.get(bare(table))]
+        queue = sorted(tables, key=lambda table: bare(table) not in indexes)
+        for turn, table in enumerate(queue):
+            if turn == len(tables) ** 2:  # no order works, so the commit decides
+                yield "PRAGMA defer_foreign_keys = ON", ()
+            try:
+                yield f"DELETE FROM {table} WHERE {where}", values
+            except Exception as error:
+                if violated_key(error) != "foreign" or turn >= len(tables) ** 2:
+                    raise
+                queue.append(table)
 
-    def _count_violations(self) -> Script[int]:
+    def count_violations(self) -> Script[int]:
         count = 0
-        for table in self.tables:
+        for table in self.model.tables:
             count += (yield "SELECT count(*) FROM pragma_foreign_key_check(?)", (bare(table),))[0][0]
         return count
 
-    def _purge(self) -> Script[None]:
+    def purge(self) -> Script[None]:
         self._must_scrub = True
         if (yield self._columns("sqlite_stat4")):  # ANALYZE copies index entries there
-            for table in (*self.tables, *self._created_tables()):
+            for table in (*self.model.tables, *self._created_tables()):
                 yield "DELETE FROM sqlite_stat4 WHERE lower(tbl) = ?", (bare(table),)
         for name, _, _ in (yield FULL_TEXT, ()):  # such an index keeps deleted words until it is merged
             try:
                 yield f"SELECT 1 FROM {quoted(name)} LIMIT 0", ()
-            except self.database.OperationalError:
+            except self.model.database.OperationalError:
                 continue  # it needs an extension that this connection lacks, so the model cannot have written it
             yield f"INSERT INTO {quoted(name)} ({quoted(name)}) VALUES ('optimize')", ()

@@ -1,4 +1,4 @@
-"""The read models for PostgreSQL. They keep no session state, so they work behind a pooler in transaction mode."""
+"""The transactions and tables of a read model in PostgreSQL. They keep no session state, for the sake of poolers."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
-from ._database_errors import InvalidTable, Locked, UnusableTable, blames_database, is_type_mismatch, sqlstate
+from ._database_errors import Locked, blames_database, is_conflict, is_type_mismatch, sqlstate
 from ._log import log
 from ._query import Query
-from ._sql_models import Script, SqlModel, Statement, bare, full_name
+from ._sql_tables import Script, Statement, Tables, bare, full_name
 
-# The bookmark's row lock serializes a model's transactions, so a stricter level would only add failures. An instance
-# that freezes inside a transaction must not keep that lock forever.
-BEGIN = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '30s'"
+# An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
+BEGIN = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
+TURNS = 10  # after a serialization failure, this many transactions exclude other models, so that a long one can finish
 # Queries queue up behind a statement that waits for a lock, so `schema` gives up and tries again after a pause. The
 # timeout exceeds the second after which autovacuum gives way.
 LIMIT_WAITING = "SET LOCAL lock_timeout = '1500ms'"
@@ -30,7 +30,8 @@ SELECT pg_advisory_xact_lock_shared(hashtext('annal read models')),
 LOCK_ALL_MODELS = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))"
 COLUMNS = """
 SELECT attname::text, EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey))
-FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attnum > 0 AND NOT attisdropped"""
+FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attnum > 0 AND NOT attisdropped
+AND (attname NOT IN ('position', 'version') OR (SELECT typcategory FROM pg_type WHERE oid = atttypid) = 'N')"""
 # A table with its partitions, and with its ancestors. PostgreSQL 11 has no functions for that.
 PARTITIONS = """ARRAY(
   WITH RECURSIVE tree (id) AS (SELECT to_regclass(%s)::oid UNION
@@ -50,7 +51,7 @@ AND conparentid = 0 AND (child.attrelid, child.attnum) = (conrelid, child_number
 AND (parent.attrelid, parent.attnum) = (confrelid, parent_number)"""
 # to_jsonb() reads a column that PostgreSQL 11 lacks.
 SHARED_KEYS = f"""
-SELECT 1 FROM pg_index WHERE indrelid = ANY ({PARTITIONS})
+SELECT indexrelid::regclass::text FROM pg_index WHERE indrelid = ANY ({PARTITIONS})
 AND (indisexclusion OR indisunique AND NOT EXISTS (
   SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
   WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
@@ -58,7 +59,7 @@ AND (indisexclusion OR indisunique AND NOT EXISTS (
     OR pg_get_expr(adbin, adrelid) ~ '^(nextval|gen_random_uuid|uuid_generate_v4|uuidv4|uuidv7)[(]'
     OR attname = 'position' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid AND attname = 'version'))))
 UNION ALL
-SELECT 1 FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
+SELECT '' FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_collation AS c ON c.oid = attcollation
 WHERE attrelid = to_regclass(%s) AND attname = 'stream'
 AND NOT (typoutput::text IN ('textout', 'varcharout')
   AND to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false')"""
@@ -77,41 +78,37 @@ WHERE row_security_active(t) AND (
 DURABILITY = f"""
 SELECT c.oid::regclass::text, relpersistence = 'p' FROM pg_class AS c
 WHERE c.oid = ANY ({PARTITIONS}) AND relkind = 'r'"""
-INSUFFICIENT_PRIVILEGE, UNTRANSLATABLE_CHARACTER, LOCK_NOT_AVAILABLE = "42501", "22P05", "55P03"
-UNKNOWN_TYPE, CHANGED_BY_TRIGGER = "42P18", "27000"
+INVALID_DATA, LOCK_NOT_AVAILABLE = "22", "55P03"
+UNKNOWN_TYPE, AMBIGUOUS_TYPES, CHANGED_BY_TRIGGER = "42P18", "42725", "27000"
 COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000")  # of concurrent DDL
 
 
-def _blames_session(error: Exception) -> bool:
-    """Return whether a new session may succeed, as after a switchover that has left this one read-only. Deadlocks and
-    the errors of a migration concern only their transaction."""
-    return bool(blames_database(error, if_aborted=False)) and not (sqlstate(error) or "").startswith(("40", "42"))
-
-
-class _Postgres(SqlModel):
+class _Postgres(Tables):
     _set_up_at = 0.0  # the end of the pause after a lock timeout
     _sets_up_alone = False
+    _turns = 0
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, model: Any, base: type, url: str) -> None:
+        super().__init__(model, base)
         try:
             import psycopg  # type: ignore[import-not-found, unused-ignore]
         except ImportError as error:
-            raise ImportError(f"{type(self).__name__} requires psycopg: pip install 'annal[postgres]'") from error
+            raise ImportError(f"{type(model).__name__} requires psycopg: pip install 'annal[postgres]'") from error
         self._psycopg: Any = psycopg
         self._tuple_row = self._psycopg.rows.tuple_row
         self._url = url
-        self._connection: Any = None
+        self.connection: Any = None
 
     def _recording(self, base: Any) -> type:
         """Return a cursor class that keeps the last statement and its rows of values, which psycopg's errors lack."""
 
         def execute(cursor: Any, query: Any, params: Any = None, **options: Any) -> Any:
-            self._last_statement = query, [params]
+            self.last_statement = query, [params]
             return base.execute(cursor, query, params, **options)
 
         def executemany(cursor: Any, query: Any, params_seq: Any, **options: Any) -> Any:
             rows = list(params_seq)
-            self._last_statement = query, rows
+            self.last_statement = query, rows
             return base.executemany(cursor, query, rows, **options)
 
         methods: dict[str, Any] = {"execute": execute, "executemany": executemany}
@@ -138,14 +135,14 @@ class _Postgres(SqlModel):
     def _is_ambiguous(self, table: str) -> Script[bool]:
         return "." not in full_name(table) and bool((yield NAMESAKES, (table,)))
 
-    def _attempt(self, statement: Statement, state: str) -> Script[Exception | None]:
-        """Run a statement. If it fails with this SQLSTATE, return its error and keep the transaction usable."""
+    def _attempt(self, statement: Statement, state: str) -> Script[Any]:
+        """Run a statement. If it fails with this SQLSTATE prefix, return its error and keep the transaction usable."""
         yield "SAVEPOINT annal_attempt", ()
         failure = None
         try:
             yield statement
         except Exception as error:
-            if sqlstate(error) != state:
+            if not (sqlstate(error) or "").startswith(state):
                 raise
             failure = error
         yield "ROLLBACK TO annal_attempt; " * bool(failure) + "RELEASE annal_attempt", ()
@@ -154,8 +151,9 @@ class _Postgres(SqlModel):
     def _set_up(self) -> Script[None]:
         is_alone, self._sets_up_alone = self._sets_up_alone, False
         try:
-            yield f"{BEGIN}; {LIMIT_WAITING}", ()
-            yield (LOCK_ALL_MODELS, ()) if is_alone else (LOCK_MODEL, (self._name,))
+            # The setup must see what another instance has created while this one waited for the lock.
+            yield f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {BEGIN}; {LIMIT_WAITING}", ()
+            yield (LOCK_ALL_MODELS, ()) if is_alone else (LOCK_MODEL, (self.name,))
             yield from super()._set_up()
         except self._psycopg.Error as error:
             if sqlstate(error) == LOCK_NOT_AVAILABLE:
@@ -166,143 +164,137 @@ class _Postgres(SqlModel):
                 self._sets_up_alone = True
             raise Locked(SCHEMA_LOCKED) from None
 
+    def _begin(self) -> str:
+        self._turns -= 1
+        return BEGIN + f"; LOCK TABLE {self.model.bookmarks} IN SHARE ROW EXCLUSIVE MODE" * (self._turns >= 0)
+
+    def _note_failure(self, error: Exception) -> bool:
+        """Return whether a new session may succeed, as after a switchover that has left this one read-only. Deadlocks
+        and the errors of a migration concern only their transaction."""
+        self._turns = TURNS if is_conflict(error) else self._turns
+        return bool(blames_database(error, if_aborted=False)) and not (sqlstate(error) or "").startswith(("40", "42"))
+
     def _check_pause(self) -> None:
         if time.monotonic() < self._set_up_at:
             raise Locked(SCHEMA_LOCKED)
 
-    def _inspect(self) -> Script[None]:
+    def inspect(self) -> Script[None]:
         """A crash empties an unlogged table. The bookmark must then be lost with it."""
-        yield from super()._inspect()
+        yield from super().inspect()
         durable: dict[str, bool] = {}
-        for table in (*self.tables, self.bookmarks):
+        for table in (*self.model.tables, self.model.bookmarks):
             durable.update((yield DURABILITY, (table,)))
         if len(set(durable.values())) > 1:
             table = min(durable, key=durable.__getitem__)
-            raise InvalidTable(
-                f"table {table} of read model '{self._name}' is unlogged or temporary, so after a crash the tables"
+            self.warn(
+                f"table {table} of read model '{self.name}' is unlogged or temporary, so after a crash the tables"
                 f" would not match the bookmark; make it an ordinary table (ALTER TABLE {table} SET LOGGED)"
             )
 
-    def _check_sees_all_rows(self, table: str) -> Script[None]:
-        if (yield HIDES_ROWS, (table,)):
-            raise InvalidTable(
-                f"row-level security can hide rows of table {table} from read model '{self._name}', so deletions and"
-                " erasures would miss them; give its role BYPASSRLS, or a policy for all commands with USING (true)"
-            )
+    def _blind_spot(self, table: str) -> Script[str | None]:
+        problem = (
+            f"row-level security can hide rows of table {table} from read model '{self.name}', so deletions and"
+            " erasures would miss them; give its role BYPASSRLS, or a policy for all commands with USING (true)"
+        )
+        return problem if (yield HIDES_ROWS, (table,)) else None
 
-    def _count_violations(self) -> Script[int]:
+    def count_violations(self) -> Script[int]:
         yield "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED", ()
         return 0
 
-    def _blames_values(self, statement: Any) -> Script[bool]:
+    def blames_values(self, statement: Any) -> Script[bool]:
         """Plan the statement with NULL, which fits any type, and then with its values. The first plan's locks keep a
-        migration from changing the tables in between."""
+        migration from changing the tables in between. NULL * NULL is ambiguous, so also replace single values."""
         query, rows = statement
-        if not (rows and rows[0]):
-            return False
-        nulls: Any = dict.fromkeys(rows[0]) if isinstance(rows[0], Mapping) else [None] * len(rows[0])
         sql = self._psycopg.sql
         plan = sql.SQL("EXPLAIN ") + (query if isinstance(query, sql.Composable) else sql.SQL(query))
-        yield from self._attempt((plan, nulls), UNKNOWN_TYPE)
-        yield "SAVEPOINT annal_attempt", ()
-        try:
-            for values in rows:
-                yield plan, values
-        except Exception as error:
-            yield "ROLLBACK TO annal_attempt", ()
-            return is_type_mismatch(error)
+        for row in filter(None, rows):
+            values = dict(row if isinstance(row, Mapping) else enumerate(row))
+            for replaced in (list(values), *([key] for key in values)):
+                probe: Any = values | dict.fromkeys(replaced)
+                left = yield from self._attempt((plan, probe if isinstance(row, Mapping) else [*probe.values()]), "42")
+                error = yield from self._attempt((plan, row), "42")
+                if not (error and is_type_mismatch(error)):
+                    break
+                if not left or sqlstate(left) == UNKNOWN_TYPE:
+                    return True
+                is_operator = sqlstate(left) == AMBIGUOUS_TYPES and left.diag.source_function == "op_error"
+                if is_operator and left.diag.statement_position == error.diag.statement_position:
+                    return True
         return False
 
     def _create(self) -> Script[None]:
         """Even CREATE TABLE IF NOT EXISTS needs the privilege. A role without it relies on the tables' owner."""
-        if denied := (yield from self._attempt((self.schema, ()), INSUFFICIENT_PRIVILEGE)):
+        try:
+            yield f"SAVEPOINT annal_schema; {self.model.schema}", ()  # never released, because `schema` may commit
+        except self._psycopg.errors.InsufficientPrivilege as denied:
+            yield "ROLLBACK TO annal_schema", ()
             self._schema_problem = f", and this role cannot run `schema`: {denied}"
 
-    def _check_deletable(self, table: str) -> Script[None]:
-        try:
-            yield from super()._check_deletable(table)
-        except Exception as error:
-            if sqlstate(error) != INSUFFICIENT_PRIVILEGE:
-                raise
-            raise UnusableTable(
-                f"read model '{self._name}' cannot delete rows of table {table}; grant its role SELECT and DELETE"
-            ) from error
-
     def _storable(self, streams: Sequence[str]) -> Script[Sequence[str]]:
-        """A database in an encoding such as LATIN1 rejects every statement with a name that it cannot represent."""
+        """An encoding such as LATIN1, or a type such as uuid, rejects statements with a name that it cannot hold."""
         storable = []
         for stream in streams:
-            probe = "SELECT %s::text", (stream,)
+            probe = f"SELECT FROM {self.model.tables[0]} WHERE stream = %s LIMIT 0", (stream,)
+            is_plain = stream.isascii() and not self.confuses_streams
             with suppress(UnicodeEncodeError):
-                if stream.isascii() or not (yield from self._attempt(probe, UNTRANSLATABLE_CHARACTER)):
+                if is_plain or not (yield from self._attempt(probe, INVALID_DATA)):
                     storable.append(stream)
         return storable
 
-    def _delete(self, where: str, *values: Any) -> Script[int]:
+    def _delete(self, where: str, *values: Any) -> Script[None]:
         """Foreign keys are checked at the end of a statement, so one statement covers all tables. If a trigger
-        changes a row that the statement has yet to delete, the tables take turns in the same order instead.
-
-        Only _purge() depends on the count, so the combined statement returns 0."""
-        *others, last = [f"DELETE FROM {table} WHERE {where}" for table in self.tables] or [""]
+        changes a row that the statement has yet to delete, the tables take turns in the same order instead."""
+        *others, last = [f"DELETE FROM {table} WHERE {where}" for table in self.model.tables] or [""]
         parts = ", ".join(f"annal_{number} AS ({delete})" for number, delete in enumerate(others))
-        combined, count = self._sql(f"WITH {parts} {last}", *values * len(self.tables)), 0
+        combined = self._sql(f"WITH {parts} {last}", *values * len(self.model.tables))
         if not others or (yield from self._attempt(combined, CHANGED_BY_TRIGGER)):
             for delete in (last, *reversed(others)):
-                count += yield self._sql(delete, *values)
-        return count
+                yield self._sql(delete, *values)
 
 
-class PostgresModel(_Postgres):
-    """A read model in the PostgreSQL database at `url`. Subclass it, set `schema` and `tables`, and define
-    apply(tx, event), where `tx` is a psycopg connection. A lost or read-only connection is replaced."""
-
-    def _register(self, name: str, query: Query) -> None:
+class PostgresTables(_Postgres):
+    def register(self, name: str, query: Query) -> None:
         for method in ("apply", "forget", "reset"):
-            if inspect.iscoroutinefunction(getattr(self, method)):
+            if inspect.iscoroutinefunction(getattr(self.model, method)):
                 log.warning(
                     "%s() of read model '%s' is asynchronous, so its statements block the event loop;"
                     " subclass AsyncPostgresModel and await them, or make it an ordinary method",
                     *(method, name),
                 )
-        super()._register(name, query)
+        super().register(name, query)
 
-    def _uses_threads(self) -> bool:
+    def uses_threads(self) -> bool:
         return True
 
-    def _interrupt(self) -> None:
-        if self._connection is not None:
+    def interrupt(self) -> None:
+        if self.connection is not None:
             with suppress(self._psycopg.Error):
-                self._connection.cancel()
+                self.connection.cancel()
 
     @contextmanager
     def transaction(self) -> Iterator[Any]:
         self._check_pause()
-        if self._connection is None or self._connection.closed:
-            self._connection = self._psycopg.connect(self._url, **self._options())
-            self._connection.cursor_factory = self._recording(self._psycopg.Cursor)
-        connection = self._connection
+        if self.connection is None or self.connection.closed:
+            self.connection = self._psycopg.connect(self._url, **self._options())
+            self.connection.cursor_factory = self._recording(self._psycopg.Cursor)
+        connection = self.connection
         try:
             if not self._is_set_up:
                 with connection.transaction():
-                    self._run(connection, self._set_up())
+                    self.run(connection, self._set_up())
                 self._is_set_up = True
             with connection.transaction():
-                connection.execute(BEGIN)
+                connection.execute(self._begin())
                 yield connection
         except Exception as error:
-            if _blames_session(error):
+            if self._note_failure(error):
                 connection.close()
             raise
 
-    def close(self) -> None:
-        if self._connection is not None:
-            self._connection.close()
 
-
-class AsyncPostgresModel(_Postgres):
-    """PostgresModel for AsyncClient: `tx` is a psycopg AsyncConnection."""
-
-    async def _run(self, tx: Any, script: Script[Any]) -> Any:
+class AsyncPostgresTables(_Postgres):
+    async def run(self, tx: Any, script: Script[Any]) -> Any:
         try:
             text, values = next(script)
             while True:
@@ -319,23 +311,19 @@ class AsyncPostgresModel(_Postgres):
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Any]:
         self._check_pause()
-        if self._connection is None or self._connection.closed:
-            self._connection = await self._psycopg.AsyncConnection.connect(self._url, **self._options())
-            self._connection.cursor_factory = self._recording(self._psycopg.AsyncCursor)
-        connection = self._connection
+        if self.connection is None or self.connection.closed:
+            self.connection = await self._psycopg.AsyncConnection.connect(self._url, **self._options())
+            self.connection.cursor_factory = self._recording(self._psycopg.AsyncCursor)
+        connection = self.connection
         try:
             if not self._is_set_up:
                 async with connection.transaction():
-                    await self._run(connection, self._set_up())
+                    await self.run(connection, self._set_up())
                 self._is_set_up = True
             async with connection.transaction():
-                await connection.execute(BEGIN)
+                await connection.execute(self._begin())
                 yield connection
         except Exception as error:
-            if _blames_session(error):
+            if self._note_failure(error):
                 await connection.close()
             raise
-
-    async def close(self) -> None:
-        if self._connection is not None:
-            await self._connection.close()

@@ -1,0 +1,182 @@
+"""What each plan for removals does and costs, and what a read model leaves alone."""
+
+import asyncio
+import contextlib
+import sqlite3
+import subprocess
+import unittest
+from typing import Any
+
+from surroundings import PATIENCE_S
+from test_tables import (  # noqa: F401
+    FAMILY,
+    FAMILY_STATEMENTS,
+    LOGIN_STATEMENTS,
+    LOGINS,
+    SCHEMA,
+    STATEMENTS,
+    WITHOUT_JOINED,
+    Case,
+    servers,
+    setUpModule,
+)
+
+import annal
+
+
+class Plans:
+    def test_each_plan_rewrites_only_what_it_states(self) -> None:
+        for text in "abcd":
+            self.append(text)
+        self.append("x", 3)
+        self.run_release()
+        for before, plan, texts in (2, None, ["ABCD", "X"]), (3, "replay", ["cd", "X"]), (4, "refill", ["d", "x"]):
+            self.database.execute("UPDATE joined SET text = upper(text)")
+            self.store.stream_truncate(f"{self.name}-1", before)
+            log = self.run_release(plan=plan, stderr=subprocess.PIPE)
+            self.assertEqual([self.texts("joined"), "truncated events" in log], [texts, plan is None])
+
+    def test_an_invalid_plan_is_rejected(self) -> None:
+        self.assert_stops("invalid on_?[rR]emoval", plan="row")
+        self.assert_stops("has both", plan="rows", forgets=True)
+        self.assert_stops("columns position and version", plan="rows", schema=SCHEMA.replace("version", "revision"))
+
+    def test_an_inferred_refill_is_announced_and_waits_for_a_removal(self) -> None:
+        schema = LOGINS.format(" UNIQUE").replace("version", "revision")
+        settings = {"schema": schema, "tables": ["logins"], "statements": LOGIN_STATEMENTS, "policy": "stop"}
+        self.append("sam")
+        self.assert_warns("will refill .* key .*text.* of table logins", **settings)
+        self.database.execute("UPDATE logins SET revision = 99")
+        self.append("sam", 3)
+        self.assert_stops("(?i)unique constraint", **settings)
+        self.assertEqual(self.database.execute("SELECT revision FROM logins").fetchall(), [(99,)])
+        self.store.stream_delete(f"{self.name}-1")
+        self.run_release(**settings)
+        self.assertEqual(self.database.execute("SELECT stream FROM logins").fetchall(), [(f"{self.name}-3",)])
+
+    def test_a_declared_plan_never_becomes_a_refill(self) -> None:
+        settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
+        positions = [self.append("sam"), self.append("samuel"), self.append("sam", 3)]
+        self.run_release(**settings)
+        self.store.erase(positions=positions[:1], fields=["metadata"])
+        self.assert_stops("(?i)unique constraint", **settings, plan="rows", policy="stop")
+        self.assert_warns("refills its tables", **settings, policy="stop")
+
+    def test_a_truncation_that_a_foreign_key_blocks_replays_the_stream(self) -> None:
+        self.append("a")
+        self.append("a")
+        self.start(FAMILY, ["firsts", "notes"], FAMILY_STATEMENTS, policy="stop")
+        self.catch_up()
+        self.store.stream_truncate(f"{self.name}-1", 2)
+        self.catch_up()
+        self.assertEqual([self.texts("firsts"), self.texts("notes")], [["a"], ["a"]])
+
+    def test_an_erasure_reaches_the_rows_of_a_former_query(self) -> None:
+        positions = [self.append(text) for text in "ab"]
+        self.run_release(**WITHOUT_JOINED)
+        self.store.erase(positions=positions[:1])
+        self.run_release(**WITHOUT_JOINED, query={"tags": self.name, "types": "Other"})
+        self.assertEqual(self.texts("notes"), ["b"])
+
+    def test_an_erasure_stops_only_before_it_deletes_rows_of_another_model(self) -> None:
+        other, positions = f"{self.name}x", [self.append("a", 3), self.append("b")]
+        last = self.store.append(annal.new(f"{self.name}-1", "Noted", {"text": "c"}, other)).position
+        worker = self.start(**WITHOUT_JOINED, name=other)
+        self.store.checkpoint_wait(other, last, timeout=PATIENCE_S)
+        worker.kill()
+        self.run_release(**WITHOUT_JOINED)
+        for position in positions:
+            self.store.erase(positions=[position])
+        self.assert_stops("also belongs", **WITHOUT_JOINED)
+        self.assertEqual(self.texts("notes"), ["b", "c"])
+
+
+class SqlitePlans(Plans):
+    def test_removed_streams_cost_a_new_model_no_transactions_of_their_own(self) -> None:
+        streams = [f"{self.name}-old{number}" for number in range(300)]
+        self.store.append([annal.new(stream, "Noted", {"text": "old"}, self.name) for stream in streams])
+        for stream in streams:
+            self.store.stream_truncate(stream, 2)
+        self.append("a")
+        self.database.executescript("""
+        CREATE TABLE saves (value);
+        CREATE TRIGGER saved AFTER UPDATE ON annal_bookmarks BEGIN INSERT INTO saves VALUES (new.value); END""")
+        reads = self.store.call("stats")["reads"]
+        self.run_release(plan="replay", query={"categories": self.name})
+        self.assertEqual(self.texts("notes"), ["a"])
+        self.assertLess(self.database.execute("SELECT count(*) FROM saves").fetchone()[0], len(streams) / 2)
+        self.assertLess(self.store.call("stats")["reads"] - reads, len(streams))
+
+    def test_a_table_can_have_a_capital_letter_outside_ascii(self) -> None:
+        self.append("a")
+        self.start(LOGINS.format("").replace("logins", "Ämter"), ["Ämter"], ["INSERT INTO Ämter VALUES ?"])
+        self.catch_up()
+        self.assertEqual(self.texts("Ämter"), ["a"])
+
+
+class PostgresPlans(Plans):
+    is_postgres = True
+
+    def test_the_isolation_level_is_kept_and_serialization_failures_are_retried(self) -> None:
+        self.surroundings.provide(f"{SCHEMA} CREATE SEQUENCE calls; GRANT ALL ON calls TO worker")
+        fail = "DO $$ BEGIN IF nextval('calls') < 10 THEN RAISE serialization_failure; END IF; END $$"
+        record = "UPDATE notes SET text = current_setting('transaction_isolation')"
+        self.append("a")
+        self.run_release(statements=[STATEMENTS[0], fail, record], target=self.surroundings.target, policy="stop")
+        self.assertEqual(self.texts("notes"), ["serializable"])
+
+    def test_a_rebuild_restores_an_initial_row_that_uses_extract(self) -> None:
+        insert = "INSERT INTO joined VALUES (EXTRACT(YEAR FROM CURRENT_DATE), '', 0, 'initial')"
+        self.assertEqual(self.start(SCHEMA + insert, rebuild=True).wait(PATIENCE_S), 0)
+        self.assertEqual(self.texts("joined"), ["initial"])
+
+
+class PythonSqliteTest(SqlitePlans, Case):
+    driver = "python"
+
+    def test_a_subclass_can_use_any_private_name_but_one(self) -> None:
+        for model in annal.SqliteModel(":memory:"), annal.PostgresModel(""), annal.AsyncPostgresModel(""):
+            self.assertEqual([name for name in dir(model) if name[0] == "_" and name[1] != "_"], ["_annal"])
+
+    def test_apply_can_use_a_connection_of_the_event_loops_thread(self) -> None:
+        lookup = self.enterContext(contextlib.closing(sqlite3.connect(":memory:")))
+
+        class Notes(annal.SqliteModel):
+            schema, tables = WITHOUT_JOINED["schema"], ["notes"]
+
+            def apply(self, tx: Any, _event: annal.Event) -> None:
+                tx.execute("INSERT INTO notes (text) VALUES (?)", lookup.execute("SELECT 'found'").fetchone())
+
+        async def run(model: Notes) -> None:
+            async with annal.AsyncClient(servers["annal"]) as store:
+                store.read_model(self.name, annal.query(tags=self.name), model, on_error="skip")
+                running = asyncio.create_task(store.run())
+                await store.checkpoint_wait(self.name, self.append("a"))
+                store.stop()
+                await running
+
+        asyncio.run(run(self.enterContext(contextlib.closing(Notes(self.surroundings.target)))))
+        self.assertEqual(self.texts("notes"), ["found"])
+
+
+class PythonPostgresTest(PostgresPlans, Case):
+    driver = "python"
+
+    def test_a_wrong_type_in_a_product_of_two_values_is_skipped(self) -> None:
+        for text, values in ("a", [[2], 10]), ("b", ["2", "3"]), ("c", [2, 10]):
+            data = {"text": text, "sql": "SELECT %s * %s", "values": values}
+            self.store.append(annal.new(f"{self.name}-1", "Noted", data, self.name))
+        self.run_release()
+        self.assertEqual(self.texts("notes"), ["c"])
+
+
+class LibsqlTest(SqlitePlans, Case):
+    driver = "libsql"
+
+
+class PgTest(PostgresPlans, Case):
+    driver = "pg"
+
+
+if __name__ == "__main__":
+    unittest.main()
