@@ -13,6 +13,7 @@ NOT_FOLLOWED = {
     "deployment.md#Install with pip": "involves no cluster; check-packages installs the wheel",
     "deployment.md#Run under systemd": "its commands are systemd's own; test_service checks the unit",
     "deployment.md#Run a local cluster for development": "starts a cluster of its own; test_local checks the script",
+    "kubernetes.md": "needs a Kubernetes cluster; check-kubernetes follows it",
     "tls.md#Encrypt the data directory": "its commands are cryptsetup's own, and need a disk and the device mapper",
 }
 

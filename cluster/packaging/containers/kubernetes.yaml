@@ -1,4 +1,5 @@
-# Three nodes on separate machines, with TLS and authentication. Create the cluster key first:
+# Generated from the Helm chart by `make kubernetes-manifest`. See docs/operations/kubernetes.md.
+# Three nodes on separate machines, with TLS and authentication. Put your image's name into a copy of this file, and run:
 #   annald --make-cluster-key cluster.key
 #   kubectl create secret generic annal-cluster-key --from-file=cluster.key
 #   kubectl apply -f kubernetes.yaml
@@ -43,8 +44,8 @@ spec:
   serviceName: annal
   replicas: 3
   podManagementPolicy: Parallel
-  # With Parallel, a rolling update would stop a second pod while one is unready. To apply a change, evict the pods one
-  # at a time, which respects the disruption budget: see docs/operations/containers.md.
+  # With Parallel, a rolling update would stop a second pod while one is unready. A change takes effect when the pods are
+  # evicted one at a time, which respects the disruption budget: see docs/operations/kubernetes.md.
   updateStrategy:
     type: OnDelete
     rollingUpdate: null # removes the default from an existing StatefulSet
@@ -55,8 +56,8 @@ spec:
     metadata:
       labels: { app: annal }
     spec:
-      enableServiceLinks: false
       automountServiceAccountToken: false
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 701
@@ -72,10 +73,14 @@ spec:
                 matchLabels: { app: annal }
       containers:
         - name: annald
-          image: localhost/annal:0.6.0-dev # replace with the name in your registry
+          image: localhost/annal:0.6.0-dev
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: ["ALL"] }
           command: ["sh", "-c"]
-          # annal-0 starts as node 1. A pod that loses its volume rejoins under a random ID (auto-join).
-          args: ["exec annald --node-id $((${POD##*-} + 1))"]
+          # The first pod starts as node 1. A pod that loses its volume rejoins under a random ID (auto-join).
+          args:
+            - exec annald --node-id $((${POD##*-} + 1))
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -87,7 +92,7 @@ spec:
               value: $(POD).$(SERVICE):7001
             - name: ANNAL_PEER_ADVERTISE
               value: $(POD).annal:7101
-            # Must list every pod. To add pods, extend this list and raise `replicas`.
+            # Must list every pod.
             - name: ANNAL_INITIAL_MEMBERS
               value: >-
                 1=annal-0.annal:7101/annal-0.$(SERVICE):7001,
@@ -97,7 +102,7 @@ spec:
               value: "yes"
             - name: ANNAL_CLUSTER_KEY_FILE
               value: /run/secrets/annal/cluster.key
-            # Add the host name of an Ingress here.
+            # Must include the host name of an Ingress.
             - name: ANNAL_HTTP_HOSTS
               value: >-
                 annal, annal.$(NAMESPACE), $(SERVICE), $(SERVICE).cluster.local,
@@ -107,12 +112,10 @@ spec:
           ports:
             - { name: client, containerPort: 7001 }
             - { name: peer, containerPort: 7101 }
-          # The memory bound of the default settings, plus some page cache (docs/reference/configuration.md).
           resources:
-            requests: { cpu: "1", memory: 6Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            capabilities: { drop: ["ALL"] }
+            requests:
+              cpu: "1"
+              memory: 6Gi
           startupProbe:
             httpGet: { path: /livez, port: client }
             periodSeconds: 5
@@ -131,7 +134,7 @@ spec:
             - { name: cluster-key, mountPath: /run/secrets/annal, readOnly: true }
       volumes:
         - name: cluster-key
-          secret: { secretName: annal-cluster-key, defaultMode: 288 } # 0440
+          secret: { secretName: "annal-cluster-key", defaultMode: 288 } # 0440
   volumeClaimTemplates:
     - metadata:
         name: data

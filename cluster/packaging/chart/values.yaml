@@ -1,0 +1,60 @@
+# docs/operations/kubernetes.md describes the procedures that use these values.
+
+# Required: annal's image, such as REGISTRY/annal:VERSION.
+image: ""
+imagePullSecrets: [] # such as [{name: registry}]
+
+# Required: an existing Secret with the entry cluster.key, from `annald --make-cluster-key cluster.key`.
+clusterKeySecret: ""
+# An existing TLS Secret with a certificate for clients, in the entries tls.crt and tls.key.
+certificateSecret: ""
+
+# 3 or 5, or 1 for development.
+replicas: 3
+# Confirms that the last two nodes have been removed from the cluster, when you lower replicas from 5 to 3.
+membersRemoved: false
+# Stops all nodes and the backup, and keeps their volumes.
+stopped: false
+# The time limit for all nodes to become ready after an installation or upgrade. Keep it 30 seconds below Helm's --timeout.
+rolloutSeconds: 270
+
+# Each node's volume. Neither value can change after the installation.
+storage:
+  size: 20Gi
+  class: "" # empty for the default storage class
+
+# The memory bound of the default settings, plus some page cache (docs/reference/configuration.md).
+resources:
+  requests: { cpu: "1", memory: 6Gi }
+
+# Settings of annald, with strings as values, such as {log-format: json, audit-days: "90"}.
+settings: {}
+# Further host names to accept in HTTP requests, such as that of an Ingress.
+httpHosts: []
+clusterDomain: cluster.local
+
+backup:
+  # Enables the continuous backup: an existing Secret whose entry url has a token with the grants users and read:*.
+  urlSecret: ""
+  size: 60Gi
+  # A directory on the backup's volume, which is mounted at /backups. A restored cluster needs a new directory.
+  directory: first
+  # Options of `annal backup --follow`.
+  options: ["--keep=2"]
+
+restore:
+  # Restores this backup file or directory, such as /backups/first, into the first node's volume. Requires stopped.
+  from: ""
+  # Options of `annald restore`, such as ["--until=2026-01-31T09:14:00Z"].
+  options: []
+
+# For all pods.
+nodeSelector: {}
+tolerations: []
+# For the nodes. Unless affinity has a podAntiAffinity, each node requires a machine of its own.
+affinity: {}
+podAnnotations: {}
+extraContainers: []
+# For the nodes, the backup and the restore.
+extraVolumes: []
+extraVolumeMounts: []

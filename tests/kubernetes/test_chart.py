@@ -1,0 +1,126 @@
+"""Lints and renders the Helm chart, without a cluster. `make check-chart` runs this."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from typing import Any
+
+import yaml  # type: ignore[import-untyped]
+
+PACKAGING = Path(__file__).resolve().parents[2] / "cluster/packaging"
+CHART = PACKAGING / "chart"
+VERSION = os.environ["ANNAL_VERSION"]
+REQUIRED = ("--set", "image=localhost/annal:1,clusterKeySecret=key")
+RESTORE = "stopped=true,backup.urlSecret=url,restore.from=/backups/old"
+ZONE = {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}
+OPTIONAL: dict[str, Any] = {
+    "imagePullSecrets": [{"name": "registry"}],
+    "certificateSecret": "certificate",
+    "replicas": 5,
+    "storage": {"class": "fast"},
+    "settings": {"tail-bytes": "10000000", "cluster-name": 'a "b": c', "log-level": ""},
+    "httpHosts": ["events.example"],
+    "clusterDomain": "k8s.example",
+    "backup": {"urlSecret": "url", "options": ["--every", "5"]},
+    "restore": {"options": ["--until", "120000"]},
+    "nodeSelector": {"disk": "ssd"},
+    "tolerations": [{"key": "database", "operator": "Exists"}],
+    "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [ZONE]}}},
+    "podAnnotations": {"team": "shop"},
+    "extraContainers": [{"name": "agent", "image": "localhost/agent:1"}],
+    "extraVolumes": [{"name": "scripts", "emptyDir": {}}],
+    "extraVolumeMounts": [{"name": "scripts", "mountPath": "/scripts"}],
+}
+EVERYTHING = ("--set-json", json.dumps(OPTIONAL))
+
+
+class ChartTest(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self) -> None:
+        self.work = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def output(self, *command: str | Path, status: int = 0) -> str:
+        result = subprocess.run(command, capture_output=True, text=True)
+        self.assertEqual(result.returncode, status, result.stdout + result.stderr)
+        return result.stderr if status else result.stdout
+
+    def render(self, *options: str, name: str = "orders", chart: Path = CHART, status: int = 0) -> str:
+        return self.output("helm", "template", name, chart, *REQUIRED, *options, status=status)
+
+    def pods(self, *options: str) -> dict[str, Any]:
+        """Returns the pod specification of each workload, by the workload's name."""
+        objects = yaml.safe_load_all(self.render(*options))
+        workloads = [one for one in objects if "template" in one.get("spec", {})]
+        return {one["metadata"]["name"]: one["spec"]["template"]["spec"] for one in workloads}
+
+    def test_every_mode_passes_lint_and_matches_the_schema_of_kubernetes(self) -> None:
+        modes = [("--set", "replicas=1"), EVERYTHING, (*EVERYTHING, "--set", RESTORE)]
+        for options in modes:
+            self.output("helm", "lint", "--strict", CHART, *REQUIRED, *options)
+        (self.work / "all.yaml").write_text("".join(self.render(*options) for options in modes))
+        validator = Path(sys.executable).with_name("kubernetes-validate")
+        self.output(validator, "--strict", "--kubernetes-version", "1.30", self.work / "all.yaml")
+
+    def test_the_manifest_is_current(self) -> None:
+        self.output(PACKAGING / "chart.sh", "manifest", VERSION, self.work)
+        committed = (PACKAGING / "containers/kubernetes.yaml").read_text()
+        self.assertEqual(committed, (self.work / "kubernetes.yaml").read_text(), "run `make kubernetes-manifest`")
+
+    def test_the_package_renders_like_the_directory(self) -> None:
+        self.output(PACKAGING / "chart.sh", "package", VERSION, self.work)
+        self.assertEqual(self.render(chart=self.work / f"annal-{VERSION}.tgz"), self.render())
+
+    def test_values_reach_the_pods(self) -> None:
+        pods = self.pods(*EVERYTHING, "--set", RESTORE) | self.pods(*EVERYTHING)
+        self.assertEqual(len(pods), 4)
+        for pod in pods.values():
+            for field in ("imagePullSecrets", "nodeSelector", "tolerations"):
+                self.assertEqual(pod[field], OPTIONAL[field])
+        self.assertEqual(set(pods["orders"]["affinity"]), {"nodeAffinity", "podAntiAffinity"})
+        node, backup, restore = (pods[f"orders{end}"]["containers"][0] for end in ("", "-backup", "-restore"))
+        flags = ['--cluster-name=a "b": c', "--tail-bytes=10000000"]
+        self.assertEqual(node["args"][2:], flags)
+        self.assertEqual(restore["args"][4:], ["--until", "120000", *flags])
+        self.assertEqual(backup["command"][3:], ["--every", "5"])
+        for container in (node, backup, restore):
+            self.assertIn(OPTIONAL["extraVolumeMounts"][0], container["volumeMounts"])
+
+    def test_bad_values_are_rejected(self) -> None:
+        for values, message in {
+            "image=": "image is required",
+            "image=localhost/annal:": "/image",
+            "clusterKeySecret=": "clusterKeySecret is required",
+            "replica=3": "'replica'",
+            "replicas=2": "/replicas",
+            "replicas=5,membersRemoved=true": "membersRemoved=false",
+            "storage.size=20GB": "/storage/size",
+            "resources.memory=1Gi": "'memory'",
+            "backup.secret=url": "'secret'",
+            "backup.directory=../tmp": "/backup/directory",
+            "settings.tail-bytes=10000000": "/settings/tail-bytes",
+            "settings.node_id=x": "node_id",
+            "settings.node-id=x": "set by the chart",
+            "settings.peer-advertise=x": "set by the chart",
+            "settings.http-hosts=x": "httpHosts",
+            "httpHosts={https://events.example}": "/httpHosts",
+            f"{RESTORE},stopped=false": "requires stopped=true",
+            f"{RESTORE},backup.urlSecret=": "needs a volume",
+            f"{RESTORE}/,backup.directory=old": "set backup.directory",
+            f"{RESTORE},restore.options={{--dry-run}}": "restore no cluster",
+        }.items():
+            with self.subTest(values):
+                self.assertIn(message, self.render("--set", values, status=1))
+
+    def test_release_names_must_fit_host_names(self) -> None:
+        self.render(name="a" * 52)
+        for name in ("a" * 53, "orders.v2", "1orders"):
+            self.assertIn("host names", self.render(name=name, status=1))
+
+
+if __name__ == "__main__":
+    unittest.main()
