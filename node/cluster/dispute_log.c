@@ -1,6 +1,5 @@
 #include "node/cluster/dispute_log.h"
 
-#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/log.h"
@@ -29,7 +28,6 @@ static bool load(struct dispute_log *log, uint64_t term)
 		return false;
 	}
 	log->term = term;
-	log->lowest_ns = 0;
 	log->is_unsaved = false;
 	return true;
 }
@@ -68,38 +66,19 @@ static void open_dispute(struct dispute_log *log, const struct cluster_time *now
 	int64_t from_ns =
 		log->verified_ns > 0 && log->verified_ns < now->ns ? log->verified_ns : now->ns;
 
-	if (disputes->count == CLOCK_DISPUTES_MAX)
+	if (disputes->count == CLOCK_DISPUTES_MAX) { /* the oldest two become one */
+		disputes->list[1].from_ns = disputes->list[0].from_ns;
 		memmove(disputes->list, disputes->list + 1,
 			--disputes->count * sizeof disputes->list[0]);
+	}
 	disputes->list[disputes->count++] =
 		(struct clock_dispute){.from_ns = from_ns, .until_ns = CLOCK_DISPUTE_OPEN};
-	log->lowest_ns = INT64_MAX;
+	log->is_unsaved = true;
 	log_warn("clock",
 		 "the voters' clocks disagree, and no majority shows which is right, so events get "
-		 "the earlier time; correct the wrong clock, or start the missing voter",
+		 "the earlier time, and their timers and age limits wait; correct the wrong clock, "
+		 "or start the missing voter",
 		 "difference_ms=%lld", (long long)(now->dispute_ns / 1000000));
-}
-
-static void continue_dispute(struct dispute_log *log, struct clock_dispute *dispute,
-			     const struct cluster_time *now)
-{
-	int64_t offset_ns = now->ns - clock_monotonic_ns();
-
-	if (log->lowest_ns != 0 && offset_ns < log->lowest_ns)
-		log->lowest_ns = offset_ns;
-	if (now->dispute_ns <= dispute->error_ns)
-		return;
-	dispute->error_ns = now->dispute_ns + CLUSTER_CLOCK_TOLERANCE_NS;
-	log->is_unsaved = true;
-}
-
-static void close_dispute(struct dispute_log *log, struct clock_dispute *dispute, int64_t now_ns)
-{
-	dispute->until_ns = now_ns;
-	if (log->lowest_ns != 0 &&
-	    now_ns - clock_monotonic_ns() <= log->lowest_ns + CLUSTER_CLOCK_TOLERANCE_NS)
-		log->node->clock.disputes.count--;
-	log->is_unsaved = true;
 }
 
 static struct clock_dispute *find_open(struct clock_disputes *disputes)
@@ -117,17 +96,16 @@ bool dispute_log_note(struct dispute_log *log, const struct cluster_time *now)
 
 	if (term != log->term && (!replica_is_ready(log->node->replica) || !load(log, term)))
 		return false;
-	if (now->dispute_ns > 0 && find_open(disputes) == NULL) {
+	struct clock_dispute *open = find_open(disputes);
+
+	if (open == NULL && now->dispute_ns > 0) {
 		if (log->is_saving)
 			return false;
 		open_dispute(log, now);
+	} else if (open != NULL && now->is_confirmed) {
+		open->until_ns = now->ns;
+		log->is_unsaved = true;
 	}
-	struct clock_dispute *open = find_open(disputes);
-
-	if (open != NULL && now->dispute_ns > 0)
-		continue_dispute(log, open, now);
-	else if (open != NULL && now->is_confirmed)
-		close_dispute(log, open, now->ns);
 	if (log->is_unsaved)
 		save(log);
 	return true;

@@ -3,8 +3,7 @@
  * timestamps may be too early (storage/format/clock_record.h).
  *
  * A leader opens a dispute when it first uses a disputed time, and its record is proposed together with the first writes of that
- * time. The first leader that has an undisputed time closes the dispute. If the same leader opened it and the earlier clock has
- * turned out to be right, the dispute is dropped instead.
+ * time. The first leader that has a confirmed time closes the dispute.
  *
  * A leader whose machine was paused notices that only with its next ping. A dispute therefore reaches back to the last ping that
  * agreed with the leader's time. Loop thread.
@@ -20,9 +19,7 @@ struct node;
 /* All zeros, apart from `node`, is the initial state. */
 struct dispute_log {
 	struct node *node;
-	uint64_t term; /* in which the node's list was loaded from the store */
-	/* The lowest time of the open dispute minus the monotonic clock; 0: it was opened in another term. */
-	int64_t lowest_ns;
+	uint64_t term;       /* in which the node's list was loaded from the store */
 	int64_t verified_ns; /* the last time that another voter's clock has agreed with; 0: none */
 	bool is_unsaved, is_saving;
 	struct proposal proposal;

@@ -17,7 +17,7 @@ void clock_disputes_write_item(const struct clock_disputes *disputes, struct buf
 
 		bytes_set_le64(at, (uint64_t)disputes->list[i].from_ns);
 		bytes_set_le64(at + 8, (uint64_t)disputes->list[i].until_ns);
-		bytes_set_le64(at + 16, (uint64_t)disputes->list[i].error_ns);
+		bytes_set_le64(at + 16, INT64_MAX);
 	}
 	uuid7_generate(id);
 	command_item_add_expectation(into,
@@ -38,30 +38,18 @@ void clock_disputes_parse(struct span data, struct clock_disputes *disputes)
 	     at += DISPUTE_BYTES) {
 		const struct clock_dispute dispute = {
 			.from_ns = (int64_t)bytes_le64(data.data + at),
-			.until_ns = (int64_t)bytes_le64(data.data + at + 8),
-			.error_ns = (int64_t)bytes_le64(data.data + at + 16)};
+			.until_ns = (int64_t)bytes_le64(data.data + at + 8)};
 
-		if (dispute.from_ns > 0 && dispute.error_ns > 0)
+		if (dispute.from_ns > 0)
 			disputes->list[disputes->count++] = dispute;
 	}
 }
 
 int64_t clock_disputes_horizon(const struct clock_disputes *disputes, int64_t time_ns)
 {
-	int64_t horizon_ns = time_ns;
-
-	for (uint32_t i = 0; i < disputes->count; i++) {
-		const struct clock_dispute *dispute = &disputes->list[i];
-
-		if (dispute->until_ns == CLOCK_DISPUTE_OPEN || time_ns < dispute->from_ns ||
-		    time_ns >= dispute->until_ns)
-			continue;
-		int64_t certain_ns = time_ns - dispute->error_ns;
-
-		if (certain_ns < dispute->from_ns)
-			certain_ns = dispute->from_ns - 1;
-		if (certain_ns < horizon_ns)
-			horizon_ns = certain_ns;
-	}
-	return horizon_ns;
+	/* Newest first, because a dispute can reach back into the previous one. */
+	for (uint32_t i = disputes->count; i-- > 0;)
+		if (time_ns >= disputes->list[i].from_ns && time_ns < disputes->list[i].until_ns)
+			time_ns = disputes->list[i].from_ns - 1;
+	return time_ns;
 }

@@ -1,10 +1,10 @@
 /*
  * Clock disputes: periods in which the leader could not tell which of two clocks was right, and used the earlier one
  * (node/cluster/dispute_log.h). The records of such a period may be younger than their timestamps, so timers and age limits
- * allow for the difference.
+ * count from the end of the period.
  *
- * The last record of the stream `$clock-disputes` lists the latest disputes, oldest first. Its data has the three fields of each
- * as little-endian 64-bit integers. The state machine does not read it.
+ * The last record of the stream `$clock-disputes` lists the latest disputes, oldest first. Each has three little-endian 64-bit
+ * integers: its two fields, and a bound on the clock's error, which only 0.5 uses. The state machine does not read the record.
  */
 #ifndef STORAGE_FORMAT_CLOCK_RECORD_H
 #define STORAGE_FORMAT_CLOCK_RECORD_H
@@ -20,7 +20,6 @@
 struct clock_dispute {
 	int64_t from_ns;  /* the first timestamp that may be too early */
 	int64_t until_ns; /* the cluster's time when the dispute ended, or CLOCK_DISPUTE_OPEN */
-	int64_t error_ns; /* no timestamp is too early by more than this */
 };
 
 struct clock_disputes {
@@ -32,10 +31,7 @@ struct clock_disputes {
 void clock_disputes_write_item(const struct clock_disputes *disputes, struct buffer *into);
 /* Reads a record's data, and skips whatever is not a valid dispute. */
 void clock_disputes_parse(struct span data, struct clock_disputes *disputes);
-/*
- * Returns the latest timestamp whose record was certainly written by `time_ns`. An open dispute changes nothing, because
- * `time_ns` then comes from the same clock as its timestamps.
- */
+/* Returns the latest timestamp whose record counts as written by `time_ns`. */
 int64_t clock_disputes_horizon(const struct clock_disputes *disputes, int64_t time_ns);
 
 #endif

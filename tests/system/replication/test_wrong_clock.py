@@ -130,6 +130,20 @@ class WrongClockTest(ClockCase):
             each(7200 + 1000)
         self.assertEqual(len(self.until(fetch)), 1)
 
+    def test_a_clock_that_is_corrected_roughly_ends_no_delay_during_the_dispute(self):
+        first = self.lead(self.cluster[1])
+        first.call("group_put", {"group": "timers", "query": [{"categories": ["Sale"]}], "delay_ms": 900_000})
+        for number in (1, 2, 3):
+            self.cluster[number].stop()
+        self.give_own_clock(self.cluster[1], 7200)
+        correct = self.give_own_clock(self.cluster[2], 1800)
+        self.cluster.wait_writable()
+        leader = self.connect(self.cluster.leader())
+        self.append(leader, "Sale-1")
+        correct(7200 - 30)
+        self.until(lambda: self.stamp_ahead_ns(leader) > 7000 * 10**9)
+        self.assertEqual(leader.call("group_fetch", {"group": "timers", "lease": "a"})["events"], [])
+
     def test_a_voter_without_a_raft_connection_settles_a_dispute(self):
         self.append(self.lead(self.cluster[1]), "Order-1")
         for number in (1, 2, 3):

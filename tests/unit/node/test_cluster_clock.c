@@ -113,18 +113,20 @@ static void only_voters_that_respond_can_outvote_a_later_confirmed_clock(void **
 	assert_true(cluster_clock_at(&clock, NOW - MONTH, MONOTONIC).is_confirmed);
 }
 
-static void disputed_timestamps_count_as_late_as_they_can_be(void **state)
+static void disputed_timestamps_count_from_the_end_of_the_dispute(void **state)
 {
-	struct clock_disputes disputes = {1, {{.from_ns = 100, .until_ns = 200, .error_ns = 30}}};
+	struct clock_disputes disputes = {1, {{.from_ns = 100, .until_ns = 200}}};
 
 	(void)state;
 	assert_int_equal(clock_disputes_horizon(&disputes, 99), 99);
-	assert_int_equal(clock_disputes_horizon(&disputes, 129), 99);
-	assert_int_equal(clock_disputes_horizon(&disputes, 130), 100);
-	assert_int_equal(clock_disputes_horizon(&disputes, 199), 169);
+	assert_int_equal(clock_disputes_horizon(&disputes, 100), 99);
+	assert_int_equal(clock_disputes_horizon(&disputes, 199), 99);
 	assert_int_equal(clock_disputes_horizon(&disputes, 200), 200);
-	disputes.list[0].until_ns = CLOCK_DISPUTE_OPEN;
-	assert_int_equal(clock_disputes_horizon(&disputes, 129), 129);
+	disputes.list[disputes.count++] = (struct clock_dispute){300, CLOCK_DISPUTE_OPEN};
+	assert_int_equal(clock_disputes_horizon(&disputes, 250), 250);
+	assert_int_equal(clock_disputes_horizon(&disputes, NOW), 299);
+	disputes.list[1].from_ns = 150;
+	assert_int_equal(clock_disputes_horizon(&disputes, NOW), 99);
 }
 
 static void a_jump_of_the_own_clock_needs_new_readings(void **state)
@@ -178,7 +180,7 @@ int main(void)
 		cmocka_unit_test(a_clock_that_is_far_behind_the_log_does_not_count),
 		cmocka_unit_test(in_a_dispute_the_earlier_clock_counts),
 		cmocka_unit_test(only_voters_that_respond_can_outvote_a_later_confirmed_clock),
-		cmocka_unit_test(disputed_timestamps_count_as_late_as_they_can_be),
+		cmocka_unit_test(disputed_timestamps_count_from_the_end_of_the_dispute),
 		cmocka_unit_test(a_jump_of_the_own_clock_needs_new_readings),
 		cmocka_unit_test(small_differences_and_slow_round_trips_change_nothing),
 		cmocka_unit_test(a_slow_round_trip_does_not_put_a_corrected_clock_ahead),
