@@ -38,6 +38,39 @@ class HistoryCase(Case):
         self.assertEqual(self.stored(), [])
 
 
+class ColumnTypes(HistoryCase):
+    def test_the_suggested_view_imports_a_table_of_axon(self):
+        self.sql.execute(
+            "CREATE TABLE domain_event_entry (global_index bigint PRIMARY KEY, event_identifier varchar(255),"
+            " meta_data oid, payload oid, payload_revision varchar(255), payload_type varchar(255),"
+            " time_stamp varchar(255), aggregate_identifier varchar(255), sequence_number bigint, type varchar(255));"
+            " INSERT INTO domain_event_entry VALUES (1, gen_random_uuid(), lo_from_bytea(0, '{}'),"
+            " lo_from_bytea(0, '[12]'), NULL, 'Paid', '2024-06-01T10:00:00.123Z', '7', 0, 'Account')"
+        )
+        columns = (
+            "--map=global_index=position,event_identifier=id,meta_data=metadata,payload_type=type,"
+            "time_stamp=created,aggregate_identifier=stream,sequence_number=version,type=category"
+        )
+        self.reject("column payload has the type oid", "--table=domain_event_entry", columns)
+        self.sql.execute(self.run_it("import", "--table=domain_event_entry", columns, code=1).splitlines()[-1])
+        self.run_it("import", "--table=annal_import", columns)
+        (event,) = self.store.read("Account-7")
+        self.assertEqual((event.type, event.data, event.metadata, event.created.year), ("Paid", [12], {}, 2024))
+
+    def test_a_domain_counts_as_its_base_type(self):
+        self.sql.execute("CREATE DOMAIN blob AS bytea; CREATE DOMAIN document AS jsonb; CREATE DOMAIN large AS oid")
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD data blob, ADD metadata document, ADD other large")
+        self.sql.execute("INSERT INTO events VALUES (1, 'A-1', 'T', '[1]', '{}', 5)")
+        self.reject("lo_get(other)", "--map=other=data")
+        self.run_it("import")
+        self.assertEqual([(event.data, event.metadata) for event in self.store.read("A-1")], [([1], {})])
+
+    def test_an_infinite_timestamp_names_its_row(self):
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD created timestamptz")
+        self.insert((7, "A-1", "T", "infinity"))
+        self.reject("the first has global_position 7")
+
+
 class Source(HistoryCase):
     def start_pooler(self):
         """Returns a URL for PgBouncer in transaction mode, whose clients all share one server session."""

@@ -30,6 +30,12 @@ COLUMNS: dict[str, tuple[str, ...]] = {
 }
 REQUIRED = ("position", "stream", "type")
 INTEGERS = ("smallint", "integer", "bigint")
+PAYLOADS = ("data", "data_bytes", "metadata", "metadata_bytes")
+# A payload is bytea, or has a type whose text is its value. That includes enums, and arrays of these types.
+PAYLOAD_TYPES = (
+    *("bytea", "json", "jsonb", "xml", "text", "varchar", "bpchar", "name", "citext", "hstore", "uuid", "bool"),
+    *("int2", "int4", "int8", "numeric", "float4", "float8", "date", "timestamp", "timestamptz"),
+)
 TABLES = ("message_store.messages", "messages", "mt_events", "emt_messages", "events")
 TENANTS = ("tenant_id", "tenant", "partition")
 UUID_CATEGORY = "Stream"  # without one, each UUID would be a category of its own
@@ -86,6 +92,19 @@ def _column_types(source: Source, table: str) -> dict[str, str]:
     )
 
 
+def _base_type(source: Source, table: str, column: str) -> str:
+    """Returns the name of a column's type, looking through domains. An enum counts as text."""
+    return str(
+        source.value(
+            "WITH RECURSIVE chain (id) AS (SELECT atttypid FROM pg_attribute WHERE attrelid = to_regclass(%s)"
+            " AND attname = %s UNION SELECT typbasetype FROM pg_type JOIN chain ON oid = id)"
+            " SELECT CASE typtype WHEN 'e' THEN 'text' ELSE typname::text END FROM pg_type JOIN chain ON oid = id"
+            " WHERE typtype <> 'd'",
+            [table, column],
+        )
+    )
+
+
 def _fits(field: str, column: str, types: Mapping[str, str]) -> bool:
     if field == "tags":
         return types[column].endswith("[]")
@@ -119,8 +138,6 @@ def _choose_columns(table: str, types: Mapping[str, str], wanted: Mapping[str, s
         raise Failure(
             f"column {chosen['position']} is not an integer; select another column with --map COLUMN=position"
         )
-    if "timestamp" not in types.get(chosen.get("created", ""), "timestamp"):
-        raise Failure(f"column {chosen['created']} is not a timestamp; ignore it with --map {chosen['created']}=")
     return chosen
 
 
@@ -159,6 +176,10 @@ class Layout:
         if self.marten:
             self._find_marten_tables(source, schema)
         self._reject_unmapped_payload()
+        self.payload_types = {
+            field: _base_type(source, self.table, self.columns[field]) for field in PAYLOADS if field in self.columns
+        }
+        self._reject_unknown_types(source)
         self.readable: list[str] = source.value(
             "SELECT ARRAY(SELECT name FROM unnest(%s::text[]) name WHERE has_column_privilege(%s, name, 'SELECT'))",
             [list(self.types), self.table],
@@ -174,11 +195,35 @@ class Layout:
         if "data" in self.columns or "data_bytes" in self.columns:
             return
         for column in self.unused_columns():
-            if self.types[column] in ("json", "jsonb", "bytea") and column not in self.options.columns:
+            if self.types[column] in ("json", "jsonb", "bytea", "oid") and column not in self.options.columns:
                 raise Failure(
                     f"found no data column in {self.table}; use --map {column}=data to import column {column} as the"
                     f" event data, or ignore it with --map {column}="
                 )
+
+    def _reject_unknown_types(self, source: Source) -> None:
+        """Raise Failure with a view that converts every column whose type the importer does not know."""
+        conversions, problems = {}, []
+        for field, kind in self.payload_types.items():
+            column = self.columns[field]
+            if kind.removeprefix("_") not in PAYLOAD_TYPES:  # an array type's name begins with "_"
+                conversions[column] = "lo_get({})" if kind == "oid" else "{}::text"
+                problems.append(f"column {column} has the type {self.types[column]}, which cannot be the {field}")
+        created = self.columns.get("created")
+        if created and "timestamp" not in self.types[created]:
+            problems.append(f"column {created} is not a timestamp; ignore it with --map {created}=")
+            if self.types[created] in ("text", "character varying", "date"):
+                conversions[created] = "{}::timestamptz"
+        if conversions:
+            quoted = dict(source.query("SELECT name, quote_ident(name) FROM unnest(%s::text[]) name", [[*self.types]]))
+            columns = ", ".join(
+                f"{conversions[column].format(name)} AS {name}" if column in conversions else name
+                for column, name in quoted.items()
+            )
+            problems.append("to convert the values, create this view, and import it with --table annal_import:")
+            problems.append(f"CREATE VIEW annal_import AS SELECT {columns} FROM {self.table};")
+        if problems:
+            raise Failure("\n  ".join(problems))
 
     def _find_marten_tables(self, source: Source, schema: str) -> None:
         for name, qualified in source.query(

@@ -10,13 +10,14 @@ from typing import Any, NamedTuple
 
 from psycopg import sql
 
-from ._layout import Layout
+from ._layout import PAYLOADS, Layout
 from ._say import Failure, counted, say
 from ._source import Source
 
 FIRST, LAST = -(2**63), 2**63 - 1  # bounds that include every position
 GAP_SECONDS = 3.0  # how long to wait for a row whose position was already taken from the sequence
 AHEAD_SECONDS = 60  # how far the source's clock can be ahead
+MICROSECONDS = "CASE WHEN isfinite({0}) THEN (extract(epoch FROM {0}) * 1000000)::bigint END"
 
 
 class Row(NamedTuple):
@@ -88,9 +89,7 @@ class Table:
         return value + sql.SQL(f"::{cast}")
 
     def _payload(self, field: str) -> sql.Composable:
-        return self._column(
-            field, "bytea" if self.layout.types.get(self.layout.columns.get(field, "")) == "bytea" else "text"
-        )
+        return self._column(field, "bytea" if self.layout.payload_types.get(field) == "bytea" else "text")
 
     def _category(self) -> sql.Composable:
         layout = self.layout
@@ -172,10 +171,10 @@ class Table:
         fields: dict[str, sql.Composable] = {
             **{name: self._column(name, "bigint") for name in ("position", "version")},
             **{name: self._column(name, "text") for name in ("stream", "type", "id")},
-            **{name: self._payload(name) for name in ("data", "data_bytes", "metadata", "metadata_bytes")},
+            **{name: self._payload(name) for name in PAYLOADS},
             "tenant": (sql.Identifier("t", layout.tenant) if layout.tenant else sql.SQL("NULL")) + sql.SQL("::text"),
             "category": self._category(),
-            "created": sql.SQL("(extract(epoch FROM {}) * 1000000)::bigint").format(created)
+            "created": sql.SQL(MICROSECONDS).format(created)
             if "created" in layout.columns
             else sql.SQL("0::bigint"),
             "tags": tags,
@@ -234,7 +233,7 @@ class Table:
         if "created" in columns:
             ignore = f"(--map {columns['created']}= ignores the column)"
             future = f"extract(epoch FROM now()) + {AHEAD_SECONDS}"
-            problems[f"no timestamp {ignore}"] = "created IS NULL"
+            problems[f"no timestamp or an infinite one {ignore}"] = "created IS NULL"
             problems[f"a timestamp before March 1970 {ignore}"] = "created <> 0 AND created < 5097600000000"
             problems[f"a timestamp in the future {ignore}"] = f"created > (({future}) * 1000000)::bigint"
         counts = ", ".join(
