@@ -52,12 +52,14 @@ class TimersTest(ReleasedCase):
             with self.subTest(release.name):
                 self.check_node(release, self.restore(os.path.join(self.unpack_upload(release), "remote")))
 
-    def test_the_upload_continues_without_sending_a_file_again(self) -> None:
+    def test_the_upload_continues_and_repairs_an_incomplete_copy(self) -> None:
         for release in releases_with("timers.json"):
             with self.subTest(release.name):
                 cluster, directory = self.start_node(release, "timers.tar.zst"), self.unpack_upload(release)
                 remote = os.path.join(directory, "remote")
-                before = set(os.listdir(remote))
+                for full_backup in Path(remote).glob("full-*"):
+                    full_backup.unlink()
+                self.assertNotEqual(follower_module.verify(remote)[0], 0)
                 follower = start_upload(directory, cluster.url())
                 self.addCleanup(follower.kill)
                 cluster[1].call("append", {"stream": "Upgraded-1", "events": [annal_rpc.event()]})
@@ -65,7 +67,8 @@ class TimersTest(ReleasedCase):
                 wait_backed_up(follower, cluster[1])
                 self.assertEqual(follower.stop(), 0, follower.said())
                 cluster.stop()
-                self.assertEqual(set(Path(directory, "calls").read_text("ascii").split()) & before, {"state"})
+                calls = [name for name in Path(directory, "calls").read_text("ascii").split() if name != "state"]
+                self.assertEqual(len(calls), len(set(calls)))
                 code, _, messages = follower_module.verify(remote)
                 self.assertEqual(code, 0, messages)
                 self.assertEqual(digest_at(self.restore(remote), digest["position"]), digest["hash"])

@@ -17,6 +17,8 @@
 #define RECORD  "/.upload"
 #define STARTED RECORD "/started"
 #define DONE    RECORD "/done"
+/* Release 0.5 wrote `target` without this version, and could attribute the marks of another program to the current one. */
+#define TARGET_END " 2\n"
 
 /* ---- on disk ---- */
 
@@ -177,8 +179,8 @@ static int drop_marks(const struct backup_remote *remote, const char *dir, const
 	return remote->count > 0 ? file_sync_parent(path, error) : 0;
 }
 
-/* Reads the file `target`. A missing or unreadable one leaves the values as they are. */
-static bool read_target(const char *path, uint32_t *id, uint64_t *program_hash)
+/* Reads the file `target`, and sets *id if it has one. Returns whether the marks are known to belong to this program. */
+static bool read_target(const char *path, uint32_t *id, uint64_t program_hash)
 {
 	FILE *file = fopen(path, "re");
 	char line[64], *rest;
@@ -186,28 +188,24 @@ static bool read_target(const char *path, uint32_t *id, uint64_t *program_hash)
 
 	if (file != NULL)
 		fclose(file);
-	if (has_line) {
-		*id = (uint32_t)strtoul(line, &rest, 16);
-		*program_hash = strtoull(rest, NULL, 16);
-	}
-	return has_line;
+	if (!has_line)
+		return false;
+	*id = (uint32_t)strtoul(line, &rest, 16);
+	return strtoull(rest, &rest, 16) == program_hash && strcmp(rest, TARGET_END) == 0;
 }
 
 /* The marks are kept as started, so that the files still expire if the destination is the same after all. */
 static int bind_program(struct backup_remote *remote, const char *dir, uint64_t program_hash,
 			struct error *error)
 {
-	uint64_t recorded = program_hash; /* release 0.4 recorded none */
 	char path[PATH_MAX], line[64];
+	bool has_uploads = false;
 
 	snprintf(path, sizeof path, "%s" RECORD "/target", dir);
 	remote->id = (uint32_t)random_u64();
-	if (read_target(path, &remote->id, &recorded) && recorded == program_hash)
+	if (read_target(path, &remote->id, program_hash))
 		return 0;
-	if (recorded != program_hash)
-		tool_complain(
-			"backup: the upload program has changed, so all files are uploaded again");
-	for (size_t i = 0; recorded != program_hash && i < remote->count; i++) {
+	for (size_t i = 0; i < remote->count; i++) {
 		if (remote->files[i].mark != BACKUP_MARK_DONE)
 			continue;
 		int rc = backup_remote_mark(dir, &remote->files[i], BACKUP_MARK_STARTED, error);
@@ -215,8 +213,13 @@ static int bind_program(struct backup_remote *remote, const char *dir, uint64_t 
 		if (rc != 0)
 			return rc;
 		remote->files[i].mark = BACKUP_MARK_STARTED;
+		has_uploads = true;
 	}
-	snprintf(line, sizeof line, "%08" PRIx32 " %016" PRIx64 "\n", remote->id, program_hash);
+	if (has_uploads)
+		tool_complain("backup: the upload program has changed, or a release before 0.6 ran "
+			      "it, so all files are uploaded again");
+	snprintf(line, sizeof line, "%08" PRIx32 " %016" PRIx64 TARGET_END, remote->id,
+		 program_hash);
 	return file_replace(path, span_of_string(line), error);
 }
 

@@ -3,7 +3,7 @@
  *
  *   .upload/started/NAME   an empty file: an upload or a removal has begun, so the remote file may or may not exist
  *   .upload/done/NAME      an empty file: the remote file is complete
- *   .upload/target         "ID HASH" in hexadecimal: this directory's random ID, and the hash of the upload program
+ *   .upload/target         "ID HASH 2" in hexadecimal: this directory's random ID, the hash of the upload program, and a version
  *   .upload/state          the state file that describes the remote copy, and names the cluster that the marks belong to
  *
  * The marks outlive the local files, so a remote file expires even if its original was pruned during an outage, or was lost.
