@@ -96,6 +96,23 @@ def _chain(upcast: Upcast, decode: Upcast, data: Any) -> Any:
     return decode(upcast(data))
 
 
+def _keeps(upcast: Callable[[Any, Envelope], Any], encoded: bytes, envelope: Envelope) -> bool:
+    """Return whether the upcaster leaves every value of the data as it is. It may add keys."""
+    try:
+        data, copy = (from_bytes(encoded, envelope.type, "data") for _ in range(2))
+        return _is_within(data, upcast(copy, envelope))
+    except Exception:
+        return False
+
+
+def _is_within(data: Any, read: Any) -> bool:
+    if isinstance(data, dict) and isinstance(read, dict):
+        return all(key in read and _is_within(value, read[key]) for key, value in data.items())
+    if isinstance(data, list) and isinstance(read, list):
+        return len(data) == len(read) and all(map(_is_within, data, read))
+    return bool(data == read)
+
+
 class Registry:
     def __init__(
         self,
@@ -206,16 +223,32 @@ class Registry:
 
         return checked if self.is_strict else handler
 
+    def _check_former_name(self, name: str, stored: str, encoded: bytes, metadata: bytes) -> None:
+        """Raise ValueError if the upcaster keeps the data under the current name, but not under the stored one."""
+        decoder = self._decoders.get(name)
+        upcast = decoder.upcast if isinstance(decoder, Decoder) else None
+        if upcast is None or _keeps(upcast, encoded, Envelope(stored, metadata)):
+            return
+        if _keeps(upcast, encoded, Envelope(name, metadata)):
+            raise ValueError(
+                f"this client stores {name} as {stored}, so the upcaster would change the data; append the former form"
+                f" as {stored}, or set write={name!r}"
+            )
+
     def encode(self, name: str, data: Any, metadata: bytes = b"") -> tuple[str, bytes]:
         """Return the type and the data to store. Raises an error if a registered type would not be read back as it
         is."""
         stored = self.written.get(name, name)
         given, name = name, self._all_names[name][0] if name in self._all_names else name
         codec = self.codecs.get(name)
-        if codec is None or isinstance(data, (bytes, bytearray, memoryview)):
+        if isinstance(data, (bytes, bytearray, memoryview)):
             return stored, to_bytes(data)
         has_former_form = given != name and name in self._upcasters
-        encoded = to_bytes(data if has_former_form else codec.encode(data))
+        encoded = to_bytes(data if has_former_form or codec is None else codec.encode(data))
+        if stored != given:
+            self._check_former_name(name, stored, encoded, metadata)
+        if codec is None:
+            return stored, encoded
         try:
             parse, decode = self._parsers.get(name), self._decoders[name]
             if parse:

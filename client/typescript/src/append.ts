@@ -20,7 +20,7 @@ import { idToBytes, newId } from "./ids.js";
 import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
 import { isBytes, serializable, toBytes } from "./payload.js";
 import { nameList, queryToWire } from "./query.js";
-import { checkReadBack } from "./read-back.js";
+import { checkReadBack, keepsValues } from "./read-back.js";
 import type { Registry } from "./registry.js";
 import type { Answer, Options, Params, Requests } from "./requests.js";
 
@@ -222,7 +222,16 @@ export class Appender {
     const metadata = withDefaults(event.metadata, shared);
     if (metadata !== undefined && metadata !== null) wire.metadata = toBytes(metadata);
     if (tags.length > 0) wire.tags = tags;
+    if (wire.type !== event.type && !isBytes(event.data)) this.checkFormerName(event.type, wire);
     return { stream, id, wire };
+  }
+
+  /** Throws if the upcaster keeps the data under the current name, but not under the stored one. */
+  private checkFormerName(type: string, wire: ReadyEvent["wire"]): void {
+    const keeps = (name: string) => keepsValues(this.registry.upcasterOf(name, wire.metadata), wire.data);
+    if (keeps(wire.type) || !keeps(type)) return;
+    const fix = `append the former form as ${wire.type}, or set write: "${type}"`;
+    throw new TypeError(`this client stores ${type} as ${wire.type}, so the upcaster would change the data; ${fix}`);
   }
 
   /** Returns the events as they would be stored. */

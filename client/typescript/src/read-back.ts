@@ -114,6 +114,16 @@ function checkSame(what: string, found: Differences | undefined, problem: string
   if (found) fail(what, [...found.changed, ...found.dropped, ...found.added][0], problem);
 }
 
+/** Returns whether an upcaster leaves every value of the stored data as it is. It may add keys. */
+export function keepsValues(upcaster: ((json: unknown) => unknown) | undefined, bytes: Uint8Array): boolean {
+  try {
+    const found = upcaster && compare(fromBytes(bytes, ""), upcaster(fromBytes(bytes, "")));
+    return !found || found.changed.length + found.dropped.length === 0;
+  } catch {
+    return false;
+  }
+}
+
 /** An event's data as it is appended and as it is stored. `what` names it in errors. */
 interface Written {
   data: unknown;

@@ -156,6 +156,17 @@ class UpcastTest(EvolutionCase):
         self.assertRaises(ValueError, store.append, new(self.stream, Reserved(2)))
         self.assertEqual([event.data for event in store.read(self.stream)], [Reserved(2)] * 2)
 
+    def test_plain_data_is_not_stored_under_a_name_that_changes_its_values(self):
+        def upcast(data, envelope):
+            return {"row": 1, "seat": abs(data["seat"])} if envelope.type == "Held" else data
+
+        store = self.connect(
+            renamed={"Reserved": Renamed("Held", "Held")}, upcast={"Reserved": annal.with_envelope(upcast)}
+        )
+        self.assertRaisesRegex(ValueError, "former form", store.append, new(self.stream, "Reserved", {"seat": -2}))
+        store.append(new(self.stream, "Reserved", {"seat": 3}))
+        self.assertEqual([event.data for event in store.read(self.stream)], [{"row": 1, "seat": 3}])
+
     def test_an_upcaster_cannot_take_erased_metadata_for_absent_metadata(self):
         self.store.append(new(self.stream, "T", 250, metadata={"schema": 2}) for _ in range(3))
         self.store.erase(stream=self.stream, versions=[1], fields=["metadata"])

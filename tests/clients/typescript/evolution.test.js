@@ -155,6 +155,15 @@ describe("an upcaster", () => {
     assert.deepEqual(seats, [1, 1]);
   });
 
+  it("must not change the values of plain data that is stored under a former name", async () => {
+    const convert = (data, { type }) => (type === "Held" ? { row: 1, seat: Math.abs(data.seat) } : data);
+    const store = renaming("Held", { upcast: { Reserved: annal.withEnvelope(convert) } });
+    await assert.rejects(store.append(event("Reserved", { seat: -2 })), /former form/);
+    await store.append(event("Reserved", { seat: 3 }));
+    const stored = (await all(store.read(test.stream))).map(({ data }) => data);
+    assert.deepEqual(stored, [{ row: 1, seat: 3 }]);
+  });
+
   it("cannot take erased metadata for absent metadata", async () => {
     const { store, stream } = test;
     await store.append([1, 2, 3].map(() => ({ ...event("T", 250), metadata: { schema: 2 } })));
