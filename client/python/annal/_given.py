@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import time
 from collections.abc import Sequence
 from typing import Any, Callable, overload
 
@@ -18,7 +19,7 @@ class _History:
     def __init__(self, store: AsyncClient, events: Sequence[NewEvent]) -> None:
         self._store = store
         self._log: list[list[Any]] = []  # as on the wire
-        self._append(events)
+        self._append(events, 0)
         self._checked = len(self._log)
 
     def expect(self, *events: NewEvents) -> None:
@@ -41,21 +42,24 @@ class _History:
         payloads = [wire["data"], wire.get("metadata", b""), list(event.tags)]
         return [position, version, 0, wire["id"], event.stream, wire["type"], *payloads]
 
-    def _append(self, events: Sequence[NewEvent]) -> Appended | None:
+    def _append(self, events: Sequence[NewEvent], created: int) -> Appended | None:
         first, log = len(self._log), list(self._log)
         versions = {raw[4]: raw[1] for raw in log}
         for event in events:
             raw = self._encode(event, len(log) + 1, 0)
             raw[1] = versions[raw[4]] = versions.get(raw[4], 0) + 1
+            raw[2] = created
             log.append(raw)
         self._log = log
-        return Appended(first + 1, len(log), {raw[4]: raw[1] for raw in log[first:]}, False, 0) if events else None
+        written = {raw[4]: raw[1] for raw in log[first:]}
+        return Appended(first + 1, len(log), written, False, created) if events else None
 
     async def _decide(self, query: Query, decision: Callable[[list[Event]], Any]) -> Appended | None:
         check_query(query)
         query = self._store._registry.expand(query)
         page = {"events": [raw for raw in self._log if matches(query, raw[4], raw[5], raw[8])]}
-        return self._append(event_list(await self._store._result_of(decision(known_events(self._store, page)))))
+        made = await self._store._result_of(decision(known_events(self._store, page)))
+        return self._append(event_list(made), time.time_ns())
 
     async def _update(
         self, stream: str, fold: Callable[[State, Event], State], decision: Callable[[State], Any], initial: State

@@ -32,7 +32,7 @@ class History {
     private readonly appender: Appender,
     events: readonly NewEvent[],
   ) {
-    this.add(appender.encode(events)); // without validation, because the data may have an earlier form
+    this.add(appender.encode(events), 0n); // without validation, because the data may have an earlier form
   }
 
   async decide(query: Query, decision: (events: StoredEvent[]) => Made | Promise<Made>): Promise<Appended | null> {
@@ -45,7 +45,7 @@ class History {
     const ready = appender.encode(made);
     await appender.validate(made, ready);
     this.unchecked.push(...ready);
-    return this.add(ready);
+    return this.add(ready, BigInt(Date.now()) * 1_000_000n);
   }
 
   update(
@@ -78,7 +78,7 @@ class History {
     throw new AssertionError({ message, actual, expected, operator: "deepStrictEqual" });
   }
 
-  private add(events: readonly ReadyEvent[]): Appended {
+  private add(events: readonly ReadyEvent[], createdNs: bigint): Appended {
     const firstPosition = this.log.length + 1;
     const versions = new Map<string, number>();
     let version = 0;
@@ -87,10 +87,10 @@ class History {
       version = (this.versions.get(stream) ?? 0) + 1;
       this.versions.set(stream, version);
       versions.set(stream, version);
-      this.log.push([this.log.length + 1, version, 0n, id, stream, type, data, metadata, tags]);
+      this.log.push([this.log.length + 1, version, createdNs, id, stream, type, data, metadata, tags]);
     }
     const result = { firstPosition, position: this.log.length, version, versions: Object.fromEntries(versions) };
-    return serializable({ ...result, duplicate: false, createdNs: 0n });
+    return serializable({ ...result, duplicate: false, createdNs });
   }
 }
 

@@ -4,6 +4,7 @@ import asyncio
 import functools
 import operator
 import random
+import time
 import unittest
 from dataclasses import dataclass
 
@@ -35,6 +36,12 @@ class GivenTest(unittest.TestCase):
         self.store.expect(new("Sale-2", Sold(2), tags="seat:2"))
         self.store.expect()
         self.assertFalse(any(node.link for node in self.client._client._machine.nodes))
+
+    def test_only_the_events_of_decisions_have_the_current_time(self):
+        began, seen = time.time_ns(), []
+        sell(self.store, 2)
+        self.store.decide(query(types="Sold"), seen.extend)
+        self.assertEqual([event.created_ns >= began for event in seen], [False, True])
 
     def test_a_wrong_tag_in_the_query_fails(self):
         sell(self.store, 1, read="saet")
