@@ -2,6 +2,7 @@
 
 #include "base/format/backup_dir.h"
 #include "base/hex.h"
+#include "client/tool/backup/verify_directory.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/output.h"
 
@@ -122,6 +123,7 @@ enum tool_exit verify_current(struct tool *tool, const char *path)
 			      error.message);
 	} else {
 		backup_dir_inspect_all(&dir);
+		verify_files(&dir);
 		status = TOOL_REFUSED;
 		if (backup_plan_make(&plan, &dir, &end, &error) == 0)
 			status = compare(tool, path, plan.target);

@@ -89,6 +89,14 @@ static void read_files(struct verification *verification)
 	tool_progress_clear();
 }
 
+void verify_files(struct backup_dir *dir)
+{
+	struct verification verification = {.dir = *dir,
+					    .show_ms = clock_monotonic_ms() + tool_progress_ms()};
+
+	read_files(&verification);
+}
+
 static void report_missing(void *arg, uint64_t after, uint64_t last, const char *problem)
 {
 	struct verification *verification = arg;

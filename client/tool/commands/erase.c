@@ -348,6 +348,9 @@ static bool names_metadata_stream(const struct annal_query *query)
 
 static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 {
+	if (erase->replacement.size > 0)
+		tool_complain("erase: note: the replacement is permanent, so it must not contain "
+			      "personal data");
 	if ((erase->replacement.size > 0 || erase->fields != 0) && has_system_stream(sum))
 		tool_complain("erase: note: --replace and --fields do not apply to streams whose "
 			      "names begin with '$'; their records are emptied completely");

@@ -13,7 +13,9 @@
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <ftw.h>
+#include <libgen.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -169,6 +171,17 @@ static bool find_programs(struct preload *preload)
 	return false;
 }
 
+/* Checks the directory, or its nearest parent that exists. Sets errno on failure. */
+static bool can_write(const char *path)
+{
+	char copy[PATH_MAX], *at = copy;
+
+	snprintf(copy, sizeof copy, "%s", path);
+	while (access(at, F_OK) != 0 && errno == ENOENT && strcmp(at, ".") != 0)
+		at = dirname(at);
+	return faccessat(AT_FDCWD, at, W_OK, AT_EACCESS) == 0;
+}
+
 /* Finds the mistakes that the restore would report only after the whole import. */
 static bool check_destination(const struct preload *preload)
 {
@@ -177,14 +190,17 @@ static bool check_destination(const struct preload *preload)
 	bool is_usable = directory != NULL || errno == ENOENT;
 
 	for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;)
-		is_usable &= strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-			     strcmp(entry->d_name, "lost+found") == 0;
+		is_usable &= entry->d_name[0] == '.' || strcmp(entry->d_name, "lost+found") == 0;
 	if (directory != NULL)
 		closedir(directory);
 	if (!is_usable)
 		tool_complain("preload: %s is not an empty directory; this command only creates a "
 			      "new cluster",
 			      path);
+	else if (!can_write(path))
+		tool_complain("preload: cannot write to %s: %s; create it for the user that runs "
+			      "this command",
+			      path, strerror(errno));
 	else if (run_annald(preload, "--print-connection", NULL, ROLE_QUIET))
 		return true;
 	else

@@ -113,13 +113,17 @@ static enum annal_code find_begin(struct annal_client *client, struct arguments 
 	return code;
 }
 
-/* Behind the other end of what is wanted. */
+/* Returns whether the event is outside the range. A backward read starts outside it if the whole log is later. */
 static bool is_beyond(const struct arguments *arguments, const struct annal_event *event)
 {
 	uint64_t place = arguments->stream != NULL ? event->version : event->position;
+	const struct tool_place *begin =
+		arguments->from.given ? &arguments->from : &arguments->until;
 
 	if (arguments->has_to &&
 	    (arguments->read.backward ? place < arguments->to : place > arguments->to))
+		return true;
+	if (arguments->read.backward && begin->is_time && event->created_ns >= begin->time_ns)
 		return true;
 	if (arguments->read.backward)
 		return arguments->since.given && event->created_ns < arguments->since.time_ns;

@@ -651,7 +651,7 @@ int tool_line_check_version(const struct tool_line *line, const char *stream, ui
 			"events are out of order: version %" PRIu64
 			" of stream %.60s comes after version %" PRIu64
 			". If the file lists the newest events first, reverse it with tac; "
-			"otherwise sort it: jq -s -c 'sort_by(.version)[]' FILE | annal import -",
+			"otherwise move this line before the stream's later versions",
 			line->version, stream, *next - 1);
 	*next = line->version + 1;
 	return 0;

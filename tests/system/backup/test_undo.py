@@ -530,6 +530,17 @@ class CurrentTest(FollowCase):
         self.restore(follower.directory)
         self.assertEqual(self.check(follower.directory), (1, []))
 
+    def test_a_corrupt_backup_is_not_current(self):
+        for _ in range(50):
+            self.add("Order-1")
+        follower = self.follow()
+        self.catch_up(follower)
+        self.assertEqual((follower.stop(), self.check(follower.directory)), (0, (0, [])))
+        with open(files(follower.directory)[0][1], "r+b") as file:
+            file.seek(file.seek(0, 2) // 2)
+            file.write(b"damage")
+        self.assertEqual(self.check(follower.directory), (1, []))
+
 
 class EarlyLevelTest(FollowCase):
     settings = ("max-feature-level=7",)

@@ -337,6 +337,10 @@ class ReadTest(ToolCase):
         later = self.good("at", "2200-01-01T00:00:00+02:00").json()
         self.assertGreater(later["position"], later["head"])
 
+    def test_a_backward_read_finds_nothing_before_the_first_record(self):
+        for flag in ("--until", "--from"):
+            self.assertEqual(self.good("read", "--all", "--system", "--backward", flag, "2001-01-01").lines(), [])
+
     def test_times_stand_where_positions_do(self):
         """As our own table prints them, too."""
         stream = self.streams[0]  # has every second event, from the first on

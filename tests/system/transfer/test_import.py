@@ -161,7 +161,7 @@ class FieldsTest(ImportCase):
         stream, events = self.events("A", "B", "C")
         for version, event in enumerate(events, 1):
             event["version"] = version
-        self.refuse(lines_of(events[1], events[0]), [":2: ", "version 1 of", "sort_by(.version)"])
+        self.refuse(lines_of(events[1], events[0]), [":2: ", "version 1 of", "move this line"])
         self.bad(REFUSED, [":2: ", "version 1"], "append", "--batch", self.file(lines_of(events[1], events[0])))
         self.take(lines_of(*events))
         self.assertEqual(self.types(stream), "A B C")

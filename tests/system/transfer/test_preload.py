@@ -53,6 +53,11 @@ class PreloadTest(Tool, LoginCase):
             self.bad(REFUSED, "was not created", *self.preload, "--config", self.first.conf, "--", *command)
             self.assert_nothing_is_left()
 
+    def test_a_volume_may_have_hidden_entries(self):
+        os.makedirs(os.path.join(self.first.data, ".snapshot"))
+        self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
+        self.assertGreater(set(os.listdir(self.first.data)), {".snapshot"})
+
     def test_a_mistake_is_found_before_the_import(self):
         witness = os.path.join(self.work, "started")
         wrong = self.file("[node]\ncolor = red\n", "annald.conf")
