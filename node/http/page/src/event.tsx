@@ -126,11 +126,20 @@ function textIn(json: unknown, base64: string | undefined): string {
   return base64 === undefined ? (JSON.stringify(json) ?? "") : (textOf(bytesOf(base64)) ?? "");
 }
 
-/** Whether each of these texts stands in the event's data or metadata, in capitals or not. */
+/** JSON is searched in its compact form, so whitespace around its punctuation cannot count. */
+function searchable(text: string): string {
+  return text
+    .toLowerCase()
+    .split(/([:,[\]{}])/)
+    .map((part) => part.trim())
+    .join("");
+}
+
+/** Returns whether the event's data or metadata contains each of these texts, ignoring case. */
 export function holds(event: StoredEvent, texts: string[]): boolean {
   if (texts.length === 0) return true;
-  const all = textIn(event.data, event.data_base64) + textIn(event.metadata, event.metadata_base64);
-  return texts.every((text) => all.toLowerCase().includes(text.toLowerCase()));
+  const all = searchable(textIn(event.data, event.data_base64) + textIn(event.metadata, event.metadata_base64));
+  return texts.every((text) => all.includes(searchable(text)));
 }
 
 // What writers of JSON leave as it is: no sign that they escape, and none that may have blanks around it.
