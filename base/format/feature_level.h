@@ -47,7 +47,10 @@
 /* A stream of snapshots can be truncated. */
 #define LEVEL_SNAPSHOT_EXPIRY UINT32_C(16)
 
-#define LEVEL_HIGHEST LEVEL_SNAPSHOT_EXPIRY /* the highest level that this version supports */
+/* A group's journal stores which events were done and which were pending when its query was widened. */
+#define LEVEL_WIDENING UINT32_C(17)
+
+#define LEVEL_HIGHEST LEVEL_WIDENING /* the highest level that this version supports */
 
 /* A level of 0 was written before there were levels, or never set, and means the first. */
 static inline uint32_t level_of(uint64_t written)

@@ -407,7 +407,7 @@ static struct append_ack *begin_receipt(struct request *request, struct span raw
 	return &receipt->public;
 }
 
-/* A duplicate writes no receipt, so a delta acknowledges its positions before the client gets the result. */
+/* A duplicate writes no receipt, so the next record acknowledges its positions before the client gets the result. */
 static void finish_locked(struct receipt *receipt, enum append_ack_result result,
 			  struct pending_write *write)
 {
@@ -415,9 +415,17 @@ static void finish_locked(struct receipt *receipt, enum append_ack_result result
 	const uint64_t *positions = positions_in(&receipt->positions);
 	uint32_t count = count_in(&receipt->positions);
 
-	for (uint32_t i = 0; result == APPEND_ACK_DUPLICATE && i < count; i++)
-		group_table_note_change(group->table, group_table_find(group->table, positions[i]));
-	group_entries_unlock(group->table, positions, count, result != APPEND_ACK_REJECTED);
+	/* After a widening, the table has no entries until all appends from before it have ended. */
+	if (group->table->carried_locked > 0) {
+		group_table_unlock_carried(group->table, positions, count,
+					   result != APPEND_ACK_REJECTED);
+		group->journal.needs_snapshot |= result == APPEND_ACK_DUPLICATE;
+	} else {
+		for (uint32_t i = 0; result == APPEND_ACK_DUPLICATE && i < count; i++)
+			group_table_note_change(group->table,
+						group_table_find(group->table, positions[i]));
+		group_entries_unlock(group->table, positions, count, result != APPEND_ACK_REJECTED);
+	}
 	if (result != APPEND_ACK_REJECTED)
 		group->counters.acked += count;
 	group->worker_seen_ms = clock_monotonic_ms();

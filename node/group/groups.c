@@ -273,7 +273,10 @@ static void on_tick(uv_timer_t *timer)
 			group_follow_deletions(group);
 			group_purge_reasons(group, status.erased);
 			group_update_cursor(group);
-			group_table_release_former(group->table);
+			group_table_release_passes(group->table);
+			if (group->journal.lacks_passes &&
+			    store_level(groups->node->store) >= LEVEL_WIDENING)
+				group->journal.needs_snapshot = group->table->must_save = true;
 			group_count_bytes(group);
 			if (group->table->cursor - group->journal.saved_cursor >=
 			    IDLE_SAVE_POSITIONS)

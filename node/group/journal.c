@@ -109,6 +109,36 @@ void group_journal_write_snapshot(struct group_table *table, struct buffer *into
 	group_table_forget_changes(table);
 }
 
+static void write_pass(const struct group_pass *pass, struct buffer *into)
+{
+	const struct group_unread *unread = (const void *)pass->unread.data;
+
+	mp_write_u64(into, OP_PASS);
+	mp_write_u64(into, pass->from);
+	mp_write_u64(into, pass->until);
+	mp_write_bin(into, pass->definition->settings.query);
+	for (uint32_t i = 0; i < pass->streams.count; i++) {
+		mp_write_u64(into, OP_UNREAD);
+		mp_write_u64(into, unread[i].bookmark);
+		if (unread[i].anchor != 0)
+			mp_write_u64(into, unread[i].anchor - unread[i].bookmark);
+		else
+			mp_write_bin(into, map_key(&pass->streams, &pass->streams.entries[i]));
+	}
+}
+
+void group_journal_write_passes(const struct group_table *table, struct buffer *into)
+{
+	const struct group_event *carried = (const void *)table->carried.data;
+
+	for (uint32_t i = 0; i < table->pass_count; i++)
+		write_pass(&table->passes[i], into);
+	for (size_t i = 0; i < table->carried.size / sizeof *carried; i++) {
+		mp_write_u64(into, OP_CARRIED);
+		mp_write_u64(into, carried[i].position - (i > 0 ? carried[i - 1].position : 0));
+	}
+}
+
 void group_journal_write_delta(struct group_table *table, struct buffer *into)
 {
 	const uint64_t *positions = (const void *)table->changed_positions.data;
@@ -192,12 +222,27 @@ struct saved_lease {
 	struct group_lease *restored;
 };
 
+struct saved_unread {
+	struct group_unread unread;
+	struct span stream; /* unless it is anchored */
+};
+
+struct saved_pass {
+	uint64_t from, until;
+	struct group_definition *definition;
+	struct buffer unread; /* struct saved_unread */
+};
+
 /* The state that the records describe. Its spans point into the records. */
 struct replay {
 	struct group_definition *definition;
 	uint64_t cursor;
 	struct span stop_reason;
 	struct group_skips skips;
+	struct saved_pass passes[GROUP_PASSES_MAX];
+	uint32_t pass_count;
+	struct map carried; /* position → whether it is in no receipt; ascending */
+	uint64_t last_carried;
 	struct buffer entries, leases;         /* struct saved_entry, struct saved_lease */
 	struct map entry_places, lease_places; /* position or number → offset in the buffer */
 	struct map bookmarks;
@@ -276,6 +321,60 @@ static bool replay_skip(struct group_skips *skips, struct span *rest)
 	       skip->wide != NULL;
 }
 
+static bool replay_pass(struct replay *replay, struct span *rest)
+{
+	if (replay->pass_count == GROUP_PASSES_MAX)
+		return false;
+	struct saved_pass *pass = &replay->passes[replay->pass_count++];
+
+	return mp_next_u64(rest, &pass->from) && mp_next_u64(rest, &pass->until) &&
+	       read_query(rest, &pass->definition) && pass->definition != NULL;
+}
+
+static bool replay_unread(struct replay *replay, struct span *rest)
+{
+	struct saved_unread saved = {0};
+	uint64_t distance;
+
+	if (replay->pass_count == 0 || !mp_next_u64(rest, &saved.unread.bookmark))
+		return false;
+	struct span after_distance = *rest;
+
+	if (mp_next_u64(&after_distance, &distance)) {
+		saved.unread.anchor = saved.unread.bookmark + distance;
+		*rest = after_distance;
+	} else if (!mp_next_bin(rest, &saved.stream)) {
+		return false;
+	}
+	buffer_append(&replay->passes[replay->pass_count - 1].unread, &saved, sizeof saved);
+	return saved.unread.anchor != 0 || saved.stream.size > 0;
+}
+
+static bool replay_carried(struct replay *replay, struct span *rest)
+{
+	uint64_t distance;
+
+	if (!mp_next_u64(rest, &distance) || distance == 0 ||
+	    distance > UINT64_MAX - replay->last_carried)
+		return false;
+	replay->last_carried += distance;
+	(void)map_put(&replay->carried, span_of(&replay->last_carried, sizeof replay->last_carried),
+		      true);
+	return true;
+}
+
+/* Reads one position of a receipt. */
+static bool replay_acknowledged(struct replay *replay, struct span *rest)
+{
+	const struct span position = span_of(&replay->position, sizeof replay->position);
+
+	if (read_position(replay, rest, true) == NULL)
+		return false;
+	if (map_get(&replay->carried, position) != NULL)
+		*map_put(&replay->carried, position, 0) = false;
+	return true;
+}
+
 static bool replay_operation(struct replay *replay, struct span *rest)
 {
 	struct saved_entry *entry;
@@ -310,6 +409,12 @@ static bool replay_operation(struct replay *replay, struct span *rest)
 		return replay_anchor(replay, rest);
 	case OP_SKIP:
 		return replay_skip(&replay->skips, rest);
+	case OP_PASS:
+		return replay_pass(replay, rest);
+	case OP_UNREAD:
+		return replay_unread(replay, rest);
+	case OP_CARRIED:
+		return replay_carried(replay, rest);
 	case OP_STOPPED:
 		return mp_next_bin(rest, &replay->stop_reason) &&
 		       replay->stop_reason.size <= LIMIT_GROUP_REASON_BYTES;
@@ -333,7 +438,7 @@ static bool replay_record(struct replay *replay, struct span record)
 		replay->stop_reason.size = 0;
 	}
 	while (valid && record.size > 0)
-		valid = kind == KIND_RECEIPT ? read_position(replay, &record, true) != NULL
+		valid = kind == KIND_RECEIPT ? replay_acknowledged(replay, &record)
 					     : replay_operation(replay, &record);
 	return valid;
 }
@@ -358,6 +463,11 @@ static void close_replay(struct replay *replay)
 {
 	group_definition_release(replay->definition);
 	group_skips_release(&replay->skips, UINT64_MAX);
+	for (uint32_t i = 0; i < replay->pass_count; i++) {
+		group_definition_release(replay->passes[i].definition);
+		buffer_close(&replay->passes[i].unread);
+	}
+	map_close(&replay->carried);
 	buffer_close(&replay->entries);
 	buffer_close(&replay->leases);
 	map_close(&replay->entry_places);
@@ -489,6 +599,50 @@ static int restore_anchors(const struct map *anchors, const struct group_journal
 	return 0;
 }
 
+static int restore_pass(const struct saved_pass *pass, const struct group_journal_load *load,
+			struct group_table *table, struct error *error)
+{
+	const struct saved_unread *saved = (const void *)pass->unread.data;
+
+	group_table_add_pass(table, group_definition_hold(pass->definition), pass->from,
+			     pass->until);
+	for (size_t i = 0; i < pass->unread.size / sizeof *saved; i++) {
+		struct record record = {.stream = saved[i].stream};
+		uint64_t anchor = saved[i].unread.anchor;
+		int rc = anchor != 0 ? load->find_event(load->arg, anchor, &record, error) : 0;
+
+		if (rc == 0)
+			group_table_add_unread(table, record.stream, saved[i].unread);
+		else if (rc != -ENOENT)
+			return rc;
+	}
+	return 0;
+}
+
+/* Leaves out the events that are in a receipt or have been garbage-collected. */
+static int restore_carried(const struct map *carried, const struct group_journal_load *load,
+			   struct group_table *table, struct error *error)
+{
+	struct record record;
+	uint64_t position;
+
+	for (uint32_t i = 0; i < carried->count; i++) {
+		if (carried->entries[i].value == 0)
+			continue;
+		memcpy(&position, map_key(carried, &carried->entries[i]).data, sizeof position);
+		int rc = load->find_event(load->arg, position, &record, error);
+
+		if (rc == -ENOENT)
+			continue;
+		if (rc != 0)
+			return rc;
+		const struct group_event event = group_event_of(table, &record);
+
+		group_table_carry(table, &event);
+	}
+	return 0;
+}
+
 static void restore_bookmarks(const struct map *bookmarks, struct group_table *table)
 {
 	for (uint32_t i = 0; i < bookmarks->count; i++)
@@ -529,6 +683,10 @@ static int build_table(struct replay *replay, const struct group_journal_load *l
 	restore_bookmarks(&replay->bookmarks, table);
 	if (rc == 0)
 		rc = restore_anchors(&replay->anchors, load, table, &removed, error);
+	for (uint32_t i = 0; rc == 0 && i < replay->pass_count; i++)
+		rc = restore_pass(&replay->passes[i], load, table, error);
+	if (rc == 0)
+		rc = restore_carried(&replay->carried, load, table, error);
 	if (rc == 0 && !has_valid_bookmarks(table))
 		rc = malformed(error);
 	group_table_forget_changes(table);

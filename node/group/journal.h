@@ -20,11 +20,17 @@
  *   7 stopped    the error that has stopped a worker. A snapshot or delta without it clears the error (from LEVEL_REVISED)
  *   8 skip       absolute position, narrow query or no bytes, wide query: in a snapshot, one per skip (from LEVEL_DISPUTES)
  *
+ * From LEVEL_WIDENING, a snapshot continues with these operations. They do not count as the previous position in the record.
+ *
+ *   9 pass       absolute first and last position, query
+ *  10 unread     absolute bookmark, and the distance to its anchor or else its stream: of the preceding pass
+ *  11 carried    the distance from the previous carried event, or from 0
+ *
  * An anchor is the last event that a bookmark covers, and stands for the stream's name so that every key's bookmark fits into a
  * snapshot. A stream loses its events oldest first, so a bookmark whose anchor has been garbage-collected covers nothing.
  *
  * A table is the last snapshot, changed by the deltas after it, without the positions in any receipt of its epoch. Receipts before
- * the snapshot count too, because a snapshot includes the entries of undecided appends.
+ * the snapshot count too, because a snapshot includes the entries and carried events of undecided appends.
  */
 #ifndef NODE_GROUP_JOURNAL_H
 #define NODE_GROUP_JOURNAL_H
@@ -34,6 +40,8 @@
 /* Writing a snapshot or a delta resets the table's list of changes. A NULL table gives the record of a deleted group. */
 void group_journal_write_snapshot(struct group_table *table, struct buffer *into);
 void group_journal_write_delta(struct group_table *table, struct buffer *into);
+/* Continues a snapshot with the passes and the carried events. Requires LEVEL_WIDENING. */
+void group_journal_write_passes(const struct group_table *table, struct buffer *into);
 /* Completes a snapshot or a delta with the table's stop reason, if there is one. */
 void group_journal_write_stopped(const struct group_table *table, struct buffer *into);
 void group_journal_write_receipt(const uint64_t *positions, uint32_t count, struct buffer *into);

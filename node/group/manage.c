@@ -54,7 +54,7 @@ struct put {
 	struct group_survey *survey;
 	bool has_counted;
 	struct group_earlier earlier;
-	/* The end of the skip that a widening adds for the old query, or 0 if it adds none. */
+	/* The end of a skip of the old query, for a leader that loads a snapshot without passes. 0: none is needed. */
 	uint64_t done_until;
 };
 
@@ -253,7 +253,7 @@ static uint64_t first_added(const struct put *put)
 									: put->earlier.not_due;
 }
 
-/* Sets `done_until`, and checks that the journal can store the skips that the group will have. */
+/* Sets `done_until`, and checks that the journal can store the skips and passes that the group will have. */
 static bool check_skips(struct request *request, struct group_table *table, struct put *put)
 {
 	bool skips = put->widening == WIDEN_SKIP && put->earlier.count > 0;
@@ -268,6 +268,7 @@ static bool check_skips(struct request *request, struct group_table *table, stru
 					 "cannot be used with a query this large; keep it under 16 "
 					 "KiB, or reset the group");
 	put->done_until = rescans ? done : 0;
+	group_table_release_passes(table);
 	group_skips_release(&table->skips, done);
 	for (uint32_t i = 0; i < table->skips.count; i++) {
 		const struct group_skip *skip = &table->skips.items[i];
@@ -276,7 +277,10 @@ static bool check_skips(struct request *request, struct group_table *table, stru
 			 (skip->narrow != NULL ? skip->narrow->settings.query.size : 0);
 		last = skip->until > last ? skip->until : last;
 	}
-	if (table->skips.count + added <= GROUP_SKIPS_MAX && bytes <= LIMIT_GROUP_QUERY_BYTES)
+	for (uint32_t i = 0; i < table->pass_count; i++)
+		last = table->passes[i].until > last ? table->passes[i].until : last;
+	if (table->skips.count + added <= GROUP_SKIPS_MAX && bytes <= LIMIT_GROUP_QUERY_BYTES &&
+	    (first == 0 || group_table_can_go_back(table)))
 		return true;
 	groups_reject_if_leading(request, "widen",
 				 "the group has too many unfinished changes of its query; try "
@@ -336,12 +340,9 @@ static void widen(struct group *group, struct group_definition *definition, cons
 		table->skips.items[table->skips.count++] =
 			(struct group_skip){earlier->last, group_definition_hold(table->definition),
 					    group_definition_hold(definition)};
-	if (!delivers && (earlier->not_due == 0 || group_table_rewind(table, earlier->not_due))) {
-		group_table_redefine(table, definition, clock_monotonic_ms());
-		return;
-	}
-	group->table = NULL; /* the new table takes it */
-	replace_table(group, group_table_new_wider(definition, table, first_added(put)));
+	if (delivers || (earlier->not_due != 0 && !group_table_rewind(table, earlier->not_due)))
+		group_table_restart(table, first_added(put));
+	group_table_redefine(table, definition, clock_monotonic_ms());
 }
 
 /* Returns false if the request is rejected or has to wait. An error may be sent later, once leadership is confirmed. */

@@ -3,6 +3,7 @@
 
 #include "base/container_of.h"
 #include "base/format/feature_level.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "node/group/journal.h"
 #include "node/write/pending_write.h"
@@ -129,6 +130,26 @@ void group_add_record(struct buffer *item, struct span consumer,
 	buffer_close(&text);
 }
 
+static void write_passes(struct group *group, struct buffer *snapshot)
+{
+	bool has_passes = group->table != NULL && group->table->pass_count > 0;
+	size_t size = snapshot->size;
+
+	group->journal.lacks_passes =
+		has_passes && store_level(group->groups->node->store) < LEVEL_WIDENING;
+	if (!has_passes || group->journal.lacks_passes)
+		return;
+	group_journal_write_passes(group->table, snapshot);
+	if (snapshot->size <= LIMIT_GROUP_RECORD_BYTES - STOPPED_BYTES)
+		return;
+	/* This takes billions of events, and a table that is near all its limits both before and after the widening. */
+	snapshot->size = size;
+	log_error("groups",
+		  "a widened consumer group is too large to store completely, so a new leader "
+		  "could repeat or miss events; retry or skip its parked events",
+		  "group=\"%.*s\"", (int)group->name.size, (const char *)group->name.data);
+}
+
 static void write_changes(struct group *group, struct buffer *into)
 {
 	struct group_journal *journal = &group->journal;
@@ -148,6 +169,7 @@ static void write_changes(struct group *group, struct buffer *into)
 		buffer_clear(into); /* a snapshot always fits */
 	}
 	group_journal_write_snapshot(group->table, into);
+	write_passes(group, into);
 	/* Receipts after this position are not in the table yet, even if the apply thread has stored them. */
 	journal->keep = journal->position + 1;
 	journal->needs_snapshot = false;

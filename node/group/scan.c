@@ -74,7 +74,7 @@ static bool add_event(struct group *group, const struct record *record)
 {
 	struct group_table *table = group->table;
 
-	if (table->former != NULL || table->skips.count > 0) {
+	if (table->pass_count > 0 || table->skips.count > 0) {
 		if (!add_carried(group, record->position))
 			return false;
 		if (table->cursor == record->position || group_table_leaves_out(table, record)) {
@@ -259,6 +259,13 @@ static bool next_event(struct span *records, struct record *record)
 	return true;
 }
 
+/* Returns whether the query was widened during the read. */
+static bool is_outdated(const struct group *group, const struct scan *scan)
+{
+	return !span_equal(scan->definition->settings.query,
+			   group->table->definition->settings.query);
+}
+
 static void add_scanned(struct group *group, const struct scan *scan)
 {
 	struct group_table *table = group->table;
@@ -266,10 +273,10 @@ static void add_scanned(struct group *group, const struct scan *scan)
 	uint64_t scanned = scan->page.end ? scan->page.head : scan->page.next - 1;
 	struct record record;
 
-	if (!span_equal(scan->definition->settings.query, table->definition->settings.query))
-		return; /* the query was widened meanwhile */
-	/* The next leader will not know the former table, so it should not have to scan these positions again. */
-	table->must_save |= table->former != NULL;
+	if (is_outdated(group, scan))
+		return;
+	/* A leader that loads no passes would repeat the events that are done, so it should not scan these positions again. */
+	table->must_save |= group->journal.lacks_passes && table->pass_count > 0;
 	/* Events beyond the first one that is not due are read in vain, so a page is about twice as long as the last useful one. */
 	group->pending_ns = 0;
 	for (group->page_events = 0; next_event(&records, &record); group->page_events += 2)
@@ -295,6 +302,8 @@ static void add_refilled(struct group *group, const struct scan *scan)
 	struct record record;
 	bool has_record = next_event(&records, &record);
 
+	if (is_outdated(group, scan))
+		return;
 	group_update_cursor(group);
 	for (uint32_t count = 0;; count++) {
 		uint64_t position = has_record ? record.position : next;
@@ -309,7 +318,9 @@ static void add_refilled(struct group *group, const struct scan *scan)
 			return;
 		}
 		if (is_carried) {
-			(void)group_table_add(table, carried);
+			/* It can have an unordered entry, which the bookmark does not cover. */
+			if (group_table_find(table, position) == NULL)
+				(void)group_table_add(table, carried);
 			carried = group_table_next_carried(table, position, stream);
 		} else if (query_matches(&table->definition->query, &record) &&
 			   !group_table_leaves_out(table, &record)) {
@@ -451,7 +462,7 @@ void group_scan(struct group *group)
 {
 	struct group_table *table = group->table;
 
-	if (!group->is_reading && group_review(group))
+	if (table->carried_locked > 0 || (!group->is_reading && group_review(group)))
 		return;
 	const struct group_key *refill = TAILQ_FIRST(&table->to_refill);
 	uint32_t room = room_of(group);

@@ -409,14 +409,6 @@ bool group_table_has_yet_to_read(const struct group_table *table, uint64_t posit
 	       (key != NULL && key->bookmark != 0 && position >= key->bookmark);
 }
 
-bool group_table_is_done(const struct group_table *table, const struct record *record)
-{
-	return query_matches(&table->definition->query, record) &&
-	       group_table_find(table, record->position) == NULL &&
-	       !group_table_has_yet_to_read(table, record->position,
-					    group_definition_key(table->definition, record));
-}
-
 bool group_table_is_halted(const struct group_table *table)
 {
 	return table->parked_count >= table->definition->settings.options.max_parked;
@@ -639,10 +631,11 @@ struct group_table *group_table_new(struct group_definition *definition,
 	return table;
 }
 
-static void free_one(struct group_table *table)
+void group_table_clear(struct group_table *table)
 {
 	struct group_key *key;
 
+	group_table_forget_changes(table);
 	while ((key = TAILQ_FIRST(&table->keys)) != NULL) {
 		struct group_lease *lease = key->lease;
 
@@ -652,6 +645,14 @@ static void free_one(struct group_table *table)
 		free_key(table, key);
 		group_lease_end_if_empty(table, lease);
 	}
+	table->bookmark_count = table->bookmark_bytes = 0;
+}
+
+void group_table_free(struct group_table *table)
+{
+	if (table == NULL)
+		return;
+	group_table_clear(table);
 	hash_table_close(&table->entries);
 	hash_table_close(&table->keys_by_name);
 	hash_table_close(&table->leases_by_name);
@@ -662,20 +663,10 @@ static void free_one(struct group_table *table)
 	buffer_close(&table->stop_reason);
 	buffer_close(&table->retrying);
 	buffer_close(&table->changed_positions);
-	buffer_close(&table->carried);
+	group_table_free_passes(table);
 	group_skips_release(&table->skips, UINT64_MAX);
 	group_definition_release(table->definition);
 	memory_free(table);
-}
-
-void group_table_free(struct group_table *table)
-{
-	while (table != NULL) {
-		struct group_table *former = table->former;
-
-		free_one(table);
-		table = former;
-	}
 }
 
 void group_table_redefine(struct group_table *table, struct group_definition *definition,
@@ -692,16 +683,11 @@ void group_table_redefine(struct group_table *table, struct group_definition *de
 
 uint64_t group_table_bytes(const struct group_table *table)
 {
-	uint64_t bytes = 0;
-
-	for (; table != NULL; table = table->former)
-		bytes += table->entries.count *
-				 (sizeof(struct group_entry) + ALLOCATION_OVERHEAD_BYTES) +
-			 table->leases_by_name.count * (sizeof(struct group_lease) +
-							2 * (size_t)LIMIT_GROUP_LABEL_BYTES) +
-			 table->key_bytes + table->reason_bytes +
-			 table->changed_positions.capacity + table->carried.capacity;
-	return bytes;
+	return table->entries.count * (sizeof(struct group_entry) + ALLOCATION_OVERHEAD_BYTES) +
+	       table->leases_by_name.count *
+		       (sizeof(struct group_lease) + 2 * (size_t)LIMIT_GROUP_LABEL_BYTES) +
+	       table->key_bytes + table->reason_bytes + table->changed_positions.capacity +
+	       table->widening_bytes;
 }
 
 /* Counts the entries of a key that are neither leased nor parked. */

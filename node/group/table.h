@@ -116,16 +116,37 @@ struct group_skips {
 	uint32_t count;
 };
 
+/* A bookmark that a stream had at the end of a pass. */
+struct group_unread {
+	uint64_t bookmark;
+	uint64_t anchor; /* 0: the journal names the stream */
+};
+
+/*
+ * A range of the log that the group had scanned with an earlier query when its cursor went back. The matching events in it are
+ * done, unless they are carried or lie at or after their stream's bookmark.
+ */
+struct group_pass {
+	uint64_t from, until;
+	struct group_definition *definition; /* one reference */
+	struct map streams;                  /* stream → index in `unread` */
+	struct buffer unread;                /* struct group_unread */
+};
+
+#define GROUP_PASSES_MAX 16u
+
 struct group_table {
 	struct group_definition *definition; /* one reference */
 	struct group_limits limits;
 	uint64_t cursor;
 	uint64_t fired; /* `fire` has made the events up to this position due; not stored */
-	/* The table before the query was widened, while its events can be read again. Owned, constant and not stored. */
-	struct group_table *former;
-	struct buffer
-		carried;     /* the entries of the former tables: struct group_event, by position */
-	uint64_t known_from; /* a former table says nothing about earlier positions */
+	struct group_pass passes[GROUP_PASSES_MAX];
+	uint32_t pass_count;
+	/* The events that had entries when the cursor went back: struct group_event, by position. They own their keys. */
+	struct buffer carried;
+	uint32_t
+		carried_locked; /* how many of them undecided appends acknowledge; the scan waits for these */
+	uint64_t widening_bytes; /* memory used by the carried events and the passes' bookmarks */
 	struct group_skips skips;
 	struct hash_table entries, keys_by_name, leases_by_name;
 	struct group_keys keys, parked, to_refill, to_review, suspended;
@@ -163,27 +184,30 @@ extern const struct group_limits group_default_limits;
 struct group_table *group_table_new(struct group_definition *definition,
 				    const struct group_limits *limits, uint64_t cursor);
 void group_table_free(struct group_table *table); /* accepts NULL */
+/* Removes all entries, bookmarks and leases. The next record must be a snapshot. */
+void group_table_clear(struct group_table *table);
 /* Changes the options, or widens the query after the cursor. Takes the reference to the definition, which must keep the key. */
 void group_table_redefine(struct group_table *table, struct group_definition *definition,
 			  int64_t now_ms);
 /* Asserts the invariants. Takes time proportional to the table's size. */
 void group_table_check(const struct group_table *table);
 
-/* ---- former.c: widening the query ---- */
+/* ---- widen.c: widening the query ---- */
 
+/* Returns whether the limits allow another pass, which the next two functions require. */
+bool group_table_can_go_back(const struct group_table *table);
 /*
- * Returns a table that starts at the position `first`, or at the oldest event that is not done in `former`. Takes `former`, and
- * the reference to the definition.
+ * Makes the scan continue at the position `first`, or at the oldest pending event if that is earlier. All entries become carried
+ * events, which ends their leases and failures. Call it before the query changes. The next record must be a snapshot.
  */
-struct group_table *group_table_new_wider(struct group_definition *definition,
-					  struct group_table *former, uint64_t first);
+void group_table_restart(struct group_table *table, uint64_t first);
 /*
  * Makes the scan continue at the position `first` at the latest, without repeating the events that are done. Call it before the
  * query changes. Returns false, and does nothing, if the table has a pending event from there on.
  */
 bool group_table_rewind(struct group_table *table, uint64_t first);
 /*
- * Returns the first event after a position that had an entry in a former table, or NULL. An empty key stands for any key. A read
+ * Returns the first carried event after a position, or NULL. An empty key stands for any key. A read
  * can miss such an event, because a count limit has removed it or its tags were erased.
  */
 const struct group_event *group_table_next_carried(const struct group_table *table, uint64_t after,
@@ -194,8 +218,20 @@ bool group_table_leaves_out(const struct group_table *table, const struct record
 uint64_t group_table_done_until(const struct group_table *table);
 /* Removes the skips that end at or before the position. */
 void group_skips_release(struct group_skips *skips, uint64_t position);
-/* Frees the former tables once no scan or refill can find an event that was done in them. Takes time proportional to the keys. */
-void group_table_release_former(struct group_table *table);
+/* Frees the passes and carried events that no scan or refill needs. Takes time proportional to the keys and carried events. */
+void group_table_release_passes(struct group_table *table);
+void group_table_free_passes(struct group_table *table);
+/* Ends an append whose locked entries have become carried events. The positions ascend. */
+void group_table_unlock_carried(struct group_table *table, const uint64_t *positions,
+				uint32_t count, bool is_stored);
+/* Adds a pass. Takes the reference to the definition. */
+void group_table_add_pass(struct group_table *table, struct group_definition *definition,
+			  uint64_t from, uint64_t until);
+/* Adds a bookmark to the last pass, unless the stream has one there. */
+void group_table_add_unread(struct group_table *table, struct span stream,
+			    struct group_unread unread);
+/* Appends a copy of the event to the carried ones. */
+void group_table_carry(struct group_table *table, const struct group_event *event);
 
 /* ---- adding events ---- */
 
@@ -238,8 +274,6 @@ struct group_entry *group_table_find(const struct group_table *table, uint64_t p
 /* Returns whether the position lies after the cursor, or is covered by the key's bookmark. */
 bool group_table_has_yet_to_read(const struct group_table *table, uint64_t position,
 				 struct span key_name);
-/* Returns whether the event matches the table's query and is done. */
-bool group_table_is_done(const struct group_table *table, const struct record *record);
 /* A halted group has too many parked events, and neither scans nor leases. */
 bool group_table_is_halted(const struct group_table *table);
 uint64_t group_table_bytes(const struct group_table *table);

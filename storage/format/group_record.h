@@ -17,6 +17,9 @@ enum journal_operation {
 	OP_ANCHOR,
 	OP_STOPPED,
 	OP_SKIP,
+	OP_PASS,
+	OP_UNREAD,
+	OP_CARRIED,
 	OPERATIONS
 };
 

@@ -15,6 +15,7 @@ static const struct {
 	[OP_ENTRY] = {true, 1},  [OP_FAILURE] = {false, 2},  [OP_REMOVAL] = {true, 0},
 	[OP_LEASE] = {false, 3}, [OP_BOOKMARK] = {false, 2}, [OP_UNORDERED] = {false, 0},
 	[OP_ANCHOR] = {true, 1}, [OP_STOPPED] = {false, 1},  [OP_SKIP] = {false, 3},
+	[OP_PASS] = {false, 3},  [OP_UNREAD] = {false, 2},   [OP_CARRIED] = {false, 1},
 };
 
 static_assert(sizeof operands / sizeof operands[0] == OPERATIONS, "every operation has a row");

@@ -41,6 +41,8 @@ static bool load_and_save(const struct group_journal_record *records, size_t cou
 	if (table != NULL)
 		group_table_check(table);
 	group_journal_write_snapshot(table, snapshot);
+	if (table != NULL)
+		group_journal_write_passes(table, snapshot);
 	group_journal_write_stopped(table, snapshot);
 	group_table_free(table);
 	return rc == 0;

@@ -1,6 +1,6 @@
 """Compares widened groups with a model of the manual's rules, under deletions, timers, restarts and restores.
 
-WIDEN_SEED chooses the workload. `make hunt` tries fresh ones.
+Each widening races with acknowledgments. WIDEN_SEED chooses the workload. `make hunt` tries fresh ones.
 """
 
 import copy
@@ -12,7 +12,7 @@ import struct
 import subprocess
 from collections import namedtuple
 
-from annal_rpc import POSITION, event
+from annal_rpc import POSITION, RpcError, event
 from case import OwnCase
 from cluster import program
 
@@ -30,7 +30,7 @@ class Group:
         self.name, self.key, self.delay, self.types = name, key, delay, types
         self.pending, self.done = set(), set()
         self.ahead = set()  # done ahead of an older event when the query was widened
-        self.may_repeat = set()  # those of `ahead` that a new leader has not repeated yet
+        self.may_repeat = set()  # those of `ahead` that a new leader may repeat, below level 17
 
     def definition(self):
         delay_ms = max(0, self.delay * HOUR - HOUR // 2) * 1000
@@ -41,6 +41,7 @@ class WideningModelTest(OwnCase):
     nodes = 1
     seed = int(os.environ.get("WIDEN_SEED", "1"))
     rounds, group_count, batch_sizes = 12, 16, (1, 1, 2, 3)
+    stores_passes = True
 
     def call(self, method, **params):
         return self.client.call(method, params)
@@ -64,13 +65,27 @@ class WideningModelTest(OwnCase):
             self.call("stream_delete", stream=stream)
             self.deleted.add(stream)
 
+    def draw_key(self) -> str:
+        return self.random.choice(("stream", "stream", "none"))
+
     def create(self, name):
         choice = self.random.choice
-        group = Group(name, choice(("stream", "stream", "none")), choice((0, 0, 1, 2)), [choice(TYPES)])
+        group = Group(name, self.draw_key(), choice((0, 0, 1, 2)), [choice(TYPES)])
         after = choice([0, *self.log])
         group.pending = {at for at, one in self.log.items() if at > after and one.type in group.types}
         self.call("group_put", **group.definition(), after=after, lease_ms=HOUR * 1000, max_parked=50_000)
         self.groups.append(group)
+
+    def lease_outputs(self, group: Group) -> list[dict[str, object]]:
+        """Leases up to three events, and returns an append that acknowledges each."""
+        outputs: list[dict[str, object]] = []
+        for lease in map(str, itertools.islice(self.leases, self.random.randrange(4))):
+            for one in self.call("group_fetch", group=group.name, lease=lease, limit=1)["events"]:
+                at = one[POSITION]
+                self.assertTrue(at in group.pending or at in group.may_repeat, f"{group.name} delivered {at}")
+                ack = {"group": group.name, "lease": lease, "positions": [at]}
+                outputs.append({"stream": "Output", "events": [event()], "ack": ack})
+        return outputs
 
     def widen(self, group):
         name = self.random.choice([name for name in TYPES if name not in group.types])
@@ -78,10 +93,23 @@ class WideningModelTest(OwnCase):
         added = {at for at, one in self.log.items() if one.type == name}
         earlier = {at for at in added if self.is_due(group, at)}
         group.types.append(name)
-        result = self.call("group_put", **group.definition(), widen=widen)
-        self.assertEqual(result["earlier_events"], len(earlier), group.name)
+        outputs = self.lease_outputs(group)
         oldest = min(group.pending | group.may_repeat, default=float("inf"))
-        group.ahead |= {at for at in group.done if at > oldest}
+        requests = [("append", output) for output in outputs]
+        place = self.random.randint(0, len(requests))
+        requests.insert(place, ("group_put", {**group.definition(), "widen": widen}))
+        calls = [self.client.begin(*request) for request in requests]
+        result = calls.pop(place).wait()
+        for output, call in zip(outputs, calls, strict=True):
+            try:
+                call.wait()
+            except RpcError as error:
+                self.assertEqual(error.code, "LEASE_LOST")
+            else:
+                group.done.update(output["ack"]["positions"])
+                group.pending.difference_update(output["ack"]["positions"])
+        self.assertEqual(result["earlier_events"], len(earlier), group.name)
+        group.ahead |= {at for at in group.done if at >= oldest}
         group.pending |= added if widen == "deliver" else added - earlier
 
     def work(self, group, streams):
@@ -121,8 +149,9 @@ class WideningModelTest(OwnCase):
         self.cluster[1].restart()
         self.cluster.wait_writable()
         self.client = self.connect()
-        for group in self.groups:
-            group.may_repeat |= group.ahead
+        if not self.stores_passes:
+            for group in self.groups:
+                group.may_repeat |= group.ahead
 
     def restore(self):
         """Takes a backup, continues, and goes back to the backup."""
@@ -173,3 +202,27 @@ class WideningModelTest(OwnCase):
             self.call("stream_undelete", stream=self.deleted.pop())
         for group in self.groups:
             self.work(group, STREAMS)
+
+
+class WideningBacklogModelTest(WideningModelTest):
+    """The backlogs exceed a table, so streams are bookmarked, and new leaders find the scans unfinished."""
+
+    rounds, group_count, batch_sizes = 6, 4, (1000,)
+
+    def write(self) -> None:
+        for _ in range(16 if len(self.log) < 60_000 else 1):
+            super().write()
+
+    def draw_key(self) -> str:
+        return "stream"
+
+    def widen(self, group: Group) -> None:
+        super().widen(group)
+        if self.random.random() < 0.5:
+            self.cluster[1].kill()
+            self.restart()
+
+
+class WideningAtLevel15ModelTest(WideningModelTest):
+    settings = ("max-feature-level=15",)
+    rounds, stores_passes = 6, False
