@@ -307,7 +307,7 @@ static void take_message(struct annal_client *client, struct server *server, str
 			call_refuse_waiting(client, message.body);
 		server_greeting(client, server, &message);
 	} else if (message.msgid == CLIENT_MSGID_PING) {
-		server_learn_members(client, message.body);
+		server_take_ping(client, server, message.body);
 	} else {
 		call_answer(client, server, &message);
 	}

@@ -182,6 +182,9 @@ void server_prefer_another(struct annal_client *client, const struct server *ser
 void server_learn_leader(struct annal_client *client, struct annal_bytes address);
 /* Takes the members from a response to hello or ping. */
 void server_learn_members(struct annal_client *client, struct span response);
+/* Learns the members, and leaves a server that is behind, because its reads succeed with old data. */
+void server_take_ping(struct annal_client *client, const struct server *server,
+		      struct span response);
 /* Sends a ping on the open link if the list of members may be outdated. */
 void server_ask_for_members(struct annal_client *client, struct link *link);
 /* The answer to the greeting. */

@@ -143,6 +143,19 @@ void server_learn_members(struct annal_client *client, struct span response)
 			learn(client, address);
 }
 
+void server_take_ping(struct annal_client *client, const struct server *server,
+		      struct span response)
+{
+	MP_UNPACK(map, response);
+
+	server_learn_members(client, response);
+	if (!mp_equals(mp_get(map, "stalled"), "behind"))
+		return;
+	client->current = (uint32_t)(server - client->servers + 1) % client->servers_count;
+	if (client->leader == server)
+		client->leader = NULL;
+}
+
 void server_ask_for_members(struct annal_client *client, struct link *link)
 {
 	if (client->members_ms == 0 || client->now_ms < client->members_ms)

@@ -196,6 +196,14 @@ class Machine:
             for address in members:
                 self._learn(address, members)
 
+    def take_ping(self, node: Node, answer: Any) -> None:
+        """Learn the members, and leave a node that is behind, because its reads succeed with old data."""
+        self.learn_members(answer)
+        if isinstance(answer, dict) and answer.get("stalled") == "behind":
+            self.current = (self.nodes.index(node) + 1) % len(self.nodes)
+            if self.leader is node:
+                self.leader = None
+
     def prefer_another(self, node: Node) -> None:
         """When there is a choice, it is not this one from now on."""
         if self.nodes[self.current] is node:

@@ -128,7 +128,7 @@ class Node(Owner):
         elif message[1] == HELLO:
             self._take_greeting(message[2], message[3])
         elif message[1] == PING:
-            self.machine.learn_members(message[3])
+            self.machine.take_ping(self, message[3])
         else:
             call = self.in_flight.pop(message[1], None)
             if call is not None:  # else it has reached its deadline before

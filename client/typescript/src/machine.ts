@@ -185,6 +185,14 @@ export class Machine {
     for (const address of members) this.learn(address, members);
   }
 
+  /** Learns the members, and leaves a node that is behind, because its reads succeed with old data. */
+  takePing(node: Node, answer: Record<string, unknown> | null): void {
+    this.learnMembers(answer);
+    if (answer?.stalled !== "behind") return;
+    this.current = (this.nodes.indexOf(node) + 1) % this.nodes.length;
+    if (this.leader === node) this.leader = null;
+  }
+
   /** When there is a choice, it is not this one from now on. */
   preferAnother(node: Node): void {
     if (this.nodes[this.current] === node) this.current = (this.current + 1) % this.nodes.length;

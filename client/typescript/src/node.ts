@@ -122,7 +122,7 @@ export class Node implements Owner {
     } else if (message[1] === HELLO) {
       this.takeGreeting(message[2], message[3]);
     } else if (message[1] === PING) {
-      this.machine.learnMembers(message[3]);
+      this.machine.takePing(this, message[3]);
     } else {
       const call = this.inFlight.get(message[1]);
       if (call === undefined) return; // it has reached its deadline before
