@@ -30,6 +30,7 @@ LINES = {
 }  # fmt: skip
 DOORS = {
     "storage": ["storage/*.h", "storage/store/store.h", "storage/gc/expiry.h", "storage/backup/backup.h",
+                "storage/gc/snapshot_expiry.h",
                 "storage/format/*.h", "storage/tables/kv.h",
                 "storage/tables/tables.h", "storage/tables/verify.h"],
     "raft": ["raft/*.h", "raft/engine/libraft.h", "raft/format/endpoint.h", "raft/format/payload.h"],

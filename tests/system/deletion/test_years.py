@@ -1,4 +1,4 @@
-"""Years pass with constant live data. Only what docs/operations/scaling.md lists under "What grows with age" may remain.
+"""Years pass with constant live data. Only what the manual lists under "What grows with age" may remain.
 
 YEARS and STREAMS in the environment make the run larger.
 """
