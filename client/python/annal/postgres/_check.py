@@ -135,7 +135,7 @@ class _Reader:
         casts = {"position": "{}::bigint", "version": "{}::bigint", "created": "{}", "tags": "to_json({})::text"}
         self.selected: dict[str, sql.Composable] = {}
         for field, column in layout.columns.items():
-            is_binary = layout.types[column] == "bytea" and "data" in field
+            is_binary = layout.payload_types.get(field) == "bytea"
             self._select(field, column, "{}" if is_binary else casts.get(field, "{}::text"))
         if layout.tenant:
             self._select("tenant", layout.tenant, "{}::text")
