@@ -97,19 +97,19 @@ def _chain(upcast: Upcast, decode: Upcast, data: Any) -> Any:
 
 
 def _keeps(upcast: Callable[[Any, Envelope], Any], encoded: bytes, envelope: Envelope) -> bool:
-    """Return whether the upcaster leaves every value of the data as it is. It may add keys."""
+    """Return whether the upcaster accepts the data and changes none of its values. It may add or drop keys."""
     try:
         data, copy = (from_bytes(encoded, envelope.type, "data") for _ in range(2))
-        return _is_within(data, upcast(copy, envelope))
+        return _agrees(data, upcast(copy, envelope))
     except Exception:
         return False
 
 
-def _is_within(data: Any, read: Any) -> bool:
+def _agrees(data: Any, read: Any) -> bool:
     if isinstance(data, dict) and isinstance(read, dict):
-        return all(key in read and _is_within(value, read[key]) for key, value in data.items())
+        return all(_agrees(data[key], read[key]) for key in data.keys() & read.keys())
     if isinstance(data, list) and isinstance(read, list):
-        return len(data) == len(read) and all(map(_is_within, data, read))
+        return len(data) == len(read) and all(map(_agrees, data, read))
     return bool(data == read)
 
 

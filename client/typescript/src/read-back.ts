@@ -114,11 +114,11 @@ function checkSame(what: string, found: Differences | undefined, problem: string
   if (found) fail(what, [...found.changed, ...found.dropped, ...found.added][0], problem);
 }
 
-/** Returns whether an upcaster leaves every value of the stored data as it is. It may add keys. */
+/** Returns whether an upcaster accepts the stored data and changes none of its values. It may add or drop keys. */
 export function keepsValues(upcaster: ((json: unknown) => unknown) | undefined, bytes: Uint8Array): boolean {
   try {
     const found = upcaster && compare(fromBytes(bytes, ""), upcaster(fromBytes(bytes, "")));
-    return !found || found.changed.length + found.dropped.length === 0;
+    return !found?.changed.length;
   } catch {
     return false;
   }
