@@ -139,8 +139,9 @@ class Removals:
             is_truncation = lives[0].what == "truncated"
             if is_truncation and not (sql.model.on_removal or sql.is_keyed_by_event):
                 sql.warn(
-                    f"read model '{owner.name}' keeps whatever later rows hold of truncated events, even if these are"
-                    ' erased; set on_removal to "replay" to remove that, or to "rows" to confirm'
+                    f"read model '{owner.name}' deletes the rows with a truncated version, even if later events have"
+                    " changed them, and keeps whatever later rows hold of truncated events, even if these are erased;"
+                    ' set on_removal to "rows" to confirm, or set it to "replay" and rebuild'
                 )
             older = f"AND version <= {lives[0].version - is_truncation}"
             await owner.execute(tx, sql.delete_streams(streams, older, may_keep=True))

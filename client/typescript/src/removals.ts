@@ -156,8 +156,9 @@ export class Removals {
     if (plan === "rows" && life && isDeletion(life)) {
       if (life.what === "truncated" && !(sql.options.onRemoval || sql.isKeyedByEvent)) {
         sql.warn(
-          `read model '${this.owner.name}' keeps whatever later rows hold of truncated events, even if these are ` +
-            'erased; set onRemoval to "replay" to remove that, or to "rows" to confirm',
+          `read model '${this.owner.name}' deletes the rows with a truncated version, even if later events have ` +
+            "changed them, and keeps whatever later rows hold of truncated events, even if these are erased; " +
+            'set onRemoval to "rows" to confirm, or set it to "replay" and rebuild',
         );
       }
       await sql.forget(transaction, life);
