@@ -1,6 +1,6 @@
 {{- /* Rejects values for which the schema has no rule, or no helpful message. Renders nothing. */}}
 {{- if not .Values.image }}
-  {{- fail "image is required: build it with `make image`, push it, and pass --set image=REGISTRY/annal:VERSION" }}
+  {{- fail "image is required: build it with `make image`, push it, and pass --set image=REGISTRY/annal:VERSION; in an upgrade, pass --reuse-values to keep the present values" }}
 {{- end }}
 {{- if not .Values.clusterKeySecret }}
   {{- fail "clusterKeySecret is required: run `annald --make-cluster-key cluster.key` and `kubectl create secret generic NAME --from-file=cluster.key`, and pass --set clusterKeySecret=NAME" }}
