@@ -583,14 +583,16 @@ static void settle_snapshots(struct undo_survey *survey, const struct followed *
 {
 	const struct harm *harm = &stream->harm;
 	const uint64_t first = stream_first_kept(&stream->undone);
+	const bool lacks_state = harm->lacks_snapshots && harm->first_kept != 0 && first > 1 &&
+				 first > stream->undone.begun_at;
 	struct buffer snapshots = {0};
 
-	if (harm->lacks_snapshots && harm->first_kept != 0 && first > 1 &&
-	    first > stream->undone.begun_at)
+	if (lacks_state)
 		report(survey, BACKUP_UNDO_SNAPSHOTS_LOST, name);
 	if (harm->partial_snapshot == 0)
 		return;
-	if (harm->lacks_events || is_shortened(stream) || will_be_shortened(survey, stream, name)) {
+	if (lacks_state || harm->lacks_events || is_shortened(stream) ||
+	    will_be_shortened(survey, stream, name)) {
 		report(survey, BACKUP_UNDO_SNAPSHOTS_PARTIAL, name);
 		return;
 	}

@@ -509,6 +509,24 @@ class DependentRecordsTest(FollowCase):
         self.follower.start()
         self.assertIn("some truncations of stream Log-1 were", self.undo("truncation:Log"))
 
+    def test_the_last_snapshot_stays_if_the_backup_lacks_an_earlier_one(self):
+        self.add("Log-1", count=8)
+        self.call("snapshot_put", stream="Log-1", version=4, data=b"4")
+        self.call("stream_truncate", stream="Log-1", before=5)
+        self.begin_mistake()
+        self.follower.stop()
+        self.call("snapshot_put", stream="Log-1", version=5, data=b"5")
+        self.since = self.call("stream_truncate", stream="Log-1", before=8)["position"]
+        self.call("snapshot_put", stream="Log-1", version=8, data=b"8")
+        self.wait_hours(2)
+        self.cluster.skip_time(1, 3600)
+        self.until(lambda: self.call("read_stream", stream="$snapshot-Log-1")["events"][0][1] == 3)
+        self.wait_hours(4)
+        self.collect_garbage()
+        self.follower.start()
+        self.assertIn("some snapshots of stream Log-1 were", self.undo("truncation:Log"))
+        self.assertEqual(self.call("snapshot_get", stream="Log-1")["data"], b"8")
+
 
 class CurrentTest(FollowCase):
     def check(self, path):
