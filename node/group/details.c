@@ -14,9 +14,13 @@ static bool is_full(const struct group *group, const struct group_progress *prog
 int64_t group_lag_ms(const struct group *group, const struct group_progress *progress)
 {
 	int64_t since_ns = progress->oldest_ns;
+	bool is_blocked = group_is_halted(group) || group_is_full(group);
 
-	if (since_ns == 0 && (group_is_halted(group) || group_is_full(group)))
-		since_ns = progress->pending_ns != 0 ? progress->pending_ns : progress->newest_ns;
+	/* An event that is not due has a lag only if a clock dispute holds it back. */
+	if (since_ns == 0 && (is_blocked || progress->pending_ns > progress->horizon_ns))
+		since_ns = progress->pending_ns;
+	if (since_ns == 0 && is_blocked)
+		since_ns = progress->newest_ns;
 	int64_t lag_ns = cluster_clock_now(&group->groups->node->clock).ns - group_delay_ns(group) -
 			 since_ns;
 

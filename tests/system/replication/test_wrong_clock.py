@@ -143,6 +143,7 @@ class WrongClockTest(ClockCase):
         correct(7200 - 30)
         self.until(lambda: self.stamp_ahead_ns(leader) > 7000 * 10**9)
         self.assertEqual(leader.call("group_fetch", {"group": "timers", "lease": "a"})["events"], [])
+        self.assertGreater(leader.call("group_get", {"group": "timers"})["lag_ms"], 900_000)
 
     def test_a_voter_without_a_raft_connection_settles_a_dispute(self):
         self.append(self.lead(self.cluster[1]), "Order-1")
