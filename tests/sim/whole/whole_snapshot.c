@@ -94,7 +94,7 @@ void snapshot_take_expiry(const struct record *record)
 {
 	uint32_t stream =
 		model_find_stream(system_name(life_stream(record->stream), SYSTEM_SNAPSHOT_PREFIX));
-	struct life_record life = {0};
+	struct life_record life = {.action = LIFE_TRUNCATE};
 
 	(void)life_parse(record, &life);
 	whole_saw(WHOLE_SEEN_SNAPSHOT_EXPIRED);

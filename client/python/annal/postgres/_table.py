@@ -174,9 +174,7 @@ class Table:
             **{name: self._payload(name) for name in PAYLOADS},
             "tenant": (sql.Identifier("t", layout.tenant) if layout.tenant else sql.SQL("NULL")) + sql.SQL("::text"),
             "category": self._category(),
-            "created": sql.SQL(MICROSECONDS).format(created)
-            if "created" in layout.columns
-            else sql.SQL("0::bigint"),
+            "created": sql.SQL(MICROSECONDS).format(created) if "created" in layout.columns else sql.SQL("0::bigint"),
             "tags": tags,
             "kept": sql.SQL("ARRAY[{}]::text[]").format(sql.SQL(", ").join(kept)),
         }
