@@ -13,6 +13,7 @@
 #include "base/mp_tree.h"
 #include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"
+#include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include "node/core/page_pool.h"
 #include "node/dispatch.h"
@@ -361,6 +362,7 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->node.appends = append_service_new(&whole->node);
 	whole->node.backup = backup_service_new(&whole->node);
 	whole->node.sampler = sampler_new(&whole->node);
+	whole->node.stall_watch = stall_watch_new(&whole->node);
 	whole->node.router = router_new(&whole->node);
 	whole->node.page_pool = page_pool_new();
 	whole->node.session_handlers = &dispatch_handlers;
@@ -397,6 +399,7 @@ static inline void whole_node_close(struct whole_node *whole)
 	whole_node_run_posts(whole);
 	backup_service_free(whole->node.backup);
 	sampler_free(whole->node.sampler);
+	stall_watch_free(whole->node.stall_watch);
 	catch_up_free(whole->node.catch_up);
 	whole->node.stopping = true;
 	groups_free(whole->node.groups);
