@@ -55,9 +55,16 @@ class InterfaceTest(ReleasedCase):
         for release in all_releases():
             self.check_mixed(release, clients=BUILD, nodes=build_of(release))
 
-    def start(self, release: Release, nodes: str) -> tuple[Any, str]:
+    def test_the_last_released_cli_reads_the_backups_of_new_nodes_that_hold_its_level(self) -> None:
+        release = max(all_releases(), key=lambda one: int(one.read("about.json")["level"]))
+        cluster, folder = self.start(release, BUILD, hold=release.read("about.json")["level"])
+        self.check_commands(release, build_of(release), cluster, folder, skipped=("bench",))
+
+    def start(self, release: Release, nodes: str, hold: int | None = None) -> tuple[Any, str]:
         cluster = self.of_release(release)
         use_build(cluster, nodes)
+        for node in cluster.nodes.values() if hold else ():
+            node.configure("node", "max-feature-level", hold)
         cluster.start()
         cluster.add(5)
         return cluster, tempfile.mkdtemp(dir=self.work)
@@ -65,7 +72,7 @@ class InterfaceTest(ReleasedCase):
     def check_mixed(self, release: Release, clients: str, nodes: str) -> None:
         cluster, folder = self.start(release, nodes)
         # A CLI cannot read a backup of a feature level that it does not know.
-        reads_backups = () if clients == BUILD else ("verify {dir}/tool.annal", "backup --to")
+        reads_backups = () if clients == BUILD else ("verify {dir}/tool.annal", "verify {dir} --current", "backup --to")
         self.check_commands(release, clients, cluster, folder, skipped=("bench", *reads_backups))
         cluster.leader().call("cluster_remove", {"id": 5, "timeout_ms": 30000}, 40)
         self.check_programs(release, cluster, 6, os.path.join(clients, "libannal.a"))
