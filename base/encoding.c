@@ -2,6 +2,9 @@
 
 #include "base/assert.h"
 #include <errno.h>
+#include <stdio.h>
+
+#define FILE_BYTES_MAX (1u << 20)
 
 struct encoding encoding_find(struct span head)
 {
@@ -75,4 +78,57 @@ int encoding_convert(struct encoding encoding, struct buffer *from, struct buffe
 	}
 	buffer_consume(from, at);
 	return 0;
+}
+
+/* Drops a byte order mark, and turns UTF-16, as Windows saves it, into UTF-8. */
+static int decode(struct buffer *text, struct error *error)
+{
+	struct encoding encoding = encoding_find(buffer_span(text));
+	struct buffer decoded;
+
+	buffer_consume(text, encoding.mark_bytes);
+	if (encoding.unit_bytes == 1)
+		return 0;
+	buffer_init(&decoded);
+	int status = encoding_convert(encoding, text, &decoded, error);
+
+	if (status == 0 && text->size > 0)
+		status = error_set(
+			error, -EINVAL,
+			"invalid text encoding: the file ends in the middle of a character");
+	if (status != 0) {
+		int line = 1;
+
+		for (size_t i = 0; i < decoded.size; i++)
+			line += decoded.data[i] == '\n';
+		error_prefix(error, "line %d", line);
+	}
+	buffer_close(text);
+	*text = decoded;
+	return status;
+}
+
+int encoding_read_file(const char *path, const char *kind, struct buffer *text, struct error *error)
+{
+	FILE *file = fopen(path, "re");
+
+	if (file == NULL)
+		return error_set_errno(error, errno, "cannot open %s %.300s", kind, path);
+	text->size = fread(buffer_reserve(text, FILE_BYTES_MAX), 1, FILE_BYTES_MAX, file);
+	int status = 0;
+
+	if (ferror(file))
+		status = error_set_errno(error, errno, "%s %.300s cannot be read", kind, path);
+	else if (text->size == FILE_BYTES_MAX)
+		status = error_set(
+			error, -EFBIG,
+			"%.300s: line 1: the file is larger than 1 MiB, the limit for a %s", path,
+			kind);
+	fclose(file);
+	if (status == 0) {
+		status = decode(text, error);
+		if (status != 0)
+			error_prefix(error, "%.300s", path);
+	}
+	return status;
 }

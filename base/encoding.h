@@ -25,5 +25,8 @@ struct encoding encoding_find(struct span head);
 int encoding_convert(struct encoding encoding, struct buffer *from, struct buffer *into,
 		     struct error *error);
 void encoding_append(struct buffer *into, uint32_t character); /* as UTF-8 */
+/* Reads a file of less than 1 MiB into an empty buffer, as UTF-8 without a byte order mark. Errors call the file a `kind`. */
+int encoding_read_file(const char *path, const char *kind, struct buffer *text,
+		       struct error *error);
 
 #endif

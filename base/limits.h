@@ -27,6 +27,8 @@
 #define LIMIT_STREAM_NAME_BYTES     1024u
 #define LIMIT_TYPE_BYTES            255u
 #define LIMIT_TAG_BYTES             255u
+#define LIMIT_TAG_RULES             64u   /* in one restore */
+#define LIMIT_TAG_RULE_KEYS         8u    /* in the field of a rule */
 #define LIMIT_TAGS                  32u   /* different ones ... */
 #define LIMIT_TAGS_GIVEN            64u   /* ... of so many, duplicates included */
 #define LIMIT_QUERY_ITEMS           64u   /* of one query ... */

@@ -330,7 +330,39 @@ int scan_member(struct scan_object *object, struct span *key, struct span *value
 	return 1;
 }
 
+bool scan_element(struct span *rest, struct span *value)
+{
+	const uint8_t *end = rest->data + rest->size, *at = scan_space(rest->data, end);
+	struct scan_problem problem;
+
+	if (*at != ']') /* the opening bracket, or a comma */
+		at = scan_space(at + 1, end);
+	if (*at == ']')
+		return false;
+	const uint8_t *after = scan_value(at, end, &problem);
+
+	ASSERT(after != NULL);
+	*value = span_of(at, (size_t)(after - at));
+	*rest = span_of(after, (size_t)(end - after));
+	return true;
+}
+
 /* ---- other forms ---- */
+
+struct span scan_trim(struct span json)
+{
+	const uint8_t *end = json.data + json.size, *at = scan_space(json.data, end);
+
+	while (end > at && scan_space(end - 1, end) == end)
+		end--;
+	return span_of(at, (size_t)(end - at));
+}
+
+bool scan_text(struct span value, struct buffer *into)
+{
+	return value.size > 0 && value.data[0] == '"' &&
+	       scan_unescape(span_of(value.data + 1, value.size - 2), into);
+}
 
 static uint32_t four_digits(const uint8_t *at)
 {

@@ -36,6 +36,13 @@ struct scan_object {
 int scan_member(struct scan_object *object, struct span *key, struct span *value,
 		struct scan_problem *problem);
 
+/* Takes the next element. `rest` starts as an array that is valid JSON. Returns false after the last element. */
+bool scan_element(struct span *rest, struct span *value);
+
+/* Returns valid JSON without the white space around it. */
+struct span scan_trim(struct span json);
+/* Appends the text of a scanned value. Returns false if it is not a string, or if scan_unescape rejects it. */
+bool scan_text(struct span value, struct buffer *into);
 /* What the inside of a string says. False: half of a surrogate pair, which is no character. */
 bool scan_unescape(struct span inner, struct buffer *into);
 /* The same JSON without white space between its parts. */

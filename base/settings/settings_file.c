@@ -12,8 +12,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#define FILE_BYTES_MAX (1u << 20)
-#define BLANKS         " \t\v\f"
+#define BLANKS " \t\v\f"
 
 struct reading {
 	const struct settings_table *table;
@@ -181,61 +180,6 @@ static int take_text(struct reading *reading, char *text, size_t size)
 	return status;
 }
 
-/* Drops a byte order mark, and turns UTF-16, as Windows saves it, into UTF-8. */
-static int decode(struct buffer *text, struct error *error)
-{
-	struct encoding encoding = encoding_find(buffer_span(text));
-	struct buffer decoded;
-
-	buffer_consume(text, encoding.mark_bytes);
-	if (encoding.unit_bytes == 1)
-		return 0;
-	buffer_init(&decoded);
-	int status = encoding_convert(encoding, text, &decoded, error);
-
-	if (status == 0 && text->size > 0)
-		status = error_set(
-			error, -EINVAL,
-			"invalid text encoding: the file ends in the middle of a character");
-	if (status != 0) {
-		int line = 1;
-
-		for (size_t i = 0; i < decoded.size; i++)
-			line += decoded.data[i] == '\n';
-		error_prefix(error, "line %d", line);
-	}
-	buffer_close(text);
-	*text = decoded;
-	return status;
-}
-
-/* All of the file, as UTF-8. */
-static int load(const char *path, struct buffer *text, struct error *error)
-{
-	FILE *file = fopen(path, "re");
-
-	if (file == NULL)
-		return error_set_errno(error, errno, "cannot open configuration file %.300s", path);
-	text->size = fread(buffer_reserve(text, FILE_BYTES_MAX), 1, FILE_BYTES_MAX, file);
-	int status = 0;
-
-	if (ferror(file))
-		status = error_set_errno(error, errno, "configuration file %.300s cannot be read",
-					 path);
-	else if (text->size == FILE_BYTES_MAX)
-		status = error_set(error, -EFBIG,
-				   "%.300s: line 1: the file is larger than 1 MiB, the limit for a "
-				   "configuration file",
-				   path);
-	fclose(file);
-	if (status == 0) {
-		status = decode(text, error);
-		if (status != 0)
-			error_prefix(error, "%.300s", path);
-	}
-	return status;
-}
-
 int settings_read_file(const struct settings_table *table, void *into, const char *path,
 		       struct error *error)
 {
@@ -243,7 +187,7 @@ int settings_read_file(const struct settings_table *table, void *into, const cha
 	struct buffer text;
 
 	buffer_init(&text);
-	int status = load(path, &text, error);
+	int status = encoding_read_file(path, "configuration file", &text, error);
 
 	if (status == 0) {
 		buffer_append(&text, "", 1); /* each line ends with a zero, the last one too */

@@ -8,7 +8,7 @@
 
 #include <errno.h>
 
-#define KEY             "annal.tags"
+#define KEY             KURRENT_TAGS_KEY
 #define BYTE_ORDER_MARK "\xef\xbb\xbf" /* some of .NET's writers begin with it */
 #define WRONG_TYPE      KEY " must be a string such as \"seat:7,show:hamlet\", or an array of strings"
 

@@ -8,6 +8,8 @@
 #include "base/buffer.h"
 #include "base/error.h"
 
+#define KURRENT_TAGS_KEY "annal.tags"
+
 /*
  * Appends the distinct tags as MessagePack strings, and returns their number, which is 0 if the metadata lacks the key. Returns
  * -EINVAL with a message for the client if the value or a tag is invalid.

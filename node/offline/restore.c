@@ -1,5 +1,5 @@
 /* Creates a data directory from a backup: the Raft files, the store, and a marker file until both are complete. */
-#include "node/offline/restore.h"
+#include "node/offline/restore_inside.h"
 
 #include "base/clock.h"
 #include "base/format/feature_level.h"
@@ -7,7 +7,6 @@
 #include "base/mp_tree.h"
 #include "base/time_text.h"
 #include "node/core/data_dir.h"
-#include "node/offline/restore_consumers.h"
 #include "node/offline/restore_undo.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
@@ -19,57 +18,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #define PROGRESS_MS 1000
-#define UNNAMED     "(not set)" /* cluster-name, until a setting or the backup replaces it */
-
-static const char usage[] =
-	"usage: annald restore BACKUP --data DIR [OPTION]... [--config FILE] [--SETTING VALUE]...\n"
-	"Creates the data directory DIR from a backup file, or from the directory of a continuous\n"
-	"backup. Pass the settings that the node will run with (node-id, peer-advertise,\n"
-	"client-advertise). By default, the node forms a new single-node cluster, to which you "
-	"can\n"
-	"add empty nodes.\n"
-	"  --until TIME|POSITION  restore a directory to its last file that ends at or before "
-	"this\n"
-	"                    point, such as 2026-01-31T12:00:00Z, -15m or 120000; later erasures "
-	"and\n"
-	"                    revocations are still applied\n"
-	"  --undo KIND:NAME  restore a directory without a mistaken deletion, truncation or "
-	"retention\n"
-	"                    (the KIND) of a stream or category; can be repeated\n"
-	"  --since TIME|POSITION  with --undo: undo only what was done at or after this point\n"
-	"  --erasures NEWER  omit data that was erased after the backup; NEWER is a later backup "
-	"of\n"
-	"                    the cluster (a file or a directory), or the output of\n"
-	"                    `annal erasures --export`\n"
-	"  --trust-erasures  accept NEWER although it cannot prove that it has the backup's "
-	"history\n"
-	"  --dry-run         print what would be restored, and create nothing\n"
-	"  --join            prepare a new node to be added to the existing cluster";
-
-struct restore {
-	const char *file;
-	struct backup_dir dir; /* a single file is its only entry */
-	struct backup_until until;
-	struct backup_plan plan;
-	bool join, is_dry_run;
-	struct backup_survey survey;
-	bool is_surveyed;
-	bool has_snapshots, lacks_records; /* among the surveyed items */
-	struct backup_undo undo;
-	struct restore_consumers consumers;
-	struct node_settings settings;
-	struct backup_header header; /* of the last file */
-	struct store *store;
-	struct offline *offline; /* NULL: joining */
-	struct manifest manifest;
-	int64_t began_ms, printed_ms;
-	size_t surveyed_bytes; /* since the clock was last read */
-};
 
 static void print_header(const struct restore *restore)
 {
@@ -242,21 +194,44 @@ static void print_progress(struct restore *restore, const char *what, uint64_t p
 	fflush(stdout);
 }
 
+static void count_progress(struct restore *restore, const char *what,
+			   const struct backup_item *item)
+{
+	restore->surveyed_bytes += item->bytes.size;
+	if (restore->surveyed_bytes < MIB)
+		return;
+	restore->surveyed_bytes = 0;
+	print_progress(restore, what, item->last);
+}
+
 static void on_surveyed(void *arg, const struct backup_item *item)
 {
 	struct restore *restore = arg;
 
 	if (restore->undo.count > 0 && !item->is_hole)
 		restore_consumers_visit(&restore->consumers, &restore->undo, &item->record);
+	if (restore->tags != NULL && !item->is_hole)
+		restore_tags_note_group(restore->tags, &item->record);
 	if (item->is_hole || seal_is_emptied(seal_size(item->bytes)))
 		restore->lacks_records = true;
 	else if (span_extends(item->record.stream, SYSTEM_SNAPSHOT_PREFIX))
 		restore->has_snapshots = true;
-	restore->surveyed_bytes += item->bytes.size;
-	if (restore->surveyed_bytes < MIB)
-		return;
-	restore->surveyed_bytes = 0;
-	print_progress(restore, "checking position", item->last);
+	count_progress(restore, "checking position", item);
+}
+
+static void on_tried(void *arg, const struct backup_item *item)
+{
+	struct restore *restore = arg;
+
+	restore_tags_try(restore->tags, item);
+	count_progress(restore, "trying the rules at position", item);
+}
+
+static struct span add_tags(void *arg, struct span items)
+{
+	struct restore *restore = arg;
+
+	return restore_tags_rewrite(restore->tags, items);
 }
 
 static void on_restored(void *arg, const struct backup_progress *progress)
@@ -420,13 +395,6 @@ static bool falls_back(struct backup_survey *survey, struct backup_dir *dir,
 	return true;
 }
 
-static bool is_directory(const char *path)
-{
-	struct stat file;
-
-	return stat(path, &file) == 0 && S_ISDIR(file.st_mode);
-}
-
 static int read_header(const char *path, struct backup_header *header, struct error *error)
 {
 	struct backup_reader *reader = NULL;
@@ -577,7 +545,8 @@ static int survey(struct restore *restore, struct error *error)
 		status = backup_survey_newer(survey, NULL, error);
 	if (status != 0)
 		return restore->dir.is_file ? -EINVAL : status;
-	restore->is_surveyed = restore->is_dry_run || newer != NULL || !restore->dir.is_file;
+	restore->is_surveyed = restore->is_dry_run || newer != NULL || !restore->dir.is_file ||
+			       restore->tags != NULL;
 	while (status == 0 && restore->is_surveyed &&
 	       (status = backup_survey_run(survey, &restore->dir, error)) != 0 &&
 	       falls_back(survey, &restore->dir, &restore->plan, error)) {
@@ -592,6 +561,25 @@ static int survey(struct restore *restore, struct error *error)
 				 "; raise or remove that setting",
 				 LEVEL_ENDS, hold);
 	return status;
+}
+
+static int try_tags(struct restore *restore, struct error *error)
+{
+	struct backup_reader *reader = NULL;
+
+	if (restore->header.level < LEVEL_ENDS)
+		return error_set(
+			error, -EINVAL,
+			"--tags requires feature level %" PRIu32
+			", but the backup has level %" PRIu64
+			"; restore it without --tags, start the node, and take a new backup",
+			LEVEL_ENDS, restore->header.level);
+	int status = backup_plan_open(&restore->plan, &reader, error);
+
+	if (status == 0)
+		status = backup_items_visit(reader, on_tried, restore, error);
+	restore->survey.rewrite = add_tags;
+	return status != 0 ? status : restore_tags_report(restore->tags, error);
 }
 
 /* A setting overrides the backup's name. An unreadable name is no error here, because the restore reads the same frame. */
@@ -628,12 +616,13 @@ static int reject(const struct restore *restore, int status, const struct error 
 	return code;
 }
 
-static int run(struct restore *restore)
+int restore_run(struct restore *restore)
 {
 	struct error error;
 	int status =
 		restore->is_dry_run ? 0 : data_dir_check_empty(restore->settings.data_dir, &error);
 
+	restore->survey.visit = on_surveyed;
 	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	if (status == 0)
 		status = is_directory(restore->file) ? list_directory(restore, &error)
@@ -646,6 +635,8 @@ static int run(struct restore *restore)
 		print_erasures(restore);
 	if (status == 0 && restore->undo.count > 0)
 		status = restore_undo_report(&restore->undo, &restore->plan, &error);
+	if (status == 0 && restore->tags != NULL)
+		status = try_tags(restore, &error);
 	if (status != 0)
 		return reject(restore, status, &error);
 	restore_consumers_report(&restore->consumers, &restore->undo);
@@ -663,81 +654,4 @@ static int run(struct restore *restore)
 	}
 	print_done(restore);
 	return NODE_EXIT_OK;
-}
-
-/* `text` is the value of --until, or NULL. */
-static int take_until(struct restore *restore, const char *text, struct error *error)
-{
-	const bool is_file = access(restore->file, F_OK) == 0 && !is_directory(restore->file);
-
-	restore->until = (struct backup_until){
-		.position = UINT64_MAX, .time_ns = INT64_MAX, .now_ns = clock_realtime_ns()};
-	if (restore->undo.count > 0 && (restore->join || is_file))
-		return error_set(
-			error, -EINVAL,
-			"--undo requires the directory of a continuous backup, and cannot be "
-			"combined with --join");
-	if (text == NULL)
-		return 0;
-	if (is_file)
-		return error_set(error, -EINVAL,
-				 "--until requires the directory of a continuous backup, but %s is "
-				 "a single file",
-				 restore->file);
-	if (restore->join)
-		return error_set(error, -EINVAL,
-				 "--until is only for a new cluster: a joining node receives all "
-				 "later records from the other members");
-	return restore_parse_point("--until", text, &restore->until.position,
-				   &restore->until.time_ns, error);
-}
-
-int restore_command(int argc, char **argv)
-{
-	struct restore restore = {
-		.survey = {.plan = &restore.plan, .visit = on_surveyed, .arg = &restore}};
-	struct error error;
-
-	if (subcommand_help(argc, argv, usage))
-		return NODE_EXIT_OK;
-	if (restore_undo_take_options(&restore.undo, &argc, argv, &error) != 0)
-		return subcommand_complain(NODE_EXIT_USAGE, error.message);
-	if (argc < 1 || argv[0][0] == '-')
-		return subcommand_complain(NODE_EXIT_USAGE, usage);
-	restore.file = argv[0];
-	argc--;
-	argv++;
-	restore.join = subcommand_take_flag(&argc, argv, "--join");
-	restore.is_dry_run = subcommand_take_flag(&argc, argv, "--dry-run");
-	restore.undo.is_preview = restore.is_dry_run;
-	restore.survey.undo = restore.undo.count > 0 ? &restore.undo : NULL;
-	restore.survey.newer.is_trusted = subcommand_take_flag(&argc, argv, "--trust-erasures");
-	restore.survey.newer.path = subcommand_take_value(&argc, argv, "--erasures");
-	if (take_until(&restore, subcommand_take_value(&argc, argv, "--until"), &error) != 0)
-		return subcommand_complain(NODE_EXIT_USAGE, error.message);
-	if (restore.join && restore.survey.newer.path != NULL)
-		return subcommand_complain(NODE_EXIT_USAGE,
-					   "--erasures is only for a new cluster: a joining node "
-					   "receives the erasures from the other members");
-	const char *data_dir = subcommand_take_folder(&argc, argv);
-
-	bool missing = data_dir == NULL || data_dir[0] == '\0';
-
-	/* The folder may be missing because its flag is misspelt, which the settings notice. */
-	settings_set_defaults(&node_settings_table, &restore.settings);
-	snprintf(restore.settings.cluster_name, sizeof restore.settings.cluster_name, UNNAMED);
-	if (subcommand_read_settings(argc, argv, missing ? "." : data_dir, &restore.settings,
-				     &error) != 0)
-		return subcommand_complain(NODE_EXIT_USAGE, error.message);
-	if (missing && !restore.is_dry_run)
-		return subcommand_complain(NODE_EXIT_USAGE,
-					   "--data is missing: pass --data DIR with the directory "
-					   "to create, even if the configuration sets data-dir");
-	int code = run(&restore);
-
-	backup_survey_close(&restore.survey);
-	backup_undo_close(&restore.undo);
-	restore_consumers_close(&restore.consumers);
-	backup_dir_close(&restore.dir);
-	return code;
 }

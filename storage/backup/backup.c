@@ -239,6 +239,8 @@ int backup_restore(struct store *store, struct backup_reader *reader, struct man
 			break;
 		if (erased != NULL)
 			done.items = backup_erased_filter(erased, done.items);
+		if (survey != NULL && survey->rewrite != NULL)
+			done.items = survey->rewrite(survey->arg, done.items);
 		rc = undo != NULL ? backup_undo_ingest(undo, store, done.items, error)
 				  : store_ingest(store, done.items, error);
 		done.position = store_head(store);

@@ -2,7 +2,7 @@
  * Between a store and a backup file (base/format/backup_file.h).
  *
  *   backup    store_flush ─► manifest ─► pages of store_read_raw up to its position ─► writer
- *   restore   survey ─► reader ─► erasures ─► undo ─► store_ingest ─► store_ingest_end with the file's manifest
+ *   restore   survey ─► reader ─► erasures ─► new tags ─► undo ─► store_ingest ─► store_ingest_end with the file's manifest
  *
  * A backup runs beside everything else, in pieces; nothing that is applied after it began is in it, and
  * no record is dropped from the store meanwhile. An increment needs no flush: it ends with the last applied command, which is

@@ -20,6 +20,9 @@ bool backup_item_next(struct span *items, struct backup_item *item);
 /* Append a sealed record after the manifest's last one, with the manifest's time, and advance the manifest. */
 void backup_item_append(const struct record_fields *fields, uint64_t version,
 			struct manifest *manifest, struct buffer *into);
+/* Appends another record in place of the item's, with a seal that keeps the item's date and running hash. Requires LEVEL_ENDS. */
+void backup_item_replace(const struct backup_item *item, uint64_t hash_before, struct span record,
+			 struct buffer *into);
 
 typedef void backup_visitor(void *arg, const struct backup_item *item);
 

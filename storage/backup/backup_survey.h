@@ -40,6 +40,8 @@ struct backup_survey {
 	struct backup_erased *erased; /* owned; NULL: the log is restored unchanged */
 	struct backup_newer newer;
 	backup_visitor *visit;
+	/* Changes each batch of items that backup_restore stores, but not their running hashes. May be NULL. */
+	struct span (*rewrite)(void *arg, struct span items);
 	void *arg;
 
 	const struct backup_entry *unreadable; /* the file of a plan at which a read has failed */

@@ -63,21 +63,11 @@ static void append_with_new_id(const struct backup_item *item, uint64_t hash_bef
 			       struct buffer *into)
 {
 	const struct record *record = &item->record;
-	const int64_t date = seal_date(item->bytes);
 	struct buffer copy = {0};
-	uint64_t unsalted;
 
 	buffer_append_span(&copy, record->bytes);
 	uuid7_generate(copy.data + (record->id - record->bytes.data));
-	if (seal_is_emptied(seal_size(item->bytes))) {
-		seal_write_emptied(into, buffer_span(&copy), item->hash, date);
-	} else {
-		/* Exactly one salt leads to the same running hash (seal.h). */
-		(void)seal_hash(buffer_span(&copy), 0, hash_before, &unsalted);
-		seal_write_date(into, date);
-		seal_write_salt(into, unsalted ^ item->hash ^ (uint64_t)date);
-		buffer_append_span(into, buffer_span(&copy));
-	}
+	backup_item_replace(item, hash_before, buffer_span(&copy), into);
 	buffer_close(&copy);
 }
 

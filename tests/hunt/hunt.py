@@ -51,6 +51,7 @@ SUITES = [
     Suite("generator", 15, "generate ARGS='--seed {seed} --seconds {seconds}'"),
     Suite("model", 13, "model ARGS='--seed {seed}'"),
     Suite("erasure", 4, "check-erasure ARGS='--seed {seed}'"),
+    Suite("tags", 2, "model-tags ARGS='--seed {seed} --seeds 2'"),
     Suite("undo", 4, "model-undo ARGS='--seed {seed} --seeds 3'"),
     Suite("sim", 10, "sim SEEDS={seed}-{last} SIM_SECONDS={seconds} ARGS='-j 1'", SIMULATOR_COMMAND),
     Suite("fuzz", 15, "fuzz FUZZ={fuzzer} FUZZ_SECONDS={fuzz_seconds} FUZZ_JOBS=1", r"Test unit written to (\S+)"),

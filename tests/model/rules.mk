@@ -18,4 +18,10 @@ INTEGRATION_SETUP  += $(SHIFTED_CLOCK)
 model-undo: all $(SHIFTED_CLOCK)
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/model/undo --clock $(abspath $(SHIFTED_CLOCK)) $(or $(ARGS),--seed 3 --seeds 3)
 
-.PHONY: model model-undo
+# model-tags: a restore with --tags, compared with a plain one.     ARGS='--seed 7 --seeds 20'
+INTEGRATION_SUITES += model-tags
+
+model-tags: all $(SHIFTED_CLOCK)
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/model/tags --clock $(abspath $(SHIFTED_CLOCK)) $(or $(ARGS),--seed 1 --releases)
+
+.PHONY: model model-undo model-tags

@@ -3,7 +3,8 @@
  * cluster cannot import old timestamps, because the audit entry of the login is already later. So
  * the import goes to a temporary node without a cluster key, whose backup is then restored.
  *
- * A failure at any step removes the temporary files. The children are killed if this process dies.
+ * A failure at any step removes the temporary files, except that the backup outlasts a failed restore with --tags: correcting a
+ * rule must not take another import. The children are killed if this process dies.
  */
 #include "client/tool/commands/commands.h"
 
@@ -19,6 +20,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -26,7 +28,8 @@
 #define WAIT_STEP_MS  50
 
 struct arguments {
-	const char *data, *config, *work;
+	const char *data, *config, *work, *tags;
+	bool allows_missed, is_dry_run;
 	struct buffer command; /* char *, ending with NULL */
 };
 
@@ -58,16 +61,28 @@ static const struct tool_option options[] = {
 	{"work-dir", 0, "DIR",
 	 "Where to put the temporary node and its backup (default: TMPDIR, or /var/tmp)",
 	 TOOL_TEXT(work)},
+	{"tags", 0, "FILE", "Add tags to the imported events, by the rules in FILE",
+	 TOOL_TEXT(tags)},
+	{"allow-missed", 0, NULL, "Continue although a rule cannot tag some of its events",
+	 TOOL_FLAG(allows_missed)},
+	{"dry-run", 0, NULL, "Run COMMAND and try the rules, but do not create DIR",
+	 TOOL_FLAG(is_dry_run)},
 	{0},
 };
 
 static void check(struct argp_state *state, struct arguments *arguments)
 {
 	const char *end = NULL, *tmpdir = getenv("TMPDIR");
+	struct stat rules;
 
 	if (arguments->data == NULL || arguments->command.size == 0)
 		argp_error(state, "expected `annal preload --data DIR [--config FILE] -- COMMAND "
 				  "[ARGUMENT...]`");
+	if (arguments->allows_missed && arguments->tags == NULL)
+		argp_error(state, "--allow-missed requires --tags FILE");
+	if (arguments->tags != NULL && stat(arguments->tags, &rules) == 0 &&
+	    !S_ISREG(rules.st_mode))
+		argp_error(state, "--tags must name a regular file, because it is read twice");
 	buffer_append(&arguments->command, (const void *)&end, sizeof end);
 	if (arguments->work == NULL)
 		arguments->work = tmpdir != NULL && tmpdir[0] != '\0' ? tmpdir : "/var/tmp";
@@ -138,14 +153,21 @@ static bool finish(pid_t child)
 	return status == 0;
 }
 
-/* Runs annald with the settings of the new node. */
-static bool run_annald(const struct preload *preload, const char *first, const char *second,
-		       enum role role)
+/* Runs annald with the first words, which end with NULL, and with the rules and settings of the new node. */
+static bool run_annald(const struct preload *preload, const char *const *first, enum role role)
 {
 	const struct arguments *arguments = preload->arguments;
-	const char *words[8] = {preload->annald, first, second};
-	size_t count = second != NULL ? 3 : 2;
+	const char *words[12] = {preload->annald};
+	size_t count = 1;
 
+	while (*first != NULL)
+		words[count++] = *first++;
+	if (arguments->tags != NULL) {
+		words[count++] = "--tags";
+		words[count++] = arguments->tags;
+	}
+	if (arguments->allows_missed)
+		words[count++] = "--allow-missed";
 	words[count++] = "--data-dir";
 	words[count++] = arguments->data;
 	if (arguments->config != NULL) {
@@ -201,7 +223,10 @@ static bool check_destination(const struct preload *preload)
 		tool_complain("preload: cannot write to %s: %s; create it for the user that runs "
 			      "this command",
 			      path, strerror(errno));
-	else if (run_annald(preload, "--print-connection", NULL, ROLE_QUIET))
+	else if (preload->arguments->tags != NULL)
+		return run_annald(preload, (const char *[]){"restore", "--dry-run", NULL},
+				  ROLE_QUIET);
+	else if (run_annald(preload, (const char *[]){"--print-connection", NULL}, ROLE_QUIET))
 		return true;
 	else
 		tool_complain(
@@ -346,6 +371,36 @@ static bool make_work_directory(struct preload *preload)
 	return true;
 }
 
+static bool import_and_restore(const struct tool *tool, struct preload *preload)
+{
+	const struct arguments *arguments = preload->arguments;
+	const char *restore[] = {"restore", preload->backup,
+				 arguments->is_dry_run ? "--dry-run" : NULL, NULL};
+	const bool has_backup = import_and_back_up(tool, preload);
+
+	remove_tree(preload->node_data);
+	const bool is_done = has_backup && run_annald(preload, restore, ROLE_SHOWN);
+	const bool has_failed_restore = has_backup && !is_done && !arguments->is_dry_run;
+
+	if (has_failed_restore && arguments->tags != NULL) {
+		tool_complain(
+			"preload: the imported events are kept in %s. Correct the problem, run "
+			"`annald restore` on that file with the same --data, --config and --tags, "
+			"and then delete the file",
+			preload->backup);
+		return false;
+	}
+	remove_tree(preload->work);
+	if (has_failed_restore)
+		tool_complain("preload: the restore has failed; empty %s before you try again",
+			      arguments->data);
+	else if (!has_backup)
+		tool_complain("preload: the import did not succeed, so its events are discarded, "
+			      "and %s was not created",
+			      arguments->data);
+	return is_done;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	struct arguments *arguments = tool->arguments;
@@ -355,20 +410,10 @@ static enum tool_exit run(struct tool *tool)
 	catch_signals();
 	if (find_programs(&preload) && check_destination(&preload) &&
 	    make_work_directory(&preload)) {
-		bool has_backup = import_and_back_up(tool, &preload);
-
-		remove_tree(preload.node_data);
-		if (has_backup && run_annald(&preload, "restore", preload.backup, ROLE_SHOWN))
+		if (import_and_restore(tool, &preload))
 			outcome = TOOL_DONE;
 		else
 			outcome = tool_interrupted ? TOOL_INTERRUPTED : TOOL_REFUSED;
-		remove_tree(preload.work);
-		if (outcome != TOOL_DONE)
-			tool_complain(has_backup ? "preload: the restore has failed; empty %s "
-						   "before you try again"
-						 : "preload: the import did not succeed, so its "
-						   "events are discarded, and %s was not created",
-				      arguments->data);
 	}
 	buffer_close(&arguments->command);
 	return outcome;
@@ -377,8 +422,9 @@ static enum tool_exit run(struct tool *tool)
 const struct tool_command tool_preload = {
 	.name = "preload",
 	.operands = "--data DIR -- COMMAND [ARGUMENT...]",
-	.summary = "Create a secure cluster's first node from an imported history.",
-	.details = "A running secure cluster cannot preserve old timestamps. This command starts a "
+	.summary = "Create a cluster's first node from an imported history.",
+	.details = "A running cluster cannot add tags to stored events, and a secure one cannot "
+		   "preserve old timestamps. This command starts a "
 		   "temporary local node, runs COMMAND with ANNAL_URL set to it, and turns the "
 		   "result into the data directory of a new cluster.\n\n"
 		   "Example:\n"

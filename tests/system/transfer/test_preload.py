@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -83,6 +84,42 @@ class PreloadTest(Tool, LoginCase):
             self.assertEqual(process.wait(120), INTERRUPTED)
             self.assert_nothing_is_left()
             self.assertRaises(ConnectionRefusedError, socket.create_connection, address)
+
+    def tagging(self, *options, values=(1, 2)):
+        """Returns the arguments that import one event for each customer, and tag it."""
+        self.rules = self.file('[{"field": "data.customer", "prefix": "customer:"}]', "rules.json")
+        lines = [json.dumps({"stream": "Order-1", "type": "T", "data": {"customer": each}}) for each in values]
+        importing = [program("annal"), "import", self.file("\n".join(lines))]
+        return [*self.preload, "--tags", self.rules, *options, "--", *importing]
+
+    def assert_tags(self, *expected):
+        self.cluster.start()
+        self.assertEqual([each.get("tags", []) for each in self.good("read", "Order-1").lines()], list(expected))
+
+    def test_the_history_gets_tags(self):
+        self.good(*self.tagging("--config", self.first.conf, "--allow-missed", values=(1, None, "b")))
+        self.assertEqual(os.listdir(self.work), [])
+        self.assert_tags(["customer:1"], [], ["customer:b"])
+
+    def test_a_dry_run_reports_the_rules_and_needs_no_cluster_key(self):
+        self.assertIn("rule 1 (data.customer): 2 tagged", self.good(*self.tagging("--dry-run")).out)
+        self.bad(REFUSED, "rule 1 misses", *self.tagging("--dry-run", values=(1, None)))
+        self.assert_nothing_is_left()
+
+    def test_a_missed_event_does_not_cost_the_import(self):
+        failed = self.bad(REFUSED, "rule 1 misses", *self.tagging("--config", self.first.conf, values=(1, None)))
+        self.assertFalse(os.path.exists(self.first.data))
+        (kept,) = re.findall(r"kept in (\S+\.annal)", failed.err)
+        options = ["--data", self.first.data, "--config", self.first.conf, "--tags", self.rules, "--allow-missed"]
+        subprocess.run([program("annald"), "restore", kept, *options], capture_output=True, check=True)
+        self.assert_tags(["customer:1"], [])
+
+    def test_bad_rules_are_found_before_the_import(self):
+        command = ["--", "touch", os.path.join(self.work, "started")]
+        self.bad(USAGE, "rule 1", *self.preload, "--tags", self.file('[{"field": "id"}]'), *command)
+        self.bad(USAGE, "regular file", *self.preload, "--tags", "/dev/stdin", *command)
+        self.bad(USAGE, "requires --tags", *self.preload, "--allow-missed", *command)
+        self.assert_nothing_is_left()
 
     def configure(self, text):
         with open(self.first.conf, "a", encoding="utf-8") as conf:

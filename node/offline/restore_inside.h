@@ -1,0 +1,44 @@
+/* What the command line of `annald restore` (restore_options.c) shares with the restore itself (restore.c). */
+#ifndef NODE_OFFLINE_RESTORE_INSIDE_H
+#define NODE_OFFLINE_RESTORE_INSIDE_H
+
+#include "node/core/core.h"
+#include "node/offline/restore_consumers.h"
+#include "node/offline/restore_tags.h"
+
+#include <sys/stat.h>
+
+#define UNNAMED "(not set)" /* cluster-name, until a setting or the backup replaces it */
+
+struct restore {
+	const char *file;
+	struct backup_dir dir; /* a single file is its only entry */
+	struct backup_until until;
+	struct backup_plan plan;
+	bool join, is_dry_run;
+	struct backup_survey survey;
+	bool is_surveyed;
+	bool has_snapshots, lacks_records; /* among the surveyed items */
+	struct backup_undo undo;
+	struct restore_consumers consumers;
+	struct restore_tags *tags; /* or NULL */
+	struct node_settings settings;
+	struct backup_header header; /* of the last file */
+	struct store *store;
+	struct offline *offline; /* NULL: joining */
+	struct manifest manifest;
+	int64_t began_ms, printed_ms;
+	size_t surveyed_bytes; /* since the clock was last read */
+};
+
+static inline bool is_directory(const char *path)
+{
+	struct stat file;
+
+	return stat(path, &file) == 0 && S_ISDIR(file.st_mode);
+}
+
+/* Returns the exit code. */
+int restore_run(struct restore *restore);
+
+#endif

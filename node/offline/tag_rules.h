@@ -1,0 +1,36 @@
+/* The rules file of `annald restore --tags` (docs/guides/adding-tags.md). */
+#ifndef NODE_OFFLINE_TAG_RULES_H
+#define NODE_OFFLINE_TAG_RULES_H
+
+#include "base/error.h"
+#include "base/limits.h"
+#include "base/map.h"
+
+enum tag_source { TAG_SOURCE_DATA, TAG_SOURCE_METADATA, TAG_SOURCE_KURRENT };
+
+struct tag_rule {
+	struct buffer field; /* as written */
+	struct buffer prefix;
+	struct map types,
+		categories; /* empty: all. The values are 0, and free for the caller's use */
+	bool is_optional;
+
+	/* The parsed field. */
+	enum tag_source source;
+	struct buffer keys[LIMIT_TAG_RULE_KEYS];
+	uint32_t key_count;
+	bool has_array;
+	uint32_t outer_count; /* the keys before `[]`, or all keys */
+};
+
+/* Starts zeroed. */
+struct tag_rules {
+	uint32_t count;
+	struct tag_rule all[LIMIT_TAG_RULES];
+};
+
+/* Returns 0, or -EINVAL with a message that names the rule or the line. Call tag_rules_close in either case. */
+int tag_rules_parse(struct tag_rules *rules, struct span text, struct error *error);
+void tag_rules_close(struct tag_rules *rules);
+
+#endif
