@@ -1,7 +1,8 @@
 """Follows docs/guides/changing.md word for word, while old and new instances of its service run under load.
 
 The guide's first program is the first release. Each diff gives the next release, which replaces the two instances one
-after the other, and each console block is run where it stands."""
+after the other, and each console block is run where it stands, on the hosts that its step names. Only addresses, paths
+and systemctl are replaced."""
 
 import collections
 import contextlib
@@ -18,15 +19,28 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+from case import STEADY_LEADER
+from cluster import SMALL_SEGMENTS, Cluster, with_long_timeout
 from support import PATIENCE, ROOT, NodeCase, in_thread
 
 import annal
 import annal.testing
 
 GUIDE = Path(ROOT, "docs", "guides", "changing.md").read_text(encoding="utf-8").split("\n## In TypeScript")[0]
-(_, FIRST_RELEASE), *STEPS = re.findall(r"^```(\w+)\n(.*?)^```$", GUIDE, re.M | re.S)
 HOLDS_PER_PHASE = 10  # by each instance
 _numbers = itertools.count()
+Step = collections.namedtuple("Step", "text kind block")
+
+
+def steps_from(heading, until=None):
+    part = GUIDE[GUIDE.index(heading) : GUIDE.index(until) if until else None]
+    return [Step(*found) for found in re.findall(r"\n(.*?)^```(\w+)\n(.*?)^```$", part, re.M | re.S)]
+
+
+(_, _, FIRST_RELEASE), *EARLIER_STEPS = steps_from("## The example service", "## Enforce a rule")
+RESTORE_STEPS = steps_from("## Enforce a rule", "### If you cannot stop")
+STAND_IN_STEPS = steps_from("### If you cannot stop", "## Replace a read model")
+STEPS = EARLIER_STEPS + RESTORE_STEPS + steps_from("## Replace a read model")
 
 
 def patched(source, diff):
@@ -95,8 +109,21 @@ class GuideCase(NodeCase):
         self.enterContext(mock.patch.object(annal.SqliteModel, "__init__", open_until_the_end))
 
 
-class RecipesTest(GuideCase):
+class ServiceCase(GuideCase):
     seats_taken = 0
+
+    def start_service(self, source):
+        self.instances = [Instance(self, source), Instance(self, source)]
+        self.until(lambda: any(group.name == "expiry" for group in self.store.groups()))
+
+    def stop_service(self):
+        while self.instances:
+            self.instances.pop().stop()
+
+    def sell_to_ada(self, *seats):
+        """Returns whether each seat was sold."""
+        service = self.instances[0].service
+        return [bool(service.buy(service.hold(seat, "ada"), seat, "ada")) for seat in seats]
 
     def work(self):
         """Lets each instance take some holds, and makes the timers due while they do."""
@@ -119,28 +146,65 @@ class RecipesTest(GuideCase):
         self.work()
         self.assertGreater(self.instances[0].service.sold(), 0)
 
-    def run_commands(self, block):
+    def run_commands(self, block, substitutes=()):
         programs = os.path.dirname(annal.testing.find_program("annal"))
         path = os.pathsep.join([programs, os.path.dirname(sys.executable), os.environ["PATH"]])
         environment = {**os.environ, "PATH": path, "PYTHONPATH": os.path.dirname(os.path.dirname(annal.__file__))}
         for command, shown in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", block, re.M):
+            if command in substitutes:
+                substitutes[command]()
+                continue
             done = subprocess.run(["sh", "-c", command], env=environment, capture_output=True, text=True, timeout=120)
             pattern = ".*".join(map(re.escape, shown.strip().split("…")))
             self.assertRegex((done.stdout + done.stderr).strip(), rf"(?s)\A{pattern}\Z", command)
             self.assertEqual(done.returncode != 0, shown.startswith("annal:"), command)
 
+    def check_limit(self, sales, limit_from):
+        bought = collections.Counter()
+        for sale in sales:
+            bought[sale.data["customer"]] += 1
+            self.assertTrue(sale.position <= limit_from or bought[sale.data["customer"]] <= 4, sale)
+        for customer, count in bought.items():
+            self.assertEqual(self.store.count(annal.query(tags=f"customer:{customer}")), count)
+        self.assertGreaterEqual(max(bought.values()), 4)
+
+
+class RecipesTest(ServiceCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = Cluster(3, (*STEADY_LEADER, *SMALL_SEGMENTS), secure=True)
+        cls.addClassCleanup(cls.cluster.close)
+        cls.url = with_long_timeout(cls.cluster.start().url())
+
+    def run_on(self, node, block):
+        places = {"/var/lib/annal": node.data, "/etc/annal/annald.conf": node.conf}
+        for number, member in self.cluster.nodes.items():
+            places |= {f"db{number}:7101": member.peer_address, f"db{number}:7001": member.address}
+        for place, ours in places.items():
+            block = block.replace(place, ours)
+        self.run_commands(block, {"systemctl stop annald": node.stop, "systemctl start annald": node.restart})
+
     def test_no_seat_is_sold_twice_and_every_hold_ends_once(self):
         source, limit_from = FIRST_RELEASE, None
-        self.instances = [Instance(self, source), Instance(self, source)]
-        self.until(lambda: any(group.name == "expiry" for group in self.store.groups()))
+        self.start_service(source)
+        self.assertEqual(self.sell_to_ada("A1", "A2", "A3"), [True] * 3)
         self.work()
-        for kind, block in STEPS:
-            if kind == "console":
+        for text, kind, block in STEPS:
+            if "Stop the service" in text:
+                self.stop_service()
+                self.store.close()
+            if hosts := re.findall(r"`db(\d)`", text):
+                for host in hosts:
+                    self.run_on(self.cluster[int(host)], block)
+            elif kind == "console":
                 self.run_commands(block)
-                continue
-            source = patched(source, block)
-            self.deploy(source)
-            limit_from = limit_from or (self.store.head() if ">= 4" in source else None)
+            elif "Start the service" in text:
+                self.store = self.connect()
+                limit_from = self.store.head()
+                self.start_service(source := patched(source, block))
+                self.check_restored(limit_from)
+            else:
+                self.deploy(source := patched(source, block))
         for instance in self.instances:
             instance.is_ending.set()
         for customer in (customer for one in self.instances for customer in one.customers):
@@ -155,6 +219,15 @@ class RecipesTest(GuideCase):
             self.assertEqual(status, {"expiry": (True, None), "revenue": (True, None)})
             instance.stop()
 
+    def check_restored(self, head):
+        self.assertEqual(self.sell_to_ada("A4", "A5"), [True, False])
+        for node in self.cluster.nodes.values():
+            url = re.sub(r"@[^/?]+", f"@{node.address}", self.url) + "&follow=off"
+            sales = self.connect(url).read(annal.query(tags="customer:ada"), consistency="linearizable")
+            self.assertEqual([sale.data["seat"] for sale in sales], ["A1", "A2", "A3", "A4"])
+        old = sum(sale.position <= head for sale in self.store.read(annal.query(types="SeatSold")))
+        self.until(lambda: self.instances[0].service.sold() > old)
+
     def check_holds(self, events):
         by_seat = collections.defaultdict(list)
         for event in events:
@@ -165,14 +238,25 @@ class RecipesTest(GuideCase):
             self.assertEqual([event.stream for event in history[::2]], [event.stream for event in history[1::2]])
         self.assertEqual(len({(event.category, event.type) for event in events}), 2 * len(letters))
 
-    def check_limit(self, sales, limit_from):
-        bought = collections.Counter()
-        for sale in sales:
-            bought[sale.data["customer"]] += 1
-            self.assertTrue(sale.position <= limit_from or bought[sale.data["customer"]] <= 4, sale)
-        for customer, count in bought.items():
-            self.assertEqual(self.store.count(annal.query(tags=f"customer:{customer}")), count)
-        self.assertGreaterEqual(max(bought.values()), 4)
+
+class StandInTest(ServiceCase):
+    def test_the_limit_counts_old_sales_without_an_outage(self):
+        source = FIRST_RELEASE
+        for step in EARLIER_STEPS:
+            source = patched(source, step.block) if step.kind == "diff" else source
+        self.start_service(source)
+        self.assertEqual(self.sell_to_ada("A1", "A2", "A3"), [True] * 3)
+        self.until(self.instances[0].service.sold)
+        add_type, backfill, count_both = (step.block for step in STAND_IN_STEPS)
+        self.deploy(source := patched(patched(source, RESTORE_STEPS[0].block), add_type))
+        for _ in range(2):
+            self.run_commands(backfill)
+        self.deploy(patched(patched(source, RESTORE_STEPS[-1].block), count_both))
+        limit_from = self.store.head()
+        self.assertEqual(self.sell_to_ada("A4", "A5"), [True, False])
+        self.work()
+        self.stop_service()
+        self.check_limit(self.store.read(annal.query(types="SeatSold"), consistency="linearizable"), limit_from)
 
 
 class ErasureTest(GuideCase):
@@ -191,7 +275,7 @@ class ErasureTest(GuideCase):
 class SkippedStepTest(GuideCase):
     def test_an_old_instance_refuses_to_decide_if_the_new_name_is_written_too_early(self):
         source = FIRST_RELEASE
-        for _, diff in STEPS[:3]:
+        for _, _, diff in STEPS[:3]:
             source = patched(source, diff)
         self.assertTrue(load(self, source).hold("A1", "c1"))
         with self.assertRaises(annal.UnknownEventType) as failed:
