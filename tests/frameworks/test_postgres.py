@@ -15,7 +15,9 @@ import psycopg
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path[:0] = [os.path.join(ROOT, "client", "python"), os.path.dirname(os.path.abspath(__file__))]
+sys.path.append(os.path.join(ROOT, "tests", "system"))
 
+import migration_guide  # noqa: E402
 from server import Server  # noqa: E402
 
 import annal  # noqa: E402
@@ -433,8 +435,8 @@ class Page(Case):
         return made and self.sql.execute("SELECT count(*) FROM history").fetchone() == (1,)
 
     def test_page(self):
-        with open(os.path.join(ROOT, "docs", "guides", "migrating.md"), encoding="utf-8") as file:
-            blocks = re.findall(r"^```\n(.*?)^```$", file.read(), re.M | re.S)
+        page = re.sub(r"(?s)\n## Tag the history\n.*?(?=\n## )", "", migration_guide.GUIDE)
+        blocks = re.findall(r"^```\n(.*?)^```$", page, re.M | re.S)
         commands = [line.split("#")[0].strip() for block in blocks for line in block.splitlines()]
         self.assertGreater(len(commands), 4)
         self.sql.execute(MESSAGE_DB)
@@ -457,6 +459,42 @@ class Page(Case):
                 said, _ = process.communicate(timeout=300)
                 self.assertIn(process.returncode, (0, 130) if "export" in line else (0,), said)
         self.assertEqual(self.store.count(), 1)
+
+    def add_order(self, stream, customer):
+        self.sql.execute(
+            "INSERT INTO message_store.messages (position, stream_name, type, data)"
+            " VALUES (0, %s, 'Placed', %s), (1, %s, 'Paid', '{}')",
+            [stream, json.dumps({"customer": customer}), stream],
+        )
+        return [(stream, [f"customer:{customer}"]), (stream, [])]
+
+    def test_rules_tag_the_rows_up_to_the_cutover(self):
+        self.sql.execute(MESSAGE_DB)
+        expected, preload = self.add_order("order-1", 7), migration_guide.Preload(self)
+        (line,) = migration_guide.blocks("From PostgreSQL")
+        preload.start(line.replace("postgresql:///shop", f"'{self.database}'"), until="new events follow")
+        expected += self.add_order("order-2", "ada")
+        os.killpg(preload.process.pid, signal.SIGINT)
+        preload.finish()
+        self.assertEqual(preload.stored_tags(), expected)
+
+    def test_rules_tag_a_file_after_a_rehearsal(self):
+        preload = migration_guide.Preload(self)
+        event = {"stream": "Order-1", "type": "OrderPlaced", "data": {"customer": 7}}
+        (preload.directory / "old.ndjson").write_text(json.dumps(event))
+        (line,) = migration_guide.blocks("From a file")
+        for variant in (line.replace(" -- ", " --dry-run -- "), line):
+            preload.start(variant)
+            preload.finish()
+        self.assertEqual(preload.stored_tags(), [("Order-1", ["customer:7"])])
+
+    def test_a_view_tags_the_rows(self):
+        self.sql.execute(MESSAGE_DB)
+        expected = self.add_order("order-1", 7)
+        view, line = migration_guide.blocks("With an SQL view")
+        self.sql.execute(view)
+        self.run_it("import", *line.removeprefix("python3 -m annal.postgres import postgresql:///shop").split())
+        self.assertEqual([(event.stream, list(event.tags)) for event in self.store.read()], expected)
 
 
 if __name__ == "__main__":

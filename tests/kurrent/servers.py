@@ -13,6 +13,7 @@ sys.path += [
     os.path.join(ROOT, place) for place in ("tests/system", "tests/faults", "tests/bench/peers", "client/python")
 ]
 
+import migration_guide  # noqa: E402, F401
 from cluster import Cluster, Node, program  # noqa: E402
 
 # What rules.mk installs and builds.

@@ -1,7 +1,9 @@
 """KurrentDB's Python client, the eventsourcing framework on top of it, and the guide's Python programs."""
 
 import itertools
+import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -23,6 +25,7 @@ from servers import (
     connection_string,
     guide_program,
     make_certificate,
+    migration_guide,
 )
 
 import annal
@@ -327,6 +330,23 @@ class Copy(ClientCase):
             self.assertEqual(target.get_stream_metadata(stream)[0], self.client.get_stream_metadata(stream)[0])
         with self.assertRaises(exceptions.StreamIsDeletedError):
             target.get_stream("Tombstoned-1")
+
+
+class CopyWithTags(ClientCase):
+    def test_the_migration_guide_tags_the_events_up_to_the_cutover(self):
+        preload = migration_guide.Preload(self)
+        script, command = migration_guide.blocks("From KurrentDB")
+        rule = json.loads(re.search(r"`(\{.*\})`", migration_guide.section("From KurrentDB"))[1])
+        preload.rules.write_text(json.dumps([*json.loads(preload.rules.read_text()), rule]))
+        (preload.directory / "copy.sh").write_text(script.replace("kurrentdb://old:2113?tls=false", self.url))
+        (preload.directory / "examples").symlink_to(os.path.join(ROOT, "examples"))
+        self.append("Order-1", [*events("Drafted"), NewEvent("OrderPlaced", b'{"customer": 7}'), *events("Paid")])
+        preload.start(command, until="press Enter")
+        self.append("Order-2", [NewEvent("OrderPlaced", b'{"customer": 8}', b'{"annal.tags": "seat:A1"}')])
+        self.client.set_stream_metadata("Order-1", metadata={"$tb": 1})
+        preload.finish("\n")
+        expected = [("Order-1", ["customer:7"]), ("Order-1", []), ("Order-2", ["customer:8", "seat:A1"])]
+        self.assertEqual(preload.stored_tags(), expected)
 
 
 if __name__ == "__main__":
