@@ -72,12 +72,12 @@ export async function hasEvents(client: Client, query: Query, name: string, posi
   }
 }
 
-/** Returns whether a stream with this name has ever existed, among those that the client may read. */
-export async function isStream(client: Client, name: string | null): Promise<boolean> {
+/** Returns undefined unless a stream with this name has ever existed, among those that the client may read. */
+export async function lastVersion(client: Client, name: string | null): Promise<number | undefined> {
   try {
-    return Boolean(name && (await client.streamInfo(name)));
+    return name ? (await client.streamInfo(name)).version : undefined;
   } catch (error) {
-    if ([StreamNotFound, InvalidArgument, AccessDenied].some((kind) => error instanceof kind)) return false;
+    if ([StreamNotFound, InvalidArgument, AccessDenied].some((kind) => error instanceof kind)) return undefined;
     throw error;
   }
 }
