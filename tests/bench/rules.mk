@@ -65,6 +65,11 @@ bench-groups: deps-build
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROWS),--rows $(ROWS)) $(SIZE:%=--size %)
 .PHONY: bench-groups
 
+# ---- a restore that adds tags ----
+bench-tags: all
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/tags.py $(ARGS)
+.PHONY: bench-tags
+
 # ---- the published results ----
 bench-figures:
 	@$(PYTHON) tests/bench/figures.py --check $(FIGURES)
