@@ -101,6 +101,14 @@ static void add_value(struct visit *visit, struct span value)
 	}
 }
 
+static bool is_key(struct span escaped, struct span wanted, struct buffer *scratch)
+{
+	if (memchr(escaped.data, '\\', escaped.size) == NULL)
+		return span_equal(escaped, wanted);
+	buffer_clear(scratch);
+	return scan_unescape(escaped, scratch) && span_equal(buffer_span(scratch), wanted);
+}
+
 /* Returns the first member with this key, or JSON's null. */
 static struct span find_member(struct span json, struct span wanted, struct buffer *scratch)
 {
@@ -108,11 +116,9 @@ static struct span find_member(struct span json, struct span wanted, struct buff
 	struct scan_problem problem;
 	struct span key, value;
 
-	while (scan_member(&object, &key, &value, &problem) == 1) {
-		buffer_clear(scratch);
-		if (scan_unescape(key, scratch) && span_equal(buffer_span(scratch), wanted))
+	while (scan_member(&object, &key, &value, &problem) == 1)
+		if (is_key(key, wanted, scratch))
 			return value;
-	}
 	return span_of_string("null");
 }
 

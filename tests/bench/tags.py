@@ -1,4 +1,4 @@
-"""Measures what adding tags costs: the restore's CPU time and memory against a plain one, and each step of the outage."""
+"""Compares a restore that adds tags with a plain one, and times each step of the outage."""
 
 import argparse
 import json
@@ -43,15 +43,15 @@ def measure(*command):
     return time.monotonic() - start, ended[2].ru_utime + ended[2].ru_stime, peak_kib / 1024
 
 
-def compare_restores(node, backup, rules, rounds):
-    """Leaves the node with the tagged events."""
-    command = [program("annald"), "restore", backup, "--data", node.data, "--config", node.conf]
-    results = {"plain restore": [], "restore with tags": []}
+def compare_restores(node, restores, rounds):
+    """Takes the arguments of each restore by its name. Leaves the node with the result of the last."""
+    results = {name: [] for name in restores}
     for number in range(rounds):
         print(f"restoring, round {number + 1} of {rounds}", flush=True)
-        for runs, options in zip(results.values(), ([], ["--tags", rules])):
+        for name, arguments in restores.items():
             shutil.rmtree(node.data)
-            runs.append(measure(*command, *options))
+            command = [program("annald"), "restore", *arguments, "--data", node.data, "--config", node.conf]
+            results[name].append(measure(*command))
     for name, runs in results.items():
         print("{}: {:.2f} s, {:.2f} s of CPU time, {:.0f} MiB".format(name, *map(statistics.median, zip(*runs))))
 
@@ -66,13 +66,17 @@ def run(cluster, options):
     subprocess.run([*annal, "import", options.history or events], check=True)
     print(f"backup: {measure(*annal, 'backup', backup)[0]:.2f} s")
     first.stop()
-    compare_restores(first, backup, options.rules or rules, options.rounds)
+    restores = {"plain restore": [backup], "restore with --tags": [backup, "--tags", options.rules or rules]}
+    compare_restores(first, restores, options.rounds)
     start = time.monotonic()
     first.restart()
     for node in map(cluster.add, (2, 3)):
         measure(*annal, "cluster", "add", str(node.number), node.peer_address, node.address)
     cluster.wait_converged(3600)
     print(f"start, and catch-up of two nodes: {time.monotonic() - start:.2f} s")
+    measure(*annal, "backup", f"{backup}.tagged")
+    cluster.stop()
+    compare_restores(first, {"plain restore of the tagged events": [f"{backup}.tagged"]}, options.rounds)
 
 
 def main():
