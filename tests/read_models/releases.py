@@ -2,7 +2,7 @@
 """Runs generated read models on the client of their release and on the current one, and checks after every write:
 
 - As long as a program runs on its release, it runs now and has the same rows. Where the upgrade notes say that a
-  program needs `on_removal`, it gets that option.
+  program of 0.5 needs `on_removal`, it gets that option.
 - Unless the plan is "refill", a removal changes no row of another stream.
 - No row contains erased text.
 """
@@ -35,7 +35,6 @@ RELEASES = {"0.4": "3b625ad", "0.5": "cc4166f"}
 KEYS = ["generated", "text", "position", "stream", "none"]
 FEATURES = ["plain", "rejects", "parent", "other_stream", "outside", "two_models"]
 REMOVALS = ["truncate", "delete", "undelete", "erase", "replace", "limit"]
-MISLEADING = ["first_version", "cascade", "own_version", "falling_version", "moving_value"]
 Rows = list[tuple[Any, ...]]
 
 
@@ -75,9 +74,6 @@ class Program:
         self.option = {}
         if release == "0.5" and has_origins and (key != "position" or "parents" in self.tables):
             self.option = {"on_removal": "refill" if self.refills else "replay"}
-        # 0.4 lost live rows with their parent, and 0.5 did not. MisleadingProgram checks the default against 0.5.
-        if release == "0.4" and feature == "parent" and "CASCADE" in keys:
-            self.option = {"on_removal": "rows"}
         self.queries = [["A"], ["B"]] if feature == "two_models" else [["A", "B"]]
         # A sequence also counts the attempts that were rolled back.
         self.columns = f"{names}, text, mark" + ", id" * (key == "generated" and not is_postgres)
@@ -111,41 +107,6 @@ class Program:
             replacement = {"replacement": {"text": f"for {event.position}", "amount": 1}} if step == "replace" else {}
             store.erase(positions=[event.position], **replacement)
         self.history.append((step, stream))
-
-
-class MisleadingProgram(Program):
-    """A program of 0.5 for which deleting rows by their version is not enough. It must work without an option."""
-
-    def __init__(self, draw: random.Random, kind: str, *, is_postgres: bool) -> None:
-        super().__init__(draw, "0.5", "position", "plain", is_postgres=is_postgres)
-        self.feature, columns = kind, "stream text, position bigint, version bigint, text text, mark int DEFAULT 0"
-        version = {"own_version": "100 - {version}", "falling_version": "4 - {version}"}.get(kind, "{version}")
-        row = f"VALUES ('{{stream}}', {{position}}, {version}, '{{text}}', 0)"
-        upsert = "ON CONFLICT (stream) DO UPDATE SET text = excluded.text"
-        latest = "position = excluded.position, version = excluded.version"
-        keys, conflict = {
-            "first_version": (", PRIMARY KEY (stream)", upsert),
-            "cascade": (", FOREIGN KEY (stream) REFERENCES parents ON DELETE CASCADE", ""),
-            "moving_value": (", PRIMARY KEY (stream), UNIQUE (text)", f"{upsert}, {latest}"),
-        }.get(kind, ("", ""))
-        self.schema = "PRAGMA foreign_keys = ON; " * (not is_postgres)
-        self.statements = [f"INSERT INTO items {row} {conflict}"]
-        if kind == "cascade":
-            self.schema += f"CREATE TABLE IF NOT EXISTS parents ({columns}, PRIMARY KEY (stream)); "
-            self.statements.insert(0, f"INSERT INTO parents {row} {upsert}")
-            self.tables.append("parents")
-        self.schema += f"CREATE TABLE IF NOT EXISTS items ({columns}{keys})"
-        self.steps.insert(4, self.steps.pop(self.steps.index("truncate")))
-        # 0.5 reset the marks even if a truncation removed nothing, which the default must not imitate.
-        self.columns = self.columns.removesuffix(", mark")
-
-    def move_value(self, store: annal.Client) -> None:
-        """Pass stream 0's text to a new stream, and truncate the event that has freed it."""
-        giver, taker = f"{self.category}-0", f"{self.category}-4"
-        last = list(store.read(giver))[-1]
-        for stream, text in (giver, "freed"), (taker, last.data["text"]), (giver, "latest"):
-            store.append(annal.new(stream, "A", {"text": text}))
-        store.stream_truncate(giver, last.version + 2)
 
 
 class Instance:
@@ -219,22 +180,16 @@ def compare(stack: ExitStack, seed: int, release: str, driver: str, server: Post
     features = (FEATURES * 2 if release == "0.4" else FEATURES[:3] * 4)[: 2 * len(KEYS)]
     kinds = zip(draw.sample(KEYS * 2, len(features)), features, strict=True)
     programs = [Program(draw, release, *kind, is_postgres=bool(server)) for kind in kinds]
-    extra = MISLEADING if release == "0.5" else []
-    misleading = {kind: MisleadingProgram(draw, kind, is_postgres=bool(server)) for kind in extra}
-    programs += misleading.values()
     pairs = [(Instance(one, directory, server, {}), Instance(one, directory, server, one.option)) for one in programs]
-    count, before, workers = 0, dict[Program, Rows](), stack.enter_context(ExitStack())
-
-    def start_workers() -> None:
-        start(workers, source_of(release), driver, url, [old for old, _ in pairs])
-        start(workers, source, driver, url, [new for _, new in pairs])
+    start(stack, source_of(release), driver, url, [old for old, _ in pairs])
+    start(stack, source, driver, url, [new for _, new in pairs])
+    count, before = 0, dict[Program, Rows]()
 
     def settle() -> None:
         nonlocal count
         position = store.append(annal.new("Marker-1", "Marked")).position
         for old, new in pairs:
             if (expected := old.rows_at(store, position)) is None:
-                assert old.program.feature not in MISLEADING, f"{old.models} must run on its release"
                 continue
             try:
                 found = new.rows_at(store, position)
@@ -247,7 +202,6 @@ def compare(stack: ExitStack, seed: int, release: str, driver: str, server: Post
                 before[one.program] = sorted(one.execute(f"UPDATE items SET mark = 1 RETURNING {one.program.columns}"))
             count += 1
 
-    start_workers()
     for number in range(len(programs[0].steps)):
         for program in programs:
             program.write(store, number)
@@ -256,17 +210,7 @@ def compare(stack: ExitStack, seed: int, release: str, driver: str, server: Post
             for stream in deleted:
                 store.stream_undelete(stream)
             settle()
-    assert sum(old.failure.exists() for old, _ in pairs) < len(features) / 2, "too few programs run on their release"
-    if lagging := misleading.get("moving_value"):
-        workers.close()
-        lagging.move_value(store)
-        pairs = [(old, new) for old, new in pairs if old.program is lagging]
-        start_workers()
-        marker = store.append(annal.new("Marker-1", "Marked")).position
-        expected, found = (one.rows_at(store, marker) for one in pairs[0])
-        assert expected, "a value must be able to move on the release"
-        assert found == expected, f"after a value has moved, the rows are {found}, but the release has {expected}"
-        count += 1
+    assert sum(old.failure.exists() for old, _ in pairs) < len(pairs) / 2, "too few programs run on their release"
     return count
 
 

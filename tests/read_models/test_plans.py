@@ -71,42 +71,6 @@ class Plans:
         self.catch_up()
         self.assertEqual([self.texts("firsts"), self.texts("notes")], [["a"], ["a"]])
 
-    def test_a_truncation_spares_a_shared_row_and_the_later_rows_beside_it(self) -> None:
-        statements = [*STATEMENTS, *LOGIN_STATEMENTS]
-        self.start(SCHEMA + LOGINS.format(""), ["notes", "joined", "logins"], statements, policy="stop")
-        for text in "abc":
-            self.append(text)
-        self.catch_up()
-        self.database.execute("UPDATE notes SET text = upper(text)")
-        for before, texts in (2, [["B", "C"], ["abc"], ["c"]]), (4, [[], [], []]):
-            self.store.stream_truncate(f"{self.name}-1", before)
-            self.catch_up()
-            self.assertEqual([self.texts(table) for table in ("notes", "joined", "logins")], texts)
-
-    def test_a_truncation_restores_no_row_that_was_consumed_or_skipped(self) -> None:
-        self.start(**WITHOUT_JOINED | {"schema": WITHOUT_JOINED["schema"].replace("text text", "text text UNIQUE")})
-        for text in "aba":
-            self.append(text)
-        self.catch_up()
-        self.database.execute("DELETE FROM notes WHERE text = 'b'")
-        self.store.stream_truncate(f"{self.name}-1", 2)
-        self.catch_up()
-        self.assertEqual(self.texts("notes"), [])
-
-    def test_a_value_that_moves_unseen_replays_only_its_former_stream(self) -> None:
-        schema = SCHEMA + LOGINS.format(" UNIQUE" + " DEFERRABLE INITIALLY DEFERRED" * self.is_postgres)
-        statements = [STATEMENTS[1], *LOGIN_STATEMENTS]
-        settings = {"schema": schema, "tables": ["notes", "joined", "logins"], "statements": statements}
-        self.append("sam")
-        self.append("a", 4)
-        self.run_release(**settings)
-        for text, stream in ("samuel", 1), ("sam", 3), ("sammy", 1), ("unseen", 4), ("b", 4):
-            self.append(text, stream)
-        self.store.retention_put(f"{self.name}-1", max_count=1)
-        self.store.stream_truncate(f"{self.name}-4", 3)
-        self.run_release(**settings)
-        self.assertEqual(self.texts("joined"), ["sam", "sammy", "ab"])
-
     def test_an_erasure_reaches_the_rows_of_a_former_query(self) -> None:
         positions = [self.append(text) for text in "ab"]
         self.run_release(**WITHOUT_JOINED)

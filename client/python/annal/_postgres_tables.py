@@ -242,12 +242,12 @@ class _Postgres(Tables):
                     storable.append(stream)
         return storable
 
-    def _delete(self, tables: Sequence[str], where: str, *values: Any) -> Script[None]:
+    def _delete(self, where: str, *values: Any) -> Script[None]:
         """Foreign keys are checked at the end of a statement, so one statement covers all tables. If a trigger
         changes a row that the statement has yet to delete, the tables take turns in the same order instead."""
-        *others, last = [f"DELETE FROM {table} WHERE {where}" for table in tables] or [""]
+        *others, last = [f"DELETE FROM {table} WHERE {where}" for table in self.model.tables] or [""]
         parts = ", ".join(f"annal_{number} AS ({delete})" for number, delete in enumerate(others))
-        combined = self._sql(f"WITH {parts} {last}", *values * len(tables))
+        combined = self._sql(f"WITH {parts} {last}", *values * len(self.model.tables))
         if not others or (yield from self._attempt(combined, CHANGED_BY_TRIGGER)):
             for delete in (last, *reversed(others)):
                 yield self._sql(delete, *values)

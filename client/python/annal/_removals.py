@@ -1,8 +1,7 @@
 """Carries out a read model's plan for deletions, truncations, undeletes and erasures.
 
 prepare() reads from the store before the transaction begins, and carry_out() changes the rows inside it. A plan that
-the model has not declared gives way to the next one if the database rejects it: "rows", "replay", "refill". Where
-the default "rows" is in doubt, a dry run shows what apply() does with the rows.
+the model has not declared gives way to the next one if the database rejects it: "rows", "replay", "refill".
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from . import _replay
 from ._consumer import Restart, describe, log
-from ._database_errors import InvalidTable, MissingParent, blames_database, is_type_mismatch, violated_key
+from ._database_errors import InvalidTable, violated_key
 from ._events import Event, Life
 from ._model_contract import NeedsRebuild
 from ._query import matches
@@ -36,12 +35,6 @@ class Removal(NamedTuple):
     streams: Sequence[str] = ()
     events: Sequence[Event] = ()  # to apply again
     strays: Collection[int] = ()  # the positions of erased events that have rows, but no longer match the query
-    spared: Collection[str] = ()  # the tables that a truncation leaves alone
-
-
-class DryRun(NamedTuple):
-    rows: list[int]  # the number of the stream's rows in each table
-    failures: int  # the number of events that apply() has rejected
 
 
 class Removals:
@@ -52,7 +45,6 @@ class Removals:
         self._clean_until = self._searched_until = clean_until
         self._purge_until = 0  # removals up to here may include erased events that could no longer be read
         self._ahead: dict[str, int] = {}  # the position of each stream's last removal, up to `_searched_until`
-        self._truncations: dict[str, Notice] = {}  # under "rows", these are kept apart from `_ahead`
 
     async def group(self, notices: list[Notice]) -> list[list[Notice]]:
         """Divide deletions into transactions, and leave out those of streams without rows."""
@@ -71,16 +63,8 @@ class Removals:
             return Removal(plan, lives)
         streams = await _replay.streams_of(self.store, self.query, life, position)
         strays = await self._strays(life, streams, position) if self.sql.plan == "rows" and life.positions else ()
-        if plan == "rows" and not self.sql.model.on_removal:
-            spared = (
-                await self._tables_in_use(life, position)
-                if await self._rows_name_events(life, streams, position)
-                else None
-            )
-            if spared:
-                return Removal(plan, lives, streams, spared=spared)
-            if spared is None:
-                plan = "refill" if self.sql.confuses_streams else "replay"
+        if plan == "rows" and not (self.sql.model.on_removal or await self._rows_name_events(life, streams, position)):
+            plan = "refill" if self.sql.confuses_streams else "replay"
         replays = plan != "refill" and (life.what not in DELETIONS or (plan, life.what) == ("replay", "truncated"))
         events = await _replay.events_of(self.store, self.query, streams, position) if replays else []
         return Removal(plan, lives, streams, events, strays)
@@ -90,71 +74,15 @@ class Removals:
         last = "AND version IS NOT NULL" + " ORDER BY version DESC LIMIT 1" * (not self.sql.confuses_streams)
         rows = await self.owner.ask(self.sql.select("position, version", streams, last))
         rows = rows or await self.owner.ask(self.sql.select("position, version", streams, "LIMIT 1"))
-        if life.what == "truncated":  # the latest row to be deleted must not be that of a remaining event
-            latest = f"AND version < {life.version} AND position > 0 ORDER BY position DESC LIMIT 1"
-            rows += await self.owner.ask(self.sql.select("position, version", streams, latest))
         if not all(str(value).isdecimal() for row in rows for value in row):
             return False
         versions = {int(at): int(version) for at, version in rows}
         found = await _replay.origins(self.store, _replay.widened(self.query), set(versions) - {0}, position)
-        unconfirmed = max((versions[at] for at in versions.keys() - found), default=0)
-        if life.what in DELETIONS and unconfirmed >= life.version:
-            end = await _replay.last_version(self.store, life.stream) if life.what == "truncated" else life.version
-            if end is not None and unconfirmed > end:
-                return False
+        if life.what in ("deleted", "tombstoned") and any(
+            versions[at] > life.version for at in versions.keys() - found
+        ):
+            return False
         return all(stream in streams and version == versions[at] for at, (stream, version) in found.items())
-
-    async def _tables_in_use(self, life: Life, position: int) -> list[str] | None:
-        """Return the tables that would lose all rows of a truncated stream, although its remaining events share them.
-        Returns None if no other row would survive either, so that a replay destroys nothing more."""
-        if life.what != "truncated":
-            return []
-        stream, older = life.stream, f"version < {life.version}"
-        counts = await self.owner.ask(self.sql.select(f"count(*), count(CASE WHEN {older} THEN 1 END)", [stream]))
-        emptied = {table: total for table, (total, old) in enumerate(counts) if 0 < total == old}
-        events = await _replay.events_of(self.store, self.query, [stream], position) if emptied else []
-        if not (events and (left := await self._dry_run([stream], f"AND {older}", [], stream))):
-            return []
-        shared: list[int] = []
-        for some in events[-1:], events:  # the last event usually settles it
-            alone = await self._dry_run([stream], "", some, stream)
-            written = [table for table in emptied if alone and alone.rows[table] and not left.rows[table]]
-            both = await self._dry_run([stream], f"AND NOT {older}", some, stream) if written else None
-            if alone and both and both.failures <= alone.failures:  # rows that are not shared add up
-                shared = [table for table in written if both.rows[table] < emptied[table] + alone.rows[table]]
-            if len(shared) == len(emptied):
-                break
-        tables = list(self.sql.model.tables)
-        return None if shared and not any(left.rows) else [tables[table] for table in shared]
-
-    async def _dry_run(self, streams: Sequence[str], rest: str, events: Sequence[Event], counted: str) -> DryRun | None:
-        """Delete rows, apply events, count one stream's rows, and roll back. Returns None if a constraint or trigger
-        prevents that."""
-        owner, sql, failures = self.owner, self.sql, 0
-        try:
-            async with owner.transaction() as tx:
-                await owner.execute(tx, sql.execute("SAVEPOINT annal_dry_run"), sql.delete_streams(streams, rest))
-                await owner.execute(tx, sql.check_deferred_keys(counted))
-                for event in owner.applicable(events, ()):
-                    await owner.execute(tx, sql.execute("SAVEPOINT annal_event"))
-                    try:
-                        await owner.apply(tx, [event])
-                    except Exception as error:
-                        if not owner.at_fault and not is_type_mismatch(error):
-                            raise
-                        owner.at_fault, failures = None, failures + 1
-                        try:
-                            await owner.execute(tx, sql.execute("ROLLBACK TO annal_event"))
-                        except Exception:  # SQLite has ended the transaction
-                            raise error from None
-                    await owner.execute(tx, sql.execute("RELEASE annal_event"))
-                rows = await owner.execute(tx, sql.select("count(*)", [counted]))
-                await owner.execute(tx, sql.execute("ROLLBACK TO annal_dry_run"))
-        except Exception as error:
-            if isinstance(error, (InvalidTable, MissingParent)) or blames_database(error, if_aborted=True) is False:
-                return None
-            raise
-        return DryRun([count for (count,) in rows], failures)
 
     async def _strays(self, life: Life, streams: Sequence[str], position: int) -> list[int]:
         rows = await self.owner.ask(self.sql.select("position, stream", None, f"AND {at_positions(life.positions)}"))
@@ -185,47 +113,21 @@ class Removals:
                 if self.owner.stopping or subscription.ended:
                     raise Restart
                 at = at if batch is None else batch.position
-                if batch is not None and batch.life and (self.sql.plan, batch.life.what) == ("rows", "truncated"):
-                    self._truncations[batch.life.stream] = batch.life, at
-                elif batch is not None and batch.life:
+                # Under "rows", a truncation must not cause a replay.
+                if batch is not None and batch.life and (self.sql.plan, batch.life.what) != ("rows", "truncated"):
                     self._ahead |= dict.fromkeys(await _replay.streams_of(self.store, self.query, batch.life, at), at)
         finally:
             io.unfollow(subscription)
         self._searched_until = at
         self._ahead = {stream: last for stream, last in self._ahead.items() if last >= event.position}
-        streams = [*self._ahead, *await self._truncated_obstacles(event)]
-        if self.sql.plan == "refill" or not streams:
-            return Removal("refill", (), streams) if streams else None
-        events = await _replay.events_of(self.store, self.query, streams, at)
-        return Removal("replay", (), streams, [*(one for one in events if one.position < event.position), event])
-
-    async def _truncated_obstacles(self, event: Event) -> list[str]:
-        """Return the streams with a truncation ahead whose rows keep out the event. Replaying the others would change
-        their totals for nothing."""
-        firsts = {stream: life.version for stream, (life, at) in self._truncations.items() if at >= event.position}
-        needed = set() if self.sql.model.on_removal else firsts.keys() - {event.stream, *self._ahead}
-        if needed and self.owner.on_error not in ("stop", "retry"):
-            # The program may expect duplicates, so suspect only streams of which it can have missed an event.
-            rows = await self.owner.ask(self.sql.select("stream, max(version)", [*needed], "GROUP BY stream"))
-            needed &= {stream for stream, last in rows if isinstance(last, int) and last + 1 < firsts.get(stream, 0)}
-
-        async def fits_without(streams: set[str]) -> bool:
-            run = await self._dry_run([*({*streams, *self._ahead} - {event.stream})], "", [event], event.stream)
-            return run is not None and not run.failures
-
-        if not (needed and await fits_without(needed)):
-            return []
-        groups = [sorted(needed)]
-        for group in groups:  # bisect
-            if await fits_without(needed.difference(group)):
-                needed.difference_update(group)
-            elif half := len(group) // 2:
-                groups += group[:half], group[half:]
-        return sorted(needed)
+        if self.sql.plan == "refill" or not self._ahead:
+            return Removal("refill", (), [*self._ahead]) if self._ahead else None
+        events = await _replay.events_of(self.store, self.query, [*self._ahead], at)
+        return Removal("replay", (), [*self._ahead], [*(one for one in events if one.position < event.position), event])
 
     async def carry_out(self, tx: Any, removal: Removal, position: int, skipped: Collection[int]) -> int:
         """Return the position that the model has reached."""
-        owner, sql, (plan, lives, streams, events, strays, spared) = self.owner, self.sql, removal
+        owner, sql, (plan, lives, streams, events, strays) = self.owner, self.sql, removal
         if plan == "refill" and streams:
             return await self._refill(tx, skipped)
         if plan == "forget":
@@ -237,12 +139,12 @@ class Removals:
             is_truncation = lives[0].what == "truncated"
             if is_truncation and not (sql.model.on_removal or sql.is_keyed_by_event):
                 sql.warn(
-                    f"read model '{owner.name}' can delete rows with a truncated version, even if later events have"
+                    f"read model '{owner.name}' deletes the rows with a truncated version, even if later events have"
                     " changed them, and keeps whatever later rows hold of truncated events, even if these are erased;"
                     ' set on_removal to "rows" to confirm, or set it to "replay" and rebuild'
                 )
             older = f"AND version <= {lives[0].version - is_truncation}"
-            await owner.execute(tx, sql.delete_streams(streams, older, may_keep=True, spared=spared))
+            await owner.execute(tx, sql.delete_streams(streams, older, may_keep=True))
         elif streams:
             own = {event.position for event in events}.union(*(life.positions for life in lives))
             columns, rest = ("position", "AND version IS NOT NULL") if plan == "rows" else ("DISTINCT 0", "")
@@ -285,7 +187,7 @@ class Removals:
                 log.warning("%s is refilling its tables: at position %d of %d", owner, event.position, head)
         await self.apply_unless_orphans(tx, owner.applicable(page, skipped))
         for stream in before.keys() - await owner.execute(tx, sql.streams_to_reset()):
-            if await _replay.last_version(self.store, stream) is None:
+            if not await _replay.is_stream(self.store, stream):
                 raise InvalidTable(
                     f"table {before[stream]} of {owner} has rows of the unknown stream {stream!r}, which a refill would"
                     " lose; insert them in `schema`, or define reset() to keep them"

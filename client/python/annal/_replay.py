@@ -75,12 +75,12 @@ async def has_events(store: AsyncClient, query: Query, name: str, position: int)
         return False
 
 
-async def last_version(store: AsyncClient, name: str | None) -> int | None:
-    """Return None unless a stream with this name has ever existed, among those that the client may read."""
+async def is_stream(store: AsyncClient, name: str | None) -> bool:
+    """Return whether a stream with this name has ever existed, among those that the client may read."""
     try:
-        return (await store.stream_info(name)).version if name else None
+        return bool(name and await store.stream_info(name))
     except (errors.StreamNotFound, errors.InvalidArgument, errors.AccessDenied):
-        return None
+        return False
 
 
 async def follows_gap(store: AsyncClient, event: Event) -> bool:

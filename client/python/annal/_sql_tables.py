@@ -102,8 +102,8 @@ class Tables:
         """Run `schema`."""
         raise NotImplementedError
 
-    def _delete(self, tables: Sequence[str], where: str, *values: Any) -> Script[None]:
-        """Delete rows from these tables, in an order that their foreign keys allow."""
+    def _delete(self, where: str, *values: Any) -> Script[None]:
+        """Delete rows from all tables, in an order that their foreign keys allow."""
         raise NotImplementedError
 
     def _is_same_table(self, one: str, other: str) -> Script[bool]:
@@ -406,13 +406,12 @@ class Tables:
                 rows += yield self._sql(f"SELECT {columns} FROM {table} WHERE {where} {rest}", *values)
         return rows
 
-    def delete(self, where: str, *values: Any, may_keep: bool = False, spared: Collection[str] = ()) -> Script[None]:
+    def delete(self, where: str, *values: Any, may_keep: bool = False) -> Script[None]:
         """A trigger can write to a table that is already done, so each table may need a pass of its own."""
-        tables = [table for table in self.model.tables if table not in spared]
-        for _ in range(len(tables) + (not may_keep)):
-            yield from self._delete(tables, where, *values)
+        for _ in range(len(self.model.tables) + (not may_keep)):
+            yield from self._delete(where, *values)
             yield from self.check_sees_all_rows()  # under the deletion's locks
-            for table in tables:
+            for table in self.model.tables:
                 # With LIMIT 1, PostgreSQL would expect an early match and scan the table instead of its index.
                 if (yield self._sql(f"SELECT count(*) FROM {table} WHERE {where}", *values))[0][0]:
                     break
@@ -423,11 +422,9 @@ class Tables:
             raise InvalidTable(f"{problem}; drop it, or define forget() and reset()")
         self.warn(problem)
 
-    def delete_streams(
-        self, streams: Sequence[str], rest: str = "", *, may_keep: bool = False, spared: Collection[str] = ()
-    ) -> Script[None]:
+    def delete_streams(self, streams: Sequence[str], rest: str = "", *, may_keep: bool = False) -> Script[None]:
         for where, values in (yield from self._chunks(streams)):
-            yield from self.delete(f"{where} {rest}", *values, may_keep=may_keep, spared=spared)
+            yield from self.delete(f"{where} {rest}", *values, may_keep=may_keep)
         for insert in self.initial_inserts_of(streams):
             yield insert, ()
 
@@ -447,10 +444,10 @@ class Tables:
 
     def forget(self, life: Life) -> Script[None]:
         if life.what == "erased":
-            yield from self._delete(self.model.tables, at_positions(life.positions))
+            yield from self._delete(at_positions(life.positions))
         elif (yield from self._storable([life.stream])):
             last = life.version - (life.what == "truncated")
-            yield from self._delete(self.model.tables, "stream = ? AND version <= ?", life.stream, last)
+            yield from self._delete("stream = ? AND version <= ?", life.stream, last)
 
     def reset(self) -> Script[None]:
         if self.inherits("reset"):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -142,10 +142,10 @@ class SqliteTables(Tables):
                 )
         return None
 
-    def _delete(self, tables: Sequence[str], where: str, *values: Any) -> Script[None]:
+    def _delete(self, where: str, *values: Any) -> Script[None]:
         # An index with external content needs the rows that it forgets, and must not forget them twice.
         indexes = {bare(name): has_trigger for name, sql, has_trigger in (yield FULL_TEXT, ()) if CONTENT.search(sql)}
-        tables = [table for table in tables if not indexes.get(bare(table))]
+        tables = [table for table in self.model.tables if not indexes.get(bare(table))]
         queue = sorted(tables, key=lambda table: bare(table) not in indexes)
         for turn, table in enumerate(queue):
             if turn == len(tables) ** 2:  # no order works, so the commit decides

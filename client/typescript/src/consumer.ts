@@ -50,7 +50,7 @@ export abstract class Consumer extends Runner {
   private storeAt = 0;
   /** The failure that is stopping the consumer. It is reported after the last checkpoint, which would end the report. */
   private stoppedBy: ReportedFailure | undefined;
-  readonly onError: FailurePolicy<never>;
+  protected readonly onError: FailurePolicy<never>;
   private subscription: Subscription | undefined;
 
   constructor(

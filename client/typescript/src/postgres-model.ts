@@ -247,16 +247,11 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
    * Foreign keys are checked at the end of a statement, so one statement covers all tables. If a trigger changes a row
    * that the statement has yet to delete, the tables take turns in the same order instead.
    */
-  protected async delete(
-    connection: PostgresConnection,
-    tables: readonly string[],
-    where: string,
-    ...values: Value[]
-  ): Promise<void> {
-    const statements = tables.map((table) => `DELETE FROM ${table} WHERE ${where}`);
+  protected async delete(connection: PostgresConnection, where: string, ...values: Value[]): Promise<void> {
+    const statements = this.tables.map((table) => `DELETE FROM ${table} WHERE ${where}`);
     const parts = statements.slice(0, -1).map((statement, number) => `annal_${number} AS (${statement})`);
     const sql = `WITH ${parts.join(", ")} ${statements.at(-1)}`;
-    const combined = () => this.change(connection, sql, ...tables.flatMap(() => values));
+    const combined = () => this.change(connection, sql, ...this.tables.flatMap(() => values));
     if (parts.length === 0 || (await attempt(connection, CHANGED_BY_TRIGGER, combined)))
       for (const statement of statements.reverse()) await this.change(connection, statement, ...values);
   }

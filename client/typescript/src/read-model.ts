@@ -287,7 +287,7 @@ export class ReadModelConsumer extends Consumer {
   }
 
   /** Returns whether apply() has failed because of the database, in which case its event must not be skipped. */
-  async hasDatabaseFailed(transaction: unknown, error: unknown): Promise<boolean> {
+  private async hasDatabaseFailed(transaction: unknown, error: unknown): Promise<boolean> {
     return (
       blamesDatabase(error, { ifAborted: true }) ??
       this.load(transaction).then(
@@ -535,8 +535,7 @@ export class ReadModelConsumer extends Consumer {
           const plan = await planner?.nextPlan(removal, violation);
           if (plan) removal = await planner?.prepare(life, position, plan);
           mayTryRemedy = plan === "replay";
-        } else if (violation && event)
-          [removal, mayTryRemedy] = [await planner?.lookAhead(event, checksEachEvent), false];
+        } else if (violation && event) [removal, mayTryRemedy] = [await planner?.lookAhead(event), false];
         else if (life) removal ??= await planner?.prepare(life, position);
         violation = undefined;
         await this.commit(position, work);
@@ -559,7 +558,7 @@ export class ReadModelConsumer extends Consumer {
     if (this.done > position) this.startOver(); // a refill has overtaken the subscription
   }
 
-  async applyChecked(transaction: unknown, event: StoredEvent, checksEachEvent: boolean): Promise<void> {
+  private async applyChecked(transaction: unknown, event: StoredEvent, checksEachEvent: boolean): Promise<void> {
     const count = async () => (checksEachEvent && (await this.sql?.countViolations(transaction))) || 0;
     const violations = await count();
     await this.apply(transaction, event);

@@ -3,15 +3,14 @@
  *
  * prepare() reads from the store before the transaction begins, and carryOut() changes the rows inside it. A plan that
  * the model has not declared gives way to the next one if the database rejects it: "rows", "replay", "refill".
- * Where the default "rows" is in doubt, a dry run shows what apply() does with the rows.
  */
 
 import type { Client } from "./client.js";
-import { blamesDatabase, databaseCode, InvalidTable, MissingParent, violatedKey } from "./database-errors.js";
+import { databaseCode, InvalidTable, violatedKey } from "./database-errors.js";
 import type { Life, StoredEvent } from "./events.js";
 import { type Query, queryToWire, withinStream } from "./query.js";
 import type { ReadModelConsumer } from "./read-model.js";
-import { eventsOf, followsGap, hasEvents, lastVersion, origins, streamsOf } from "./replay.js";
+import { eventsOf, followsGap, hasEvents, isStream, origins, streamsOf } from "./replay.js";
 import { Interrupted } from "./runner.js";
 import { atPositions, type Plan, type SqlModel } from "./sql-models.js";
 import { REPEAT_MS, warn } from "./warnings.js";
@@ -30,12 +29,7 @@ export interface Removal {
   events: StoredEvent[];
   /** The positions of erased events that have rows, but no longer match the query. */
   strays?: number[];
-  /** The tables that a truncation leaves alone. */
-  spared?: string[];
 }
-
-/** The number of a stream's rows in each table, and of the events that apply() has rejected. */
-type DryRun = { rows: number[]; failures: number };
 
 export const isDeletion = ({ what }: Life) => what !== "erased" && what !== "undeleted";
 export const hasData = (event: StoredEvent) => !event.erased || event.dataBytes.length > 0;
@@ -46,8 +40,6 @@ export class Removals {
   private purgeUntil = 0;
   /** The position of each stream's last removal, up to `searchedUntil`. */
   private readonly ahead = new Map<string, number>();
-  /** Under "rows", these are kept apart from `ahead`. */
-  private readonly truncations = new Map<string, Notice>();
   private searchedUntil = 0;
 
   constructor(
@@ -86,11 +78,8 @@ export class Removals {
     const streams = await streamsOf(client, query, life, position);
     const strays = sql.plan === "rows" && life.what === "erased" ? await this.strays(life, streams, position) : [];
     let plan = wanted;
-    if (plan === "rows" && !sql.options.onRemoval) {
-      const spared = (await this.rowsNameEvents(life, streams, position)) && (await this.tablesInUse(life, position));
-      if (!spared) plan = sql.confusesStreams ? "refill" : "replay";
-      else if (spared.length > 0) return { plan, life, streams, events: [], spared };
-    }
+    if (plan === "rows" && !(sql.options.onRemoval || (await this.rowsNameEvents(life, streams, position))))
+      plan = sql.confusesStreams ? "refill" : "replay";
     const replays = plan !== "refill" && (!isDeletion(life) || (plan === "replay" && life.what === "truncated"));
     return { plan, life, streams, strays, events: replays ? await eventsOf(client, query, streams, position) : [] };
   }
@@ -100,76 +89,13 @@ export class Removals {
     const last = this.sql.confusesStreams ? "" : "ORDER BY version DESC LIMIT 1";
     let rows = await this.rows("position, version", streams, `AND version IS NOT NULL ${last}`);
     if (rows.length === 0) rows = await this.rows("position, version", streams, "LIMIT 1");
-    // The latest row to be deleted must not be that of a remaining event.
-    const latest = `AND version < ${life.version} AND position > 0 ORDER BY position DESC LIMIT 1`;
-    if (life.what === "truncated") rows.push(...(await this.rows("position, version", streams, latest)));
     if (!rows.flat().every((value) => /^\d{1,15}$/.test(value))) return false;
     const versions = new Map(rows.map(([at, version]) => [Number(at), Number(version)]));
     const found = await this.origins([...versions.keys()], position);
-    const unconfirmed = [...versions].reduce((most, [at, one]) => (found.has(at) ? most : Math.max(most, one)), 0);
-    if (isDeletion(life) && unconfirmed >= life.version) {
-      const end = life.what === "truncated" ? await lastVersion(this.client, life.stream) : life.version;
-      if (end !== undefined && unconfirmed > end) return false;
-    }
-    return [...found].every(([at, { stream, version }]) => streams.includes(stream) && version === versions.get(at));
-  }
-
-  /**
-   * Returns the tables that would lose all rows of a truncated stream, although its remaining events share them.
-   * Returns undefined if no other row would survive either, so that a replay destroys nothing more.
-   */
-  private async tablesInUse({ what, stream, version }: Life, position: number): Promise<string[] | undefined> {
-    if (what !== "truncated") return [];
-    const older = `version < ${version}`;
-    const counts = await this.rows(`count(*) AS total, count(CASE WHEN ${older} THEN 1 END) AS older`, [stream]);
-    const emptied = counts.flatMap(([total, old], table) => (total !== "0" && total === old ? [table] : []));
-    const events = emptied.length > 0 ? await eventsOf(this.client, this.query, [stream], position) : [];
-    const left = events.length > 0 && (await this.dryRun([stream], `AND ${older}`, [], stream));
-    if (!left) return [];
-    let shared: number[] = [];
-    // The last event usually settles it.
-    for (const some of [events.slice(-1), events]) {
-      const alone = await this.dryRun([stream], "", some, stream);
-      const written = emptied.filter((table) => alone?.rows[table] && !left.rows[table]);
-      const both = written.length > 0 && (await this.dryRun([stream], `AND NOT ${older}`, some, stream));
-      // Rows that are not shared add up.
-      if (alone && both && both.failures <= alone.failures)
-        shared = written.filter((one) => Number(both.rows[one]) < Number(counts[one]?.[0]) + Number(alone.rows[one]));
-      if (shared.length === emptied.length) break;
-    }
-    if (shared.length > 0 && !left.rows.some(Boolean)) return undefined;
-    return this.sql.tables.filter((_, table) => shared.includes(table));
-  }
-
-  /**
-   * Deletes rows, applies events, counts one stream's rows, and rolls back. Returns undefined if a constraint or
-   * trigger prevents that.
-   */
-  private dryRun(streams: string[], rest: string, events: StoredEvent[], counted: string, checksEachEvent = false) {
-    const { owner, sql } = this;
-    const run = async (transaction: unknown): Promise<DryRun> => {
-      let failures = 0;
-      await sql.change(transaction, "SAVEPOINT annal_dry_run");
-      await sql.deleteStreams(transaction, streams, rest);
-      await sql.checkDeferredKeys(transaction, counted);
-      for (const event of events) {
-        await sql.change(transaction, "SAVEPOINT annal_event");
-        await owner.applyChecked(transaction, event, checksEachEvent).catch(async (error) => {
-          if (await owner.hasDatabaseFailed(transaction, error)) throw error;
-          failures++;
-          // This fails if SQLite has ended the transaction.
-          await sql.change(transaction, "ROLLBACK TO annal_event").catch(() => Promise.reject(error));
-        });
-        await sql.change(transaction, "RELEASE annal_event");
-      }
-      const rows = (await sql.rows(transaction, "count(*)", [counted])).flat().map(Number);
-      await sql.change(transaction, "ROLLBACK TO annal_dry_run");
-      return { rows, failures };
-    };
-    return owner.transaction(run).catch((error) => {
-      const isRejected = blamesDatabase(error, { ifAborted: true }) === false;
-      if (isRejected || error instanceof InvalidTable || error instanceof MissingParent) return undefined;
-      throw error;
+    return [...versions].every(([at, version]) => {
+      const event = found.get(at);
+      if (event) return streams.includes(event.stream) && event.version === version;
+      return version <= life.version || !["deleted", "tombstoned"].includes(life.what);
     });
   }
 
@@ -196,7 +122,7 @@ export class Removals {
    * A model that lags never receives removed events, so a valid event can violate a key before the notification
    * arrives. Returns the removals that are still to come, followed by the event.
    */
-  async lookAhead(event: StoredEvent, checksEachEvent: boolean): Promise<Removal | undefined> {
+  async lookAhead(event: StoredEvent): Promise<Removal | undefined> {
     const { client, query, ahead } = this;
     const [{ io }, head] = [client.appender.requests, await client.head()];
     let at = Math.max(this.searchedUntil, this.cleanUntil, event.position - 1);
@@ -208,50 +134,19 @@ export class Removals {
         const batch = await io.next(subscription);
         if (!batch) throw new Interrupted();
         at = batch.position;
-        if (this.sql.plan === "rows" && batch.life?.what === "truncated")
-          this.truncations.set(batch.life.stream, { life: batch.life, position: at });
-        else if (batch.life) for (const stream of await streamsOf(client, query, batch.life, at)) ahead.set(stream, at);
+        if (this.sql.plan === "rows" && batch.life?.what === "truncated") continue; // it must not cause a replay
+        if (batch.life) for (const stream of await streamsOf(client, query, batch.life, at)) ahead.set(stream, at);
       }
     } finally {
       io.unfollow(subscription);
     }
     this.searchedUntil = at;
     for (const [stream, last] of ahead) if (last < event.position) ahead.delete(stream);
-    const streams = [...ahead.keys(), ...(await this.truncatedObstacles(event, checksEachEvent))];
+    const streams = [...ahead.keys()];
     if (streams.length === 0) return undefined;
     if (this.sql.plan === "refill") return { plan: "refill", streams, events: [] };
     const earlier = (await eventsOf(client, query, streams, at)).filter((one) => one.position < event.position);
     return { plan: "replay", streams, events: [...earlier, event] };
-  }
-
-  /**
-   * Returns the streams with a truncation ahead whose rows keep out the event. Replaying the others would change their
-   * totals for nothing.
-   */
-  private async truncatedObstacles(event: StoredEvent, checksEachEvent: boolean): Promise<string[]> {
-    const { ahead, truncations, owner } = this;
-    if (this.sql.options.onRemoval) return [];
-    for (const [stream, { position }] of truncations) if (position < event.position) truncations.delete(stream);
-    let needed = [...truncations.keys()].filter((stream) => stream !== event.stream && !ahead.has(stream)).sort();
-    if (needed.length > 0 && owner.onError !== "stop" && owner.onError !== "retry") {
-      // The program may expect duplicates, so suspect only streams of which it can have missed an event.
-      const rows = await this.rows("stream, max(version)", needed, "GROUP BY stream");
-      const outdated = rows.filter(([one = "", last]) => Number(last) + 1 < (truncations.get(one)?.life.version ?? 0));
-      needed = [...new Set(outdated.map(([stream = ""]) => stream))].sort();
-    }
-    const fitsWithout = async (streams: string[]) => {
-      const others = [...streams, ...ahead.keys()].filter((stream) => stream !== event.stream);
-      return (await this.dryRun(others, "", [event], event.stream, checksEachEvent))?.failures === 0;
-    };
-    if (!(needed.length > 0 && (await fitsWithout(needed)))) return [];
-    const groups = [needed]; // to bisect
-    for (const group of groups) {
-      const [members, half] = [new Set(group), Math.floor(group.length / 2)];
-      const others = needed.filter((stream) => !members.has(stream));
-      if (await fitsWithout(others)) needed = others;
-      else if (half > 0) groups.push(group.slice(0, half), group.slice(half));
-    }
-    return needed;
   }
 
   /** Returns the position that the model has reached. */
@@ -261,12 +156,12 @@ export class Removals {
     if (plan === "rows" && life && isDeletion(life)) {
       if (life.what === "truncated" && !(sql.options.onRemoval || sql.isKeyedByEvent)) {
         sql.warn(
-          `read model '${this.owner.name}' can delete rows with a truncated version, even if later events have ` +
+          `read model '${this.owner.name}' deletes the rows with a truncated version, even if later events have ` +
             "changed them, and keeps whatever later rows hold of truncated events, even if these are erased; " +
             'set onRemoval to "rows" to confirm, or set it to "replay" and rebuild',
         );
       }
-      await sql.forget(transaction, life, removal.spared);
+      await sql.forget(transaction, life);
     } else if (streams.length > 0) {
       const own = new Set([...events.map((event) => event.position), ...(life?.positions ?? [])]);
       const [columns, rest] = plan === "rows" ? ["position", "AND version IS NOT NULL"] : ["DISTINCT 0", ""];
@@ -308,7 +203,7 @@ export class Removals {
     }
     const after = await sql.streamsToReset(transaction);
     for (const [stream, table] of before) {
-      if (after.has(stream) || (await lastVersion(client, stream)) !== undefined) continue;
+      if (after.has(stream) || (await isStream(client, stream))) continue;
       throw new InvalidTable(
         `table ${table} of read model '${owner.name}' has rows of the unknown stream ${JSON.stringify(stream)}, which ` +
           "a refill would lose; insert them in `schema`, or define reset() to keep them",

@@ -72,12 +72,12 @@ export async function hasEvents(client: Client, query: Query, name: string, posi
   }
 }
 
-/** Returns undefined unless a stream with this name has ever existed, among those that the client may read. */
-export async function lastVersion(client: Client, name: string | null): Promise<number | undefined> {
+/** Returns whether a stream with this name has ever existed, among those that the client may read. */
+export async function isStream(client: Client, name: string | null): Promise<boolean> {
   try {
-    return name ? (await client.streamInfo(name)).version : undefined;
+    return Boolean(name && (await client.streamInfo(name)));
   } catch (error) {
-    if ([StreamNotFound, InvalidArgument, AccessDenied].some((kind) => error instanceof kind)) return undefined;
+    if ([StreamNotFound, InvalidArgument, AccessDenied].some((kind) => error instanceof kind)) return false;
     throw error;
   }
 }

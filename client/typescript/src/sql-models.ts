@@ -137,13 +137,8 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   protected abstract sharedKeys(transaction: Transaction, table: string): Promise<{ name: string }[]>;
   /** Runs `schema`. */
   protected abstract create(transaction: Transaction): unknown;
-  /** Deletes rows from these tables, in an order that their foreign keys allow. */
-  protected abstract delete(
-    transaction: Transaction,
-    tables: readonly string[],
-    where: string,
-    ...values: Value[]
-  ): Promise<void>;
+  /** Deletes rows from all tables, in an order that their foreign keys allow. */
+  protected abstract delete(transaction: Transaction, where: string, ...values: Value[]): Promise<void>;
   /** Checks deferred constraints before the commit. Throws the database's error, or counts the violating rows. */
   abstract countViolations(transaction: Transaction): Promise<number>;
   /** Describes why a statement could miss rows of the table without an error. */
@@ -394,19 +389,13 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   /** A trigger can write to a table that is already done, so each table may need a pass of its own. */
-  async deleteChecked(
-    transaction: Transaction,
-    where: string,
-    values: Value[] = [],
-    mayKeep = false,
-    tables = this.tables,
-  ): Promise<void> {
+  async deleteChecked(transaction: Transaction, where: string, values: Value[] = [], mayKeep = false): Promise<void> {
     let kept = "";
-    for (let pass = Number(mayKeep); pass <= tables.length; pass++) {
-      await this.delete(transaction, tables, where, ...values);
+    for (let pass = Number(mayKeep); pass <= this.tables.length; pass++) {
+      await this.delete(transaction, where, ...values);
       await this.checkSeesAllRows(transaction); // under the deletion's locks
       kept = "";
-      for (const table of tables) {
+      for (const table of this.tables) {
         // With LIMIT 1, PostgreSQL would expect an early match and scan the table instead of its index.
         const select = `SELECT count(*) AS remaining FROM ${table} WHERE ${where}`;
         const [row] = await this.select<{ remaining: unknown }>(transaction, select, ...values);
@@ -419,15 +408,9 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     this.warn(problem);
   }
 
-  async deleteStreams(
-    transaction: Transaction,
-    streams: string[],
-    rest = "",
-    mayKeep = false,
-    tables = this.tables,
-  ): Promise<void> {
+  async deleteStreams(transaction: Transaction, streams: string[], rest = "", mayKeep = false): Promise<void> {
     for (const [where, ...values] of await this.chunks(transaction, streams))
-      await this.deleteChecked(transaction, `${where} ${rest}`, values, mayKeep, tables);
+      await this.deleteChecked(transaction, `${where} ${rest}`, values, mayKeep);
     for (const insert of this.initialInsertsOf(streams)) await this.change(transaction, insert);
   }
 
@@ -456,12 +439,11 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   /** The default deletes the rows of single events, by the columns position, stream and version. */
-  async forget(transaction: Transaction, life: Life, spared: string[] = []): Promise<unknown> {
+  async forget(transaction: Transaction, life: Life): Promise<unknown> {
     if (this.options.forget) return this.options.forget(transaction, life);
-    if (life.what === "erased") return this.delete(transaction, this.tables, atPositions(life.positions ?? []));
+    if (life.what === "erased") return this.delete(transaction, atPositions(life.positions ?? []));
     const last = life.version - Number(life.what === "truncated");
-    const tables = this.tables.filter((table) => !spared.includes(table));
-    return this.deleteStreams(transaction, [life.stream], `AND version <= ${last}`, true, tables);
+    return this.deleteStreams(transaction, [life.stream], `AND version <= ${last}`, true);
   }
 
   async reset(transaction: Transaction): Promise<unknown> {

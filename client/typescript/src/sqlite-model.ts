@@ -232,15 +232,10 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
   }
 
   /** An index with external content needs the rows that it forgets, and must not forget them twice. */
-  protected async delete(
-    database: Database,
-    from: readonly string[],
-    where: string,
-    ...values: Value[]
-  ): Promise<void> {
+  protected async delete(database: Database, where: string, ...values: Value[]): Promise<void> {
     const external = (await this.fullTextIndexes()).filter(({ sql }) => CONTENT.test(sql));
     const indexOf = (table: string) => external.find(({ name }) => bare(name) === bare(table));
-    const tables = from.filter((table) => !indexOf(table)?.has_trigger);
+    const tables = this.tables.filter((table) => !indexOf(table)?.has_trigger);
     const queue = [...tables.filter(indexOf), ...tables.filter((table) => !indexOf(table))];
     for (const [turn, table] of queue.entries()) {
       // If no order satisfies the foreign keys, the commit decides.
