@@ -1,7 +1,7 @@
 #include "node/offline/restore_consumers.h"
 
 #include "base/visible.h"
-#include "node/group/journal.h"
+#include "node/offline/stored_journal.h"
 #include "storage/format/system_record.h"
 
 #include <inttypes.h>
@@ -15,9 +15,7 @@ struct consumer {
 		handled; /* it had handled all events up to this position; UINT64_MAX: it did not exist */
 	bool has_moved; /* it has written a record since the mistake */
 	bool is_deleted;
-	uint64_t version; /* of the last record in `journal` */
-	struct buffer
-		journal; /* a group's records before the mistake, from a snapshot on and without a gap */
+	struct stored_journal journal;       /* a group's records before the mistake */
 	struct group_definition *definition; /* a group's last one, or NULL */
 };
 
@@ -26,53 +24,16 @@ static struct consumer *consumer_at(const struct restore_consumers *consumers, u
 	return &((struct consumer *)(void *)consumers->all.data)[index];
 }
 
-/* The floor does not depend on keys, so each event can stand in a stream of its own. */
-static int invent_event(void *name, uint64_t position, struct record *event, struct error *error)
-{
-	(void)error;
-	memcpy(name, &position, sizeof position);
-	*event = (struct record){.position = position, .stream = span_of(name, sizeof position)};
-	return 0;
-}
-
 /* Returns the floor of the group whose journal consists of these stored records: UINT64_MAX if it is deleted, 0 if unknown. */
 static uint64_t floor_of(struct span stored)
 {
-	uint64_t name;
-	struct group_journal_load load = {
-		.limits = &group_default_limits, .find_event = invent_event, .arg = &name};
-	struct system_checkpoint checkpoint;
-	struct group_table *table = NULL;
-	struct buffer records = {0};
-	struct record record;
-	struct error error;
+	struct group_table *table;
 	uint64_t floor = 0;
 
-	while (stored.size > 0 && record_parse(stored, &record) == 0 &&
-	       system_checkpoint_parse(&record, &checkpoint) == 0) {
-		const struct group_journal_record next = {checkpoint.epoch, checkpoint.group};
-
-		buffer_append(&records, &next, sizeof next);
-		stored = span_of(stored.data + record.bytes.size, stored.size - record.bytes.size);
-	}
-	load.records = (const void *)records.data;
-	load.count = records.size / sizeof *load.records;
-	if (load.count > 0 && group_journal_load(&load, &table, &error) == 0)
+	if (stored_journal_load(stored, &table))
 		floor = table != NULL ? group_table_progress(table, INT64_MAX).floor : UINT64_MAX;
 	group_table_free(table);
-	buffer_close(&records);
 	return floor;
-}
-
-/* If garbage collection has removed a record before it was copied, the journal ends there, which only lowers its floor. */
-static void extend_journal(struct consumer *consumer, const struct record *record, bool is_snapshot)
-{
-	if (is_snapshot)
-		buffer_clear(&consumer->journal);
-	else if (consumer->journal.size == 0 || record->version != consumer->version + 1)
-		return;
-	buffer_append_span(&consumer->journal, record->bytes);
-	consumer->version = record->version;
 }
 
 static void lower(struct consumer *consumer, uint64_t position)
@@ -104,11 +65,11 @@ static void note_group(struct consumer *consumer, const struct record *record, s
 		consumer->is_deleted = group_journal_is_deleted(entry);
 	}
 	if (!is_since) {
-		extend_journal(consumer, record, is_snapshot);
+		stored_journal_extend(&consumer->journal, record, is_snapshot);
 		return;
 	}
 	if (!consumer->has_moved && record->version > 1)
-		lower(consumer, floor_of(buffer_span(&consumer->journal)));
+		lower(consumer, floor_of(buffer_span(&consumer->journal.records)));
 	if (is_snapshot) /* it may be a reset */
 		lower(consumer, floor_of(record->bytes));
 }
@@ -218,7 +179,7 @@ void restore_consumers_report(const struct restore_consumers *consumers,
 void restore_consumers_close(struct restore_consumers *consumers)
 {
 	for (uint32_t i = 0; i < consumers->names.count; i++) {
-		buffer_close(&consumer_at(consumers, i)->journal);
+		buffer_close(&consumer_at(consumers, i)->journal.records);
 		group_definition_release(consumer_at(consumers, i)->definition);
 	}
 	map_close(&consumers->names);

@@ -4,10 +4,9 @@
 #include "base/format/seal.h"
 #include "base/memory.h"
 #include "base/text.h"
-#include "node/group/journal.h"
 #include "node/offline/subcommand.h"
+#include "node/offline/tag_groups.h"
 #include "node/offline/tagger.h"
-#include "storage/format/system_record.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -18,31 +17,22 @@
 
 struct tally {
 	uint64_t events[TAG_OUTCOMES];
-	bool covers_event, has_value;
+	bool has_value;
 	struct buffer misses; /* lines of the report */
 };
 
-/* A consumer group that selects or orders by tags, or once did. */
-struct tag_group {
-	struct group_definition *definition; /* NULL: it is deleted, or no longer uses tags */
-	uint64_t gained, rekeyed;            /* events */
-};
+/* The value of a type or category in a rule. */
+enum { NAME_UNSEEN, NAME_SEEN, NAME_WITH_VALUE };
 
 struct restore_tags {
-	struct tag_rules rules; /* a type or category has the value 1 once it has been seen */
+	struct tag_rules rules;
 	bool allows_missed;
 	struct tagger tagger;
 	struct tally tallies[LIMIT_TAG_RULES];
-	struct map group_names; /* in the order of `groups` */
-	struct buffer groups;
+	struct tag_groups groups;
 	struct buffer record, rewritten;
 	uint64_t hash; /* the running hash after the rewritten items */
 };
-
-static struct tag_group *group_at(const struct restore_tags *tags, uint64_t index)
-{
-	return &((struct tag_group *)(void *)tags->groups.data)[index];
-}
 
 static int read_rules(struct tag_rules *rules, const char *path, struct error *error)
 {
@@ -84,12 +74,9 @@ void restore_tags_free(struct restore_tags *tags)
 		return;
 	for (uint32_t i = 0; i < tags->rules.count; i++)
 		buffer_close(&tags->tallies[i].misses);
-	for (uint32_t i = 0; i < tags->group_names.count; i++)
-		group_definition_release(group_at(tags, i)->definition);
 	tag_rules_close(&tags->rules);
 	tagger_close(&tags->tagger);
-	map_close(&tags->group_names);
-	buffer_close(&tags->groups);
+	tag_groups_close(&tags->groups);
 	buffer_close(&tags->record);
 	buffer_close(&tags->rewritten);
 	memory_free(tags);
@@ -106,86 +93,19 @@ static bool add_tags(struct restore_tags *tags, const struct backup_item *item)
 			    seal_is_emptied(seal_size(item->bytes)));
 }
 
-/* ---- consumer groups ---- */
-
-static bool uses_tags(const struct group_definition *definition)
-{
-	for (uint32_t i = 0; i < query_item_count(&definition->query); i++)
-		if (query_item(&definition->query, i)->count[QUERY_TAGS] > 0)
-			return true;
-	return definition->settings.key_kind == GROUP_KEY_TAG;
-}
+/* ---- trying the rules ---- */
 
 void restore_tags_note_group(struct restore_tags *tags, const struct record *record)
 {
-	struct system_checkpoint checkpoint;
-
-	if (!span_extends(record->stream, SYSTEM_GROUP_PREFIX) ||
-	    system_checkpoint_parse(record, &checkpoint) != 0 ||
-	    !group_journal_is_snapshot(checkpoint.group))
-		return;
-	const struct span name = system_name(record->stream, SYSTEM_GROUP_PREFIX);
-	const uint64_t *index = map_get(&tags->group_names, name);
-	struct tag_group group = {.definition = group_journal_read_definition(checkpoint.group)};
-
-	if (group.definition != NULL && !uses_tags(group.definition)) {
-		group_definition_release(group.definition);
-		group.definition = NULL;
-	}
-	if (index != NULL) {
-		group_definition_release(group_at(tags, *index)->definition);
-		*group_at(tags, *index) = group;
-	} else if (group.definition != NULL) {
-		(void)map_put(&tags->group_names, name, tags->group_names.count);
-		buffer_append(&tags->groups, &group, sizeof group);
-	}
+	tag_groups_note(&tags->groups, record);
 }
 
-static void try_group(struct tag_group *group, const struct record *before,
-		      const struct record *after)
+static void note_seen(struct map *names, struct span name, const struct tag_result *result)
 {
-	const struct group_definition *definition = group->definition;
+	uint64_t *state = names->count > 0 ? map_get(names, name) : NULL;
 
-	if (definition == NULL || !query_matches(&definition->query, after))
-		return;
-	if (!query_matches(&definition->query, before))
-		group->gained++;
-	else if (!span_equal(group_definition_key(definition, before),
-			     group_definition_key(definition, after)))
-		group->rekeyed++;
-}
-
-/* Returns false if a key changes, because the group's journal relies on the former keys. */
-static bool check_group(const struct tag_group *group, struct span name)
-{
-	char shown[SHOWN_BYTES];
-
-	text_copy_name(name, shown, sizeof shown);
-	if (group->rekeyed > 0)
-		fprintf(stderr,
-			"annald: group %s is ordered by a tag that the rules add to %" PRIu64
-			" of its events. Note its settings and floor with `annal group get`, "
-			"delete "
-			"it before the backup, and create it again with --after FLOOR\n",
-			shown, group->rekeyed);
-	else if (group->gained > 0)
-		fprintf(stderr,
-			"annald: warning: the query of group %s matches more events with the new "
-			"tags (%" PRIu64
-			"). The group does not go back for those that it has passed, "
-			"unless you reset it\n",
-			shown, group->gained);
-	return group->rekeyed == 0;
-}
-
-/* ---- trying the rules ---- */
-
-static void note_seen(struct map *names, struct span name)
-{
-	uint64_t *seen = names->count > 0 ? map_get(names, name) : NULL;
-
-	if (seen != NULL)
-		*seen = 1;
+	if (state != NULL && *state != NAME_WITH_VALUE)
+		*state = result->has_value ? NAME_WITH_VALUE : NAME_SEEN;
 }
 
 static void count(struct tally *tally, const struct tag_result *result, const struct record *event)
@@ -193,7 +113,6 @@ static void count(struct tally *tally, const struct tag_result *result, const st
 	char type[SHOWN_BYTES];
 
 	tally->events[result->outcome]++;
-	tally->covers_event |= result->outcome != TAG_NOT_COVERED;
 	tally->has_value |= result->has_value;
 	if (result->outcome != TAG_MISSED || tally->events[TAG_MISSED] > MISSES_SHOWN)
 		return;
@@ -211,12 +130,12 @@ void restore_tags_try(struct restore_tags *tags, const struct backup_item *item)
 	const bool has_changed = add_tags(tags, item);
 
 	for (uint32_t i = 0; i < tags->rules.count; i++) {
-		note_seen(&tags->rules.all[i].types, event->type);
-		note_seen(&tags->rules.all[i].categories, category);
+		note_seen(&tags->rules.all[i].types, event->type, &tags->tagger.results[i]);
+		note_seen(&tags->rules.all[i].categories, category, &tags->tagger.results[i]);
 		count(&tags->tallies[i], &tags->tagger.results[i], event);
 	}
-	for (uint32_t i = 0; has_changed && i < tags->group_names.count; i++)
-		try_group(group_at(tags, i), event, &tags->tagger.tagged);
+	if (has_changed)
+		tag_groups_try(&tags->groups, event, &tags->tagger.tagged);
 }
 
 static void print_tally(uint32_t number, const struct tag_rule *rule, const struct tally *tally)
@@ -239,13 +158,20 @@ static bool check_names(uint32_t number, const char *kind, const struct map *nam
 	bool is_good = true;
 
 	for (uint32_t i = 0; i < names->count; i++) {
-		if (names->entries[i].value != 0)
+		if (names->entries[i].value == NAME_WITH_VALUE)
 			continue;
 		text_copy_name(map_key(names, &names->entries[i]), shown, sizeof shown);
-		fprintf(stderr,
-			"annald: rule %" PRIu32
-			": no event has the %s '%s'; correct the name, or remove it\n",
-			number, kind, shown);
+		if (names->entries[i].value == NAME_UNSEEN)
+			fprintf(stderr,
+				"annald: rule %" PRIu32
+				": no event has the %s '%s'; correct the name, or remove it\n",
+				number, kind, shown);
+		else
+			fprintf(stderr,
+				"annald: rule %" PRIu32
+				" finds a usable value in no event of the %s '%s'; check its "
+				"field, types and categories, or remove the name\n",
+				number, kind, shown);
 		is_good = false;
 	}
 	return is_good;
@@ -260,10 +186,7 @@ static bool check_rule(const struct restore_tags *tags, uint32_t index)
 
 	if (!check_names(index + 1, "category", &rule->categories) || !has_types)
 		return false;
-	if (!tally->covers_event)
-		problem = "covers no event; an event needs one of its types and one of its "
-			  "categories";
-	else if (!tally->has_value)
+	if (!tally->has_value)
 		problem = "finds a usable value in no event; correct its field, which is "
 			  "case-sensitive, or remove the rule";
 	else if (tally->events[TAG_MISSED] > 0 && !tags->allows_missed)
@@ -278,7 +201,6 @@ static bool check_rule(const struct restore_tags *tags, uint32_t index)
 
 int restore_tags_report(const struct restore_tags *tags, struct error *error)
 {
-	const struct map *names = &tags->group_names;
 	bool is_good = true;
 
 	for (uint32_t i = 0; i < tags->rules.count; i++)
@@ -286,8 +208,7 @@ int restore_tags_report(const struct restore_tags *tags, struct error *error)
 	fflush(stdout);
 	for (uint32_t i = 0; i < tags->rules.count; i++)
 		is_good &= check_rule(tags, i);
-	for (uint32_t i = 0; i < names->count; i++)
-		is_good &= check_group(group_at(tags, i), map_key(names, &names->entries[i]));
+	is_good &= tag_groups_report(&tags->groups);
 	return is_good ? 0 : error_set(error, -EINVAL, "cannot add the tags; nothing was created");
 }
 

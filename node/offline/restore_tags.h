@@ -1,7 +1,7 @@
 /*
  * `annald restore --tags`: adds tags to the events of one full backup, which is read three times.
  *
- *   restore_tags_note_group   during the restore's survey, finds the last definition of each consumer group
+ *   restore_tags_note_group   during the restore's survey, collects the journal of each consumer group
  *   restore_tags_try          counts what the rules would do to the events and to those groups, for restore_tags_report
  *   restore_tags_rewrite      encodes the events again while they are stored, with unchanged running hashes
  *

@@ -88,7 +88,7 @@ def is_valid(tag):
 @dataclass
 class Tally:
     positions: dict = field(default_factory=lambda: {outcome: [] for outcome in OUTCOMES})
-    has_value: bool = False
+    names_with_value: set = field(default_factory=set)
 
 
 def apply_rule(rule, stored, tags, tally):
@@ -96,7 +96,7 @@ def apply_rule(rule, stored, tags, tally):
     values, own = values_of(rule, stored.record), stored.record[TAGS]
     wanted = [rule.get("prefix", "") + value for value in values if isinstance(value, str)]
     new = [tag for tag in wanted if tag not in own]
-    tally.has_value |= bool(wanted)
+    tally.names_with_value.update(names_of(stored.record).items() if wanted else ())
     if stored.is_emptied:
         return "missed" if new else "already tagged" if wanted else "erased"
     for tag in new:
@@ -114,11 +114,10 @@ class Prediction:
         self.tallies = [Tally() for _ in rules]
         self.is_misspelled = False
         events = {position: stored for position, stored in backup.items() if is_event(stored.record)}
-        known = {pair for stored in events.values() for pair in names_of(stored.record).items()}
         for rule, tally in zip(rules, self.tallies):
             for position, stored in events.items():
                 if all(name in rule.get(key, [name]) for key, name in names_of(stored.record).items()):
                     tally.positions[apply_rule(rule, stored, self.tags[position], tally)].append(position)
             named = {(key, name) for key in ("types", "categories") for name in rule.get(key, [])}
-            self.is_misspelled |= not (tally.has_value and named <= known)
+            self.is_misspelled |= not (tally.names_with_value and named <= tally.names_with_value)
         self.has_misses = any(tally.positions["missed"] for tally in self.tallies)

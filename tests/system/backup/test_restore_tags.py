@@ -121,12 +121,43 @@ class RestoreTagsTest(Tool, OwnCase):
         self.node.call("group_ack", {**lease, "positions": [done]})
         pending = self.sell(7, tags=["customer:7"])
         self.back_up()
-        self.assertIn("group vip matches more events with the new tags (1)", self.tag([RULE]).err)
+        self.assertIn("group vip matches more events with the new tags (1), and will deliver up to 0", self.tag([RULE]).err)
         self.replace_node()
         fetched = self.node.call(
             "group_fetch", {"group": "vip", "lease": "second", "wait_ms": 10000, "timeout_ms": 30000}
         )
         self.assertEqual([each[POSITION] for each in fetched["events"]], [pending])
+
+    def handle(self, group):
+        """Acknowledges the next batch, and returns its positions."""
+        lease = {"group": group, "lease": self.unique()}
+        fetched = self.node.call("group_fetch", {**lease, "wait_ms": 10000, "timeout_ms": 30000})
+        positions = [each[POSITION] for each in fetched["events"]]
+        self.node.call("group_ack", {**lease, "positions": positions})
+        return positions
+
+    def test_the_warning_counts_the_old_events_that_a_group_will_deliver(self):
+        self.node.call("group_put", {"group": "vip", "query": [{"tags": ["customer:9"]}], "key": "none"})
+        old = self.sell(9)
+        self.back_up()
+        self.assertIn("will deliver up to 1 of them", self.tag([RULE]).err)
+        self.replace_node()
+        self.assertEqual(self.handle("vip"), [old])
+
+    def test_a_widened_group_must_finish_the_events_that_its_former_query_would_match(self):
+        self.node.call("group_put", {"group": "vip", "query": [{"tags": ["customer:7"]}], "key": "none"})
+        self.assertEqual([self.sell(7, tags=["customer:7"])], self.handle("vip"))
+        self.node.call("group_put", {"group": "vip", "query": "all", "key": "none", "widen": "deliver"})
+        self.back_up()
+        self.assert_rejected(self.tag([RULE], "--allow-missed"), "group vip was widened")
+        self.assertEqual(len(self.handle("vip")), 2)
+        self.back_up()
+        self.assertEqual(self.tag([RULE]).code, 0)
+
+    def test_an_optional_rule_must_find_a_value_for_each_of_its_types(self):
+        self.sell(None, "SeatMoved")
+        self.back_up()
+        self.assert_rejected(self.tag([{**RULE, "types": ["SeatSold", "SeatMoved"], "optional": True}]), "'SeatMoved'")
 
     def test_an_erasure_by_a_new_tag_reaches_the_untagged_backup(self):
         self.assertEqual(self.tag([RULE]).code, 0)
