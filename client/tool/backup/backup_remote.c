@@ -317,12 +317,28 @@ static size_t newest_chain(const struct backup_remote *remote)
 	return index;
 }
 
+/* Files before the newest marked increment are being sent again, which can take days. Returns a new increment first, if any. */
+static struct backup_remote_file *prefer_new(struct backup_remote *remote, size_t oldest)
+{
+	struct backup_remote_file *choice = &remote->files[oldest];
+
+	for (size_t i = remote->count - 1; i > oldest; i--) {
+		struct backup_remote_file *file = &remote->files[i];
+
+		if (file->is_increment && is_waiting(file))
+			choice = file;
+		if (file->is_increment && file->mark != BACKUP_MARK_NONE)
+			return choice;
+	}
+	return &remote->files[oldest];
+}
+
 struct backup_remote_file *backup_remote_next_recent(struct backup_remote *remote, uint64_t last)
 {
 	for (size_t i = newest_chain(remote);
 	     i < remote->count && remote->files[i].position <= last; i++)
 		if (remote->files[i].is_increment && is_waiting(&remote->files[i]))
-			return &remote->files[i];
+			return prefer_new(remote, i);
 	return NULL;
 }
 

@@ -49,7 +49,7 @@ struct backup_remote_file *backup_remote_entry(struct backup_remote *remote,
 
 /* The next three functions return NULL if there is no such file. */
 
-/* Returns the oldest increment up to `last` that the newest remote chain lacks. */
+/* Returns the oldest increment up to `last` that the newest remote chain lacks. While files are sent again, new ones go first. */
 struct backup_remote_file *backup_remote_next_recent(struct backup_remote *remote, uint64_t last);
 /* Returns the newest other file to upload. In this order, an older chain arrives after the erasures that apply to it. */
 struct backup_remote_file *backup_remote_next_older(struct backup_remote *remote);

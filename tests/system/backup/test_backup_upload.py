@@ -266,6 +266,21 @@ class UploadTest(FollowCase):
         follower.start()
         self.assert_mirrored(follower)
 
+    def test_new_increments_do_not_wait_for_the_files_that_are_sent_again(self):
+        follower = self.upload()
+        self.catch_up(follower)
+        for _ in range(3):
+            self.grow(follower)
+        self.assertEqual(follower.stop(), 0, follower.said())
+        (self.storage / "upload").write_text(STORAGE + "# the same destination\n")
+        self.fault("fail", "upload " + next(name for name in names(self.remote) if not name.startswith("full")))
+        follower.start()
+        head = self.grow(follower)
+        self.until(lambda: verify(str(self.remote))[1]["until_position"] == head, seconds=120)
+        self.assert_not_confirmed(follower)
+        self.fault("fail")
+        self.assert_mirrored(follower)
+
     def test_process_1_collects_orphans_and_stops_on_sigterm(self):
         namespace = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
         if subprocess.run([*namespace, "true"], check=False).returncode != 0:

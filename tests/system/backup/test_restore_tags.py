@@ -121,7 +121,9 @@ class RestoreTagsTest(Tool, OwnCase):
         self.node.call("group_ack", {**lease, "positions": [done]})
         pending = self.sell(7, tags=["customer:7"])
         self.back_up()
-        self.assertIn("group vip matches more events with the new tags (1), and will deliver up to 0", self.tag([RULE]).err)
+        self.assertIn(
+            "group vip matches more events with the new tags (1), and will deliver up to 0", self.tag([RULE]).err
+        )
         self.replace_node()
         fetched = self.node.call(
             "group_fetch", {"group": "vip", "lease": "second", "wait_ms": 10000, "timeout_ms": 30000}
