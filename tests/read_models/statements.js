@@ -43,7 +43,7 @@ async function rebuildAndExit() {
 }
 
 const { forgets, plan, query = { tags: name } } = JSON.parse(process.argv[2]);
-const forget = forgets ? () => {} : undefined;
+const forget = forgets ? (tx) => forgets === true || tx.query(forgets) : undefined;
 const onRemoval = plan ?? undefined;
 const store = connect(url);
 store.readModel(name, query, openModel(database, { schema, tables, apply, forget, onRemoval }), { onError: policy });

@@ -39,7 +39,7 @@ class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.S
 
 
 if settings.get("forgets"):
-    Model.forget = lambda self, tx, life: None
+    Model.forget = lambda self, tx, life: settings["forgets"] is True or tx.execute(settings["forgets"])
 
 
 async def report_pauses():

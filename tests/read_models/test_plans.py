@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import sqlite3
 import subprocess
 import unittest
@@ -71,6 +72,22 @@ class Plans:
         self.catch_up()
         self.assertEqual([self.texts("firsts"), self.texts("notes")], [["a"], ["a"]])
 
+    def test_an_erasure_warns_of_the_rows_that_it_keeps_without_a_version(self) -> None:
+        position = self.append("a")
+        self.run_release()
+        self.database.execute("UPDATE joined SET version = NULL")
+        self.store.erase(positions=[position])
+        self.assert_warns("keeps the rows without a version")
+
+    def test_a_truncation_replays_a_stream_that_has_no_rows(self) -> None:
+        for text in "ab":
+            self.append(text)
+        self.run_release(**WITHOUT_JOINED, plan="replay")
+        self.database.execute("DELETE FROM notes")
+        self.store.stream_truncate(f"{self.name}-1", 2)
+        self.run_release(**WITHOUT_JOINED, plan="replay")
+        self.assertEqual(self.texts("notes"), ["b"])
+
     def test_an_erasure_reaches_the_rows_of_a_former_query(self) -> None:
         positions = [self.append(text) for text in "ab"]
         self.run_release(**WITHOUT_JOINED)
@@ -107,6 +124,15 @@ class SqlitePlans(Plans):
         self.assertLess(self.database.execute("SELECT count(*) FROM saves").fetchone()[0], len(streams) / 2)
         self.assertLess(self.store.call("stats")["reads"] - reads, len(streams))
 
+    def test_versions_in_a_text_column_are_compared_as_numbers(self) -> None:
+        settings = WITHOUT_JOINED | {"schema": re.sub(r"version \w+", "version text", WITHOUT_JOINED["schema"])}
+        for text in "abcdefghijk":
+            self.append(text)
+        self.run_release(**settings)
+        self.store.stream_truncate(f"{self.name}-1", 9)
+        self.run_release(**settings)
+        self.assertEqual(self.texts("notes"), ["i", "j", "k"])
+
     def test_a_table_can_have_a_capital_letter_outside_ascii(self) -> None:
         self.append("a")
         self.start(LOGINS.format("").replace("logins", "Ämter"), ["Ämter"], ["INSERT INTO Ämter VALUES ?"])
@@ -124,6 +150,16 @@ class PostgresPlans(Plans):
         self.append("a")
         self.run_release(statements=[STATEMENTS[0], fail, record], target=self.surroundings.target, policy="stop")
         self.assertEqual(self.texts("notes"), ["serializable"])
+
+    def test_deletions_that_fail_together_are_forgotten_one_by_one(self) -> None:
+        for stream in (1, 3, 4):
+            self.append("a", stream)
+        self.run_release(forgets=True)
+        for stream in (1, 3):
+            self.store.stream_delete(f"{self.name}-{stream}")
+        once = "CREATE TEMP TABLE once () ON COMMIT DROP; UPDATE notes SET text = text || '!'"
+        self.run_release(forgets=once, policy="stop")
+        self.assertEqual(self.texts("notes"), ["a!!"] * 3)
 
     def test_a_rebuild_restores_an_initial_row_that_uses_extract(self) -> None:
         insert = "INSERT INTO joined VALUES (EXTRACT(YEAR FROM CURRENT_DATE), '', 0, 'initial')"

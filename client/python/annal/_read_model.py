@@ -532,6 +532,8 @@ class Projection(SingleConsumer):
         if self._notices:
             if not (batch or life or batch.live or len(self._notices) >= NOTICES_MAX):
                 return  # another batch follows, at the latest when the subscription has caught up
+            while self._sql.plan == "forget" and len(self._notices) > 1 and await self._forget_some():
+                await self._tend()
             for group in await self._removals.group(self._notices):
                 await self._commit_by_policy([], group[-1][1], [one for one, _ in group])
             self._notices = []
@@ -553,6 +555,28 @@ class Projection(SingleConsumer):
                     await self._commit_by_policy([event], event.position)
                 await self._commit_by_policy([], batch.position)
             await self._tend()
+
+    async def _forget_some(self) -> bool:
+        """Commit as many deletions as fit into about a second. Returns False after a failure or stop()."""
+        count, until = 0, self.io.now() + STORE_SECONDS
+
+        async def work(tx: Any) -> int:
+            nonlocal count
+            for life, _ in self._notices:
+                await self.call(self.model.forget, tx, life)
+                count += 1
+                if self.stopping or self.io.now() > until:
+                    break
+            return self._notices[count - 1][1]
+
+        try:
+            await self._commit(work)
+        except (Restart, Unfinished, InvalidTable):
+            raise
+        except Exception:  # each deletion then gets its own transaction, under the failure policy
+            return False
+        del self._notices[:count]
+        return not self.stopping
 
     async def _apply_some(self, events: Sequence[Event], position: int, tx: Any) -> int:
         """Apply events until stop() is called or about a second has passed. Returns the position that this reaches."""

@@ -31,7 +31,7 @@ Notice = tuple[Life, int]
 
 class Removal(NamedTuple):
     plan: str
-    lives: Sequence[Life]  # several only for forget(), and none for a removal ahead of its notification
+    lives: Sequence[Life]  # several only for a refill, and none for a removal ahead of its notification
     streams: Sequence[str] = ()
     events: Sequence[Event] = ()  # to apply again
     strays: Collection[int] = ()  # the positions of erased events that have rows, but no longer match the query
@@ -49,11 +49,13 @@ class Removals:
     async def group(self, notices: list[Notice]) -> list[list[Notice]]:
         """Divide deletions into transactions, and leave out those of streams without rows."""
         if self.sql.plan in ("forget", "refill"):
-            return [notices]
+            return [notices] if self.sql.plan == "refill" else [[notice] for notice in notices]
         with suppress(Exception):  # the deletions then meet the same error, under the failure policy
             checks = [self.sql.check_sees_all_rows()] if notices[-1][1] >= self._clean_until else []
             select = self.sql.select("DISTINCT stream", [life.stream for life, _ in notices])
             found = {stream for (stream,) in await self.owner.ask(*checks, select)}
+            if self.sql.plan == "replay":  # the remaining events can write a row that all events together do not
+                found |= {life.stream for life, at in notices if life.what == "truncated" and at > self._clean_until}
             notices = [one for one in notices if one[0].stream in found or (found and self.sql.confuses_streams)]
         return [[notice] for notice in notices]
 
@@ -131,10 +133,7 @@ class Removals:
         if plan == "refill" and streams:
             return await self._refill(tx, skipped)
         if plan == "forget":
-            for life in lives:
-                if owner.stopping:
-                    raise Restart
-                await owner.call(owner.model.forget, tx, life)
+            await owner.call(owner.model.forget, tx, lives[0])
         elif plan == "rows" and lives[0].what in DELETIONS:
             is_truncation = lives[0].what == "truncated"
             if is_truncation and not (sql.model.on_removal or sql.is_keyed_by_event):
@@ -143,12 +142,18 @@ class Removals:
                     " changed them, and keeps whatever later rows hold of truncated events, even if these are erased;"
                     ' set on_removal to "rows" to confirm, or set it to "replay" and rebuild'
                 )
-            older = f"AND version <= {lives[0].version - is_truncation}"
+            # The cast makes SQLite compare numbers, even if the column holds text.
+            older = f"AND version <= CAST({lives[0].version - is_truncation} AS bigint)"
             await owner.execute(tx, sql.delete_streams(streams, older, may_keep=True))
         elif streams:
             own = {event.position for event in events}.union(*(life.positions for life in lives))
             columns, rest = ("position", "AND version IS NOT NULL") if plan == "rows" else ("DISTINCT 0", "")
             rows = await owner.execute(tx, sql.select(columns, streams, rest))
+            if rest and lives[0].positions and await owner.execute(tx, sql.select("0", streams, "AND version IS NULL")):
+                sql.warn(
+                    f"read model '{owner.name}' keeps the rows without a version after an erasure; if they can hold"
+                    ' erased data, set on_removal to "replay" and rebuild'
+                )
             if any(at not in own for (at,) in rows):
                 await owner.execute(tx, sql.check_unshared())
             if rows and owner.applicable(events, skipped):

@@ -455,14 +455,17 @@ export class ReadModelConsumer extends Consumer {
       // Another batch follows, at the latest when the subscription has caught up.
       if (!(events.length > 0 || change || live || this.notices.length >= NOTICES_MAX)) return;
       const notices = this.notices.splice(0);
-      for (const group of (await this.removals?.group(notices)) ?? [notices]) {
+      while ((this.sql?.plan ?? "forget") === "forget" && notices.length > 1 && (await this.forgetTogether(notices))) {
+        if (this.isCheckpointDue()) await this.storeProgress();
         await this.checkIn();
-        const lives = group.map((one) => one.life);
-        await this.advance(group.at(-1)?.position ?? position, undefined, lives);
+      }
+      for (const group of (await this.removals?.group(notices)) ?? notices.map((one) => [one])) {
+        await this.checkIn();
+        await this.advance(group.at(-1)?.position ?? position, undefined, group[0]?.life);
         if (this.isCheckpointDue()) await this.storeProgress();
       }
     }
-    if (change) return this.advance(position, undefined, [change]);
+    if (change) return this.advance(position, undefined, change);
     const rest = () => events.filter((event) => event.position > this.done);
     while (rest().length > 1 && (await this.applyTogether(rest(), position))) {
       if (position === this.done) return;
@@ -476,6 +479,28 @@ export class ReadModelConsumer extends Consumer {
       if (this.isCheckpointDue()) await this.storeProgress();
     }
     if (position > this.done) await this.advance(position);
+  }
+
+  /** Commits as many deletions as time permits, and takes them off the list. Returns false if it has failed. */
+  private async forgetTogether(notices: Notice[]): Promise<boolean> {
+    const { io } = this.requests;
+    let count = 0;
+    try {
+      await this.commit(this.done, async (transaction) => {
+        const until = io.now() + TRANSACTION_MS;
+        for (const [index, { life }] of notices.entries()) {
+          await this.model.forget(transaction, life);
+          count = index + 1;
+          if (this.stopping || io.now() >= until) break;
+        }
+        return notices[count - 1]?.position;
+      });
+    } catch (error) {
+      if (error instanceof Interrupted || error instanceof Fatal) throw error;
+      return false;
+    }
+    notices.splice(0, count);
+    return true;
   }
 
   /** Applies the events, or as many as time permits, in one transaction. Returns false if it has failed. */
@@ -497,9 +522,9 @@ export class ReadModelConsumer extends Consumer {
     }
   }
 
-  /** Commits an event or notifications under the failure policy. A skipped event is left out of the next attempt. */
-  private async advance(position: number, event?: StoredEvent, lives: readonly Life[] = []): Promise<void> {
-    const [{ client, query, sql }, [life]] = [this, lives];
+  /** Commits an event or a notification under the failure policy. A skipped event is left out of the next attempt. */
+  private async advance(position: number, event?: StoredEvent, life?: Life): Promise<void> {
+    const { client, query, sql } = this;
     const planner = sql?.plan === "forget" ? undefined : this.removals;
     const skipped = new Set<number>();
     let events = event ? [event] : [];
@@ -522,10 +547,9 @@ export class ReadModelConsumer extends Consumer {
           });
         };
         if (removal) return planner?.carryOut(transaction, removal, position, apply);
-        for (const one of lives) {
-          this.checkStop();
-          await this.model.forget(transaction, one);
-          await this.removals?.purge(transaction, one, position);
+        if (life) {
+          await this.model.forget(transaction, life);
+          await this.removals?.purge(transaction, life, position);
         }
         for (const one of events) await apply(one);
         return position;

@@ -62,7 +62,8 @@ export class Removals {
   /** Divides deletions into transactions, and leaves out those of streams without rows. */
   async group(notices: Notice[]): Promise<Notice[][]> {
     const { sql } = this;
-    if (sql.plan === "forget" || sql.plan === "refill") return [notices];
+    if (sql.plan === "refill") return [notices];
+    if (sql.plan === "forget") return notices.map((one) => [one]);
     const streams = notices.map(({ life }) => life.stream);
     const select = async (transaction: unknown) => {
       if (notices.some(({ position }) => position >= this.cleanUntil)) await sql.checkSeesAllRows(transaction);
@@ -70,6 +71,9 @@ export class Removals {
     };
     // After an error, the deletions meet it again under the failure policy.
     const found = new Set(await this.owner.transaction(select).catch(() => streams));
+    // The remaining events can write a row that all events together do not.
+    for (const { life, position } of sql.plan === "replay" ? notices : [])
+      if (life.what === "truncated" && position > this.cleanUntil) found.add(life.stream);
     return notices.flatMap((one) => ((sql.confusesStreams ? found.size : found.has(one.life.stream)) ? [[one]] : []));
   }
 
@@ -166,6 +170,12 @@ export class Removals {
       const own = new Set([...events.map((event) => event.position), ...(life?.positions ?? [])]);
       const [columns, rest] = plan === "rows" ? ["position", "AND version IS NOT NULL"] : ["DISTINCT 0", ""];
       const rows = await sql.rows(transaction, columns, streams, rest);
+      if (rest && life?.what === "erased" && (await sql.rows(transaction, "0", streams, "AND version IS NULL"))[0]) {
+        sql.warn(
+          `read model '${this.owner.name}' keeps the rows without a version after an erasure; if they can hold ` +
+            'erased data, set onRemoval to "replay" and rebuild',
+        );
+      }
       if (rows.some(([at]) => !own.has(Number(at)))) await sql.checkUnshared(transaction);
       if (rows.length > 0 && events.some(hasData)) await sql.checkCascades(transaction, streams);
       if (rows.length > 0) await sql.deleteStreams(transaction, streams, rest);

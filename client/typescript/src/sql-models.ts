@@ -443,7 +443,8 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     if (this.options.forget) return this.options.forget(transaction, life);
     if (life.what === "erased") return this.delete(transaction, atPositions(life.positions ?? []));
     const last = life.version - Number(life.what === "truncated");
-    return this.deleteStreams(transaction, [life.stream], `AND version <= ${last}`, true);
+    // The cast makes SQLite compare numbers, even if the column holds text.
+    return this.deleteStreams(transaction, [life.stream], `AND version <= CAST(${last} AS bigint)`, true);
   }
 
   async reset(transaction: Transaction): Promise<unknown> {
