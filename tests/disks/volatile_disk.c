@@ -68,7 +68,8 @@ static void empty_cache(struct disk *disk)
 
 static void redo_part(const struct disk *disk, const struct unflushed *write, enum survivors kind)
 {
-	size_t step = kind == SOME_SECTORS ? SECTOR_BYTES : PAGE_BYTES;
+	/* ext4 cannot be mounted if the two sectors of its superblock, in the first page, are torn apart. */
+	size_t step = kind == SOME_SECTORS && write->offset > 0 ? SECTOR_BYTES : PAGE_BYTES;
 
 	if (kind == SOME_WRITES)
 		step = write->size;
