@@ -72,6 +72,17 @@ class Plans:
         self.catch_up()
         self.assertEqual([self.texts("firsts"), self.texts("notes")], [["a"], ["a"]])
 
+    def test_a_truncation_that_can_cascade_warns_without_a_stated_plan(self) -> None:
+        origin = "position bigint PRIMARY KEY, stream text, version bigint"
+        schema = "PRAGMA foreign_keys = ON; " * (not self.is_postgres)
+        schema += f"CREATE TABLE IF NOT EXISTS notes ({origin}, text text)"
+        schema += f"; CREATE TABLE IF NOT EXISTS replies ({origin}, note bigint REFERENCES notes ON DELETE CASCADE)"
+        settings = WITHOUT_JOINED | {"schema": schema, "tables": ["notes", "replies"]}
+        self.append("a")
+        self.run_release(**settings)
+        self.store.stream_truncate(f"{self.name}-1", 2)
+        self.assert_warns("those that cascade", **settings)
+
     def test_an_erasure_warns_of_the_rows_that_it_keeps_without_a_version(self) -> None:
         position = self.append("a")
         self.run_release()

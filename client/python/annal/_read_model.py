@@ -627,7 +627,7 @@ class Projection(SingleConsumer):
             except Exception as error:
                 failed = await self._find_event_at_fault()
                 is_rejected = not failed and blames_database(error, if_aborted=True) is False
-                if self._is_ready_made and is_rejected and not self._checks_each_event:
+                if self._is_ready_made and is_rejected and self._has_applied and not self._checks_each_event:
                     self._checks_each_event = True
                 elif removal and events and (failed == events[0] or is_rejected or isinstance(error, InvalidTable)):
                     removal = None  # looking ahead has not helped

@@ -136,11 +136,13 @@ class Removals:
             await owner.call(owner.model.forget, tx, lives[0])
         elif plan == "rows" and lives[0].what in DELETIONS:
             is_truncation = lives[0].what == "truncated"
-            if is_truncation and not (sql.model.on_removal or sql.is_keyed_by_event):
+            is_exact = sql.is_keyed_by_event and not any(key.cascades for key in sql.foreign_keys)
+            if is_truncation and not (sql.model.on_removal or is_exact):
                 sql.warn(
-                    f"read model '{owner.name}' deletes the rows with a truncated version, even if later events have"
-                    " changed them, and keeps whatever later rows hold of truncated events, even if these are erased;"
-                    ' set on_removal to "rows" to confirm, or set it to "replay" and rebuild'
+                    f"read model '{owner.name}' deletes the rows with a truncated version and those that cascade from"
+                    " them, even if later events have changed them, and keeps whatever later rows hold of truncated"
+                    ' events, even if these are erased; set on_removal to "rows" to confirm, or set it to "replay" and'
+                    " rebuild"
                 )
             # The cast makes SQLite compare numbers, even if the column holds text.
             older = f"AND version <= CAST({lives[0].version - is_truncation} AS bigint)"

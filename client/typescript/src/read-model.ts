@@ -568,7 +568,7 @@ export class ReadModelConsumer extends Consumer {
         if (error instanceof Fatal) throw error;
         const isRejected = !atFault && blamesDatabase(error, { ifAborted: true }) === false;
         const isFutile = atFault?.position === event?.position || isRejected || error instanceof InvalidTable;
-        if (sql && isRejected && !checksEachEvent) checksEachEvent = true;
+        if (sql && isRejected && this.hasApplied && !checksEachEvent) checksEachEvent = true;
         else if (removal && event && isFutile)
           removal = undefined; // looking ahead has not helped
         else if (error instanceof InvalidTable) this.giveUp(error);

@@ -158,11 +158,12 @@ export class Removals {
     const [{ sql }, { plan, life, streams, events, strays = [] }] = [this, removal];
     if (plan === "refill" && streams.length > 0) return this.refill(transaction, apply);
     if (plan === "rows" && life && isDeletion(life)) {
-      if (life.what === "truncated" && !(sql.options.onRemoval || sql.isKeyedByEvent)) {
+      const isExact = sql.isKeyedByEvent && sql.foreignKeys.every((key) => key.prevents_deletion);
+      if (life.what === "truncated" && !(sql.options.onRemoval || isExact)) {
         sql.warn(
-          `read model '${this.owner.name}' deletes the rows with a truncated version, even if later events have ` +
-            "changed them, and keeps whatever later rows hold of truncated events, even if these are erased; " +
-            'set onRemoval to "rows" to confirm, or set it to "replay" and rebuild',
+          `read model '${this.owner.name}' deletes the rows with a truncated version and those that cascade from ` +
+            "them, even if later events have changed them, and keeps whatever later rows hold of truncated events, " +
+            'even if these are erased; set onRemoval to "rows" to confirm, or set it to "replay" and rebuild',
         );
       }
       await sql.forget(transaction, life);
