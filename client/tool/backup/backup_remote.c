@@ -179,8 +179,8 @@ static int drop_marks(const struct backup_remote *remote, const char *dir, const
 	return remote->count > 0 ? file_sync_parent(path, error) : 0;
 }
 
-/* Reads the file `target`, and sets *id if it has one. Returns whether the marks are known to belong to this program. */
-static bool read_target(const char *path, uint32_t *id, uint64_t program_hash)
+/* Reads the file `target`, if there is one. Returns whether the marks are known to belong to this program. */
+static bool read_target(struct backup_remote *remote, const char *path, uint64_t program_hash)
 {
 	FILE *file = fopen(path, "re");
 	char line[64], *rest;
@@ -190,8 +190,9 @@ static bool read_target(const char *path, uint32_t *id, uint64_t program_hash)
 		fclose(file);
 	if (!has_line)
 		return false;
-	*id = (uint32_t)strtoul(line, &rest, 16);
-	return strtoull(rest, &rest, 16) == program_hash && strcmp(rest, TARGET_END) == 0;
+	remote->id = (uint32_t)strtoul(line, &rest, 16);
+	remote->has_new_program = strtoull(rest, &rest, 16) != program_hash;
+	return !remote->has_new_program && strcmp(rest, TARGET_END) == 0;
 }
 
 /* The marks are kept as started, so that the files still expire if the destination is the same after all. */
@@ -203,7 +204,7 @@ static int bind_program(struct backup_remote *remote, const char *dir, uint64_t 
 
 	snprintf(path, sizeof path, "%s" RECORD "/target", dir);
 	remote->id = (uint32_t)random_u64();
-	if (read_target(path, &remote->id, program_hash))
+	if (read_target(remote, path, program_hash))
 		return 0;
 	for (size_t i = 0; i < remote->count; i++) {
 		if (remote->files[i].mark != BACKUP_MARK_DONE)
@@ -338,7 +339,7 @@ struct backup_remote_file *backup_remote_next_recent(struct backup_remote *remot
 	for (size_t i = newest_chain(remote);
 	     i < remote->count && remote->files[i].position <= last; i++)
 		if (remote->files[i].is_increment && is_waiting(&remote->files[i]))
-			return prefer_new(remote, i);
+			return remote->has_new_program ? &remote->files[i] : prefer_new(remote, i);
 	return NULL;
 }
 

@@ -30,6 +30,7 @@ struct backup_remote {
 	uint64_t keep; /* chains; 0: all */
 	uint32_t
 		id; /* tells this directory's remote copy from others of the same cluster; set by backup_remote_bind() */
+	bool has_new_program; /* its destination may be empty, so it gets the files in order */
 };
 
 /* Read the names of the local files and the marks. Close the record in any case. */
@@ -49,7 +50,7 @@ struct backup_remote_file *backup_remote_entry(struct backup_remote *remote,
 
 /* The next three functions return NULL if there is no such file. */
 
-/* Returns the oldest increment up to `last` that the newest remote chain lacks. While files are sent again, new ones go first. */
+/* Returns the oldest increment up to `last` that the newest remote chain lacks. While an upgrade sends files again, new ones go first. */
 struct backup_remote_file *backup_remote_next_recent(struct backup_remote *remote, uint64_t last);
 /* Returns the newest other file to upload. In this order, an older chain arrives after the erasures that apply to it. */
 struct backup_remote_file *backup_remote_next_older(struct backup_remote *remote);

@@ -272,7 +272,8 @@ class UploadTest(FollowCase):
         for _ in range(3):
             self.grow(follower)
         self.assertEqual(follower.stop(), 0, follower.said())
-        (self.storage / "upload").write_text(STORAGE + "# the same destination\n")
+        target = Path(follower.directory, ".upload", "target")
+        target.write_text(target.read_text().replace(" 2\n", "\n"))  # as release 0.5 wrote it
         self.fault("fail", "upload " + next(name for name in names(self.remote) if not name.startswith("full")))
         follower.start()
         head = self.grow(follower)
