@@ -162,15 +162,22 @@ class PostgresPlans(Plans):
         self.run_release(statements=[STATEMENTS[0], fail, record], target=self.surroundings.target, policy="stop")
         self.assertEqual(self.texts("notes"), ["serializable"])
 
-    def test_deletions_that_fail_together_are_forgotten_one_by_one(self) -> None:
+    def assert_forgets_each_deletion_once(self, statement: str) -> None:
         for stream in (1, 3, 4):
             self.append("a", stream)
         self.run_release(forgets=True)
         for stream in (1, 3):
             self.store.stream_delete(f"{self.name}-{stream}")
-        once = "CREATE TEMP TABLE once () ON COMMIT DROP; UPDATE notes SET text = text || '!'"
-        self.run_release(forgets=once, policy="stop")
+        self.run_release(forgets=f"{statement}; UPDATE notes SET text = text || '!'", policy="stop")
         self.assertEqual(self.texts("notes"), ["a!!"] * 3)
+
+    def test_deletions_that_fail_together_are_forgotten_one_by_one(self) -> None:
+        self.assert_forgets_each_deletion_once("CREATE TEMP TABLE once () ON COMMIT DROP")
+
+    def test_deletions_start_over_after_a_slow_serialization_failure(self) -> None:
+        self.database.execute("CREATE SEQUENCE forgotten")
+        fail = "PERFORM pg_sleep(1.1); RAISE serialization_failure"
+        self.assert_forgets_each_deletion_once(f"DO $$ BEGIN IF nextval('forgotten') = 2 THEN {fail}; END IF; END $$")
 
     def test_a_rebuild_restores_an_initial_row_that_uses_extract(self) -> None:
         insert = "INSERT INTO joined VALUES (EXTRACT(YEAR FROM CURRENT_DATE), '', 0, 'initial')"

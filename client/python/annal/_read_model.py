@@ -558,10 +558,11 @@ class Projection(SingleConsumer):
 
     async def _forget_some(self) -> bool:
         """Commit as many deletions as fit into about a second. Returns False after a failure or stop()."""
-        count, until = 0, self.io.now() + STORE_SECONDS
+        count = 0
 
-        async def work(tx: Any) -> int:
+        async def work(tx: Any) -> int:  # runs again after a serialization failure
             nonlocal count
+            count, until = 0, self.io.now() + STORE_SECONDS
             for life, _ in self._notices:
                 await self.call(self.model.forget, tx, life)
                 count += 1

@@ -72,11 +72,7 @@ class PostgresModel(SqlModel):
     apply(tx, event), where `tx` is a psycopg connection. A lost or read-only connection is replaced."""
 
     def __init__(self, url: str) -> None:
-        self._annal = PostgresTables(self, PostgresModel, url)
-
-    @cached_property
-    def _annal(self) -> PostgresTables:  # a subclass with its own transaction() need not call __init__()
-        return PostgresTables(self, PostgresModel, "")
+        self._annal: PostgresTables = PostgresTables(self, PostgresModel, url)
 
     def transaction(self) -> AbstractContextManager[Any]:
         return self._annal.transaction()
@@ -90,11 +86,7 @@ class AsyncPostgresModel(SqlModel):
     """PostgresModel for AsyncClient: `tx` is a psycopg AsyncConnection."""
 
     def __init__(self, url: str) -> None:
-        self._annal = AsyncPostgresTables(self, AsyncPostgresModel, url)
-
-    @cached_property
-    def _annal(self) -> AsyncPostgresTables:  # a subclass with its own transaction() need not call __init__()
-        return AsyncPostgresTables(self, AsyncPostgresModel, "")
+        self._annal: AsyncPostgresTables = AsyncPostgresTables(self, AsyncPostgresModel, url)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Any]:
