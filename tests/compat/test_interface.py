@@ -58,7 +58,8 @@ class InterfaceTest(ReleasedCase):
     def test_the_last_released_cli_reads_the_backups_of_new_nodes_that_hold_its_level(self) -> None:
         release = max(all_releases(), key=lambda one: int(one.read("about.json")["level"]))
         cluster, folder = self.start(release, BUILD, hold=release.read("about.json")["level"])
-        self.check_commands(release, build_of(release), cluster, folder, skipped=("bench",))
+        # The status was recorded without a hold, and check_mixed compares it.
+        self.check_commands(release, build_of(release), cluster, folder, skipped=("bench", "status", "cluster status"))
 
     def start(self, release: Release, nodes: str, hold: int | None = None) -> tuple[Any, str]:
         cluster = self.of_release(release)
