@@ -349,6 +349,19 @@ bool scan_element(struct span *rest, struct span *value)
 
 /* ---- other forms ---- */
 
+struct span scan_without_mark(struct span text)
+{
+	return span_extends(text, "\xef\xbb\xbf") ? span_of(text.data + 3, text.size - 3) : text;
+}
+
+bool scan_is_key(struct span escaped, struct span wanted, struct buffer *scratch)
+{
+	if (memchr(escaped.data, '\\', escaped.size) == NULL)
+		return span_equal(escaped, wanted);
+	buffer_clear(scratch);
+	return scan_unescape(escaped, scratch) && span_equal(buffer_span(scratch), wanted);
+}
+
 struct span scan_trim(struct span json)
 {
 	const uint8_t *end = json.data + json.size, *at = scan_space(json.data, end);

@@ -39,6 +39,10 @@ int scan_member(struct scan_object *object, struct span *key, struct span *value
 /* Takes the next element. `rest` starts as an array that is valid JSON. Returns false after the last element. */
 bool scan_element(struct span *rest, struct span *value);
 
+/* Returns the text without the byte order mark that some of .NET's writers put before it. */
+struct span scan_without_mark(struct span text);
+/* Returns whether a key from scan_member is the wanted one. May overwrite `scratch`. */
+bool scan_is_key(struct span escaped, struct span wanted, struct buffer *scratch);
 /* Returns valid JSON without the white space around it. */
 struct span scan_trim(struct span json);
 /* Appends the text of a scanned value. Returns false if it is not a string, or if scan_unescape rejects it. */

@@ -8,9 +8,8 @@
 
 #include <errno.h>
 
-#define KEY             KURRENT_TAGS_KEY
-#define BYTE_ORDER_MARK "\xef\xbb\xbf" /* some of .NET's writers begin with it */
-#define WRONG_TYPE      KEY " must be a string such as \"seat:7,show:hamlet\", or an array of strings"
+#define KEY        KURRENT_TAGS_KEY
+#define WRONG_TYPE KEY " must be a string such as \"seat:7,show:hamlet\", or an array of strings"
 
 struct tag_list {
 	struct buffer *into;
@@ -65,31 +64,22 @@ static void add_tag(struct tag_list *list, struct span tag)
 	}
 }
 
-/* Replaces `text` with the content of the JSON string at `at`. Returns the end of that string. */
-static const uint8_t *read_string(struct tag_list *list, const uint8_t *at, const uint8_t *end,
-				  struct buffer *text)
+/* Replaces `text` with the content of a JSON string. */
+static void read_string(struct tag_list *list, struct span value, struct buffer *text)
 {
-	struct scan_problem problem;
-	struct span inner = {0};
-
 	buffer_clear(text);
-	at = scan_string(at, end, &inner, &problem);
-	if (!scan_unescape(inner, text) || !text_is_utf8(buffer_span(text)))
+	if (!scan_text(value, text) || !text_is_utf8(buffer_span(text)))
 		fail(list, KEY " is not well-formed UTF-8");
-	return at;
 }
 
 /* `array` is valid JSON. */
 static void add_array(struct tag_list *list, struct span array)
 {
-	const uint8_t *end = array.data + array.size, *at = scan_space(array.data, end) + 1;
 	struct buffer tag = {0};
 
-	while (list->rc == 0 && *(at = scan_space(at, end)) != ']') {
-		if (*at == ',') {
-			at++;
-		} else if (*at == '"') {
-			at = read_string(list, at, end, &tag);
+	for (struct span value; list->rc == 0 && scan_element(&array, &value);) {
+		if (value.data[0] == '"') {
+			read_string(list, value, &tag);
 			add_tag(list, buffer_span(&tag));
 		} else {
 			fail(list, WRONG_TYPE);
@@ -135,7 +125,7 @@ static void add_value(struct tag_list *list, struct span value)
 	if (value.data[0] == '[') {
 		add_array(list, value);
 	} else if (value.data[0] == '"') {
-		(void)read_string(list, value.data, value.data + value.size, &text);
+		read_string(list, value, &text);
 		add_text(list, &text);
 	} else if (!span_equal_string(value, "null")) {
 		fail(list, WRONG_TYPE);
@@ -153,8 +143,7 @@ int kurrent_tags_write(struct span metadata, struct buffer *into, struct error *
 	/* Most metadata is not parsed. An escape such as \u002e could be a part of the key. */
 	if (!contains(metadata, KEY) && !contains(metadata, "\\u00"))
 		return 0;
-	if (span_extends(metadata, BYTE_ORDER_MARK))
-		metadata = span_of(metadata.data + 3, metadata.size - 3);
+	metadata = scan_without_mark(metadata);
 	const uint8_t *end = metadata.data + metadata.size;
 	struct scan_object object = {.at = scan_space(metadata.data, end), .end = end};
 	struct tag_list list = {.into = into, .begin = into->size, .error = error};
@@ -172,8 +161,7 @@ int kurrent_tags_write(struct span metadata, struct buffer *into, struct error *
 					   "the metadata mentions " KEY ", but is not valid JSON")
 			       : 0;
 	while (list.rc == 0 && scan_member(&object, &key, &value, &problem) == 1) {
-		buffer_clear(&name);
-		if (!scan_unescape(key, &name) || !span_equal_string(buffer_span(&name), KEY))
+		if (!scan_is_key(key, span_of_string(KEY), &name))
 			continue;
 		if (++found > 1)
 			fail(&list, "the metadata has the key " KEY " twice");

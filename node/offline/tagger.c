@@ -5,8 +5,6 @@
 #include "base/text.h"
 #include "node/kurrent/tags.h"
 
-#define BYTE_ORDER_MARK "\xef\xbb\xbf" /* some of .NET's writers begin with it */
-
 /* One event, and the rule that is being applied to it. */
 struct visit {
 	struct tagger *tagger;
@@ -101,14 +99,6 @@ static void add_value(struct visit *visit, struct span value)
 	}
 }
 
-static bool is_key(struct span escaped, struct span wanted, struct buffer *scratch)
-{
-	if (memchr(escaped.data, '\\', escaped.size) == NULL)
-		return span_equal(escaped, wanted);
-	buffer_clear(scratch);
-	return scan_unescape(escaped, scratch) && span_equal(buffer_span(scratch), wanted);
-}
-
 /* Returns the first member with this key, or JSON's null. */
 static struct span find_member(struct span json, struct span wanted, struct buffer *scratch)
 {
@@ -117,7 +107,7 @@ static struct span find_member(struct span json, struct span wanted, struct buff
 	struct span key, value;
 
 	while (scan_member(&object, &key, &value, &problem) == 1)
-		if (is_key(key, wanted, scratch))
+		if (scan_is_key(key, wanted, scratch))
 			return value;
 	return span_of_string("null");
 }
@@ -170,8 +160,7 @@ static void add_field(struct visit *visit)
 		note_no_value(visit);
 		return;
 	}
-	if (span_extends(value, BYTE_ORDER_MARK))
-		value = span_of(value.data + 3, value.size - 3);
+	value = scan_without_mark(value);
 	if (!visit->is_json[rule->source] && !scan_is_json(value)) {
 		note_unusable(visit, "the payload is not JSON");
 		return;
