@@ -411,8 +411,10 @@ static void ask(struct read_points *read_points)
 
 	if (read_points->question != NULL || TAILQ_EMPTY(&read_points->arriving))
 		return;
-	if (!here && (status->leader_id == 0 || status->leader_address[0] == '\0' ||
-		      status->leader_id == read_points->node->settings.node_id)) {
+	/* A removed node could still get a barrier, but not the entries before it. */
+	if (!here &&
+	    (status->removed || status->leader_id == 0 || status->leader_address[0] == '\0' ||
+	     status->leader_id == read_points->node->settings.node_id)) {
 		question_failed(read_points);
 		return;
 	}

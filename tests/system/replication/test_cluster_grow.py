@@ -207,6 +207,7 @@ class GrowTest(LifeCase):
         while "this node was removed from the cluster" not in node.log_text():
             self.assertLess(time.monotonic(), deadline)
             time.sleep(0.1)
+        self.append(self.connect(), self.new_stream())  # a read barrier is now beyond the removed node's log
         self.assert_refers_to_members(node)
         node.stop()
         node.wipe()
@@ -221,8 +222,8 @@ class GrowTest(LifeCase):
         may take what it sends on."""
         with removed.connect() as connection:
             for method, params in (
-                ("append", {"stream": self.new_stream(), "events": [event()]}),
                 ("read_all", {"consistency": "linearizable"}),
+                ("append", {"stream": self.new_stream(), "events": [event()]}),
             ):
                 error, deadline = None, time.monotonic() + 30
                 while error is None:
