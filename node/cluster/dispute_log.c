@@ -62,17 +62,10 @@ static void save(struct dispute_log *log)
 
 static void open_dispute(struct dispute_log *log, const struct cluster_time *now)
 {
-	struct clock_disputes *disputes = &log->node->clock.disputes;
 	int64_t from_ns =
 		log->verified_ns > 0 && log->verified_ns < now->ns ? log->verified_ns : now->ns;
 
-	if (disputes->count == CLOCK_DISPUTES_MAX) { /* the oldest two become one */
-		disputes->list[1].from_ns = disputes->list[0].from_ns;
-		memmove(disputes->list, disputes->list + 1,
-			--disputes->count * sizeof disputes->list[0]);
-	}
-	disputes->list[disputes->count++] =
-		(struct clock_dispute){.from_ns = from_ns, .until_ns = CLOCK_DISPUTE_OPEN};
+	clock_disputes_open(&log->node->clock.disputes, from_ns);
 	log->is_unsaved = true;
 	log_warn("clock",
 		 "the voters' clocks disagree, and no majority shows which is right, so events get "

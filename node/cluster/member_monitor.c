@@ -102,6 +102,8 @@ static void update_clock(struct member_monitor *monitor)
 		if (member->is_voter && member->has_clock)
 			clock->readings[clock->count++] = member->clock;
 	}
+	if (clock->other_voters == 0) /* a later dispute must not reach back over this period */
+		monitor->disputes.verified_ns = 0;
 	cluster_clock_publish(clock);
 	if (monitor->is_delaying_writes && !monitor->node->stopping)
 		replica_retry_proposals(monitor->node->replica);

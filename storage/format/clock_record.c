@@ -4,6 +4,9 @@
 #include "base/uuid.h"
 #include "storage/format/command.h"
 
+#include <string.h>
+#include <sys/param.h>
+
 #define DISPUTE_BYTES ((size_t)24)
 
 void clock_disputes_write_item(const struct clock_disputes *disputes, struct buffer *into)
@@ -43,6 +46,31 @@ void clock_disputes_parse(struct span data, struct clock_disputes *disputes)
 		if (dispute.from_ns > 0)
 			disputes->list[disputes->count++] = dispute;
 	}
+}
+
+/* Returns the delay that merging two neighbors can add to a pending timer, relative to the time that it has waited. */
+static double merge_cost(const struct clock_dispute pair[2], int64_t now_ns)
+{
+	return (double)(pair[1].until_ns - pair[0].from_ns) /
+	       (double)MAX(now_ns - pair[0].from_ns, 1);
+}
+
+void clock_disputes_open(struct clock_disputes *disputes, int64_t from_ns)
+{
+	struct clock_dispute *list = disputes->list;
+
+	if (disputes->count == CLOCK_DISPUTES_MAX) {
+		uint32_t best = 0;
+
+		disputes->count--;
+		for (uint32_t i = 1; i < disputes->count; i++)
+			if (merge_cost(&list[i], from_ns) < merge_cost(&list[best], from_ns))
+				best = i;
+		list[best + 1].from_ns = MIN(list[best].from_ns, list[best + 1].from_ns);
+		list[best + 1].until_ns = MAX(list[best].until_ns, list[best + 1].until_ns);
+		memmove(&list[best], &list[best + 1], (disputes->count - best) * sizeof *list);
+	}
+	list[disputes->count++] = (struct clock_dispute){from_ns, CLOCK_DISPUTE_OPEN};
 }
 
 int64_t clock_disputes_horizon(const struct clock_disputes *disputes, int64_t time_ns)

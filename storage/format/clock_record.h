@@ -31,6 +31,8 @@ struct clock_disputes {
 void clock_disputes_write_item(const struct clock_disputes *disputes, struct buffer *into);
 /* Reads a record's data, and skips whatever is not a valid dispute. */
 void clock_disputes_parse(struct span data, struct clock_disputes *disputes);
+/* Adds an open dispute after closed ones. In a full list, the two neighbors that are closest for their age become one. */
+void clock_disputes_open(struct clock_disputes *disputes, int64_t from_ns);
 /* Returns the latest timestamp whose record counts as written by `time_ns`. */
 int64_t clock_disputes_horizon(const struct clock_disputes *disputes, int64_t time_ns);
 

@@ -129,6 +129,22 @@ static void disputed_timestamps_count_from_the_end_of_the_dispute(void **state)
 	assert_int_equal(clock_disputes_horizon(&disputes, NOW), 99);
 }
 
+static void many_disputes_stay_covered_and_leave_a_calm_month_alone(void **state)
+{
+	struct clock_disputes disputes = {1, {{NOW - MONTH, NOW - MONTH + SECOND}}};
+	const int64_t step_ns = 60 * SECOND, end_ns = NOW + 100 * step_ns;
+
+	(void)state;
+	for (int64_t from_ns = NOW; from_ns < end_ns; from_ns += step_ns) {
+		clock_disputes_open(&disputes, from_ns);
+		disputes.list[disputes.count - 1].until_ns = from_ns + SECOND;
+	}
+	assert_int_equal(clock_disputes_horizon(&disputes, NOW - MONTH), NOW - MONTH - 1);
+	assert_int_equal(clock_disputes_horizon(&disputes, NOW - 1), NOW - 1);
+	for (int64_t from_ns = NOW; from_ns < end_ns; from_ns += step_ns)
+		assert_true(clock_disputes_horizon(&disputes, from_ns + SECOND - 1) < from_ns);
+}
+
 static void a_jump_of_the_own_clock_needs_new_readings(void **state)
 {
 	struct cluster_clock clock = {.other_voters = 2};
@@ -181,6 +197,7 @@ int main(void)
 		cmocka_unit_test(in_a_dispute_the_earlier_clock_counts),
 		cmocka_unit_test(only_voters_that_respond_can_outvote_a_later_confirmed_clock),
 		cmocka_unit_test(disputed_timestamps_count_from_the_end_of_the_dispute),
+		cmocka_unit_test(many_disputes_stay_covered_and_leave_a_calm_month_alone),
 		cmocka_unit_test(a_jump_of_the_own_clock_needs_new_readings),
 		cmocka_unit_test(small_differences_and_slow_round_trips_change_nothing),
 		cmocka_unit_test(a_slow_round_trip_does_not_put_a_corrected_clock_ahead),
