@@ -138,7 +138,8 @@ static void check_quorum(struct checks *checks, const struct node *node,
 static void check_disk(struct checks *checks, const struct replica_status *status)
 {
 	add(checks, "disk", !status->disk_full,
-	    status->disk_full ? "free space is below disk-free-bytes; this node rejects appends "
+	    status->disk_full ? "free space is below disk-free-bytes, or inodes are running out; "
+				"this node rejects appends "
 				"until space is freed"
 			      : "there is enough disk space");
 }

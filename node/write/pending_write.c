@@ -127,7 +127,8 @@ static void refuse_full_disk(struct request *request)
 
 	snprintf(message, sizeof message,
 		 "too little free space on the leader or on a majority of the voters: less than "
-		 "disk-free-bytes (%" PRIu64 " MiB) remains; free disk space or add nodes",
+		 "disk-free-bytes (%" PRIu64
+		 " MiB) remains, or too few inodes; free disk space or add nodes",
 		 (request->node->settings.disk_free_bytes + MIB - 1) / MIB);
 	refuse_overload(request, "disk", message);
 }
