@@ -65,6 +65,14 @@ class ColumnTypes(HistoryCase):
         self.run_it("import")
         self.assertEqual([(event.data, event.metadata) for event in self.store.read("A-1")], [([1], {})])
 
+    def test_values_of_rarer_types_are_imported_as_their_text(self):
+        self.sql.execute("CREATE TYPE state AS ENUM ('a'); CREATE TYPE pair AS (a int, b text)")
+        values = {"state[]": "{a}", "pair": "(1,x)", "inet": "127.0.0.0/8", "point": "(1,2)", "bytea[]": "{}"}
+        for n, (kind, value) in enumerate(values.items()):
+            self.sql.execute(f"CREATE TABLE t{n} AS SELECT 1 id, 'A-{n}' stream, 'T' AS type, '{value}'::{kind} AS data")
+            self.run_it("import", f"--table=t{n}")
+            self.assertEqual([event.data_bytes for event in self.store.read(f"A-{n}")], [value.encode()])
+
     def test_an_infinite_timestamp_names_its_row(self):
         self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD created timestamptz")
         self.insert((7, "A-1", "T", "infinity"))
@@ -313,7 +321,13 @@ class LateRows(HistoryCase):
 
     def test_the_cutover_waits_for_open_transactions(self):
         self.sql.execute(PLAIN)
-        process = self.follow()
+        self.assert_cutover_waits(self.follow())
+
+    def test_the_cutover_waits_for_open_transactions_behind_views(self):
+        self.sql.execute(f"{PLAIN}; CREATE VIEW one AS TABLE events; CREATE VIEW two AS TABLE one")
+        self.assert_cutover_waits(self.follow("--table=two"))
+
+    def assert_cutover_waits(self, process):
         with self.sql.transaction():
             self.insert((1, "Order-1", "Placed"))
             process.send_signal(signal.SIGINT)

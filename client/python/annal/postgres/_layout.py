@@ -31,11 +31,13 @@ COLUMNS: dict[str, tuple[str, ...]] = {
 REQUIRED = ("position", "stream", "type")
 INTEGERS = ("smallint", "integer", "bigint")
 PAYLOADS = ("data", "data_bytes", "metadata", "metadata_bytes")
-# A payload is bytea, or has a type whose text is its value. That includes enums, and arrays of these types.
+# A payload is bytea, or has a type whose text is its value. That includes arrays of these types.
 PAYLOAD_TYPES = (
-    *("bytea", "json", "jsonb", "xml", "text", "varchar", "bpchar", "name", "citext", "hstore", "uuid", "bool"),
-    *("int2", "int4", "int8", "numeric", "float4", "float8", "date", "timestamp", "timestamptz"),
+    *("bytea", "json", "jsonb", "xml", "text", "char", "hstore", "uuid", "ltree", "tsvector", "macaddr", "macaddr8"),
+    *("int2", "int4", "int8", "numeric", "float4", "float8", "money"),
 )
+# In pg_type: Boolean, composite, date, enum, geometric, network address, range, string, interval and bit string.
+TEXT_CATEGORIES = "BCDEGIRSTV"
 TABLES = ("message_store.messages", "messages", "mt_events", "emt_messages", "events")
 TENANTS = ("tenant_id", "tenant", "partition")
 UUID_CATEGORY = "Stream"  # without one, each UUID would be a category of its own
@@ -93,16 +95,17 @@ def _column_types(source: Source, table: str) -> dict[str, str]:
 
 
 def _base_type(source: Source, table: str, column: str) -> str:
-    """Returns the name of a column's type, looking through domains. An enum counts as text."""
-    return str(
-        source.value(
-            "WITH RECURSIVE chain (id) AS (SELECT atttypid FROM pg_attribute WHERE attrelid = to_regclass(%s)"
-            " AND attname = %s UNION SELECT typbasetype FROM pg_type JOIN chain ON oid = id)"
-            " SELECT CASE typtype WHEN 'e' THEN 'text' ELSE typname::text END FROM pg_type JOIN chain ON oid = id"
-            " WHERE typtype <> 'd'",
-            [table, column],
-        )
+    """Returns the name of a column's type, looking through domains. An array has its element's name after "_"."""
+    chain = source.query(
+        "WITH RECURSIVE chain (id, depth) AS (SELECT atttypid, 0 FROM pg_attribute WHERE attrelid = to_regclass(%s)"
+        " AND attname = %s UNION SELECT CASE WHEN typtype = 'd' THEN typbasetype WHEN typcategory = 'A' THEN typelem"
+        " END, depth + 1 FROM pg_type JOIN chain ON oid = id)"
+        " SELECT typname::text, typcategory::text FROM pg_type JOIN chain ON oid = id WHERE typtype <> 'd'"
+        " ORDER BY depth",
+        [table, column],
     )
+    name, category = chain[-1]
+    return "_" * (len(chain) > 1) + ("text" if category in TEXT_CATEGORIES else str(name))
 
 
 def _fits(field: str, column: str, types: Mapping[str, str]) -> bool:
@@ -206,7 +209,7 @@ class Layout:
         conversions, problems = {}, []
         for field, kind in self.payload_types.items():
             column = self.columns[field]
-            if kind.removeprefix("_") not in PAYLOAD_TYPES:  # an array type's name begins with "_"
+            if kind.removeprefix("_") not in PAYLOAD_TYPES:
                 conversions[column] = "lo_get({})" if kind == "oid" else "{}::text"
                 problems.append(f"column {column} has the type {self.types[column]}, which cannot be the {field}")
         created = self.columns.get("created")

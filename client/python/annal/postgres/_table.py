@@ -17,6 +17,13 @@ from ._source import Source
 FIRST, LAST = -(2**63), 2**63 - 1  # bounds that include every position
 GAP_SECONDS = 3.0  # how long to wait for a row whose position was already taken from the sequence
 AHEAD_SECONDS = 60  # how far the source's clock can be ahead
+# A table or the tables behind a view, with their partitions.
+BASE_TABLES = """
+WITH RECURSIVE used (id) AS (SELECT %s::regclass::oid UNION
+  SELECT refobjid FROM used, pg_class AS c, pg_rewrite AS r, pg_depend
+  WHERE c.oid = id AND relkind = 'v' AND ev_class = id AND objid = r.oid
+  AND classid = 'pg_rewrite'::regclass AND refclassid = 'pg_class'::regclass)
+SELECT id FROM used UNION SELECT relid::oid FROM used, pg_partition_tree(id)"""
 MICROSECONDS = "CASE WHEN isfinite({0}) THEN (extract(epoch FROM {0}) * 1000000)::bigint END"
 
 
@@ -335,11 +342,11 @@ class Table:
     def _wait_for_writers(self) -> None:
         query = (
             "SELECT virtualtransaction, pid FROM pg_locks WHERE locktype = 'relation' AND granted"
-            " AND relation IN (SELECT %s::regclass UNION SELECT relid FROM pg_partition_tree(%s::regclass))"
+            f" AND relation IN ({BASE_TABLES})"
             " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
             " AND mode IN ('RowExclusiveLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')"
         )
-        tables = [self.layout.table] * 2
+        tables = [self.layout.table]
         writers = set(self.source.query(query, tables))
         started, reported = time.monotonic(), False
         while writers:
