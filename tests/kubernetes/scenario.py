@@ -93,7 +93,8 @@ class Scenario(unittest.TestCase):
         self.variables["URL"] = self.step("\n".join(commands)).splitlines()[0]
 
     def pods(self) -> list[Any]:
-        return list(json.loads(self.query(f"kubectl get pods -l app={self.release} -o json"))["items"])
+        label = "annal" if self.release == "annal" else f"{self.release}.annal"
+        return list(json.loads(self.query(f"kubectl get pods -l app={label} -o json"))["items"])
 
     def ready_pods(self) -> set[str]:
         """Returns the UID and the restart count of each ready pod, so that any restart changes the result."""

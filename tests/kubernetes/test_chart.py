@@ -118,6 +118,7 @@ class ChartTest(unittest.TestCase):
 
     def test_release_names_must_fit_host_names(self) -> None:
         self.render(name="a" * 52)
+        self.assertIn("host names", self.render("--namespace", "n" * 40, name="a" * 52, status=1))
         for name in ("a" * 53, "orders.v2", "1orders"):
             self.assertIn("host names", self.render(name=name, status=1))
 

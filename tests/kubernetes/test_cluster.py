@@ -106,7 +106,7 @@ class ClusterTest(Scenario):
         self.step("""kubectl exec orders-1 -c agent -- sh -c ': >/tmp/unready'
             kubectl wait pod/orders-1 --for condition=Ready=false --timeout 5m""")
         self.step(self.upgrade("--set settings.log-format=json"))
-        by_age = self.query("kubectl get pods -l app=orders --sort-by .metadata.creationTimestamp -o name")
+        by_age = self.query("kubectl get pods -l app=orders.annal --sort-by .metadata.creationTimestamp -o name")
         self.assertEqual(by_age.split(), ["pod/orders-1", "pod/orders-2", "pod/orders-0"])
         self.check_events()
 
@@ -153,14 +153,14 @@ class ClusterTest(Scenario):
     def test_restart_of_all_pods(self) -> None:
         self.install()
         before = self.ready_pods()
-        self.step("kubectl delete pods -l app=orders")
+        self.step("kubectl delete pods -l app=orders.annal")
         self.await_pods()
         self.assertFalse(self.ready_pods() & before)
         self.check_events(after_outage=True)
 
     def test_key_rotation_restarts_no_pod(self) -> None:
         def reloads() -> int:
-            return self.query("kubectl logs -l app=orders --tail -1").count("reloaded the key")
+            return self.query("kubectl logs -l app=orders.annal --tail -1").count("reloaded the key")
 
         def deliver(keys: str) -> str:
             """Returns the URL with the fingerprints that the nodes now print."""

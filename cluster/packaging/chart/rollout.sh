@@ -84,5 +84,5 @@ while ((SECONDS < limit)); do
 	step
 	sleep 2
 done
-echo "gave up after rolloutSeconds=$limit; see 'kubectl describe pods -l app=$name', then repeat the upgrade or roll it back"
+echo "gave up after rolloutSeconds=$limit; see 'kubectl describe pods $name', then repeat the upgrade or roll it back"
 exit 1

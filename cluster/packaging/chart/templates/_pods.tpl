@@ -1,3 +1,8 @@
+{{/* The nodes' label. An application often has the release's name as its own, and kubernetes.yaml has "annal". */}}
+{{- define "annal.label" }}
+{{- .Release.Name }}{{ if ne .Release.Name "annal" }}.annal{{ end }}
+{{- end }}
+
 {{/* The fields that all pods share. */}}
 {{- define "annal.pod" -}}
 enableServiceLinks: false

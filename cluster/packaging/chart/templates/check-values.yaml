@@ -10,6 +10,14 @@
   {{- fail "the release name is part of the pods' host names: it must begin with a letter, and have no dots and at most 52 characters" }}
 {{- end }}
 
+{{- /* A setting has at most 1,023 bytes. */}}
+{{- range include "annal.env" . | fromYamlArray }}
+  {{- $value := .value | default "" | replace "$(SERVICE)" (printf "%s.$(NAMESPACE).svc" $.Release.Name) }}
+  {{- if gt ($value | replace "$(POD)" (printf "%s-0" $.Release.Name) | replace "$(NAMESPACE)" $.Release.Namespace | len) 1023 }}
+    {{- fail (printf "the host names do not fit into %s; use a shorter release name or namespace, or fewer httpHosts" .name) }}
+  {{- end }}
+{{- end }}
+
 {{- $instead := dict "http-hosts" "httpHosts" "cluster-key-file" "clusterKeySecret" "tls-cert-file" "certificateSecret" "tls-key-file" "certificateSecret" "initial-members" "replicas" }}
 {{- range $name, $_ := .Values.settings }}
   {{- if hasKey $instead $name }}

@@ -6,7 +6,7 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: { app: {{ .Release.Name }} }
+    matchLabels: { app: {{ include "annal.label" . }} }
 ---
 {{- end }}
 apiVersion: apps/v1
@@ -27,10 +27,10 @@ spec:
     rollingUpdate: null # removes the default from an existing StatefulSet
   minReadySeconds: 10
   selector:
-    matchLabels: { app: {{ .Release.Name }} }
+    matchLabels: { app: {{ include "annal.label" . }} }
   template:
     metadata:
-      labels: { app: {{ .Release.Name }} }
+      labels: { app: {{ include "annal.label" . }} }
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}
@@ -46,7 +46,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: { app: {{ .Release.Name }} }
+                matchLabels: { app: {{ include "annal.label" . }} }
         {{- end }}
       containers:
         - name: annald

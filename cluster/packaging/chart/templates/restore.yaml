@@ -6,7 +6,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: data-{{ $name }}-0
-  labels: { app: {{ $name }} }
+  labels: { app: {{ include "annal.label" . }} }
   annotations: {{- include "annal.keep" . | nindent 4 }}
 spec: {{- include "annal.claim" .Values.storage | nindent 2 }}
 ---
@@ -14,7 +14,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-restore
-  labels: { app: {{ $name }} }
+  labels: { app: {{ include "annal.label" . }} }
 spec:
   backoffLimit: 0
   template:

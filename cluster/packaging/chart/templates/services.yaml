@@ -6,7 +6,7 @@ spec:
   clusterIP: None
   # The first start needs all three nodes to find each other before any of them is ready.
   publishNotReadyAddresses: true
-  selector: { app: {{ .Release.Name }} }
+  selector: { app: {{ include "annal.label" . }} }
   ports:
     - { name: client, port: 7001 }
     - { name: peer, port: 7101 }
@@ -17,6 +17,6 @@ kind: Service
 metadata:
   name: {{ .Release.Name }}-client
 spec:
-  selector: { app: {{ .Release.Name }} }
+  selector: { app: {{ include "annal.label" . }} }
   ports:
     - { name: client, port: 7001 }
