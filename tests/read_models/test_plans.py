@@ -6,6 +6,7 @@ import re
 import sqlite3
 import subprocess
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from surroundings import PATIENCE_S
@@ -215,6 +216,36 @@ class PythonSqliteTest(SqlitePlans, Case):
 
 class PythonPostgresTest(PostgresPlans, Case):
     driver = "python"
+
+    def test_only_a_model_with_its_own_transactions_can_leave_out_the_url(self) -> None:
+        lender = self.enterContext(contextlib.closing(annal.PostgresModel(self.surroundings.target)))
+        self.surroundings.provide(SCHEMA)
+        with lender.transaction() as tx:
+            tx.execute("INSERT INTO annal_bookmarks (name, value) VALUES (%s, '')", [self.name])
+
+        class Notes(annal.PostgresModel):
+            tables = ("notes",)
+
+            def __init__(self) -> None:
+                pass
+
+            def apply(self, tx: Any, _event: annal.Event) -> None:
+                tx.execute("INSERT INTO notes (text) VALUES ('found')")
+
+        class Borrower(Notes):
+            def transaction(self) -> Any:
+                return lender.transaction()
+
+        with annal.connect(servers["annal"]) as store, ThreadPoolExecutor() as threads:
+            with self.assertRaisesRegex(TypeError, "has no database"):
+                store.read_model(self.name, annal.query(tags=self.name), Notes())
+            store.read_model(self.name, annal.query(tags=self.name), Borrower())
+            threads.submit(store.run)
+            try:
+                store.checkpoint_wait(self.name, self.append("a"), timeout=PATIENCE_S)
+            finally:
+                store.stop()
+        self.assertEqual(self.texts("notes"), ["found"])
 
     def test_a_wrong_type_in_a_product_of_two_values_is_skipped(self) -> None:
         for text, values in ("a", [[2], 10]), ("b", ["2", "3"]), ("c", [2, 10]):

@@ -84,11 +84,12 @@ COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX
 
 
 class _Postgres(Tables):
+    url: str
     _set_up_at = 0.0  # the end of the pause after a lock timeout
     _sets_up_alone = False
     _turns = 0
 
-    def __init__(self, model: Any, base: type, url: str) -> None:
+    def __init__(self, model: Any, base: type) -> None:
         super().__init__(model, base)
         try:
             import psycopg  # type: ignore[import-not-found, unused-ignore]
@@ -96,8 +97,11 @@ class _Postgres(Tables):
             raise ImportError(f"{type(model).__name__} requires psycopg: pip install 'annal[postgres]'") from error
         self._psycopg: Any = psycopg
         self._tuple_row = self._psycopg.rows.tuple_row
-        self._url = url
         self.connection: Any = None
+
+    def prepare(self, *, may_wait: bool) -> None:
+        if self.inherits("transaction") and not hasattr(self, "url"):
+            raise TypeError(f"read model '{self.name}' has no database; call super().__init__(url)")
 
     def _recording(self, base: Any) -> type:
         """Return a cursor class that keeps the last statement and its rows of values, which psycopg's errors lack."""
@@ -116,7 +120,7 @@ class _Postgres(Tables):
 
     def _options(self) -> dict[str, Any]:
         """A prepared statement is session state. Without an encoding, a SQL_ASCII database returns bytes for text."""
-        given = self._psycopg.conninfo.conninfo_to_dict(self._url).get("client_encoding")
+        given = self._psycopg.conninfo.conninfo_to_dict(self.url).get("client_encoding")
         encoding = given or os.environ.get("PGCLIENTENCODING") or "auto"
         return {"prepare_threshold": None, "client_encoding": "UTF8" if encoding in ("SQL_ASCII", "auto") else encoding}
 
@@ -276,7 +280,7 @@ class PostgresTables(_Postgres):
     def transaction(self) -> Iterator[Any]:
         self._check_pause()
         if self.connection is None or self.connection.closed:
-            self.connection = self._psycopg.connect(self._url, **self._options())
+            self.connection = self._psycopg.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self._psycopg.Cursor)
         connection = self.connection
         try:
@@ -312,7 +316,7 @@ class AsyncPostgresTables(_Postgres):
     async def transaction(self) -> AsyncIterator[Any]:
         self._check_pause()
         if self.connection is None or self.connection.closed:
-            self.connection = await self._psycopg.AsyncConnection.connect(self._url, **self._options())
+            self.connection = await self._psycopg.AsyncConnection.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self._psycopg.AsyncCursor)
         connection = self.connection
         try:

@@ -72,7 +72,11 @@ class PostgresModel(SqlModel):
     apply(tx, event), where `tx` is a psycopg connection. A lost or read-only connection is replaced."""
 
     def __init__(self, url: str) -> None:
-        self._annal: PostgresTables = PostgresTables(self, PostgresModel, url)
+        self._annal.url = url
+
+    @cached_property
+    def _annal(self) -> PostgresTables:  # a subclass with its own transaction() need not call __init__()
+        return PostgresTables(self, PostgresModel)
 
     def transaction(self) -> AbstractContextManager[Any]:
         return self._annal.transaction()
@@ -86,7 +90,11 @@ class AsyncPostgresModel(SqlModel):
     """PostgresModel for AsyncClient: `tx` is a psycopg AsyncConnection."""
 
     def __init__(self, url: str) -> None:
-        self._annal: AsyncPostgresTables = AsyncPostgresTables(self, AsyncPostgresModel, url)
+        self._annal.url = url
+
+    @cached_property
+    def _annal(self) -> AsyncPostgresTables:  # a subclass with its own transaction() need not call __init__()
+        return AsyncPostgresTables(self, AsyncPostgresModel)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Any]:

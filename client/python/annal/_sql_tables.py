@@ -447,7 +447,7 @@ class Tables:
             yield from self._delete(at_positions(life.positions))
         elif (yield from self._storable([life.stream])):
             last = life.version - (life.what == "truncated")
-            yield from self._delete("stream = ? AND version <= ?", life.stream, last)
+            yield from self._delete("stream = ? AND version <= CAST(? AS bigint)", life.stream, last)
 
     def reset(self) -> Script[None]:
         if self.inherits("reset"):
