@@ -186,7 +186,9 @@ class Update:
             # A deletion and an undelete keep the version, so the stream's state is checked too.
             state = {"stream": self.stream, "expected_version": "stream_exists" if self.is_live else "no_stream"}
             expect, checks = {self.stream: self.version}, [state] if self.version else []
-            appended = await _append(self.store, decision(self.state), expect, None, checks, timeout)
+            events = event_list(await self.store._result_of(decision(self.state)))
+            self.store._registry.check_update(self.stream, events)
+            appended = await _append(self.store, events, expect, None, checks, timeout)
             if appended is not None and snapshot is not None:
                 await self._store_snapshot(snapshot, timeout)
             return appended

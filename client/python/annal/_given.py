@@ -11,6 +11,7 @@ from ._blocking import run
 from ._client import AsyncClient, Made, MaybeAwaitable, State
 from ._client_blocking import Client
 from ._decisions import known_events
+from ._errors import EventIdConflict
 from ._events import Appended, Event, NewEvent, NewEvents, event_list
 from ._query import Query, check_query, matches
 
@@ -54,12 +55,25 @@ class _History:
         written = {raw[4]: raw[1] for raw in log[first:]}
         return Appended(first + 1, len(log), written, False, created) if events else None
 
-    async def _decide(self, query: Query, decision: Callable[[list[Event]], Any]) -> Appended | None:
+    async def _decide(self, query: Query, decision: Callable[[list[Event]], Any], updated: str = "") -> Appended | None:
         check_query(query)
         query = self._store._registry.expand(query)
         page = {"events": [raw for raw in self._log if matches(query, raw[4], raw[5], raw[8])]}
-        made = await self._store._result_of(decision(known_events(self._store, page)))
-        return self._append(event_list(made), time.time_ns())
+        made = event_list(await self._store._result_of(decision(known_events(self._store, page))))
+        if updated:
+            self._store._registry.check_update(updated, made)
+        return self._duplicate(made) or self._append(made, time.time_ns())
+
+    def _duplicate(self, events: Sequence[NewEvent]) -> Appended | None:
+        """Return the original result if the events are already stored, as a node does."""
+        ids = [event.id and event.id.bytes for event in events]
+        stored = [raw for raw in self._log if raw[3] in ids]
+        if not stored:
+            return None
+        wanted = [(stored[0][0] + index, ids[index], event.stream) for index, event in enumerate(events)]
+        if [(raw[0], raw[3], raw[4]) for raw in stored] != wanted:
+            raise EventIdConflict("only some of the event IDs are already stored, or in another order or stream")
+        return Appended(stored[0][0], stored[-1][0], {raw[4]: raw[1] for raw in stored}, True, stored[0][2])
 
     async def _update(
         self, stream: str, fold: Callable[[State, Event], State], decision: Callable[[State], Any], initial: State
@@ -70,7 +84,7 @@ class _History:
                 state = fold(state, event)
             return decision(state)
 
-        return await self._decide(Query(({"streams": [stream]},)), on_events)
+        return await self._decide(Query(({"streams": [stream]},)), on_events, stream)
 
 
 def _payload(event: Event, name: str) -> Any:

@@ -13,7 +13,7 @@ from ._log import visible
 from ._query import Names, Query, name_list
 
 if TYPE_CHECKING:
-    from ._events import Event
+    from ._events import Event, NewEvent
 
 
 class Renamed(NamedTuple):
@@ -213,6 +213,19 @@ class Registry:
                 ),
                 {"type": event.type, "position": event.position, "stream": event.stream},
             )
+
+    def check_update(self, stream: str, events: list[NewEvent]) -> None:
+        """With strict_types, raise UnknownEventType if one of the events would block the stream's updates."""
+        for event in events if self.is_strict else ():
+            name = self.names.get(event._class, event.type) if event._class else event.type
+            if name not in self._known and name not in self._all_names and event.stream == stream:
+                raise UnknownEventType(
+                    visible(
+                        f"the type {name} is not registered, so update() could not read {stream} again, and appended"
+                        " nothing; add it to 'types', 'renamed' or 'strict_types'"
+                    ),
+                    {"type": name, "position": 0, "stream": stream},
+                )
 
     def checking(self, handler: Callable[[Event], Any]) -> Callable[[Event], Any]:
         """Return a handler that calls check_known() first."""

@@ -380,7 +380,8 @@ export async function update(
     snapshot = data ? { stream, version: wholeNumber(folded, "version"), data, type } : undefined;
     // A deletion and an undelete keep the version, so the stream's state is checked too.
     const checks = version > 0 ? [{ stream, expected_version: isLive ? "stream_exists" : "no_stream" }] : [];
-    return [await decision(state), { expect: { [stream]: version } }, checks];
+    const events = appender.registry.checkUpdate(stream, eventList(await decision(state)));
+    return [events, { expect: { [stream]: version } }, checks];
   });
   if (appended && snapshot) {
     await requests.send("snapshot_put", snapshot, options, { toLeader: true }).catch((error) => {

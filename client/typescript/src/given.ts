@@ -5,6 +5,7 @@ import { inspect, isDeepStrictEqual } from "node:util";
 import { type Appender, eventList, type ReadyEvent } from "./append.js";
 import type { Client } from "./client.js";
 import { type Fold, initialState, knownEvents } from "./decisions.js";
+import { EventIdConflict } from "./errors.js";
 import type { AnyEvents, Appended, Made, NewEvent, NewEvents, RawEvent, StoredEvent } from "./events.js";
 import { NOT_JSON, parseJson, serializable } from "./payload.js";
 import { matches, type Query, queryToWire } from "./query.js";
@@ -21,6 +22,12 @@ export interface Given<Events = AnyEvents> extends Pick<Client<Events>, "decide"
 function payload(bytes: Uint8Array = new Uint8Array()): unknown {
   const value = parseJson(bytes);
   return value === NOT_JSON ? Uint8Array.from(bytes) : value;
+}
+
+function resultOf(stored: readonly RawEvent[], duplicate: boolean): Appended {
+  const [[firstPosition, , created], [position, version]] = [stored[0] as RawEvent, stored.at(-1) as RawEvent];
+  const versions = Object.fromEntries(stored.map((raw) => [raw[4], raw[1]]));
+  return serializable({ firstPosition, position, version, versions, duplicate, createdNs: BigInt(created) });
 }
 
 class History {
@@ -44,8 +51,16 @@ class History {
     if (made.length === 0) return null;
     const ready = appender.encode(made);
     await appender.validate(made, ready);
+    const stored = this.log.filter((raw) => ready.some(({ wire }) => Buffer.compare(wire.id, raw[3]) === 0));
+    if (stored.length > 0) {
+      const wanted = ready.map(({ wire, stream }, index) => [(stored[0] as RawEvent)[0] + index, wire.id, stream]);
+      const found = stored.map((raw) => [raw[0], raw[3], raw[4]]);
+      if (isDeepStrictEqual(found, wanted)) return resultOf(stored, true);
+      throw new EventIdConflict("only some of the event IDs are already stored, or in another order or stream");
+    }
     this.unchecked.push(...ready);
-    return this.add(ready, BigInt(Date.now()) * 1_000_000n);
+    this.add(ready, BigInt(Date.now()) * 1_000_000n);
+    return resultOf(this.log.slice(-ready.length), false);
   }
 
   update(
@@ -56,7 +71,7 @@ class History {
     return this.decide({ streams: stream }, async (events) => {
       let state = await initialState(how);
       for (const event of events) state = how.fold(state, event);
-      return decision(state);
+      return this.appender.registry.checkUpdate(stream, eventList(await decision(state)));
     });
   }
 
@@ -78,19 +93,13 @@ class History {
     throw new AssertionError({ message, actual, expected, operator: "deepStrictEqual" });
   }
 
-  private add(events: readonly ReadyEvent[], createdNs: bigint): Appended {
-    const firstPosition = this.log.length + 1;
-    const versions = new Map<string, number>();
-    let version = 0;
+  private add(events: readonly ReadyEvent[], createdNs: bigint): void {
     for (const { stream, wire } of events) {
       const { id, type, data, metadata = new Uint8Array(), tags = [] } = wire;
-      version = (this.versions.get(stream) ?? 0) + 1;
+      const version = (this.versions.get(stream) ?? 0) + 1;
       this.versions.set(stream, version);
-      versions.set(stream, version);
       this.log.push([this.log.length + 1, version, createdNs, id, stream, type, data, metadata, tags]);
     }
-    const result = { firstPosition, position: this.log.length, version, versions: Object.fromEntries(versions) };
-    return serializable({ ...result, duplicate: false, createdNs });
   }
 }
 

@@ -3,7 +3,7 @@
 import { inspect } from "node:util";
 import { type Codec, checkCodec } from "./codecs.js";
 import { UnknownEventType } from "./errors.js";
-import type { StoredEvent } from "./events.js";
+import type { NewEvent, StoredEvent } from "./events.js";
 import { entriesOf, isRecord, refuseUnknown } from "./options.js";
 import { NOT_JSON, parseJson } from "./payload.js";
 import { type Names, nameList, type QueryItem } from "./query.js";
@@ -169,5 +169,17 @@ export class Registry {
     const what = `the type ${type} of the event at position ${position} (stream ${stream}, version ${version})`;
     const message = visible(`${what} is not registered; add it to 'types', 'renamed' or 'strictTypes'`);
     throw new UnknownEventType(message, { type, position, stream });
+  }
+
+  /** Returns the events. With `strictTypes`, throws UnknownEventType if one would block the stream's updates. */
+  checkUpdate(stream: string, events: readonly NewEvent[]): readonly NewEvent[] {
+    for (const { type, stream: named, tags } of events) {
+      if (!this.known || this.known.has(this.currentName(type))) continue;
+      if ((named ?? [tags].flat()[0]?.replace(":", "-")) !== stream) continue;
+      const problem = `the type ${type} is not registered, so update() could not read ${stream} again`;
+      const message = visible(`${problem}, and appended nothing; add it to 'types', 'renamed' or 'strictTypes'`);
+      throw new UnknownEventType(message, { type, position: 0, stream });
+    }
+    return events;
   }
 }

@@ -259,6 +259,14 @@ class StrictTest(EvolutionCase):
             self.assert_names_the_event(in_thread(call).exception(PATIENCE))
         self.assertEqual(len(list(self.strict.read(self.stream))), 2)
 
+    def test_only_an_update_of_the_same_stream_cannot_write_an_unknown_type(self):
+        own, other = f"{self.stream}a", f"{self.stream}b"
+        with self.assertRaisesRegex(annal.UnknownEventType, "appended nothing"):
+            self.strict.update(own, lambda *_: 0, lambda _: [new(own, "T"), new(own, "Typo")], 0)
+        self.strict.update(own, lambda *_: 0, lambda _: [new(own, "T"), new(other, "Audit")], 0)
+        self.strict.decide(annal.query(streams=own, types="T"), lambda _: new(own, "Noted"))
+        self.assertEqual(self.strict.append(new(own, "Closed")).version, 3)
+
     def test_consumers_stop_before_the_event_whatever_their_policy(self):
         handled, names = [], [kind + self.name for kind in "pmg"]
         self.strict.process(names[0], self.query, on_error="skip")(handled.append)

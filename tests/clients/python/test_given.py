@@ -7,6 +7,7 @@ import random
 import time
 import unittest
 from dataclasses import dataclass
+from uuid import UUID
 
 from support import NodeCase
 
@@ -93,3 +94,24 @@ class MatchingTest(NodeCase):
             self.assertEqual(selected, served, wanted)
             sizes.add(len(served))
         self.assertGreater(len(sizes), 50)
+
+
+class IdTest(NodeCase):
+    def test_generated_ids_have_the_outcome_that_they_have_on_the_server(self):
+        def outcome(store, events):
+            try:
+                appended = store.decide(query(tags="none"), lambda _: events)
+            except annal.EventIdConflict:
+                return "conflict", {}
+            return "duplicate" if appended.duplicate else "new", appended.versions
+
+        draw, seen = random.Random(6), set()
+        store = self.connect()
+        stand_in = given(store)
+        for step in range(400):
+            ids = [UUID(int=step // 8 * 3 + n) for n in draw.sample((1, 2, 3), draw.randint(1, 2))]
+            events = [new(draw.choice(["Id-1"] * 4 + ["Id-2"]), "Paid", id=one) for one in ids]
+            served = outcome(store, events)
+            self.assertEqual(outcome(stand_in, events), served, step)
+            seen.add(served[0])
+        self.assertEqual(seen, {"new", "duplicate", "conflict"})

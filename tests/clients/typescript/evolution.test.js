@@ -247,6 +247,16 @@ describe("strictTypes", () => {
     assert.deepEqual([left.position, left.attempt], [position, 1]);
   });
 
+  it("keeps only an update of the same stream from writing an unknown type", async () => {
+    const store = test.connect({ strictTypes: ["T"] });
+    for (const one of [store, given(store)]) {
+      const update = (second) => one.update(test.stream, { initial: 0, fold: () => 0 }, () => [event("T"), second]);
+      await assert.rejects(update(event("Typo")), { name: "UnknownEventType", type: "Typo" });
+      await update({ stream: `${test.stream}b`, type: "Audit" });
+      assert.equal((await one.decide(ofType("T"), () => event("Noted"))).version, 2);
+    }
+  });
+
   it("stops a worker if a decision in its handler meets an unknown event", async () => {
     const known = await test.put([1]);
     await test.store.append(event("Surprise"));
@@ -277,6 +287,16 @@ describe("consumerStatus()", () => {
 });
 
 describe("given()", () => {
+  it("stores an event ID once, as a node does", async () => {
+    const paid = { ...event("Paid"), id: require("node:crypto").randomUUID() };
+    for (const store of [test.store, given(test.store)]) {
+      const append = (...events) => store.decide(ofType("Paid"), () => events);
+      assert.deepEqual({ ...(await append(paid)), duplicate: true }, { ...(await append(paid)) });
+      await assert.rejects(append(paid, event("Other")), annal.EventIdConflict);
+      assert.equal((await append(event("Other"))).version, 2);
+    }
+  });
+
   const sold = (seat) => ({ stream: `Sale-${seat}`, type: "Reserved", data: { seat }, tags: `seat:${seat}` });
   const sell = (store, seat, tag = "seat") =>
     store.decide({ types: "Reserved", tags: `${tag}:${seat}` }, (events) => (events.length > 0 ? null : sold(seat)));
