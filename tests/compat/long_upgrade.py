@@ -29,6 +29,9 @@ class LongUpgradeTest(unittest.TestCase):
         upgrade = Upgrade(release, build_of(release), new, seed)
         chance, wrong = random.Random(seed), ["it did not come to its end"]
         try:
+            # After a kill, 0.2 rejects the tokens that had not reached its database. A clean stop writes them.
+            for number in upgrade.cluster.nodes if release.name == "cc85f2b" else ():
+                upgrade.replace(number, "old")
             deadline = time.monotonic() + SECONDS
             while time.monotonic() < deadline:
                 self.one_step(upgrade, chance)
