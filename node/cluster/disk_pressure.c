@@ -159,3 +159,8 @@ void disk_pressure_free(struct disk_pressure *pressure)
 {
 	node_free_with_timer(pressure, &pressure->timer);
 }
+
+bool disk_pressure_has_shortage(const struct disk_pressure *pressure)
+{
+	return pressure->has_shortage;
+}

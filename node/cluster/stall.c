@@ -56,10 +56,15 @@ static uint64_t limit_ms(const struct stall_watch *watch)
 	return replica_stall_ms(watch->node->settings.election_timeout_ms);
 }
 
-/* Returns the position that this node should have. A copy of the store can take hours, so it only has to advance. */
+/*
+ * Returns the position that this node should have. A copy of the store can take hours, so it only has to advance. So does a standby,
+ * whose readers would otherwise move onto the link that it needs to catch up.
+ */
 static uint64_t expected_head(const struct node *node, const struct replica_status *status,
 			      uint64_t head)
 {
+	const struct member *self = replica_find_member(status, node->settings.node_id);
+	bool may_lag = status->joining || (self != NULL && self->role == MEMBER_STANDBY);
 	uint64_t furthest = head;
 
 	for (uint32_t i = 0; i < status->member_count; i++) {
@@ -73,7 +78,7 @@ static uint64_t expected_head(const struct node *node, const struct replica_stat
 		if (report->is_current && report->head > furthest)
 			furthest = report->head;
 	}
-	if (status->state == REPLICA_PULLING || (status->joining && furthest > head))
+	if (status->state == REPLICA_PULLING || (may_lag && furthest > head))
 		return head + 1;
 	return furthest;
 }

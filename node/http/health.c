@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/json/write.h"
+#include "node/cluster/disk_pressure.h"
 #include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include <inttypes.h>
@@ -135,8 +136,15 @@ static void check_quorum(struct checks *checks, const struct node *node,
 	add(checks, "quorum", heard > voters / 2 && status->ready, reason);
 }
 
-static void check_disk(struct checks *checks, const struct replica_status *status)
+static void check_disk(struct checks *checks, const struct node *node,
+		       const struct replica_status *status)
 {
+	if (!status->disk_full && status->role == REPLICA_LEADER &&
+	    disk_pressure_has_shortage(node->disk_pressure)) {
+		add(checks, "disk", false,
+		    "no majority of the voters has enough disk space, so appends are rejected");
+		return;
+	}
 	add(checks, "disk", !status->disk_full,
 	    status->disk_full ? "free space is below disk-free-bytes, or inodes are running out; "
 				"this node rejects appends "
@@ -163,7 +171,7 @@ bool health_write(struct buffer *into, struct node *node, bool write)
 		add(&checks, "progress", false, stall_message(stall));
 	if (write) {
 		check_quorum(&checks, node, status);
-		check_disk(&checks, status);
+		check_disk(&checks, node, status);
 	}
 	buffer_append_string(into, checks.all_ok ? "{\"ready\":true,\"checks\":["
 						 : "{\"ready\":false,\"checks\":[");

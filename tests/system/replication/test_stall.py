@@ -67,3 +67,21 @@ class StallTest(Calls, OwnCase):
         self.assertEqual([staying.next()[0] for _ in range(2)], ["events", "caught_up"])
         self.assertEqual(get(sick, "/readyz?write")[0], 200)
         self.assertEqual(self.status(), (0, {}))
+
+    def test_a_standby_that_stands_still_is_stalled(self):
+        sick, writer = self.cluster.followers()[0], self.connect()
+        writer.call("cluster_assign", {"id": sick.number, "role": "standby"})
+        self.append(writer, "Order-1")
+        self.cluster.wait_converged()
+        self.set_floor(sick, "1000T")
+        self.append(writer, "Order-1")
+        self.until(lambda: sick.call("ping").get("stalled") == "behind")
+
+    def test_a_leader_is_not_ready_for_writes_while_most_voters_are_full(self):
+        leader, followers = self.cluster.leader(), self.cluster.followers()
+        for node in followers:
+            self.set_floor(node, "1000T")
+        self.until(lambda: "no majority of the voters has enough disk space" in str(get(leader, "/readyz?write")))
+        self.assertEqual(get(leader, "/readyz?write")[0], 503)
+        self.set_floor(followers[0], None)
+        self.until(lambda: get(leader, "/readyz?write")[0] == 200)
