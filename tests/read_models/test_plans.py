@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import re
 import sqlite3
 import subprocess
@@ -55,6 +56,25 @@ class Plans:
         self.store.stream_delete(f"{self.name}-1")
         self.run_release(**settings)
         self.assertEqual(self.database.execute("SELECT stream FROM logins").fetchall(), [(f"{self.name}-3",)])
+
+    def test_a_shared_key_warns_until_the_plan_is_stated(self) -> None:
+        settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
+        self.assert_warns("can lose rows .* key .*text", **settings)
+        self.assertNotIn("can lose rows", self.run_release(**settings, plan="rows", stderr=subprocess.PIPE))
+
+    def test_a_lagging_model_skips_each_duplicate_at_most_twice(self) -> None:
+        schema = "CREATE TABLE IF NOT EXISTS notes (position int, stream text, v int, text text, UNIQUE (stream, text))"
+        for plan in "replay", "refill":
+            settings = {**WITHOUT_JOINED, "schema": schema, "plan": plan}
+            streams = [f"{plan}{number}" for number in range(8)]
+            self.run_release(**settings)
+            for stream, text in itertools.product(streams, "abb"):
+                self.append(text, stream)
+            for stream in streams:
+                self.store.stream_truncate(f"{self.name}-{stream}", 2)
+            warnings = self.run_release(**settings, stderr=subprocess.PIPE)
+            self.assertIn(warnings.count("skipping it"), range(8, 17), warnings)
+        self.assertEqual(self.texts("notes"), ["b"] * 16)
 
     def test_a_declared_plan_never_becomes_a_refill(self) -> None:
         settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
@@ -135,6 +155,27 @@ class SqlitePlans(Plans):
         self.assertEqual(self.texts("notes"), ["a"])
         self.assertLess(self.database.execute("SELECT count(*) FROM saves").fetchone()[0], len(streams) / 2)
         self.assertLess(self.store.call("stats")["reads"] - reads, len(streams))
+
+    def test_a_trigger_can_reject_an_event_because_of_an_outdated_row(self) -> None:
+        trigger = """CREATE TRIGGER IF NOT EXISTS taken BEFORE INSERT ON logins
+        WHEN new.text IN (SELECT text FROM logins) BEGIN SELECT RAISE(ABORT, 'taken'); END"""
+        settings = {"schema": LOGINS.format(" UNIQUE") + trigger, "tables": ["logins"], "statements": LOGIN_STATEMENTS}
+        self.append("sam")
+        self.run_release(**settings)
+        self.append("samuel")
+        self.append("sam", 3)
+        self.store.stream_delete(f"{self.name}-1")
+        self.run_release(**settings)
+        self.assertEqual(self.texts("logins"), ["sam"])
+
+    def test_a_model_in_an_attached_file_restarts(self) -> None:
+        attach = f"ATTACH '{self.surroundings.target}.more' AS more;"
+        schema = attach + WITHOUT_JOINED["schema"].replace('"notes"', "more.notes")
+        for text in "ab":
+            self.append(text)
+            self.run_release(schema=schema, tables=["more.notes"], statements=STATEMENTS[:1])
+        self.database.execute(attach)
+        self.assertEqual(self.texts("notes"), ["a", "b"])
 
     def test_versions_in_a_text_column_are_compared_as_numbers(self) -> None:
         settings = WITHOUT_JOINED | {"schema": re.sub(r"version \w+", "version text", WITHOUT_JOINED["schema"])}

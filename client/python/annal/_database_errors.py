@@ -50,6 +50,11 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
         error = error.__cause__ or error.__context__
 
 
+def _is_sqlite(error: BaseException) -> bool:
+    """Replacements for the standard module, such as pysqlite3, define their errors in `dbapi2`."""
+    return type(error).__module__.endswith(("sqlite3", ".dbapi2"))
+
+
 def sqlstate(error: BaseException) -> str | None:
     state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
     return state if isinstance(state, str) else None
@@ -59,7 +64,7 @@ def has_sqlite_code(error: BaseException, code: int, text: str) -> bool:
     """A primary code includes its extended codes. Before Python 3.11, an error has only its text."""
     found = getattr(error, "sqlite_errorcode", None)
     if found is None:
-        return type(error).__module__ == "sqlite3" and text in str(error)
+        return _is_sqlite(error) and text in str(error)
     return code in (found, found & 0xFF)
 
 
@@ -70,7 +75,7 @@ def violated_key(error: BaseException) -> str | None:
             return "foreign"
         if state := sqlstate(cause):
             return KEY_SQLSTATES.get(state)
-        if type(cause).__module__ == "sqlite3":  # ON DELETE RESTRICT has no code of its own
+        if _is_sqlite(cause):  # ON DELETE RESTRICT has no code of its own
             return {"FOREIGN": "foreign", "UNIQUE": "unique"}.get(str(cause).partition(" ")[0])
     return None
 
@@ -81,7 +86,7 @@ def is_conflict(error: BaseException) -> bool:
 
 def needs_loop_thread(error: BaseException) -> bool:
     """Return whether sqlite3 or asyncio has rejected a call from another thread. Neither has a code for that."""
-    texts = (str(one) for one in _causes(error) if type(one) is RuntimeError or type(one).__module__ == "sqlite3")
+    texts = (str(one) for one in _causes(error) if type(one) is RuntimeError or _is_sqlite(one))
     return any(re.search("in that same thread|no (running|current) event loop", text) for text in texts)
 
 
@@ -100,7 +105,7 @@ def blames_database(error: BaseException, *, if_aborted: bool) -> bool | None:
         elif state is not None:
             file = getattr(getattr(cause, "diag", None), "source_file", None) or ""
             return not (state.startswith(EVENT_SQLSTATES) or file.startswith(VALUE_PARSER_FILES))
-        if type(cause).__module__ == "sqlite3" and EVENT_SQLITE_MESSAGES.match(str(cause)):
+        if _is_sqlite(cause) and EVENT_SQLITE_MESSAGES.match(str(cause)):
             return False
         code = getattr(cause, "sqlite_errorcode", None)
         if isinstance(code, int):

@@ -596,7 +596,7 @@ class Projection(SingleConsumer):
         """Commit at most one event, or else notifications."""
         removals, attempt, skipped = self._removals, 0, set[int]()
         removal: Removal | None = None
-        violation: Exception | None = None  # of a key, for which the next attempt looks for a remedy
+        violation: Exception | None = None  # of a constraint, for which the next attempt looks for a remedy
         may_try_remedy = self._sql.plan != "forget"
 
         async def work(tx: Any) -> int:
@@ -615,7 +615,7 @@ class Projection(SingleConsumer):
                     removal = await removals.prepare(lives, position, plan) if plan else removal
                     may_try_remedy = plan == "replay"
                 elif violation:
-                    removal, may_try_remedy = await removals.look_ahead(events[0]), False
+                    removal, may_try_remedy = await removals.look_ahead(events[0], violation), False
                 elif lives and not removal:
                     removal = await removals.prepare(lives, position, None)
                 violation = None
@@ -627,14 +627,18 @@ class Projection(SingleConsumer):
                 raise
             except Exception as error:
                 failed = await self._find_event_at_fault()
-                is_rejected = not failed and blames_database(error, if_aborted=True) is False
+                is_violation = blames_database(error, if_aborted=True) is False
+                is_rejected = is_violation and not failed
+                # A refill goes on without a skipped event, so that the next rejected event needs no refill of its own.
+                fails_again = failed in events and removal is not None and removal.plan != "refill"
+                may_be_outdated = violated_key(error) or (events and is_violation and self._sql.has_shared_key)
                 if self._is_ready_made and is_rejected and self._has_applied and not self._checks_each_event:
                     self._checks_each_event = True
-                elif removal and events and (failed == events[0] or is_rejected or isinstance(error, InvalidTable)):
+                elif removal and events and (fails_again or is_rejected or isinstance(error, InvalidTable)):
                     removal = None  # looking ahead has not helped
                 elif isinstance(error, InvalidTable):
                     raise
-                elif may_try_remedy and violated_key(error) and (lives or failed):
+                elif may_try_remedy and may_be_outdated and (lives or failed):
                     violation = error
                 elif await self._failed(error, failed, attempt := attempt + 1) and failed:
                     skipped.add(failed.position)

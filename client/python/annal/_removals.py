@@ -103,7 +103,7 @@ class Removals:
         is_truncation = (removal.plan, removal.lives[0].what) == ("rows", "truncated")
         return "replay" if is_truncation and violated_key(error) == "foreign" else None
 
-    async def look_ahead(self, event: Event) -> Removal | None:
+    async def look_ahead(self, event: Event, error: Exception) -> Removal | None:
         """A model that lags never receives removed events, so a valid event can violate a key before the notification
         arrives. Returns the removals that are still to come, followed by the event."""
         io, head = self.owner.io, await self.store.head()
@@ -122,10 +122,12 @@ class Removals:
             io.unfollow(subscription)
         self._searched_until = at
         self._ahead = {stream: last for stream, last in self._ahead.items() if last >= event.position}
-        if self.sql.plan == "refill" or not self._ahead:
-            return Removal("refill", (), [*self._ahead]) if self._ahead else None
-        events = await _replay.events_of(self.store, self.query, [*self._ahead], at)
-        return Removal("replay", (), [*self._ahead], [*(one for one in events if one.position < event.position), event])
+        spans_streams = self.sql.has_shared_key or self.sql.plan == "refill" or violated_key(error) == "foreign"
+        streams = [one for one in self._ahead if spans_streams or one == event.stream]
+        if self.sql.plan == "refill" or not streams:
+            return Removal("refill", (), streams) if streams else None
+        events = await _replay.events_of(self.store, self.query, streams, at)
+        return Removal("replay", (), streams, [*(one for one in events if one.position < event.position), event])
 
     async def carry_out(self, tx: Any, removal: Removal, position: int, skipped: Collection[int]) -> int:
         """Return the position that the model has reached."""

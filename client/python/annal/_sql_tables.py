@@ -75,7 +75,7 @@ class Tables:
     # The results of inspect():
     plan = "forget"  # one of PLANS, unless the model has its own forget()
     foreign_keys: Sequence[ForeignKey] = ()  # between the model's tables
-    is_keyed_by_event = False
+    is_keyed_by_event = has_shared_key = False
     confuses_streams = False  # different names can be equal in the column `stream`
 
     def __init__(self, model: Any, base: type) -> None:
@@ -308,6 +308,11 @@ class Tables:
                 f"read model '{self.name}' will refill its tables after each removal, because of {shared_key}; set"
                 ' on_removal to "replay" to rewrite only the affected streams, or to "refill" to confirm'
             )
+        elif shared_key and not self.model.on_removal:
+            self.warn(
+                f"read model '{self.name}' can lose rows in an erasure or undelete if apply() replaces or ignores"
+                f' another stream\'s row by {shared_key}; set on_removal to "refill" if it does, or else to "rows"'
+            )
         for key in keys:
             if key.cascades and not key.is_listed:
                 self.warn(self._describe_cascade(key))
@@ -321,6 +326,7 @@ class Tables:
             for (key,) in (yield self._shared_keys(table)):
                 found = f"the {f'key {key}' if key else 'column stream'} of table {table}"
                 self.confuses_streams |= not key
+        self.has_shared_key = found is not None
         return found
 
     # ---- checks against a silent loss ----

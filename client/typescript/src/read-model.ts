@@ -531,7 +531,7 @@ export class ReadModelConsumer extends Consumer {
     if (life?.what === "undeleted" && !planner)
       events = await this.persist(() => eventsOf(client, query, [life.stream], position));
     let removal: Removal | undefined;
-    let violation: unknown; // of a key, for which the next attempt looks for a remedy
+    let violation: unknown; // of a constraint, for which the next attempt looks for a remedy
     let mayTryRemedy = planner !== undefined;
     let checksEachEvent = false; // against deferred constraints, because one of them has failed
     for (let attempt = 0; ; ) {
@@ -559,20 +559,24 @@ export class ReadModelConsumer extends Consumer {
           const plan = await planner?.nextPlan(removal, violation);
           if (plan) removal = await planner?.prepare(life, position, plan);
           mayTryRemedy = plan === "replay";
-        } else if (violation && event) [removal, mayTryRemedy] = [await planner?.lookAhead(event), false];
+        } else if (violation && event) [removal, mayTryRemedy] = [await planner?.lookAhead(event, violation), false];
         else if (life) removal ??= await planner?.prepare(life, position);
         violation = undefined;
         await this.commit(position, work);
         break;
       } catch (error) {
         if (error instanceof Fatal) throw error;
-        const isRejected = !atFault && blamesDatabase(error, { ifAborted: true }) === false;
-        const isFutile = atFault?.position === event?.position || isRejected || error instanceof InvalidTable;
+        const isViolation = blamesDatabase(error, { ifAborted: true }) === false;
+        const isRejected = isViolation && !atFault;
+        // A refill goes on without a skipped event, so that the next rejected event needs no refill of its own.
+        const failsAgain = atFault?.position === event?.position && removal?.plan !== "refill";
+        const isFutile = failsAgain || isRejected || error instanceof InvalidTable;
+        const mayBeOutdated = violatedKey(error) || (event && isViolation && sql?.hasSharedKey);
         if (sql && isRejected && this.hasApplied && !checksEachEvent) checksEachEvent = true;
         else if (removal && event && isFutile)
           removal = undefined; // looking ahead has not helped
         else if (error instanceof InvalidTable) this.giveUp(error);
-        else if (mayTryRemedy && violatedKey(error) && (life || atFault)) violation = error;
+        else if (mayTryRemedy && mayBeOutdated && (life || atFault)) violation = error;
         else if ((await this.failed(error, atFault, ++attempt)) === "skip" && atFault) {
           skipped.add(atFault.position);
           [attempt, mayTryRemedy] = [0, removal?.life !== undefined && removal.plan !== "refill"];

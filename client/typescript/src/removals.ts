@@ -126,7 +126,7 @@ export class Removals {
    * A model that lags never receives removed events, so a valid event can violate a key before the notification
    * arrives. Returns the removals that are still to come, followed by the event.
    */
-  async lookAhead(event: StoredEvent): Promise<Removal | undefined> {
+  async lookAhead(event: StoredEvent, error: unknown): Promise<Removal | undefined> {
     const { client, query, ahead } = this;
     const [{ io }, head] = [client.appender.requests, await client.head()];
     let at = Math.max(this.searchedUntil, this.cleanUntil, event.position - 1);
@@ -146,7 +146,8 @@ export class Removals {
     }
     this.searchedUntil = at;
     for (const [stream, last] of ahead) if (last < event.position) ahead.delete(stream);
-    const streams = [...ahead.keys()];
+    const spansStreams = this.sql.hasSharedKey || this.sql.plan === "refill" || violatedKey(error) === "foreign";
+    const streams = [...ahead.keys()].filter((one) => spansStreams || one === event.stream);
     if (streams.length === 0) return undefined;
     if (this.sql.plan === "refill") return { plan: "refill", streams, events: [] };
     const earlier = (await eventsOf(client, query, streams, at)).filter((one) => one.position < event.position);

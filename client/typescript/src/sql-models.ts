@@ -78,6 +78,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   isKeyedByEvent = false;
   /** Whether different names can be equal in the column `stream`. */
   confusesStreams = false;
+  hasSharedKey = false;
   /** Those between the model's tables. */
   foreignKeys: readonly ForeignKey[] = [];
   /** The number of rebuilds in progress. */
@@ -201,7 +202,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   /** `schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date. */
-  private async missingTables(transaction: Transaction): Promise<string[]> {
+  protected async missingTables(transaction: Transaction): Promise<string[]> {
     const missing: string[] = [];
     for (const table of this.tables) if (!(await this.exists(transaction, table))) missing.push(table);
     if (missing.length > 0 && missing.length === this.tables.length) {
@@ -269,6 +270,11 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     if (this.plan === "refill" && !onRemoval) {
       const fix = 'set onRemoval to "replay" to rewrite only the affected streams, or to "refill" to confirm';
       this.warn(`read model '${this.name}' will refill its tables after each removal, because of ${sharedKey}; ${fix}`);
+    } else if (sharedKey && !onRemoval) {
+      this.warn(
+        `read model '${this.name}' can lose rows in an erasure or undelete if apply() replaces or ignores another ` +
+          `stream's row by ${sharedKey}; set onRemoval to "refill" if it does, or else to "rows"`,
+      );
     }
     for (const key of keys) if (!(key.prevents_deletion || key.isListed)) this.warn(this.describeCascade(key));
     for (const [problem] of await this.otherModels(transaction, this.plan === "refill")) this.warn(problem);
@@ -284,6 +290,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
         this.confusesStreams ||= !name;
       }
     }
+    this.hasSharedKey = found !== undefined;
     return found;
   }
 
