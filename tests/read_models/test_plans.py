@@ -76,6 +76,17 @@ class Plans:
             self.assertIn(warnings.count("skipping it"), range(8, 17), warnings)
         self.assertEqual(self.texts("notes"), ["b"] * 16)
 
+    def test_a_replay_ahead_that_violates_a_shared_key_becomes_a_refill(self) -> None:
+        settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
+        positions = [self.append("a"), self.append("b"), self.append("a", 3), self.append("c", 4)]
+        self.run_release(**settings)
+        self.append("d", 4)
+        self.append("c", 5)
+        self.store.stream_delete(f"{self.name}-4")
+        self.store.erase(positions=positions[:1], fields=["metadata"])
+        self.assert_warns("refills its tables", **settings, policy="stop")
+        self.assertEqual(self.texts("logins"), ["b", "a", "c"])
+
     def test_a_declared_plan_never_becomes_a_refill(self) -> None:
         settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
         positions = [self.append("sam"), self.append("samuel"), self.append("sam", 3)]

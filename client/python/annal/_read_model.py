@@ -612,10 +612,14 @@ class Projection(SingleConsumer):
             try:
                 if violation and removal:
                     plan = await removals.next_plan(removal, violation)
-                    removal = await removals.prepare(lives, position, plan) if plan else removal
+                    if plan:
+                        removal = (
+                            await removals.prepare(lives, position, plan) if lives else removal._replace(plan=plan)
+                        )
                     may_try_remedy = plan == "replay"
                 elif violation:
-                    removal, may_try_remedy = await removals.look_ahead(events[0], violation), False
+                    removal = await removals.look_ahead(events[0], violation)
+                    may_try_remedy = removal is not None and removal.plan == "replay"
                 elif lives and not removal:
                     removal = await removals.prepare(lives, position, None)
                 violation = None
@@ -635,7 +639,7 @@ class Projection(SingleConsumer):
                 if self._is_ready_made and is_rejected and self._has_applied and not self._checks_each_event:
                     self._checks_each_event = True
                 elif removal and events and (fails_again or is_rejected or isinstance(error, InvalidTable)):
-                    removal = None  # looking ahead has not helped
+                    removal, may_try_remedy = None, False  # looking ahead has not helped
                 elif isinstance(error, InvalidTable):
                     raise
                 elif may_try_remedy and may_be_outdated and (lives or failed):

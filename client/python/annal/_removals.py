@@ -100,7 +100,7 @@ class Removals:
         if violated_key(error) == "unique" and (key := await self.owner.ask(self.sql.shared_key())):
             log.warning("%s refills its tables, because a replay violates %s; see on_removal", self.owner, key)
             return "refill"
-        is_truncation = (removal.plan, removal.lives[0].what) == ("rows", "truncated")
+        is_truncation = removal.plan == "rows" and removal.lives[0].what == "truncated"
         return "replay" if is_truncation and violated_key(error) == "foreign" else None
 
     async def look_ahead(self, event: Event, error: Exception) -> Removal | None:

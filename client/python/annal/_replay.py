@@ -35,7 +35,7 @@ async def origins(store: AsyncClient, query: Query, wanted: set[int], position: 
         ranges[-1][1] = one
     found = {}
     for first, last in ranges:
-        async for event in store.read(query, after=first - 1, to=last, consistency=position):
+        async for event in store.read(query, after=first - 1, to=last, limit=last - first + 1, consistency=position):
             if event.position in wanted:
                 found[event.position] = event.stream, event.version
     return found

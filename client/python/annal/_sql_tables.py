@@ -311,7 +311,8 @@ class Tables:
         elif shared_key and not self.model.on_removal:
             self.warn(
                 f"read model '{self.name}' can lose rows in an erasure or undelete if apply() replaces or ignores"
-                f' another stream\'s row by {shared_key}; set on_removal to "refill" if it does, or else to "rows"'
+                f" another stream's row by {shared_key}; state its plan in on_removal, and choose"
+                ' "refill" if values can pass between streams'
             )
         for key in keys:
             if key.cascades and not key.is_listed:

@@ -555,12 +555,14 @@ export class ReadModelConsumer extends Consumer {
         return position;
       };
       try {
-        if (violation && removal && life) {
-          const plan = await planner?.nextPlan(removal, violation);
-          if (plan) removal = await planner?.prepare(life, position, plan);
+        if (violation && removal) {
+          const plan = violatedKey(violation) && (await planner?.nextPlan(removal, violation));
+          if (plan) removal = life ? await planner?.prepare(life, position, plan) : { ...removal, plan };
           mayTryRemedy = plan === "replay";
-        } else if (violation && event) [removal, mayTryRemedy] = [await planner?.lookAhead(event, violation), false];
-        else if (life) removal ??= await planner?.prepare(life, position);
+        } else if (violation && event) {
+          removal = await planner?.lookAhead(event, violation);
+          mayTryRemedy = removal?.plan === "replay";
+        } else if (life) removal ??= await planner?.prepare(life, position);
         violation = undefined;
         await this.commit(position, work);
         break;
@@ -574,7 +576,7 @@ export class ReadModelConsumer extends Consumer {
         const mayBeOutdated = violatedKey(error) || (event && isViolation && sql?.hasSharedKey);
         if (sql && isRejected && this.hasApplied && !checksEachEvent) checksEachEvent = true;
         else if (removal && event && isFutile)
-          removal = undefined; // looking ahead has not helped
+          [removal, mayTryRemedy] = [undefined, false]; // looking ahead has not helped
         else if (error instanceof InvalidTable) this.giveUp(error);
         else if (mayTryRemedy && mayBeOutdated && (life || atFault)) violation = error;
         else if ((await this.failed(error, atFault, ++attempt)) === "skip" && atFault) {

@@ -25,7 +25,7 @@ export async function origins(client: Client, query: Query, at: Iterable<number>
   }
   const found: Origins = new Map();
   for (const range of ranges) {
-    for await (const event of client.read(query, { ...range, consistency: position }))
+    for await (const event of client.read(query, { ...range, limit: range.to - range.after, consistency: position }))
       if (wanted.has(event.position)) found.set(event.position, { stream: event.stream, version: event.version });
   }
   return found;

@@ -273,7 +273,8 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     } else if (sharedKey && !onRemoval) {
       this.warn(
         `read model '${this.name}' can lose rows in an erasure or undelete if apply() replaces or ignores another ` +
-          `stream's row by ${sharedKey}; set onRemoval to "refill" if it does, or else to "rows"`,
+          `stream's row by ${sharedKey}; state its plan in onRemoval, and choose "refill" if values can pass ` +
+          "between streams",
       );
     }
     for (const key of keys) if (!(key.prevents_deletion || key.isListed)) this.warn(this.describeCascade(key));
