@@ -69,7 +69,8 @@ class ColumnTypes(HistoryCase):
         self.sql.execute("CREATE TYPE state AS ENUM ('a'); CREATE TYPE pair AS (a int, b text)")
         values = {"state[]": "{a}", "pair": "(1,x)", "inet": "127.0.0.0/8", "point": "(1,2)", "bytea[]": "{}"}
         for n, (kind, value) in enumerate(values.items()):
-            self.sql.execute(f"CREATE TABLE t{n} AS SELECT 1 id, 'A-{n}' stream, 'T' AS type, '{value}'::{kind} AS data")
+            data = f"'{value}'::{kind}"
+            self.sql.execute(f"CREATE TABLE t{n} AS SELECT 1 id, 'A-{n}' stream, 'T' AS type, {data} AS data")
             self.run_it("import", f"--table=t{n}")
             self.assertEqual([event.data_bytes for event in self.store.read(f"A-{n}")], [value.encode()])
 
