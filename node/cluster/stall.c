@@ -96,6 +96,11 @@ static enum stall judge(struct stall_watch *watch, uint64_t elapsed_ms)
 		watch->commit = watch->apply = (struct lag_watch){0};
 		return is_idle ? STALL_NONE : STALL_NO_LEADER;
 	}
+	/* A backlog arrives in messages of many megabytes. A standby that waits only for the rest of one is advancing. */
+	if (self != NULL && self->role == MEMBER_STANDBY &&
+	    status->awaited_index > status->last_index && status->unsynced_entries == 0 &&
+	    !status->disk_full && status->applied_index >= status->applying_index)
+		watch->head = (struct lag_watch){0};
 	lag_watch_step(&watch->head, head, expected_head(node, status, head), elapsed_ms, limit);
 	lag_watch_step(&watch->commit, status->commit_index, status->awaited_index, elapsed_ms,
 		       limit);
