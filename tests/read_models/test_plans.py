@@ -170,7 +170,8 @@ class SqlitePlans(Plans):
     def test_a_trigger_can_reject_an_event_because_of_an_outdated_row(self) -> None:
         trigger = """CREATE TRIGGER IF NOT EXISTS taken BEFORE INSERT ON logins
         WHEN new.text IN (SELECT text FROM logins) BEGIN SELECT RAISE(ABORT, 'taken'); END"""
-        settings = {"schema": LOGINS.format(" UNIQUE") + trigger, "tables": ["logins"], "statements": LOGIN_STATEMENTS}
+        schema = LOGINS.format(" UNIQUE").replace("version", "revision") + trigger
+        settings = {"schema": schema, "tables": ["logins"], "statements": LOGIN_STATEMENTS}
         self.append("sam")
         self.run_release(**settings)
         self.append("samuel")
@@ -178,15 +179,6 @@ class SqlitePlans(Plans):
         self.store.stream_delete(f"{self.name}-1")
         self.run_release(**settings)
         self.assertEqual(self.texts("logins"), ["sam"])
-
-    def test_a_model_in_an_attached_file_restarts(self) -> None:
-        attach = f"ATTACH '{self.surroundings.target}.more' AS more;"
-        schema = attach + WITHOUT_JOINED["schema"].replace('"notes"', "more.notes")
-        for text in "ab":
-            self.append(text)
-            self.run_release(schema=schema, tables=["more.notes"], statements=STATEMENTS[:1])
-        self.database.execute(attach)
-        self.assertEqual(self.texts("notes"), ["a", "b"])
 
     def test_versions_in_a_text_column_are_compared_as_numbers(self) -> None:
         settings = WITHOUT_JOINED | {"schema": re.sub(r"version \w+", "version text", WITHOUT_JOINED["schema"])}

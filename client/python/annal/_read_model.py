@@ -635,7 +635,7 @@ class Projection(SingleConsumer):
                 is_rejected = is_violation and not failed
                 # A refill goes on without a skipped event, so that the next rejected event needs no refill of its own.
                 fails_again = failed in events and removal is not None and removal.plan != "refill"
-                may_be_outdated = violated_key(error) or (events and is_violation and self._sql.has_shared_key)
+                may_be_outdated = violated_key(error) or (events and is_violation and self._sql.plan == "refill")
                 if self._is_ready_made and is_rejected and self._has_applied and not self._checks_each_event:
                     self._checks_each_event = True
                 elif removal and events and (fails_again or is_rejected or isinstance(error, InvalidTable)):

@@ -124,10 +124,6 @@ class SqliteTables(Tables):
     def _columns(self, table: str) -> Statement:
         return "SELECT lower(name), pk FROM pragma_table_xinfo(?)", (bare(table),)
 
-    def _missing_tables(self) -> Script[list[str]]:
-        """An attached file's tables are visible only after `schema` has attached it."""
-        return [] if "." in "".join(self.table_names()) else (yield from super()._missing_tables())
-
     def _references(self, table: str) -> Statement:
         return REFERENCES, (bare(table),)
 

@@ -573,7 +573,7 @@ export class ReadModelConsumer extends Consumer {
         // A refill goes on without a skipped event, so that the next rejected event needs no refill of its own.
         const failsAgain = atFault?.position === event?.position && removal?.plan !== "refill";
         const isFutile = failsAgain || isRejected || error instanceof InvalidTable;
-        const mayBeOutdated = violatedKey(error) || (event && isViolation && sql?.hasSharedKey);
+        const mayBeOutdated = violatedKey(error) || (event && isViolation && sql?.plan === "refill");
         if (sql && isRejected && this.hasApplied && !checksEachEvent) checksEachEvent = true;
         else if (removal && event && isFutile)
           [removal, mayTryRemedy] = [undefined, false]; // looking ahead has not helped

@@ -202,7 +202,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   /** `schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date. */
-  protected async missingTables(transaction: Transaction): Promise<string[]> {
+  private async missingTables(transaction: Transaction): Promise<string[]> {
     const missing: string[] = [];
     for (const table of this.tables) if (!(await this.exists(transaction, table))) missing.push(table);
     if (missing.length > 0 && missing.length === this.tables.length) {

@@ -10,7 +10,6 @@ import type { ReadModel } from "./read-model.js";
 import {
   bare,
   createdTables,
-  fullName,
   quoted,
   type Reference,
   SqlModel,
@@ -208,11 +207,6 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
 
   protected columns(database: Database, table: string): Promise<{ name: string; is_key: unknown }[]> {
     return this.select(database, "SELECT lower(name) AS name, pk AS is_key FROM pragma_table_xinfo(?)", bare(table));
-  }
-
-  /** An attached file's tables are visible only after `schema` has attached it. */
-  protected override async missingTables(database: Database): Promise<string[]> {
-    return this.tables.some((table) => fullName(table).includes(".")) ? [] : super.missingTables(database);
   }
 
   protected references(database: Database, table: string): Promise<Reference[]> {
