@@ -16,7 +16,7 @@
 struct disk_pressure {
 	struct node *node;
 	uv_timer_t timer;
-	bool has_shortage, is_transferring, knows_corruption;
+	bool is_transferring, knows_corruption;
 	uint32_t raft_ticks;     /* since Raft started, up to CONNECT_TICKS */
 	uint64_t last_successor; /* tried in the previous transfer */
 };
@@ -74,12 +74,12 @@ static void update_shortage(struct disk_pressure *pressure, const struct replica
 {
 	bool is_mostly_full = voters->all - voters->full <= voters->all / 2;
 	bool is_known = knows_who_is_reachable(pressure, status) || is_mostly_full ||
-			pressure->has_shortage;
+			pressure->node->has_disk_shortage;
 	bool has_shortage = is_known && voters->full > 0 && voters->available <= voters->all / 2;
 
-	if (has_shortage == pressure->has_shortage)
+	if (has_shortage == pressure->node->has_disk_shortage)
 		return;
-	pressure->has_shortage = has_shortage;
+	pressure->node->has_disk_shortage = has_shortage;
 	replica_set_disk_shortage(pressure->node->replica, has_shortage);
 	if (has_shortage && is_mostly_full)
 		log_error("disk",
@@ -158,9 +158,4 @@ struct disk_pressure *disk_pressure_new(struct node *node)
 void disk_pressure_free(struct disk_pressure *pressure)
 {
 	node_free_with_timer(pressure, &pressure->timer);
-}
-
-bool disk_pressure_has_shortage(const struct disk_pressure *pressure)
-{
-	return pressure->has_shortage;
 }

@@ -13,15 +13,11 @@
 #ifndef NODE_CLUSTER_DISK_PRESSURE_H
 #define NODE_CLUSTER_DISK_PRESSURE_H
 
-#include <stdbool.h>
-
 struct disk_pressure;
 struct node;
 
 struct disk_pressure *disk_pressure_new(struct node *node);
 /* The memory is freed when the loop has closed the timer. */
 void disk_pressure_free(struct disk_pressure *pressure);
-/* Returns whether this node knows of a full voter, and of no majority that has room. */
-bool disk_pressure_has_shortage(const struct disk_pressure *pressure);
 
 #endif

@@ -86,6 +86,7 @@ struct node {
 	struct stall_watch *stall_watch;
 	struct member_monitor *member_monitor;
 	struct disk_pressure *disk_pressure;
+	bool has_disk_shortage; /* a voter is full, and no known majority has room */
 	struct divergence *divergence;
 	struct access *access;       /* NULL: nobody has to log in */
 	struct admission *admission; /* NULL if `access` is */

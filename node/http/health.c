@@ -3,7 +3,6 @@
 #include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/json/write.h"
-#include "node/cluster/disk_pressure.h"
 #include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include <inttypes.h>
@@ -139,8 +138,7 @@ static void check_quorum(struct checks *checks, const struct node *node,
 static void check_disk(struct checks *checks, const struct node *node,
 		       const struct replica_status *status)
 {
-	if (!status->disk_full && status->role == REPLICA_LEADER &&
-	    disk_pressure_has_shortage(node->disk_pressure)) {
+	if (!status->disk_full && status->role == REPLICA_LEADER && node->has_disk_shortage) {
 		add(checks, "disk", false,
 		    "no majority of the voters has enough disk space, so appends are rejected");
 		return;
