@@ -16,8 +16,8 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/checksum.h"
 #include "base/format/feature_level.h"
-#include "base/hash.h"
 #include "base/text.h"
 #include "storage/tables/chunks.h"
 
@@ -216,7 +216,8 @@ struct living {
 
 /*
  * Returns whether work that looks at `looks` positions is due in this step, in which `died` of the list have died. Chance decides, so
- * that nothing has to be remembered of a list, and lists that grow alike do not all have their turn in one step.
+ * that nothing has to be remembered of a list, and lists that grow alike do not all have their turn in one step. The draw depends
+ * only on the store's state, so the same steps give the same result in every process.
  */
 static bool is_drawn(const struct cleaning *cleaning, const struct tables_row *row, uint64_t looks,
 		     uint64_t died)
@@ -225,7 +226,7 @@ static bool is_drawn(const struct cleaning *cleaning, const struct tables_row *r
 	const uint64_t seed[] = {cleaning->kind, row->number, gc->pass->removed,
 				 gc->state->position};
 
-	return hash64(seed, sizeof seed) % looks < died * THIN_LOOKS_EACH;
+	return checksum64(seed, sizeof seed) % looks < died * THIN_LOOKS_EACH;
 }
 
 static void close_chunk(struct gc *gc, struct living *living)
