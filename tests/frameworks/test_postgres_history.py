@@ -66,13 +66,21 @@ class ColumnTypes(HistoryCase):
         self.assertEqual([(event.data, event.metadata) for event in self.store.read("A-1")], [([1], {})])
 
     def test_values_of_rarer_types_are_imported_as_their_text(self):
-        self.sql.execute("CREATE TYPE state AS ENUM ('a'); CREATE TYPE pair AS (a int, b text)")
+        self.sql.execute("CREATE TYPE state AS ENUM ('a'); CREATE TYPE pair AS (a int, b text); CREATE EXTENSION cube")
         values = {"state[]": "{a}", "pair": "(1,x)", "inet": "127.0.0.0/8", "point": "(1,2)", "bytea[]": "{}"}
+        values |= {"cube": "(1, 2)", "pg_lsn": "0/7", "jsonpath": "$"}
         for n, (kind, value) in enumerate(values.items()):
             data = f"'{value}'::{kind}"
             self.sql.execute(f"CREATE TABLE t{n} AS SELECT 1 id, 'A-{n}' stream, 'T' AS type, {data} AS data")
             self.run_it("import", f"--table=t{n}")
             self.assertEqual([event.data_bytes for event in self.store.read(f"A-{n}")], [value.encode()])
+
+    def test_the_suggested_view_converts_an_array_of_large_objects(self):
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD data oid[]")
+        self.sql.execute("INSERT INTO events VALUES (1, 'A-1', 'T', ARRAY[lo_from_bytea(0, 'a')])")
+        self.sql.execute(self.run_it("import", code=1).splitlines()[-1])
+        self.run_it("import", "--table=annal_import")
+        self.assertEqual([event.data_bytes for event in self.store.read("A-1")], [rb'{"\\x61"}'])
 
     def test_an_infinite_timestamp_names_its_row(self):
         self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD created timestamptz")

@@ -31,13 +31,6 @@ COLUMNS: dict[str, tuple[str, ...]] = {
 REQUIRED = ("position", "stream", "type")
 INTEGERS = ("smallint", "integer", "bigint")
 PAYLOADS = ("data", "data_bytes", "metadata", "metadata_bytes")
-# A payload is bytea, or has a type whose text is its value. That includes arrays of these types.
-PAYLOAD_TYPES = (
-    *("bytea", "json", "jsonb", "xml", "text", "char", "hstore", "uuid", "ltree", "tsvector", "macaddr", "macaddr8"),
-    *("int2", "int4", "int8", "numeric", "float4", "float8", "money"),
-)
-# In pg_type: Boolean, composite, date, enum, geometric, network address, range, string, interval and bit string.
-TEXT_CATEGORIES = "BCDEGIRSTV"
 TABLES = ("message_store.messages", "messages", "mt_events", "emt_messages", "events")
 TENANTS = ("tenant_id", "tenant", "partition")
 UUID_CATEGORY = "Stream"  # without one, each UUID would be a category of its own
@@ -100,12 +93,10 @@ def _base_type(source: Source, table: str, column: str) -> str:
         "WITH RECURSIVE chain (id, depth) AS (SELECT atttypid, 0 FROM pg_attribute WHERE attrelid = to_regclass(%s)"
         " AND attname = %s UNION SELECT CASE WHEN typtype = 'd' THEN typbasetype WHEN typcategory = 'A' THEN typelem"
         " END, depth + 1 FROM pg_type JOIN chain ON oid = id)"
-        " SELECT typname::text, typcategory::text FROM pg_type JOIN chain ON oid = id WHERE typtype <> 'd'"
-        " ORDER BY depth",
+        " SELECT typname::text FROM pg_type JOIN chain ON oid = id WHERE typtype <> 'd' ORDER BY depth",
         [table, column],
     )
-    name, category = chain[-1]
-    return "_" * (len(chain) > 1) + ("text" if category in TEXT_CATEGORIES else str(name))
+    return "_" * (len(chain) > 1) + str(chain[-1][0])
 
 
 def _fits(field: str, column: str, types: Mapping[str, str]) -> bool:
@@ -182,7 +173,7 @@ class Layout:
         self.payload_types = {
             field: _base_type(source, self.table, self.columns[field]) for field in PAYLOADS if field in self.columns
         }
-        self._reject_unknown_types(source)
+        self._reject_unusable_types(source)
         self.readable: list[str] = source.value(
             "SELECT ARRAY(SELECT name FROM unnest(%s::text[]) name WHERE has_column_privilege(%s, name, 'SELECT'))",
             [list(self.types), self.table],
@@ -204,13 +195,14 @@ class Layout:
                     f" event data, or ignore it with --map {column}="
                 )
 
-    def _reject_unknown_types(self, source: Source) -> None:
-        """Raise Failure with a view that converts every column whose type the importer does not know."""
+    def _reject_unusable_types(self, source: Source) -> None:
+        """Raise Failure with a view that converts every column that cannot be imported as it is."""
         conversions, problems = {}, []
         for field, kind in self.payload_types.items():
             column = self.columns[field]
-            if kind.removeprefix("_") not in PAYLOAD_TYPES:
-                conversions[column] = "lo_get({})" if kind == "oid" else "{}::text"
+            # The text of an oid only refers to a large object. For every other type, the text is the value.
+            if kind in ("oid", "_oid"):
+                conversions[column] = "lo_get({})" if kind == "oid" else "ARRAY(SELECT lo_get(unnest({})))"
                 problems.append(f"column {column} has the type {self.types[column]}, which cannot be the {field}")
         created = self.columns.get("created")
         if created and "timestamp" not in self.types[created]:
