@@ -2,6 +2,7 @@
 
 #include "base/file.h"
 #include "base/random.h"
+#include "client/tool/shared/tool.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -125,6 +126,10 @@ static bool publish(const struct tool_replacement *replacement, int part)
 	/* EBUSY means that the file is a mount point. */
 	if (rename(replacement->part, replacement->target) != 0)
 		return errno == EBUSY && !has_links && overwrite(replacement->target, part);
+	if (has_links)
+		tool_complain("export: warning: the other hard links to %s keep its old contents; "
+			      "use a symbolic link for a name that must follow this file",
+			      replacement->target);
 	errno = -file_sync_name(replacement->target, part, &error);
 	return errno == 0;
 }

@@ -20,7 +20,7 @@ class OutputTest(Tool, SharedCase):
     def export(self, path, **options):
         self.good("append", self.stream, "--type", "Exported")
         command = [program("annal"), "export", path, "--stream", self.stream]
-        subprocess.run(command, env=self.environment(), stderr=subprocess.DEVNULL, check=True, **options)
+        return subprocess.run(command, env=self.environment(), stderr=subprocess.PIPE, check=True, **options).stderr
 
     def test_an_export_changes_only_the_contents_of_a_file(self):
         def link(make):
@@ -48,8 +48,9 @@ class OutputTest(Tool, SharedCase):
         latest.write_text("old")
         latest.chmod(0o640)
         os.link(latest, archived)
-        self.export(latest)
+        self.assertIn(b"hard links", self.export(latest))
         self.assertIn("Exported", latest.read_text())
+        self.assertNotIn(b"hard links", self.export(latest))
         self.assertEqual((archived.read_text(), latest.stat().st_mode), ("old", archived.stat().st_mode))
 
     def test_an_export_reaches_a_missing_target_and_an_open_descriptor(self):
