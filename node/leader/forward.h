@@ -19,7 +19,7 @@
 
 /* What an error of the other node says about the request. */
 enum forward_verdict {
-	FORWARD_DECIDED, /* the log, or the request itself, says so: it is the same wherever it is sent */
+	FORWARD_DECIDED, /* the log says so; unlike a leader's clock or limits, that holds on every node */
 	FORWARD_REFUSED, /* not proposed, for want of leadership */
 	FORWARD_UNKNOWN, /* it may have been proposed */
 	FORWARD_OTHER,   /* not proposed; an earlier sending may have been */

@@ -88,6 +88,9 @@ void method_append(struct request *request)
 
 static void answer_problem(struct request *request, const struct append_problem *problem)
 {
+	/* An earlier leader, with another clock or other limits, may have stored the append. */
+	if (request_answer_if_unsure(request))
+		return;
 	if (problem->code == STATUS_TOO_LARGE)
 		request_answer_too_large(request, problem->limit, problem->size, problem->message);
 	else

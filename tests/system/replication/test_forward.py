@@ -5,7 +5,7 @@ import time
 import unittest
 
 from annal_rpc import RpcError, event
-from case import OwnCase
+from case import STEADY_LEADER, OwnCase
 
 COUNT = 20
 PATIENCE_MS = 30000  # more than an election takes on any machine
@@ -111,6 +111,36 @@ class ForwardTest(OwnCase):
             anonymous.wait(PATIENCE_MS / 1000 + 5)
         self.assertEqual(caught.exception.fields.get("outcome"), "unknown")
         self.assertIn(named.wait(60)["version"], (2, 3))
+
+
+class ResentAppendTest(OwnCase):
+    settings = (*STEADY_LEADER, "max-event=1K")
+
+    def test_an_append_that_the_next_leader_finds_invalid_may_be_stored(self):
+        """The previous leader may have had a later clock or a larger limit. One follower is elected, one forwards."""
+        self.cluster.wait_writable()
+        leader, followers = self.cluster.leader(), self.cluster.followers()
+        clients = [self.connect(node) for node in followers]
+        future = {"stream": "Order-1", "events": [event()], "created": time.time_ns() + 3600 * 10**9}
+        large = {"stream": "Order-1", "events": [event(data=bytes(2000))]}
+        for client in clients:
+            self.append(client, "Order-1")
+        before = {node: node.call("stats")["forwarded"] for node in followers}
+        leader.pause()
+        pending = [
+            client.begin("append", {**params, "timeout_ms": PATIENCE_MS})
+            for params in (future, large)
+            for client in clients
+        ]
+        self.until(lambda: all(node.call("stats")["forwarded"] >= count + 2 for node, count in before.items()))
+        leader.kill()
+        for one in pending:
+            with self.assertRaises(RpcError) as caught:
+                one.wait(PATIENCE_MS / 1000 + 5)
+            self.assertEqual((caught.exception.code, caught.exception.fields.get("outcome")), ("TIMEOUT", "unknown"))
+        for client in clients:
+            self.assert_error("INVALID_ARGUMENT", client, "append", {**future, "timeout_ms": PATIENCE_MS})
+            self.assert_error("TOO_LARGE", client, "append", {**large, "timeout_ms": PATIENCE_MS})
 
 
 if __name__ == "__main__":

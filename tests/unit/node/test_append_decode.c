@@ -692,7 +692,7 @@ static void the_error_of_a_leader_says_whether_it_was_proposed(void **state)
 		enum forward_verdict verdict;
 	} cases[] = {
 		{"{code: 'WRONG_EXPECTED_VERSION', message: ''}", FORWARD_DECIDED},
-		{"{message: '', code: 'INVALID_ARGUMENT'}", FORWARD_DECIDED},
+		{"{message: '', code: 'INVALID_ARGUMENT'}", FORWARD_OTHER},
 		{"{code: 'NOT_LEADER'}", FORWARD_REFUSED},
 		{"{code: 'SHUTTING_DOWN'}", FORWARD_REFUSED},
 		{"{code: 'TIMEOUT', outcome: 'unknown'}", FORWARD_UNKNOWN},
