@@ -218,6 +218,7 @@ class Registry:
         """With strict_types, raise UnknownEventType if one of the events would block the stream's updates."""
         for event in events if self.is_strict else ():
             name = self.names.get(event._class, event.type) if event._class else event.type
+            name = name.decode(errors="replace") if isinstance(name, bytes) else name
             if name not in self._known and name not in self._all_names and event.stream == stream:
                 raise UnknownEventType(
                     visible(

@@ -267,6 +267,10 @@ class StrictTest(EvolutionCase):
         self.strict.decide(annal.query(streams=own, types="T"), lambda _: new(own, "Noted"))
         self.assertEqual(self.strict.append(new(own, "Closed")).version, 3)
 
+    def test_an_update_accepts_a_known_type_as_bytes(self):
+        own = f"{self.stream}a"
+        self.assertEqual(self.strict.update(own, lambda *_: 0, lambda _: new(own, b"T"), 0).version, 1)
+
     def test_consumers_stop_before_the_event_whatever_their_policy(self):
         handled, names = [], [kind + self.name for kind in "pmg"]
         self.strict.process(names[0], self.query, on_error="skip")(handled.append)

@@ -257,6 +257,13 @@ describe("strictTypes", () => {
     }
   });
 
+  it("lets an update name another stream by a set of tags", async () => {
+    const events = [event("T"), { tags: new Set([`${test.stream}b`]), type: "Audit" }];
+    const store = test.connect({ strictTypes: ["T"] });
+    const { versions } = await store.update(test.stream, { initial: 0, fold: () => 0 }, () => events);
+    assert.equal(Object.keys(versions).length, 2);
+  });
+
   it("stops a worker if a decision in its handler meets an unknown event", async () => {
     const known = await test.put([1]);
     await test.store.append(event("Surprise"));
