@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import re
+import signal
 import sqlite3
 import subprocess
 import unittest
@@ -75,6 +76,18 @@ class Plans:
             warnings = self.run_release(**settings, stderr=subprocess.PIPE)
             self.assertIn(warnings.count("skipping it"), range(8, 17), warnings)
         self.assertEqual(self.texts("notes"), ["b"] * 16)
+
+    def test_a_lagging_model_respects_a_key_that_was_added_while_it_ran(self) -> None:
+        self.append("sam")
+        worker = self.start(LOGINS.format(""), ["logins"], LOGIN_STATEMENTS)
+        self.catch_up()
+        self.database.execute("CREATE UNIQUE INDEX names ON logins (text)")
+        worker.send_signal(signal.SIGSTOP)
+        self.append("sam", 3)
+        self.store.stream_delete(f"{self.name}-1")
+        worker.send_signal(signal.SIGCONT)
+        self.catch_up()
+        self.assertEqual(self.texts("logins"), ["sam"])
 
     def test_a_replay_ahead_that_violates_a_shared_key_becomes_a_refill(self) -> None:
         settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}

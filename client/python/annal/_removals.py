@@ -122,7 +122,9 @@ class Removals:
             io.unfollow(subscription)
         self._searched_until = at
         self._ahead = {stream: last for stream, last in self._ahead.items() if last >= event.position}
-        spans_streams = self.sql.has_shared_key or self.sql.plan == "refill" or violated_key(error) == "foreign"
+        spans_streams = self.sql.plan == "refill" or violated_key(error) == "foreign"
+        if self._ahead and not spans_streams:  # a migration may have added a key since the start
+            spans_streams = bool(await self.owner.ask(self.sql.shared_key()))
         streams = [one for one in self._ahead if spans_streams or one == event.stream]
         if self.sql.plan == "refill" or not streams:
             return Removal("refill", (), streams) if streams else None

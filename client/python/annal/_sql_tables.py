@@ -75,7 +75,7 @@ class Tables:
     # The results of inspect():
     plan = "forget"  # one of PLANS, unless the model has its own forget()
     foreign_keys: Sequence[ForeignKey] = ()  # between the model's tables
-    is_keyed_by_event = has_shared_key = False
+    is_keyed_by_event = False
     confuses_streams = False  # different names can be equal in the column `stream`
 
     def __init__(self, model: Any, base: type) -> None:
@@ -310,7 +310,7 @@ class Tables:
             )
         elif shared_key and not self.model.on_removal:
             self.warn(
-                f"read model '{self.name}' can lose rows in an erasure or undelete if apply() replaces or ignores"
+                f"read model '{self.name}' can lose rows after a removal if apply() replaces or ignores"
                 f" another stream's row by {shared_key}; state its plan in on_removal, and choose"
                 ' "refill" if values can pass between streams'
             )
@@ -327,7 +327,6 @@ class Tables:
             for (key,) in (yield self._shared_keys(table)):
                 found = f"the {f'key {key}' if key else 'column stream'} of table {table}"
                 self.confuses_streams |= not key
-        self.has_shared_key = found is not None
         return found
 
     # ---- checks against a silent loss ----

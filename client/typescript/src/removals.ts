@@ -54,6 +54,10 @@ export class Removals {
     return this.owner.transaction((transaction) => this.sql.rows(transaction, columns, streams, rest));
   }
 
+  private sharedKey(): Promise<string | undefined> {
+    return this.owner.transaction((transaction) => this.sql.sharedKey(transaction));
+  }
+
   private origins(at: number[], position: number): ReturnType<typeof origins> {
     const wide = [this.query].flat().map((item) => ({ ...item, types: undefined, tags: undefined }));
     return origins(this.client, wide, at.filter(Boolean), position);
@@ -116,7 +120,7 @@ export class Removals {
   async nextPlan({ plan, life }: Removal, error: unknown): Promise<Plan | undefined> {
     if (plan === "refill" || this.sql.options.onRemoval) return undefined;
     if (violatedKey(error) === "foreign") return plan === "rows" && life?.what === "truncated" ? "replay" : undefined;
-    const key = await this.owner.transaction((transaction) => this.sql.sharedKey(transaction));
+    const key = await this.sharedKey();
     if (key)
       warn(`read model '${this.owner.name}' refills its tables, because a replay violates ${key}; see onRemoval`);
     return key ? "refill" : undefined;
@@ -146,7 +150,9 @@ export class Removals {
     }
     this.searchedUntil = at;
     for (const [stream, last] of ahead) if (last < event.position) ahead.delete(stream);
-    const spansStreams = this.sql.hasSharedKey || this.sql.plan === "refill" || violatedKey(error) === "foreign";
+    // A migration may have added a key since the start.
+    const spansStreams =
+      this.sql.plan === "refill" || violatedKey(error) === "foreign" || (ahead.size > 0 && (await this.sharedKey()));
     const streams = [...ahead.keys()].filter((one) => spansStreams || one === event.stream);
     if (streams.length === 0) return undefined;
     if (this.sql.plan === "refill") return { plan: "refill", streams, events: [] };

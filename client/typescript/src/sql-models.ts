@@ -78,7 +78,6 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   isKeyedByEvent = false;
   /** Whether different names can be equal in the column `stream`. */
   confusesStreams = false;
-  hasSharedKey = false;
   /** Those between the model's tables. */
   foreignKeys: readonly ForeignKey[] = [];
   /** The number of rebuilds in progress. */
@@ -272,7 +271,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       this.warn(`read model '${this.name}' will refill its tables after each removal, because of ${sharedKey}; ${fix}`);
     } else if (sharedKey && !onRemoval) {
       this.warn(
-        `read model '${this.name}' can lose rows in an erasure or undelete if apply() replaces or ignores another ` +
+        `read model '${this.name}' can lose rows after a removal if apply() replaces or ignores another ` +
           `stream's row by ${sharedKey}; state its plan in onRemoval, and choose "refill" if values can pass ` +
           "between streams",
       );
@@ -291,7 +290,6 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
         this.confusesStreams ||= !name;
       }
     }
-    this.hasSharedKey = found !== undefined;
     return found;
   }
 
