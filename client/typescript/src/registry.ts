@@ -175,8 +175,8 @@ export class Registry {
   checkUpdate(stream: string, events: readonly NewEvent[]): readonly NewEvent[] {
     for (const { type, stream: named, tags } of events) {
       if (!this.known || this.known.has(this.currentName(type))) continue;
-      const [tag] = typeof tags === "string" ? [tags] : (tags ?? []);
-      if ((named ?? tag?.replace(":", "-")) !== stream) continue;
+      const [tag] = [tags].flat(); // leaves an iterator unread
+      if ((named ?? (typeof tag === "string" && tag.replace(":", "-"))) !== stream) continue;
       const problem = `the type ${type} is not registered, so update() could not read ${stream} again`;
       const message = visible(`${problem}, and appended nothing; add it to 'types', 'renamed' or 'strictTypes'`);
       throw new UnknownEventType(message, { type, position: 0, stream });

@@ -257,11 +257,13 @@ describe("strictTypes", () => {
     }
   });
 
-  it("lets an update name another stream by a set of tags", async () => {
-    const events = [event("T"), { tags: new Set([`${test.stream}b`]), type: "Audit" }];
+  it("lets an update name another stream by any iterable of tags", async () => {
+    const others = [`${test.stream}b`, `${test.stream}c`];
+    const audits = [new Set([others[0]]), [others[1], "x"].values()].map((tags) => ({ tags, type: "Audit" }));
+    const events = [event("T"), ...audits];
     const store = test.connect({ strictTypes: ["T"] });
     const { versions } = await store.update(test.stream, { initial: 0, fold: () => 0 }, () => events);
-    assert.equal(Object.keys(versions).length, 2);
+    assert.deepEqual(Object.keys(versions).sort(), [test.stream, ...others]);
   });
 
   it("stops a worker if a decision in its handler meets an unknown event", async () => {
