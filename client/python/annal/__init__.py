@@ -63,8 +63,10 @@ from ._timers import cancel_timer, set_timer
 
 __version__ = "1.0.0"
 
-# A ConsumerStatus that release 0.6 has pickled names this module.
+# Pickles from release 0.6 name the former modules of these classes.
 sys.modules[f"{__name__}._consumer"] = sys.modules[ConsumerStatus.__module__]
+sys.modules[f"{__name__}._model_contract"] = sys.modules[ReadModel.__module__]
+sys.modules[f"{__name__}._sql_models"] = sys.modules[SqliteModel.__module__]
 
 
 def connect(

@@ -81,7 +81,8 @@ export interface ErasureStatus {
   createdNs: bigint;
   events: number;
   snapshots: number;
-  fields: (ErasedField | "mask")[];
+  /** A mask adds "mask". Test for it with `includes()`: the element type omits it, so that older programs compile. */
+  fields: ErasedField[] & { includes(field: ErasedField | "mask"): boolean };
   reason: string;
   nodes: ErasureNode[];
   /** Known backups that still contain the erased data. */

@@ -4,6 +4,9 @@ import { randomUUID } from "node:crypto";
 import {
   cancelTimer,
   connect,
+  type ErasedField,
+  type Erasure,
+  type ErasureStatus,
   Park,
   type Schema,
   type StoredEvent,
@@ -129,4 +132,17 @@ export async function timers() {
   store.onTimer("Closing", () => [{ type: "Opened" }, timer]);
   // @ts-expect-error not an option of timers
   store.onTimer("Closing", () => {}, { delayMs: 1 });
+}
+
+/** Programs that predate masks still compile, also if they build these results in their tests. */
+export function erasures(status: ErasureStatus, erasure: Omit<Erasure, "masked">) {
+  const labels: Record<ErasedField, string> = { data: "Data", metadata: "Metadata", tags: "Tags" };
+  const fields: ErasedField[] = status.fields;
+  const stubs: [Erasure, ...ErasureStatus[]] = [
+    erasure,
+    { ...status, fields },
+    { ...status, fields: ["data"] },
+    { ...status, fields: [] },
+  ];
+  return [stubs, status.fields.map((field) => labels[field]), status.fields.includes("mask")];
 }
