@@ -81,8 +81,8 @@ export interface ErasureStatus {
   createdNs: bigint;
   events: number;
   snapshots: number;
-  /** A mask adds "mask". Test for it with `includes()`: the element type omits it, so that older programs compile. */
-  fields: ErasedField[] & { includes(field: ErasedField | "mask"): boolean };
+  /** A mask adds "mask", which the type omits so that older programs compile. To test for it, cast to `string[]`. */
+  fields: ErasedField[];
   reason: string;
   nodes: ErasureNode[];
   /** Known backups that still contain the erased data. */

@@ -136,13 +136,7 @@ export async function timers() {
 
 /** Programs that predate masks still compile, also if they build these results in their tests. */
 export function erasures(status: ErasureStatus, erasure: Omit<Erasure, "masked">) {
-  const labels: Record<ErasedField, string> = { data: "Data", metadata: "Metadata", tags: "Tags" };
-  const fields: ErasedField[] = status.fields;
-  const stubs: [Erasure, ...ErasureStatus[]] = [
-    erasure,
-    { ...status, fields },
-    { ...status, fields: ["data"] },
-    { ...status, fields: [] },
-  ];
-  return [stubs, status.fields.map((field) => labels[field]), status.fields.includes("mask")];
+  const stub: Erasure = erasure;
+  const fields: ErasedField[] = [status].flatMap((each) => each.fields);
+  return [stub, fields, (status.fields as string[]).includes("mask")];
 }
