@@ -278,7 +278,8 @@ static void take_message(struct annal_client *client, struct server *server, str
 			server_failed(client, server, farewell);
 		}
 	} else if (message.msgid == CLIENT_MSGID_HELLO) {
-		if (message.failed && !hello_may_pass_later(client, message.body))
+		if (message.failed && !server_has_open_twin(server) &&
+		    !hello_may_pass_later(client, message.body))
 			call_refuse_waiting(client, message.body);
 		server_greeting(client, server, &message);
 	} else if (message.msgid == CLIENT_MSGID_PING) {

@@ -186,6 +186,8 @@ void server_open(struct annal_client *client, struct server *server);
 void server_probe(struct annal_client *client, struct server *server);
 /* Returns whether the server, which may be NULL, is connected and healthy. */
 bool server_is_working(const struct server *server);
+/* Returns whether the other connection to the same address has a session. */
+bool server_has_open_twin(const struct server *server);
 /* A new connection counts as silent after `patience_ms`. */
 enum server_health server_health(const struct annal_client *client, const struct server *server,
 				 int64_t patience_ms);

@@ -129,8 +129,7 @@ void server_learn_leader(struct annal_client *client, struct annal_bytes address
 	struct server *server = learn(client, decode_span(address));
 
 	if (server != NULL)
-		client->leader =
-			server->twin != NULL && server->twin->greeted ? server->twin : server;
+		client->leader = server_has_open_twin(server) ? server->twin : server;
 }
 
 void server_learn_members(struct annal_client *client, struct span response)
@@ -379,6 +378,11 @@ bool server_is_working(const struct server *server)
 	       !(server->silent || server->doubted || server->stalled);
 }
 
+bool server_has_open_twin(const struct server *server)
+{
+	return server->twin != NULL && server->twin->greeted;
+}
+
 static bool is_slow_to_connect(const struct annal_client *client, const struct server *server,
 			       int64_t patience_ms)
 {
@@ -433,13 +437,13 @@ bool server_is_of_cluster(struct annal_client *client, struct annal_bytes name)
 
 /*
  * An advertised address can lead to another cluster with the same name, as behind a mapped port. So only an address of the
- * URL can bring a new cluster ID, which is the case after a restore.
+ * URL can bring a new cluster ID, which is the case after a restore, and only once it has no connection to the old store.
  */
 static bool may_have_id(const struct annal_client *client, const struct server *server,
 			struct annal_bytes id)
 {
-	bool is_listed =
-		server < client->servers + client->options.count && !client->keeps_cluster_id;
+	bool is_listed = server < client->servers + client->options.count &&
+			 !client->keeps_cluster_id && !server_has_open_twin(server);
 
 	return is_listed || id.size == 0 || client->cluster_id[0] == '\0' ||
 	       span_equal_string(decode_span(id), client->cluster_id);
@@ -496,11 +500,10 @@ static void note_store(struct annal_client *client, struct annal_bytes id)
 static bool drop_useless_twin(struct annal_client *client, struct server *server, struct span hello)
 {
 	MP_UNPACK(map, hello);
-	const struct server *twin = server->twin;
 
 	(void)mp_u64(mp_get(map, "node_id"), &server->node_id);
-	if (twin == NULL || !twin->greeted ||
-	    (!is_stalled(map) && twin->node_id != server->node_id))
+	if (!server_has_open_twin(server) ||
+	    (!is_stalled(map) && server->twin->node_id != server->node_id))
 		return false;
 	server_failed(client, server, "the address has led to no other working node");
 	spare(client, server);

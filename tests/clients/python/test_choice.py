@@ -137,6 +137,21 @@ class ChoiceTest(unittest.TestCase):
             world.repeat("read", 4)
             self.assertEqual(set(world.repeat("read", 10)[1]), {"current"})
 
+    def test_a_second_connection_that_is_rejected_or_reaches_another_store_changes_nothing(self):
+        for is_rejected in True, False:
+            world = World(listed=[2], follow=False)
+            balancer = world.at[2]
+            balancer.state = {"cluster_id": "old", "stalled": "no_leader"}
+            world.repeat("read", 1)
+            handshakes = world.handshakes
+            balancer.ping = lambda _, params: (None, params | {"stalled": "no_leader"})
+            balancer.state = {"cluster_id": "restored", "node_id": 9}
+            if is_rejected:
+                world.leader, balancer.refusal = None, lambda _: ({"code": "UNAUTHENTICATED"}, None)
+            world.repeat("read", 10)
+            self.assertGreater(world.handshakes, handshakes)
+            self.assertEqual(world.machine.store, "old")
+
     def test_a_passing_stall_leaves_one_connection_and_delays_no_call(self):
         for tenths, read_from in itertools.product(range(10, 30), ("leader", "any")):
             world = World(listed=[2], follow=False, read_from=read_from)

@@ -148,6 +148,25 @@ it("a second connection gets past a stalled node behind a balancer", () => {
   }
 });
 
+it("a second connection that is rejected or reaches another store changes nothing", () => {
+  for (const isRejected of [true, false]) {
+    const world = new World({ listed: [1], follow: false });
+    const balancer = world.at[1];
+    balancer.state = { cluster_id: "old", stalled: "no_leader" };
+    world.repeat("read", 1000);
+    const { handshakes } = world;
+    balancer.ping = (_link, params) => [null, { ...params, stalled: "no_leader" }];
+    balancer.state = { cluster_id: "restored", node_id: 9 };
+    if (isRejected) {
+      world.leader = null;
+      balancer.refusal = () => [{ code: "UNAUTHENTICATED" }, null];
+    }
+    world.repeat("read", 10_000);
+    assert.ok(world.handshakes > handshakes);
+    assert.equal(world.machine.store, "old");
+  }
+});
+
 it("a passing stall leaves one connection, and delays no call", () => {
   for (let ms = 1000; ms < 3000; ms += 100) {
     for (const readFrom of ["leader", "any"]) {

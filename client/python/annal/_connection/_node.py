@@ -224,17 +224,20 @@ class Node(Owner):
             self.machine.give_up_if_none_is_trusted()
 
     def _take_greeting(self, error: Any, answer: Any) -> None:
+        twin = self.twin if self.twin is not None and self.twin.greeted else None
         problem = self.machine.examine(self.address, error, answer)
         if problem:
             self.failed(problem, busy=isinstance(error, dict) and error.get("code") in UNREADY)
-            self.machine.give_up_if_refused(error)
+            if twin is None:  # otherwise, the calls still have a session
+                self.machine.give_up_if_refused(error)
             return
-        self.machine.note_store(answer.get("cluster_id"))
-        self.node_id, twin = answer.get("node_id"), self.twin
-        if twin is not None and twin.greeted and (_is_stalled(answer) or twin.node_id == self.node_id):
+        self.node_id, store = answer.get("node_id"), answer.get("cluster_id")
+        is_other_store = self.machine.store not in ("", store)
+        if twin is not None and (_is_stalled(answer) or twin.node_id == self.node_id or is_other_store):
             self.failed("the address has led to no other working node", busy=True)
             self.doubted = True  # so that no call waits for the next attempt
             return
+        self.machine.note_store(store)
         assert self.link is not None
         self.greeted = self.link.greeted = True
         self.failures = 0

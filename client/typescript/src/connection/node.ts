@@ -219,16 +219,17 @@ export class Node implements Owner {
     const problem = this.machine.examine(this.address, error, answer);
     if (problem) {
       this.failed(problem, { busy: UNREADY.includes((error as { code?: unknown } | null)?.code) });
-      this.machine.giveUpIfRefused(error);
+      if (!this.twin?.greeted) this.machine.giveUpIfRefused(error); // otherwise, the calls still have a session
       return;
     }
-    this.machine.noteStore(answer.cluster_id);
     this.nodeId = answer.node_id;
-    if (this.twin?.greeted && (isStalled(answer) || this.twin.nodeId === this.nodeId)) {
+    const isOtherStore = this.machine.store !== "" && this.machine.store !== answer.cluster_id;
+    if (this.twin?.greeted && (isStalled(answer) || this.twin.nodeId === this.nodeId || isOtherStore)) {
       this.failed("the address has led to no other working node", { busy: true });
       this.doubted = true; // so that no call waits for the next attempt
       return;
     }
+    this.machine.noteStore(answer.cluster_id);
     this.store = this.machine.store;
     this.greeted = true;
     this.failures = 0;
