@@ -50,6 +50,7 @@ struct peers {
 	atomic_int stranger;     /* it greets as one of another cluster; -1: none does */
 	atomic_int store;        /* the cluster id that all greet with */
 	const char *feature;     /* set before the client is; NULL: they are of the first release */
+	atomic_bool handles_hello; /* the handler also gets the greetings */
 	atomic_bool over;
 	peer_handler *handle;
 	void *arg;
@@ -187,7 +188,7 @@ static inline void peer_message(struct peers *peers, struct span bytes,
 	if (!request->notification)
 		assert_true(mp_read_array(&reader, &one));
 	assert_true(mp_read_raw(&reader, &request->params));
-	if (peer_is(request, "hello"))
+	if (peer_is(request, "hello") && !atomic_load(&peers->handles_hello))
 		peer_hello(peers, request);
 	else
 		peers->handle(request);
