@@ -221,7 +221,8 @@ def run_all(python: str, defects: list[Defect]) -> bool:
     print("| planted | what it does | what was seen |\n|---|---|---|", flush=True)
     found = 0
     for defect in defects:
-        command = [python, *map(os.path.expandvars, defect.arguments)]
+        interpreter = [] if defect.arguments[0].startswith("$ANNAL_BIN_DIR/") else [python]
+        command = [*interpreter, *map(os.path.expandvars, defect.arguments)]
         mutated = run_test(defect.name, *command)
         if mutated.returncode == 0:
             seen = "**not found**"
