@@ -8,9 +8,9 @@ ARM64_MAKE   = $(MAKE) --no-print-directory -j2 B=$(ARM64)/$(FLAVOUR) LIBRAFT=$(
                CC=$(ARM64_TOOLS)/bin/gcc LD=$(ARM64_TOOLS)/bin/ld AR=$(ARM64_TOOLS)/bin/ar OBJCOPY=$(ARM64_TOOLS)/bin/objcopy \
                FAST_LINKER=
 
-$(ARM64)/.complete: tests/arm64/fetch-toolchain.sh | deps-build
+$(ARM64)/.complete: tests/arm64/fetch-toolchain.sh tests/arm64/rules.mk | deps-build
 	@cluster/install-packages.sh qemu-user python3-msgpack
-	@$< $(ARM64_TOOLS) $(filter %-dev,$(PACKAGES_BUILD)) libcmocka-dev libgcc-s1
+	@$< $(ARM64_TOOLS) $(filter %-dev,$(PACKAGES_BUILD)) libcmocka-dev libfuse3-dev libgcc-s1
 	@LIBRAFT_FILE='$(ARM64_LIBRAFT_FILE)' LIBRAFT_URL= cluster/fetch-libraft.sh $(ARM64)/libraft aarch64
 	@touch $@
 
