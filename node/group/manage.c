@@ -293,6 +293,7 @@ static bool check_skips(struct request *request, struct group_table *table, stru
 /* Checks another query or key for a group that keeps its progress. Returns false if the request is rejected or has to wait. */
 static bool check_widening(struct request *request, struct group *group, struct put *put)
 {
+	/* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): a put without a table creates or resets */
 	struct group_definition *old = group->table->definition;
 	struct group_settings with_old_query = put->settings;
 
