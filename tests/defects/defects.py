@@ -210,12 +210,6 @@ def run_test(mutant: str | None, *command: str) -> subprocess.CompletedProcess[s
         )
 
 
-@functools.cache
-def passes_without_mutant(*command: str) -> bool:
-    """Cached, because many mutants share a test that takes minutes."""
-    return run_test(None, *command).returncode == 0
-
-
 def run_all(python: str, defects: list[Defect]) -> bool:
     """Returns whether each mutant's test fails with it and passes without it."""
     print("| planted | what it does | what was seen |\n|---|---|---|", flush=True)
@@ -226,7 +220,7 @@ def run_all(python: str, defects: list[Defect]) -> bool:
         mutated = run_test(defect.name, *command)
         if mutated.returncode == 0:
             seen = "**not found**"
-        elif not passes_without_mutant(*command):
+        elif run_test(None, *command).returncode != 0:
             seen = "**not found**: the test also fails without it"
         else:
             found += 1
