@@ -8,6 +8,8 @@
 #include "base/file.h"
 #include "raft/engine/libraft.h"
 
+#include <sys/uio.h>
+
 #define SEGMENT_BYTES (32 * 1024)
 #define CALLS_MAX     400 /* of one name in one life */
 
@@ -77,9 +79,28 @@ static bool live(int cause, unsigned rounds)
 	return failed;
 }
 
+/* Returns whether the file system rejects writes that must not wait. Debian 13's /tmp is a tmpfs, which does. */
+static bool lacks_nowait(void)
+{
+	static _Alignas(4096) char block[4096];
+	char path[] = "/tmp/annal-nowait-XXXXXX";
+	int file = mkstemp(path);
+
+	assert_true(file >= 0);
+	assert_int_equal(unlink(path), 0);
+	bool lacks = fcntl(file, F_SETFL, O_DIRECT) != 0 ||
+		     (pwritev2(file, &(struct iovec){block, sizeof block}, 1, 0, RWF_NOWAIT) < 0 &&
+		      errno == EOPNOTSUPP);
+
+	close(file);
+	return lacks;
+}
+
 /* Returns whether the log never makes this call, because the system has no asynchronous I/O. QEMU has none. */
 static bool needs_missing_aio(const char *name)
 {
+	if (strcmp(name, "io_getevents") == 0 && lacks_nowait())
+		return true;
 	return (strcmp(name, "io_submit") == 0 || strcmp(name, "io_getevents") == 0) &&
 	       syscall(SYS_io_setup, 0L, NULL) != 0 && errno == ENOSYS;
 }
