@@ -61,7 +61,7 @@ from ._read_models._sql_models import AsyncPostgresModel, PostgresModel, SqliteM
 from ._registry import Envelope, Renamed, with_envelope
 from ._timers import cancel_timer, set_timer
 
-__version__ = "1.0.0"
+__version__ = "1.1.0.dev0"
 
 # Pickles from release 0.6 name the former modules of these classes.
 sys.modules[f"{__name__}._consumer"] = sys.modules[ConsumerStatus.__module__]
