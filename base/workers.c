@@ -28,6 +28,18 @@ static void workers_check(const struct workers *workers)
 	ASSERT(STAILQ_EMPTY(&workers->queue) == (workers->queued == 0));
 }
 
+/* Moves the lane's next piece of work to the end of the shared queue. The caller holds the lock. */
+static void advance_lane(struct workers *workers, struct work_lane *lane)
+{
+	struct work *next = STAILQ_FIRST(&lane->queue);
+
+	lane->is_in_shared_queue = next != NULL;
+	if (next == NULL)
+		return;
+	STAILQ_REMOVE_HEAD(&lane->queue, entry);
+	STAILQ_INSERT_TAIL(&workers->queue, next, entry);
+}
+
 /* Waits for the next piece of work; NULL when stopping and nothing is left. */
 static struct work *next_work(struct workers *workers)
 {
@@ -40,6 +52,8 @@ static struct work *next_work(struct workers *workers)
 	if (work != NULL) {
 		STAILQ_REMOVE_HEAD(&workers->queue, entry);
 		workers->queued--;
+		if (work->lane != NULL)
+			advance_lane(workers, work->lane);
 	}
 	pthread_mutex_unlock(&workers->lock);
 	return work;
@@ -81,12 +95,30 @@ struct workers *workers_new(uint32_t threads, const char *thread_name)
 	return workers;
 }
 
+void work_lane_init(struct work_lane *lane)
+{
+	STAILQ_INIT(&lane->queue);
+	lane->is_in_shared_queue = false;
+}
+
 void workers_submit(struct workers *workers, struct work *work)
+{
+	workers_submit_in(workers, NULL, work);
+}
+
+void workers_submit_in(struct workers *workers, struct work_lane *lane, struct work *work)
 {
 	ASSERT(work->run != NULL);
 	pthread_mutex_lock(&workers->lock);
 	workers_check(workers);
-	STAILQ_INSERT_TAIL(&workers->queue, work, entry);
+	work->lane = lane;
+	if (lane == NULL) {
+		STAILQ_INSERT_TAIL(&workers->queue, work, entry);
+	} else {
+		STAILQ_INSERT_TAIL(&lane->queue, work, entry);
+		if (!lane->is_in_shared_queue)
+			advance_lane(workers, lane);
+	}
 	workers->queued++;
 	pthread_cond_signal(&workers->changed);
 	pthread_mutex_unlock(&workers->lock);

@@ -1,10 +1,14 @@
 /*
  * A few threads for work that would hold up the loop, mostly reads of the store. They are not those
- * of libuv, so that slow reads do not delay snapshots or lookups of names. First in, first out.
+ * of libuv, so that slow reads do not delay snapshots or lookups of names.
+ *
+ * Work starts in the order of submission, except that lanes take turns: each lane has one piece of work in the shared queue, and
+ * keeps the rest in its own. A lane that is alone still gets all threads.
  */
 #ifndef BASE_WORKERS_H
 #define BASE_WORKERS_H
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 
@@ -14,10 +18,21 @@ struct work {
 	/* Runs on a worker thread, which owns the work from then on. */
 	void (*run)(struct work *work);
 	STAILQ_ENTRY(work) entry; /* private */
+	struct work_lane *lane;   /* private */
 };
+
+/* Its fields are private. It serves one set of workers, and must live until all its work has started. */
+struct work_lane {
+	STAILQ_HEAD(, work) queue;
+	bool is_in_shared_queue;
+};
+
+void work_lane_init(struct work_lane *lane);
 
 struct workers *workers_new(uint32_t threads, const char *thread_name);
 void workers_submit(struct workers *workers, struct work *work); /* any thread */
+/* Like workers_submit, in a lane, which may be NULL. */
+void workers_submit_in(struct workers *workers, struct work_lane *lane, struct work *work);
 uint32_t workers_queued(struct workers *workers);
 void workers_free(struct workers *workers); /* runs what is queued, then joins */
 

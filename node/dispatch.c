@@ -215,6 +215,17 @@ static void admit(struct request *request)
 		dispatch_admitted(request);
 }
 
+/* A forwarded request counts toward its client's account, instead of the connection between the nodes. */
+static void attribute_forwarded(struct request *request)
+{
+	struct span who = access_client_of(request);
+
+	if (who.size == 0)
+		return;
+	activity_release(request->activity);
+	request->activity = activity_hold(activity_of_account(&request->node->activities, who));
+}
+
 static void dispatch_request(struct node *node, struct session *session, uint32_t msgid,
 			     struct span method, struct span params)
 {
@@ -229,6 +240,8 @@ static void dispatch_request(struct node *node, struct session *session, uint32_
 		return;
 	}
 	deadlines_add(node->deadlines, &request->deadline);
+	if (node->access != NULL && session_is_peer(session))
+		attribute_forwarded(request);
 	if (node->admission == NULL)
 		dispatch_admitted(request);
 	else if (!quota_delays(request, admit))

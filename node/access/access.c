@@ -106,6 +106,8 @@ void principal_attach(struct principal *principal, struct session *session)
 	principal->references++;
 	principal->access->sessions += session_shared(session)->authenticated++ == 0;
 	session_set_principal(session, principal);
+	session_set_activity(session, activity_of_account(&principal->access->node->activities,
+							  span_of_string(principal->who)));
 	quota_attach(principal, session);
 	/* The session may have requests or subscriptions that another identity started. */
 	if (!LIST_EMPTY(session_subscriptions(session)) || session_requests_in_flight(session) > 1)
@@ -122,6 +124,7 @@ void access_end_session(struct session *session)
 	quota_detach(principal, session);
 	expiry_stop(session);
 	session_set_principal(session, NULL);
+	session_set_activity(session, NULL);
 	principal->references--;
 	principal->access->sessions -= --session_shared(session)->authenticated == 0;
 }
@@ -319,6 +322,7 @@ void access_free(struct access *access)
 	ASSERT(LIST_EMPTY(&access->principals));
 	account_table_close(&access->accounts);
 	providers_close(access);
+	activities_release_accounts(&access->node->activities);
 	node_free_with_timer(access, &access->tick);
 }
 

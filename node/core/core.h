@@ -10,6 +10,7 @@
 #include "base/hash_table.h"
 #include "base/mailbox.h"
 #include "base/workers.h"
+#include "node/core/activity.h"
 #include "node/core/cluster_clock.h"
 #include "node/core/counters.h"
 #include "node/core/settings.h"
@@ -101,6 +102,7 @@ struct node {
 	struct awaited_by awaited_by;
 	uint64_t applied_position; /* what applied() has told last; 0: nothing yet */
 	struct cluster_clock clock;
+	struct activities activities;
 	int64_t started_ms;
 	uint64_t member_file_hash; /* private to node/cluster/member_file.c */
 	bool stopping;

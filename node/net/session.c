@@ -83,6 +83,25 @@ static void session_check(const struct session *session)
 	ASSERT(!session->failed || session->in.size == 0);
 }
 
+static void leave_activity(struct session *session)
+{
+	LIST_REMOVE(session, in_activity);
+	session->activity->unsent_bytes -= session->unsent;
+	activity_release(session->activity);
+}
+
+void session_set_activity(struct session *session, struct activity *account)
+{
+	struct activity *activity =
+		activity_hold(account != NULL ? account : session->transport.shared->anonymous);
+
+	if (session->activity != NULL)
+		leave_activity(session);
+	session->activity = activity;
+	activity->unsent_bytes += session->unsent;
+	LIST_INSERT_HEAD(&activity->sessions, session, in_activity);
+}
+
 struct session *session_new(struct node *node, const struct session_transport *transport,
 			    const char *peer_name)
 {
@@ -93,6 +112,9 @@ struct session *session_new(struct node *node, const struct session_transport *t
 	session->transport = *transport;
 	if (transport->shared == NULL)
 		session->transport.shared = &session->alone;
+	if (session->transport.shared->sessions++ == 0)
+		session->transport.shared->anonymous = activity_new_anonymous(&node->activities);
+	session_set_activity(session, NULL);
 	session->usage.session = session;
 	session_set_peer_name(session, peer_name);
 	buffer_init(&session->in);
@@ -155,6 +177,9 @@ void session_free(struct session *session)
 	ASSERT(session->requests.count == 0 && session->requests.bytes == 0);
 	ASSERT(LIST_EMPTY(&session->drains) && session->principal == NULL);
 	session->node->unsent_bytes -= session->unsent;
+	leave_activity(session);
+	if (--session->transport.shared->sessions == 0)
+		activity_release(session->transport.shared->anonymous);
 	input_end(session->node->input, &session->input);
 	buffer_close(&session->in);
 	buffer_close(&session->out);
@@ -169,7 +194,9 @@ static void count_unsent(struct session *session)
 
 	ASSERT(node->unsent_bytes >= session->unsent);
 	node->unsent_bytes -= session->unsent;
+	session->activity->unsent_bytes -= session->unsent;
 	session->unsent = session->out.size + session->given;
+	session->activity->unsent_bytes += session->unsent;
 	node->unsent_bytes += session->unsent;
 }
 
@@ -190,6 +217,8 @@ static void on_input_goes_on(struct input_share *share)
 static void give(struct session *session, struct buffer *output)
 {
 	session->node->counters->bytes_out += output->size;
+	if (!session->input.of_node)
+		session->activity->used.response_bytes += output->size;
 	session->given += output->size;
 	session->transport.write(session->transport.arg, output);
 	ASSERT(output->size == 0);
@@ -359,6 +388,11 @@ static void handle_request(struct session *session, struct mp_reader *reader)
 	struct span method;
 	uint64_t msgid;
 
+	session->request_count++;
+	if (!session->input.of_node) {
+		session->activity->used.requests++;
+		session->activity->used.request_bytes += (size_t)(reader->end - reader->at);
+	}
 	if (!mp_read_u64(reader, &msgid) || msgid > UINT32_MAX)
 		session_fail(
 			session, STATUS_INVALID_ARGUMENT,

@@ -16,6 +16,7 @@
 #include "base/format/status_code.h"
 #include "base/list.h"
 
+struct activity;
 struct node;
 struct principal;
 struct session;
@@ -42,6 +43,9 @@ struct session_shared {
 	size_t anonymous_bytes;  /* of incomplete HTTP bodies whose credentials are unchecked */
 	uint32_t authenticated;  /* sessions that have a principal */
 	LIST_HEAD(, seat) seats; /* belongs to node/access/quota.c */
+	uint32_t sessions;
+	struct activity *
+		anonymous; /* of its sessions without a principal; one reference while there are sessions */
 };
 
 struct session_transport {
@@ -150,6 +154,16 @@ bool session_is_stranger(const struct session *session);
 /* Who has logged in (node/access/access.h, which keeps one reference here); NULL: nobody. */
 struct principal *session_principal(const struct session *session);
 void session_set_principal(struct session *session, struct principal *principal);
+/* Returns the record of the session's account, or of its connection if it has not authenticated. */
+struct activity *session_activity(const struct session *session);
+/* Moves the session to an account's record or, with NULL, back to that of its connection. */
+void session_set_activity(struct session *session, struct activity *account);
+/* Returns the next session in activity->sessions, or NULL. */
+struct session *session_next_in_activity(const struct session *session);
+/* Returns the name from session_set_client, which may be empty. */
+const char *session_client_name(const struct session *session);
+/* Returns how many requests the session has received. */
+uint64_t session_request_count(const struct session *session);
 /* What a session counts toward the limits of its user or token. It belongs to node/access/quota.c. */
 struct session_usage {
 	struct session *session;

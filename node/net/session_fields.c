@@ -13,6 +13,26 @@ void session_set_principal(struct session *session, struct principal *principal)
 	session->principal = principal;
 }
 
+struct activity *session_activity(const struct session *session)
+{
+	return session->activity;
+}
+
+struct session *session_next_in_activity(const struct session *session)
+{
+	return LIST_NEXT(session, in_activity);
+}
+
+const char *session_client_name(const struct session *session)
+{
+	return session->client_name;
+}
+
+uint64_t session_request_count(const struct session *session)
+{
+	return session->request_count;
+}
+
 struct session_shared *session_shared(const struct session *session)
 {
 	return session->transport.shared;

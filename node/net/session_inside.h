@@ -20,13 +20,15 @@ struct session {
 	size_t given;              /* to the transport, which has not sent it yet */
 	size_t unsent;             /* gathered and given, as counted in the node's sum */
 	struct session_requests requests;
-	uint64_t message_count;
+	uint64_t message_count, request_count;
 	uint64_t refused_epoch;
 	int64_t progress_ms; /* when progress was last reported or requested; 0: the client does not want it */
 	struct session_shared alone; /* used if the transport has none */
 	LIST_HEAD(, session_drain) drains;
 	struct session_subscriptions subscriptions;
 	struct principal *principal;
+	struct activity *activity; /* one reference */
+	LIST_ENTRY(session) in_activity;
 	struct session_usage usage;
 	struct session_expiry expiry;
 	bool kept_in_message; /* `kept` is the beginning of one */

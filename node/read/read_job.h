@@ -75,6 +75,7 @@ struct read_job {
 	struct buffer result;
 	bool is_page; /* the result begins with SESSION_PAGE_HEADROOM bytes */
 	uint32_t events;
+	int64_t busy_ns; /* on workers */
 	size_t record_at; /* of a single event in the result, which may be one that the session does not read; else 0 */
 	struct error error;
 };

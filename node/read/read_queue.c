@@ -1,6 +1,9 @@
 /*
  * When each read runs: on the loop at once, or on a worker as soon as its session and the node have room for its
  * result.
+ *
+ * Accounts (node/core/activity.h) take turns twice: at the node's memory for results, where the sessions of each account also take
+ * turns, and at the workers, where each account has a lane.
  */
 #include "node/read/read_job.h"
 
@@ -27,6 +30,10 @@
 #define GROUP_BYTES (256 * KIB)
 #define GROUP_NS    500000
 
+/* Accounts that hold less than LIGHT_BYTES may use the reserve, so they need not wait for slow reads of others to finish. */
+#define RESERVE_BYTES (LIMIT_NODE_READ_BYTES / 4)
+#define LIGHT_BYTES   (16 * MIB)
+
 /* What one session has under way; freed when that is nothing. */
 struct session_reads {
 	struct hash_table_link link; /* by session */
@@ -36,15 +43,15 @@ struct session_reads {
 	size_t running_bytes; /* the most that their pages may come to */
 	bool drains;          /* waits until its client has read some */
 	struct session_drain drain;
-	/* among the sessions that wait for the node's memory */
-	struct session_reads *next_for_memory;
-	bool waits_for_memory;
+	struct activity
+		*waits_in; /* for the node's memory; one reference; NULL: it does not wait */
+	TAILQ_ENTRY(session_reads) in_activity;
 };
 
 struct read_queue {
 	struct node *node;
 	struct hash_table sessions;
-	struct session_reads *first_for_memory, *last_for_memory;
+	TAILQ_HEAD(, activity) waiting; /* those with sessions that wait for memory */
 	uint64_t running_bytes;
 	/* active while the loop's next turn has something to do here; closes later than the queue */
 	uv_idle_t *turn;
@@ -68,27 +75,42 @@ static void read_queue_check(const struct read_queue *queue)
 
 /* ---- on a worker ---- */
 
+static void submit(struct read_job *job)
+{
+	workers_submit_in(job->queue->node->workers, &job->request->activity->lane, &job->work);
+}
+
+/* Runs the job's next step, unless its caller has gone. Returns the time afterward. */
+static int64_t run_step(struct read_job *job, int64_t now_ns)
+{
+	job->status = atomic_load(&job->given_up) ? READ_JOB_AGAIN
+						  : job->kind->run(job, job->queue->node->store);
+	int64_t ended_ns = clock_monotonic_ns();
+
+	job->busy_ns += ended_ns - now_ns;
+	return ended_ns;
+}
+
 static void read_job_run(struct work *work)
 {
 	struct read_job *job = CONTAINER_OF(work, struct read_job, work);
 	struct node *node = job->queue->node;
 
-	job->status = job->kind->run(job, node->store);
-	/* behind the other jobs */
+	(void)run_step(job, clock_monotonic_ns());
 	if (job->status == READ_JOB_AGAIN && !atomic_load(&job->given_up))
-		workers_submit(node->workers, &job->work);
+		submit(job);
 	else
 		node_post(node, &job->post);
 }
 
 /* Gives the jobs that a group has left over to any workers that are free. */
-static void run_apart(struct node *node, struct read_job *job)
+static void run_apart(struct read_job *job)
 {
 	while (job != NULL) {
 		struct read_job *next = job->next;
 
 		job->next = NULL;
-		workers_submit(node->workers, &job->work);
+		submit(job);
 		job = next;
 	}
 }
@@ -101,23 +123,22 @@ static void run_group(struct work *work)
 {
 	struct read_job *first = CONTAINER_OF(work, struct read_job, work), *job = first, *rest;
 	struct node *node = first->queue->node;
-	int64_t begun_ns = clock_monotonic_ns();
+	int64_t begun_ns = clock_monotonic_ns(), now_ns = begun_ns;
 	size_t bytes = 0;
 
 	for (;;) {
 		rest = job->next;
-		job->status = job->kind->run(job, node->store);
-		ASSERT(job->status != READ_JOB_AGAIN);
+		now_ns = run_step(job, now_ns);
+		ASSERT(job->status != READ_JOB_AGAIN || atomic_load(&job->given_up));
 		bytes += job->result.size;
-		if (rest == NULL || bytes > GROUP_BYTES ||
-		    clock_monotonic_ns() - begun_ns > GROUP_NS)
+		if (rest == NULL || bytes > GROUP_BYTES || now_ns - begun_ns > GROUP_NS)
 			break;
 		job = rest;
 	}
 	job->next = NULL;
 	for (job = rest; job != NULL; job = job->next)
 		job->work.run = read_job_run;
-	run_apart(node, rest);
+	run_apart(rest);
 	node_post(node, &first->post);
 }
 
@@ -218,6 +239,27 @@ static void session_reads_add(struct session_reads *reads, struct read_job *job)
 	reads->last = job;
 }
 
+static void session_reads_await_memory(struct read_queue *queue, struct session_reads *reads)
+{
+	struct activity *activity = activity_hold(reads->first->request->activity);
+
+	reads->waits_in = activity;
+	if (TAILQ_EMPTY(&activity->readers))
+		TAILQ_INSERT_TAIL(&queue->waiting, activity, in_readers);
+	TAILQ_INSERT_TAIL(&activity->readers, reads, in_activity);
+}
+
+static void session_reads_stop_waiting(struct read_queue *queue, struct session_reads *reads)
+{
+	struct activity *activity = reads->waits_in;
+
+	reads->waits_in = NULL;
+	TAILQ_REMOVE(&activity->readers, reads, in_activity);
+	if (TAILQ_EMPTY(&activity->readers))
+		TAILQ_REMOVE(&queue->waiting, activity, in_readers);
+	activity_release(activity);
+}
+
 static void session_reads_remove(struct session_reads *reads, struct read_job *job)
 {
 	ASSERT(job->place == READ_JOB_QUEUED);
@@ -231,16 +273,17 @@ static void session_reads_remove(struct session_reads *reads, struct read_job *j
 		reads->last = job->previous;
 	job->next = NULL;
 	job->previous = NULL;
+	if (reads->first == NULL && reads->waits_in != NULL)
+		session_reads_stop_waiting(job->queue, reads);
 	if (reads->first == NULL && reads->drains) {
 		reads->drains = false;
 		session_cancel_drain(&reads->drain);
 	}
 }
 
-/* A session that waits for the node's memory stays until it has had some. */
 static void session_reads_free_if_idle(struct read_queue *queue, struct session_reads *reads)
 {
-	if (reads->first != NULL || reads->running > 0 || reads->waits_for_memory)
+	if (reads->first != NULL || reads->running > 0)
 		return;
 	ASSERT(!reads->drains);
 	hash_table_remove(&queue->sessions, &reads->link);
@@ -271,9 +314,15 @@ static size_t bytes_of(const struct read_job *job)
 	return job->range.bytes_max > 0 ? job->range.bytes_max : SINGLE_READ_BYTES;
 }
 
+static bool is_light(const struct read_job *job)
+{
+	return job->request->activity->read_bytes < LIGHT_BYTES;
+}
+
 static bool node_has_room(const struct read_queue *queue, const struct read_job *job)
 {
-	return queue->running_bytes + bytes_of(job) <= LIMIT_NODE_READ_BYTES;
+	return queue->running_bytes + bytes_of(job) <=
+	       LIMIT_NODE_READ_BYTES - (is_light(job) ? 0 : RESERVE_BYTES);
 }
 
 static bool session_reads_has_room(const struct session_reads *reads)
@@ -283,19 +332,9 @@ static bool session_reads_has_room(const struct session_reads *reads)
 		reads->running_bytes + bytes_of(reads->first) <= LIMIT_SESSION_READ_BYTES);
 }
 
-static void session_reads_await_memory(struct read_queue *queue, struct session_reads *reads)
-{
-	reads->waits_for_memory = true;
-	reads->next_for_memory = NULL;
-	if (queue->last_for_memory != NULL)
-		queue->last_for_memory->next_for_memory = reads;
-	else
-		queue->first_for_memory = reads;
-	queue->last_for_memory = reads;
-}
-
 static void on_turn(uv_idle_t *turn);
 
+/* A group of several accounts uses no lane, so that none of them waits for the backlog of another. */
 static void submit_group(struct read_queue *queue)
 {
 	struct read_job *first = queue->group_first;
@@ -304,7 +343,12 @@ static void submit_group(struct read_queue *queue)
 	queue->group_first = NULL;
 	queue->group_last = NULL;
 	queue->group_count = 0;
-	workers_submit(queue->node->workers, &first->work);
+	struct work_lane *lane = &first->request->activity->lane;
+
+	for (const struct read_job *job = first->next; job != NULL; job = job->next)
+		if (job->request->activity != first->request->activity)
+			lane = NULL;
+	workers_submit_in(queue->node->workers, lane, &first->work);
 }
 
 static void join_group(struct read_queue *queue, struct read_job *job)
@@ -329,6 +373,7 @@ static void session_reads_start(struct read_queue *queue, struct session_reads *
 		job->range.bytes_max = LIMIT_PRESSED_PAGE_BYTES;
 	job->place = READ_JOB_RUNS;
 	reads->running++;
+	job->request->activity->read_bytes += bytes_of(job);
 	reads->running_bytes += bytes_of(job);
 	queue->running_bytes += bytes_of(job);
 	queue->status.running++;
@@ -336,7 +381,7 @@ static void session_reads_start(struct read_queue *queue, struct session_reads *
 	if (job->kind->brief && job->range.limit <= LIMIT_READ_EVENTS_DEFAULT)
 		join_group(queue, job);
 	else
-		workers_submit(queue->node->workers, &job->work);
+		submit(job);
 }
 
 /* The loop has handled all that came, and has not slept since. */
@@ -350,35 +395,54 @@ static void on_turn(uv_idle_t *turn)
 		submit_group(queue);
 }
 
-/* Starts the jobs of a session that may start now. */
-static void session_reads_run(struct read_queue *queue, struct session_reads *reads)
+/* Starts the session's jobs until one has to wait. While others wait for memory, it may start only one, in its turn. */
+static void session_reads_advance(struct read_queue *queue, struct session_reads *reads,
+				  bool has_turn)
 {
-	while (reads->first != NULL && !reads->waits_for_memory && session_reads_has_room(reads)) {
+	while (reads->first != NULL && reads->waits_in == NULL && session_reads_has_room(reads)) {
 		if (session_unsent(reads->session) >= session_unsent_max(reads->session)) {
 			session_reads_await_drain(reads);
 			return;
 		}
-		if (!node_has_room(queue, reads->first)) {
+		if (!node_has_room(queue, reads->first) ||
+		    (!has_turn && !TAILQ_EMPTY(&queue->waiting))) {
 			session_reads_await_memory(queue, reads);
 			return;
 		}
 		session_reads_start(queue, reads);
+		has_turn = false;
 	}
 }
 
-/* The node has room again for the sessions that wait for it, in the order in which they came. */
-static void start_those_for_memory(struct read_queue *queue)
+/* Returns the waiting account that gets memory next, or NULL. Only accounts that may not use the reserve can be overtaken. */
+static struct activity *next_for_memory(const struct read_queue *queue)
 {
-	struct session_reads *reads;
+	struct activity *activity;
 
-	while ((reads = queue->first_for_memory) != NULL &&
-	       (reads->first == NULL || node_has_room(queue, reads->first))) {
-		queue->first_for_memory = reads->next_for_memory;
-		if (queue->first_for_memory == NULL)
-			queue->last_for_memory = NULL;
-		reads->waits_for_memory = false;
-		session_reads_run(queue, reads);
-		session_reads_free_if_idle(queue, reads);
+	TAILQ_FOREACH (activity, &queue->waiting, in_readers) {
+		const struct read_job *job = TAILQ_FIRST(&activity->readers)->first;
+
+		if (node_has_room(queue, job))
+			return activity;
+		if (is_light(job))
+			break;
+	}
+	return NULL;
+}
+
+/* Starts all jobs that may start after a change in this session. */
+static void session_reads_run(struct read_queue *queue, struct session_reads *reads)
+{
+	struct activity *activity;
+
+	session_reads_advance(queue, reads, false);
+	while ((activity = next_for_memory(queue)) != NULL) {
+		struct session_reads *next = TAILQ_FIRST(&activity->readers);
+
+		TAILQ_REMOVE(&queue->waiting, activity, in_readers);
+		TAILQ_INSERT_TAIL(&queue->waiting, activity, in_readers);
+		session_reads_stop_waiting(queue, next);
+		session_reads_advance(queue, next, true);
 	}
 }
 
@@ -391,6 +455,8 @@ static void read_job_done(struct read_job *job)
 
 	ASSERT(job->place == READ_JOB_RUNS && reads->running > 0);
 	reads->running--;
+	job->request->activity->read_bytes -= bytes_of(job);
+	job->request->activity->used.read_ns += (uint64_t)job->busy_ns;
 	reads->running_bytes -= bytes_of(job);
 	queue->running_bytes -= bytes_of(job);
 	queue->status.running--;
@@ -398,7 +464,6 @@ static void read_job_done(struct read_job *job)
 	read_job_free(job);
 	session_reads_run(queue, reads);
 	session_reads_free_if_idle(queue, reads);
-	start_those_for_memory(queue);
 }
 
 /* The jobs of a group come back together. */
@@ -534,6 +599,7 @@ struct read_queue *read_queue_new(struct node *node)
 
 	queue->node = node;
 	hash_table_init(&queue->sessions);
+	TAILQ_INIT(&queue->waiting);
 	queue->turn = memory_zeroed(1, sizeof *queue->turn);
 	uv_idle_init(node->loop, queue->turn);
 	queue->turn->data = queue;
@@ -557,7 +623,6 @@ static void session_reads_refuse(struct read_queue *queue, struct session_reads 
 		request_answer_error(job->request, STATUS_SHUTTING_DOWN, "the node is stopping");
 		read_job_free(job);
 	}
-	reads->waits_for_memory = false;
 	session_reads_free_if_idle(queue, reads);
 }
 

@@ -61,6 +61,7 @@ struct request *request_new(struct node *node, struct session *session, uint32_t
 	memcpy(copy, params.data, params.size);
 	request->node = node;
 	request->session = session;
+	request->activity = activity_hold(session_activity(session));
 	request->msgid = msgid;
 	request->params = span_of(copy, params.size);
 	request->deadline.expired = on_expired;
@@ -91,6 +92,7 @@ void request_release(struct request *request)
 	ASSERT(request->answered);
 	if (request->session != NULL)
 		LIST_UNLINK(request, in_session);
+	activity_release(request->activity);
 	if (request->kept != NULL)
 		memory_free(request->kept);
 	if (request->params.size > SMALL_PARAMS_BYTES ||

@@ -12,6 +12,7 @@
 #include "node/request/arguments.h"
 #include "node/request/deadline.h"
 
+struct activity;
 struct node;
 struct principal;
 struct query;
@@ -34,6 +35,8 @@ enum request_standing {
 struct request {
 	struct node *node;
 	struct session *session; /* NULL once the session is gone */
+	struct activity *
+		activity; /* of its client, also if it was forwarded; one reference; constant after dispatch */
 	uint32_t msgid;
 	const struct method *method; /* constant */
 	struct span params;          /* the params map, owned by the request: constant */

@@ -187,6 +187,35 @@ static void one_worker_runs_in_order_and_finishes_what_is_queued(void **state)
 	sem_destroy(&gate);
 }
 
+static void lanes_take_turns(void **state)
+{
+	static const int expected[] = {0, 1, 5, 7, 2, 6, 3, 4};
+	struct work_lane heavy, light;
+	struct work_lane *lanes[] = {NULL, &heavy, &heavy, &heavy, &heavy, &light, &light, NULL};
+	struct job jobs[COUNT_OF(lanes)];
+	int order[COUNT_OF(lanes)];
+	atomic_int runs = 0;
+	sem_t gate;
+	struct workers *workers = workers_new(1, "read");
+
+	(void)state;
+	sem_init(&gate, 0, 0);
+	work_lane_init(&heavy);
+	work_lane_init(&light);
+	for (size_t i = 0; i < COUNT_OF(jobs); i++) {
+		jobs[i] = (struct job){.work = {.run = run_job},
+				       .number = (int)i,
+				       .runs = &runs,
+				       .order = order,
+				       .gate = i == 0 ? &gate : NULL};
+		workers_submit_in(workers, lanes[i], &jobs[i].work);
+	}
+	sem_post(&gate);
+	workers_free(workers);
+	assert_memory_equal(order, expected, sizeof expected);
+	sem_destroy(&gate);
+}
+
 static void workers_that_ran_dry_take_work_again(void **state)
 {
 	atomic_int runs = 0;
@@ -258,6 +287,7 @@ int main(void)
 		cmocka_unit_test(nobody_need_be_woken),
 		cmocka_unit_test(no_mail_and_no_wake_is_lost_among_threads),
 		cmocka_unit_test(one_worker_runs_in_order_and_finishes_what_is_queued),
+		cmocka_unit_test(lanes_take_turns),
 		cmocka_unit_test(workers_that_ran_dry_take_work_again),
 		cmocka_unit_test(a_slow_job_does_not_stop_the_other_workers),
 		cmocka_unit_test(signals_stay_with_the_thread_that_made_the_workers),
