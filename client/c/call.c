@@ -400,6 +400,14 @@ static void refused(struct annal_client *client, struct call *call)
 	const struct annal_error *error = &client->answer_error.public;
 	struct server *server = call->server;
 
+	/* A new connection reads the token file again. */
+	if (error->code == ANNAL_UNAUTHENTICATED && client->options.token_file[0] != '\0') {
+		client->was_revoked = true;
+		remember_reason(client, call, ANNAL_UNREACHABLE, server->text, error->message);
+		wait_again(client, call, 0);
+		server_failed(client, server, error->message);
+		return;
+	}
 	if (error->code == ANNAL_TIMEOUT && error->outcome_unknown && call->writes)
 		call->maybe_happened = true;
 	uint64_t delay = learn_from_refusal(client, server);

@@ -279,8 +279,9 @@ static void take_message(struct annal_client *client, struct server *server, str
 		}
 	} else if (message.msgid == CLIENT_MSGID_HELLO) {
 		if (message.failed && !server_has_open_twin(server) &&
-		    !hello_may_pass_later(client, message.body))
+		    !hello_may_pass_later(client, message.body, client->was_revoked))
 			call_refuse_waiting(client, message.body);
+		client->was_revoked &= message.failed;
 		server_greeting(client, server, &message);
 	} else if (message.msgid == CLIENT_MSGID_PING) {
 		if (server_take_ping(client, server, message.body))

@@ -153,6 +153,8 @@ struct annal_client {
 	int loop_fd;      /* event_loop.c; -1: nobody has asked for it */
 	size_t callbacks; /* how many ran since annal_poll() began */
 	pid_t process;    /* that made the connections: fork() makes another one */
+	/* A node has ended a session of the token file, and none has accepted a new one. */
+	bool was_revoked;
 	char retry_reason[768];
 	struct decode_error error;           /* what annal_client_error() returns */
 	struct decode_error answer_error;    /* of the answer that is being handled */
@@ -298,9 +300,10 @@ struct annal_subscription {
 	struct buffer query; /* which events of the whole store, as msgpack */
 	bool life;           /* what is done to streams is wanted, too */
 	bool skip_erased;
-	bool was_accepted;   /* by any node */
-	bool narrowed;       /* a node restricted the query to what the account may read */
-	uint32_t distrusted; /* certificates that were rejected in a row */
+	enum annal_code denial; /* its error, if the token file is rejected too */
+	bool was_accepted;      /* by any node */
+	bool narrowed;          /* a node restricted the query to what the account may read */
+	uint32_t distrusted;    /* certificates that were rejected in a row */
 	uint32_t window;
 	uint64_t
 		after; /* version or position of the last event that the user got: the subscription resumes behind it */

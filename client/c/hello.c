@@ -66,12 +66,13 @@ int hello_prepare(struct annal_client *client, struct error *error)
 	return status;
 }
 
-bool hello_may_pass_later(const struct annal_client *client, struct span error)
+bool hello_may_pass_later(const struct annal_client *client, struct span error, bool was_revoked)
 {
 	MP_UNPACK(map, error);
 	const msgpack_object *reason = mp_get(map, "reason");
 
 	return client->options.token_file[0] != '\0' &&
 	       (mp_equals(reason, "unknown_key") || mp_equals(reason, "expired") ||
-		mp_equals(reason, "not_yet_valid") || mp_equals(reason, "no_account"));
+		mp_equals(reason, "not_yet_valid") ||
+		(mp_equals(reason, "no_account") && !was_revoked));
 }

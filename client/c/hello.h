@@ -6,7 +6,10 @@
 
 /* Encodes client->hello with the current contents of any token file. Returns 0, or a negative errno if that has no token. */
 int hello_prepare(struct annal_client *client, struct error *error);
-/* Returns whether a node's error rejects the token file's JWT for a reason that can pass, so that the node counts as unavailable. */
-bool hello_may_pass_later(const struct annal_client *client, struct span error);
+/*
+ * Returns whether a node's error rejects the token file's JWT for a temporary reason, so that the node counts as unavailable.
+ * After a revocation, a missing account is not temporary.
+ */
+bool hello_may_pass_later(const struct annal_client *client, struct span error, bool was_revoked);
 
 #endif

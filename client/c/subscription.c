@@ -140,7 +140,7 @@ static void note_leaderless(struct annal_subscription *subscription)
 	subscription->leaderless_ms = subscription->client->now_ms;
 }
 
-/* The node has refused the subscription, or ended it. */
+/* Handles an error with which the node has rejected or ended the subscription. */
 static void refused(struct annal_subscription *subscription, struct span body)
 {
 	struct decode_error *end = &subscription->end;
@@ -151,10 +151,21 @@ static void refused(struct annal_subscription *subscription, struct span body)
 	}
 	if (end->public.code == ANNAL_NO_LEADER)
 		note_leaderless(subscription);
-	if (may_resume(end->public.code) || hello_may_pass_later(subscription->client, body))
+	const enum annal_code code = end->public.code;
+	const bool was_denied = subscription->denial != ANNAL_OK;
+	const bool is_denial = code == ANNAL_ACCESS_DENIED || code == ANNAL_UNAUTHENTICATED;
+
+	if (may_resume(code) || hello_may_pass_later(subscription->client, body, was_denied)) {
 		lose(subscription, end->public.message);
-	else
+	} else if (is_denial && !was_denied &&
+		   subscription->client->options.token_file[0] != '\0') {
+		subscription->denial = code;
+		lose(subscription, end->public.message);
+	} else {
+		if (is_denial && was_denied)
+			end->public.code = subscription->denial;
 		finish(subscription);
+	}
 }
 
 static void write_request(struct annal_subscription *subscription, bool marks)
@@ -231,6 +242,7 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 		lose(subscription, "the response to subscribe is malformed");
 		return;
 	}
+	subscription->denial = ANNAL_OK;
 	/* A node ends a connected subscription in the same way. */
 	if (narrowed && subscription->was_accepted && !subscription->narrowed) {
 		decode_error_set(

@@ -92,6 +92,34 @@ class FileTest(TokenCase):
                     elif problem:
                         self.assertIn(problem, done.stderr)
 
+    def test_subscribers_and_workers_stop_if_the_file_is_rejected_too(self):
+        python = "import annal, sys; store = annal.connect(sys.argv[1]); source = annal.query(streams='Source-1')\n"
+        follow = "for await (const batch of store.follow('Source-1')) console.log(batch);"
+        commands = (
+            (program("annal"), "tail", "Source-1", "--url"),
+            (sys.executable, "-uc", python + "for batch in store.follow(source): print(batch)"),
+            (sys.executable, "-uc", python + "store.group('python', source)(print); store.run()"),
+            ("node", "-e", f"{CONNECT} (async () => {{ {follow} }})()"),
+            ("node", "-e", CONNECT + "store.group('node', {streams: 'Source-1'}, console.log); store.run()"),
+        )
+        stored = self.client.call("token_make", {"token": "app", "grants": ["writer:*"]})["token"]
+        self.account["subject"] = "another"
+        for token, revoke in (
+            (stored, lambda: self.client.call("token_revoke", {"token": "app"})),
+            (self.token(), self.declare),
+        ):
+            for group in self.client.call("group_list", {})["groups"]:  # a revoked worker cannot release its lease
+                self.client.call("group_delete", {"group": group["group"]})
+            replace_file(self.directory / "token", token)
+            running = {f"app{n}": self.start(f"app{n}", *command, self.url()) for n, command in enumerate(commands)}
+            for name in running:
+                self.until(lambda name=name: self.append(self.client, "Source-1") and self.lines(name))
+            revoke()
+            for name, process in running.items():
+                self.assertNotEqual(process.wait(120), 0, name)
+            for name in "app1", "app3":
+                self.assertIn("AccessDenied", str(self.lines(f"{name}.log")))
+
     def test_the_renewal_thread_of_typescript_reads_the_file_again(self):
         block = "() => { console.log('blocked'); Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0); }"
         worker = f"{CONNECT} store.group('g', {{streams: 'Source-1'}}, {block}, {{leaseMs: 2000}}); store.run()"
@@ -127,8 +155,7 @@ class RenewalTest(TokenCase):
         for role, goal in (goals | dict.fromkeys(self.readers, self.count)).items():
             self.until(lambda role=role, goal=goal: goal in self.versions(*role), f"{role} has stopped", 120)
 
-    def test_applications_outlast_tokens_keys_and_leaders(self):
-        self.renew()
+    def start_applications(self):
         roles = (self.url(), "20", "writer", "subscriber", "consumer")
         commands = {
             "C": (Path(program("annal")).parent / "faults/application", *roles),
@@ -140,6 +167,35 @@ class RenewalTest(TokenCase):
         self.count, self.writers = 0, list(commands)[:3]
         self.readers = [(name, role) for name in commands for role in range(name in self.writers, 3)]
         self.processes = {name: self.start(name, *command) for name, command in commands.items()}
+
+    def test_applications_outlast_a_revocation_if_the_file_has_a_valid_token(self):
+        def store_token(name):
+            made = self.client.call("token_make", {"token": name, "grants": ["writer:*"]})
+            replace_file(self.directory / "token", made["token"])
+
+        def check_progress():
+            self.feed()
+            self.await_progress()
+
+        store_token("first")
+        self.start_applications()
+        check_progress()
+        store_token("second")
+        self.client.call("token_revoke", {"token": "first"})
+        check_progress()
+        self.renew()
+        self.client.call("token_revoke", {"token": "second"})
+        check_progress()
+        self.account["name"] = "renamed"
+        self.declare()
+        check_progress()
+        for name in self.writers:
+            for versions in self.versions(name, 0), self.versions(name, 1):
+                self.assertEqual(versions, list(range(1, len(versions) + 1)), name)
+
+    def test_applications_outlast_tokens_keys_and_leaders(self):
+        self.renew()
+        self.start_applications()
         backup = self.start("backup", program("annal"), "backup", "--follow", "copy", "--every=1s", "--url", self.url())
         self.feed()
         self.await_progress()

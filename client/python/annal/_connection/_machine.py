@@ -30,7 +30,7 @@ from ._node import FIRST_CALL, HELLO, Call, Health, Node
 from ._places import Places
 from ._secure import CLOSED, Untrusted
 from ._session import written_position
-from ._token_file import TEMPORARY_REASONS, read_token
+from ._token_file import may_pass, read_token
 
 if TYPE_CHECKING:
     from ._subscription import Subscription
@@ -79,6 +79,7 @@ class Machine:
         self.subscriptions: dict[Subscription, None] = {}
         self.subscriptions_due = float("inf")  # no subscription has work before, so calls do not pay for idle ones
         self.closed = False
+        self.was_revoked = False  # a node has ended a session of the token file, and none has accepted a new one
         self.checks_state_after = 0.0  # until then, update() assumes that the leader rejects state checks
         self.stream_notes: set[tuple[str, str | int]] = (
             set()
@@ -250,6 +251,7 @@ class Machine:
         if error is not None:
             message = error.get("message") if isinstance(error, dict) else error
             return f"the node rejected the handshake: {message}"
+        self.was_revoked = False
         if not isinstance(answer, dict) or answer.get("server") != "annal":
             return "the handshake response is not from an annal node"
         if answer.get("protocol") != 1:
@@ -271,15 +273,15 @@ class Machine:
                 self.position = 0
             self.store = store
 
-    def refuses_everywhere(self, error: Any) -> bool:
+    def refuses_everywhere(self, error: Any, was_revoked: bool) -> bool:
         """Return True if retrying cannot cure this error of a handshake."""
-        if not isinstance(error, dict) or (self.address.token_file and error.get("reason") in TEMPORARY_REASONS):
+        if not isinstance(error, dict) or (self.address.token_file and may_pass(error.get("reason"), was_revoked)):
             return False
         return error.get("code") in REFUSED_EVERYWHERE
 
     def give_up_if_refused(self, greeting_error: Any) -> None:
         """No other node would answer differently."""
-        for call in list(self.waiting) if self.refuses_everywhere(greeting_error) else ():
+        for call in list(self.waiting) if self.refuses_everywhere(greeting_error, self.was_revoked) else ():
             del self.waiting[call]
             call.finish(error=errors.of_answer(greeting_error))
 
@@ -398,6 +400,11 @@ class Machine:
 
     def _refused(self, node: Node, call: Call, error: errors.AnnalError) -> None:
         code = error.code
+        if code == "UNAUTHENTICATED" and self.address.token_file:  # a new connection reads the file again
+            self.was_revoked = True
+            self._wait_again(call, errors.Unavailable(str(error)))
+            node.failed(str(error))
+            return
         if code == "TIMEOUT" and error.outcome_unknown and call.to_leader:
             call.maybe_happened = True
         if code in ("NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY"):

@@ -63,6 +63,7 @@ class Subscription(Owner):
         self._problems: dict[str, str] = {}  # by node, since the subscription last worked
         self._warn_at = 0.0
         self._warned = False
+        self._denial: errors.AnnalError | None = None  # ends the subscription if the token file is rejected too
         self._link: Link | None = None
         self._queue: deque[tuple[Batch, int]] = deque()  # with their bytes
         self._queued_bytes = 0
@@ -226,8 +227,8 @@ class Subscription(Owner):
         if msgid == HELLO:
             assert self._link is not None
             problem = self.machine.examine(self._link.address, error, answer)
-            if self.machine.refuses_everywhere(error):
-                self.end(errors.of_answer(error))
+            if self.machine.refuses_everywhere(error, self._denial is not None):
+                self.end(self._denial or errors.of_answer(error))
             elif problem:
                 self.broken(problem)
             elif "life" in self.what and "subscribe_life" not in (answer.get("features") or ()):
@@ -246,6 +247,7 @@ class Subscription(Owner):
             self._setup_seconds = self.machine.now - self._since
             self._failures, self._warned = 0, False
             self._problems.clear()
+            self._denial = None
             self._check_narrowed(bool(answer.get("narrowed")))
         elif msgid == STATE:
             self.machine.learn_members(answer)
@@ -292,6 +294,11 @@ class Subscription(Owner):
     def _refused(self, fields: Any) -> None:
         error = errors.of_answer(fields)
         if error.code in RESUMED:
+            self.broken(str(error))
+        elif (
+            error.code in ("ACCESS_DENIED", "UNAUTHENTICATED") and self.machine.address.token_file and not self._denial
+        ):
+            self._denial = error
             self.broken(str(error))
         else:
             self.end(error)

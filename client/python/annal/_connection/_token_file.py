@@ -5,7 +5,11 @@ from __future__ import annotations
 import re
 
 TOKEN_BYTES_MAX = 8192
-TEMPORARY_REASONS = ("unknown_key", "expired", "not_yet_valid", "no_account")
+
+
+def may_pass(reason: object, was_revoked: bool) -> bool:
+    """Return whether the reason for a JWT's rejection is temporary. After a revocation, a missing account is not."""
+    return reason in ("unknown_key", "expired", "not_yet_valid") or (reason == "no_account" and not was_revoked)
 
 
 def read_token(path: str) -> str:

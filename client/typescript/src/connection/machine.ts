@@ -34,7 +34,7 @@ import { Link, NOTIFICATION, type Owner, Writer } from "./link.js";
 import { type Call, FIRST_CALL, HELLO, Node, WORKING } from "./node.js";
 import { writtenPosition } from "./session.js";
 import type { Subscription } from "./subscription.js";
-import { readToken, TEMPORARY_REASONS } from "./token-file.js";
+import { mayPass, readToken } from "./token-file.js";
 
 const BACKOFF_MS = [10, 400] as const; // before a call is sent again
 const RETRY_AFTER_MS_MAX = 2000;
@@ -80,6 +80,7 @@ export class Machine {
   subscriptionsDue = 0; // no subscription has work before, so calls do not pay for idle ones
   private cluster = ""; // its name, when a node has told it
   closed = false;
+  wasRevoked = false; // a node has ended a session of the token file, and none has accepted a new one
   checksStateAfter = 0; // until then, update() assumes that the leader rejects state checks
   readonly streamNotes = new Set<string>(); // update()'s warnings, and versions that recreated streams
   private msgid = FIRST_CALL;
@@ -243,6 +244,7 @@ export class Machine {
     if (error !== null && error !== undefined) {
       return `the node rejected the handshake: ${(error as { message?: unknown }).message ?? error}`;
     }
+    this.wasRevoked = false;
     if (answer?.server !== "annal") return "the handshake response is not from an annal node";
     if (answer.protocol !== 1) return "the node does not support protocol version 1";
     const cluster = String(answer.cluster);
@@ -262,16 +264,14 @@ export class Machine {
   }
 
   /** Returns true if retrying cannot cure this error of a handshake. */
-  refusesEverywhere(error: unknown): boolean {
+  refusesEverywhere(error: unknown, wasRevoked: boolean): boolean {
     const reason = (error as { reason?: unknown } | null)?.reason;
-    return (
-      REFUSED_EVERYWHERE.includes(codeOf(error)) && !(this.address.tokenFile && TEMPORARY_REASONS.includes(reason))
-    );
+    return REFUSED_EVERYWHERE.includes(codeOf(error)) && !(this.address.tokenFile && mayPass(reason, wasRevoked));
   }
 
   /** No other node would answer differently. */
   giveUpIfRefused(greetingError: unknown): void {
-    if (!this.refusesEverywhere(greetingError)) return;
+    if (!this.refusesEverywhere(greetingError, this.wasRevoked)) return;
     const calls = [...this.waiting];
     this.waiting.clear();
     for (const call of calls) call.fail(errorOfAnswer(greetingError));
@@ -395,6 +395,12 @@ export class Machine {
 
   private refused(node: Node, call: Call, error: AnnalError): void {
     const code = error.code;
+    if (code === "UNAUTHENTICATED" && this.address.tokenFile) {
+      this.wasRevoked = true;
+      this.waitAgain(call, new Unavailable(error.message));
+      node.broken(error.message); // a new connection reads the file again
+      return;
+    }
     if (code === "TIMEOUT" && error.outcomeUnknown && call.toLeader) call.maybeHappened = true;
     if (LEADER_IN_DOUBT.includes(code)) {
       this.preferAnother(node);

@@ -76,6 +76,7 @@ export class Subscription implements Owner {
   private narrowed: boolean | undefined; // whether permissions restrict the query; undefined until a node accepts it
   private address = ""; // of the current node
   private readonly problems = new Map<string, string>(); // why each node has failed since one last accepted it
+  private denial: AnnalError | null = null; // ends the subscription if the token file is rejected too
   private warnAt = 0;
 
   constructor(
@@ -244,7 +245,7 @@ export class Subscription implements Owner {
     if (msgid === HELLO) {
       const problem = this.machine.examine(this.link?.address ?? "", error, answer);
       const features = Array.isArray(answer?.features) ? answer.features : [];
-      if (this.machine.refusesEverywhere(error)) this.end(errorOfAnswer(error));
+      if (this.machine.refusesEverywhere(error, this.denial !== null)) this.end(this.denial ?? errorOfAnswer(error));
       else if (problem) this.broken(problem);
       else if ("life" in this.what && !features.includes("subscribe_life")) {
         this.broken("the node does not support lifecycle notifications; upgrade it");
@@ -263,6 +264,7 @@ export class Subscription implements Owner {
       this.setupMs = this.machine.now - this.since;
       this.failures = this.warnAt = 0;
       this.problems.clear();
+      this.denial = null;
       this.checkNarrowed(answer.narrowed === true);
     } else if (msgid === STATE) {
       this.machine.learnMembers(answer);
@@ -326,7 +328,10 @@ export class Subscription implements Owner {
 
   private refused(fields: unknown): void {
     const error = errorOfAnswer(fields);
-    if (RESUMED.includes(error.code)) this.broken(error.message);
+    const isDenial = error.code === "ACCESS_DENIED" || error.code === "UNAUTHENTICATED";
+    const rereadsToken = isDenial && this.machine.address.tokenFile && this.denial === null;
+    if (rereadsToken) this.denial = error;
+    if (rereadsToken || RESUMED.includes(error.code)) this.broken(error.message);
     else this.end(error);
   }
 

@@ -3,7 +3,12 @@
 import { readFileSync } from "node:fs";
 
 const TOKEN_BYTES_MAX = 8192;
-export const TEMPORARY_REASONS: readonly unknown[] = ["unknown_key", "expired", "not_yet_valid", "no_account"];
+const TEMPORARY_REASONS: readonly unknown[] = ["unknown_key", "expired", "not_yet_valid"];
+
+/** Returns whether the reason for a JWT's rejection is temporary. After a revocation, a missing account is not. */
+export function mayPass(reason: unknown, wasRevoked: boolean): boolean {
+  return TEMPORARY_REASONS.includes(reason) || (reason === "no_account" && !wasRevoked);
+}
 
 /** Returns the file's token, or throws an error that does not quote the contents. */
 export function readToken(path: string): string {

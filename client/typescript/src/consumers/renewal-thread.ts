@@ -72,6 +72,7 @@ function open({ address, host, port, rules }) {
     for (const request of connection.queued.values()) socket.write(request);
     connection.queued = undefined;
   });
+  if (workerData.tokenFile) socket.on("data", (data) => data.includes("UNAUTHENTICATED") && socket.destroy());
   socket.setNoDelay().setTimeout(IDLE_MS, () => socket.destroy());
   socket.on("error", () => {}).on("close", () => connections.delete(address));
   connections.set(address, connection);
