@@ -41,6 +41,7 @@ struct whole_entry {
 	uint32_t lease; /* 0: none */
 	uint32_t failures;
 	bool is_parked;
+	bool is_unordered; /* it was deleted, and has left its tag's key */
 };
 
 struct whole_table {

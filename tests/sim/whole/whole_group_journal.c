@@ -264,7 +264,11 @@ static void read_operation(struct decoder *decoder)
 	} else if (operation >= OP_SKIP && operation <= OP_CARRIED) {
 		read_widening(decoder, operation);
 	} else {
-		require(operation == OP_UNORDERED);
+		struct whole_entry *entry = table_find(decoder->table, decoder->position);
+
+		require(operation == OP_UNORDERED && entry != NULL);
+		if (entry != NULL)
+			entry->is_unordered = true;
 	}
 }
 

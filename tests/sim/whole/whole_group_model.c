@@ -390,7 +390,21 @@ static bool removes_unsaved_entry(const struct change *change)
 	return false;
 }
 
-static void check_limits(const struct change *change)
+/* Returns whether a deleted event has just left its tag's key. The leader notices a deletion only at its next tick. */
+static bool detaches_deleted_entry(struct change *change)
+{
+	for (uint32_t i = 0; i < change->after->count; i++) {
+		const struct whole_entry *entry = &change->after->entries[i];
+		const struct whole_entry *before = table_find(&change->before, entry->position);
+
+		if (entry->is_unordered && (before == NULL || !before->is_unordered) &&
+		    !model_is_visible(entry->position, model.head))
+			return true;
+	}
+	return false;
+}
+
+static void check_limits(struct change *change)
 {
 	const struct whole_table *table = change->after;
 	uint32_t bookmarks = bookmarks_of(table);
@@ -403,7 +417,8 @@ static void check_limits(const struct change *change)
 			     change->group->name, table->count, bookmarks);
 	/* A snapshot that follows an erasure supersedes the failure reasons. */
 	if (whole.end_head != 0 && !change->removes && change->kind != WHOLE_SNAPSHOT &&
-	    leased_of(table) >= leased_of(&change->before) && !removes_unsaved_entry(change))
+	    leased_of(table) >= leased_of(&change->before) && !removes_unsaved_entry(change) &&
+	    !detaches_deleted_entry(change))
 		os_violation("group %s writes to its journal while it is idle",
 			     change->group->name);
 	if (bookmarks > bookmarks_of(&change->before))
