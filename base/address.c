@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>
+#include <ifaddrs.h>
 #include <netdb.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -114,6 +115,38 @@ static bool is_loopback(const struct sockaddr *address)
 	return address->sa_family == AF_INET6 &&
 	       IN6_IS_ADDR_LOOPBACK(
 		       &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
+}
+
+bool address_is_repeated(const struct addrinfo *found, const struct addrinfo *entry)
+{
+	for (; found != entry; found = found->ai_next)
+		if (found->ai_addrlen == entry->ai_addrlen &&
+		    memcmp(found->ai_addr, entry->ai_addr, entry->ai_addrlen) == 0)
+			return true;
+	return false;
+}
+
+bool address_machine_is_ipv6_only(void)
+{
+	const uint32_t link_local = 169u << 8 | 254u;
+	bool has_ipv4 = false, has_ipv6 = false;
+	struct ifaddrs *all;
+
+	if (getifaddrs(&all) != 0)
+		return false;
+	for (const struct ifaddrs *at = all; at != NULL; at = at->ifa_next) {
+		const struct sockaddr_in *v4 = (const void *)at->ifa_addr;
+		const struct sockaddr_in6 *v6 = (const void *)at->ifa_addr;
+
+		if (at->ifa_addr == NULL || is_loopback(at->ifa_addr))
+			continue;
+		if (at->ifa_addr->sa_family == AF_INET)
+			has_ipv4 |= ntohl(v4->sin_addr.s_addr) >> 16 != link_local;
+		else if (at->ifa_addr->sa_family == AF_INET6)
+			has_ipv6 |= !IN6_IS_ADDR_LINKLOCAL(&v6->sin6_addr);
+	}
+	freeifaddrs(all);
+	return has_ipv6 && !has_ipv4;
 }
 
 bool address_is_only_here(const struct address *address, const struct addrinfo *found)

@@ -27,6 +27,10 @@ int address_parse(const char *text, struct address *address, struct error *error
  */
 int address_resolve_to_listen(const struct address *address, const char *setting,
 			      struct addrinfo **found, struct error *error);
+/* Returns whether an earlier entry of `found` has the same address, as when /etc/hosts lists a name twice. */
+bool address_is_repeated(const struct addrinfo *found, const struct addrinfo *entry);
+/* Returns whether this machine has IPv6 addresses but no IPv4 address, apart from loopback and link-local ones. */
+bool address_machine_is_ipv6_only(void);
 /*
  * Whether a name leads to the loopback device, though it does not look like it, so that no other
  * machine can connect. Debian, for one, gives a machine's own name the address 127.0.1.1 in

@@ -70,7 +70,7 @@ class Annal:
     def ask(self, method, params):
         if not self.socket:
             host, port = next(self.turns).rsplit(":", 1)
-            self.socket = socket.create_connection((host, int(port)), timeout=5)
+            self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout=5)
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 10)
             self.unpacker = msgpack.Unpacker()

@@ -18,13 +18,27 @@ bool container_is_used(void)
 	return text != NULL && setting_parse_bool(text, &is_used) && is_used;
 }
 
+/*
+ * Returns [::], which covers both families, only where the platform connects over IPv6. Elsewhere, it could expose a node whose
+ * firewall covers only IPv4. The API server's address has the primary family of a dual-stack Kubernetes cluster.
+ */
+static const char *wildcard_host(void)
+{
+	const char *api_server = getenv("KUBERNETES_SERVICE_HOST");
+	bool prefers_ipv6 = api_server != NULL && strchr(api_server, ':') != NULL;
+
+	return prefers_ipv6 || address_machine_is_ipv6_only() ? "[::]" : "0.0.0.0";
+}
+
 void container_set_defaults(struct node_settings *settings)
 {
 	if (!container_is_used())
 		return;
+	const char *host = wildcard_host();
+
 	snprintf(settings->data_dir, sizeof settings->data_dir, "/var/lib/annal");
-	snprintf(settings->client_listen, sizeof settings->client_listen, "0.0.0.0:7001");
-	snprintf(settings->peer_listen, sizeof settings->peer_listen, "0.0.0.0:7101");
+	snprintf(settings->client_listen, sizeof settings->client_listen, "%s:7001", host);
+	snprintf(settings->peer_listen, sizeof settings->peer_listen, "%s:7101", host);
 	kurrent_variables_set_defaults(settings);
 }
 

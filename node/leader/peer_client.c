@@ -14,13 +14,13 @@
  */
 #include "node/leader/peer_client.h"
 
+#include "base/address_book.h"
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/mp.h"
 #include "base/tls/identity.h"
-#include "node/leader/last_address.h"
 #include "node/net/envelope.h"
 #include "node/net/session.h"
 #include <netinet/in.h>
@@ -29,7 +29,7 @@
 #include <uv.h>
 
 #define CONNECT_MS    2000
-#define LOOKUP_MS     500    /* after this, the name's last address is tried, if there is one */
+#define LOOKUP_MS     500    /* after this, the name's known addresses are tried */
 #define SILENT_MS     10000u /* bytes sent and not acknowledged for so long: the peer is gone */
 #define RECEIVE_BYTES (256 * KIB)
 #define KEPT_BYTES    (1 * MIB) /* an empty buffer larger than this is given back */
@@ -41,7 +41,7 @@ struct peer_link {
 	uv_tcp_t tcp;
 	uv_connect_t connect;
 	uv_getaddrinfo_t resolve;
-	char name[ADDRESS_TEXT_BYTES]; /* the HOST:PORT that is being resolved */
+	struct address name; /* being resolved */
 	uv_write_t write;
 	struct tls *tls;         /* NULL: it is not encrypted */
 	struct buffer encrypted; /* what has come */
@@ -59,9 +59,8 @@ struct peer_client {
 	char address[ADDRESS_TEXT_BYTES];
 	enum peer_state state;
 	struct peer_link *link;
-	struct addrinfo *found;  /* the addresses of a name, while connecting; freed as a whole */
-	struct addrinfo *next;   /* of these: not tried yet */
-	struct peer_call *calls; /* in flight, in order of their sending */
+	struct address_walk walk; /* while connecting to a name */
+	struct peer_call *calls;  /* in flight, in order of their sending */
 	struct peer_call **last;
 	struct peer_call *unsent; /* the first of them whose bytes are in `out` */
 	uint32_t next_msgid;
@@ -138,8 +137,7 @@ static void on_link_closed(uv_handle_t *handle)
 
 static void forget_addresses(struct peer_client *client)
 {
-	uv_freeaddrinfo(client->found);
-	client->found = client->next = NULL;
+	client->walk = (struct address_walk){0};
 }
 
 static void abandon_link(struct peer_client *client)
@@ -171,6 +169,7 @@ static void fail(struct peer_client *client, const char *what, int status)
 		uv_prepare_stop(&client->turn);
 	}
 	abandon_link(client);
+	address_walk_demote(&client->walk);
 	forget_addresses(client);
 	buffer_close(&client->in);
 	end_calls(client, false);
@@ -477,16 +476,15 @@ static int connect_to(struct peer_client *client, const struct sockaddr *address
 	return uv_tcp_connect(&link->connect, &link->tcp, address, on_connected);
 }
 
-/*
- * A node need not listen at each address of its name, so they are tried one after the other. `status` is that of
- * the one tried last.
- */
+/* Tries the name's next address. `status` is the previous address's error. */
 static void connect_to_next(struct peer_client *client, int status)
 {
-	while (client->next != NULL) {
-		const struct sockaddr *address = client->next->ai_addr;
+	for (;;) {
+		address_walk_demote(&client->walk);
+		const struct sockaddr *address = address_walk_next(&client->walk);
 
-		client->next = client->next->ai_next;
+		if (address == NULL)
+			break;
 		status = connect_to(client, address);
 		if (status == 0)
 			return;
@@ -537,16 +535,6 @@ static void on_connect_timeout(uv_timer_t *timer)
 	connect_to_next(timer->data, UV_ETIMEDOUT);
 }
 
-static void try_last_address(uv_timer_t *timer)
-{
-	struct peer_client *client = timer->data;
-	const struct sockaddr *last = last_address_of(client->address);
-	int status = last != NULL ? connect_to(client, last) : UV_EAI_AGAIN;
-
-	if (status < 0)
-		fail(client, "connect", status);
-}
-
 /* A lookup that nobody waits for any more still serves the next connection. */
 static void on_resolved(uv_getaddrinfo_t *resolve, int status, struct addrinfo *found)
 {
@@ -554,20 +542,15 @@ static void on_resolved(uv_getaddrinfo_t *resolve, int status, struct addrinfo *
 	struct peer_client *client = link->client;
 
 	link->resolving = false;
-	if (status == 0)
-		last_address_set(link->name, found->ai_addr, found->ai_addrlen);
-	else if (status == UV_EAI_NONAME)
-		last_address_set(link->name, NULL, 0);
+	if (status == 0 || status == UV_EAI_NONAME)
+		address_book_update(&link->name, status == 0 ? found : NULL);
+	uv_freeaddrinfo(found);
 	if (client == NULL) {
 		link_free_if_ended(link);
-		uv_freeaddrinfo(found);
 		return;
 	}
-	client->found = client->next = found;
-	if (status == UV_EAI_AGAIN)
-		try_last_address(&client->timer);
-	else
-		connect_to_next(client, status);
+	(void)address_walk_init(&client->walk, &link->name);
+	connect_to_next(client, status);
 }
 
 static int resolve(struct peer_client *client, const struct address *address)
@@ -577,9 +560,9 @@ static int resolve(struct peer_client *client, const struct address *address)
 	char port[8];
 
 	snprintf(port, sizeof port, "%u", (unsigned)address->port);
-	memcpy(link->name, client->address, sizeof link->name);
-	if (last_address_of(client->address) != NULL)
-		uv_timer_start(&client->timer, try_last_address, LOOKUP_MS, 0);
+	link->name = *address;
+	if (address_walk_init(&client->walk, address))
+		uv_timer_start(&client->timer, on_connect_timeout, LOOKUP_MS, 0);
 	link->resolve.data = link;
 	int status = uv_getaddrinfo(client->loop, &link->resolve, on_resolved, address->host, port,
 				    &hints);
@@ -593,11 +576,7 @@ static void begin_connecting(struct peer_client *client)
 {
 	struct address address;
 	struct error error;
-	union {
-		struct sockaddr any;
-		struct sockaddr_in v4;
-		struct sockaddr_in6 v6;
-	} to;
+	union socket_address to;
 	int status = UV_EINVAL;
 
 	ASSERT(client->state == PEER_IDLE && client->link == NULL);

@@ -56,8 +56,11 @@ static int bind_all(const struct addrinfo *found, struct listener_sockets *socke
 {
 	int problem = 0;
 
-	for (; found != NULL && sockets->count < LISTENER_SOCKETS; found = found->ai_next) {
-		int fd = bind_socket(found);
+	for (const struct addrinfo *at = found; at != NULL && sockets->count < LISTENER_SOCKETS;
+	     at = at->ai_next) {
+		if (address_is_repeated(found, at))
+			continue;
+		int fd = bind_socket(at);
 
 		if (fd >= 0)
 			sockets->fds[sockets->count++] = fd;
@@ -102,6 +105,11 @@ int listener_bind(const struct address *address, const char *setting,
 			 "the listen address resolves to a loopback address, so other machines "
 			 "cannot connect; specify this machine's network IP address, or 0.0.0.0 "
 			 "for all interfaces",
+			 "%s=%s", setting, address->host);
+	if (strcmp(address->host, "0.0.0.0") == 0 && address_machine_is_ipv6_only())
+		log_warn("listener",
+			 "this machine has only IPv6 addresses, so other machines cannot connect; "
+			 "replace 0.0.0.0 with [::] in each listen address",
 			 "%s=%s", setting, address->host);
 	status = bind_all(found, sockets);
 	freeaddrinfo(found);

@@ -176,9 +176,20 @@ void transport_link_fail(struct link *link)
 	if (link->closing)
 		return;
 	if (link_tries_plain(link)) {
+		link->continues_walk = link->walk.taken > 0;
+		link->walk.taken -= link->continues_walk; /* the same address again */
 		link->state = LINK_WAITING;
 		link_set_timer(link, 0);
 		return;
+	}
+	if (link->state == LINK_CONNECTING || (link->state == LINK_GREETING && !link->understood)) {
+		address_walk_demote(&link->walk);
+		if (link->walk.taken < link->walk.count) {
+			link->state = LINK_WAITING;
+			link->continues_walk = true;
+			link_set_timer(link, 0);
+			return;
+		}
 	}
 	if (was_up) {
 		log_info("transport", "lost the connection to a peer", "peer=%" PRIu64, link->peer);
@@ -186,6 +197,7 @@ void transport_link_fail(struct link *link)
 		link->turned_ms = clock_monotonic_ms();
 	}
 	if (link->purpose == HANDSHAKE_FORMING) {
+		transport_note_failed_ask(link);
 		transport_link_close(link);
 		return;
 	}
@@ -233,27 +245,30 @@ static void link_connect(struct link *link, const struct sockaddr *address)
 	link->connection = connection;
 	connection->link = link;
 	link_set_timer(link, TRANSPORT_CONNECT_MS);
-	if (uv_tcp_connect(&connection->connecting, &connection->tcp, address, on_connected) < 0)
+	int status =
+		uv_tcp_connect(&connection->connecting, &connection->tcp, address, on_connected);
+
+	if (status < 0) {
+		transport_link_problem(link, uv_strerror(status));
 		transport_connection_fail(connection);
+	}
 }
 
 static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *found)
 {
 	struct link *link = request->data;
-	struct addrinfo *at = found;
 
 	link->resolving = false;
+	if (status == 0)
+		address_book_update(&link->address, found);
 	if (link->closing) {
 		link_maybe_free(link);
-	} else if (status < 0 || found == NULL) {
+	} else if (status < 0 || !address_walk_init(&link->walk, &link->address)) {
 		transport_link_problem(link, "the peer's host name cannot be resolved");
 		transport_complain(link->transport, link->peer, link->endpoint, link->problem);
 		transport_link_fail(link);
 	} else {
-		/* A name may have several addresses: each attempt takes the next one. */
-		for (uint32_t skip = link->attempts++; skip > 0; skip--)
-			at = at->ai_next != NULL ? at->ai_next : found;
-		link_connect(link, at->ai_addr);
+		link_connect(link, address_walk_next(&link->walk));
 	}
 	uv_freeaddrinfo(found);
 }
@@ -278,6 +293,11 @@ static void link_start(struct link *link)
 	struct sockaddr_storage address;
 
 	ASSERT(link->state == LINK_WAITING && !link->closing);
+	if (link->continues_walk) {
+		link->continues_walk = false;
+		link_connect(link, address_walk_next(&link->walk));
+		return;
+	}
 	if (uv_ip4_addr(link->address.host, link->address.port, (struct sockaddr_in *)&address) ==
 		    0 ||
 	    uv_ip6_addr(link->address.host, link->address.port, (struct sockaddr_in6 *)&address) ==
@@ -563,6 +583,8 @@ static int transport_listen(struct transport *transport, struct error *error)
 	for (const struct addrinfo *at = found; at != NULL && !(some && address->port == 0) &&
 						transport->listener_count < TRANSPORT_LISTENERS;
 	     at = at->ai_next) {
+		if (address_is_repeated(found, at))
+			continue;
 		status = listen_on(transport, at);
 		some |= status == 0;
 		if (status < 0 && (problem == 0 || status == -EADDRINUSE))

@@ -10,6 +10,7 @@
 #ifndef RAFT_TRANSPORT_INSIDE_H
 #define RAFT_TRANSPORT_INSIDE_H
 
+#include "base/address_book.h"
 #include "base/tls/identity.h"
 #include "raft/peer/transport.h"
 
@@ -74,14 +75,15 @@ struct link {
 	char endpoint[ENDPOINT_TEXT_BYTES];
 	struct address address;
 	uint32_t backoff_ms;
-	uint32_t attempts;
-	int64_t wanted_ms; /* when somebody last wanted to send */
-	int64_t turned_ms; /* when it became UP, or ceased to be */
+	struct address_walk walk; /* of the current attempt; empty for an IP address */
+	int64_t wanted_ms;        /* when somebody last wanted to send */
+	int64_t turned_ms;        /* when it became UP, or ceased to be */
 	int64_t warned_ms; /* when the log said that the peer is not reached or heard; 0: it is reached and heard */
 	char problem[HANDSHAKE_REASON_BYTES]; /* why the last attempt has failed */
 	bool plain;                           /* the peer does not encrypt, and need not */
 	bool understood; /* the peer has answered this attempt in the way that was tried */
 	bool doubted; /* the connection that the peer had made broke, and this link is not UP again yet */
+	bool continues_walk; /* the next attempt takes the next address, without a lookup */
 	bool resolving, closing, timer_closed;
 };
 
@@ -95,6 +97,8 @@ struct contact {
 	int64_t heard_ms;    /* the last raft message or news */
 	uint64_t head;       /* the position in its news; `told`: there were any */
 	bool told;           /* see `head` */
+	int64_t warn_ms; /* when to warn that transport_ask() keeps failing; 0: it has not failed */
+	uint32_t takeovers; /* consecutive connections that replaced one from another host */
 	int64_t complained_ms;
 	char complaint[HANDSHAKE_REASON_BYTES];
 };
@@ -184,6 +188,8 @@ void transport_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer
 
 void transport_link_problem(struct link *link, const char *problem); /* kept for the log */
 void transport_look_for_silence(struct transport *transport);        /* twice a second */
+/* Notes that a transport_ask() got no response, and warns if that persists. */
+void transport_note_failed_ask(const struct link *link);
 
 /* ---- transport.c ---- */
 

@@ -12,6 +12,8 @@
 
 #define DIRECT_BYTES (16 * 1024) /* from this size on, a payload is read where it belongs */
 
+#define TAKEOVERS_OF_A_COPY 4 /* a node that moves to another host causes only one */
+
 /* ---- handshakes ---- */
 
 /*
@@ -20,13 +22,29 @@
  */
 static void close_other_incoming(struct connection *connection)
 {
+	struct contact *contact = transport_contact_of(connection->transport, connection->peer);
 	struct connection *other = connection->transport->connections;
+	char address[ADDRESS_TEXT_BYTES], previous[ADDRESS_TEXT_BYTES] = "";
 
 	for (; other != NULL; other = other->next)
 		if (other != connection && other->incoming && other->greeted &&
 		    other->peer == connection->peer &&
-		    other->hello.instance == connection->hello.instance)
+		    other->hello.instance == connection->hello.instance) {
+			transport_address_of(other, previous);
 			transport_connection_close(other);
+		}
+	const char *port = strrchr(previous, ':');
+
+	if (port != NULL)
+		transport_address_of(connection, address);
+	if (port == NULL || strncmp(address, previous, (size_t)(port + 1 - previous)) == 0)
+		contact->takeovers = 0;
+	else if (++contact->takeovers == TAKEOVERS_OF_A_COPY)
+		log_warn("transport",
+			 "two machines keep connecting as the same node; if one is a clone, stop "
+			 "it and delete its data directory",
+			 "peer=%" PRIu64 " address=%s other=%s", connection->peer, address,
+			 previous);
 }
 
 static void after_welcome_sent(struct connection *connection, const struct handshake *welcome)
@@ -77,9 +95,12 @@ static void on_welcome(struct connection *connection, const struct handshake *we
 
 	if (connection->closing || connection->link != link)
 		return;
-	if (problem[0] != '\0' || welcome->verdict > HANDSHAKE_LATER)
+	if (problem[0] != '\0' || welcome->verdict > HANDSHAKE_LATER) {
 		transport_complain(transport, link->peer, link->endpoint,
 				   problem[0] != '\0' ? problem : welcome->reason);
+		address_walk_demote(&link->walk); /* it may lead to another node */
+	}
+	transport_contact_of(transport, link->peer)->warn_ms = 0;
 	transport_link_problem(link, problem[0] != '\0' ? problem : welcome->reason);
 	if (link->purpose == HANDSHAKE_FORMING) {
 		transport_link_close(link);

@@ -53,6 +53,23 @@ static void look_at(struct link *link, int64_t now)
 		    : link->problem);
 }
 
+void transport_note_failed_ask(const struct link *link)
+{
+	struct contact *contact = transport_contact_of(link->transport, link->peer);
+	int64_t now = clock_monotonic_ms();
+
+	if (contact->warn_ms == 0)
+		contact->warn_ms = now + SILENCE_MS;
+	if (now < contact->warn_ms)
+		return;
+	contact->warn_ms = now + AGAIN_MS;
+	log_warn("transport",
+		 "cannot connect to a new member; check that it is running, and that its "
+		 "peer-listen setting covers this address",
+		 "peer=%" PRIu64 " address=%s reason=\"%s\"", link->peer, link->endpoint,
+		 link->problem);
+}
+
 void transport_look_for_silence(struct transport *transport)
 {
 	int64_t now = clock_monotonic_ms();

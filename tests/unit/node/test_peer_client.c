@@ -8,9 +8,10 @@
 #include <netdb.h>
 #include <uv.h>
 
-static int flaky_status; /* how the lookup of "flaky.test" ends */
+static int flaky_status;     /* how the lookup of "flaky.test" ends */
+static _Atomic bool is_held; /* that lookup waits */
 
-/* "two.test" has two addresses, of which nobody listens at the first. */
+/* "two.test" and "flaky.test" have two addresses, of which nobody listens at the first. */
 int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
 		struct addrinfo **found)
 {
@@ -19,9 +20,13 @@ int getaddrinfo(const char *host, const char *service, const struct addrinfo *hi
 
 	if (next == NULL)
 		*(void **)&next = failing_calls_next("getaddrinfo");
-	if (strcmp(host, "flaky.test") == 0)
-		return flaky_status != 0 ? flaky_status : next("127.0.0.1", service, hints, found);
-	if (strcmp(host, "two.test") != 0)
+	bool is_flaky = strcmp(host, "flaky.test") == 0;
+
+	while (is_flaky && is_held)
+		uv_sleep(1);
+	if (is_flaky && flaky_status != 0)
+		return flaky_status;
+	if (!is_flaky && strcmp(host, "two.test") != 0)
 		return next(host, service, hints, found);
 	int status = next("127.0.0.1", "1", hints, found);
 
@@ -170,12 +175,28 @@ static void the_last_address_serves_until_the_name_is_gone(void **state)
 	end_node();
 }
 
+static void a_slow_lookup_falls_back_to_the_address_that_works(void **state)
+{
+	uint16_t port = begin_node();
+
+	(void)state;
+	flaky_status = 0;
+	assert_int_equal(ask("flaky.test", port).result, PEER_ANSWERED);
+	is_held = true;
+	enum peer_result result = ask("flaky.test", port).result;
+
+	is_held = false;
+	assert_int_equal(result, PEER_ANSWERED);
+	end_node();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(nothing_is_sent_where_nobody_listens),
 		cmocka_unit_test(each_address_of_a_name_is_tried),
 		cmocka_unit_test(the_last_address_serves_until_the_name_is_gone),
+		cmocka_unit_test(a_slow_lookup_falls_back_to_the_address_that_works),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -210,6 +210,16 @@ static void a_name_is_resolved_and_each_address_tried(void **state)
 	failing_calls_stop();
 }
 
+static void one_question_tries_each_address(void **state)
+{
+	char endpoint[ENDPOINT_TEXT_BYTES];
+
+	(void)state;
+	endpoint_of(&b, "two.test", endpoint);
+	transport_ask(a.transport, 2, endpoint);
+	run_until(a.welcomed == 1);
+}
+
 static void a_name_that_is_not_resolved_is_asked_for_again(void **state)
 {
 	char endpoint[ENDPOINT_TEXT_BYTES];
@@ -468,6 +478,7 @@ int main(void)
 		test_of(an_address_that_cannot_be_had_is_an_error),
 		test_of(a_peer_without_an_address_is_refused_as_well),
 		test_of(a_name_is_resolved_and_each_address_tried),
+		test_of(one_question_tries_each_address),
 		test_of(a_name_that_is_not_resolved_is_asked_for_again),
 		test_of(a_transport_may_close_while_a_name_is_resolved),
 		test_of(what_is_no_endpoint_is_never_reached),

@@ -20,10 +20,16 @@
 {{- end }}
 
 {{- $instead := dict "http-hosts" "httpHosts" "cluster-key-file" "clusterKeySecret" "tls-cert-file" "certificateSecret" "tls-key-file" "certificateSecret" "initial-members" "replicas" }}
-{{- range $name, $_ := .Values.settings }}
+{{- $ports := dict "client-listen" "7001" "peer-listen" "7101" }}
+{{- range $name, $value := .Values.settings }}
   {{- if hasKey $instead $name }}
     {{- fail (printf "settings.%s is set by the chart; use the value %s instead" $name (get $instead $name)) }}
-  {{- else if regexMatch "^(node-id|data-dir|auto-join|(client|peer)-(listen|advertise))$" $name }}
+  {{- else if hasKey $ports $name }}
+    {{- $port := get $ports $name }}
+    {{- if not (has $value (list "" (printf "[::]:%s" $port) (printf "0.0.0.0:%s" $port))) }}
+      {{- fail (printf "settings.%s must be [::]:%s or 0.0.0.0:%s, because the probes and Services use that port" $name $port $port) }}
+    {{- end }}
+  {{- else if regexMatch "^(node-id|data-dir|auto-join|(client|peer)-advertise)$" $name }}
     {{- fail (printf "settings.%s is set by the chart; remove it" $name) }}
   {{- end }}
 {{- end }}
