@@ -9,6 +9,9 @@
 #include <stdatomic.h>
 
 #define HERE_BYTES 4096 /* a dozen events */
+/* A slice ends at this many commands, or once they have this many bytes uncompressed. */
+#define SLICE_ITEMS 256u
+#define SLICE_BYTES (32 * KIB)
 
 struct apply {
 	struct store *store;
@@ -34,7 +37,7 @@ static void on_filled(void *arg)
 }
 
 /* False: the store would have had to wait for its tables, and this caller may not wait. */
-static bool apply_one(struct apply *apply, struct apply_item *item, bool may_wait)
+static bool apply_one(struct apply *apply, struct apply_item *item, size_t size, bool may_wait)
 {
 	if (apply->status < 0) {
 		memory_free(item->body);
@@ -42,8 +45,8 @@ static bool apply_one(struct apply *apply, struct apply_item *item, bool may_wai
 		item->error = apply->error;
 	} else if (item->index > 0) {
 		item->status = (may_wait ? store_apply : store_try_apply)(
-			apply->store, item->index, item->body, item->size, &item->sink,
-			&item->result, &item->error);
+			apply->store, item->index, item->body, size, &item->sink, &item->result,
+			&item->error);
 		if (!may_wait && item->status == -EAGAIN)
 			return false;
 		apply->status = item->status;
@@ -55,13 +58,37 @@ static bool apply_one(struct apply *apply, struct apply_item *item, bool may_wai
 	return true;
 }
 
+/* Applies the first few items. Returns the rest. */
+static struct mail *apply_slice(struct apply *apply, struct mail *first)
+{
+	struct store_command commands[SLICE_ITEMS];
+	struct mail *rest = first, *last = first;
+	uint32_t count = 0;
+	size_t bytes = 0;
+
+	for (; rest != NULL && count < SLICE_ITEMS && bytes < SLICE_BYTES; rest = rest->next) {
+		struct apply_item *item = (struct apply_item *)rest;
+		struct store_command *command = &commands[count++];
+
+		*command = (struct store_command){item->index, item->body, item->size};
+		store_unpack_command(command);
+		item->body = command->body;
+		bytes += command->size;
+		last = rest;
+	}
+	last->next = NULL;
+	store_warm_commands(apply->store, commands, count);
+	count = 0;
+	for (struct mail *mail = first; mail != NULL; mail = mail->next)
+		apply_one(apply, (struct apply_item *)mail, commands[count++].size, true);
+	mailbox_put_all(&apply->done, first);
+	return rest;
+}
+
 static void apply_all(struct apply *apply)
 {
-	struct mail *first = mailbox_take_all(&apply->todo);
-
-	for (struct mail *mail = first; mail != NULL; mail = mail->next)
-		apply_one(apply, (struct apply_item *)mail, true);
-	mailbox_put_all(&apply->done, first);
+	for (struct mail *rest = mailbox_take_all(&apply->todo); rest != NULL;)
+		rest = apply_slice(apply, rest);
 }
 
 static void *apply_run(void *arg)
@@ -136,7 +163,11 @@ bool apply_flush(struct apply *apply)
 	bool here = may_apply_here(apply), some = false;
 
 	apply_check(apply);
-	while (here && first != NULL && apply_one(apply, (struct apply_item *)first, false)) {
+	while (here && first != NULL) {
+		struct apply_item *item = (struct apply_item *)first;
+
+		if (!apply_one(apply, item, item->size, false))
+			break;
 		*applied = first;
 		applied = &first->next;
 		first = first->next;

@@ -7,6 +7,8 @@
  * Waking a thread and being woken by it takes longer than applying a few events. So the loop applies small commands
  * itself, unless the store would have to look into its tables, which may have to come from the disk.
  *
+ * The thread works in slices. It loads the index pages of a slice's commands in parallel, applies the commands, and returns them.
+ *
  * After an error of the store nothing more is applied: later items come back with the same error.
  */
 #ifndef RAFT_APPLY_H

@@ -14,6 +14,9 @@
 #include <errno.h>
 #include <stdlib.h>
 
+/* The pages of this many rows are loaded at a time, so that they are still cached when the transaction needs them. */
+#define WARMED_ROWS 8192u
+
 struct flush {
 	struct kv_txn *txn;
 	const struct tail_generation *generation;
@@ -283,6 +286,37 @@ static int compare_chunks(const void *a, const void *b)
 	return (left->ordinal > right->ordinal) - (left->ordinal < right->ordinal);
 }
 
+/* The rows or chunks that are put next. */
+struct upcoming {
+	enum tables_list kind;
+	const struct name_order *names; /* NULL: chunks */
+	const struct closed_chunk *chunks;
+	size_t count;
+};
+
+static void collect_keys(struct warm *warm, const void *arg)
+{
+	const struct upcoming *next = arg;
+
+	for (size_t i = 0; i < next->count && i < WARMED_ROWS; i++) {
+		struct tables_key key;
+
+		if (!warm_picks(warm))
+			continue;
+		if (next->names != NULL) {
+			warm_add_name(warm, next->kind, next->names[i].name);
+			continue;
+		}
+		tables_chunk_key(next->chunks[i].number, next->chunks[i].ordinal, &key);
+		warm_add(warm, tables_of_chunks(next->kind), tables_key_span(&key));
+	}
+}
+
+static void warm_keys(struct flush *flush, struct upcoming next)
+{
+	warm_run(&flush->blocks->ids.warm, flush->txn->kv, WARM_SCATTERED, collect_keys, &next);
+}
+
 static int put_chunks(struct flush *flush, struct listing *listing)
 {
 	struct closed_chunk *chunks = (struct closed_chunk *)(void *)listing->chunks.data;
@@ -295,6 +329,9 @@ static int put_chunks(struct flush *flush, struct listing *listing)
 	for (size_t i = 0; rc == 0 && i < count; i++) {
 		struct tables_key key;
 
+		if (i % WARMED_ROWS == 0)
+			warm_keys(flush,
+				  (struct upcoming){listing->kind, NULL, chunks + i, count - i});
 		tables_chunk_key(chunks[i].number, chunks[i].ordinal, &key);
 		buffer_clear(value);
 		buffer_append(value, listing->chunk_bytes.data + chunks[i].offset, chunks[i].size);
@@ -314,8 +351,12 @@ static int put_lists(struct flush *flush, enum tables_list kind)
 	if (names->count == 0)
 		return 0;
 	struct name_order *order = order_names(names);
-	for (uint32_t i = 0; rc == 0 && i < names->count; i++)
+	for (uint32_t i = 0; rc == 0 && i < names->count; i++) {
+		if (i % WARMED_ROWS == 0)
+			warm_keys(flush,
+				  (struct upcoming){kind, order + i, NULL, names->count - i});
 		rc = put_list(flush, &listing, &order[i]);
+	}
 	memory_free(order);
 	if (rc == 0)
 		rc = put_chunks(flush, &listing);

@@ -3,10 +3,6 @@
 #include "base/format/feature_level.h"
 #include "storage/format/system_record.h"
 
-#include <errno.h>
-
-#define VISIT_STRIDE 4u /* several merged IDs usually share a page */
-
 static struct placed_id *all_of(const struct buffer *buffer, size_t *count)
 {
 	*count = buffer->size / sizeof(struct placed_id);
@@ -25,6 +21,7 @@ void flush_ids_close(struct flush_ids *ids)
 	buffer_close(&ids->passed);
 	buffer_close(&ids->passed_rows);
 	waiting_rows_close(&ids->rows);
+	warm_close(&ids->warm);
 }
 
 void flush_ids_clear(struct flush_ids *ids)
@@ -52,49 +49,20 @@ static bool may_wait(const struct tables_state *state)
 	return state->level >= LEVEL_ENDS;
 }
 
-static int visit_ids(struct kv_cursor *cursor, const struct buffer *merged, struct error *error)
+static void collect_ids(struct warm *warm, const void *arg)
 {
 	size_t count;
-	const struct placed_id *ids = all_of(merged, &count);
+	const struct placed_id *ids = all_of(arg, &count);
 
-	for (size_t i = 0; i < count; i += VISIT_STRIDE) {
+	for (size_t i = 0; i < count; i++) {
 		uint8_t id[UUID_BYTES];
-		struct kv_pair pair;
 
+		if (!warm_picks(warm))
+			continue;
 		bytes_set_be64(id, ids[i].high);
 		bytes_set_be64(id + 8, ids[i].low);
-		int rc = kv_cursor_seek(cursor, KV_AT_LEAST, span_of(id, UUID_BYTES), &pair, error);
-
-		if (rc == 0)
-			kv_cursor_will_read(cursor, pair.value);
-		else if (rc != -ENOENT)
-			return rc;
+		warm_add(warm, KV_EVENT_ID, span_of(id, UUID_BYTES));
 	}
-	return 0;
-}
-
-/*
- * Brings the pages that receive the merged IDs into memory. The previous merge wrote them in order, so a cursor reads
- * them ahead. The write transaction would wait for the disk once for each page.
- */
-static int read_merged_range(const struct flush_ids *ids, struct kv *kv, struct error *error)
-{
-	struct kv_cursor *cursor;
-	struct kv_txn *txn;
-
-	if (ids->passed.size == 0 || kv_is_in_memory(kv))
-		return 0;
-	int rc = kv_begin(kv, KV_READ, &txn, error);
-
-	if (rc != 0)
-		return rc;
-	rc = kv_cursor_open(txn, KV_EVENT_ID, &cursor, error);
-	if (rc == 0) {
-		rc = visit_ids(cursor, &ids->passed, error);
-		kv_cursor_close(cursor);
-	}
-	kv_abort(txn);
-	return rc;
 }
 
 /* The others begin to wait. Those that are too many then leave. */
@@ -111,9 +79,7 @@ static int let_wait(struct flush_ids *ids, struct kv *kv, struct placed_id *othe
 	placed_ids_sort(others, count);
 	waiting_ids_add(&ids->waiting, others, count);
 	ids->others_count = count;
-	int rc = waiting_rows_find_passed(kv, &ids->waiting.hand, &ids->passed_rows, error);
-
-	return rc != 0 ? rc : read_merged_range(ids, kv, error);
+	return waiting_rows_find_passed(kv, &ids->waiting.hand, &ids->passed_rows, error);
 }
 
 int flush_ids_sort(struct flush_ids *ids, struct kv *kv, const struct waiting_ids *before,
@@ -122,6 +88,7 @@ int flush_ids_sort(struct flush_ids *ids, struct kv *kv, const struct waiting_id
 	size_t ordered_count, others_count;
 	struct placed_id *ordered = all_of(&ids->ordered, &ordered_count);
 	struct placed_id *others = all_of(&ids->others, &others_count);
+	int rc = 0;
 
 	ids->waiting = *before;
 	ids->others_count = 0;
@@ -129,11 +96,16 @@ int flush_ids_sort(struct flush_ids *ids, struct kv *kv, const struct waiting_id
 	buffer_clear(&ids->passed_rows);
 	waiting_rows_make(&ids->rows, &before->hand, NULL, 0);
 	placed_ids_sort(ordered, ordered_count);
-	if (may_wait(state))
-		return others_count > 0 ? let_wait(ids, kv, others, others_count, error) : 0;
-	placed_ids_sort(others, others_count);
-	buffer_append(&ids->passed, others, others_count * sizeof others[0]);
-	return 0;
+	if (!may_wait(state)) {
+		placed_ids_sort(others, others_count);
+		buffer_append(&ids->passed, others, others_count * sizeof others[0]);
+	} else if (others_count > 0) {
+		rc = let_wait(ids, kv, others, others_count, error);
+	}
+	/* The previous merge wrote these pages in order. Version 7 IDs need old pages only if they are imported. */
+	warm_run(&ids->warm, kv, WARM_SCAN, collect_ids, &ids->passed);
+	warm_run(&ids->warm, kv, WARM_SCAN, collect_ids, &ids->ordered);
+	return rc;
 }
 
 static int put_all(struct kv_txn *txn, const struct buffer *buffer, struct error *error)

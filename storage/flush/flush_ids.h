@@ -10,6 +10,7 @@
 
 #include "storage/tables/id_filter_rows.h"
 #include "storage/tables/waiting_rows.h"
+#include "storage/tables/warm.h"
 
 /* Kept from flush to flush, as flush_blocks.h. */
 struct flush_ids {
@@ -24,6 +25,7 @@ struct flush_ids {
 	const struct id_filter *filter; /* of all earlier flushes, to be stored; NULL: incomplete */
 	uint64_t others_count;          /* that begin to wait */
 	struct waiting_ids waiting;     /* after the flush; the store takes it */
+	struct warm warm;               /* also serves the rest of the flush */
 };
 
 void flush_ids_init(struct flush_ids *ids, uint32_t waiting_max);

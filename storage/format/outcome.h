@@ -53,7 +53,8 @@ struct outcome {
 	/* Of a stream that was truncated, deleted, brought back or tombstoned: as it is now. */
 	uint64_t life_version, life_first_version;
 	int64_t life_until;
-	char message[256]; /* for people; empty for OK */
+	uint64_t condition_ns; /* what its conditions took on this node; not part of the decision */
+	char message[256];     /* for people; empty for OK */
 };
 
 /* Its violations are set: some of so many expectations failed. */

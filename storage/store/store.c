@@ -247,6 +247,7 @@ void store_close(struct store *store)
 {
 	ASSERT(store->lookup == NULL);
 	store_drop_prepared(store, 0);
+	warm_close(&store->warm);
 	machine_free(store->machine);
 	matcher_free(&store->matcher);
 	buffer_close(&store->counts);

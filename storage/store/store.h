@@ -131,6 +131,7 @@ struct apply_sink {
 struct apply_result {
 	uint64_t first_position; /* of the records that this command has added; 0: none */
 	uint64_t last_position;
+	uint64_t condition_ns; /* spent on evaluating conditions */
 };
 
 /*
@@ -155,6 +156,18 @@ int store_apply(struct store *store, uint64_t index, uint8_t *take_body, size_t 
 int store_try_apply(struct store *store, uint64_t index, uint8_t *take_body, size_t size,
 		    const struct apply_sink *sink, struct apply_result *result,
 		    struct error *error);
+
+/* The arguments of a coming store_apply. */
+struct store_command {
+	uint64_t index;
+	uint8_t *body;
+	size_t size;
+};
+
+/* Replaces a compressed body with the plain one. A malformed body stays as it is. */
+void store_unpack_command(struct store_command *command);
+/* Loads the index pages that these uncompressed commands will need, in parallel. No result depends on it. */
+void store_warm_commands(struct store *store, const struct store_command *commands, uint32_t count);
 
 #define STORE_LARGE_CHANGE 100000u /* events that one command hides or restores */
 #define STORE_PREPARED_MS  60000 /* after this long, a preparation's command was rejected or lost */

@@ -47,6 +47,8 @@ struct store {
 	/* Only the thread that holds apply_lock looks at these. */
 	struct machine *machine;
 	struct stream_cache cache;
+	struct warm warm;
+	uint64_t condition_ns; /* spent on the current item */
 	struct retentions retentions;
 	/* Changes of `retentions` take this lock too, so that a reader needs only one of the two. */
 	pthread_mutex_t retentions_lock;
@@ -116,6 +118,9 @@ void store_lock_flush(struct store *store); /* takes flush_lock */
 void store_set_durable(struct store *store, const struct tables_state *state);
 /* Packs blocks after a successful flush, if the packer has fallen too far behind. Under flush_lock. */
 int store_pack_backlog(struct store *store, bool ingesting, struct error *error);
+
+/* Loads the index pages that an ingest of these records will need. Under apply_lock. */
+void store_warm_records(struct store *store, struct span records);
 
 /* A system record joins the tail. */
 void store_note_system(struct store *store, struct span record);

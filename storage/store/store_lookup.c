@@ -1,5 +1,6 @@
 /* Lookups as of the head, under apply_lock: in the tail first, then in the tables. The machine decides by them. */
 #include "base/assert.h"
+#include "base/clock.h"
 #include "storage/store/store_inside.h"
 #include "storage/tables/block_reader.h"
 #include "storage/tables/list.h"
@@ -251,7 +252,12 @@ static int view_read_version(void *arg, struct span stream, uint64_t version, st
 static int view_find_match(void *arg, const struct query *query, uint64_t after,
 			   struct match_budget *budget, uint64_t *position, struct error *error)
 {
-	return store_find_match(arg, query, after, budget, position, error);
+	struct store *store = arg;
+	int64_t begun_ns = clock_monotonic_ns();
+	int rc = store_find_match(store, query, after, budget, position, error);
+
+	store->condition_ns += (uint64_t)(clock_monotonic_ns() - begun_ns);
+	return rc;
 }
 
 struct machine_view store_view(struct store *store)

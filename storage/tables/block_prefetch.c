@@ -1,6 +1,7 @@
 #include "storage/tables/block_prefetch.h"
 
 #include "base/assert.h"
+#include "base/bytes.h"
 #include "base/clock.h"
 #include "storage/format/packed_block.h"
 #include "storage/tables/read_ahead.h"
@@ -8,6 +9,8 @@
 
 /* The header and the rows of a block of up to 670 records. With LMDB's own header, these are two pages. */
 #define HEAD_BYTES (2 * READ_AHEAD_PAGE_BYTES - 16)
+/* Up to this many records, saving a request for each is worth the additional bytes in the page cache. */
+#define FEW_RECORDS 16u
 
 bool block_prefetch_is_useful(struct kv *kv)
 {
@@ -32,6 +35,24 @@ static void request(struct span *pending, struct span bytes)
 	*pending = span_of((const void *)first, end - first);
 }
 
+/* Estimates where a record ends in its block, from the first positions of that block and the next one. */
+static size_t estimate_end(struct kv_cursor *cursor, struct kv_pair block, uint64_t position)
+{
+	struct tables_key key;
+	struct kv_pair next;
+	struct error ignored;
+
+	tables_number_key(position + 1, &key);
+	if (kv_cursor_seek(cursor, KV_AT_LEAST, tables_key_span(&key), &next, &ignored) != 0 ||
+	    block.key.size != key.size || next.key.size != key.size)
+		return block.value.size;
+	uint64_t first = bytes_be64(block.key.data), count = bytes_be64(next.key.data) - first;
+
+	return count == 0
+		       ? 0
+		       : block.value.size * (position + 1 - first) / count + READ_AHEAD_PAGE_BYTES;
+}
+
 void block_prefetch(struct kv_txn *txn, const uint64_t *positions, uint32_t count)
 {
 	struct span values[BLOCK_PREFETCH_MAX], pending = {0};
@@ -50,9 +71,15 @@ void block_prefetch(struct kv_txn *txn, const uint64_t *positions, uint32_t coun
 		if (kv_cursor_seek(cursor, KV_AT_MOST, tables_key_span(&key), &pair, &ignored) != 0)
 			break;
 		values[found] = pair.value;
+		/* A network disk charges by the request, so one request covers the header and the records if that pays. */
+		size_t size = found > 0 && values[found - 1].data == pair.value.data
+				      ? LIMIT_BLOCK_BYTES
+			      : count <= FEW_RECORDS ? estimate_end(cursor, pair, positions[found])
+						     : 0;
+
+		size = size > HEAD_BYTES ? size : HEAD_BYTES;
 		request(&pending,
-			span_of(pair.value.data,
-				pair.value.size < HEAD_BYTES ? pair.value.size : HEAD_BYTES));
+			span_of(pair.value.data, size < pair.value.size ? size : pair.value.size));
 	}
 	request(&pending, span_of(NULL, 0));
 	for (uint32_t i = 0; i < found; i++)

@@ -106,6 +106,8 @@ struct kv_operations {
 	void (*look)(struct kv *kv);                                    /* beside it */
 	uint64_t (*free_bytes)(struct kv *kv);                          /* NULL: none */
 	uint64_t (*table_bytes)(struct kv *kv, enum kv_table table);    /* beside it */
+	/* Returns how often the calling thread has waited for a page from the disk. NULL: it never does. */
+	uint64_t (*disk_waits)(struct kv *kv);
 	const struct kv_renewing *renewing; /* NULL: what is deleted leaves nothing behind */
 };
 

@@ -23,6 +23,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/resource.h>
 #include <sys/statvfs.h>
 
 #define DISK_FULL_BYTES (1 * MIB)
@@ -218,6 +219,14 @@ static void look_for_pages(struct lmdb_kv *kv)
 static bool lmdb_is_in_memory(struct kv *base)
 {
 	return in_memory_is(&lmdb_of(base)->in_memory);
+}
+
+static uint64_t lmdb_disk_waits(struct kv *base)
+{
+	struct rusage usage;
+
+	(void)base;
+	return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
 }
 
 static void lmdb_look(struct kv *base)
@@ -675,6 +684,7 @@ static const struct kv_operations lmdb_operations = {
 	.look = lmdb_look,
 	.free_bytes = lmdb_free_bytes,
 	.table_bytes = lmdb_table_bytes,
+	.disk_waits = lmdb_disk_waits,
 	.renewing = &renewing,
 };
 

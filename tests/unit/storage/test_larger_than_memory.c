@@ -15,7 +15,7 @@
 
 static struct feed_place place;
 static struct span requests[4096];
-static size_t request_count;
+static atomic_size_t request_count;
 
 int madvise(void *addr, size_t len, int advice)
 {
@@ -27,10 +27,10 @@ int madvise(void *addr, size_t len, int advice)
 /* The process seems to be reading from the disk all the time, and the database is never completely cached. */
 int getrusage(__rusage_who_t who, struct rusage *usage)
 {
-	static long reads;
+	static atomic_long reads;
 	int rc = (int)syscall(SYS_getrusage, who, usage);
 
-	usage->ru_inblock = ++reads;
+	usage->ru_inblock = usage->ru_majflt = ++reads;
 	return rc;
 }
 
