@@ -4,6 +4,7 @@
 #include "base/memory.h"
 #include "base/service.h"
 #include "base/version.h"
+#include "node/cluster/namespace_check.h"
 #include "node/core/container.h"
 #include "node/core/kurrent_variables.h"
 #include "node/metrics/memory_bound.h"
@@ -293,6 +294,8 @@ static int run_node(int argc, char **argv)
 	log_never_wait();
 	if (read_settings(argc, argv, &settings, &error) != 0)
 		return complain(NODE_EXIT_USAGE, &error);
+	if (namespace_check(&settings, &error) != 0)
+		return complain(NODE_EXIT_OTHER, &error);
 	if (wants_connection || wants_kurrent)
 		return print_connection(&settings, wants_kurrent);
 	if (checks_ready)

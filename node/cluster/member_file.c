@@ -13,10 +13,18 @@
 #define NAME       "%.4000s/members"
 #define TEXT_BYTES (LIMIT_MEMBERS * (sizeof((struct member *)NULL)->client_address))
 
+int member_file_write(const char *data_dir, struct span text, struct error *error)
+{
+	char path[PATH_MAX];
+
+	snprintf(path, sizeof path, NAME, data_dir);
+	return file_replace(path, text, error);
+}
+
 void member_file_update(struct node *node)
 {
 	const struct replica_status *status = node_replica_status(node);
-	char text[TEXT_BYTES + 1], path[PATH_MAX];
+	char text[TEXT_BYTES + 1];
 	struct error error;
 	size_t size = 0;
 
@@ -28,8 +36,7 @@ void member_file_update(struct node *node)
 	if (size == 0 || node->member_file_hash == XXH3_64bits(text, size))
 		return;
 	node->member_file_hash = XXH3_64bits(text, size);
-	snprintf(path, sizeof path, NAME, node->settings.data_dir);
-	if (file_replace(path, span_of(text, size), &error) != 0)
+	if (member_file_write(node->settings.data_dir, span_of(text, size), &error) != 0)
 		log_warn("cluster", "--print-connection may list outdated members", "error=\"%s\"",
 			 error.message);
 }

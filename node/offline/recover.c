@@ -2,6 +2,7 @@
 #include "node/offline/recover.h"
 
 #include "base/memory.h"
+#include "node/cluster/member_file.h"
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
@@ -267,6 +268,10 @@ static int do_it(struct recovery *recovery, struct error *error)
 		status = offline_begin(recovery->offline, &manifest, index, error);
 	}
 	close_store(recovery);
+	if (status == 0)
+		status = member_file_write(recovery->data_dir,
+					   span_of_string(recovery->settings.client_advertise),
+					   error);
 	return status != 0 ? status : data_dir_unmark(recovery->data_dir, error);
 }
 

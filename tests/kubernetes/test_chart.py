@@ -127,6 +127,11 @@ class ChartTest(unittest.TestCase):
         for container in (node, backup, restore):
             self.assertIn(OPTIONAL["extraVolumeMounts"][0], container["volumeMounts"])
 
+    def test_listen_addresses_can_change_their_family_but_not_their_port(self) -> None:
+        pod = self.pods("--set", "settings.client-listen=[::]:7001,settings.peer-listen=[::]:7101")["orders"]
+        self.assertEqual(pod["containers"][0]["args"][2:], ["--client-listen=[::]:7001", "--peer-listen=[::]:7101"])
+        self.assertIn("[::]:7101", self.render("--set", "settings.peer-listen=[::]:7001", status=1))
+
     def test_values_reach_the_services(self) -> None:
         nodes, client = yaml.safe_load_all(self.render(*EVERYTHING, "--show-only", "templates/services.yaml"))
         self.assertEqual(nodes["metadata"]["labels"], {"app": "orders.annal", "annal/service": "nodes", "team": "shop"})
