@@ -207,6 +207,9 @@ void server_prefer_another(struct annal_client *client, const struct server *ser
 void server_learn_leader(struct annal_client *client, struct annal_bytes address);
 /* Takes the members from a response to hello or ping. */
 void server_learn_members(struct annal_client *client, struct span response);
+/* Records the cluster ID in a subscription's handshake. Returns false if a learned address has led to another cluster. */
+bool server_accept_store(struct annal_client *client, const struct server *server,
+			 struct annal_bytes id);
 /* Takes the response to a ping. Returns true if the server has just become stalled. */
 bool server_take_ping(struct annal_client *client, struct server *server, struct span response);
 /* Pings a greeted server if its state may be outdated. */

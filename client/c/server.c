@@ -255,10 +255,16 @@ bool server_address_is_slow(const struct annal_client *client, const struct link
 	       link->trying->ai_next != NULL && client->now_ms - link->heard_ms > CONNECT_MS;
 }
 
+static bool has_forwarder(const struct annal_client *client)
+{
+	return client->forwarder != NULL && (client->forwarder->features & FEATURE_ECHO) != 0;
+}
+
 void server_failed(struct annal_client *client, struct server *server, const char *problem)
 {
 	uint32_t doublings = server->failures < 6 ? server->failures : 6;
 	uint32_t delay = RETRY_MS_FIRST << doublings;
+	bool is_probe = !server->greeted && has_forwarder(client);
 
 	ASSERT(problem != server->problem);
 	server_check(client, server);
@@ -269,7 +275,7 @@ void server_failed(struct annal_client *client, struct server *server, const cha
 	server->failures++;
 	server->retry_ms = client->now_ms + (delay < RETRY_MS_MAX ? delay : RETRY_MS_MAX);
 	snprintf(server->problem, sizeof server->problem, "%s", problem);
-	if (client->leader == server)
+	if (client->leader == server && !is_probe)
 		client->leader = NULL;
 	server_prefer_another(client, server);
 }
@@ -294,8 +300,7 @@ static void fail_for_silence(struct annal_client *client, struct server *server,
 	if (is_busy)
 		spare(client, server);
 	/* A failed probe must not interrupt forwarding. The forwarding node's pings will name any new leader. */
-	if (TAILQ_EMPTY(&server->in_flight) && client->forwarder != NULL &&
-	    (client->forwarder->features & FEATURE_ECHO) != 0)
+	if (TAILQ_EMPTY(&server->in_flight) && has_forwarder(client))
 		client->leader = leader;
 }
 
@@ -494,6 +499,15 @@ static void note_store(struct annal_client *client, struct annal_bytes id)
 	}
 	memset(client->cluster_id, 0, sizeof client->cluster_id);
 	memcpy(client->cluster_id, id.data, id.size);
+}
+
+bool server_accept_store(struct annal_client *client, const struct server *server,
+			 struct annal_bytes id)
+{
+	if (!may_have_id(client, server, id))
+		return false;
+	note_store(client, id);
+	return true;
 }
 
 /* Closes a new connection and returns true if it is no better than its twin. */

@@ -278,7 +278,8 @@ static void take_hello(struct annal_subscription *subscription, struct span hell
 		      id.size < sizeof subscription->cluster_id;
 	unsigned features = features_decode(names);
 
-	if (!server_is_of_cluster(subscription->client, cluster) && known[0] == '\0') {
+	if ((!server_is_of_cluster(subscription->client, cluster) && known[0] == '\0') ||
+	    !server_accept_store(subscription->client, subscription->server, id)) {
 		lose(subscription, "the node belongs to another cluster");
 		return;
 	}

@@ -107,15 +107,23 @@ static void write_other_members(struct buffer *into, const struct request *reque
 		mp_write_string(into, addresses[i]);
 }
 
+static enum stall stall_for(const struct request *request)
+{
+	return session_is_peer(request->session) ? stall_of(request->node)
+						 : stall_for_clients(request->node);
+}
+
 static void answer_hello(struct request *request)
 {
 	struct node *node = request->node;
 	const struct replica_status *status = node_replica_status(node);
-	enum stall stall = stall_of(node);
+	enum stall stall = stall_for(request);
+	bool resets_login = node->settings.reset_login && node->access != NULL &&
+			    !access_is_stranger(node->access, request->session);
 	struct buffer result;
 
 	buffer_init(&result);
-	mp_write_map(&result, 15u + (node->settings.max_feature_level != 0) +
+	mp_write_map(&result, 15u + resets_login + (node->settings.max_feature_level != 0) +
 				      (stall != STALL_NONE) + is_spare(node, status));
 	mp_put_string(&result, "server", "annal");
 	mp_put_string(&result, "version", version_text());
@@ -139,6 +147,8 @@ static void answer_hello(struct request *request)
 	write_stall(&result, stall);
 	if (is_spare(node, status))
 		mp_put_bool(&result, "spare", true);
+	if (resets_login)
+		mp_put_bool(&result, "reset_login", true);
 	features_write(&result);
 	write_other_members(&result, request);
 	answer(request, &result);
@@ -179,7 +189,7 @@ void method_ping(struct request *request)
 	bool is_corrupt = store_is_corrupt(node->store);
 	struct cluster_time now = cluster_clock_now(&node->clock);
 	bool has_time = now.is_confirmed && node->clock.count > 0;
-	enum stall stall = stall_of(node);
+	enum stall stall = stall_for(request);
 
 	mp_write_map(&result, 7u + status->disk_full + is_corrupt + has_time +
 				      (stall != STALL_NONE) + is_spare(node, status) +

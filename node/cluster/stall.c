@@ -124,6 +124,27 @@ enum stall stall_of(const struct node *node)
 	return watch->stall;
 }
 
+bool stall_cannot_forward(const struct node *node)
+{
+	const struct replica_status *status = node_replica_status(node->stall_watch->node);
+
+	return status->leader_id != 0 && status->role != REPLICA_LEADER &&
+	       member_monitor_report(node->member_monitor, status->leader_id)->is_unreachable;
+}
+
+enum stall stall_for_clients(const struct node *node)
+{
+	const struct stall_watch *watch = node->stall_watch;
+	const struct replica_status *status = node_replica_status(watch->node);
+	bool keeps_copying =
+		status->state == REPLICA_PULLING && watch->copying_ms >= limit_ms(watch);
+	enum stall stall = stall_of(node);
+
+	if (stall == STALL_BEHIND || keeps_copying || store_is_corrupt(node->store))
+		return STALL_BEHIND;
+	return status->removed || stall_cannot_forward(node) ? STALL_NO_LEADER : stall;
+}
+
 enum stall stall_of_member(const struct node *node, uint64_t id)
 {
 	const struct member_report *report = member_monitor_report(node->member_monitor, id);

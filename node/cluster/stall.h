@@ -28,6 +28,13 @@ void stall_watch_tick(struct stall_watch *watch, uint64_t elapsed_ms, bool is_cu
 
 /* Returns the verdict. A stall begins only at a tick, but this call notices its end at once. */
 enum stall stall_of(const struct node *node);
+/* Returns whether this node follows a leader whose client address it has been unable to reach for some seconds. */
+bool stall_cannot_forward(const struct node *node);
+/*
+ * Returns what `hello` and `ping` tell clients. It also covers a node that is not stalled but stays unready, because a load
+ * balancer may keep its connections open.
+ */
+enum stall stall_for_clients(const struct node *node);
 /* Returns the verdict of this node, or the one in another member's current report. */
 enum stall stall_of_member(const struct node *node, uint64_t id);
 /* These convert to and from the names in the protocol. An unknown name gives STALL_NONE. */

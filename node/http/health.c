@@ -3,7 +3,6 @@
 #include "base/clock.h"
 #include "base/format/feature_level.h"
 #include "base/json/write.h"
-#include "node/cluster/member_monitor.h"
 #include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include <inttypes.h>
@@ -115,8 +114,7 @@ static void check_forwarding(struct checks *checks, const struct node *node,
 {
 	char reason[REASON_BYTES];
 
-	if (status->leader_id == 0 || status->role == REPLICA_LEADER ||
-	    !member_monitor_report(node->member_monitor, status->leader_id)->is_unreachable)
+	if (!stall_cannot_forward(node))
 		return;
 	snprintf(reason, sizeof reason,
 		 "cannot reach the leader's client address %.120s; check its client-advertise "

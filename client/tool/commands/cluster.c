@@ -28,7 +28,7 @@ struct row {
 	const struct tool *tool;
 	char cluster_id[64]; /* of the node that listed this member; "" if unknown */
 	pthread_t asking;
-	bool answered, silent;
+	bool answered, silent, resets_login;
 	uint64_t id;
 	char address[ANNAL_ADDRESS_BYTES];
 	char role[32], member[32], state[160];
@@ -103,7 +103,25 @@ static void ask_hello(struct annal_client *client, struct row *row)
 		snprintf(row->version, sizeof row->version, "%s", json_string_value(version));
 	if (json_is_string(stalled))
 		snprintf(row->stalled, sizeof row->stalled, "%s", json_string_value(stalled));
+	row->resets_login = json_is_true(json_object_get(hello, "reset_login"));
 	json_decref(hello);
+}
+
+/* `hello` also sends clients away from a node that is only unready, so take the node's own verdict. */
+static void confirm_stall(struct annal_client *client, struct row *row)
+{
+	json_t *status = tool_ask(client, "cluster_status"), *node;
+	size_t index;
+
+	json_array_foreach(json_object_get(status, "nodes"), index, node)
+	{
+		const char *stalled = json_string_value(json_object_get(node, "stalled"));
+
+		if ((uint64_t)json_integer_value(json_object_get(node, "id")) == row->id)
+			snprintf(row->stalled, sizeof row->stalled, "%s",
+				 stalled != NULL ? stalled : "");
+	}
+	json_decref(status);
 }
 
 /* Takes from a node's answer what it knows best: its own state, and which members it counts. */
@@ -148,6 +166,8 @@ static void *ask_node(void *arg)
 		row->answered = true;
 		row->head = pong.head;
 		ask_hello(client, row);
+		if (row->stalled[0] != '\0')
+			confirm_stall(client, row);
 		if (annal_cluster_status(client, status) == ANNAL_OK)
 			take_own_view(row, status);
 		ask_figures(client, row);
@@ -264,6 +284,16 @@ static void print_problems(const struct row *rows, size_t count)
 			       "docs/operations/monitoring.md\n",
 			       row->id, row->stalled);
 	}
+}
+
+static void warn_of_reset_login(const struct row *rows, size_t count)
+{
+	for (const struct row *row = rows; row < rows + count; row++)
+		if (row->resets_login)
+			fprintf(stderr,
+				"warning: node %" PRIu64 " runs with reset-login, so the bootstrap "
+				"token has full access; remove the setting and restart the node\n",
+				row->id);
 }
 
 static void print_last_backup(const struct row *rows, size_t count)
@@ -574,6 +604,8 @@ static enum tool_exit run_status(struct tool *tool)
 		outcome = tool_failed(client, "status");
 	else
 		print_status(tool, client, status, rows, others);
+	if (code == ANNAL_OK)
+		warn_of_reset_login(rows, status->nodes_count);
 	json_decref(others);
 	annal_client_free(leader);
 	memory_free(rows);

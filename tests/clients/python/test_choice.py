@@ -110,6 +110,18 @@ class ChoiceTest(unittest.TestCase):
         self.assertEqual((calls[0].result["node"], calls[-1].result["node"]), (2, 1))
         self.assertEqual([call.result["position"] for call in calls], list(range(1, 601)))
 
+    def test_pipelined_appends_keep_their_order_while_the_leader_refuses_connections(self):
+        world = World(listed=[2])
+        world.at[1].down = world.at[3].down = True
+        world.repeat("append", 2)
+        world.at[2].delay, calls = 0.02, []
+        for _ in range(600):
+            calls.append(world.start("append"))
+            world.run(0.01)
+        world.run(1)
+        positions = [call.result["position"] for call in calls]
+        self.assertEqual(positions, sorted(positions))
+
     def test_readers_leave_a_node_without_new_events(self):
         for state in {"stalled": "no_leader"}, {"stalled": "behind"}, {"spare": True}:
             for read_from, follow in itertools.product(("leader", "follower", "any"), (True, False)):

@@ -116,6 +116,19 @@ it("pipelined appends keep their order when the leader returns", () => {
   for (const [index, call] of calls.entries()) assert.equal(call.result.position, index + 1);
 });
 
+it("pipelined appends keep their order while the leader refuses connections", () => {
+  const world = new World({ listed: [1] });
+  world.at[0].down = world.at[2].down = true;
+  world.repeat("append", 2000);
+  world.at[1].delay = 20;
+  const calls = Array.from({ length: 600 }, () => {
+    world.run(10);
+    return world.start("append");
+  });
+  world.run(1000);
+  for (const [index, call] of calls.entries()) assert.equal(call.result.position, calls[0].result.position + index);
+});
+
 it("readers leave a node without new events", () => {
   for (const state of [{ stalled: "no_leader" }, { stalled: "behind" }, { spare: true }]) {
     for (const readFrom of ["leader", "follower", "any"]) {

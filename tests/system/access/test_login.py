@@ -253,5 +253,10 @@ class RestoreTest(LoginCase):
         node.wait()
         self.start_restored(folder, port, "--reset-login", "yes")
         self.log_in(address, token=first).call("user_list")
+        url = f"annals://{first}@{address}?ca={self.cluster.key}"
+        status = subprocess.run([program("annal"), "status", "--url", url, "--timeout=1m"], capture_output=True)
+        self.assertIn(b"runs with reset-login", status.stderr)
+        with Connection(address, certificate=self.cluster.key) as stranger:
+            self.assertNotIn("reset_login", stranger.call("hello"))
         with open(os.path.join(self.cluster.folder, "restored.log"), encoding="utf-8") as log:
             self.assertIn("reset-login is set", log.read())

@@ -75,6 +75,7 @@ class Machine:
         self.forwarded_at = 0.0
         self.cluster = ""  # its name, when a node has told it
         self.store = ""  # cluster_id: another one after a restore
+        self.followed_store = ""  # the last one that a subscription saw, for a client that makes no calls
         self.waiting: dict[Call, None] = {}
         self.subscriptions: dict[Subscription, None] = {}
         self.subscriptions_due = float("inf")  # no subscription has work before, so calls do not pay for idle ones
@@ -262,8 +263,9 @@ class Machine:
             return f"the node belongs to cluster '{cluster}', not to '{self.cluster}'"
         # Only an address of the URL can bring a new ID, as after a restore. An advertised one may be another cluster's.
         store = answer.get("cluster_id")
-        if store and self.store and store != self.store and address not in self.address.nodes:
-            return f"the node has the cluster ID {store}, not {self.store}; check the members' client-advertise setting"
+        known = self.store or self.followed_store
+        if store and known and store != known and address not in self.address.nodes:
+            return f"the node has the cluster ID {store}, not {known}; check the members' client-advertise setting"
         return ""
 
     def note_store(self, store: Any) -> None:

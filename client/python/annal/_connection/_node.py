@@ -282,7 +282,8 @@ class Node(Owner):
             machine.close(self.link)
             self.link = None
         # A failed probe must not interrupt forwarding. The forwarding node's pings will name any new leader.
-        if not (silent and not self.in_flight and machine.forwarder and "echo" in machine.forwarder.features):
+        is_probe = (silent or not self.greeted) and not self.in_flight
+        if not (is_probe and machine.forwarder and "echo" in machine.forwarder.features):
             machine.forget_leader(self)
         self.greeted = self.owes = self.silent = self.stalled = self.untrusted = False
         self.doubted, self.swamped = silent, silent and busy

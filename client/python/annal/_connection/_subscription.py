@@ -272,7 +272,7 @@ class Subscription(Owner):
                     "the store was restored or recreated; resume from a position that exists in the current store"
                 )
             )
-        self.store = store or self.store
+        self.store = self.machine.followed_store = store or self.store
 
     def _check_leader(self, answer: dict[str, Any]) -> None:
         """Leave a node that is cut off, removed or stalled, because other nodes may have newer events."""

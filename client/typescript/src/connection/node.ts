@@ -280,7 +280,8 @@ export class Node implements Owner {
       this.link = null;
     }
     // A failed probe must not interrupt forwarding. The forwarding node's pings will name any new leader.
-    if (!(silent && this.inFlight.size === 0 && machine.forwarder?.features.has("echo"))) machine.forgetLeader(this);
+    const isProbe = (silent || !this.greeted) && this.inFlight.size === 0;
+    if (!(isProbe && machine.forwarder?.features.has("echo"))) machine.forgetLeader(this);
     this.greeted = this.owes = this.silent = this.stalled = this.untrusted = false;
     this.doubted = silent;
     this.swamped = silent && busy;
