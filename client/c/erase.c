@@ -2,9 +2,13 @@
 #include "client/c/client.h"
 
 #include "base/memory.h"
+#include "base/text.h"
 #include "base/uuid.h"
 #include "client/c/additions.h"
 #include "client/c/erase.h"
+
+#include <inttypes.h>
+#include <stdio.h>
 
 /* ---- annal_erase ---- */
 
@@ -64,7 +68,7 @@ static uint32_t write_how(struct buffer *into, const struct annal_erase *erase)
 	uint32_t pairs = 0;
 
 	if (erase->fields != 0) {
-		write_fields(into, erase->fields);
+		write_fields(into, erase->fields & ~(unsigned)ANNAL_ERASE_ALLOW_ABSENT);
 		pairs++;
 	}
 	if (erase->replacement.size > 0) {
@@ -145,7 +149,10 @@ static const char *problem_of(const struct annal_erase *erase)
 	if (has_empty_list(erase->query))
 		return "a filter of the query is an empty list; provide a name, or set the filter "
 		       "to {NULL, 0} to erase regardless of it";
-	return erase->fields > 15 ? "fields must be a combination of enum annal_erased_field"
+	if ((erase->fields & (ANNAL_ERASE_MASK | ANNAL_ERASE_ALLOW_ABSENT)) ==
+	    ANNAL_ERASE_ALLOW_ABSENT)
+		return "ANNAL_ERASE_ALLOW_ABSENT in fields requires ANNAL_ERASE_MASK";
+	return erase->fields > 31 ? "fields must be a combination of enum annal_erased_field"
 				  : wire_bytes_problem(erase->replacement);
 }
 
@@ -247,19 +254,66 @@ static enum annal_code try_mask(struct annal_client *client, struct annal_erase 
 		erase.from = page.next;
 		erase.until = page.until;
 	} while (page.next > 0);
-	return has_events && !matches
+	return has_events && !matches && (erase.fields & ANNAL_ERASE_ALLOW_ABSENT) == 0
 		       ? client_fail(client, ANNAL_INVALID_ARGUMENT, "erase: " ERASE_MASK_UNMATCHED)
 		       : ANNAL_OK;
+}
+
+static void warn_of_absent_paths(struct span masked, uint64_t events)
+{
+	MP_UNPACK(counts, masked);
+	struct span path;
+	uint64_t count;
+	char shown[128];
+
+	for (uint32_t i = 0; i < mp_pairs(counts); i++) {
+		const msgpack_object_kv *pair = &counts->via.map.ptr[i];
+
+		if (!mp_str(&pair->key, &path) || !mp_u64(&pair->val, &count) || count >= events)
+			continue;
+		text_copy_printable(path, shown, sizeof shown);
+		(void)fprintf(
+			stderr,
+			"annal: warning: erase: '%s' is absent from %" PRIu64 " of %" PRIu64
+			" events, which may keep the value under another name; mask former names "
+			"too, and set ANNAL_ERASE_ALLOW_ABSENT once the mask is complete\n",
+			shown, events - count, events);
+	}
+}
+
+static void warn_of_state_loss(const struct annal_erasure *erasure)
+{
+	MP_UNPACK(remains, decode_span(erasure->remains));
+	const msgpack_object *streams = mp_get(remains, "streams_losing_state");
+	struct span first;
+	char shown[256];
+
+	if (mp_count(streams) == 0 || !mp_str(mp_at(streams, 0), &first))
+		return;
+	text_copy_printable(first, shown, sizeof shown);
+	(void)fprintf(stderr,
+		      "annal: warning: erase: " ERASE_STATE_LOSS
+		      ", such as %s (%u in all; see streams_losing_state in `remains`); "
+		      "keep_snapshots keeps them\n",
+		      shown, mp_count(streams));
 }
 
 enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
 			    struct annal_erasure *erasure)
 {
 	enum annal_code code = ANNAL_OK;
+	struct span masked = {0};
 
 	if ((erase->fields & ANNAL_ERASE_MASK) != 0 && !erase->dry_run && erase->from == 0)
 		code = try_mask(client, *erase);
-	return code != ANNAL_OK ? code : erase_page(client, erase, erasure, &(struct span){0});
+	if (code == ANNAL_OK)
+		code = erase_page(client, erase, erasure, &masked);
+	if (code != ANNAL_OK)
+		return code;
+	if (masked.size > 0 && (erase->fields & ANNAL_ERASE_ALLOW_ABSENT) == 0)
+		warn_of_absent_paths(masked, erasure->events);
+	warn_of_state_loss(erasure);
+	return ANNAL_OK;
 }
 
 enum annal_code annal_erase_unverified(struct annal_client *client, const struct annal_erase *erase,

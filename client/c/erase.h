@@ -9,6 +9,8 @@
 	"no selected event contains any of the mask's paths, so nothing was erased; check the "    \
 	"paths, or if the values were in truncated or deleted events, erase those by version, "    \
 	"without a mask"
+#define ERASE_STATE_LOSS                                                                           \
+	"this erasure destroys the snapshots that are the only state of truncated streams"
 
 /*
  * Sends one request, without annal_erase's dry run before a mask. Sets *masked to the response's MessagePack map, which is

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/mp_tree.h"
+#include "node/lifecycle/state_loss.h"
 #include "node/request/arguments.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
@@ -44,6 +45,7 @@ void erasure_plan_close(struct erasure_plan *plan)
 	buffer_close(&plan->positions);
 	buffer_close(&plan->missing);
 	map_close(&plan->snapshots);
+	map_close(&plan->losing_state);
 	map_close(&plan->unverified);
 	buffer_close(&plan->cursor);
 	buffer_close(&plan->scan.after);
@@ -754,7 +756,7 @@ static int step_events(struct erasure_plan *plan, struct store *store, struct er
 	bool scans = plan->may_have_collected && !plan->keeps_snapshots &&
 		     (plan->scope.from == 1 || !plan->more) && !erasure_scan_is_done(&plan->scan);
 
-	plan->stage = scans ? PLAN_SNAPSHOTS : PLAN_MADE;
+	plan->stage = scans ? PLAN_SNAPSHOTS : PLAN_STATES;
 	return rc;
 }
 
@@ -769,7 +771,7 @@ static int step_snapshots(struct erasure_plan *plan, struct store *store, struct
 		erasure_plan_write_cursor(plan);
 	/* An erasure searches beyond a full page, because it may still find snapshots to erase. */
 	if (is_done || (plan->is_resumed ? ends_page : is_at_limit))
-		plan->stage = PLAN_MADE;
+		plan->stage = PLAN_STATES;
 	return rc;
 }
 
@@ -784,6 +786,8 @@ int erasure_plan_step(struct erasure_plan *plan, struct store *store, bool *agai
 		rc = step_events(plan, store, error);
 	if (rc == 0 && plan->stage == PLAN_SNAPSHOTS)
 		rc = step_snapshots(plan, store, error);
+	if (rc == 0 && plan->stage == PLAN_STATES)
+		rc = state_loss_step(plan, store, error);
 	*again = rc == 0 && plan->stage != PLAN_MADE;
 	return rc;
 }

@@ -58,6 +58,8 @@ struct erasure_plan {
 	struct map snapshots;      /* stream → first version whose snapshots are erased */
 	size_t snapshot_bytes;     /* of their names */
 	uint32_t snapshot_count;
+	struct map losing_state; /* those of `snapshots` that have no other state */
+	uint32_t states_checked; /* entries of `snapshots` */
 	struct map unverified;   /* streams whose snapshots stay and may include covered events */
 	size_t unverified_bytes; /* of their names */
 	struct buffer cursor;    /* where that list continues; empty if it is complete */
@@ -73,7 +75,14 @@ struct erasure_plan {
 	struct record erasure; /* parsed, or all zeros */
 
 	/* The steps. */
-	enum { PLAN_BEGIN, PLAN_DOCUMENTS, PLAN_EVENTS, PLAN_SNAPSHOTS, PLAN_MADE } stage;
+	enum {
+		PLAN_BEGIN,
+		PLAN_DOCUMENTS,
+		PLAN_EVENTS,
+		PLAN_SNAPSHOTS,
+		PLAN_STATES,
+		PLAN_MADE
+	} stage;
 	struct erasure_scan scan;
 	struct buffer documents; /* u64: sorted positions of metadata documents */
 	uint32_t documents_added;

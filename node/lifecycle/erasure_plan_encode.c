@@ -46,12 +46,18 @@ static void write_remains(struct buffer *into, const struct erasure_plan *plan)
 {
 	bool has_unverified =
 		plan->unverified.count > 0 || plan->cursor.size > 0 || plan->is_resumed;
+	bool is_mask = (plan->fields & ERASE_MASK) != 0;
+	bool loses_state = plan->losing_state.count > 0;
 
-	mp_put_map(into, "remains", has_unverified ? 6 : 4);
+	mp_put_map(into, "remains", 4U + 2U * has_unverified + 2U * is_mask + loses_state);
 	write_names(into, "streams", &plan->streams, ERASURE_NAMES_TOLD);
 	mp_put_u64(into, "stream_count", plan->streams.count);
 	write_names(into, "types", &plan->types, ERASURE_NAMES_TOLD);
 	mp_put_u64(into, "type_count", plan->types.count);
+	if (is_mask)
+		mask_trial_write_remains(&plan->trial, into);
+	if (loses_state)
+		write_names(into, "streams_losing_state", &plan->losing_state, UINT32_MAX);
 	if (!has_unverified)
 		return;
 	write_names(into, "unverified_snapshots", &plan->unverified, UINT32_MAX);

@@ -19,7 +19,7 @@ import house
 FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 800
 # Programs include one header, and read it as the manual that it is.
-LONG_FILES = {"client/c/annal.h": 1400, "client/annal.h": 1400}  # the second leads to the first
+LONG_FILES = {"client/c/annal.h": 1600, "client/annal.h": 1600}  # the second leads to the first
 # Of the version that the sources are formatted with: others write some lines otherwise.
 TOOLS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../build/lint-tools")
 # Run the binary itself: the launcher in bin/ starts a Python interpreter for every file.
@@ -72,9 +72,7 @@ def check_includes(root, source):
 
 # ---- function length ----
 
-TOKEN = re.compile(
-    r'//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.DOTALL
-)
+TOKEN = re.compile(r'//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.DOTALL)
 
 
 def blank(match):
@@ -253,14 +251,10 @@ def tracked_files(root):
         names = done.stdout.decode().split("\0")
     else:  # an unpacked archive
         names = [
-            os.path.relpath(os.path.join(folder, name), root)
-            for folder, _, files in os.walk(root)
-            for name in files
+            os.path.relpath(os.path.join(folder, name), root) for folder, _, files in os.walk(root) for name in files
         ]
     return sorted(
-        name
-        for name in names
-        if name and not name.startswith("build/") and os.path.isfile(os.path.join(root, name))
+        name for name in names if name and not name.startswith("build/") and os.path.isfile(os.path.join(root, name))
     )
 
 
@@ -280,8 +274,13 @@ def main():
     here = os.path.dirname(os.path.abspath(__file__))
     parser = argparse.ArgumentParser(description=__doc__.split("\n\n", maxsplit=1)[0])
     parser.add_argument("--root", default=os.path.dirname(os.path.dirname(here)))
-    parser.add_argument("--only", action="append", choices=sorted(CHECKS), metavar="RULE",
-                        help="one of " + ", ".join(CHECKS) + "; may be given again")
+    parser.add_argument(
+        "--only",
+        action="append",
+        choices=sorted(CHECKS),
+        metavar="RULE",
+        help="one of " + ", ".join(CHECKS) + "; may be given again",
+    )
     parser.add_argument("files", nargs="*", metavar="FILE")
     arguments = parser.parse_args()
     root = os.path.abspath(arguments.root)

@@ -270,6 +270,16 @@ class EventsTest(OwnCase):
         self.look(f"#/event?position={answer['position'] - 1}")
         self.browser.wait_for("what is left of it", lambda: "This event was erased" in self.browser.text(".details"))
 
+    def test_a_masked_event_shows_its_remaining_data(self):
+        self.client.call(
+            "append", {"stream": self.stream, "events": [{"type": "T", "data": b'{"a": 1, "total": 120}'}]}
+        )
+        mask = {"fields": ["mask"], "replacement": b'{"data.a": null}'}
+        self.client.call("erase", {"stream": self.stream, "versions": [1], **mask})
+        self.look(f"#/events?stream={self.stream}")
+        self.browser.wait_for("the event", lambda: len(self.rows()) == 1)
+        self.assertRegex(self.rows()[0].text, "erased .*null.*120")
+
     def see_summary(self, *texts):
         self.browser.wait_for(texts, lambda: all(text in self.browser.text(".about") for text in texts))
 

@@ -12,7 +12,12 @@ from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, Sta
 from ._codecs import EventTypes, Upcast
 from ._connection._blocking import BlockingIo, iterate, run
 from ._consumers._consumer import ConsumerStatus, OnError, Start
-from ._erasure import DEFAULT_FIELDS, NO_MASK, Erasure, ErasureStatus
+from ._erasure import (
+    DEFAULT_FIELDS,
+    NO_MASK,
+    Erasure,
+    ErasureStatus,
+)
 from ._events import (
     Appended,
     Batch,
@@ -637,6 +642,7 @@ class Client:
         versions: Sequence[int] | None = None,
         fields: Sequence[str] = DEFAULT_FIELDS,
         mask: Mapping[str, Any] = NO_MASK,
+        allow_absent: bool = False,
         replacement: Any = None,
         reason: str | None = None,
         keep_snapshots: bool = False,
@@ -651,7 +657,10 @@ class Client:
 
         `mask` maps JSON paths to placeholders, as in {"data.sender.name": "erased"}. Only these values are overwritten,
         and `fields` defaults to none. Raises InvalidArgument, and erases nothing, if the mask does not fit an event or
-        matches none."""
+        matches none, and warns if any event lacks a path. `allow_absent` declares that absent paths are expected.
+
+        Also warns if this client could not decode a masked event, or if a truncated stream loses its only state. A dry
+        run gives the same warnings."""
         return run(
             self._client.erase(
                 query,
@@ -662,6 +671,7 @@ class Client:
                 versions=versions,
                 fields=fields,
                 mask=mask,
+                allow_absent=allow_absent,
                 replacement=replacement,
                 reason=reason,
                 keep_snapshots=keep_snapshots,

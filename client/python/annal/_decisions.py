@@ -29,6 +29,8 @@ BACKOFF_SHARE = 0.1  # of the timeout: the longest pause between two attempts
 BACKOFF_MAX = 1024
 OLD_LEADER_SECONDS = 60  # before a leader that rejected a state check is sent another
 NOTES_MAX = 4096
+# Ends a snapshot whose state lacks truncated events. It is JSON white space, so every release can read the snapshot.
+PARTIAL_MARK = b"\t \t "
 
 log = logging.getLogger("annal")
 _random = random.SystemRandom()  # differs between forked processes, and leaves the application's generator alone
@@ -205,6 +207,7 @@ class Update:
         self.state = copy.deepcopy(self.initial)
         self.version = self.folded = self.restored = 0  # of the stream, of the last event folded, of the snapshot
         self.is_live, self.type_to_store = False, self.snapshot_type
+        self.is_partial = False
         request: dict[str, Any] = {"stream": self.stream}
         try:
             page = await _read_page(self.store, "load" if self.snapshot_every else "read_stream", request, deadline)
@@ -213,7 +216,9 @@ class Update:
         self.is_live, first_version = page.get("state", "live") == "live", page.get("first_version", 1)
         snapshot = page.get("snapshot")
         if not snapshot:
-            if (self.stream, "partial") not in self.notes and await self._is_truncated(first_version, deadline):
+            must_know = self.snapshot_every or (self.stream, "partial") not in self.notes
+            if must_know and await self._is_truncated(first_version, deadline):
+                self.is_partial = True
                 self._warn("partial", f"no snapshot was loaded, so the state lacks the events before {first_version}")
         elif not self._is_own(snapshot["type"]) or not self._restore(snapshot):
             # A snapshot without a type was stored by the application or an earlier release, for any default fold.
@@ -295,6 +300,12 @@ class Update:
             return False
         self.state = state
         self.folded = self.restored = snapshot["version"]
+        self.is_partial = stored.endswith(PARTIAL_MARK)
+        if self.is_partial:
+            fix = "store the correct state with snapshot_put()"
+            self._warn(
+                "partial", f"its snapshot was computed without the truncated events, so the state lacks them; {fix}"
+            )
         return True
 
     def _decode(self, data: bytes) -> Any:
@@ -311,7 +322,7 @@ class Update:
             raise TypeError(f"{problem}: {error}; {fix}") from error
         if not same:
             raise TypeError(f"{problem}: encoding and decoding the state changes its value; {fix}")
-        return data
+        return (data or b"null") + PARTIAL_MARK if self.is_partial else data
 
     async def _store_snapshot(self, data: bytes, timeout: float | None) -> None:
         try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 from uuid import UUID
 
 from ._errors import InvalidArgument
@@ -13,6 +13,7 @@ from ._log import log
 # The defaults of erase(), recognized by identity. None is rejected, so that an unset variable cannot erase more.
 DEFAULT_FIELDS: Sequence[str] = ["data", "metadata", "tags"]
 NO_MASK: Mapping[str, Any] = MappingProxyType({})
+NAMES_SHOWN = 10  # in a warning
 
 
 class _ErasureFields(NamedTuple):
@@ -42,8 +43,13 @@ class _ErasureFields(NamedTuple):
 class Erasure(_ErasureFields):
     """What was erased, or what a dry run would erase."""
 
-    masked: Mapping[str, int] = MappingProxyType({})
-    """For each path of a mask, the number of selected events that contain it. It is not an element of the tuple."""
+    # These are not elements of the tuple. They have no annotations, because pydantic would take those for its fields.
+    masked = cast("Mapping[str, int]", MappingProxyType({}))
+    """For each path of a mask, the number of selected events that contain it."""
+    unmatched = cast("int | None", None)
+    """The number of selected events that contain no path of the mask. None without a mask, or from release 1.0."""
+    streams_losing_state = cast("tuple[str, ...]", ())
+    """Truncated streams whose state cannot be computed without the erased snapshots."""
 
 
 class ErasureNode(NamedTuple):
@@ -93,22 +99,42 @@ def read_erasure(answers: Sequence[Mapping[str, Any]], pages: Sequence[Mapping[s
         any("next_unverified" not in page["remains"] for page in pages),
     )
     erasure.masked = {path: sum(one["masked"][path] for one in answers) for path in answers[0].get("masked", ())}
+    unmatched = [answer["remains"].get("unmatched") for answer in answers]
+    erasure.unmatched = None if None in unmatched else sum(unmatched)
+    erasure.streams_losing_state = _names(answers, "streams_losing_state")
     return erasure
 
 
 def check_matches(preview: Erasure, dry_run: bool) -> None:
-    """Warn of a mask's paths that no event contains. Unless this is only a dry run, reject a mask with no others."""
-    unmatched = [path for path, count in preview.masked.items() if count == 0]
-    if not unmatched or preview.events == 0:
-        return
-    problem = f"no selected event contains {' or '.join(map(repr, unmatched))}"
-    if len(unmatched) == len(preview.masked) and not dry_run:
+    """Warn of a mask's paths that any event lacks. Except in a dry run, reject a mask that matches nothing."""
+    events, counts = preview.events, preview.masked.items()
+    unused = " or ".join(repr(path) for path, count in counts if count == 0 < events)
+    problems = [f"no selected event contains {unused}"] if unused else []
+    if unused and not dry_run and not any(preview.masked.values()):
         raise InvalidArgument(
-            f"{problem}, so nothing was erased; check the mask's paths, or"
-            " if the values were in truncated or deleted events, erase those by version, without a mask",
+            f"{problems[0]}, so nothing was erased; check the mask's paths, pass allow_absent=True if they are"
+            " optional, or if the values were in truncated or deleted events, erase those by version, without a mask",
             {"argument": "mask"},
         )
-    log.warning("erase(): %s", problem)
+    problems += [f"{path!r} is absent from {events - n} of {events} events" for path, n in counts if 0 < n < events]
+    if preview.unmatched:
+        problems.append(f"no path matches {preview.unmatched} of {events} events")
+    if problems:
+        log.warning(
+            "erase(): %s. A value stays readable if it is stored under another name; mask former names too, and pass"
+            " allow_absent=True once the mask is complete",
+            "; ".join(problems),
+        )
+
+
+def warn_of_state_loss(erasure: Erasure) -> None:
+    if streams := erasure.streams_losing_state:
+        log.warning(
+            "erase(): this erasure destroys the snapshots that are the only state of truncated streams: %s%s;"
+            " keep them with keep_snapshots=True, or store cleaned copies afterward",
+            ", ".join(streams[:NAMES_SHOWN]),
+            " and others (see streams_losing_state)" if len(streams) > NAMES_SHOWN else "",
+        )
 
 
 def read_erasure_status(answer: Mapping[str, Any]) -> ErasureStatus:

@@ -8,10 +8,20 @@ from uuid import UUID
 
 from ._codecs import to_bytes
 from ._connection._calls import Calls
-from ._erasure import DEFAULT_FIELDS, NO_MASK, Erasure, ErasureStatus, check_matches, read_erasure, read_erasure_status
-from ._errors import AnnalError
+from ._erasure import (
+    DEFAULT_FIELDS,
+    NO_MASK,
+    Erasure,
+    ErasureStatus,
+    check_matches,
+    read_erasure,
+    read_erasure_status,
+    warn_of_state_loss,
+)
+from ._errors import AccessDenied, AnnalError, NotFound
 from ._events import Retention, new_id
 from ._log import log
+from ._placeholders import breaks_decoding
 from ._query import Query, check_erasable
 
 
@@ -82,6 +92,7 @@ class LifecycleCalls(Calls):
         versions: Sequence[int] | None = None,
         fields: Sequence[str] = DEFAULT_FIELDS,
         mask: Mapping[str, Any] = NO_MASK,
+        allow_absent: bool = False,
         replacement: Any = None,
         reason: str | None = None,
         keep_snapshots: bool = False,
@@ -96,7 +107,10 @@ class LifecycleCalls(Calls):
 
         `mask` maps JSON paths to placeholders, as in {"data.sender.name": "erased"}. Only these values are overwritten,
         and `fields` defaults to none. Raises InvalidArgument, and erases nothing, if the mask does not fit an event or
-        matches none."""
+        matches none, and warns if any event lacks a path. `allow_absent` declares that absent paths are expected.
+
+        Also warns if this client could not decode a masked event, or if a truncated stream loses its only state. A dry
+        run gives the same warnings."""
         if query is not None and not isinstance(query, Query):
             raise TypeError(f"invalid query {query!r}: expected a query(); to erase a stream, pass query(streams=…)")
         if fields is None:
@@ -121,6 +135,8 @@ class LifecycleCalls(Calls):
         request |= {"until": until, "stream": stream, "reason": reason}
         request |= {"keep_snapshots": keep_snapshots, "dry_run": dry_run}
         is_mask = "mask" in request["fields"]
+        if allow_absent and not is_mask:
+            raise ValueError("'allow_absent' requires 'mask'")
 
         async def send_pages(params: dict[str, Any]) -> list[Any]:
             needs = "erase_mask" if is_mask else "erase"
@@ -130,11 +146,15 @@ class LifecycleCalls(Calls):
                 sent.append(await self._end("erase", params, timeout, needs))
             return sent
 
-        if is_mask and not dry_run:  # a mistake on a later page must not leave the earlier ones masked
-            check_matches(read_erasure(await send_pages(request | {"dry_run": True})), dry_run)
-        answers = await send_pages(request)
-        if is_mask and dry_run:
+        tries_first = is_mask and not dry_run  # a mistake on a later page must not leave the earlier ones masked
+        answers = await send_pages(request | {"dry_run": True} if tries_first else request)
+        if not allow_absent:
             check_matches(read_erasure(answers), dry_run)
+        warn_of_state_loss(read_erasure(answers))
+        if is_mask and self._registry.decoders:
+            await self._check_placeholders(request, answers, timeout)
+        if tries_first:
+            answers = await send_pages(request)
         pages, last = [], answers[-1]
         while cursor := last["remains"].get("next_unverified"):
             request |= {"dry_run": True, "unverified_from": cursor}
@@ -144,6 +164,25 @@ class LifecycleCalls(Calls):
                 last = {"remains": {}}
             pages.append(last)
         return read_erasure(answers, pages)
+
+    async def _check_placeholders(self, request: dict[str, Any], answers: list[Any], timeout: float | None) -> None:
+        """Warn of each type that a mask makes undecodable, judging by the samples of its dry run."""
+        warned = set()
+        for position in (one for answer in answers for one in answer["remains"].get("samples", ())):
+            read = {"position": position, "consistency": {"at_least": position}}
+            try:
+                found = await self._call("read_event", read, timeout)
+            except (NotFound, AccessDenied):  # erasing requires no read grant
+                continue
+            (event,) = self._events({**found, "events": [found["event"]]})
+            decode = None if event.type in warned else self._registry.decoders.get(event.stored_type)
+            if decode and breaks_decoding(decode, event, request["replacement"], request["fields"]):
+                warned.add(event.type)
+                log.warning(
+                    "erase(): the upcaster or codec of %r rejects the event at position %d once it is masked; choose"
+                    " another placeholder, or make it accept such events",
+                    *(event.type, position),
+                )
 
     async def erasures(
         self,

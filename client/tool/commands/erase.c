@@ -22,7 +22,7 @@ struct arguments {
 	size_t positions, versions, ids_count;
 	struct annal_erase erase;
 	struct buffer replacement, mask;
-	bool dry_run, yes;
+	bool dry_run, yes, allow_absent;
 };
 
 /* ---- the command line ---- */
@@ -102,6 +102,8 @@ static void check(struct argp_state *state, struct arguments *arguments)
 	if (arguments->erase.until > 0 &&
 	    arguments->positions + arguments->ids_count + arguments->versions > 0)
 		argp_error(state, "--until requires a stream name or a query");
+	if (arguments->allow_absent && arguments->mask.size == 0)
+		argp_error(state, "--allow-absent requires --mask");
 	if (arguments->mask.size > 0 &&
 	    (arguments->replacement.size > 0 || (arguments->erase.fields & ANNAL_ERASE_DATA) != 0))
 		argp_error(state, "--mask cannot be combined with --replace or --fields data, "
@@ -126,6 +128,9 @@ static const struct tool_option options[] = {
 	{"mask", 0, "PATH[=JSON]",
 	 "Overwrite only this JSON value, by default with null; repeatable", .take = take_mask,
 	 .adds_up = true},
+	{"allow-absent", 0, NULL,
+	 "With --mask: accept events that lack its paths, without a warning",
+	 TOOL_FLAG(allow_absent)},
 	{"replace", 0, "DATA",
 	 "Replace the data instead of emptying it: text, @FILE, or - for stdin",
 	 TOOL_PAYLOAD(replacement)},
@@ -149,6 +154,9 @@ struct sum {
 	bool more_unverified;
 	json_t *missing;
 	json_t *masked; /* an object from paths to counts */
+	uint64_t unmatched;
+	bool lacks_unmatched; /* it is no mask, or the leader is too old to count */
+	json_t *losing_state; /* an object whose keys are stream names */
 };
 
 static void add_names(json_t *into, const json_t *names)
@@ -173,6 +181,9 @@ static void add(struct sum *sum, const struct annal_erasure *erasure)
 		tool_json_from_msgpack(span_of(erasure->remains.data, erasure->remains.size));
 
 	sum->events += erasure->events;
+	sum->unmatched += (uint64_t)json_integer_value(json_object_get(remains, "unmatched"));
+	sum->lacks_unmatched |= json_object_get(remains, "unmatched") == NULL;
+	add_names(sum->losing_state, json_object_get(remains, "streams_losing_state"));
 	sum->snapshots += erasure->snapshots;
 	if (sum->first_position == 0)
 		sum->first_position = erasure->first_position;
@@ -196,6 +207,7 @@ static void begin(struct sum *sum)
 			    .streams = json_object(),
 			    .types = json_object(),
 			    .masked = json_object(),
+			    .losing_state = json_object(),
 			    .unverified = json_object()};
 }
 
@@ -208,6 +220,7 @@ static void drop(struct sum *sum)
 	json_decref(sum->cursor);
 	json_decref(sum->missing);
 	json_decref(sum->masked);
+	json_decref(sum->losing_state);
 }
 
 static enum annal_code erase_all(struct tool *tool, struct annal_erase erase, struct sum *sum)
@@ -299,6 +312,30 @@ static void warn_of_snapshots(const struct sum *sum)
 					   : "");
 }
 
+static void warn_of_state_loss(const struct sum *sum)
+{
+	size_t count = json_object_size(sum->losing_state), shown = 0;
+	const char *name;
+	json_t *value;
+
+	if (count == 0)
+		return;
+	tool_complain(
+		"erase: warning: " ERASE_STATE_LOSS
+		". If these snapshots hold nothing to erase, pass --keep-snapshots. Otherwise, "
+		"save them with annal snapshot get, and store cleaned copies afterward:");
+	json_object_foreach(sum->losing_state, name, value)
+	{
+		if (shown++ == 10) {
+			fprintf(stderr, "  ... (--dry-run lists all %zu)\n", count);
+			break;
+		}
+		fputs("  ", stderr);
+		tool_print_cell(stderr, annal_text(name), 0);
+		fputs("\n", stderr);
+	}
+}
+
 static void print(struct tool *tool, struct sum *sum, bool dry_run)
 {
 	json_t *object = dry_run ? json_pack("{s:b}", "dry_run", true)
@@ -307,7 +344,11 @@ static void print(struct tool *tool, struct sum *sum, bool dry_run)
 	json_object_set_new(object, "events", tool_json_number(sum->events));
 	if (json_object_size(sum->masked) > 0)
 		json_object_set(object, "masked", sum->masked);
+	if (!sum->lacks_unmatched)
+		json_object_set_new(object, "unmatched", tool_json_number(sum->unmatched));
 	json_object_set_new(object, "snapshots", tool_json_number(sum->snapshots));
+	if (json_object_size(sum->losing_state) > 0)
+		json_object_set_new(object, "streams_losing_state", names_of(sum->losing_state));
 	if (!dry_run)
 		json_object_set_new(object, "position", tool_json_number(sum->position));
 	else if (sum->until > 0)
@@ -397,6 +438,7 @@ static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 		tool_complain("erase: note: no stored event matches the selection; check it for "
 			      "typos. The erasure still applies to matching events that were "
 			      "deleted but remain in backups or on disk");
+	warn_of_state_loss(sum);
 }
 
 /* ---- the command ---- */
@@ -441,8 +483,8 @@ static enum tool_exit run(struct tool *tool)
 		return status;
 	erase->dry_run = true;
 	enum annal_code code = erase_all(tool, *erase, &sum);
-	const bool is_unmatched =
-		code == ANNAL_OK && sum.events > 0 && tool_mask_warn_unmatched(sum.masked);
+	const bool is_unmatched = code == ANNAL_OK && sum.events > 0 && !arguments->allow_absent &&
+				  tool_mask_warn_absent(sum.masked, sum.events, sum.unmatched);
 
 	if (code == ANNAL_OK)
 		print_notes(erase, &sum);

@@ -5,6 +5,8 @@
 #include "client/tool/commands/commands.h"
 #include "client/tool/shared/output.h"
 
+#include <inttypes.h>
+
 /* Returns the length of the text before the first = that is not in a quoted key. */
 static size_t path_length(const char *text)
 {
@@ -53,20 +55,35 @@ void tool_mask_count(json_t *counts, struct span masked)
 	json_decref(page);
 }
 
-bool tool_mask_warn_unmatched(json_t *counts)
+bool tool_mask_warn_absent(json_t *counts, uint64_t events, uint64_t unmatched)
 {
 	const char *path = NULL;
 	json_t *count = NULL;
-	size_t unmatched = 0;
+	bool has_match = false;
+	bool has_absent = false;
 
 	json_object_foreach(counts, path, count)
 	{
-		if (json_integer_value(count) > 0)
-			continue;
-		tool_complain("erase: warning: no selected event contains the path '%s'", path);
-		unmatched++;
+		const uint64_t found = (uint64_t)json_integer_value(count);
+
+		if (found == 0)
+			tool_complain("erase: warning: no selected event contains the path '%s'",
+				      path);
+		else if (found < events)
+			tool_complain("erase: warning: the path '%s' is absent from %" PRIu64
+				      " of %" PRIu64 " events",
+				      path, events - found, events);
+		has_match |= found > 0;
+		has_absent |= found < events;
 	}
-	return unmatched > 0 && unmatched == json_object_size(counts);
+	if (has_match && unmatched > 0)
+		tool_complain("erase: warning: no path matches %" PRIu64 " of %" PRIu64 " events",
+			      unmatched, events);
+	if (has_absent)
+		tool_complain(
+			"erase: note: a value stays readable if it is stored under another name. "
+			"Mask former names too, and pass --allow-absent once the mask is complete");
+	return has_absent && !has_match;
 }
 
 void tool_mask_show(json_t *counts)

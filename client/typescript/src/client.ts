@@ -73,6 +73,7 @@ import {
 import { idToBytes, newId } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
 import { serializable, toBytes } from "./payload.js";
+import { checkPlaceholders } from "./placeholders.js";
 import { type Names, nameList, type Query, queryParam } from "./query.js";
 import { type ReadModel, ReadModelConsumer } from "./read-models/read-model.js";
 import { EventReader } from "./reader.js";
@@ -349,7 +350,8 @@ export class Client<Events = AnyEvents> {
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
     const request = eraseToWire(which, how);
     request.query &&= this.registry.expand(request.query);
-    const answers = await erasePages(request, (page, needs) => this.end("erase", page, options, needs));
+    const check = (samples: number[]) => checkPlaceholders(this.requests, samples, how, options);
+    const answers = await erasePages(request, (page, needs) => this.end("erase", page, options, needs), how, check);
     const pages: typeof answers = [];
     for (let last = answers.at(-1); last.remains.next_unverified; last = pages.at(-1)) {
       const rest = { ...request, dry_run: true, unverified_from: last.remains.next_unverified };

@@ -32,6 +32,8 @@ const BACKOFF_MAX = 1024;
 const OLD_LEADER_MS = 60_000; // before a leader that rejected a state check is sent another
 const NOTES_MAX = 4096;
 const DEFAULT_TYPE_PREFIX = "fold:";
+/** Ends a snapshot whose state lacks truncated events. It is JSON white space, so every release can read the snapshot. */
+const PARTIAL_MARK = Buffer.from("\t \t ");
 
 /** How to compute a state from the events of a stream. */
 export interface Fold<State, Event> {
@@ -170,6 +172,8 @@ interface Folded {
   /** The version of the snapshot that the state started from, or 0. */
   restored: number;
   isLive: boolean;
+  /** Whether the state lacks truncated events. */
+  isPartial?: boolean;
   /** The type for the next snapshot. */
   type: string;
 }
@@ -286,14 +290,15 @@ async function foldStream(
     if (note(requests, `${kind} ${stream}`)) warn(`update() of the truncated stream '${stream}': ${problem}`);
   };
   const read = (from: number) => requests.query("read_stream", { stream, from: wholeNumber(from, "from") }, options());
-  const result = { state: await initialState(how), version: 0, folded: 0, restored: 0, isLive: false, type };
+  const result: Folded = { state: await initialState(how), version: 0, folded: 0, restored: 0, isLive: false, type };
   let page = await unlessMissing(snapshotEvery > 0 ? requests.query("load", { stream }, options()) : read(1));
   if (page === null) return result;
   const { snapshot, first_version: firstVersion } = page;
   result.isLive = (page.state ?? "live") === "live";
   if (!snapshot) {
-    const isNew = firstVersion > 1 && !requests.machine.streamNotes.has(`partial ${stream}`);
-    if (isNew && (await isTruncated(requests, stream, page, options())))
+    const mustKnow = firstVersion > 1 && (snapshotEvery > 0 || !requests.machine.streamNotes.has(`partial ${stream}`));
+    result.isPartial = mustKnow && (await isTruncated(requests, stream, page, options()));
+    if (result.isPartial)
       warnOnce("partial", `no snapshot was loaded, so the state lacks the events before ${firstVersion}`);
   } else if (snapshot.type !== type || !(await restore(result, stream, snapshot, snapshotCodec))) {
     const isDefault = how.snapshotType === undefined && DefaultTypes.of(requests).includes(snapshot.type);
@@ -307,6 +312,11 @@ async function foldStream(
       page = await read(1);
       if (page.first_version !== firstVersion) return null;
     }
+  }
+  if (result.restored > 0 && PARTIAL_MARK.equals(snapshot.data.subarray(-PARTIAL_MARK.length))) {
+    result.isPartial = true;
+    const fix = "store the correct state with snapshotPut()";
+    warnOnce("partial", `its snapshot was computed without the truncated events, so the state lacks them; ${fix}`);
   }
   for (;;) {
     for (const event of await knownEvents(requests, page))
@@ -378,7 +388,8 @@ export async function update(
     const { state, version, folded, restored, isLive, type } = found;
     // The state is encoded first, because the decision may modify it.
     const due = snapshotEvery > 0 && folded - restored >= snapshotEvery;
-    const data = due ? await encodeSnapshot(stream, state, snapshotCodec) : null;
+    let data = due ? await encodeSnapshot(stream, state, snapshotCodec) : null;
+    if (data && found.isPartial) data = Buffer.concat([data.length > 0 ? data : Buffer.from("null"), PARTIAL_MARK]);
     snapshot = data ? { stream, version: wholeNumber(folded, "version"), data, type } : undefined;
     // A deletion and an undelete keep the version, so the stream's state is checked too.
     const checks = version > 0 ? [{ stream, expected_version: isLive ? "stream_exists" : "no_stream" }] : [];

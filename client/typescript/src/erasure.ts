@@ -25,9 +25,12 @@ export interface HowToErase {
   fields?: readonly ErasedField[];
   /**
    * JSON paths and their placeholders, as in `{ "data.sender.name": "erased" }`. Only these values are overwritten. If the
-   * mask does not fit an event or matches none, erase() throws InvalidArgument and erases nothing.
+   * mask does not fit an event or matches none, erase() throws InvalidArgument and erases nothing. It warns if any
+   * event lacks a path, or if this client could not decode a masked event.
    */
   mask?: Readonly<Record<string, unknown>>;
+  /** Declares that events may lack the mask's paths, which is then no error or warning. */
+  allowAbsent?: boolean;
   /** New data for the events, instead of empty data. */
   replacement?: unknown;
   /** Stored permanently, so it must not contain personal data. */
@@ -45,6 +48,10 @@ export interface Erasure {
   events: number;
   /** For each path of a mask, the number of selected events that contain it. */
   masked?: Record<string, number>;
+  /** The number of selected events that contain no path of the mask. Absent without a mask, or from release 1.0. */
+  unmatched?: number;
+  /** Truncated streams whose state cannot be computed without the erased snapshots. */
+  streamsLosingState?: string[];
   /** The number of streams whose snapshots were erased. */
   snapshots: number;
   /** The position at which the erasure takes effect, or 0 if nothing was erased. */
@@ -91,6 +98,7 @@ export interface ErasureStatus {
   positions: number[] | undefined;
 }
 
+const NAMES_SHOWN = 10; // in a warning
 const WAYS = ["query", "query,until", "positions", "ids", "stream,versions"];
 
 /** Rejects an undefined mask, which would erase everything, and a placeholder that JSON would omit with its path. */
@@ -117,8 +125,9 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
       "erase() requires exactly one of { query, until? }, { positions }, { ids } or { stream, versions }",
     );
   }
-  refuseUnknown(how, ["fields", "mask", "replacement", "reason", "keepSnapshots", "dryRun"], "erase()");
+  refuseUnknown(how, ["fields", "mask", "allowAbsent", "replacement", "reason", "keepSnapshots", "dryRun"], "erase()");
   const { fields, reason, keepSnapshots, dryRun } = how;
+  if (how.allowAbsent && !("mask" in how)) throw new TypeError("'allowAbsent' requires 'mask'");
   if ("fields" in how && !Array.isArray(fields)) {
     throw new TypeError(
       `'fields' cannot be ${fields}; list the fields to erase, or omit it to erase data, metadata and tags`,
@@ -138,25 +147,42 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   return { ...request, stream: which.stream, versions: whole(which.versions, "a version") };
 }
 
-/** Warns of a mask's paths that no event contains. Unless this is only a dry run, rejects a mask with no others. */
-function checkMatches({ masked = {}, events }: Erasure, isDryRun: boolean): void {
-  const unmatched = Object.keys(masked).filter((path) => masked[path] === 0);
-  if (unmatched.length === 0 || events === 0) return;
-  const problem = `no selected event contains '${unmatched.join("' or '")}'`;
-  if (unmatched.length === Object.keys(masked).length && !isDryRun) {
+/** Warns of a mask's paths that any event lacks. Unless this is only a dry run, rejects a mask that matches nothing. */
+function checkMatches({ masked = {}, events, unmatched }: Erasure, isDryRun: boolean): void {
+  const unused = Object.keys(masked).filter((path) => masked[path] === 0 && events > 0);
+  const problems = unused.length > 0 ? [`no selected event contains '${unused.join("' or '")}'`] : [];
+  if (unused.length > 0 && unused.length === Object.keys(masked).length && !isDryRun) {
     throw new InvalidArgument(
-      `${problem}, so nothing was erased; check the mask's paths, or ` +
+      `${problems[0]}, so nothing was erased; check the mask's paths, pass allowAbsent if they are optional, or ` +
         "if the values were in truncated or deleted events, erase those by version, without a mask",
       { argument: "mask" },
     );
   }
-  warn(`erase(): ${problem}`);
+  for (const [path, count] of Object.entries(masked))
+    if (count > 0 && count < events) problems.push(`'${path}' is absent from ${events - count} of ${events} events`);
+  if (unmatched) problems.push(`no path matches ${unmatched} of ${events} events`);
+  if (problems.length === 0) return;
+  warn(
+    `erase(): ${problems.join("; ")}. A value stays readable if it is stored under another name; ` +
+      "mask former names too, and pass allowAbsent once the mask is complete",
+  );
+}
+
+function warnOfStateLoss({ streamsLosingState: streams = [] }: Erasure): void {
+  if (streams.length === 0) return;
+  const others = streams.length > NAMES_SHOWN ? " and others (see streamsLosingState)" : "";
+  warn(
+    "erase(): this erasure destroys the snapshots that are the only state of truncated streams: " +
+      `${streams.slice(0, NAMES_SHOWN).join(", ")}${others}; keep them with keepSnapshots, or store cleaned copies afterward`,
+  );
 }
 
 /** Sends a request for each page of events. A mask is first tried on all pages, so that a mistake erases nothing. */
 export async function erasePages(
   request: Record<string, unknown>,
   send: (request: Record<string, unknown>, needs: string) => Promise<Answer>,
+  { allowAbsent }: HowToErase,
+  checkSamples: (positions: number[]) => Promise<void>,
 ): Promise<Answer[]> {
   const isMask = Array.isArray(request.fields) && request.fields.includes("mask");
   const needs = isMask ? "erase_mask" : "erase";
@@ -167,10 +193,13 @@ export async function erasePages(
     }
     return answers;
   };
-  if (!isMask) return sendAll(request);
-  const preview = await sendAll({ ...request, dry_run: true });
-  checkMatches(readErasure(preview), Boolean(request.dry_run));
-  return request.dry_run ? preview : sendAll(request);
+  const triesFirst = isMask && !request.dry_run;
+  const answers = await sendAll(triesFirst ? { ...request, dry_run: true } : request);
+  const samples = answers.flatMap((answer) => answer.remains.samples ?? []);
+  if (!allowAbsent) checkMatches(readErasure(answers), Boolean(request.dry_run));
+  warnOfStateLoss(readErasure(answers));
+  if (samples.length > 0) await checkSamples(samples);
+  return triesFirst ? sendAll(request) : answers;
 }
 
 /** Combines the responses to all requests of one erase() call. `pages` only list unverified snapshots. */
@@ -178,11 +207,14 @@ export function readErasure(answers: readonly Answer[], pages: readonly Answer[]
   const sum = (name: string) => answers.reduce((before, answer) => before + answer[name], 0);
   const count = (path: string): number => answers.reduce((before, answer) => before + answer.masked[path], 0);
   const names = (kind: string, of = answers) => [...new Set<string>(of.flatMap((each) => each.remains[kind] ?? []))];
+  const unmatched: number = answers.reduce((before, answer) => before + (answer.remains.unmatched ?? Number.NaN), 0);
   return {
     erasures: answers.map((answer) => answer.erasure).filter((number) => number !== null),
     events: sum("events"),
     masked: Object.fromEntries(Object.keys(answers[0].masked ?? {}).map((path) => [path, count(path)])),
+    ...(!Number.isNaN(unmatched) && { unmatched }),
     snapshots: sum("snapshots"),
+    streamsLosingState: names("streams_losing_state"),
     position: Math.max(...answers.map((answer) => Number(answer.position ?? 0))),
     until: answers.at(-1).until ?? undefined,
     streams: names("streams"),

@@ -586,6 +586,8 @@ static json_t *do_erase(json_t *request)
 		.dry_run = json_is_true(json_object_get(request, "dry_run"))};
 	struct annal_erasure erasure;
 
+	if (json_is_true(json_object_get(request, "allow_absent")))
+		erase.fields |= ANNAL_ERASE_ALLOW_ABSENT;
 	if (annal_erase(client, &erase, &erasure) != ANNAL_OK)
 		return NULL;
 	json_t *remains = values_from_wire(span_of(erasure.remains.data, erasure.remains.size));

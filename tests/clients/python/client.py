@@ -266,9 +266,11 @@ class Requests:
     def group_get(self, request):
         status = self.store.group_get(request["group"])._asdict()
         lists = {name: [one._asdict() for one in status[name]] for name in ("members", "parked_events")}
-        return some(status, "revision", "lease_ms", "max_attempts", "waiting", "leased", "parked", "halted") | lists | {
-            "delay_ms": status["delay_ms"]
-        }
+        return (
+            some(status, "revision", "lease_ms", "max_attempts", "waiting", "leased", "parked", "halted")
+            | lists
+            | {"delay_ms": status["delay_ms"]}
+        )
 
     def group_list(self, request):
         return [status.name for status in self.store.groups(request["prefix"])]
@@ -329,7 +331,7 @@ class Requests:
     def erase(self, request):
         which = {
             name: request[name]
-            for name in ("positions", "stream", "versions", "until", "dry_run", "replacement", "mask")
+            for name in ("positions", "stream", "versions", "until", "dry_run", "replacement", "mask", "allow_absent")
             if name in request
         }
         if "query" in request:

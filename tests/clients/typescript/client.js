@@ -285,10 +285,15 @@ const requests = {
     return { ...found, max_age_s: found.maxAgeS ?? null, max_count: found.maxCount ?? null };
   },
 
-  async erase({ query: items, until, positions, stream, versions, dry_run: dryRun, replacement, mask }) {
+  async erase({ query: items, until, positions, stream, versions, dry_run: dryRun, replacement, mask, allow_absent }) {
     const single = positions === undefined ? { stream, versions } : { positions };
     const which = items === undefined ? single : { query: query(items), until };
-    const found = await store.erase(which, { reason: "a test", dryRun, replacement, ...(mask && { mask }) });
+    const found = await store.erase(which, {
+      reason: "a test",
+      dryRun,
+      replacement,
+      ...(mask && { mask, allowAbsent: allow_absent }),
+    });
     const [told] = found.erasures.length > 0 ? await store.erasures({ limit: 1 }) : [];
     const hidden = told === undefined ? null : told.nodes.every((node) => node.hidden);
     return { events: found.events, streams: found.streams, missing: found.missing, hidden };

@@ -1,5 +1,6 @@
 """Masks: mistakes erase nothing, and masks work with snapshots, retries, pages, HTTP and restores."""
 
+import itertools
 import json
 import pathlib
 import sys
@@ -108,6 +109,41 @@ class MaskTest(ToolCase):
         self.assertIn("x=y", done.err)
         self.assertEqual(self.stored(self.first), [b'{"name": "a=b", "total": 1.10}', b'{"ip": null}', []])
         self.assertEqual(self.good("erasures", *done.json()["erasures"]).json()["fields"], ["tags", "mask"])
+
+    def test_the_cli_warns_of_absent_paths_unless_they_are_allowed(self):
+        self.add(b'{"caller": "Anna"}')
+        erase = ("erase", self.stream, "--mask", "data.name")
+        for words, unmatched in (["--dry-run"], 1), (["--yes"], 1), (["--mask", "metadata.ip", "--yes"], 0):
+            done = self.good(*erase, *words)
+            self.assertEqual(done.json()["unmatched"], unmatched)
+            self.assertIn("'data.name' is absent from 1 of 2", done.err)
+        self.assertNotIn("warning", self.good(*erase, "--versions", 2, "--allow-absent", "--yes").err)
+        self.bad(USAGE, "--mask", "erase", self.stream, "--allow-absent", "--yes")
+
+    def test_exactly_the_streams_that_lose_their_state_are_named(self):
+        def has_state(stream):
+            return self.client.call("load", {"stream": stream})["snapshot"] is not None
+
+        tag, truncated = self.stream, []
+        for snapshots, before, erased in itertools.product(([], [1], [3], [2, 4]), range(1, 6), range(1, 5)):
+            stream = self.new_stream("Account")
+            self.append(self.client, stream, events=[event(tags=[tag] * (n == erased)) for n in range(1, 5)])
+            for version in snapshots:
+                self.client.call("snapshot_put", {"stream": stream, "version": version, "data": b"1"})
+            if before > 1:
+                self.client.call("stream_truncate", {"stream": stream, "before": before})
+                truncated += [stream] * has_state(stream)
+        self.client.call("stream_delete", {"stream": self.stream})
+        self.append(self.client, self.stream, events=[event(tags=[tag])])
+        self.client.call("snapshot_put", {"stream": self.stream, "version": 2, "data": b"1"})
+        erase = ("erase", "--tag", tag)
+        self.assertNotIn("streams_losing_state", self.good(*erase, "--keep-snapshots", "--dry-run").json())
+        runs = [self.good(*erase, "--dry-run"), self.good(*erase, "--yes")]
+        lost = [stream for stream in truncated if not has_state(stream)]
+        self.assertTrue(0 < len(lost) < len(truncated))
+        for run in runs:
+            self.assertEqual(run.json()["streams_losing_state"], lost)
+            self.assertIn(lost[0], run.err)
 
     def test_a_mistake_on_a_later_page_erases_nothing(self):
         self.add(INVOICE, 4096)

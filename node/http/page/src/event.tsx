@@ -269,7 +269,12 @@ class EventLine extends Component<LineProps, { open: boolean }> {
               </a>
             ))}
           </span>
-          {!open && <span class="brief mono">{erased ? "erased" : <Plain text={brief(event)} />}</span>}
+          {!open && (
+            <span class="brief mono">
+              {erased && <em>erased </em>}
+              <Plain text={brief(event)} />
+            </span>
+          )}
         </div>
         {open && <EventDetails event={event} erased={erased} />}
       </li>

@@ -1,0 +1,53 @@
+"""Tries a mask on a copy of an event, to warn of placeholders that the client's upcaster or codec would reject."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from ._codecs import Upcast, from_bytes, to_bytes
+from ._events import Event
+from ._registry import Decoder, Envelope
+
+# A quoted key, [] or a plain key. The node has already validated the path.
+_STEP = re.compile(r'"(?:[^"\\]|\\.)*"|\[\]|[^.\["]+')
+
+
+def _overwrite(value: Any, steps: Sequence[str], placeholder: Any) -> Any:
+    if not steps:
+        return placeholder
+    if steps[0] == "[]":
+        return [_overwrite(one, steps[1:], placeholder) for one in value] if isinstance(value, list) else value
+    key = json.loads(steps[0]) if steps[0].startswith('"') else steps[0]
+    if isinstance(value, dict) and key in value:
+        return {**value, key: _overwrite(value[key], steps[1:], placeholder)}
+    return value
+
+
+def _masked(stored: bytes, field: str, mask: Mapping[str, Any]) -> bytes:
+    for path, placeholder in mask.items():
+        first, *steps = _STEP.findall(path)
+        if first == field:
+            stored = to_bytes(_overwrite(from_bytes(stored, "the event", field), steps, placeholder))
+    return stored
+
+
+def _accepts(decode: Upcast, event: Event, mask: Mapping[str, Any], metadata: bytes) -> bool:
+    try:
+        data = from_bytes(_masked(event.data_bytes, "data", mask), event, "data")
+        if isinstance(decode, Decoder):
+            decode(data, Envelope(event.stored_type, _masked(metadata, "metadata", mask), event.erased or bool(mask)))
+        else:
+            decode(data)
+    except Exception:
+        return False
+    return True
+
+
+def breaks_decoding(decode: Upcast, event: Event, mask: bytes, fields: Sequence[str]) -> bool:
+    """Return whether the mask makes the event undecodable, or fails to correct an earlier mask that has."""
+    if not event.data_bytes or not (event.erased or _accepts(decode, event, {}, event.metadata_bytes)):
+        return False
+    return not _accepts(decode, event, json.loads(mask), b"" if "metadata" in fields else event.metadata_bytes)
