@@ -69,6 +69,24 @@ void activity_release(struct activity *activity)
 	memory_free(activity);
 }
 
+static bool may_use_reserve(const struct activity *activity)
+{
+	return activity->number != 0 && activity->output_bytes < 2 * LIMIT_OUT_QUEUE_BYTES &&
+	       activity->activities->output_bytes < LIMIT_NODE_OUTPUT_BYTES;
+}
+
+bool activity_has_room(const struct activity *activity)
+{
+	return activity->activities->output_bytes <
+		       LIMIT_NODE_OUTPUT_BYTES - LIMIT_OUTPUT_RESERVE_BYTES ||
+	       may_use_reserve(activity);
+}
+
+bool activity_must_yield(const struct activity *activity)
+{
+	return activity->activities->is_room_awaited && !may_use_reserve(activity);
+}
+
 void activity_counters_add(struct activity_counters *sum, const struct activity_counters *more)
 {
 	sum->requests += more->requests;

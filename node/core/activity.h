@@ -9,8 +9,17 @@
 #define NODE_ACTIVITY_H
 
 #include "base/hash_table.h"
+#include "base/limits.h"
 #include "base/list.h"
 #include "base/workers.h"
+
+/*
+ * The ceiling on the output that all clients together have not read. Above it, only small output is produced, and connections
+ * that read nothing are closed if others wait. Its last part is reserved for accounts that hold little.
+ */
+#define LIMIT_NODE_OUTPUT_BYTES    (512 * MIB)
+#define LIMIT_OUTPUT_RESERVE_BYTES (64 * MIB)
+#define LIMIT_SMALL_OUTPUT_BYTES   (LIMIT_PRESSED_OUT_BYTES / 2)
 
 struct activity_counters {
 	uint64_t requests, request_bytes, response_bytes; /* of clients that are connected here */
@@ -23,7 +32,7 @@ struct activity {
 	struct activity_counters used;
 	uint32_t writes_waiting; /* for their turn to enter the log */
 	uint32_t references;
-	uint64_t unsent_bytes;
+	uint64_t output_bytes; /* of buffers that have not been sent completely */
 	struct work_lane lane; /* any thread, through base/workers.h */
 	/* These belong to node/read/read_queue.c. */
 	uint64_t read_bytes; /* reserved for running reads */
@@ -32,6 +41,7 @@ struct activity {
 	/* These belong to node/subscribe/. */
 	TAILQ_HEAD(, subscription) replays;
 	TAILQ_ENTRY(activity) in_replays;
+	uint64_t fan_out_iteration, fan_out_bytes;
 	struct write_share *writes;    /* belongs to node/write/ */
 	LIST_HEAD(, session) sessions; /* belongs to node/net/session.c */
 	struct activities *activities;
@@ -47,6 +57,10 @@ struct activities {
 	LIST_HEAD(, activity) all;
 	struct hash_table accounts;
 	struct activity_counters departed;
+	uint64_t output_bytes;
+	uint64_t flushes_queued,
+		flushes_done; /* of connections with output, which are served in order */
+	bool is_room_awaited; /* some output waits because of the ceiling */
 };
 
 /* Returns a new record for an anonymous connection, with one reference. */
@@ -62,6 +76,18 @@ static inline struct activity *activity_hold(struct activity *activity)
 	return activity;
 }
 
+/* Replaces *counted, one holder's part of the account's output, with `bytes`. */
+static inline void activity_count_output(struct activity *activity, size_t *counted, size_t bytes)
+{
+	activity->output_bytes = activity->output_bytes - *counted + bytes;
+	activity->activities->output_bytes = activity->activities->output_bytes - *counted + bytes;
+	*counted = bytes;
+}
+
+/* Returns whether the ceiling allows more than small output for this account. */
+bool activity_has_room(const struct activity *activity);
+/* Returns whether the account's clients that read nothing must be disconnected, because other output waits for memory. */
+bool activity_must_yield(const struct activity *activity);
 void activity_release(struct activity *activity);
 void activity_counters_add(struct activity_counters *sum, const struct activity_counters *more);
 

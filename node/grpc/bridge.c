@@ -246,6 +246,7 @@ static void on_output(void *arg, struct buffer *out)
 	} else if (!bridge->has_head) {
 		take_head(bridge, out);
 	} else {
+		call_set_activity(bridge->call, bridge->session);
 		call_send_bytes(bridge->call, buffer_span(out));
 		bridge->body_left -= out->size;
 	}
@@ -273,6 +274,9 @@ static void on_messages(void *arg, struct buffer *messages)
 	if (bridge->call != NULL)
 		session_set_unsent(bridge->session,
 				   call_unsent(bridge->call) + http->holds(bridge->translator));
+	/* on_turn tells the session when the output has been sent. */
+	if (session_unsent(bridge->session) > LIMIT_SMALL_OUTPUT_BYTES)
+		on_dirty(bridge);
 }
 
 /* The connection counts and holds back incomplete input, and a bridge has only one request at a time. */

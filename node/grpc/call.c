@@ -144,6 +144,19 @@ struct buffer *grpc_send_begin(struct grpc_call *call)
 	return &call->out;
 }
 
+void call_set_activity(struct grpc_call *call, const struct session *session)
+{
+	if (call->activity == NULL)
+		call->activity = activity_hold(session_activity(session));
+}
+
+/* A buffer that has been sent in part counts in full. */
+static void count_output(struct grpc_call *call)
+{
+	if (call->activity != NULL)
+		activity_count_output(call->activity, &call->out_counted, call->out.size);
+}
+
 /* Sends the output from message_at on. */
 static void commit_output(struct grpc_call *call)
 {
@@ -155,6 +168,9 @@ static void commit_output(struct grpc_call *call)
 	}
 	call->host->output_bytes += size;
 	call->host->node->unsent_bytes += size;
+	if (call->link != NULL)
+		call_set_activity(call, grpc_session(call));
+	count_output(call);
 	stream_respond(call);
 }
 
@@ -191,6 +207,7 @@ void call_sent(struct grpc_call *call, size_t bytes)
 		buffer_consume(&call->out, call->out_sent);
 		call->out_sent = 0;
 	}
+	count_output(call);
 	queue_if_drained(call);
 }
 
@@ -545,6 +562,9 @@ static void free_call(struct grpc_call *call)
 	buffer_close(&call->out);
 	buffer_close(&call->trailers);
 	buffer_close(&call->response_fields);
+	count_output(call);
+	if (call->activity != NULL)
+		activity_release(call->activity);
 	memory_free(call);
 }
 

@@ -251,6 +251,7 @@ static void check_output(struct grpc_call *call, bool others_move)
 			  (!others_move || nghttp2_session_get_stream_remote_window_size(
 						   host->http2, call->stream_id) <= 0);
 	bool is_over = host_is_backlogged(host) ||
+		       (call->activity != NULL && activity_must_yield(call->activity)) ||
 		       (call->is_http && call_unsent(call) > host->node->settings.out_queue_bytes);
 
 	call->stalled_checks = is_stalled ? call->stalled_checks + 1 : 0;
@@ -398,6 +399,7 @@ static struct translator *begin(struct node *node, struct session *session,
 	channel->sink.host.is_plain_refused = session_is_refused(session);
 	streams_open(&channel->sink);
 	session_set_client(session, span_of_string("gRPC"));
+	session_usage(session)->is_internal = true; /* the sessions of its calls count instead */
 	return channel;
 }
 

@@ -90,6 +90,8 @@ struct grpc_call {
 	/* Output. */
 	struct buffer out;
 	size_t out_sent, message_at;
+	struct activity *activity; /* that `out` counts toward; one reference; may be NULL */
+	size_t out_counted;
 	struct buffer trailers; /* each name and value ends with a zero */
 	bool responding;        /* the response headers were submitted */
 	bool deferred;          /* nghttp2 is waiting for more output */
@@ -137,6 +139,8 @@ void call_schedule(struct grpc_call *call);
 void call_serve(struct grpc_call *call);
 void call_set_deadline(struct grpc_call *call, int64_t timeout_ms);
 void call_receive(struct grpc_call *call, struct span bytes);
+/* Counts the call's output toward the session's account, unless the call already has one. */
+void call_set_activity(struct grpc_call *call, const struct session *session);
 /* Sends bytes without a message's prefix. */
 void call_send_bytes(struct grpc_call *call, struct span bytes);
 /* The transport has sent this many bytes from the front of the output. */

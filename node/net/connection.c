@@ -18,6 +18,7 @@
 #include <uv.h>
 
 #define REFUSED_MS 1000 /* within which one that is refused may say that it speaks HTTP */
+#define TURN_MS    25   /* for translating, encrypting and sending in one iteration of the loop */
 #define TOO_MANY   "this node has reached its connection limit"
 
 static void mark_dirty(struct connection *connection);
@@ -227,9 +228,12 @@ static size_t untranslated(const struct connection *connection)
 
 static void tell_unsent(struct connection *connection)
 {
-	if (connection->session != NULL)
-		session_set_unsent(connection->session,
-				   unsent(connection) + untranslated(connection));
+	size_t held = connection->sending.bytes + connection->pending.bytes;
+
+	if (connection->session == NULL)
+		return;
+	session_set_retained(connection->session, held - unsent(connection));
+	session_set_unsent(connection->session, unsent(connection) + untranslated(connection));
 }
 
 static void clear_sent(struct connection *connection)
@@ -445,13 +449,10 @@ static void on_closed(uv_handle_t *handle)
 
 static void unlink_dirty(struct connection *connection)
 {
-	struct connection **link = &connection->connections->dirty;
-
-	while (connection->dirty && *link != connection)
-		link = &(*link)->dirty_next;
-	if (connection->dirty)
-		*link = connection->dirty_next;
-	connection->dirty = false;
+	if (!TAILQ_IS_LINKED(connection, in_dirty))
+		return;
+	TAILQ_UNLINK(&connection->connections->dirty, connection, in_dirty);
+	connection->connections->node->activities.flushes_done++;
 }
 
 /* The session ends before the state changes, so that what it does at its end finds an ordinary connection. */
@@ -539,13 +540,12 @@ static void mark_dirty(struct connection *connection)
 {
 	struct connections *connections = connection->connections;
 
-	if (connection->dirty || connection->state == CONNECTION_GONE)
+	if (TAILQ_IS_LINKED(connection, in_dirty) || connection->state == CONNECTION_GONE)
 		return;
-	if (connections->dirty == NULL)
+	if (TAILQ_EMPTY(&connections->dirty))
 		uv_idle_start(&connections->turn, on_turn);
-	connection->dirty = true;
-	connection->dirty_next = connections->dirty;
-	connections->dirty = connection;
+	connections->node->activities.flushes_queued++;
+	TAILQ_INSERT_TAIL(&connections->dirty, connection, in_dirty);
 }
 
 /* A connection that is closing says no more than what was written before. */
@@ -562,20 +562,22 @@ static void flush_translator(struct connection *connection)
 }
 
 /*
- * The loop has handled all that came. A connection that becomes dirty in here is looked at after the next poll,
- * which does not wait then.
+ * Serves the dirty connections in order. Those that become dirty meanwhile, or are left after TURN_MS, are served after the next
+ * poll, which then does not wait.
  */
 static void on_turn(uv_idle_t *turn)
 {
 	struct connections *connections = turn->data;
-	struct connection *connection = connections->dirty, *next;
+	int64_t until_ms = clock_monotonic_ms() + TURN_MS;
+	const struct activities *output = &connections->node->activities;
+	uint64_t due = output->flushes_queued;
 
-	connections->dirty = NULL;
 	connections->handshakes = 0;
 	read_budget_renew(&connections->reads);
-	for (; connection != NULL; connection = next) {
-		next = connection->dirty_next;
-		connection->dirty = false;
+	while (output->flushes_done < due) {
+		struct connection *connection = TAILQ_FIRST(&connections->dirty);
+
+		unlink_dirty(connection);
 		connection_check(connection);
 		take_held(connection);
 		if (connection->session != NULL && connection->ended)
@@ -585,8 +587,10 @@ static void on_turn(uv_idle_t *turn)
 		flush_translator(connection);
 		send_pending(connection);
 		settle(connection);
+		if (clock_monotonic_ms() >= until_ms)
+			break;
 	}
-	if (connections->dirty == NULL)
+	if (TAILQ_EMPTY(&connections->dirty))
 		uv_idle_stop(&connections->turn);
 }
 
@@ -604,7 +608,9 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 		session_fail(connection->session, STATUS_OVERLOADED, TOO_MANY);
 	} else if (connection_is_out_stuck(connection, unsent(connection), now_ms)) {
 		log_info("connection", "disconnected a client because it stopped reading responses",
-			 "unsent=%zu", unsent(connection));
+			 "peer=%s unsent=%zu", connection->name, unsent(connection));
+		if (connection->connections->node->activities.is_room_awaited)
+			socket_discard_on_close(&connection->tcp);
 		connection->connections->node->counters->connections_cut++;
 		end_connection(connection);
 	} else if (connection_is_in_stuck(connection, now_ms)) {
@@ -620,15 +626,6 @@ static void end_if_stuck(struct connection *connection, int64_t now_ms)
 	}
 }
 
-/* Whoever has shown the cluster's certificate may do everything: until that is taken out of the key. */
-static void end_if_left(struct connection *connection)
-{
-	if (connection->state == CONNECTION_OPEN &&
-	    tls_identity_has_left(connection->connections->node->identity, connection->tls))
-		session_fail(connection->session, STATUS_UNAUTHENTICATED,
-			     "the cluster key was replaced: reconnect with the new key");
-}
-
 static void on_check(uv_timer_t *timer)
 {
 	struct connections *connections = timer->data;
@@ -638,12 +635,11 @@ static void on_check(uv_timer_t *timer)
 	for (struct connection *connection = LIST_FIRST(&connections->all); connection != NULL;
 	     connection = next) {
 		next = LIST_NEXT(connection, entry);
-		if (connection->tls != NULL) {
-			tls_rest(connection->tls);
-			end_if_left(connection);
-		}
+		connection_trim(connection);
+		connection_end_if_left(connection);
 		end_if_stuck(connection, now_ms);
 	}
+	sessions_offer_room(connections->node);
 	if (LIST_EMPTY(&connections->all))
 		uv_timer_stop(timer);
 }
@@ -656,6 +652,7 @@ struct connections *connections_new(struct node *node)
 
 	connections->node = node;
 	connections->receive = memory_alloc(CONNECTION_RECEIVE_BYTES);
+	TAILQ_INIT(&connections->dirty);
 	read_budget_init(&connections->reads);
 	uv_idle_init(node->loop, &connections->turn);
 	uv_timer_init(node->loop, &connections->check);
@@ -679,7 +676,7 @@ static void on_connections_closed(uv_handle_t *handle)
 
 void connections_free(struct connections *connections)
 {
-	ASSERT(LIST_EMPTY(&connections->all) && connections->dirty == NULL);
+	ASSERT(LIST_EMPTY(&connections->all) && TAILQ_EMPTY(&connections->dirty));
 	uv_close((uv_handle_t *)&connections->turn, on_connections_closed);
 	uv_close((uv_handle_t *)&connections->check, on_connections_closed);
 }
@@ -763,11 +760,6 @@ void connections_refuse(struct connections *connections, int fd, uint32_t at_onc
 	connections->refused++;
 	connection->linger_until_ms = clock_monotonic_ms() + REFUSED_MS;
 	set_reading(connection, true);
-}
-
-uint32_t connections_count(const struct connections *connections)
-{
-	return connections->count;
 }
 
 void connections_stop_reading(struct connections *connections)

@@ -37,7 +37,7 @@ struct connection {
 	bool begun; /* the first byte of what is said has come: behind a handshake, where there is one */
 	uint8_t preface_seen; /* bytes of "PRI" that have arrived before the protocol is known */
 	bool paused;          /* the session wants nothing more for now */
-	bool reading, writing, dirty;
+	bool reading, writing;
 	bool yields;           /* the next read waits for the next loop iteration */
 	bool ended;            /* the other side sends no more */
 	bool broken;           /* nothing can be sent any more */
@@ -47,12 +47,13 @@ struct connection {
 	uint64_t written;      /* bytes given to the socket in all */
 	struct read_share reads;
 	struct pace in_pace, out_pace;
+	struct pace last_read; /* when the client last took any of the output that waits for it */
 	uint64_t last_message; /* number of the message that in_pace is about */
 	int64_t linger_until_ms;
 	int64_t stranger_since_ms; /* a login is wanted since then; 0: it is not, or there was one */
 	char name[SOCKET_NAME_BYTES]; /* of the other side */
 	LIST_ENTRY(connection) entry;
-	struct connection *dirty_next;
+	TAILQ_ENTRY(connection) in_dirty;
 };
 
 struct connections {
@@ -61,7 +62,7 @@ struct connections {
 	uv_timer_t check;
 	unsigned handles;
 	LIST_HEAD(, connection) all;
-	struct connection *dirty;
+	TAILQ_HEAD(, connection) dirty;
 	uint32_t count, refused;
 	bool done_reading; /* the node stops */
 	struct read_budget reads;
@@ -109,6 +110,10 @@ bool connection_is_in_stuck(struct connection *connection, int64_t now_ms);
 bool connection_is_out_stuck(struct connection *connection, size_t unsent, int64_t now_ms);
 struct output_progress connection_output_progress(const struct connection *connection,
 						  size_t unsent);
+/* Frees the large buffers that the connection is not using. */
+void connection_trim(struct connection *connection);
+/* Ends a node's connection if its certificate has been removed from the cluster key. */
+void connection_end_if_left(struct connection *connection);
 /* One of too many that has encrypted to ask for what is free, and does not ask. */
 bool connection_is_refused_and_silent(const struct connection *connection, int64_t now_ms);
 /* A login is wanted, and nobody has logged in; and that for too long. */

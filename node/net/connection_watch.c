@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/limits.h"
+#include "base/tls/identity.h"
 #include "base/tls/tls.h"
 #include "node/core/core.h"
 #include "node/net/listener.h"
@@ -47,6 +48,31 @@ uint32_t connections_requests_in_flight(const struct connections *connections)
 	return requests;
 }
 
+uint32_t connections_count(const struct connections *connections)
+{
+	return connections->count;
+}
+
+void connection_end_if_left(struct connection *connection)
+{
+	if (connection->tls != NULL && connection->state == CONNECTION_OPEN &&
+	    tls_identity_has_left(connection->connections->node->identity, connection->tls))
+		session_fail(connection->session, STATUS_UNAUTHENTICATED,
+			     "the cluster key was replaced: reconnect with the new key");
+}
+
+void connection_trim(struct connection *connection)
+{
+	output_trim(&connection->sending.spare);
+	output_trim(&connection->pending.spare);
+	if (connection->session != NULL)
+		session_trim(connection->session);
+	if (connection->tls != NULL) {
+		tls_rest(connection->tls);
+		output_trim(tls_output(connection->tls));
+	}
+}
+
 #define HANDSHAKES_MS 20 /* of one turn of the loop */
 
 bool connection_must_wait(const struct connection *connection)
@@ -76,12 +102,30 @@ bool connection_is_in_stuck(struct connection *connection, int64_t now_ms)
 				session_message_bytes(connection->session), slowest, now_ms);
 }
 
+/* Returns whether the client has read nothing for a while, and holds memory that other output waits for. */
+static bool blocks_others(struct connection *connection, size_t unsent, int64_t now_ms)
+{
+	const struct session *session = connection->session;
+
+	if (unsent == 0 || session == NULL || session_serves_node(session)) {
+		connection->last_read.since_ms = 0;
+		return false;
+	}
+	uint64_t sent = connection_output_progress(connection, unsent).sent;
+
+	if (connection->last_read.since_ms == 0 || sent != connection->last_read.bytes)
+		connection->last_read = (struct pace){.since_ms = now_ms, .bytes = sent};
+	return now_ms - connection->last_read.since_ms > LIMIT_HANDSHAKE_MS &&
+	       activity_must_yield(session_activity(session));
+}
+
 bool connection_is_out_stuck(struct connection *connection, size_t unsent, int64_t now_ms)
 {
 	size_t limit = connection->connections->node->settings.out_queue_bytes;
 	bool over = unsent > limit || (connection->state == CONNECTION_CLOSING && unsent > 0);
 
-	return pace_is_too_slow(&connection->out_pace, over,
+	return blocks_others(connection, unsent, now_ms) ||
+	       pace_is_too_slow(&connection->out_pace, over,
 				connection->written + connection->pending.bytes - unsent,
 				CONNECTION_SLOWEST, now_ms);
 }

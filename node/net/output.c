@@ -5,8 +5,8 @@
 #include "base/limits.h"
 #include "node/core/page_pool.h"
 
-#define COPIED_BYTES (4 * KIB)   /* up to this size a copy costs less than a buffer of its own */
-#define SPARE_BYTES  (256 * KIB) /* larger memory is not kept for one connection */
+#define COPIED_BYTES (4 * KIB) /* up to this size a copy costs less than a buffer of its own */
+#define IDLE_BYTES   (16 * KIB)
 
 void output_init(struct output *output)
 {
@@ -49,7 +49,7 @@ void output_add(struct output *output, struct buffer *from)
 
 static bool fits_spare(const struct output *output, const struct buffer *part)
 {
-	return part->capacity <= SPARE_BYTES && part->capacity > output->spare.capacity;
+	return part->capacity <= OUTPUT_SPARE_BYTES && part->capacity > output->spare.capacity;
 }
 
 void output_clear(struct output *output, struct page_pool *pages)
@@ -67,6 +67,12 @@ void output_clear(struct output *output, struct page_pool *pages)
 	}
 	output->count = 0;
 	output->bytes = 0;
+}
+
+void output_trim(struct buffer *buffer)
+{
+	if (buffer->size == 0 && buffer->capacity > IDLE_BYTES)
+		buffer_close(buffer);
 }
 
 uint32_t output_spans(const struct output *output, size_t skipped, struct span spans[OUTPUT_PARTS])

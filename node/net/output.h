@@ -6,8 +6,10 @@
 #define NODE_OUTPUT_H
 
 #include "base/buffer.h"
+#include "base/limits.h"
 
-#define OUTPUT_PARTS 32u
+#define OUTPUT_PARTS       32u
+#define OUTPUT_SPARE_BYTES (256 * KIB) /* the largest empty buffer that a connection keeps */
 
 struct page_pool;
 
@@ -25,6 +27,8 @@ void output_close(struct output *output);
 void output_add(struct output *output, struct buffer *from);
 /* Everything was sent. The memory of large buffers goes to `pages`. */
 void output_clear(struct output *output, struct page_pool *pages);
+/* Frees a buffer that is empty, unless it is small enough for every idle connection to keep one. */
+void output_trim(struct buffer *buffer);
 /* The bytes behind the first `skipped` ones as spans; returns how many spans, OUTPUT_PARTS at most. */
 uint32_t output_spans(const struct output *output, size_t skipped, struct span spans[OUTPUT_PARTS]);
 

@@ -18,6 +18,7 @@
 #include "node/core/core.h"
 #include "node/net/error_answer.h"
 #include "node/net/input_budget.h"
+#include "node/net/output.h"
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -86,7 +87,7 @@ static void session_check(const struct session *session)
 static void leave_activity(struct session *session)
 {
 	LIST_REMOVE(session, in_activity);
-	session->activity->unsent_bytes -= session->unsent;
+	activity_count_output(session->activity, &session->counted, 0);
 	activity_release(session->activity);
 }
 
@@ -98,7 +99,7 @@ void session_set_activity(struct session *session, struct activity *account)
 	if (session->activity != NULL)
 		leave_activity(session);
 	session->activity = activity;
-	activity->unsent_bytes += session->unsent;
+	activity_count_output(activity, &session->counted, session->unsent + session->retained);
 	LIST_INSERT_HEAD(&activity->sessions, session, in_activity);
 }
 
@@ -194,9 +195,9 @@ static void count_unsent(struct session *session)
 
 	ASSERT(node->unsent_bytes >= session->unsent);
 	node->unsent_bytes -= session->unsent;
-	session->activity->unsent_bytes -= session->unsent;
 	session->unsent = session->out.size + session->given;
-	session->activity->unsent_bytes += session->unsent;
+	activity_count_output(session->activity, &session->counted,
+			      session->unsent + session->retained);
 	node->unsent_bytes += session->unsent;
 }
 
@@ -229,6 +230,14 @@ static void hand_over(struct session *session)
 {
 	if (session->out.size > 0)
 		give(session, &session->out);
+	/* A transport that copies leaves the buffer here, where no limit counts it. */
+	if (session->out.capacity > OUTPUT_SPARE_BYTES)
+		buffer_close(&session->out);
+}
+
+void session_trim(struct session *session)
+{
+	output_trim(&session->out);
 }
 
 static void begin_output(struct session *session, uint32_t elements, uint64_t type)
@@ -362,7 +371,12 @@ size_t session_unsent(const struct session *session)
 
 bool session_is_pressed(const struct session *session)
 {
-	return session->node->unsent_bytes > LIMIT_NODE_UNSENT_BYTES;
+	return session->node->unsent_bytes > LIMIT_NODE_UNSENT_BYTES || !session_has_room(session);
+}
+
+bool session_has_room(const struct session *session)
+{
+	return activity_has_room(session->activity) || session->input.of_node;
 }
 
 size_t session_unsent_max(const struct session *session)
@@ -646,6 +660,33 @@ void session_await_drain(struct session *session, struct session_drain *drain)
 {
 	ASSERT(drain->drained != NULL && !LIST_IS_LINKED(drain, entry));
 	LIST_INSERT_HEAD(&session->drains, drain, entry);
+	session->node->activities.is_room_awaited |= drain->below == SESSION_DRAIN_ROOM;
+}
+
+static void offer_room(struct session *session)
+{
+	const struct session_drain *drain = LIST_FIRST(&session->drains);
+
+	while (drain != NULL && drain->below != SESSION_DRAIN_ROOM)
+		drain = LIST_NEXT(drain, entry);
+	if (drain == NULL || session->failed)
+		return;
+	session->node->activities.is_room_awaited = true;
+	if (session_has_room(session))
+		mark_dirty(session);
+}
+
+void sessions_offer_room(struct node *node)
+{
+	const struct activity *activity;
+	struct session *session;
+
+	if (!node->activities.is_room_awaited)
+		return;
+	node->activities.is_room_awaited = false;
+	LIST_FOREACH (activity, &node->activities.all, in_all)
+		LIST_FOREACH (session, &activity->sessions, in_activity)
+			offer_room(session);
 }
 
 /*
@@ -659,7 +700,8 @@ static void call_drained(struct session *session)
 
 	for (drain = LIST_FIRST(&session->drains); drain != NULL; drain = next) {
 		next = LIST_NEXT(drain, entry);
-		if (session_unsent(session) < drain->below) {
+		if (drain->below == SESSION_DRAIN_ROOM ? session_has_room(session)
+						       : session_unsent(session) < drain->below) {
 			session_cancel_drain(drain);
 			LIST_INSERT_HEAD(&due, drain, entry);
 		}

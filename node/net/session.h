@@ -100,6 +100,10 @@ void session_receive(struct session *session, const uint8_t *bytes, size_t size)
 void session_flush(struct session *session);
 /* The transport says how many of the bytes that it has taken are still unsent, whenever there are fewer. */
 void session_set_unsent(struct session *session, size_t bytes);
+/* Reports sent bytes whose memory is freed only with the rest of their buffer. session_set_unsent must follow. */
+void session_set_retained(struct session *session, size_t bytes);
+/* Frees the output buffer if it is empty and large. */
+void session_trim(struct session *session);
 /* Ends the session after a last notification ["error", [{code, message}]]. Not from within session_receive. */
 void session_fail(struct session *session, enum status_code code, const char *message);
 /* Writes that notification, without a session. */
@@ -227,7 +231,12 @@ size_t session_unsent(const struct session *session);
 /* How many unsent bytes the session may have before it waits: fewer while all sessions together have too many. */
 size_t session_unsent_max(const struct session *session);
 bool session_is_pressed(const struct session *session); /* all sessions together have too many */
-/* drained() is called once, when session_unsent has fallen below `below`. */
+/* Returns whether the node's ceiling on output (node/core/activity.h) allows more than LIMIT_SMALL_OUTPUT_BYTES. */
+bool session_has_room(const struct session *session);
+/* Wakes the sessions that wait for room and have it now, and updates activities.is_room_awaited. Call it periodically. */
+void sessions_offer_room(struct node *node);
+/* drained() is called once, when session_unsent has fallen below `below` or, with SESSION_DRAIN_ROOM, the session has room. */
+#define SESSION_DRAIN_ROOM 0u
 struct session_drain {
 	size_t below;
 	void (*drained)(struct session_drain *drain);

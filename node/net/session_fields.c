@@ -33,6 +33,11 @@ uint64_t session_request_count(const struct session *session)
 	return session->request_count;
 }
 
+void session_set_retained(struct session *session, size_t bytes)
+{
+	session->retained = bytes;
+}
+
 struct session_shared *session_shared(const struct session *session)
 {
 	return session->transport.shared;

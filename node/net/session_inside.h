@@ -19,6 +19,8 @@ struct session {
 	size_t kept;               /* by the translator */
 	size_t given;              /* to the transport, which has not sent it yet */
 	size_t unsent;             /* gathered and given, as counted in the node's sum */
+	size_t retained;           /* sent, but still part of a buffer in the transport */
+	size_t counted;            /* in activity->output_bytes */
 	struct session_requests requests;
 	uint64_t message_count, request_count;
 	uint64_t refused_epoch;

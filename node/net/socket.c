@@ -33,6 +33,15 @@ void socket_prepare(uv_tcp_t *tcp)
 	(void)uv_tcp_keepalive(tcp, 1, KEEPALIVE_SECONDS);
 }
 
+void socket_discard_on_close(uv_tcp_t *tcp)
+{
+	const struct linger linger = {.l_onoff = 1};
+	uv_os_fd_t fd;
+
+	if (uv_fileno((uv_handle_t *)tcp, &fd) == 0)
+		(void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof linger);
+}
+
 void socket_limit_unsent(uv_tcp_t *tcp)
 {
 	const int bytes = UNSENT_BYTES;

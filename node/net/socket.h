@@ -12,5 +12,7 @@ void socket_name_peer(int fd, char name[SOCKET_NAME_BYTES]);
 void socket_prepare(uv_tcp_t *tcp);
 /* Keeps the kernel from queuing megabytes ahead of later output. Data in flight does not count toward the limit. */
 void socket_limit_unsent(uv_tcp_t *tcp);
+/* Makes closing reset the connection, so that the kernel frees its unsent data at once. */
+void socket_discard_on_close(uv_tcp_t *tcp);
 
 #endif

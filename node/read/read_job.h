@@ -60,8 +60,9 @@ struct read_job {
 	uint64_t to;          /* page_end.h */
 	uint64_t head_before; /* the store's head when the job was queued */
 	bool with_system, is_raw;
-	bool marks;    /* the answer names the events that were erased */
-	bool narrowed; /* the query was cut down to what the session may read */
+	bool needs_room; /* its page was too large for a node at its ceiling on output */
+	bool marks;      /* the answer names the events that were erased */
+	bool narrowed;   /* the query was cut down to what the session may read */
 	struct span stream;
 	uint64_t position, version;
 	uint8_t id[UUID_BYTES];

@@ -299,12 +299,11 @@ static void session_reads_drained(struct session_drain *drain)
 	session_reads_run(reads->first->queue, reads);
 }
 
-static void session_reads_await_drain(struct session_reads *reads)
+static void session_reads_await_drain(struct session_reads *reads, size_t below)
 {
-	if (reads->drains)
-		return;
+	session_cancel_drain(&reads->drain);
 	reads->drains = true;
-	reads->drain.below = session_unsent_max(reads->session) / 2 + 1;
+	reads->drain.below = below;
 	reads->drain.drained = session_reads_drained;
 	session_await_drain(reads->session, &reads->drain);
 }
@@ -314,6 +313,12 @@ static size_t bytes_of(const struct read_job *job)
 	return job->range.bytes_max > 0 ? job->range.bytes_max : SINGLE_READ_BYTES;
 }
 
+/* A page has at least one event, which can exceed the bytes that its read asks for. */
+static size_t reservation_of(const struct read_job *job)
+{
+	return bytes_of(job) > LIMIT_EVENT_BYTES ? bytes_of(job) : LIMIT_EVENT_BYTES;
+}
+
 static bool is_light(const struct read_job *job)
 {
 	return job->request->activity->read_bytes < LIGHT_BYTES;
@@ -321,7 +326,7 @@ static bool is_light(const struct read_job *job)
 
 static bool node_has_room(const struct read_queue *queue, const struct read_job *job)
 {
-	return queue->running_bytes + bytes_of(job) <=
+	return queue->running_bytes + reservation_of(job) <=
 	       LIMIT_NODE_READ_BYTES - (is_light(job) ? 0 : RESERVE_BYTES);
 }
 
@@ -373,9 +378,9 @@ static void session_reads_start(struct read_queue *queue, struct session_reads *
 		job->range.bytes_max = LIMIT_PRESSED_PAGE_BYTES;
 	job->place = READ_JOB_RUNS;
 	reads->running++;
-	job->request->activity->read_bytes += bytes_of(job);
+	job->request->activity->read_bytes += reservation_of(job);
 	reads->running_bytes += bytes_of(job);
-	queue->running_bytes += bytes_of(job);
+	queue->running_bytes += reservation_of(job);
 	queue->status.running++;
 	queue->status.waiting--;
 	if (job->kind->brief && job->range.limit <= LIMIT_READ_EVENTS_DEFAULT)
@@ -401,7 +406,12 @@ static void session_reads_advance(struct read_queue *queue, struct session_reads
 {
 	while (reads->first != NULL && reads->waits_in == NULL && session_reads_has_room(reads)) {
 		if (session_unsent(reads->session) >= session_unsent_max(reads->session)) {
-			session_reads_await_drain(reads);
+			session_reads_await_drain(reads,
+						  session_unsent_max(reads->session) / 2 + 1);
+			return;
+		}
+		if (reads->first->needs_room && !session_has_room(reads->session)) {
+			session_reads_await_drain(reads, SESSION_DRAIN_ROOM);
 			return;
 		}
 		if (!node_has_room(queue, reads->first) ||
@@ -448,6 +458,27 @@ static void session_reads_run(struct read_queue *queue, struct session_reads *re
 
 /* ---- one read ---- */
 
+/*
+ * Discards a page for which the node's ceiling on output leaves no room, and returns true after queuing its job again: first for a
+ * small page, and then to wait for room.
+ */
+static bool requeue_if_too_large(struct read_job *job)
+{
+	if (job->status != 0 || !job->is_page || job->result.size <= LIMIT_PRESSED_OUT_BYTES ||
+	    job->request->answered || session_has_room(job->request->session))
+		return false;
+	job->needs_room = job->events <= 1 || job->range.bytes_max <= LIMIT_SMALL_OUTPUT_BYTES;
+	if (!job->needs_room)
+		job->range.bytes_max = LIMIT_SMALL_OUTPUT_BYTES;
+	buffer_close(&job->result);
+	job->busy_ns = 0;
+	job->next = NULL;
+	job->work.run = read_job_run;
+	job->queue->status.waiting++;
+	session_reads_add(job->reads, job);
+	return true;
+}
+
 static void read_job_done(struct read_job *job)
 {
 	struct read_queue *queue = job->queue;
@@ -455,13 +486,15 @@ static void read_job_done(struct read_job *job)
 
 	ASSERT(job->place == READ_JOB_RUNS && reads->running > 0);
 	reads->running--;
-	job->request->activity->read_bytes -= bytes_of(job);
+	job->request->activity->read_bytes -= reservation_of(job);
 	job->request->activity->used.read_ns += (uint64_t)job->busy_ns;
 	reads->running_bytes -= bytes_of(job);
-	queue->running_bytes -= bytes_of(job);
+	queue->running_bytes -= reservation_of(job);
 	queue->status.running--;
-	read_job_answer(job);
-	read_job_free(job);
+	if (!requeue_if_too_large(job)) {
+		read_job_answer(job);
+		read_job_free(job);
+	}
 	session_reads_run(queue, reads);
 	session_reads_free_if_idle(queue, reads);
 }

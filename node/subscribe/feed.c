@@ -165,18 +165,24 @@ void feed_visit(void *arg, struct span record)
 	entry->concerns = concerns;
 }
 
-int feed_records(struct notifier *notifier, struct span records)
+static int visit_records(struct span records, void (*visit)(void *arg, struct span record),
+			 void *arg)
 {
 	while (records.size > 0) {
 		struct record record;
 
 		if (record_parse(records, &record) != 0)
 			return -EBADMSG;
-		feed_visit(notifier, record.bytes);
+		visit(arg, record.bytes);
 		records.data += record.bytes.size;
 		records.size -= record.bytes.size;
 	}
 	return 0;
+}
+
+int feed_records(struct notifier *notifier, struct span records)
+{
+	return visit_records(records, feed_visit, notifier);
 }
 
 struct joining {
@@ -279,6 +285,25 @@ static void feed_visit_one(void *arg, struct span record)
 	feed_add(feed, record);
 	if (subscribers != NULL)
 		feed_link(feed, subscribers, feed->count - 1);
+}
+
+void feed_page_for_one(const struct subscription *only, struct span records, uint64_t last)
+{
+	struct notifier *notifier = only->notifier;
+	struct feed_one one = {.notifier = notifier, .only = only};
+	struct error error;
+
+	feed_begin(notifier);
+	notifier->feed.last = last;
+	if (visit_records(records, feed_visit_one, &one) != 0) {
+		error_set(&error, -EBADMSG,
+			  "cannot deliver events to a subscriber: the records after position %llu "
+			  "cannot be parsed",
+			  (unsigned long long)only->position);
+		node_fail(notifier->node, &error);
+	}
+	if (only->life)
+		find_expiries(notifier);
 }
 
 bool feed_for_one(struct notifier *notifier, const struct subscription *only)

@@ -1,6 +1,7 @@
 #include "node/subscribe/history_page.h"
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "node/request/request.h"
@@ -96,23 +97,91 @@ static int read_page(struct history_page *page, struct store *store)
 	if (page->request != NULL)
 		return store_stream_status(store, page->live_stream->name, &page->stream,
 					   &page->error);
+	if (page->range.is_live)
+		return store_read_all(store, &page->range, true, &page->page, &page->error);
 	message_begin(&page->page.records);
 	int rc = read_records(page, store);
 
 	return rc == 0 ? find_pieces(page) : rc;
 }
 
-void history_page_run(struct work *work)
+static void history_page_run(struct work *work)
 {
 	struct history_page *page = CONTAINER_OF(work, struct history_page, work);
 	struct node *node = page->notifier->node;
+	int64_t begun_ns = clock_monotonic_ns();
 
-	page->status = read_page(page, node->store);
+	if (!atomic_load(&page->given_up))
+		page->status = read_page(page, node->store);
+	page->busy_ns = clock_monotonic_ns() - begun_ns;
 	node_post(node, &page->post);
+}
+
+/* Small batches are read together. No more is read than may be sent, but one event to see whether there is any. */
+static uint32_t page_limit(const struct subscription *subscription)
+{
+	uint64_t limit = subscription->batch;
+
+	if (limit < LIMIT_SUBSCRIPTION_BATCH_DEFAULT)
+		limit = LIMIT_SUBSCRIPTION_BATCH_DEFAULT;
+	if (subscription->windowed && limit > subscription->allowed)
+		limit = subscription->allowed;
+	return limit > 0 ? (uint32_t)limit : 1;
+}
+
+bool history_needs_live_log(const struct subscription *subscription)
+{
+	struct store *store = subscription->notifier->node->store;
+
+	return subscription->is_deferred && store_has_retention(store) &&
+	       (subscription->live_stream == NULL ||
+		store_may_have_counted(store, subscription->live_stream->name));
+}
+
+void history_page_start(struct subscription *subscription, struct request *request,
+			size_t bytes_max, void (*arrived)(struct node_post *post))
+{
+	struct history_page *page = memory_zeroed(1, sizeof *page);
+	struct notifier *notifier = subscription->notifier;
+
+	page->work.run = history_page_run;
+	page->post.run = arrived;
+	page->activity = activity_hold(subscription->subscriber->activity);
+	page->notifier = notifier;
+	page->subscription = subscription;
+	page->request = request;
+	page->head_before = store_head(notifier->node->store);
+	if (subscription->live_stream != NULL)
+		page->live_stream = live_stream_hold(notifier, subscription->live_stream->name);
+	else if (subscription->live_query != NULL)
+		page->live_query = live_query_again(subscription->live_query);
+	page->passed = subscription->position;
+	page->with_system = subscription->with_system;
+	page->life = subscription->life;
+	page->batch = subscription->batch;
+	page->range = (struct read_range){
+		.from = (page->live_stream != NULL ? subscription->version
+						   : subscription->position) +
+			1,
+		.limit = page_limit(subscription),
+		.bytes_max = bytes_max,
+		.skip_erased = subscription->skip_erased,
+	};
+	if (history_needs_live_log(subscription))
+		page->range = (struct read_range){.from = subscription->position + 1,
+						  .limit = LIMIT_READ_EVENTS,
+						  .bytes_max = LIMIT_SUBSCRIPTION_PAGE_BYTES,
+						  .is_live = true};
+	buffer_init(&page->page.records);
+	subscription->page = page;
+	notifier->pages++;
+	workers_submit_in(notifier->node->workers, &page->activity->lane, &page->work);
 }
 
 void history_page_free(struct history_page *page)
 {
+	page->activity->used.read_ns += (uint64_t)page->busy_ns;
+	activity_release(page->activity);
 	if (page->live_stream != NULL)
 		live_stream_release(page->notifier, page->live_stream);
 	if (page->live_query != NULL)

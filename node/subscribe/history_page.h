@@ -1,11 +1,13 @@
 /*
  * A page of history on its way from a worker to a subscription: its records as the notifications that they will be. Internal to
- * subscription.c and history_page.c.
+ * this directory.
  */
 #ifndef NODE_HISTORY_PAGE_H
 #define NODE_HISTORY_PAGE_H
 
 #include "node/subscribe/subscription.h"
+
+#include <stdatomic.h>
 
 /* [n, [event…], position] with fixed widths: an array of 3, a u64, an array of 32-bit count. */
 #define EVENTS_HEADER_BYTES 15
@@ -27,9 +29,13 @@ struct history_page {
 	subscription_beyond *beyond;       /* the same */
 	struct live_stream *live_stream;   /* one of these is held; neither: all records */
 	struct live_query *live_query;
-	uint64_t passed; /* the subscription's position */
-	struct read_range range;
-	uint64_t head_before; /* the store's head when the page was requested */
+	struct activity *activity; /* one reference */
+	STAILQ_ENTRY(history_page) in_fan_out;
+	atomic_bool given_up; /* the subscription has ended */
+	int64_t busy_ns;
+	uint64_t passed;         /* the subscription's position */
+	struct read_range range; /* with is_live, the page has unfiltered records and no header */
+	uint64_t head_before;    /* the store's head when the page was requested */
 	bool with_system, life;
 	struct page page;
 	struct buffer expiries; /* see life_read_page */
@@ -49,8 +55,11 @@ static inline void message_begin(struct buffer *message)
 	message->size = EVENTS_HEADER_BYTES;
 }
 
-/* On a worker: reads the page, or where the stream ends, and posts it back. */
-void history_page_run(struct work *work);
+/* Returns whether the subscription is owed events that a count limit has removed from the indexes, and must read the log. */
+bool history_needs_live_log(const struct subscription *subscription);
+/* Reads the next page on a worker, and then posts `arrived`. With a `request`, it only finds the end of the stream. */
+void history_page_start(struct subscription *subscription, struct request *request,
+			size_t bytes_max, void (*arrived)(struct node_post *post));
 /* Frees the page and releases its stream, query and request. Loop thread. */
 void history_page_free(struct history_page *page);
 

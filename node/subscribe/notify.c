@@ -9,6 +9,7 @@
 #include "node/access/access.h"
 #include "node/access/quota.h"
 #include "node/access/session_expiry.h"
+#include "node/subscribe/fan_out.h"
 #include "node/subscribe/subscription.h"
 
 #include <errno.h>
@@ -159,7 +160,8 @@ struct notifier *notifier_new(struct node *node)
 	live_queries_init(&notifier->live_queries);
 	notifier->progress = progress_new(notifier, subscription_checkpoint);
 	TAILQ_INIT(&notifier->live);
-	TAILQ_INIT(&notifier->queue);
+	notifier->fan_out =
+		fan_out_new(notifier, subscription_deliver_page, subscriptions_start_pages);
 	TAILQ_INIT(&notifier->unconfirmed);
 	buffer_init(&notifier->feed.records);
 	buffer_init(&notifier->message);
@@ -278,11 +280,12 @@ void notifier_free(struct notifier *notifier)
 {
 	if (notifier == NULL)
 		return;
-	ASSERT(notifier->pages == 0 && notifier->page == NULL);
 	for (size_t i = 0; i < notifier->numbers.slots_count; i++)
 		while (notifier->numbers.slots[i] != NULL)
 			subscription_end(CONTAINER_OF(notifier->numbers.slots[i],
 						      struct subscription, link));
+	fan_out_free(notifier->fan_out);
+	ASSERT(notifier->pages == 0 && notifier->page == NULL);
 	hash_table_close(&notifier->numbers);
 	hash_table_close(&notifier->live_streams);
 	live_queries_close(&notifier->live_queries);
@@ -298,7 +301,7 @@ void notifier_get_status(const struct notifier *notifier, struct notifier_status
 {
 	*status = (struct notifier_status){
 		.subscriptions = notifier->numbers.count,
-		.live = notifier->live_count,
+		.live = notifier->live_count + notifier->seeming_live,
 		.seen = notifier->seen,
 		.events = notifier->events,
 		.bytes = notifier->bytes,

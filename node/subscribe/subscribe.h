@@ -18,6 +18,10 @@
  * it has sent already. If the notifier is ahead, the records between H and there are taken from the tail at once, or by
  * another page. So `caught_up` is true when it is sent.
  *
+ * A live subscription is deferred if the node cannot send to it now, for lack of time (fan_out.h) or memory (node/core/activity.h).
+ * It continues with pages, so that it delays no other subscription, but its client sees no difference: it gets neither
+ * `fell_behind` nor `caught_up`, and still gets the events that a count limit has removed.
+ *
  * Memory: a subscription without a page is a small struct. At most LIMIT_SUBSCRIPTION_PAGES pages of a node are in memory,
  * each for a moment, and a slow reader holds neither a page nor a read transaction. Subscriptions that follow equal
  * queries share one, and all queries together have a bound (live_queries.h). Loop thread.

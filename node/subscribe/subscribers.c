@@ -84,7 +84,16 @@ struct subscriber *subscriber_hold(struct session *session)
 	if (subscriber == NULL) {
 		subscriber = memory_zeroed(1, sizeof *subscriber);
 		subscriber->session = session;
+		subscriber->activity = activity_hold(session_activity(session));
 	}
 	subscriber->count++;
 	return subscriber;
+}
+
+void subscriber_release(struct subscriber *subscriber)
+{
+	if (--subscriber->count > 0)
+		return;
+	activity_release(subscriber->activity);
+	memory_free(subscriber);
 }

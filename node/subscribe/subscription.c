@@ -10,6 +10,8 @@
 #include "node/access/quota.h"
 #include "node/request/request.h"
 #include "node/subscribe/count_limit.h"
+#include "node/subscribe/fan_out.h"
+#include "node/subscribe/feed_cursor.h"
 #include "node/subscribe/history_page.h"
 #include "node/subscribe/life.h"
 #include "node/subscribe/notify.h"
@@ -18,7 +20,9 @@
 
 #include <errno.h>
 
-static void queue_run(struct notifier *notifier);
+/* A deferred subscription that lags by more positions than this has fallen behind. */
+#define DEFERRED_POSITIONS 262144u
+
 static void drained(struct session_drain *drain);
 
 /* ---- states ---- */
@@ -32,7 +36,7 @@ static const uint32_t moves[SUBSCRIPTION_STATES] = {
 	[SUBSCRIPTION_READING] = TO(QUEUED) | TO(LIVE) | TO(DRAINING) | TO(UNPAID) | TO(ENDED),
 	[SUBSCRIPTION_DRAINING] = TO(QUEUED) | TO(ENDED),
 	[SUBSCRIPTION_UNPAID] = TO(QUEUED) | TO(ENDED),
-	[SUBSCRIPTION_LIVE] = TO(DRAINING) | TO(UNPAID) | TO(ENDED),
+	[SUBSCRIPTION_LIVE] = TO(QUEUED) | TO(DRAINING) | TO(UNPAID) | TO(ENDED),
 };
 
 static void leave_live(struct subscription *subscription)
@@ -91,6 +95,31 @@ static bool is_over_share(const struct subscription *subscription)
 	return session_unsent(subscription->subscriber->session) > share_of(subscription);
 }
 
+/* Returns whether the subscription's next event is large, and the node has no memory for it. */
+static bool awaits_room(const struct subscription *subscription)
+{
+	return subscription->needs_room && !session_has_room(subscription->subscriber->session);
+}
+
+static void set_seems_live(struct subscription *subscription, bool seems_live)
+{
+	subscription->notifier->seeming_live -= subscription->seems_live;
+	subscription->notifier->seeming_live += seems_live;
+	subscription->seems_live = seems_live;
+}
+
+static void notify_liveness(struct subscription *subscription, bool is_live);
+
+/* Tells the client of a deferred subscription that it is no longer live, unless it knows. */
+static void reveal_lag(struct subscription *subscription)
+{
+	if (!subscription->seems_live)
+		return;
+	set_seems_live(subscription, false);
+	subscription->notifier->fell_behind++;
+	notify_liveness(subscription, false);
+}
+
 /* The state says where a subscription stands; it follows a stream, a query, or all records. */
 static void subscription_check(const struct subscription *subscription)
 {
@@ -114,18 +143,22 @@ static void move(struct subscription *subscription, enum subscription_state to)
 	if (subscription->state == SUBSCRIPTION_LIVE)
 		leave_live(subscription);
 	else if (subscription->state == SUBSCRIPTION_QUEUED)
-		TAILQ_UNLINK(&notifier->queue, subscription, in_place);
+		fan_out_dequeue(subscription);
 	else if (subscription->state == SUBSCRIPTION_UNCONFIRMED)
 		TAILQ_UNLINK(&notifier->unconfirmed, subscription, in_place);
 	subscription->state = (uint8_t)to;
 	if (to == SUBSCRIPTION_LIVE) {
 		enter_live(subscription);
 	} else if (to == SUBSCRIPTION_QUEUED) {
-		TAILQ_INSERT_TAIL(&notifier->queue, subscription, in_place);
+		fan_out_enqueue(subscription);
 	} else if (to == SUBSCRIPTION_UNCONFIRMED) {
 		TAILQ_INSERT_TAIL(&notifier->unconfirmed, subscription, in_place);
+	} else if (to == SUBSCRIPTION_UNPAID) {
+		reveal_lag(subscription);
 	} else if (to == SUBSCRIPTION_DRAINING) {
-		subscription->drain.below = share_of(subscription) / 2 + 1;
+		subscription->drain.below = awaits_room(subscription)
+						    ? SESSION_DRAIN_ROOM
+						    : share_of(subscription) / 2 + 1;
 		subscription->drain.drained = drained;
 		session_await_drain(subscription->subscriber->session, &subscription->drain);
 	}
@@ -161,6 +194,11 @@ static void notify_place(struct subscription *subscription, const char *method)
 	progress_reported(subscription);
 }
 
+static void notify_liveness(struct subscription *subscription, bool is_live)
+{
+	notify_place(subscription, is_live ? "caught_up" : "fell_behind");
+}
+
 /* The records lie in the message behind room for the header; `last` is the last one's position. */
 static void notify_events(struct subscription *subscription, struct buffer *message, uint32_t count,
 			  uint64_t last)
@@ -193,6 +231,7 @@ static void notify_events(struct subscription *subscription, struct buffer *mess
 	}
 	notifier->events += count;
 	notifier->bytes += message->size;
+	fan_out_charge(subscription, message->size);
 }
 
 /* What was done to a stream. It takes nothing of the window. */
@@ -233,84 +272,11 @@ bool subscription_checkpoint(struct subscription *subscription)
 
 /* ---- what the feed has for one ---- */
 
-/* A place in the feed is an index + 1: into the links of the subscribers, or for all records into the entries. */
-static const struct feed_entry *entry_at(const struct subscription *subscription, uint32_t at)
-{
-	const struct feed *feed = &subscription->notifier->feed;
-	uint32_t entry = subscribers_of(subscription) != NULL ? feed->links[at - 1].entry : at - 1;
-
-	ASSERT(entry < feed->count);
-	return &feed->entries[entry];
-}
-
-static uint32_t place_after(const struct subscription *subscription, uint32_t at)
-{
-	const struct feed *feed = &subscription->notifier->feed;
-
-	if (subscribers_of(subscription) != NULL)
-		return feed->links[at - 1].next;
-	return at < feed->count ? at + 1 : 0;
-}
-
-static uint32_t first_place(const struct subscription *subscription)
-{
-	const struct subscribers *subscribers = subscribers_of(subscription);
-
-	return subscribers != NULL ? subscribers->chain_first
-				   : subscription->notifier->feed.count > 0;
-}
-
-static bool is_wanted(const struct subscription *subscription, const struct feed_entry *entry)
-{
-	const uint8_t *record = subscription->notifier->feed.records.data + entry->offset;
-	const struct live_query *live_query = subscription->live_query;
-
-	if (record_position(record) <= subscription->position ||
-	    (subscription->skip_erased &&
-	     store_is_erased(subscription->notifier->node->store, record_position(record))))
-		return false;
-	if (subscription->life)
-		return life_wants(live_query != NULL ? &live_query->query : NULL,
-				  subscription->with_system, span_of(record, entry->size));
-	if (subscription->live_stream != NULL)
-		return record_version(record) > subscription->version;
-	return live_query != NULL || subscription->with_system || !entry->system;
-}
-
-/* Returns whether a notification about a count limit must precede the entry. */
-static bool has_expiry(const struct subscription *subscription, const struct feed_entry *entry)
-{
-	const uint8_t *record = subscription->notifier->feed.records.data + entry->offset;
-	const struct live_query *live_query = subscription->live_query;
-
-	return entry->kept_from > 0 && subscription->life &&
-	       record_position(record) > subscription->position &&
-	       life_may_mean(live_query != NULL ? &live_query->query : NULL,
-			     count_limit_stream(record));
-}
-
-/* The first place from `at` on with an entry that the subscription wants; 0: there is none. */
-static uint32_t next_wanted(const struct subscription *subscription, uint32_t at)
-{
-	while (at != 0 && !is_wanted(subscription, entry_at(subscription, at)) &&
-	       !has_expiry(subscription, entry_at(subscription, at)))
-		at = place_after(subscription, at);
-	return at;
-}
-
 static uint32_t events_limit(const struct subscription *subscription)
 {
 	if (subscription->windowed && subscription->allowed < subscription->batch)
 		return (uint32_t)subscription->allowed;
 	return subscription->batch;
-}
-
-static bool is_notice(const struct subscription *subscription, uint32_t at)
-{
-	const struct feed_entry *entry = entry_at(subscription, at);
-
-	return subscription->life && entry->system &&
-	       life_is_notice(subscription->notifier->feed.records.data + entry->offset);
 }
 
 /* Sends one notification from the place `at` on. Returns the next place with an entry that is wanted. */
@@ -351,7 +317,7 @@ static uint32_t send_batch(struct subscription *subscription, uint32_t at)
 	return at;
 }
 
-/* LIVE: everything was sent; else the state in which the subscription has to wait with the rest. */
+/* Returns LIVE if everything was sent, QUEUED if the node cannot send more now, or the state in which to wait for the client. */
 static enum subscription_state send_feed(struct subscription *subscription)
 {
 	const struct feed *feed = &subscription->notifier->feed;
@@ -362,6 +328,12 @@ static enum subscription_state send_feed(struct subscription *subscription)
 
 		if (halt != SUBSCRIPTION_LIVE)
 			return halt;
+		subscription->needs_room =
+			entry_at(subscription, at)->size > LIMIT_SMALL_OUTPUT_BYTES;
+		if (awaits_room(subscription) ||
+		    wants_more_than(subscription, at, fan_out_allowance(subscription)))
+			return SUBSCRIPTION_QUEUED;
+		subscription->needs_room = false;
 		at = send_batch(subscription, at);
 	}
 	if (feed->last > subscription->position)
@@ -382,6 +354,13 @@ void subscription_feed(struct subscription *subscription)
 		notify_checkpoint_if_due(subscription);
 		return;
 	}
+	if (next == SUBSCRIPTION_QUEUED) {
+		subscription->is_deferred = true;
+		set_seems_live(subscription, !subscription->cut_off);
+		move(subscription, next);
+		fan_out_charge(subscription, 0); /* the next iteration starts its page */
+		return;
+	}
 	notifier->fell_behind++;
 	if (!subscription->cut_off)
 		notify_place(subscription, "fell_behind");
@@ -393,7 +372,7 @@ void subscription_feed(struct subscription *subscription)
 static void enqueue(struct subscription *subscription)
 {
 	move(subscription, SUBSCRIPTION_QUEUED);
-	queue_run(subscription->notifier);
+	subscriptions_start_pages(subscription->notifier);
 }
 
 /*
@@ -418,6 +397,7 @@ static void cross(struct subscription *subscription)
 			return;
 		}
 		enum subscription_state next = send_feed(subscription);
+		fan_out_charge(subscription, notifier->feed.records.size); /* copied for it alone */
 		feed_end(notifier);
 		if (next != SUBSCRIPTION_LIVE) {
 			move(subscription, next);
@@ -425,6 +405,14 @@ static void cross(struct subscription *subscription)
 		}
 	}
 	move(subscription, SUBSCRIPTION_LIVE);
+	subscription->is_deferred = false;
+	if (subscription->seems_live) {
+		set_seems_live(subscription, false);
+		if (subscription->live_stream == NULL &&
+		    subscription->position > subscription->last_reported)
+			notify_place(subscription, "checkpoint");
+		return;
+	}
 	/* Otherwise, the next call of notifier_cut_off() ends the subscription. */
 	if (!(notifier->cut_off && subscription->need_leader))
 		notify_place(subscription, "caught_up");
@@ -468,6 +456,14 @@ static bool send_page(struct subscription *subscription, struct history_page *pa
 		move(subscription, SUBSCRIPTION_DRAINING);
 		return false;
 	}
+	subscription->needs_room = page->page.records.size > LIMIT_SMALL_OUTPUT_BYTES;
+	if (awaits_room(subscription)) {
+		/* Several small events are read again, in the smaller pages of a node that is short of memory. */
+		subscription->needs_room = page->range.bytes_max <= page_bytes(subscription);
+		move(subscription, SUBSCRIPTION_QUEUED);
+		return false;
+	}
+	subscription->needs_room = false;
 	count_limit_notify_all(subscription, buffer_span(&page->expiries));
 	send_pieces(subscription, page);
 	return true;
@@ -492,6 +488,20 @@ static void take_page(struct subscription *subscription, struct history_page *pa
 	notify_checkpoint_if_due(subscription);
 	enum subscription_state halt = halt_of(subscription);
 	move(subscription, halt == SUBSCRIPTION_LIVE ? SUBSCRIPTION_QUEUED : halt);
+}
+
+/* Sends a deferred subscription what the live ones have got from these records. */
+static void take_live_log(struct subscription *subscription, const struct history_page *page)
+{
+	feed_page_for_one(subscription, buffer_span(&page->page.records), page->page.next - 1);
+	enum subscription_state next = send_feed(subscription);
+
+	feed_end(subscription->notifier);
+	notify_checkpoint_if_due(subscription);
+	if (next == SUBSCRIPTION_LIVE && page->page.end)
+		cross(subscription);
+	else
+		move(subscription, next == SUBSCRIPTION_LIVE ? SUBSCRIPTION_QUEUED : next);
 }
 
 void subscription_answer(const struct subscription *subscription, struct request *request,
@@ -557,6 +567,12 @@ static void page_failed(struct subscription *subscription, struct history_page *
 static void page_arrived(struct node_post *post)
 {
 	struct history_page *page = CONTAINER_OF(post, struct history_page, post);
+
+	fan_out_add_page(page->notifier->fan_out, page);
+}
+
+void subscription_deliver_page(struct history_page *page)
+{
 	struct notifier *notifier = page->notifier;
 
 	/* The page can contain records that follow a change of permissions, which ends the subscription. */
@@ -571,82 +587,46 @@ static void page_arrived(struct node_post *post)
 		subscription->page = NULL;
 		if (page->request != NULL)
 			take_place(subscription, page);
-		else if (store_complete_from(notifier->node->store) > page->head_before)
+		else if (store_complete_from(notifier->node->store) > page->head_before ||
+			 page->range.is_live != history_needs_live_log(subscription))
 			move(subscription, SUBSCRIPTION_QUEUED);
+		else if (page->range.is_live)
+			take_live_log(subscription, page);
 		else
 			take_page(subscription, page);
 	}
 	history_page_free(page);
-	queue_run(notifier);
+	subscriptions_start_pages(notifier);
 }
 
-/* Small batches are read together. No more is read than may be sent, but one event to see whether there is any. */
-static uint32_t page_limit(const struct subscription *subscription)
+void subscriptions_start_pages(struct notifier *notifier)
 {
-	uint64_t limit = subscription->batch;
+	struct subscription *subscription;
 
-	if (limit < LIMIT_SUBSCRIPTION_BATCH_DEFAULT)
-		limit = LIMIT_SUBSCRIPTION_BATCH_DEFAULT;
-	if (subscription->windowed && limit > subscription->allowed)
-		limit = subscription->allowed;
-	return limit > 0 ? (uint32_t)limit : 1;
-}
-
-/* Lets a worker read for the subscription. With a `request` it only looks where the stream ends. */
-static void page_start(struct subscription *subscription, struct request *request)
-{
-	struct history_page *page = memory_zeroed(1, sizeof *page);
-	struct notifier *notifier = subscription->notifier;
-
-	page->work.run = history_page_run;
-	page->post.run = page_arrived;
-	page->notifier = notifier;
-	page->subscription = subscription;
-	page->request = request;
-	page->head_before = store_head(notifier->node->store);
-	if (subscription->live_stream != NULL)
-		page->live_stream = live_stream_hold(notifier, subscription->live_stream->name);
-	else if (subscription->live_query != NULL)
-		page->live_query = live_query_again(subscription->live_query);
-	page->passed = subscription->position;
-	page->with_system = subscription->with_system;
-	page->life = subscription->life;
-	page->batch = subscription->batch;
-	page->range = (struct read_range){
-		.from = (page->live_stream != NULL ? subscription->version
-						   : subscription->position) +
-			1,
-		.limit = page_limit(subscription),
-		.bytes_max = page_bytes(subscription),
-		.skip_erased = subscription->skip_erased,
-	};
-	buffer_init(&page->page.records);
-	subscription->page = page;
-	notifier->pages++;
-	workers_submit(notifier->node->workers, &page->work);
-}
-
-/* Starts pages for the subscriptions that wait, in their order, while the node may have more. */
-static void queue_run(struct notifier *notifier)
-{
-	while (notifier->pages < LIMIT_SUBSCRIPTION_PAGES && !TAILQ_EMPTY(&notifier->queue)) {
-		struct subscription *subscription = TAILQ_FIRST(&notifier->queue);
-
+	while (notifier->pages < LIMIT_SUBSCRIPTION_PAGES &&
+	       (subscription = fan_out_first(notifier->fan_out)) != NULL) {
 		if (!store_is_complete(notifier->node->store)) {
 			notifier->paused = notifier->node->awaited_by.subscriptions = true;
 			return;
 		}
-		if (is_over_share(subscription)) {
+		if (subscription->is_deferred &&
+		    store_head(notifier->node->store) - subscription->position >
+			    DEFERRED_POSITIONS) {
+			subscription->is_deferred = false;
+			reveal_lag(subscription);
+		}
+		if (is_over_share(subscription) || awaits_room(subscription)) {
 			move(subscription, SUBSCRIPTION_DRAINING);
 			continue;
 		}
-		if (access_is_revocable(subscription->subscriber->session) &&
+		if (!subscription->seems_live &&
+		    access_is_revocable(subscription->subscriber->session) &&
 		    !notifier->node->holds_lease(notifier->node->admission)) {
 			move(subscription, SUBSCRIPTION_UNCONFIRMED);
 			continue;
 		}
 		move(subscription, SUBSCRIPTION_READING);
-		page_start(subscription, NULL);
+		history_page_start(subscription, NULL, page_bytes(subscription), page_arrived);
 	}
 }
 
@@ -661,14 +641,14 @@ void subscriptions_confirm(struct notifier *notifier, bool is_renewed)
 			subscription_drop(subscription, STATUS_NO_LEADER,
 					  "this node cannot confirm credentials and permissions "
 					  "with a leader; use another node");
-	queue_run(notifier);
+	subscriptions_start_pages(notifier);
 }
 
 void subscriptions_resume(struct notifier *notifier)
 {
 	notifier->paused = false;
 	notifier->node->awaited_by.subscriptions = notifier->live_count > 0;
-	queue_run(notifier);
+	subscriptions_start_pages(notifier);
 }
 
 static void drained(struct session_drain *drain)
@@ -727,7 +707,7 @@ void subscription_begin_at_end(struct subscription *subscription)
 {
 	subscription->last_reported = subscription->position;
 	cross(subscription);
-	queue_run(subscription->notifier);
+	subscriptions_start_pages(subscription->notifier);
 }
 
 void subscription_locate(struct subscription *subscription, struct request *request,
@@ -735,7 +715,7 @@ void subscription_locate(struct subscription *subscription, struct request *requ
 {
 	ASSERT(subscription->live_stream != NULL);
 	move(subscription, SUBSCRIPTION_LOCATING);
-	page_start(subscription, request_hold(request));
+	history_page_start(subscription, request_hold(request), 0, page_arrived);
 	subscription->page->beyond = beyond;
 }
 
@@ -746,8 +726,11 @@ void subscription_end(struct subscription *subscription)
 	if (subscription->state == SUBSCRIPTION_DRAINING)
 		session_cancel_drain(&subscription->drain);
 	move(subscription, SUBSCRIPTION_ENDED);
-	if (subscription->page != NULL)
+	set_seems_live(subscription, false);
+	if (subscription->page != NULL) {
 		subscription->page->subscription = NULL;
+		atomic_store(&subscription->page->given_up, true);
+	}
 	LIST_REMOVE(subscription, in_session);
 	quota_remove_subscription(subscription->subscriber->session);
 	hash_table_remove(&notifier->numbers, &subscription->link);
@@ -755,8 +738,7 @@ void subscription_end(struct subscription *subscription)
 		live_stream_release(notifier, subscription->live_stream);
 	if (subscription->live_query != NULL)
 		live_query_release(&notifier->live_queries, subscription->live_query);
-	if (--subscription->subscriber->count == 0)
-		memory_free(subscription->subscriber);
+	subscriber_release(subscription->subscriber);
 	memory_free(subscription);
 }
 
@@ -786,9 +768,11 @@ void subscription_drop(struct subscription *subscription, enum status_code code,
 void subscription_cut_off(struct subscription *subscription, bool cut_off)
 {
 	subscription_check(subscription);
+	if (cut_off)
+		reveal_lag(subscription);
 	if (subscription->state != SUBSCRIPTION_LIVE || subscription->cut_off == cut_off)
 		return;
 	subscription->cut_off = cut_off;
 	subscription->position = subscription_cursor(subscription);
-	notify_place(subscription, cut_off ? "fell_behind" : "caught_up");
+	notify_liveness(subscription, !cut_off);
 }

@@ -13,10 +13,10 @@
 
 enum subscription_state {
 	SUBSCRIPTION_NEW,
-	SUBSCRIPTION_LOCATING,    /* a worker looks where its stream ends */
-	SUBSCRIPTION_QUEUED,      /* waits for a page of history */
-	SUBSCRIPTION_READING,     /* a worker reads it */
-	SUBSCRIPTION_DRAINING,    /* waits until its client has read some */
+	SUBSCRIPTION_LOCATING, /* a worker looks where its stream ends */
+	SUBSCRIPTION_QUEUED,   /* waits for a page of history */
+	SUBSCRIPTION_READING,  /* a worker reads it */
+	SUBSCRIPTION_DRAINING, /* waits until its client has read some, or the node has room for a large event */
 	SUBSCRIPTION_UNPAID,      /* waits for credit */
 	SUBSCRIPTION_UNCONFIRMED, /* waits for the node's lease on the accounts */
 	SUBSCRIPTION_LIVE,
@@ -30,6 +30,7 @@ struct request;
 /* What the subscriptions of one session share; freed with the last of them. */
 struct subscriber {
 	struct session *session;
+	struct activity *activity; /* of the session when it first subscribed; one reference */
 	struct subscription *last_in_row; /* of them, in the row of progress.c; NULL: not known */
 	uint32_t count;
 };
@@ -66,6 +67,9 @@ struct subscription {
 	bool cut_off;     /* LIVE: its client was told that this node may lack events */
 	bool at_end;      /* `after` was "end"; otherwise a stream must have reached `version` */
 	bool sure;        /* the same: see subscription_beyond */
+	bool is_deferred; /* it has left LIVE because the node was busy; see subscribe.h */
+	bool seems_live;  /* it is deferred, and its client has not got `fell_behind` */
+	bool needs_room;  /* its next event is large */
 };
 static_assert(sizeof(struct subscription) <= 200, "ten thousand of them are cheap");
 
@@ -115,8 +119,10 @@ struct notifier {
 	struct subscription_list live; /* of all records */
 	uint32_t live_count;           /* of any kind */
 	uint32_t live_system_count;    /* those of `live` that want system records, too */
-	struct subscription_list queue, unconfirmed;
-	uint32_t pages; /* of history, on workers */
+	uint32_t seeming_live;         /* subscriptions with seems_live */
+	struct fan_out *fan_out;
+	struct subscription_list unconfirmed;
+	uint32_t pages; /* of history, on workers or waiting for their turn */
 	uint64_t next_number;
 	uint64_t seen, target;
 	uint64_t
@@ -133,6 +139,7 @@ struct notifier {
 
 /* Counts one more subscription of the session, and returns what they share. */
 struct subscriber *subscriber_hold(struct session *session);
+void subscriber_release(struct subscriber *subscriber);
 struct live_stream *live_stream_hold(struct notifier *notifier, struct span name);
 void live_stream_release(struct notifier *notifier, struct live_stream *live_stream);
 /* The stream of a record, when it has live subscriptions; else NULL. */
@@ -164,6 +171,8 @@ uint64_t feed_join(struct notifier *notifier, uint64_t last);
  * False: the tail does not reach back that far.
  */
 bool feed_for_one(struct notifier *notifier, const struct subscription *only);
+/* The same from a page of the log that ends at `last`. */
+void feed_page_for_one(const struct subscription *only, struct span records, uint64_t last);
 
 /* ---- progress.c: subscriptions that get no events learn how far the log has gone ---- */
 
@@ -199,6 +208,10 @@ typedef void subscription_beyond(struct request *request, bool sure, bool of_str
 /* From NEW, for a stream: finds its end, answers the request, which is held meanwhile, and goes on from there. */
 void subscription_locate(struct subscription *subscription, struct request *request,
 			 subscription_beyond *beyond);
+/* Starts pages for the queued subscriptions, as far as the node has room for more. */
+void subscriptions_start_pages(struct notifier *notifier);
+/* Sends a page to its subscription, if that still exists, and frees the page. */
+void subscription_deliver_page(struct history_page *page);
 /* Continues with the queue after a pause, if the store is complete by now. */
 void subscriptions_resume(struct notifier *notifier);
 void subscription_credit(struct subscription *subscription, uint64_t count);
