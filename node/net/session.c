@@ -528,7 +528,8 @@ static enum mp_scan scan(struct session *session, const uint8_t *bytes, size_t s
 /* Up to LIMIT_PRESSED_OUT_BYTES may always be unsent. */
 static bool is_stalled(const struct session *session)
 {
-	return session->held || session->requests.count >= LIMIT_REQUESTS_IN_FLIGHT ||
+	return session->held ||
+	       session->requests.count >= LIMIT_REQUESTS_IN_FLIGHT + session->requests.read_ahead ||
 	       session->requests.bytes > 2 * session->node->settings.max_message ||
 	       (session->unsent > LIMIT_PRESSED_OUT_BYTES &&
 		session->unsent > session_unsent_max(session));

@@ -130,6 +130,9 @@ struct session_requests {
 	LIST_HEAD(, request) answered; /* a method still works for them */
 	uint32_t count;                /* of those that wait */
 	size_t bytes;                  /* of their params */
+	uint64_t number;               /* identifies the session, from its first request on */
+	uint32_t
+		read_ahead; /* of those that wait, how many are exempt from LIMIT_REQUESTS_IN_FLIGHT */
 	/* These belong to node/accounts/admission.c. */
 	uint32_t parked;
 	uint64_t blocked_in_pass;
