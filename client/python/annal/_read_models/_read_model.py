@@ -634,6 +634,8 @@ class Projection(SingleConsumer):
                     removal = await removals.prepare(lives, position, None)
                 violation = None
                 await self._commit(work)
+                if removal and not skipped:  # a skipped event gets another chance in the next replay
+                    removals.note_committed(removal, position)
                 if self.done > position:
                     raise Restart  # a refill has overtaken the subscription
                 return

@@ -35,6 +35,7 @@ class Removal(NamedTuple):
     streams: Sequence[str] = ()
     events: Sequence[Event] = ()  # to apply again
     strays: Collection[int] = ()  # the positions of erased events that have rows, but no longer match the query
+    as_of: int = 0  # after an erasure: `events` reflect all erasures up to this position
 
 
 class Removals:
@@ -45,6 +46,9 @@ class Removals:
         self._clean_until = self._searched_until = clean_until
         self._purge_until = 0  # removals up to here may include erased events that could no longer be read
         self._ahead: dict[str, int] = {}  # the position of each stream's last removal, up to `_searched_until`
+        self._replayed: dict[str, tuple[int, int]] = {}  # the position and `as_of` of each stream's last replay
+        self._replayed_as_of = 0  # the highest of them
+        self._has_warned_of_refill = False
 
     async def group(self, notices: list[Notice]) -> list[list[Notice]]:
         """Divide deletions into transactions, and leave out those of streams without rows."""
@@ -68,8 +72,30 @@ class Removals:
         if plan == "rows" and not (self.sql.model.on_removal or await self._rows_name_events(life, streams, position)):
             plan = "refill" if self.sql.confuses_streams else "replay"
         replays = plan != "refill" and (life.what not in DELETIONS or (plan, life.what) == ("replay", "truncated"))
-        events = await _replay.events_of(self.store, self.query, streams, position) if replays else []
-        return Removal(plan, lives, streams, events, strays)
+        as_of = self.owner.io.machine.position if replays and life.positions and plan == self.sql.plan else 0
+        if as_of:
+            streams = self._not_yet_replayed(streams, max(life.positions), position)
+        if plan == "refill" and life.what == "truncated":
+            self._warn_of_wide_refill(life.stream)
+        events = await _replay.events_of(self.store, self.query, streams, position, as_of) if replays else []
+        return Removal(plan, lives, streams, events, strays, as_of)
+
+    def _not_yet_replayed(self, streams: Sequence[str], last_erased: int, position: int) -> list[str]:
+        """A large erasure has many notifications. Replaying each stream for each of them would take quadratic time."""
+        replays = ((stream, *self._replayed.get(stream, (0, 0))) for stream in streams)
+        return [stream for stream, until, as_of in replays if until < last_erased or as_of < position]
+
+    def note_committed(self, removal: Removal, position: int) -> None:
+        if position >= self._replayed_as_of:
+            self._replayed.clear()
+        self._replayed_as_of = max(self._replayed_as_of, removal.as_of)
+        self._replayed |= dict.fromkeys(removal.streams, (position, removal.as_of))
+
+    def _warn_of_wide_refill(self, stream: str) -> None:
+        if self.query.items and not _replay.widened(self.query).items and not self._has_warned_of_refill:
+            self._has_warned_of_refill = True
+            fix = "if that stream does not concern the model, add categories to its query"
+            log.warning("%s refills its tables because %r was truncated; %s", self.owner, stream, fix)
 
     async def _rows_name_events(self, life: Life, streams: Sequence[str], position: int) -> bool:
         """Return False if the store contradicts the rows, whose position and version are then the application's own."""

@@ -49,8 +49,10 @@ async def streams_of(store: AsyncClient, query: Query, life: Life, position: int
     return sorted({stream for stream, _ in (await origins(store, untagged, set(life.positions), position)).values()})
 
 
-async def events_of(store: AsyncClient, query: Query, streams: Sequence[str], position: int) -> list[Event]:
-    """Return the events of these streams that match the query, in log order."""
+async def events_of(
+    store: AsyncClient, query: Query, streams: Sequence[str], position: int, as_of: int = 0
+) -> list[Event]:
+    """Return the events of these streams that match the query, in log order, with all erasures up to `as_of`."""
     found: dict[int, Event] = {}
     for item in query.items or ({},):
         where = Query(({part: item[part] for part in item if part in STREAM_PARTS},))
@@ -61,7 +63,7 @@ async def events_of(store: AsyncClient, query: Query, streams: Sequence[str], po
             what, room = {}, NAMES_MAX
         for first in range(0, len(names), room):
             some = Query(({**what, "streams": names[first : first + room]},))
-            async for event in store.read(some, to=position, consistency=position):
+            async for event in store.read(some, to=position, consistency=max(position, as_of)):
                 if matches(query, event.stream, event.stored_type, event.tags):
                     found[event.position] = event
     return [found[one] for one in sorted(found)]

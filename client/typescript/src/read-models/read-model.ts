@@ -565,6 +565,8 @@ export class ReadModelConsumer extends Consumer {
         } else if (life) removal ??= await planner?.prepare(life, position);
         violation = undefined;
         await this.commit(position, work);
+        // A skipped event gets another chance in the next replay.
+        if (removal && skipped.size === 0) planner?.noteCommitted(removal, position);
         break;
       } catch (error) {
         if (error instanceof Fatal) throw error;

@@ -8,7 +8,7 @@
 import type { Client } from "../client.js";
 import { Interrupted } from "../consumers/runner.js";
 import type { Life, StoredEvent } from "../events.js";
-import { type Query, queryToWire, withinStream } from "../query.js";
+import { type Query, type QueryItem, queryToWire, withinStream } from "../query.js";
 import { REPEAT_MS, warn } from "../warnings.js";
 import { databaseCode, InvalidTable, violatedKey } from "./database-errors.js";
 import type { ReadModelConsumer } from "./read-model.js";
@@ -29,6 +29,8 @@ export interface Removal {
   events: StoredEvent[];
   /** The positions of erased events that have rows, but no longer match the query. */
   strays?: number[];
+  /** After an erasure: `events` reflect all erasures up to this position. */
+  asOf?: number;
 }
 
 export const isDeletion = ({ what }: Life) => what !== "erased" && what !== "undeleted";
@@ -41,6 +43,10 @@ export class Removals {
   /** The position of each stream's last removal, up to `searchedUntil`. */
   private readonly ahead = new Map<string, number>();
   private searchedUntil = 0;
+  /** Each stream's last replay, and the highest `asOf` among them. */
+  private readonly replayed = new Map<string, { until: number; asOf: number }>();
+  private replayedAsOf = 0;
+  private hasWarnedOfRefill = false;
 
   constructor(
     private readonly owner: ReadModelConsumer,
@@ -83,13 +89,40 @@ export class Removals {
 
   async prepare(life: Life, position: number, wanted = this.sql.plan): Promise<Removal> {
     const { client, query, sql } = this;
-    const streams = await streamsOf(client, query, life, position);
+    let streams = await streamsOf(client, query, life, position);
     const strays = sql.plan === "rows" && life.what === "erased" ? await this.strays(life, streams, position) : [];
     let plan = wanted;
     if (plan === "rows" && !(sql.options.onRemoval || (await this.rowsNameEvents(life, streams, position))))
       plan = sql.confusesStreams ? "refill" : "replay";
     const replays = plan !== "refill" && (!isDeletion(life) || (plan === "replay" && life.what === "truncated"));
-    return { plan, life, streams, strays, events: replays ? await eventsOf(client, query, streams, position) : [] };
+    const asOf = replays && life.what === "erased" && plan === sql.plan ? client.position : 0;
+    if (asOf > 0) streams = this.notYetReplayed(streams, Math.max(...(life.positions ?? [])), position);
+    if (plan === "refill" && life.what === "truncated") this.warnOfWideRefill(life.stream);
+    const events = replays ? await eventsOf(client, query, streams, position, asOf) : [];
+    return { plan, life, streams, strays, events, asOf };
+  }
+
+  /** A large erasure has many notifications. Replaying each stream for each of them would take quadratic time. */
+  private notYetReplayed(streams: string[], lastErased: number, position: number): string[] {
+    return streams.filter((stream) => {
+      const last = this.replayed.get(stream);
+      return !last || last.until < lastErased || last.asOf < position;
+    });
+  }
+
+  noteCommitted({ streams, asOf = 0 }: Removal, position: number): void {
+    if (position >= this.replayedAsOf) this.replayed.clear();
+    this.replayedAsOf = Math.max(this.replayedAsOf, asOf);
+    for (const stream of streams) this.replayed.set(stream, { until: position, asOf });
+  }
+
+  private warnOfWideRefill(stream: string): void {
+    const isWide = (item: QueryItem) =>
+      (item.types ?? item.tags) && !(item.streams ?? item.categories ?? item.streamPrefix);
+    if (this.hasWarnedOfRefill || ![this.query].flat().some(isWide)) return;
+    this.hasWarnedOfRefill = true;
+    const fix = "if that stream does not concern the model, add categories to its query";
+    warn(`read model '${this.owner.name}' refills its tables because '${stream}' was truncated; ${fix}`);
   }
 
   /** Returns false if the store contradicts the rows, whose position and version are then the application's own. */

@@ -46,6 +46,7 @@ export async function eventsOf(
   query: Query,
   streams: readonly string[],
   position: number,
+  asOf = 0, // the events reflect all erasures up to here
 ): Promise<StoredEvent[]> {
   const found = new Map<number, StoredEvent>();
   for (const item of [query].flat()) {
@@ -55,7 +56,7 @@ export async function eventsOf(
     const [what, room] = used < NAMES_MAX ? [{ types, tags }, NAMES_MAX - used] : [{}, NAMES_MAX];
     for (let first = 0; first < names.length; first += room) {
       const some = { ...what, streams: names.slice(first, first + room) };
-      for await (const event of client.read(some, { to: position, consistency: position }))
+      for await (const event of client.read(some, { to: position, consistency: Math.max(position, asOf) }))
         if (matches(query, event)) found.set(event.position, event);
     }
   }
