@@ -12,6 +12,7 @@ from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable
+from uuid import UUID
 
 from . import _errors as errors
 from ._codecs import to_bytes
@@ -35,18 +36,19 @@ _SPELLING = re.compile(r"\d{4}-\d\d-\d\dT([01]\d|2[0-3]):\d\d:\d\dZ", re.ASCII)
 Step = Callable[[], Awaitable[Any]]
 
 
-def set_timer(stream: str, at: datetime) -> NewEvent:
+def set_timer(stream: str, at: datetime, *, id: UUID | None = None) -> NewEvent:
     """Create the event that sets the timer `stream`, or moves it if it is pending. Append it like any other event.
 
     `at` must have a time zone, and is rounded up to a second. A time in the past fires at once. Give the timer a stream
-    of its own, such as "Reminder-7", and handle its category with on_timer()."""
-    return new(_check_stream(stream), SET, {}, [TAG + text_of(second_of(at))])
+    of its own, such as "Reminder-7", and handle its category with on_timer(). As with new(), a fixed `id` makes a
+    repeated append idempotent."""
+    return new(_check_stream(stream), SET, {}, [TAG + text_of(second_of(at))], id=id)
 
 
-def cancel_timer(stream: str) -> NewEvent:
+def cancel_timer(stream: str, *, id: UUID | None = None) -> NewEvent:
     """Create the event that cancels the timer `stream`. Once it is appended, on_timer() stores no output of that timer.
     It is harmless if no timer is pending."""
-    return new(_check_stream(stream), CANCELED, {})
+    return new(_check_stream(stream), CANCELED, {}, id=id)
 
 
 def _check_stream(stream: str) -> str:

@@ -17,6 +17,7 @@ from typing import Any, overload
 from ._client import AsyncClient
 from ._client_blocking import Client
 from ._connection._blocking import run
+from ._consumers._parked_timers import ParkedTimers
 from ._errors import AnnalError, NotFound, Unavailable
 from ._given import AsyncGiven as AsyncGiven
 from ._given import Given as Given
@@ -201,4 +202,5 @@ def fire_due_timers(
 async def _fire_due_timers(store: AsyncClient, category: str, until: int, timeout: float) -> None:
     every = [{"categories": [category], "types": [SET]}]
     await Timers(store).fire_matching(every, await store.head(), BEFORE_ALL, until)
+    await ParkedTimers(store, category).skip_obsolete()
     await _fire_timers(store, f"{category}-handler", timeout)

@@ -123,6 +123,12 @@ static void append_row(struct buffer *into, const struct annal_event *event)
 	tool_cell(into, cut(event->type, 80), -18);
 	buffer_append_string(into, " ");
 	tool_table_data(into, event->data);
+	/* A timer's time is only in its tag. */
+	for (size_t i = 0; i < event->tags_count; i++)
+		if (span_extends(span_of(event->tags[i].data, event->tags[i].size), "annal.due:")) {
+			buffer_append_string(into, " ");
+			tool_cell(into, cut(event->tags[i], 80), 0);
+		}
 }
 
 void tool_printer_begin(struct tool_printer *printer, enum tool_format format)

@@ -10,6 +10,7 @@ import { delimiter, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, connect } from "./client.js";
 import { parseAddress } from "./connection/address.js";
+import { ParkedTimers } from "./consumers/parked-timers.js";
 import { AnnalError, NotFound, Unavailable } from "./errors.js";
 import { BEFORE_ALL, checkCategory, SET, secondOf, Timers } from "./timers.js";
 
@@ -191,5 +192,6 @@ export async function fireDueTimers<Events>(
 ): Promise<void> {
   const [every, second] = [{ categories: checkCategory(category), types: SET }, secondOf(until)];
   await new Timers(store.appender).fireMatching(every, await store.head(), BEFORE_ALL, second);
+  await new ParkedTimers(store.appender.requests, category).skipObsolete();
   await fireTimers(store, `${category}-handler`, options);
 }

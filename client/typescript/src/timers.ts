@@ -11,7 +11,7 @@ import type { Params } from "./connection/requests.js";
 import { metadataOf } from "./consumers/outputs.js";
 import { StreamDeleted, TooLarge, WrongExpectedVersion } from "./errors.js";
 import type { EventOf, NewEvent, StoredEvent } from "./events.js";
-import { wholeNumber } from "./options.js";
+import { refuseUnknown, wholeNumber } from "./options.js";
 import { toBytes } from "./payload.js";
 import { type Query, queryToWire } from "./query.js";
 
@@ -32,6 +32,7 @@ export interface TimerEvent {
   type: never;
   data: never;
   tags?: string[];
+  id?: string;
 }
 
 /** The event that the handler of onTimer() receives. `data.due` is the due time, such as "2027-03-01T09:00:00Z". */
@@ -41,18 +42,28 @@ export type TimerDue = EventOf<"annal.TimerDue", { due: string }>;
  * Create the event that sets the timer `stream`, or moves it if it is pending. Append it like any other event.
  *
  * `at` is rounded up to a second. A time in the past fires at once. Give the timer a stream of its own, such as
- * "Reminder-7", and handle its category with onTimer().
+ * "Reminder-7", and handle its category with onTimer(). A fixed `id` makes a repeated append idempotent.
  */
-export function setTimer(stream: string, at: Date): TimerEvent {
-  return { stream: checkStream(stream), type: SET, data: {}, tags: [TAG + textOf(secondOf(at))] } as TimerEvent;
+export function setTimer(stream: string, at: Date, options?: { id?: string | undefined }): TimerEvent {
+  const event = { stream: checkStream(stream), type: SET, data: {}, tags: [TAG + textOf(secondOf(at))] };
+  return { ...event, ...idOf(options, "setTimer()") } as TimerEvent;
 }
 
 /**
  * Create the event that cancels the timer `stream`. Once it is appended, onTimer() stores no output of that timer. It is
  * harmless if no timer is pending.
  */
-export function cancelTimer(stream: string): TimerEvent {
-  return { stream: checkStream(stream), type: CANCELED, data: {} } as TimerEvent;
+export function cancelTimer(stream: string, options: { id?: string | undefined }): TimerEvent;
+export function cancelTimer(stream: string): TimerEvent;
+export function cancelTimer(stream: string, options?: { id?: string | undefined }): TimerEvent {
+  return { stream: checkStream(stream), type: CANCELED, data: {}, ...idOf(options, "cancelTimer()") } as TimerEvent;
+}
+
+/** Ignores a number, which `streams.map(cancelTimer)` passes. */
+function idOf(options: { id?: string | undefined } | undefined, what: string): { id?: string } {
+  if (options === undefined || typeof options === "number") return {};
+  refuseUnknown(options, ["id"], what);
+  return options.id === undefined ? {} : { id: options.id };
 }
 
 function checkStream(stream: string): string {

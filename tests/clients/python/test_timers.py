@@ -5,6 +5,7 @@ import threading
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
 from unittest import mock
+from uuid import uuid4
 
 from stores import Secure
 from support import PATIENCE, NodeCase, in_thread
@@ -125,6 +126,45 @@ class TimerTest(NodeCase):
         self.fire(PAST)
         self.assertEqual((len(self.fired()), calls), (3, [self.timer("b")]))
 
+    def test_timers_with_ids_are_idempotent(self):
+        first, second = uuid4(), uuid4()
+        for is_repeat in False, True:
+            events = set_timer(self.timer(1), FUTURE, id=first), cancel_timer(self.timer(2), id=second)
+            self.assertEqual(self.store.append(events).duplicate, is_repeat)
+
+    def test_a_parked_timer_is_skipped_once_it_is_canceled_or_set_again(self):
+        @self.store.on_timer(self.name)
+        def handle(due):
+            if due.version > 2:
+                return self.remind(due)
+            if due.stream == self.timer("racing"):
+                self.catch_up(self.store.append(set_timer(due.stream, PAST)).position)
+            raise annal.Park("no")
+
+        def parked():
+            events = self.store.group_get(f"{self.name}-handler").parked_events
+            return [self.store.event(position=one.position).stream for one in events]
+
+        self.store.append(set_timer(self.timer(name), PAST) for name in ("kept", "moved", "canceled", "racing"))
+        self.start()
+        self.until(lambda: self.outputs() == ["racing"] and len(parked()) == 3)
+        self.store.append(set_timer(self.timer("moved"), PAST), cancel_timer(self.timer("canceled")))
+        self.until(lambda: self.outputs() == ["moved", "racing"] and parked() == [self.timer("kept")])
+
+    def test_a_batch_has_one_linearizable_read_and_still_notices_cancellations(self):
+        client, calls = self.store._client, []
+        reads = self.enterContext(mock.patch.object(client, "_read", wraps=client._read))
+        fetches = self.enterContext(mock.patch.object(client, "_fetch", wraps=client._fetch))
+        self.store.on_timer(self.name, batch=100)(lambda due: calls.append(due.stream))
+        self.start(f"{self.name}-scheduler")
+        self.catch_up(self.store.append(set_timer(self.timer(n), PAST) for n in range(60)).position)
+        self.store.append(cancel_timer(self.timer(n)) for n in range(1, 60, 2))
+        self.start(f"{self.name}-handler")
+        self.fire(PAST)
+        self.assertEqual(calls, [self.timer(n) for n in range(0, 60, 2)])
+        strong = [call for call in reads.call_args_list if call.args[::2] == ("stream_info", "linearizable")]
+        self.assertTrue(0 < len(strong) <= fetches.call_count)
+
     def test_a_conflict_on_another_stream_is_a_failed_attempt(self):
         self.store.on_timer(self.name, retry_ms=1)(
             lambda due: annal.Output(new(self.stream, "T", due.attempt), expect=7 if due.attempt == 1 else 0)
@@ -159,7 +199,7 @@ class TimerTest(NodeCase):
         )
         tags = [[], [PAST_TAG, "annal.due:x"], *([f"annal.due:{text}"] for text in times)]
         odd = (b"\xff", b'{"correlation_id": "\\ud800"}', b'{"correlation_id": NaN}', b"[" * 5000 + b"]" * 5000)
-        self.store.retention_put(category=self.name, max_age_s=86400)
+        self.store.retention_put(category=self.name, max_age_s=86400, max_count=9)
         appended = self.store.append(
             [new(self.timer(f"bad{n}"), "annal.TimerSet", {}, some) for n, some in enumerate(tags)],
             [new(self.timer(f"other{n}"), "Other", {}, PAST_TAG) for n in range(2)],
@@ -169,6 +209,7 @@ class TimerTest(NodeCase):
         self.start()
         self.catch_up(appended.position)
         self.assertEqual([event.stream for event in self.fired()], [self.timer(n) for n in range(len(odd))])
+        self.assertIn("count limit", str(self.logged))
         for text, count in ("no valid due time", len(tags)), ("not a timer event", 1), ("retention policy", 1):
             self.assertEqual(len({line for line in self.logged if text in line}), count, self.logged)
 

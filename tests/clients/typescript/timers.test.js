@@ -2,11 +2,12 @@
 
 const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
+const { randomUUID } = require("node:crypto");
 const { mkdtempSync, rmSync } = require("node:fs");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { test } = require("node:test");
-const { cancelTimer, setTimer } = require("@annal/client");
+const { cancelTimer, Park, setTimer } = require("@annal/client");
 const { fireDueTimers, startNode } = require("@annal/client/testing");
 const { all, until, useNode } = require("./fixture.js");
 
@@ -57,6 +58,33 @@ test("the helper fires only pending timers that are due", async () => {
   assert.deepEqual(await outputs(), ["due"]);
   await fire(LATER);
   assert.deepEqual(await outputs(), ["due", "due", "moved"]);
+});
+
+test("timers with IDs are idempotent", async () => {
+  const [first, second] = [{ id: randomUUID() }, { id: randomUUID() }];
+  for (const isRepeat of [false, true]) {
+    const { duplicate } = await t.store.append([setTimer(timer(1), FUTURE, first), cancelTimer(timer(2), second)]);
+    assert.equal(duplicate, isRepeat);
+  }
+  assert.throws(() => cancelTimer("T-1", first.id), TypeError);
+  assert.deepEqual(["T-1"].map(cancelTimer), [cancelTimer("T-1")]);
+});
+
+test("a parked timer is skipped once it is canceled or set again", async () => {
+  t.store.onTimer(t.name, async (due) => {
+    if (due.version > 2) return remind(due);
+    if (nameOf(due) === "racing") await catchUp(await set(["racing"], PAST));
+    throw new Park("no");
+  });
+  const reach = (names, parked) =>
+    until(
+      async () => (await outputs()).join() === names && (await t.store.groupGet(timer("handler"))).parked === parked,
+    );
+  await set(["kept", "moved", "canceled", "racing"], PAST);
+  t.store.run();
+  await reach("racing", 3);
+  await t.store.append([setTimer(timer("moved"), PAST), cancelTimer(timer("canceled"))]);
+  await reach("moved,racing", 1);
 });
 
 test("a timer that changes during its handler has no output and no failure", async () => {

@@ -83,8 +83,8 @@ class Group(Consumer):
 
     # ---- for subclasses ----
 
-    async def _is_current(self, event: Event) -> bool:
-        """Return False to acknowledge an event without calling the handler."""
+    async def _is_current(self, event: Event, is_first: bool) -> bool:
+        """Return False to acknowledge an event without calling the handler. `is_first` refers to its fetch."""
         return True
 
     def _guard(self, handled: Handled) -> Handled:
@@ -293,7 +293,7 @@ class Group(Consumer):
 
     async def _handle(self, held: HeldLease, event: Event, outputs: Outputs) -> None:
         begun_at = self.io.now()
-        is_current = await self._is_current(event)
+        is_current = await self._is_current(event, event is held.lease.events[0])
         try:
             if self.checks_types:
                 self.store._registry.check_known(event)

@@ -1,6 +1,7 @@
 """The consumer group of on_timer(). It handles a TimerDue only while that is the last event of its stream.
 
-A read before the handler avoids needless side effects. The guarantee comes from the output's expected version.
+A read before the handler avoids needless side effects. The guarantee comes from the output's expected version. A
+linearizable read costs a commit, so with `batch`, only the first event of a fetch gets one, and the others build on it.
 """
 
 from __future__ import annotations
@@ -34,11 +35,16 @@ class TimerGroup(Group):
         due, options = query(categories=category, types=DUE), {"key": "stream", **options}
         super().__init__(store, f"{category}-handler", due, "beginning", True, concurrency, batch, member, options)
 
-    async def _is_current(self, event: Event) -> bool:
+    async def _is_current(self, event: Event, is_first: bool) -> bool:
         if event.erased and b'"due"' not in event.data_bytes:
             return False
         request = {"stream": event.stream}
         try:
+            if self.batch > 1 and not is_first:
+                at_least = max(self.io.machine.position, event.position)
+                info = await self._persist(lambda: self.store._read("stream_info", request, at_least, None))
+                if info["state"] == "live":  # otherwise, this node may have missed an undelete
+                    return bool(info["version"] == event.version)
             info = await self._persist(lambda: self.store._read("stream_info", request, "linearizable", None))
         except errors.StreamNotFound:
             return False

@@ -19,6 +19,7 @@ from .._events import Batch, Event
 from .._query import query
 from .._timers import BEFORE_ALL, CANCELED, DUE, SECOND_MAX, SET, TAG, Step, Timers, check_category, due_of, text_of
 from ._consumer import Restart, SingleConsumer, describe, log
+from ._parked_timers import ParkedTimers
 
 if TYPE_CHECKING:
     from .._client import AsyncClient
@@ -31,6 +32,7 @@ LONG_GAP_SECONDS = 3600  # beyond this, reading all timers can be cheaper than l
 class TimerScheduler(SingleConsumer):
     wants_life = True
     timers: Timers
+    parked: ParkedTimers
 
     def __init__(self, store: AsyncClient, category: str) -> None:
         super().__init__(store, f"{check_category(category)}-scheduler", query(categories=category), "stop")
@@ -54,11 +56,18 @@ class TimerScheduler(SingleConsumer):
     async def _resume(self, checkpoint: int) -> None:
         self.done = self.stored = self.seen = checkpoint
         self.timers = Timers(self.store, self.cluster_id, self._attempt)
+        self.parked = ParkedTimers(self.store, self.category)
         policy = await self._attempt(partial(self.store.retention_get, category=self.category))
         if policy.max_age_s:
             log.warning(
-                "%s: the category's retention policy deletes timers that wait for more than %d s; use a count limit",
+                "%s: the category's retention policy deletes timers that wait for more than %d s; remove it",
                 *(self, policy.max_age_s),
+            )
+        if policy.max_count:
+            log.warning(
+                "%s: with the category's count limit, replaying a consumer that sets timers revives canceled and fired"
+                " ones; run `annal retention remove %s --category`, and see the timers guide",
+                *(self, self.category),
             )
         last = await self.timers.last({"categories": [self.category]}, checkpoint)
         self.newest = last.created_ns // NS if last else 0
@@ -75,6 +84,7 @@ class TimerScheduler(SingleConsumer):
             events = [last] if last else []
         for event in events:
             self._inspect(event)
+        self.parked.note(events)
         await self.timers.fire(events, BEFORE_ALL, self.swept)
         self.seen = max(self.seen, batch.position)
         if events:
@@ -123,3 +133,4 @@ class TimerScheduler(SingleConsumer):
         if self.newest <= self.swept:
             self.done = self.seen
             await self._store()
+        await self.parked.skip_obsolete()

@@ -102,7 +102,7 @@ export class GroupWorker extends Runner {
   private readonly definition: GroupPutOptions;
   private readonly create: boolean;
   private readonly concurrency: number;
-  private readonly batch: number;
+  protected readonly batch: number;
   private readonly member: string | undefined;
   private readonly owner: LeaseOwner;
   /** The current lease of each loop. */
@@ -152,8 +152,8 @@ export class GroupWorker extends Runner {
   /** Whether `strictTypes` applies. */
   protected readonly checksTypes: boolean = true;
 
-  /** Returns false to acknowledge an event without calling the handler. */
-  protected isCurrent?(event: Delivered): Promise<boolean>;
+  /** Returns false to acknowledge an event without calling the handler. `isFirst` refers to its fetch. */
+  protected isCurrent?(event: Delivered, isFirst: boolean): Promise<boolean>;
 
   /** Returns the output with any further checks that its append needs. */
   protected guard(output: Finished<Delivered>): Finished<Delivered> {
@@ -270,7 +270,7 @@ export class GroupWorker extends Runner {
         for (;;) {
           const event = await lease.next();
           if (!event || signal.aborted) break;
-          await this.handle(event, lease, outputs);
+          await this.handle(event, lease, outputs, handled === 0);
           handled++;
         }
       } finally {
@@ -333,11 +333,16 @@ export class GroupWorker extends Runner {
 
   // ---- one event ----
 
-  private async handle(event: Delivered, lease: HeldLease, outputs: Outputs<Delivered>): Promise<void> {
+  private async handle(
+    event: Delivered,
+    lease: HeldLease,
+    outputs: Outputs<Delivered>,
+    isFirst: boolean,
+  ): Promise<void> {
     const { handler, client, requests } = this;
     const begunAt = requests.io.now();
     let output: Finished<Delivered>;
-    const isCurrent = !this.isCurrent || (await this.isCurrent(event));
+    const isCurrent = !this.isCurrent || (await this.isCurrent(event, isFirst));
     try {
       if (this.checksTypes) client.appender.registry.checkKnown(event);
       const handled = isCurrent ? await handler(event) : undefined;

@@ -15,6 +15,7 @@ import type { CheckpointConflict } from "../errors.js";
 import type { Batch, StoredEvent } from "../events.js";
 import { BEFORE_ALL, CANCELED, checkCategory, DUE, dueOf, SECOND_MAX, SET, TAG, Timers, textOf } from "../timers.js";
 import { Consumer } from "./consumer.js";
+import { ParkedTimers } from "./parked-timers.js";
 import { describeEvent } from "./runner.js";
 
 const QUERY_SECONDS = 64; // the nodes' limit of items per query
@@ -31,6 +32,7 @@ export class TimerScheduler extends Consumer {
   private newest = 0;
   /** Undefined once the next sweep is due. */
   private alarm: NodeJS.Timeout | undefined;
+  private parked: ParkedTimers | undefined;
   private hasWarnedOfTypes = false;
 
   constructor(
@@ -58,11 +60,18 @@ export class TimerScheduler extends Consumer {
   }
 
   protected async open(): Promise<number> {
-    const { maxAgeS } = await this.attempt(() => this.client.retentionGet({ category: this.category }));
+    const { maxAgeS, maxCount } = await this.attempt(() => this.client.retentionGet({ category: this.category }));
     if (maxAgeS) {
       const problem = `the category's retention policy deletes timers that wait for more than ${maxAgeS} s`;
-      this.warn(`found that ${problem}; use a count limit`);
+      this.warn(`found that ${problem}; remove it`);
     }
+    if (maxCount) {
+      this.warn(
+        "found that with the category's count limit, replaying a consumer that sets timers revives canceled and fired " +
+          `ones; run \`annal retention remove ${this.category} --category\`, and see the timers guide`,
+      );
+    }
+    this.parked = new ParkedTimers(this.requests, this.category);
     this.seen = this.done;
     const last = await this.timers.last(this.query, this.seen);
     this.newest = last ? createdSecond(last) : 0;
@@ -77,6 +86,7 @@ export class TimerScheduler extends Consumer {
       events = last ? [last] : [];
     }
     for (const event of events) this.inspect(event);
+    this.parked?.note(events);
     await this.timers.fire(events, BEFORE_ALL, this.swept);
     this.seen = Math.max(this.seen, position);
     const newest = events.at(-1);
@@ -142,5 +152,6 @@ export class TimerScheduler extends Consumer {
       this.done = this.seen;
       await this.storeProgress();
     }
+    await this.parked?.skipObsolete();
   }
 }

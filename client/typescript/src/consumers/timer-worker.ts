@@ -1,7 +1,8 @@
 /**
  * The group worker of onTimer(). It handles a TimerDue only while that is the last event of its stream.
  *
- * A read before the handler avoids needless side effects. The guarantee comes from the output's expected version.
+ * A read before the handler avoids needless side effects. The guarantee comes from the output's expected version. A
+ * linearizable read costs a commit, so with `batch`, only the first event of a fetch gets one, and the others build on it.
  */
 
 import { expectOf } from "../append.js";
@@ -18,11 +19,13 @@ export const TIMER_OPTIONS = ["concurrency", "batch", "member", "leaseMs", "maxA
 export class TimerWorker extends GroupWorker {
   protected override readonly checksTypes = false;
 
-  protected override async isCurrent(event: Delivered): Promise<boolean> {
+  protected override async isCurrent(event: Delivered, isFirst: boolean): Promise<boolean> {
     const { stream, version } = event;
     if (event.erased && !Buffer.from(event.dataBytes).includes('"due"')) return false;
-    const read = () => this.requests.query("stream_info", { stream }, { consistency: "linearizable" });
-    const info = await unlessMissing(this.persist(read));
+    const read = (consistency: number | "linearizable") =>
+      unlessMissing(this.persist(() => this.requests.query("stream_info", { stream }, { consistency })));
+    let info = this.batch > 1 && !isFirst ? await read(Math.max(this.client.position, event.position)) : null;
+    if (info?.state !== "live") info = await read("linearizable"); // that node may have missed an undelete
     return info?.state === "live" && info.version === version;
   }
 
