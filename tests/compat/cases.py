@@ -170,6 +170,8 @@ TOOL: list[tuple[str, str]] = [
     ("verify {dir} --current", ""),
     ("preload --data {dir}/preloaded --work-dir {dir} --config /dev/null -- false", ""),
     ("preload --data {dir}/tagged --work-dir {dir} --tags {dir}/absent --allow-missed --dry-run -- true", ""),
+    ("append Masked-1 --type T --data '{\"name\":1,\"total\":2}'", ""),
+    ("erase Masked-1 --mask data.name --mask data.total=0 --yes", ""),
     ("ready --node 1", ""),
     ("compact --node 1", ""),
     ("compact --cancel", ""),
@@ -186,7 +188,7 @@ TOOL: list[tuple[str, str]] = [
     ("stats", ""),
     ("ping", ""),
     (
-        "bench --rows append-1 --seconds 1 --streams 1000 --tagged 100000 --json {dir}/bench.json",
+        "bench --yes --rows append-1 --seconds 1 --streams 1000 --tagged 100000 --json {dir}/bench.json",
         "",
     ),
 ]
@@ -223,6 +225,7 @@ GROUP_OPTIONS = {"after": 0, "lease_ms": 600000, "max_attempts": 3, "retry_ms": 
 METHODS: list[tuple[str, dict[str, Any]]] = [
     ("hello", {"client": "cases", "user": "u", "password": "p", "token": "t"}),
     ("ping", {}),
+    ("ping", {"echo": b"e"}),
     (
         "append",
         {
@@ -368,6 +371,8 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("erase", {"stream": "Method-2", "versions": [1], "dry_run": True}),
     ("erase", {"stream": "Method-2", "versions": [1], "fields": ["data"], "reason": "request"}),
     ("erase", {"query": [{"streams": ["Method-4"]}], "until": 1500}),
+    ("append", {"stream": "Masked-2", "events": [{"type": "T", "data": b'{"name":1}'}]}),
+    ("erase", {"stream": "Masked-2", "versions": [1], "fields": ["mask"], "replacement": b'{"data.name":null}'}),
     ("erasure_status", {"erasure": 1}),
     ("erasure_status", {"limit": 1, "before": 3}),
     ("erasure_status", {"erasure": 99}),
@@ -445,6 +450,7 @@ SETTINGS: dict[str, tuple[str, str]] = {
     "kurrent-acl": ("ignore", "perhaps"),
     "trusted-proxies": ("127.73.4.0/24", "nobody"),
     "uncompressed-bytes": ("1G", "much"),
+    "providers-file": ("{dir}/providers.json", ""),
 }
 
 

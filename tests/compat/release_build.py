@@ -12,7 +12,7 @@ from pathlib import Path
 
 import unity
 from nodes import ROOT
-from release import Release, all_releases
+from release import Release, all_releases, releases_with
 
 # Newer compilers may have new warnings, and an unoptimized build takes a fraction of the time.
 # CFLAGS and LDFLAGS name the pinned libraft, so a release need not download its own.
@@ -124,7 +124,9 @@ def make(folder: str) -> None:
 
 
 if __name__ == "__main__":
-    for one in all_releases():
+    # The first release has no client libraries, so their tests start from the second.
+    sources = upgrade_sources(all_releases()) + upgrade_sources(releases_with("python.ndjson"))
+    for one in {release.name: release for release in sources}.values():
         with contextlib.suppress(NoSource):  # the tests report it
             print(f"  BUILD release {one.name}", flush=True)
             build_of(one)

@@ -1,6 +1,6 @@
 # compat: what was released keeps working: its data, programs, commands, settings, and nodes beside new ones.
 #         TESTS='test_data test_upgrade.UpgradeTest' runs these alone.
-#         UPGRADE_FROM=all upgrades from every release, instead of the oldest and the newest. check-long does that.
+#         UPGRADE_FROM=all runs the nodes and clients of every release, instead of the oldest and the newest. check-long does that.
 #         PART=rollback rolls an upgrade with max-feature-level back under load, and PART=read_models continues the
 #         releases' read models in SQLite and PostgreSQL. check-integration runs both.
 #

@@ -14,7 +14,7 @@ import python_api
 from client_apis import NODE_TOOLS, TSC, output_of, python_api_of, typescript_api_of, typescript_modules
 from nodes import BUILD, HERE, ROOT
 from release import Release, releases_with
-from release_build import build_of, commits_in, compile_program, source_of
+from release_build import build_of, commits_in, compile_program, source_of, upgrade_sources
 
 
 class ApiTest(unittest.TestCase):
@@ -58,11 +58,11 @@ class MixedClientsTest(unittest.TestCase):
     extent = "quick"
 
     def test_released_clients_with_new_nodes(self) -> None:
-        for release in releases_with("python.ndjson"):
+        for release in upgrade_sources(releases_with("python.ndjson")):
             self.check_cases(release, source_of(release), clients=build_of(release), nodes=BUILD)
 
     def test_new_clients_with_released_nodes(self) -> None:
-        for release in releases_with("python.ndjson"):
+        for release in upgrade_sources(releases_with("python.ndjson")):
             self.check_cases(release, ROOT, clients=BUILD, nodes=build_of(release))
 
     def check_cases(self, release: Release, libraries: str, clients: str, nodes: str) -> None:

@@ -15,7 +15,7 @@ import http_cases
 from kept import from_json
 from nodes import BUILD, HERE, ROOT, program, use_build
 from release import Release, all_releases
-from release_build import build_of, compile_program
+from release_build import build_of, compile_program, upgrade_sources
 from released_case import ReleasedCase
 from shape import differences
 
@@ -48,11 +48,11 @@ class InterfaceTest(ReleasedCase):
             cluster.stop()
 
     def test_released_clients_with_new_nodes(self) -> None:
-        for release in all_releases():
+        for release in upgrade_sources(all_releases()):
             self.check_mixed(release, clients=build_of(release), nodes=BUILD)
 
     def test_new_clients_with_released_nodes(self) -> None:
-        for release in all_releases():
+        for release in upgrade_sources(all_releases()):
             self.check_mixed(release, clients=BUILD, nodes=build_of(release))
 
     def test_the_last_released_cli_reads_the_backups_of_new_nodes_that_hold_its_level(self) -> None:

@@ -108,9 +108,3 @@ class MaskTest(ReleasedCase):
         restore = [f"{old}/annald", "restore", backup, f"--erasures={erasures}", "--data", f"{cluster.parent}/x"]
         done = subprocess.run(restore, capture_output=True, text=True, check=False)
         self.assertEqual((done.returncode, str(erasures) in done.stderr), (1, True), done.stderr)
-
-    def test_a_mask_waits_for_the_upgrade_from_0_5(self) -> None:
-        self.upgrade_and_mask("cc4166f")
-
-    def test_a_mask_waits_for_the_upgrade_from_0_6(self) -> None:
-        self.upgrade_and_mask("c9de892")

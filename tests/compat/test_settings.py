@@ -74,6 +74,8 @@ class SettingsTest(ReleasedCase):
         folder = tempfile.mkdtemp(dir=self.work)
         key = os.path.join(folder, "cluster.key")
         subprocess.run([program("annald"), "--make-cluster-key", key], check=True, capture_output=True)
+        with open(os.path.join(folder, "providers.json"), "w", encoding="utf-8") as file:
+            file.write("[]")
         settings = {
             name: (section, value.format(dir=folder, key=key))
             for name, (section, value, _) in release.read("settings.json").items()
