@@ -172,7 +172,9 @@ LIB_A  := $(B)/libannal.a
 LIB_SO := $(B)/libannal.so
 EXAMPLES := $(B)/orders $(B)/event_loop
 
-LIBRARY_SOURCES := $(wildcard client/c/*.c base/*.c base/tls/*.c) base/format/status_code.c base/json/scan.c
+# The nodes' address book would take thread-local memory from every thread of a user's program.
+LIBRARY_SOURCES := $(filter-out base/address_book.c,$(wildcard client/c/*.c base/*.c base/tls/*.c)) \
+                   base/format/status_code.c base/json/scan.c
 LIBRARY_OBJECTS := $(LIBRARY_SOURCES:%.c=$(B)/%.o)
 
 # The version with the commit, told by one small object that stands before the archives: each commit makes that one anew
