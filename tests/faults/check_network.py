@@ -4,16 +4,17 @@ import argparse
 import sys
 import unittest
 
-from network_faults import FAULTS, parse_faults, running_site
+from network_faults import FAULTS, MORE_FAULTS, parse_faults, running_site
 from network_site import KURRENT, private_network
 
 EVENTS = 50
+TESTED = FAULTS | MORE_FAULTS
 
 
 class FaultTest(unittest.TestCase):
     def __init__(self, name, secure):
         super().__init__()
-        self.fault, self.secure = FAULTS[name], secure
+        self.fault, self.secure = TESTED[name], secure
 
     def __str__(self):
         return f"{self.fault.title} ({'with' if self.secure else 'without'} a cluster key)"
@@ -41,12 +42,12 @@ class FaultTest(unittest.TestCase):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--all", action="store_true", help="run each fault with and without a key, instead of by turns")
-    arguments = parse_faults(parser)
+    parser.add_argument("--all", action="store_true", help="add the long faults, and run each with and without a key")
+    arguments = parse_faults(parser, TESTED)
     tests = [
         FaultTest(name, secure)
         for name in arguments.faults
-        for secure in ((False, True) if arguments.all else [list(FAULTS).index(name) % 2 == 1])
+        for secure in ((False, True) if arguments.all else [list(TESTED).index(name) % 2 == 1])
     ]
     with private_network():
         return not unittest.TextTestRunner(verbosity=2).run(unittest.TestSuite(tests)).wasSuccessful()

@@ -31,6 +31,7 @@ import time
 from orders import Wires
 
 PREFIX, CLIENTS = "10.99.0", "10.99.255.254"
+PREFIX6, CLIENTS6 = "2001:db8::", "2001:db8:1::1"  # resolvers prefer these to IPv4, unlike fd00::/8
 CLONE_NEWNET = 0x40000000
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 PACKET_BYTES = 65536
@@ -137,6 +138,7 @@ class Link:
 
     def set(self, state):
         self.hold = state.get("hold", False)  # lose everything
+        self.hold_ipv6 = state.get("hold_ipv6", False)
         self.ports = frozenset(state.get("ports", ()))  # lose what goes to or comes from these
         self.refuse = state.get("refuse", False)  # and say so, by a reset
         self.loss = state.get("loss", 0)  # probabilities, for each packet
@@ -181,6 +183,12 @@ class Switch:
         return True
 
     def take(self, packet):
+        if len(packet) >= 40 and packet[0] >> 4 == 6 and packet[24] != 0xFF:  # IPv6, except for multicast
+            link = self.links[packet[23], packet[39]]
+            if link.hold or link.hold_ipv6:
+                link.counts["held"] += 1
+            else:
+                self.pass_on(link, packet[39], packet)
         if len(packet) < 20 or packet[0] >> 4 != 4:
             return
         source, target = packet[15], packet[19]
@@ -280,16 +288,24 @@ def make_namespaces(count):
         check(libc.setns(home, CLONE_NEWNET))
     for number, path in paths.items():
         veth, address = f"v{os.getpid()}n{number}", f"{PREFIX}.{number}"
-        ip([
-            f"link add {veth} type veth peer name clients netns {path}",
-            f"link set {veth} up",
-            f"route replace {address}/32 dev {veth} src {CLIENTS}",
-        ])
-        ip([
-            "link set lo up", f"addr add {address}/32 dev lo", "link set clients up", "link set peers up",
-            f"route add {CLIENTS}/32 dev clients src {address}",
-            f"route add {PREFIX}.0/24 dev peers src {address}",
-        ], path)
+        ip(
+            [
+                f"link add {veth} type veth peer name clients netns {path}",
+                f"link set {veth} up",
+                f"route replace {address}/32 dev {veth} src {CLIENTS}",
+            ]
+        )
+        ip(
+            [
+                "link set lo up",
+                f"addr add {address}/32 dev lo",
+                "link set clients up",
+                "link set peers up",
+                f"route add {CLIENTS}/32 dev clients src {address}",
+                f"route add {PREFIX}.0/24 dev peers src {address}",
+            ],
+            path,
+        )
     return paths, tuns
 
 
@@ -302,6 +318,27 @@ class Fabric(Wires):
         if not line:
             raise OSError("the network of packets could not be made: see above")
         self.paths = {int(number): path for number, path in json.loads(line).items()}
+
+    def add_ipv6(self, keeps_ipv4):
+        """Gives each host an IPv6 address. The switch can only drop or delay those packets."""
+        for number, path in self.paths.items():
+            veth, address = f"v{self.process.pid}n{number}", f"{PREFIX6}{number:x}"
+            ip(
+                [
+                    f"addr add {CLIENTS6}/128 dev {veth} nodad",
+                    f"addr add fe80::1/64 dev {veth} nodad",
+                    f"route replace {address}/128 dev {veth}",
+                ]
+            )
+            ip(
+                [
+                    f"addr add {address}/128 dev clients nodad",
+                    f"route add {CLIENTS6}/128 dev clients",
+                    f"route add {PREFIX6}/64 dev peers",
+                    *([] if keeps_ipv4 else [f"addr del {PREFIX}.{number}/32 dev lo"]),
+                ],
+                path,
+            )
 
     def command(self, number):
         """What begins a command that is to run on that node's side."""

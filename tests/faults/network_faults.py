@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable
 from typing import NamedTuple
 
-from network_site import APPLICATION, CLIENT_ROLES, KURRENT, NODES, Site, between
+from network_site import APPLICATION, CLIENT_ROLES, KURRENT, NODES, PORT, Site, between
 
 LOOKUP_SECONDS = 3  # longer than a handshake may take
 
@@ -15,6 +15,8 @@ class Fault(NamedTuple):
     prepare: Callable[[Site], None] = lambda _: None  # runs before the applications start
     leaders: tuple[int, ...] = (1,)  # the nodes that lead in turn before the fault
     hides_leader: bool = False  # KurrentDB's clients insist on the leader that the nodes name, so they are left out
+    families: tuple[int, ...] = (4,)  # IP versions
+    is_long: bool = False  # runs only by name, or with --all
 
 
 def drop(host, others, **state):
@@ -30,6 +32,22 @@ def cut_off_behind_balancer(site):
     """Like a Kubernetes Service, the balancer sends new connections elsewhere, and keeps the existing ones."""
     site.balancer.targets = site.balancer.targets[1:]
     site.fabric.set(between(APPLICATION, NODES) + between(2, (1, 3)), hold=True)
+
+
+def remove_behind_balancer(site):
+    site.balancer.targets = site.balancer.targets[1:]
+    site.call("cluster_remove", id=2)
+
+
+def block_port_behind_balancer(site):
+    site.balancer.targets = site.balancer.targets[1:]
+    site.fabric.set(between(APPLICATION, NODES) + between(2, (1, 3)), ports=[PORT])
+
+
+def drop_ipv6(site):
+    """Restarts the nodes too, so that they have to find the working addresses again."""
+    site.fabric.set([pair for number in NODES for pair in between(number, (*NODES, APPLICATION))], hold_ipv6=True)
+    site.start_nodes()
 
 
 def slow_names(site):
@@ -54,11 +72,28 @@ FAULTS = {
     "slow-names": Fault(f"Name lookups take {LOOKUP_SECONDS} seconds, and the leader dies", slow_names),
 }
 
+# These are tested, but not measured.
+MORE_FAULTS = {
+    "dual-stack": Fault("Nodes on dual-stack hosts lose their leader", drop(1, (2, 3)), families=(4, 6)),
+    "ipv6-only": Fault("The leader of an IPv6-only cluster is cut off", drop(1, (2, 3)), families=(6,)),
+    "silent-ipv6": Fault("A dual-stack network drops all IPv6 packets", drop_ipv6, families=(4, 6), is_long=True),
+    "balancer-removed": Fault(
+        "A node behind a load balancer is removed", remove_behind_balancer, hide_nodes, hides_leader=True, is_long=True
+    ),
+    "balancer-blocked": Fault(
+        "A node behind a load balancer cannot forward",
+        block_port_behind_balancer,
+        hide_nodes,
+        hides_leader=True,
+        is_long=True,
+    ),
+}
+
 
 @contextlib.contextmanager
 def running_site(fault, secure):
     """Yields a site whose applications all make progress, ready for the fault."""
-    with Site(secure) as site:
+    with Site(secure, fault.families) as site:
         site.start()
         site.start_source()
         fault.prepare(site)
@@ -72,11 +107,11 @@ def running_site(fault, secure):
         yield site
 
 
-def parse_faults(parser):
+def parse_faults(parser, faults=FAULTS):
     """Returns the command's arguments, with the names of the selected faults in `faults`."""
-    parser.add_argument("faults", nargs="*", metavar="FAULT", help=f"default: {', '.join(FAULTS)}")
+    parser.add_argument("faults", nargs="*", metavar="FAULT", help=f"any of {', '.join(faults)}")
     arguments = parser.parse_args()
-    if unknown := set(arguments.faults) - set(FAULTS):
-        parser.error(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
-    arguments.faults = arguments.faults or list(FAULTS)
+    if unknown := set(arguments.faults) - set(faults):
+        parser.error(f"unknown fault {min(unknown)}; choose from {', '.join(faults)}")
+    arguments.faults = arguments.faults or [name for name, one in faults.items() if not one.is_long or arguments.all]
     return arguments

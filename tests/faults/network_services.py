@@ -1,6 +1,7 @@
 """A name server and a load balancer for the hosts of a Fabric. Both run in the runner's own network namespace."""
 
 import contextlib
+import ipaddress
 import select
 import socket
 import socketserver
@@ -10,7 +11,7 @@ import threading
 import time
 from pathlib import Path
 
-from fabric import CLIENTS
+from fabric import CLIENTS, CLIENTS6
 
 
 class Service(socketserver.ThreadingMixIn):
@@ -27,21 +28,22 @@ class Service(socketserver.ThreadingMixIn):
 
 
 class NameServer(Service, socketserver.UDPServer):
-    """Resolves the names in `addresses` after `delay` seconds."""
+    """Resolves each name in `addresses` to its list, after `delay` seconds."""
 
-    def __init__(self, addresses):
-        super().__init__((CLIENTS, 53), None)
+    def __init__(self, addresses, has_ipv4):
+        self.address_family = socket.AF_INET if has_ipv4 else socket.AF_INET6
+        super().__init__((CLIENTS if has_ipv4 else CLIENTS6, 53), None)
         self.addresses, self.delay, self.delayed = addresses, 0, 0
 
     def finish_request(self, request, sender):
         query, connection = request
         end = query.index(0, 12)
-        address = self.addresses.get(query[13:end].decode().lower())
-        has_record = address is not None and query[end + 2] == 1  # IPv4
-        response = query[:2] + struct.pack(">5H", 0x8180 if address else 0x8183, 1, has_record, 0, 0)
+        known, kind = self.addresses.get(query[13:end].decode().lower(), []), query[end + 2]
+        records = [one.packed for one in map(ipaddress.ip_address, known) if kind == {4: 1, 6: 28}[one.version]]
+        response = query[:2] + struct.pack(">5H", 0x8180 if known else 0x8183, 1, len(records), 0, 0)
         response += query[12 : end + 5]
-        if has_record:
-            response += struct.pack(">3HIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(address)
+        for record in records:
+            response += struct.pack(">3HIH", 0xC00C, kind, 1, 0, len(record)) + record
         self.delayed += self.delay > 0
         time.sleep(self.delay)
         with contextlib.suppress(OSError):  # the scenario may have ended
@@ -50,7 +52,8 @@ class NameServer(Service, socketserver.UDPServer):
 
 def use_name_server(directory):
     """Replaces the resolver's files with those in the directory. The caller must have a private mount namespace."""
-    files = {"resolv.conf": f"nameserver {CLIENTS}\nsearch .\n", "nsswitch.conf": "hosts: files dns\n", "hosts": ""}
+    servers = f"nameserver {CLIENTS}\nnameserver {CLIENTS6}\n"
+    files = {"resolv.conf": f"{servers}search .\n", "nsswitch.conf": "hosts: files dns\n", "hosts": ""}
     for name, text in files.items():
         Path(directory, name).write_text(text)
         subprocess.run(["mount", "--bind", Path(directory, name), f"/etc/{name}"], check=True)

@@ -14,7 +14,7 @@ import threading
 import time
 from pathlib import Path
 
-from fabric import CLIENTS, PREFIX, Fabric, enter_network_of_our_own
+from fabric import CLIENTS, PREFIX, PREFIX6, Fabric, enter_network_of_our_own
 from network_services import Balancer, NameServer, use_name_server
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -82,8 +82,10 @@ class Role:
 
 
 class Site(contextlib.ExitStack):
-    def __init__(self, secure):
+    def __init__(self, secure, families=(4,)):
+        """Hosts have an address of each IP version in `families`. Nodes listen only on the first."""
         super().__init__()
+        self.families = families
         self.secure, self.token = secure, None
         self.nodes, self.roles = {}, []
         self.source_version = 0
@@ -93,9 +95,11 @@ class Site(contextlib.ExitStack):
         self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="annal-network-")))
         self.key = self.directory / "cluster.key"
         self.fabric = self.enter_context(contextlib.closing(Fabric(APPLICATION)))
-        addresses = {f"db{number}": f"{PREFIX}.{number}" for number in NODES} | {"balancer": CLIENTS}
-        self.names = self.enter_context(NameServer(addresses))
-        self.balancer = self.enter_context(Balancer([addresses["db2"], addresses["db3"]], PORT))
+        if 6 in self.families:
+            self.fabric.add_ipv6(keeps_ipv4=4 in self.families)
+        addresses = {f"db{number}": self.addresses_of(number) for number in NODES} | {"balancer": [CLIENTS]}
+        self.names = self.enter_context(NameServer(addresses, 4 in self.families))
+        self.balancer = self.enter_context(Balancer([addresses["db2"][0], addresses["db3"][0]], PORT))
         self.url = "annal://db1:7001?client=test"
         if self.secure:
             self.annald("--make-cluster-key", self.key)
@@ -114,6 +118,9 @@ class Site(contextlib.ExitStack):
             )
         self.lead(1)
 
+    def addresses_of(self, number):
+        return [f"{PREFIX}.{number}" if family == 4 else f"{PREFIX6}{number}" for family in self.families]
+
     # ---- processes ----
 
     def annald(self, *arguments):
@@ -127,8 +134,9 @@ class Site(contextlib.ExitStack):
             "disk-free-bytes=16M",
             *SMALL_SEGMENTS,
         ]
+        wildcard = "0.0.0.0" if self.families[0] == 4 else "[::]"  # as on the deployment page
         for kind, port in ("client", PORT), ("peer", PEER_PORT):
-            settings += [f"{kind}-listen={PREFIX}.{number}:{port}", f"{kind}-advertise=db{number}:{port}"]
+            settings += [f"{kind}-listen={wildcard}:{port}", f"{kind}-advertise=db{number}:{port}"]
         if self.secure:
             settings += [f"cluster-key-file={self.key}", f"tls-cert-file={self.directory}/node.pem"]
         return [word for setting in settings for word in f"--{setting}".split("=", 1)]
@@ -185,7 +193,8 @@ class Site(contextlib.ExitStack):
 
     @contextlib.contextmanager
     def connect(self, number=3):
-        with Connection(f"{PREFIX}.{number}:{PORT}", certificate=str(self.key) if self.secure else None) as connection:
+        address = f"{self.addresses_of(number)[0]}:{PORT}"
+        with Connection(address, certificate=str(self.key) if self.secure else None) as connection:
             if self.secure:
                 connection.call("hello", {"token": self.token})
             yield connection
