@@ -1,6 +1,7 @@
 #include "client/c/client.h"
 
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 static uint32_t count_events(const struct annal_append *append)
 {
@@ -102,6 +103,7 @@ enum annal_code annal_append_with(struct annal_client *client, const struct anna
 				  const struct annal_append_options *given,
 				  struct annal_append_result *result)
 {
+	REQUIRE(client, append);
 	struct annal_append_options options;
 	struct annal_append_result decoded;
 	struct span answer;
@@ -170,6 +172,7 @@ enum annal_code annal_append_async_with(struct annal_client *client,
 					const struct annal_append_options *given,
 					annal_append_done *done, void *arg)
 {
+	REQUIRE(client, append, done);
 	struct annal_append_options options;
 
 	if (!take_options(client, given, &options))

@@ -2,6 +2,7 @@
 #include "client/c/client.h"
 
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 static struct call *new_once(struct annal_client *client, const char *method)
 {
@@ -39,6 +40,7 @@ static bool decode_backup(struct span answer, struct annal_backup *backup)
 enum annal_code annal_backup(struct annal_client *client, const char *path, uint32_t timeout_ms,
 			     struct annal_backup *backup)
 {
+	REQUIRE(client, backup);
 	struct call *call = call_may_block(client) ? new_backup(client, path) : NULL;
 	struct annal_backup decoded;
 	struct span answer;
@@ -74,6 +76,7 @@ static void backup_done(struct annal_client *client, struct call *call, enum ann
 enum annal_code annal_backup_async(struct annal_client *client, const char *path,
 				   uint32_t timeout_ms, annal_backup_done *done, void *arg)
 {
+	REQUIRE(client, done);
 	struct call *call = new_backup(client, path);
 
 	if (call == NULL)
@@ -88,6 +91,7 @@ enum annal_code annal_backup_async(struct annal_client *client, const char *path
 enum annal_code annal_backup_read(struct annal_client *client, uint64_t offset, uint32_t timeout_ms,
 				  struct annal_backup_piece *piece)
 {
+	REQUIRE(client, piece);
 	struct call *call = call_may_block(client) ? new_once(client, "backup_read") : NULL;
 	struct annal_backup_piece decoded = {0};
 	bool end = false;

@@ -2,6 +2,7 @@
 #include "client/c/client.h"
 
 #include "base/memory.h"
+#include "client/c/require.h"
 
 /* A page with the memory behind it. */
 struct checkpoints {
@@ -16,6 +17,7 @@ enum annal_code annal_checkpoint_put(struct annal_client *client,
 				     const struct annal_checkpoint *checkpoint,
 				     const uint64_t *if_position)
 {
+	REQUIRE(client, checkpoint);
 	/* A second attempt would find the position of the first one instead of the expected one. */
 	bool idempotent = if_position == NULL;
 
@@ -36,6 +38,7 @@ enum annal_code annal_checkpoint_put(struct annal_client *client,
 
 enum annal_code annal_checkpoint_delete(struct annal_client *client, const char *consumer)
 {
+	REQUIRE(client);
 	struct call *call = call_new_write(client, true);
 
 	if (call == NULL)
@@ -62,6 +65,7 @@ static bool decode_checkpoint(const msgpack_object *map, struct annal_checkpoint
 enum annal_code annal_checkpoint_get(struct annal_client *client, const char *consumer,
 				     struct annal_checkpoint_info *info)
 {
+	REQUIRE(client, info);
 	struct call *call = call_new_read(client);
 	struct annal_checkpoint_info decoded;
 	uint64_t head = 0;
@@ -119,6 +123,7 @@ static bool decode_checkpoints(struct span answer, struct checkpoints *list)
 enum annal_code annal_checkpoint_list(struct annal_client *client, const struct annal_list *list,
 				      struct annal_checkpoints **into)
 {
+	REQUIRE(client, list, into);
 	struct call *call = call_new_read(client);
 	struct span answer;
 	size_t size;

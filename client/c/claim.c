@@ -2,6 +2,7 @@
 #include "client/c/client.h"
 
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 static struct call *begin(struct annal_client *client, const char *method, const char *consumer,
 			  const char *holder, uint32_t pairs)
@@ -54,17 +55,20 @@ static enum annal_code acquire(struct annal_client *client, const char *consumer
 enum annal_code annal_claim(struct annal_client *client, const char *consumer, const char *holder,
 			    uint32_t ttl_ms, struct annal_claim *claim)
 {
+	REQUIRE(client, claim);
 	return acquire(client, consumer, holder, ttl_ms, false, claim);
 }
 
 enum annal_code annal_claim_at_end(struct annal_client *client, const char *consumer,
 				   const char *holder, uint32_t ttl_ms, struct annal_claim *claim)
 {
+	REQUIRE(client, claim);
 	return acquire(client, consumer, holder, ttl_ms, true, claim);
 }
 
 enum annal_code annal_release(struct annal_client *client, const char *consumer, const char *holder)
 {
+	REQUIRE(client);
 	struct call *call = begin(client, "release", consumer, holder, 2);
 
 	return call == NULL ? client->error.public.code : call_run_write(client, call, "release");
@@ -74,6 +78,7 @@ enum annal_code annal_checkpoint_advance(struct annal_client *client,
 					 const struct annal_checkpoint *checkpoint,
 					 uint64_t *stored)
 {
+	REQUIRE(client, checkpoint);
 	uint64_t position = 0, log_position = 0;
 	struct span answer;
 	const struct decode_field fields[] = {{"position", DECODE_U64, &position},
@@ -106,6 +111,7 @@ enum annal_code annal_checkpoint_advance(struct annal_client *client,
 enum annal_code annal_checkpoint_wait(struct annal_client *client, const char *consumer,
 				      uint64_t position, uint32_t timeout_ms, uint64_t *reached)
 {
+	REQUIRE(client);
 	uint64_t stored = 0, head = 0;
 	struct span answer;
 	const struct decode_field fields[] = {{"position", DECODE_U64, &stored},

@@ -28,28 +28,36 @@ const char *annal_version(void)
 
 struct annal_bytes annal_text(const char *text)
 {
-	return (struct annal_bytes){text, strlen(text)};
+	return (struct annal_bytes){text, text != NULL ? strlen(text) : 0};
 }
 
 void annal_new_id(uint8_t id[ANNAL_ID_BYTES])
 {
-	uuid7_generate(id);
+	if (id != NULL)
+		uuid7_generate(id);
 }
 
 void annal_id_from_name(const uint8_t name_space[ANNAL_ID_BYTES], const char *name,
 			uint8_t id[ANNAL_ID_BYTES])
 {
-	uuid5_of_name(name_space, span_of_string(name), id);
+	/* A constant ID would make different events look like duplicates. */
+	if (name_space == NULL || name == NULL || id == NULL)
+		annal_new_id(id);
+	else
+		uuid5_of_name(name_space, span_of_string(name), id);
 }
 
 void annal_id_format(const uint8_t id[ANNAL_ID_BYTES], char text[ANNAL_ID_TEXT_BYTES])
 {
-	uuid_format(id, text);
+	if (id != NULL && text != NULL)
+		uuid_format(id, text);
+	else if (text != NULL)
+		text[0] = '\0';
 }
 
 bool annal_id_parse(const char *text, uint8_t id[ANNAL_ID_BYTES])
 {
-	return uuid_parse(text, id);
+	return text != NULL && id != NULL && uuid_parse(text, id);
 }
 
 /* ---- life ---- */
@@ -198,7 +206,11 @@ enum annal_code client_fail(struct annal_client *client, enum annal_code code, c
 
 const struct annal_error *annal_client_error(const struct annal_client *client)
 {
-	return &client->error.public;
+	static const struct annal_error no_client = {
+		.code = ANNAL_INVALID_ARGUMENT,
+		.message = "the client is NULL; check the result of annal_client_new()"};
+
+	return client != NULL ? &client->error.public : &no_client;
 }
 
 bool client_error_is_temporary(const struct annal_client *client)
@@ -239,11 +251,15 @@ uint64_t client_session_position(const struct annal_client *client)
 
 uint64_t annal_client_position(const struct annal_client *client)
 {
+	if (client == NULL)
+		return 0;
 	return client->position;
 }
 
 void annal_client_observe(struct annal_client *client, uint64_t position)
 {
+	if (client == NULL)
+		return;
 	client_observe(client, position);
 }
 
@@ -551,6 +567,8 @@ void client_send(struct annal_client *client)
 
 size_t annal_poll(struct annal_client *client, uint32_t timeout_ms)
 {
+	if (client == NULL)
+		return 0;
 	int64_t end = clock_monotonic_ms() + timeout_ms;
 
 	if (!call_may_block(client))
@@ -564,5 +582,7 @@ size_t annal_poll(struct annal_client *client, uint32_t timeout_ms)
 
 size_t annal_in_flight(const struct annal_client *client)
 {
+	if (client == NULL)
+		return 0;
 	return call_count(client);
 }

@@ -2,6 +2,7 @@
 #include "client/c/client.h"
 
 #include "client/c/additions.h"
+#include "client/c/require.h"
 #include "client/c/session.h"
 
 /*
@@ -28,13 +29,14 @@ enum annal_code annal_call(struct annal_client *client, enum annal_target target
 			   const char *method, struct annal_bytes params,
 			   struct annal_bytes *result)
 {
+	REQUIRE(client, method, result);
 	struct call *call = new_call(client, target);
 	uint32_t timeout_ms = 0;
 	struct span answer;
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	if (strlen(method) > LIMIT_METHOD_NAME_BYTES ||
+	if (wire_bytes_problem(params) != NULL || strlen(method) > LIMIT_METHOD_NAME_BYTES ||
 	    (params.size > 0 && !is_one_value(decode_span(params))) ||
 	    !wire_generic(&call->request, method, decode_span(params),
 			  session_position_for(client, method), &timeout_ms)) {
@@ -68,6 +70,7 @@ static enum annal_code call_plain(struct annal_client *client, const char *metho
 
 enum annal_code annal_hello(struct annal_client *client, struct annal_server *server)
 {
+	REQUIRE(client, server);
 	struct annal_server decoded = {0};
 	struct span answer, limits = {0};
 	const struct decode_field fields[] = {
@@ -99,6 +102,7 @@ enum annal_code annal_hello(struct annal_client *client, struct annal_server *se
 
 enum annal_code annal_ping(struct annal_client *client, struct annal_pong *pong)
 {
+	REQUIRE(client, pong);
 	struct annal_pong decoded = {0};
 	struct span answer;
 	const struct decode_field fields[] = {{"time", DECODE_I64, &decoded.time_ns},
@@ -116,6 +120,7 @@ enum annal_code annal_ping(struct annal_client *client, struct annal_pong *pong)
 
 enum annal_code annal_last_event(struct annal_client *client, uint64_t *position)
 {
+	REQUIRE(client, position);
 	struct call *call = call_new_read(client);
 	uint64_t decoded = 0;
 	struct span answer;
@@ -138,6 +143,7 @@ enum annal_code annal_last_event(struct annal_client *client, uint64_t *position
 enum annal_code annal_digest(struct annal_client *client, uint64_t *position,
 			     struct annal_bytes *hash)
 {
+	REQUIRE(client, position, hash);
 	struct call *call = new_call(client, ANNAL_TARGET_READ);
 	struct annal_bytes text = {0};
 	uint64_t at = 0;
@@ -196,6 +202,7 @@ static enum annal_code read_info(struct annal_client *client, const char *stream
 enum annal_code annal_stream_info(struct annal_client *client, const char *stream,
 				  struct annal_stream_info *info)
 {
+	REQUIRE(client, info);
 	int64_t until_ns;
 
 	return read_info(client, stream, info, &until_ns);
@@ -204,6 +211,7 @@ enum annal_code annal_stream_info(struct annal_client *client, const char *strea
 enum annal_code annal_stream_undelete_until(struct annal_client *client, const char *stream,
 					    int64_t *until_ns)
 {
+	REQUIRE(client, until_ns);
 	struct annal_stream_info info;
 	int64_t found_ns = 0;
 	enum annal_code code = read_info(client, stream, &info, &found_ns);
@@ -250,6 +258,7 @@ static bool decode_members(struct span array, struct annal_cluster_status *statu
 enum annal_code annal_cluster_status(struct annal_client *client,
 				     struct annal_cluster_status *status)
 {
+	REQUIRE(client, status);
 	struct span answer, nodes = {0};
 	const struct decode_field fields[] = {
 		{"cluster", DECODE_TEXT, &status->cluster},
@@ -273,6 +282,7 @@ enum annal_code annal_cluster_status(struct annal_client *client,
 enum annal_code annal_cluster_identity(struct annal_client *client,
 				       struct annal_cluster_identity *identity)
 {
+	REQUIRE(client, identity);
 	struct annal_cluster_identity decoded = {.level = 1};
 	const struct decode_field fields[] = {{"cluster_id", DECODE_TEXT, &decoded.id},
 					      {"level", DECODE_U64, &decoded.level}};
@@ -291,6 +301,7 @@ enum annal_code annal_cluster_add(struct annal_client *client, uint64_t id,
 				  const char *peer_address, const char *client_address,
 				  const char *role)
 {
+	REQUIRE(client);
 	struct call *call = new_call(client, ANNAL_TARGET_LEADER);
 	struct span answer;
 
@@ -308,6 +319,7 @@ enum annal_code annal_cluster_add(struct annal_client *client, uint64_t id,
 enum annal_code annal_cluster_move(struct annal_client *client, uint64_t id,
 				   const char *peer_address, const char *client_address)
 {
+	REQUIRE(client);
 	struct call *call = new_call(client, ANNAL_TARGET_LEADER);
 	struct span answer;
 
@@ -322,6 +334,7 @@ enum annal_code annal_cluster_move(struct annal_client *client, uint64_t id,
 
 enum annal_code annal_cluster_assign(struct annal_client *client, uint64_t id, const char *role)
 {
+	REQUIRE(client);
 	struct call *call = new_call(client, ANNAL_TARGET_LEADER);
 	struct span answer;
 
@@ -349,6 +362,7 @@ static enum annal_code call_about_node(struct annal_client *client, const char *
 
 enum annal_code annal_cluster_remove(struct annal_client *client, uint64_t id)
 {
+	REQUIRE(client);
 	if (id == 0)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
 				   "invalid node ID 0: node IDs start at 1");
@@ -357,5 +371,6 @@ enum annal_code annal_cluster_remove(struct annal_client *client, uint64_t id)
 
 enum annal_code annal_cluster_transfer(struct annal_client *client, uint64_t id)
 {
+	REQUIRE(client);
 	return call_about_node(client, "cluster_transfer", id);
 }

@@ -10,6 +10,7 @@
 #include "base/memory.h"
 #include "base/random.h"
 #include "base/text.h"
+#include "client/c/require.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
@@ -141,7 +142,8 @@ static enum annal_code read_events(struct decision *decision)
 
 bool annal_decision_is_erased(const struct annal_client *client, uint64_t position)
 {
-	return client->decision_erased != NULL && marks_has(client->decision_erased, position);
+	return client != NULL && client->decision_erased != NULL &&
+	       marks_has(client->decision_erased, position);
 }
 
 /* ---- appending ---- */
@@ -349,6 +351,7 @@ enum annal_code annal_decide(struct annal_client *client, const struct annal_que
 			     annal_decision *decide_now, void *arg, uint32_t timeout_ms,
 			     struct annal_append_result *result)
 {
+	REQUIRE(client, decide_now);
 	return decide((struct decision){.client = client, .query = query, .timeout_ms = timeout_ms},
 		      decide_now, arg, result);
 }
@@ -357,6 +360,7 @@ enum annal_code annal_update(struct annal_client *client, const char *stream,
 			     annal_decision *decide_now, void *arg, uint32_t timeout_ms,
 			     struct annal_append_result *result)
 {
+	REQUIRE(client, decide_now);
 	if (stream == NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
 				   "annal_update requires a stream name");

@@ -6,6 +6,7 @@
 #include "base/uuid.h"
 #include "client/c/additions.h"
 #include "client/c/erase.h"
+#include "client/c/require.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -301,6 +302,7 @@ static void warn_of_state_loss(const struct annal_erasure *erasure)
 enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
 			    struct annal_erasure *erasure)
 {
+	REQUIRE(client, erase, erasure);
 	enum annal_code code = ANNAL_OK;
 	struct span masked = {0};
 
@@ -319,6 +321,7 @@ enum annal_code annal_erase(struct annal_client *client, const struct annal_eras
 enum annal_code annal_erase_unverified(struct annal_client *client, const struct annal_erase *erase,
 				       const char *cursor, struct annal_erasure *erasure)
 {
+	REQUIRE(client, erase, erasure);
 	struct annal_erase listing = *erase;
 
 	listing.dry_run = true;
@@ -434,6 +437,7 @@ static bool decode_erasures(struct span answer, struct erasures *erasures)
 enum annal_code annal_erasure_status(struct annal_client *client, uint64_t erasure, uint64_t before,
 				     uint32_t limit, struct annal_erasures **into)
 {
+	REQUIRE(client, into);
 	struct call *call = call_new_read(client);
 	struct span answer;
 	size_t size;

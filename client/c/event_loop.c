@@ -53,6 +53,8 @@ static bool watch_all(const struct annal_client *client)
 
 int annal_client_fd(struct annal_client *client)
 {
+	if (client == NULL)
+		return -1;
 	if (client->process != process_id())
 		client_leave_parent(client);
 	if (client->loop_fd < 0) {
@@ -79,6 +81,8 @@ static bool has_work(const struct annal_client *client)
 
 int annal_client_wait_ms(struct annal_client *client)
 {
+	if (client == NULL)
+		return -1;
 	if (has_work(client))
 		return 0;
 	client->now_ms = clock_monotonic_ms();

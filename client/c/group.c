@@ -3,6 +3,7 @@
 
 #include "base/memory.h"
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 #define PAGE_ITEMS_MAX 1000u
 
@@ -104,6 +105,7 @@ static uint32_t write_definition(struct buffer *into, const struct annal_group *
 enum annal_code annal_group_put_with(struct annal_client *client, const struct annal_group *group,
 				     const struct annal_group_put_options *options)
 {
+	REQUIRE(client, group);
 	/* Programs that were built with release 0.4 pass a shorter struct. */
 	const size_t size_min = offsetof(struct annal_group_put_options, widen);
 	const char *problem = options != NULL && options->size < size_min
@@ -162,6 +164,7 @@ enum annal_code annal_group_put(struct annal_client *client, const struct annal_
 
 enum annal_code annal_group_delete(struct annal_client *client, const char *group)
 {
+	REQUIRE(client);
 	struct call *call = group_call_new(client, "group_delete", group, 0, true);
 
 	if (call == NULL)
@@ -207,12 +210,14 @@ static enum annal_code unpark(struct annal_client *client, const char *group,
 enum annal_code annal_group_unpark(struct annal_client *client, const char *group,
 				   const uint64_t *positions, size_t count, uint64_t *unparked)
 {
+	REQUIRE(client);
 	return unpark(client, group, positions, count, false, unparked);
 }
 
 enum annal_code annal_group_skip(struct annal_client *client, const char *group,
 				 const uint64_t *positions, size_t count, uint64_t *skipped)
 {
+	REQUIRE(client);
 	return unpark(client, group, positions, count, true, skipped);
 }
 
@@ -292,6 +297,8 @@ static bool decode_info(const msgpack_object *map, struct span encoded,
 
 struct annal_group_delay annal_group_delay_of(const struct annal_group_info *info)
 {
+	if (info == NULL)
+		return (struct annal_group_delay){0};
 	struct annal_group_delay delay = {0};
 	const struct decode_field fields[] = {{"delay_ms", DECODE_U64, &delay.delay_ms},
 					      {"next_due", DECODE_I64, &delay.next_due_ns}};
@@ -352,6 +359,7 @@ static enum annal_code read_page(struct annal_client *client, struct call *call,
 enum annal_code annal_group_get(struct annal_client *client, const char *group, uint64_t after,
 				uint32_t limit, struct annal_groups **groups)
 {
+	REQUIRE(client, groups);
 	struct call *call = group_call_new(client, "group_get", group, 2u + (limit > 0), true);
 
 	if (call == NULL)
@@ -366,6 +374,7 @@ enum annal_code annal_group_get(struct annal_client *client, const char *group, 
 enum annal_code annal_group_list(struct annal_client *client, const struct annal_list *list,
 				 struct annal_groups **groups)
 {
+	REQUIRE(client, list, groups);
 	if (list->category != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
 				   "consumer groups cannot be listed by category; use a prefix");

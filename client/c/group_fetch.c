@@ -8,6 +8,7 @@
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "base/text.h"
+#include "client/c/require.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -150,6 +151,7 @@ enum annal_code annal_group_fetch(struct annal_client *client,
 				  const struct annal_group_fetch *fetch,
 				  struct annal_group_batch **into)
 {
+	REQUIRE(client, fetch, into);
 	int64_t deadline_ms = clock_monotonic_ms() + client->options.timeout_ms + fetch->wait_ms;
 	struct group_batch *batch = memory_zeroed(1, sizeof *batch);
 
@@ -167,6 +169,8 @@ enum annal_code annal_group_fetch(struct annal_client *client,
 
 struct annal_delivery *annal_delivery_of(const struct annal_event *event)
 {
+	if (event == NULL)
+		return NULL;
 	struct annal_event *in_batch = (struct annal_event *)(uintptr_t)event;
 
 	return CONTAINER_OF(in_batch, struct annal_delivery, event);
@@ -244,5 +248,6 @@ enum annal_code group_ack_with(struct annal_client *client, const struct annal_g
 enum annal_code annal_group_ack(struct annal_client *client, const struct annal_group_ack *ack,
 				struct annal_group_ack_result *result)
 {
+	REQUIRE(client, ack);
 	return group_ack_with(client, ack, (struct group_ack_extras){0}, result);
 }

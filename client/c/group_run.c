@@ -19,6 +19,7 @@
 #include "base/clock.h"
 #include "base/text.h"
 #include "base/visible.h"
+#include "client/c/require.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -406,6 +407,7 @@ enum annal_code annal_group_run_with(struct annal_client *client, const char *gr
 				     annal_group_handler *handler, void *arg,
 				     const struct annal_group_options *options)
 {
+	REQUIRE(client);
 	struct worker worker = {.client = client,
 				.handler = handler,
 				.arg = arg,

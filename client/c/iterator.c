@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/memory.h"
+#include "client/c/require.h"
 
 /* Unless the user chooses their size, pages fit into the CPU's cache at first, and grow if the node is far away. */
 #define PAGE_BYTES      (512 * KIB)
@@ -292,8 +293,8 @@ struct annal_iterator *annal_iterate_with(struct annal_client *client,
 {
 	struct wire_read_more more;
 
-	ASSERT(client != NULL && read != NULL);
-	if (!read_options_take(client, options, read->stream != NULL, &more))
+	if (!require_all(__func__, "client, read", (const void *[]){client, read}, 2) ||
+	    !read_options_take(client, options, read->stream != NULL, &more))
 		return NULL;
 	struct annal_iterator *iterator = memory_zeroed(1, sizeof *iterator);
 
@@ -327,6 +328,9 @@ void annal_iterator_free(struct annal_iterator *iterator)
 enum annal_code annal_iterator_next(struct annal_iterator *iterator,
 				    const struct annal_event **event)
 {
+	if (iterator == NULL)
+		return ANNAL_INVALID_ARGUMENT;
+	REQUIRE(iterator->client, event);
 	*event = NULL;
 	while (iterator->at == iterator->page->public.count) {
 		if (iterator->end)
@@ -342,11 +346,13 @@ enum annal_code annal_iterator_next(struct annal_iterator *iterator,
 
 bool annal_iterator_is_narrowed(const struct annal_iterator *iterator)
 {
-	return iterator->narrowed;
+	return iterator != NULL && iterator->narrowed;
 }
 
 bool annal_iterator_is_erased(const struct annal_iterator *iterator)
 {
+	if (iterator == NULL)
+		return false;
 	const struct page *page = iterator->page;
 
 	return iterator->at > 0 &&

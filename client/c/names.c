@@ -3,6 +3,7 @@
 
 #include "base/memory.h"
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 /* A page with the memory behind it. */
 struct names {
@@ -126,6 +127,7 @@ static enum annal_code list_names(struct annal_client *client, const char *metho
 enum annal_code annal_list_streams(struct annal_client *client, const struct annal_list *list,
 				   struct annal_names **names)
 {
+	REQUIRE(client, list, names);
 	return list_names(client, "stream_list", "streams", list, false, names);
 }
 
@@ -133,18 +135,21 @@ enum annal_code annal_list_streams_deleted(struct annal_client *client,
 					   const struct annal_list *list,
 					   struct annal_names **names)
 {
+	REQUIRE(client, list, names);
 	return list_names(client, "stream_list", "streams", list, true, names);
 }
 
 enum annal_code annal_list_categories(struct annal_client *client, const struct annal_list *list,
 				      struct annal_names **names)
 {
+	REQUIRE(client, list, names);
 	return list_names(client, "category_list", "categories", list, false, names);
 }
 
 enum annal_code annal_list_types(struct annal_client *client, const struct annal_list *list,
 				 struct annal_names **names)
 {
+	REQUIRE(client, list, names);
 	return list_names(client, "type_list", "types", list, false, names);
 }
 
@@ -172,6 +177,7 @@ static enum annal_code read_number(struct annal_client *client, struct call *cal
 enum annal_code annal_count(struct annal_client *client, const struct annal_query *query,
 			    uint64_t *count)
 {
+	REQUIRE(client, count);
 	struct call *call = call_new_read(client);
 
 	if (call == NULL)
@@ -184,6 +190,7 @@ enum annal_code annal_count(struct annal_client *client, const struct annal_quer
 
 enum annal_code annal_position_at(struct annal_client *client, int64_t time_ns, uint64_t *position)
 {
+	REQUIRE(client, position);
 	struct call *call = call_new_read(client);
 
 	if (call == NULL)

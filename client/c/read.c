@@ -2,6 +2,7 @@
 
 #include "base/memory.h"
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 struct page *page_new(void)
 {
@@ -146,12 +147,14 @@ static enum annal_code read_with(struct annal_client *client, const struct annal
 enum annal_code annal_read(struct annal_client *client, const struct annal_read *read,
 			   struct annal_page **page)
 {
+	REQUIRE(client, read, page);
 	return read_with(client, read, NULL, page);
 }
 
 enum annal_code annal_read_to(struct annal_client *client, const struct annal_read *read,
 			      uint64_t to, struct annal_page **page)
 {
+	REQUIRE(client, read, page);
 	const struct wire_read_more more = {.to = &to};
 
 	return read_with(client, read, &more, page);
@@ -179,6 +182,7 @@ bool read_options_take(struct annal_client *client, const struct annal_read_opti
 enum annal_code annal_read_with(struct annal_client *client, const struct annal_read *read,
 				const struct annal_read_options *options, struct annal_page **page)
 {
+	REQUIRE(client, read, page);
 	struct wire_read_more more;
 
 	return read_options_take(client, options, read->stream != NULL, &more)
@@ -188,12 +192,12 @@ enum annal_code annal_read_with(struct annal_client *client, const struct annal_
 
 bool annal_page_is_erased(const struct annal_page *page, uint64_t position)
 {
-	return marks_has(&((const struct page *)page)->erased, position);
+	return page != NULL && marks_has(&((const struct page *)page)->erased, position);
 }
 
 bool annal_page_is_narrowed(const struct annal_page *page)
 {
-	return ((const struct page *)page)->narrowed;
+	return page != NULL && ((const struct page *)page)->narrowed;
 }
 
 static void read_done(struct annal_client *client, struct call *call, enum annal_code code,
@@ -230,6 +234,7 @@ enum annal_code annal_read_async_with(struct annal_client *client, const struct 
 				      const struct annal_read_options *options,
 				      annal_read_done *done, void *arg)
 {
+	REQUIRE(client, read, done);
 	struct wire_read_more more;
 
 	if (!read_options_take(client, options, read->stream != NULL, &more))
@@ -284,6 +289,7 @@ static enum annal_code finish_read_event(struct annal_client *client, struct cal
 enum annal_code annal_read_position(struct annal_client *client, uint64_t position,
 				    struct annal_page **page)
 {
+	REQUIRE(client, page);
 	struct call *call = begin_read_event(client, 1);
 
 	if (call == NULL)
@@ -295,6 +301,7 @@ enum annal_code annal_read_position(struct annal_client *client, uint64_t positi
 enum annal_code annal_read_id(struct annal_client *client, const uint8_t id[ANNAL_ID_BYTES],
 			      struct annal_page **page)
 {
+	REQUIRE(client, id, page);
 	struct call *call = begin_read_event(client, 1);
 
 	if (call == NULL)
@@ -306,6 +313,7 @@ enum annal_code annal_read_id(struct annal_client *client, const uint8_t id[ANNA
 enum annal_code annal_read_version(struct annal_client *client, const char *stream,
 				   uint64_t version, struct annal_page **page)
 {
+	REQUIRE(client, page);
 	struct call *call = begin_read_event(client, 2);
 
 	if (call == NULL)

@@ -3,6 +3,7 @@
 
 #include "base/uuid.h"
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 #include <stdio.h>
 
@@ -29,6 +30,7 @@ enum annal_code annal_retention_put(struct annal_client *client, const char *str
 				    const char *category, const struct annal_retention *retention,
 				    const uint64_t *if_revision, uint64_t *revision)
 {
+	REQUIRE(client, retention);
 	uint64_t decoded = 0, position = 0;
 	struct annal_bytes warning = {0};
 	uint8_t id[UUID_BYTES];
@@ -77,6 +79,7 @@ enum annal_code annal_retention_put(struct annal_client *client, const char *str
 enum annal_code annal_retention_get(struct annal_client *client, const char *stream,
 				    const char *category, struct annal_retention *retention)
 {
+	REQUIRE(client, retention);
 	struct annal_retention decoded = {0};
 	struct span answer;
 	uint64_t head = 0;

@@ -3,6 +3,7 @@
 
 #include "base/memory.h"
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 /* What the user gets, with the memory that it points into. */
 struct aggregate {
@@ -18,6 +19,7 @@ struct aggregate {
 enum annal_code annal_snapshot_put(struct annal_client *client, const char *stream,
 				   const struct annal_snapshot *snapshot)
 {
+	REQUIRE(client, snapshot);
 	const char *problem = wire_bytes_problem(snapshot->data);
 
 	if (problem == NULL)
@@ -39,6 +41,7 @@ enum annal_code annal_snapshot_put(struct annal_client *client, const char *stre
 
 enum annal_code annal_snapshot_delete(struct annal_client *client, const char *stream)
 {
+	REQUIRE(client);
 	struct call *call = call_new_write(client, true);
 
 	if (call == NULL)
@@ -65,6 +68,7 @@ static bool decode_snapshot(struct span map, struct annal_snapshot *snapshot, ui
 enum annal_code annal_snapshot_get(struct annal_client *client, const char *stream,
 				   uint64_t max_version, struct annal_snapshot *snapshot)
 {
+	REQUIRE(client, snapshot);
 	struct call *call = call_new_read(client);
 	struct annal_snapshot decoded;
 	uint64_t head = 0;
@@ -134,13 +138,15 @@ enum annal_code annal_load(struct annal_client *client, const char *stream,
 
 bool annal_aggregate_is_erased(const struct annal_aggregate *aggregate, uint64_t position)
 {
-	return marks_has(&((const struct aggregate *)aggregate)->erased, position);
+	return aggregate != NULL &&
+	       marks_has(&((const struct aggregate *)aggregate)->erased, position);
 }
 
 enum annal_code annal_load_with(struct annal_client *client, const char *stream,
 				const struct annal_read_options *options,
 				struct annal_aggregate **into)
 {
+	REQUIRE(client, into);
 	struct wire_read_more more;
 	struct span answer;
 	size_t size;

@@ -3,6 +3,7 @@
 
 #include "base/uuid.h"
 #include "client/c/additions.h"
+#include "client/c/require.h"
 
 /* What one of the four methods is called with. */
 struct life {
@@ -57,6 +58,7 @@ enum annal_code annal_stream_truncate(struct annal_client *client, const char *s
 				      uint64_t before, const uint64_t *expected_version,
 				      struct annal_stream_life *life)
 {
+	REQUIRE(client);
 	return run(client, &(struct life){"stream_truncate", stream, &before, expected_version},
 		   life);
 }
@@ -65,12 +67,14 @@ enum annal_code annal_stream_delete(struct annal_client *client, const char *str
 				    const uint64_t *expected_version,
 				    struct annal_stream_life *life)
 {
+	REQUIRE(client);
 	return run(client, &(struct life){"stream_delete", stream, NULL, expected_version}, life);
 }
 
 enum annal_code annal_stream_undelete(struct annal_client *client, const char *stream,
 				      struct annal_stream_life *life)
 {
+	REQUIRE(client);
 	return run(client, &(struct life){"stream_undelete", stream, NULL, NULL}, life);
 }
 
@@ -78,6 +82,7 @@ enum annal_code annal_stream_tombstone(struct annal_client *client, const char *
 				       const uint64_t *expected_version,
 				       struct annal_stream_life *life)
 {
+	REQUIRE(client);
 	return run(client, &(struct life){"stream_tombstone", stream, NULL, expected_version},
 		   life);
 }

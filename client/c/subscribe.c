@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "client/c/require.h"
 
 #include <stdio.h>
 
@@ -19,6 +20,9 @@ static enum annal_code report_end(struct annal_subscription *subscription)
 enum annal_code annal_subscription_next(struct annal_subscription *subscription,
 					uint32_t timeout_ms, struct annal_item *item)
 {
+	if (subscription == NULL)
+		return ANNAL_INVALID_ARGUMENT;
+	REQUIRE(subscription->client, item);
 	struct annal_client *client = subscription->client;
 	int64_t end = clock_monotonic_ms() + timeout_ms;
 	bool over = false;
@@ -37,21 +41,25 @@ enum annal_code annal_subscription_next(struct annal_subscription *subscription,
 
 bool annal_subscription_is_erased(const struct annal_subscription *subscription, uint64_t position)
 {
-	return marks_has(&subscription->erased, position);
+	return subscription != NULL && marks_has(&subscription->erased, position);
 }
 
 bool annal_subscription_is_narrowed(const struct annal_subscription *subscription)
 {
-	return subscription->narrowed;
+	return subscription != NULL && subscription->narrowed;
 }
 
 const char *annal_subscription_node(const struct annal_subscription *subscription)
 {
+	if (subscription == NULL)
+		return "";
 	return subscription->state == SUBSCRIPTION_LIVE ? subscription->server->text : "";
 }
 
 const char *annal_subscription_problem(struct annal_subscription *subscription)
 {
+	if (subscription == NULL)
+		return "the subscription is NULL";
 	const struct server *server = subscription->server;
 	const char *before = subscription->problem;
 
@@ -149,6 +157,7 @@ enum annal_code annal_subscribe_async(struct annal_client *client,
 				      const struct annal_subscribe *subscribe,
 				      struct annal_subscription **into)
 {
+	REQUIRE(client, subscribe, into);
 	if (subscribe->from_end)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT,
 				   "the from_end option is not supported for asynchronous "
@@ -170,6 +179,7 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 				     const struct annal_subscribe_options *options,
 				     struct annal_subscription **into)
 {
+	REQUIRE(client, subscribe, into);
 	bool life = options != NULL && options->life;
 	bool skip_erased = options != NULL && options->skip_erased;
 	uint32_t timeout_ms =

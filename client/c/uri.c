@@ -424,7 +424,10 @@ static bool has_stray(const char *text, const char *name)
 
 int uri_parse(const char *text, struct uri *uri, struct error *error)
 {
-	ASSERT(text != NULL && uri != NULL);
+	ASSERT(uri != NULL);
+	if (text == NULL)
+		return error_set(error, -EINVAL,
+				 "the URL is NULL; expected one such as annal://127.0.0.1:7001");
 	struct span trimmed = text_bare(span_of_string(text));
 	char *bare = memory_alloc(trimmed.size + 1);
 

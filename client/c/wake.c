@@ -70,10 +70,14 @@ static void say(struct wake *wake, atomic_bool *word)
 
 void annal_client_wake(struct annal_client *client)
 {
+	if (client == NULL)
+		return;
 	say(&client->wake, &client->wake.woken);
 }
 
 void annal_client_interrupt(struct annal_client *client)
 {
+	if (client == NULL)
+		return;
 	say(&client->wake, &client->wake.interrupted);
 }

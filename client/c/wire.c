@@ -79,7 +79,10 @@ void wire_write_number(struct buffer *buffer, const char *key, uint64_t value)
 
 void wire_write_string(struct buffer *buffer, const char *key, struct annal_bytes value)
 {
-	mp_put_str(buffer, key, span_of(value.data, value.size));
+	if (wire_bytes_problem(value) != NULL)
+		mp_put_bool(buffer, key, false); /* the node rejects this by the argument's name */
+	else
+		mp_put_str(buffer, key, span_of(value.data, value.size));
 }
 
 void wire_write_bin(struct buffer *buffer, const char *key, struct annal_bytes value)

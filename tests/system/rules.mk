@@ -1,6 +1,7 @@
 # system: every method, bad input and the life of a cluster, against real processes.
 #         TESTS='erasure test_append test_reads.ReadAllTest' runs that feature's directory, module and class alone.
 PYTHON ?= /usr/bin/python3
+TYPED_TESTS += tests/system/null_calls.py
 
 # A node with a bug that makes it diverge, for test_divergence.
 MUTANT_ANNALD := $(B)/mutant/annald
