@@ -102,9 +102,10 @@ int refusal_of_failure(unsigned long code, bool open, struct error *error)
 	case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
 	case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
 		return error_set(error, -EACCES,
-				 "TLS certificate mismatch: the two sides have different "
-				 "certificates; all nodes must use the same cluster-key-file, and "
-				 "clients must specify its certificate in the URL's ca option (%s)",
+				 "TLS certificate mismatch: the remote side does not trust the "
+				 "local certificate, or has sent none; a browser must accept the "
+				 "certificate, a client must name it in the URL's ca option, and "
+				 "all nodes must use the same cluster-key-file (%s)",
 				 reason);
 	case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
 		return error_set(error, -EACCES,

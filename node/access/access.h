@@ -18,6 +18,7 @@
 
 #include "base/buffer.h"
 #include "base/error.h"
+#include "node/access/jwt.h"
 #include "node/request/methods.h"
 #include "node/request/request.h"
 #include "storage/format/query.h"
@@ -110,5 +111,8 @@ bool access_has_changed(const struct session *session);
 
 /* Returns the session's name for logs and the audit log: "anna", "token billing", or "" if it is not authenticated. */
 const char *access_who(const struct session *session);
+
+/* Returns how many JWTs this node has rejected with the verdict. */
+uint64_t access_jwt_rejections(const struct access *access, enum jwt_verdict verdict);
 
 #endif

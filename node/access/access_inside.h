@@ -65,6 +65,7 @@ struct access {
 	struct workers *workers;    /* for passwords */
 	uint32_t passwords;         /* that they have */
 	LIST_HEAD(, login) guesses; /* logins by password that are not answered yet */
+	uint64_t jwt_rejections[JWT_ACCEPTED]; /* by verdict */
 	struct failed_logins failed[LIMIT_LOGIN_ADDRESSES];
 	STAILQ_HEAD(, login) late;            /* in order: answers that wait */
 	struct providers *providers;          /* NULL without a providers file */

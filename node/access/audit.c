@@ -11,6 +11,7 @@
 #include "base/uuid.h"
 #include "node/access/access_inside.h"
 #include "node/access/audit_about.h"
+#include "node/access/session_expiry.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include <inttypes.h>
@@ -29,6 +30,7 @@ struct provisional {
 	char who[ACCOUNT_WHO_BYTES]; /* request->audited_who points here */
 	uint8_t id[UUID_BYTES];
 	uint64_t number;
+	struct buffer subject;
 	int64_t time_ns; /* before the request ran */
 	struct buffer entry;
 	TAILQ_ENTRY(provisional) in_audit;
@@ -42,6 +44,16 @@ static void write_pair(struct buffer *json, const char *name, struct span text)
 	buffer_append(json, ": ", 2);
 	json_write_string(json, text);
 	buffer_append(json, ", ", 2);
+}
+
+static void write_subject(struct buffer *json, struct span subject)
+{
+	char shown[SUBJECT_BYTES];
+
+	if (subject.size == 0)
+		return;
+	text_copy_name(subject, shown, sizeof shown);
+	write_pair(json, "subject", span_of_string(shown));
 }
 
 /* `json` holds members, each followed by ", ". `session` is NULL for an entry that the node makes itself. */
@@ -189,6 +201,7 @@ void audit_jwt_login(struct access *access, const struct session *session, struc
 	if (was_told(&access->audit, session, access_who(session), subject))
 		return;
 	text_copy_name(subject, shown, sizeof shown);
+	write_subject(&json, subject);
 	buffer_append_string(&json, "\"about\": {\"subject\": ");
 	json_write_string(&json, span_of_string(shown));
 	buffer_append_string(&json, "}, ");
@@ -203,6 +216,7 @@ void audit_refusal(struct request *request, const char *who, enum status_code co
 	if (request->told != NULL) /* the request has an entry of its own */
 		return;
 	buffer_init(&json);
+	write_subject(&json, expiry_subject(request->session));
 	write_pair(&json, "method", span_of_string(request->method->name));
 	audit_about_write(&json, request, span_of(NULL, 0));
 	add_refusal(request->node->access, request->session, "refused", &json, who,
@@ -251,6 +265,7 @@ static void write_request(const struct request *request, const char *outcome, st
 {
 	struct buffer json = {0};
 
+	write_subject(&json, buffer_span(&provisional_of(request)->subject));
 	audit_about_write(&json, request, result);
 	write_head(provisional_of(request)->id, request->method->name, into);
 	write_data(request->node->access, request->session, provisional_of(request)->time_ns, &json,
@@ -272,12 +287,13 @@ static void on_told(struct request *request, const char *outcome, struct span re
 		count_entry(&access->audit);
 	}
 	TAILQ_REMOVE(&access->audit.provisionals, provisional, in_audit);
+	buffer_close(&provisional->subject);
 	buffer_close(&provisional->entry);
 	memory_free(provisional);
 	request->audited_who = NULL;
 }
 
-/* The name is copied, because the session can authenticate as someone else before the response. */
+/* The name and subject are copied, because the session can authenticate as someone else before the response. */
 void audit_request(struct request *request)
 {
 	if (request->audited_who != NULL)
@@ -286,6 +302,7 @@ void audit_request(struct request *request)
 	struct provisional *provisional = memory_zeroed(1, sizeof *provisional);
 
 	snprintf(provisional->who, sizeof provisional->who, "%s", access_who(request->session));
+	buffer_append_span(&provisional->subject, expiry_subject(request->session));
 	uuid7_generate(provisional->id);
 	provisional->number = ++audit->begun;
 	provisional->time_ns = cluster_clock_now(&request->node->clock).ns;

@@ -203,9 +203,11 @@ static void refuse_jwt(const struct login *login)
 {
 	const struct session *session = login->request->session;
 	bool has_changed = login->jwt.verdict == JWT_ACCEPTED;
-	const char *reason = jwt_reason(has_changed ? JWT_NO_ACCOUNT : login->jwt.verdict);
+	enum jwt_verdict verdict = has_changed ? JWT_NO_ACCOUNT : login->jwt.verdict;
+	const char *reason = jwt_reason(verdict);
 	char message[256], subject[256];
 
+	login->access->jwt_rejections[verdict]++;
 	text_copy_printable(buffer_span(&login->jwt.subject), subject, sizeof subject);
 	for (char *at = subject; (at = strpbrk(at, "\"\\")) != NULL;)
 		*at = '?';
@@ -341,7 +343,8 @@ static bool log_in(const struct login *login)
 		return false;
 	principal_attach(principal, request->session);
 	if (login->kind == LOGIN_JWT) {
-		expiry_start(request->session, login->jwt.expires_ns);
+		expiry_start(request->session, login->jwt.expires_ns,
+			     buffer_span(&login->jwt.subject));
 		audit_jwt_login(login->access, request->session, buffer_span(&login->jwt.subject));
 	} else {
 		audit_login(login->access, request->session, principal->who, NULL);
@@ -467,6 +470,11 @@ static bool is_known(struct login *login)
 }
 
 /* ---- JWTs ---- */
+
+uint64_t access_jwt_rejections(const struct access *access, enum jwt_verdict verdict)
+{
+	return access != NULL ? access->jwt_rejections[verdict] : 0;
+}
 
 static void verify_jwt(struct work *work)
 {

@@ -52,7 +52,8 @@ static void report(const struct providers *providers)
 		else if (provider->keys.count == 0)
 			log_warn("access",
 				 "a provider's key file has no signing key for RS256 (2,048 to "
-				 "8,192 bits) or ES256",
+				 "8,192 bits) or ES256; a key is also skipped if its use is not "
+				 "sig, or its key_ops lack verify",
 				 "file=%s", (const char *)provider->keys_path.data);
 	}
 	log_info("access", "loaded the identity providers", "providers=%zu accounts=%u keys=%zu",

@@ -4,7 +4,7 @@
 
 #define REASON "expired"
 
-void expiry_start(struct session *session, int64_t at_ns)
+void expiry_start(struct session *session, int64_t at_ns, struct span subject)
 {
 	struct access *access = session_principal(session)->access;
 	struct session_expiry *expiry = session_expiry(session);
@@ -12,6 +12,7 @@ void expiry_start(struct session *session, int64_t at_ns)
 	ASSERT(expiry->session == NULL && at_ns > 0);
 	expiry->session = session;
 	expiry->at_ns = at_ns;
+	buffer_append_span(&expiry->subject, subject);
 	LIST_INSERT_HEAD(&access->expiring, expiry, in_access);
 	if (at_ns < access->next_expiry_ns)
 		access->next_expiry_ns = at_ns;
@@ -25,6 +26,14 @@ void expiry_stop(struct session *session)
 		LIST_REMOVE(expiry, in_access);
 	expiry->session = NULL;
 	expiry->at_ns = 0;
+	buffer_close(&expiry->subject);
+}
+
+struct span expiry_subject(const struct session *session)
+{
+	if (session == NULL)
+		return span_of(NULL, 0);
+	return buffer_span(&session_expiry((struct session *)(uintptr_t)session)->subject);
 }
 
 bool expiry_share_identity(struct session *internal, const struct session *from)
@@ -32,6 +41,7 @@ bool expiry_share_identity(struct session *internal, const struct session *from)
 	if (session_expires_ns(from) == 0)
 		return false;
 	principal_attach(session_principal(from), internal);
+	buffer_append_span(&session_expiry(internal)->subject, expiry_subject(from));
 	return true;
 }
 

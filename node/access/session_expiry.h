@@ -17,11 +17,13 @@
 struct access;
 
 /* Call it after the session has got its principal. */
-void expiry_start(struct session *session, int64_t at_ns);
+void expiry_start(struct session *session, int64_t at_ns, struct span subject);
 void expiry_stop(struct session *session);
 /* Gives an internal session the identity of a session with a JWT, which must outlive it. Returns false if `from` has no JWT. */
 bool expiry_share_identity(struct session *internal, const struct session *from);
 
+/* Returns the subject of the session's JWT, or an empty span. The session may be NULL. */
+struct span expiry_subject(const struct session *session);
 bool expiry_has_passed(const struct session *session);
 /* Returns whether the token has expired and the session has nothing left to finish. */
 bool expiry_is_complete(const struct session *session);

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/tls/identity.h"
 #include "base/version.h"
+#include "node/access/access.h"
 #include "node/access/token_expiry.h"
 #include "node/backup/backup.h"
 #include "node/core/core.h"
@@ -108,6 +109,15 @@ static void write_methods(struct buffer *into, const struct node_counters *count
 	begin(into, "annal_disk_sync_duration_seconds", "histogram",
 	      "Time until a write to the Raft log is durable");
 	write_durations(into, "annal_disk_sync_duration_seconds", "", &counters->syncs);
+}
+
+static void write_jwt_rejections(struct buffer *into, const struct access *access)
+{
+	begin(into, "annal_jwt_rejections_total", "counter", "JWTs rejected at authentication");
+	for (enum jwt_verdict verdict = 0; verdict < JWT_ACCEPTED; verdict++)
+		buffer_append_format(into,
+				     "annal_jwt_rejections_total{reason=\"%s\"} %" PRIu64 "\n",
+				     jwt_reason(verdict), access_jwt_rejections(access, verdict));
 }
 
 /* ---- what `stats` has, too ---- */
@@ -325,6 +335,7 @@ void metrics_write(struct buffer *into, struct node *node)
 	write_process(into, node);
 	write_members(into, node);
 	write_methods(into, node->counters);
+	write_jwt_rejections(into, node->access);
 	write_stats(into, node);
 	write_sample(into, node);
 	write_groups(into, node);

@@ -183,6 +183,7 @@ struct session_usage {
 struct session_expiry {
 	struct session *session; /* NULL: the session has other credentials, or none */
 	int64_t at_ns;
+	struct buffer subject; /* the JWT's `sub`, for the audit log */
 	bool stays_open; /* each HTTP request brings its own token, so the connection outlives this one */
 	LIST_ENTRY(session_expiry) in_access;
 };

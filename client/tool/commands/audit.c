@@ -30,6 +30,15 @@ static void join_about(json_t *row)
 	free(text);
 }
 
+static void join_subject(json_t *row)
+{
+	const char *who = json_string_value(json_object_get(row, "who"));
+	const char *subject = json_string_value(json_object_get(row, "subject"));
+
+	if (who != NULL && subject != NULL)
+		json_object_set_new(row, "who", json_sprintf("%s (%s)", who, subject));
+}
+
 static json_t *row_of(const struct annal_event *event)
 {
 	json_t *row = json_loadb(event->data.data, event->data.size, 0, NULL);
@@ -78,8 +87,10 @@ static void print_rows(struct tool *tool, const json_t *newest_first)
 	for (size_t i = json_array_size(newest_first); i-- > 0;) {
 		json_t *row = json_array_get(newest_first, i);
 
-		if (rows.format == TOOL_FORMAT_TABLE)
+		if (rows.format == TOOL_FORMAT_TABLE) {
 			join_about(row);
+			join_subject(row);
+		}
 		tool_rows_print(&rows, json_incref(row));
 	}
 	tool_rows_end(&rows);

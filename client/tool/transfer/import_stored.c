@@ -132,6 +132,14 @@ void import_stored_settle(struct import *import, uint32_t index)
 				     batch->read_failure.message, batch_stream(batch, index));
 		return;
 	}
+	if (match == MATCH_DIFFERENT && event->line.erased) {
+		import_tell_bad(import, event->number,
+				"the event %s@%" PRIu64
+				" is erased in the file, but this store has different content; "
+				"repeat the erasure here with annal erase, and then import again",
+				batch_stream(batch, index), event->version);
+		return;
+	}
 	if (match == MATCH_DIFFERENT) {
 		import_tell_bad(
 			import, event->number,

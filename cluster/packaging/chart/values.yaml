@@ -15,7 +15,8 @@ accounts: {}
 #    serviceAccount: shop/checkout # or NAME, in the release's namespace
 #    grants: ["writer:Order-*"] # [] removes the account
 #    limits: { connections: 20 } # optional; also subscriptions, events_per_second and bytes_per_second
-# Lets their connections outlive their tokens, which KurrentDB's clients need.
+# Lets their connections outlive their tokens. A new connection, as after a node's restart, still needs a current token,
+# so give KurrentDB's clients a stored token instead.
 keepSessions: false
 # For the container that copies the signing keys. By default, its requests and limits are 100m of CPU and 32Mi of memory.
 keysResources: {}

@@ -126,6 +126,33 @@ class CredentialsTest(JwtCase):
         http.send(http.head("/login", len(body)) + body)
         self.assertEqual(http.response()[0], 400)
 
+    def test_actions_and_denials_name_their_subject(self):
+        def subjects():
+            entries = [json.loads(entry[DATA]) for entry in latest_audit_entries(self.client)]
+            return [(one.get("subject"), one["outcome"]) for one in entries if "Gone-1" in str(one)]
+
+        self.provider["accounts"] = [{"name": "staff", "claim": ["aud"], "has": "annal", "grants": ["erase:*"]}]
+        self.declare()
+        self.append(self.client, "Gone-1")
+        session, erase = self.login(self.token(sub="a")), {"stream": "Gone-1", "versions": [1]}
+        session.call("erase", erase)
+        session.call("hello", {"token": self.token(sub="b")})
+        self.assert_error("ACCESS_DENIED", session, "read_stream", {"stream": "Gone-1"})
+        self.http(self.token(sub="c")).call("erase", erase)
+        session.call("hello", {"token": self.cluster.token()})
+        session.call("erase", erase)
+        self.until(lambda: len(subjects()) == 4)
+        self.assertEqual(subjects(), [(None, "OK"), ("c", "OK"), ("b", "ACCESS_DENIED"), ("a", "OK")])
+
+    def test_rejections_are_counted_by_reason(self):
+        for claims in {"aud": "other"}, {"aud": "other"}, {"exp": 1}, {}:
+            self.outcome(self.login, self.token(**claims))
+        http = self.http(self.cluster.token())
+        http.send(http.head("/metrics", verb="GET"))
+        text = http.response()[1].decode()
+        for reason, count in ("audience", 2), ("expired", 1), ("unknown_key", 0):
+            self.assertIn(f'annal_jwt_rejections_total{{reason="{reason}"}} {count}\n', text)
+
     def test_each_subject_is_audited_and_the_bootstrap_token_stays(self):
         def subjects():
             entries = [json.loads(entry[DATA]) for entry in latest_audit_entries(self.client)]
