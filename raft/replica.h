@@ -156,6 +156,8 @@ uint64_t replica_term(const struct replica *replica);
  * calls.
  */
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal);
+/* Returns how fast this node commits, applies and flushes. Cheap. */
+void replica_get_load(struct replica *replica, struct apply_load *load);
 /* Tries again to propose what has waited for options.stamp. */
 void replica_retry_proposals(struct replica *replica);
 /* Returns what replica_propose would return now for an item of this size. */

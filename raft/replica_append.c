@@ -65,7 +65,17 @@ enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes,
 		return PROPOSE_OVERLOADED_QUEUE;
 	if (uses_reserve ? replica->disk.exhausted : replica->disk.low || replica->disk_shortage)
 		return PROPOSE_OVERLOADED_DISK;
-	return store_is_full(replica->options.store) ? PROPOSE_OVERLOADED_STORE : PROPOSE_ACCEPTED;
+	return store_is_exhausted(replica->options.store) ? PROPOSE_OVERLOADED_STORE
+							  : PROPOSE_ACCEPTED;
+}
+
+void replica_get_load(struct replica *replica, struct apply_load *load)
+{
+	*load = (struct apply_load){.commit_ms = (uint64_t)replica->propose.commit_ms};
+	if (replica->stop != STOP_NOT)
+		return;
+	apply_get_load(replica->apply, load);
+	load->pace = pace_slower(load->pace, store_pace(replica->options.store));
 }
 
 enum propose_refusal replica_propose(struct replica *replica, struct proposal *proposal)

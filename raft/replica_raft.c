@@ -118,7 +118,7 @@ static bool on_accepts_entries(void *arg)
 	if (witness_runs(replica))
 		return witness_accepts_entries(replica);
 	return apply_backlog_bytes(replica->apply) < APPLY_BACKLOG_BYTES &&
-	       !store_is_full(replica->options.store);
+	       !store_is_exhausted(replica->options.store);
 }
 
 void replica_fill_instance_options(struct replica *replica, struct instance_options *options)

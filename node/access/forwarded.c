@@ -4,6 +4,7 @@
  *
  *   [who, fingerprint]   the fingerprint is the start of the secret's stored hash, so a new secret under the same name differs.
  *                        The bootstrap token has 1, or 0 if the forwarding node runs with reset-login.
+ *                        From release 1.1 on, the number of the session follows (forward_origin_of).
  *   who                  sent below LEVEL_SCOPES with changes of accounts; only the name can be checked
  */
 #include "node/access/access_inside.h"
@@ -28,10 +29,11 @@ void access_write_client(struct buffer *into, const struct request *request)
 		mp_write_string(into, principal->who);
 		return;
 	}
-	mp_write_array(into, 2);
+	mp_write_array(into, 3);
 	mp_write_string(into, principal->who);
 	mp_write_u64(into, principal->is_bootstrap ? !principal->access->options.first_again
 						   : bytes_le64(principal->secret));
+	mp_write_u64(into, session_requests(request->session)->number);
 }
 
 static bool read_client(const struct request *request, struct client *client)

@@ -190,8 +190,11 @@ void method_ping(struct request *request)
 	struct cluster_time now = cluster_clock_now(&node->clock);
 	bool has_time = now.is_confirmed && node->clock.count > 0;
 	enum stall stall = stall_for(request);
+	struct apply_load load = {0};
 
-	mp_write_map(&result, 7u + status->disk_full + is_corrupt + has_time +
+	if (session_serves_node(request->session))
+		replica_get_load(node->replica, &load);
+	mp_write_map(&result, 7u + (load.pace > 0) + status->disk_full + is_corrupt + has_time +
 				      (stall != STALL_NONE) + is_spare(node, status) +
 				      (echo.size > 0));
 	mp_put_i64(&result, "time", cluster_clock_own_ns());
@@ -209,6 +212,8 @@ void method_ping(struct request *request)
 	if (status->disk_full) {
 		mp_put_bool(&result, "disk_full", true);
 	}
+	if (load.pace > 0)
+		mp_put_u64(&result, "pace", load.pace);
 	if (is_corrupt)
 		mp_put_bool(&result, "corrupt", true);
 	write_stall(&result, stall);

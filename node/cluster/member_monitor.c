@@ -7,6 +7,8 @@
 #include "base/mp_tree.h"
 #include "node/cluster/dispute_log.h"
 #include "node/core/core.h"
+#include "node/leader/intake.h"
+#include "node/leader/route.h"
 #include "node/request/request.h"
 
 #include <stdio.h>
@@ -17,6 +19,9 @@
 #define PING_TIMEOUT_ROUNDS 3u
 /* Writes wait at most this long for the other voters' clocks, whose client addresses may be unreachable. */
 #define CLOCK_WAIT_MS 2000
+/* A leader asks a voter for its pace this often, if it has written this many records since the last report. */
+#define PACE_PING_NS 100000000
+#define PACE_RECORDS 32u
 
 struct monitored {
 	struct member_monitor *monitor;
@@ -58,6 +63,7 @@ struct member_monitor {
 	int64_t unconfirmed_since_ms; /* 0: the cluster's time was confirmed when it was last needed */
 	int64_t unconfirmed_own_ns; /* this node's wall clock minus its monotonic clock at that time */
 	bool is_delaying_writes;
+	uint64_t paces_checked_ms;
 	struct dispute_log disputes;
 };
 
@@ -153,6 +159,32 @@ static bool is_of_other_cluster(const struct node *node, const msgpack_object *p
 	return !span_equal_string(id, own);
 }
 
+/* A slow minority falls behind instead of slowing the cluster down. */
+static void update_pace(const struct member_monitor *monitor)
+{
+	uint64_t paces[LIMIT_MEMBERS];
+	uint32_t voters = 1, count = 0;
+
+	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
+		const struct member_report *report = &monitor->members[slot].report;
+		bool is_voter = monitor->members[slot].is_voter;
+
+		voters += is_voter;
+		if (!is_voter || !report->is_current ||
+		    (report->pace == 0 && (report->disk_full || report->stall != STALL_NONE)))
+			continue;
+		uint32_t at = count++;
+
+		for (; at > 0 && pace_slower(paces[at - 1], report->pace) == paces[at - 1]; at--)
+			paces[at] = paces[at - 1];
+		paces[at] = report->pace; /* the fastest comes first */
+	}
+	uint32_t needed = voters / 2 < count ? voters / 2 : count;
+
+	intake_set_followers_pace(router_intake(monitor->node->router),
+				  needed > 0 ? paces[needed - 1] : 0);
+}
+
 static void on_pong(struct peer_call *call, enum peer_result result, struct span error,
 		    struct span value)
 {
@@ -175,7 +207,9 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	report.is_corrupt = mp_get(pong, "corrupt") != NULL;
 	if (mp_str(mp_get(pong, "stalled"), &stalled))
 		report.stall = stall_parse(stalled);
+	(void)mp_u64(mp_get(pong, "pace"), &report.pace);
 	member->report = report;
+	update_pace(member->monitor);
 	(void)mp_i64(mp_get(pong, "cluster_time"), &agreed_ns);
 	if (mp_u64(mp_get(pong, "time"), &time_ns) && time_ns <= INT64_MAX)
 		take_clock(member, (int64_t)time_ns, agreed_ns);
@@ -279,10 +313,29 @@ static bool waits_for_clocks(struct member_monitor *monitor)
 	return true;
 }
 
+static void ask_for_paces(struct member_monitor *monitor)
+{
+	const struct node *node = monitor->node;
+
+	if (uv_now(node->loop) == monitor->paces_checked_ms || node->stopping)
+		return;
+	monitor->paces_checked_ms = uv_now(node->loop);
+	for (uint32_t slot = 0; slot < LIMIT_MEMBERS; slot++) {
+		struct monitored *member = &monitor->members[slot];
+
+		if (member->is_voter && member->report.is_current && !member->ping_in_flight &&
+		    (member->report.pace > 0 ||
+		     store_head(node->store) >= member->report.head + PACE_RECORDS) &&
+		    clock_monotonic_ns() - member->sent_monotonic_ns >= PACE_PING_NS)
+			send_ping(node, member);
+	}
+}
+
 bool member_monitor_stamp(struct member_monitor *monitor, int64_t *time_ns)
 {
 	struct cluster_time now = cluster_clock_now(&monitor->node->clock);
 
+	ask_for_paces(monitor);
 	*time_ns = now.ns;
 	if (now.is_confirmed)
 		monitor->unconfirmed_since_ms = 0;
@@ -323,6 +376,7 @@ static void on_timer(uv_timer_t *timer)
 		if ((reached || (is_disputed && member->is_voter)) && !member->ping_in_flight)
 			send_ping(node, member);
 	}
+	update_pace(monitor);
 	monitor->on_round(node);
 }
 

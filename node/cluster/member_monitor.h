@@ -4,6 +4,7 @@
  * - It pings each member once per second while the Raft transport is connected to it, and keeps the latest report (head, disk
  *   space, clock).
  * - It keeps the node's cluster clock (node/core/cluster_clock.h) up to date.
+ * - A busy leader pings the voters more often, and slows its writes to the pace that a majority can keep.
  * - A poll calls a method on all members at once and collects the results.
  *
  * A ping that gets no response within a few seconds closes the connection, which also ends every other call on it. Loop thread.
@@ -31,6 +32,7 @@ struct member_report {
 	bool is_current;     /* the latest ping succeeded and the connection is still open */
 	bool is_unreachable; /* its peer address responds, but for some seconds its client address has not */
 	uint64_t head;
+	uint64_t pace;     /* as in struct apply_load */
 	bool reports_disk; /* false for the first release, which never sets disk_full */
 	bool disk_full, is_corrupt;
 	enum stall stall;

@@ -107,7 +107,7 @@ static enum stall judge(struct stall_watch *watch, uint64_t elapsed_ms)
 		       limit);
 	/* A full tail rejects writes, so it counts like one that waits. */
 	lag_watch_step(&watch->apply, status->applied_index,
-		       status->applying_index + store_is_full(node->store), elapsed_ms, limit);
+		       status->applying_index + store_is_exhausted(node->store), elapsed_ms, limit);
 	if (watch->head.is_late)
 		return STALL_BEHIND;
 	return status->state == REPLICA_RUNNING && (watch->commit.is_late || watch->apply.is_late)

@@ -141,8 +141,10 @@ static const struct setting rows[] = {
 	NUMBER("limits", "timeout-ms", timeout_ms, "5000", 1, LIMIT_TIMEOUT_MS_MAX, "MS",
 	       "The timeout in milliseconds for requests that do not set timeout_ms."),
 	BYTES("limits", "tail-bytes", tail_bytes, "64M", MIB, 16 * GIB,
-	      "The maximum size of the records in memory that are not yet flushed to the database. "
-	      "Above it, appends are rejected until the flush catches up."),
+	      "The size of the records in memory that are not yet flushed to the database. Above "
+	      "it, "
+	      "appends slow down until the flush catches up. At twice this size, they are "
+	      "rejected."),
 	BYTES("limits", "uncompressed-bytes", uncompressed_bytes, "4G", 0, MIB *GIB,
 	      "The size of the newest records that stay uncompressed in the database. Older "
 	      "records "

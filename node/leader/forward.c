@@ -18,7 +18,7 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 	buffer_clear(into);
 	bool names_who = request->session != NULL && session_principal(request->session) != NULL;
 
-	mp_write_map(into, pairs + 4u + request->arguments.strict + names_who);
+	mp_write_map(into, pairs + 4u + request->arguments.strict + (request->session != NULL));
 	buffer_append(into, reader.at, (size_t)(reader.end - reader.at));
 	mp_put_bool(into, "forward", false);
 	mp_put_u64(into, "timeout_ms", left_ms > 0 ? (uint64_t)left_ms : 1);
@@ -30,6 +30,8 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 	if (names_who) {
 		mp_write_string(into, "forward_by");
 		access_write_client(into, request);
+	} else if (request->session != NULL) {
+		mp_put_u64(into, "forward_by", session_requests(request->session)->number);
 	}
 	ASSERT(into->size <= request->params.size + LIMIT_FORWARD_BYTES);
 }
@@ -56,6 +58,23 @@ uint64_t forward_epoch_of(const struct request *request)
 uint64_t forward_term_of(const struct request *request)
 {
 	return number_at(request, ARGUMENT_FORWARD_TERM);
+}
+
+uint64_t forward_origin_of(const struct request *request)
+{
+	uint64_t number = 0;
+	uint32_t count = 0;
+	struct span raw;
+
+	arguments_values(&request->arguments, ARGUMENT_FORWARD_BY, 1, &raw);
+	struct mp_reader reader = mp_reader_of(raw);
+
+	if (mp_read_type(&reader) == MP_TYPE_ARRAY &&
+	    !(mp_read_array(&reader, &count) && count > 2 && mp_read_raw(&reader, &raw) &&
+	      mp_read_raw(&reader, &raw)))
+		return 0;
+	(void)mp_read_u64(&reader, &number);
+	return number;
 }
 
 enum forward_verdict forward_verdict_of(struct span error)

@@ -7,7 +7,8 @@
  *   forward_turn          the request's epoch: see node/leader/route.h
  *   forward_term          the term in which the other node leads: in any other it refuses. So a request is proposed in
  *                         the term that it was sent for or never, however late it is read
- *   forward_by            the authenticated client, whom the leader authorizes again (node/access/forwarded.c)
+ *   forward_by            the authenticated client, whom the leader authorizes again (node/access/forwarded.c), and the
+ *                         number of its session. Without authentication, only that number
  *   strict: true          only if the client's connection is strict: no unknown key is passed over there either
  *
  * Pure functions. Loop thread.
@@ -30,6 +31,8 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 		   uint64_t term);
 uint64_t forward_epoch_of(const struct request *request); /* 0: none */
 uint64_t forward_term_of(const struct request *request);  /* 0: any */
+/* Returns the number of the client's session on the forwarding node, or 0 if that node does not send it. */
+uint64_t forward_origin_of(const struct request *request);
 enum forward_verdict forward_verdict_of(struct span error);
 
 /*

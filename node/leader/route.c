@@ -8,6 +8,7 @@
 #include "node/access/access.h"
 #include "node/core/core.h"
 #include "node/leader/forward.h"
+#include "node/leader/intake.h"
 #include "node/leader/peer_client.h"
 #include "node/leader/reject.h"
 #include "node/net/session.h"
@@ -62,6 +63,7 @@ struct router {
 	uint32_t count, count_max;   /* of those requests */
 	uint32_t local_count;        /* of those, the ones with `forward: false` */
 	struct router *for_waiting;  /* a second router for METHOD_WAITS; NULL in that one */
+	struct intake *intake;       /* the two share it */
 	struct route_target *target; /* NULL: none yet */
 	LIST_HEAD(, route_target) retired;
 	/* runs while a request waits for a later leader, since there may never be one */
@@ -557,7 +559,7 @@ static void pump_here(struct router *router)
 		if (router->node->access != NULL && access_refuses_again(request))
 			request_release(request);
 		else
-			here(request);
+			intake_enter(router->intake, request, here);
 	}
 }
 
@@ -635,7 +637,13 @@ struct router *router_new(struct node *node)
 
 	/* This leaves half of that connection's requests in flight for releases. */
 	router->for_waiting = new_router(node, LIMIT_GROUP_LEASES);
+	router->intake = router->for_waiting->intake = intake_new(node);
 	return router;
+}
+
+struct intake *router_intake(const struct router *router)
+{
+	return router->intake;
 }
 
 static void on_doubt_closed(uv_handle_t *handle)
@@ -648,8 +656,10 @@ static void on_doubt_closed(uv_handle_t *handle)
 
 void router_free(struct router *router)
 {
-	if (router->for_waiting != NULL)
+	if (router->for_waiting != NULL) {
 		router_free(router->for_waiting);
+		intake_free(router->intake);
+	}
 	router->stopping = true;
 	if (router->target != NULL)
 		close_target(router->target);
@@ -752,7 +762,7 @@ void route_to_leader(struct request *request, void (*here)(struct request *reque
 	} else if (request->input_ended_ms != 0 && request_answer_if_stale(request)) {
 		request_release(request); /* it has waited elsewhere, such as for admission */
 	} else if (may_skip_queue(router, request)) {
-		here(request);
+		intake_enter(router->intake, request, here);
 	} else {
 		enqueue(request, here);
 		pump(router);

@@ -1,7 +1,7 @@
 /*
  * Where a request goes that the leader has to handle: here, or on to another node.
  *
- *   route_to_leader ──┬─ this node leads, no request waits ──► here(request)
+ *   route_to_leader ──┬─ this node leads, no request waits ──► intake.h ──► here(request)
  *                     └─► QUEUED ──leader known──► SENT ──answer──► relayed byte for byte
  *                           ▲  │                    │ ├─ connection broke, no ids ──► TIMEOUT unknown
  *                           │  └─ deadline:         │ └─ connection broke, or another node leads ──┐
@@ -39,6 +39,8 @@ struct router;
 struct router *router_new(struct node *node);
 /* Requests that wait are answered SHUTTING_DOWN, those that were sent TIMEOUT. The libuv handles close later. */
 void router_free(struct router *router);
+/* Returns the queue through which the router calls here(). */
+struct intake *router_intake(const struct router *router);
 /* The leader, or this node's role, has changed. */
 void router_changed(struct router *router);
 

@@ -3,23 +3,26 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "node/leader/intake.h"
 #include "node/net/translator.h"
 #include "storage/tables/kv.h"
 
 /* X(bytes, how they follow from settings, what) with `settings` in scope of the bytes */
 #define PARTS(X)                                                                                   \
-	X(2 * settings->tail_bytes, "2 × `tail-bytes`",                                            \
-	  "The tail and its indexes, which grow by doubling")                                      \
-	X(2 * settings->tail_bytes + KV_DIRTY_BYTES, "2 × `tail-bytes` + 512 MiB",                 \
+	X(3 * settings->tail_bytes, "3 × `tail-bytes`",                                            \
+	  "The tail, its reserve and its indexes, which grow by doubling")                         \
+	X(5 * settings->tail_bytes / 2 + KV_DIRTY_BYTES, "5/2 × `tail-bytes` + 512 MiB",           \
 	  "Flush buffers and dirty database pages")                                                \
 	X(9 * settings->tail_bytes / 4 + LIMIT_ID_FILTER_BYTES, "9/4 × `tail-bytes` + 73 MiB",     \
 	  "Staged random event IDs and their filter")                                              \
-	X(settings->log_retained_bytes + settings->log_trailing_bytes + settings->tail_bytes,      \
-	  "`log-retained-bytes` + `log-trailing-bytes` + `tail-bytes`", "The in-memory Raft log")  \
+	X(settings->log_retained_bytes + settings->log_trailing_bytes + 2 * settings->tail_bytes,  \
+	  "`log-retained-bytes` + `log-trailing-bytes` + 2 × `tail-bytes`",                        \
+	  "The in-memory Raft log")                                                                \
 	X(3 * LIMIT_PROPOSE_QUEUE_BYTES + LIMIT_ENTRIES_IN_FLIGHT * LIMIT_ENTRY_BYTES_MAX, "",     \
 	  "Appends being proposed, forwarded or applied")                                          \
 	X((LIMIT_MEMBERS - 1) * 3 * LIMIT_PEER_IN_FLIGHT_BYTES, "",                                \
 	  "Messages to and from up to 8 peers")                                                    \
+	X(INTAKE_READ_AHEAD *UINT64_C(2304), "", "Writes waiting for their turn")                  \
 	X(LIMIT_STREAM_CACHE_BYTES, "", "The stream metadata cache")                               \
 	X(LIMIT_OLDEST_BYTES, "", "Positions of the oldest events in streams with a count limit")  \
 	X(LIMIT_NODE_INPUT_BYTES + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,               \

@@ -244,6 +244,8 @@ static void run(struct work *work)
 	look_at_disk(&sampler->node->settings, &sampler->next);
 	sampler->next.reclaimable_bytes = store_reclaimable_bytes(sampler->node->store);
 	sampler->next.id_bytes = store_id_bytes(sampler->node->store);
+	sampler->next.stream_bytes = store_stream_bytes(sampler->node->store);
+	sampler->next.tag_bytes = store_tag_bytes(sampler->node->store);
 	look_at_process(&sampler->next);
 	look_at_erasures(sampler->node->store, &sampler->next);
 	if (sampler->with_consumers)

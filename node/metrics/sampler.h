@@ -27,7 +27,7 @@ struct sample {
 	bool has_failed;       /* a read of the store has failed, so something is missing */
 	int64_t unscrubbed_ns; /* the time of the oldest erasure that is not scrubbed, or 0 */
 	int64_t begun_ms;      /* of this sample, by the monotonic clock */
-	uint64_t table_bytes, log_bytes, reclaimable_bytes, id_bytes;
+	uint64_t table_bytes, log_bytes, reclaimable_bytes, id_bytes, stream_bytes, tag_bytes;
 	uint64_t inodes, free_inodes;
 	uint64_t memory_bytes, address_bytes, open_files; /* of this process */
 	struct buffer names, consumers; /* struct sample_consumer; only on the leader */

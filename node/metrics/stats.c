@@ -10,6 +10,8 @@
 #include "node/cluster/divergence.h"
 #include "node/cluster/stall.h"
 #include "node/core/core.h"
+#include "node/leader/intake.h"
+#include "node/leader/route.h"
 #include "node/metrics/memory_bound.h"
 #include "node/metrics/sampler.h"
 #include "node/net/connection.h"
@@ -26,7 +28,8 @@ struct stats_now {
 	int64_t log_ahead_ms, clock_dispute_ms;
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
 	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, store_corrupt, level;
-	uint64_t checkpoint_wait_reads, stalled;
+	uint64_t checkpoint_wait_reads, stalled, major_faults;
+	const struct intake_stats *intake;
 	const struct node_settings *settings;
 	struct store_status store;
 	const struct replica_status *replica;
@@ -51,6 +54,7 @@ static void take_usage(struct stats_now *now)
 	if (getrusage(RUSAGE_SELF, &usage) != 0)
 		return;
 	now->rss_max_bytes = (uint64_t)usage.ru_maxrss * 1024; /* of the kernel, in KiB */
+	now->major_faults = (uint64_t)usage.ru_majflt;
 	now->cpu_ms = milliseconds(&usage.ru_utime) + milliseconds(&usage.ru_stime);
 }
 
@@ -65,6 +69,7 @@ static void take_now(struct node *node, struct stats_now *now)
 		now->requests_in_flight = connections_requests_in_flight(connections);
 	}
 	now->unsent_bytes = node->unsent_bytes;
+	now->intake = intake_stats(router_intake(node->router));
 	now->input = node->input;
 	now->settings = &node->settings;
 	now->level = store_level(node->store);
@@ -98,6 +103,9 @@ static bool only_grows(const char *name)
 					    "subscriptions_fell_behind",
 					    "subscription_checks",
 					    "checkpoint_wait_reads",
+					    "writes_delayed",
+					    "writes_expired",
+					    "major_faults",
 					    "flushes",
 					    "flushed_records",
 					    "flush_ms",

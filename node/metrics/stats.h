@@ -79,6 +79,9 @@ struct request;
 	  "Inodes of that file system, or 0 if it has no limit")                                   \
 	X(propose_queue_bytes, now->replica->queued_bytes,                                         \
 	  "Size of appends waiting to be proposed")                                                \
+	X(writes_waiting, now->intake->waiting, "Writes waiting for their turn to enter the log")  \
+	X(writes_delayed, now->intake->delayed, "Writes that had to wait for their turn")          \
+	X(writes_expired, now->intake->expired, "Writes that timed out before their turn")         \
 	X(entries_in_flight, now->replica->entries_in_flight, "Raft entries not yet committed")    \
 	X(store_corrupt, now->store_corrupt,                                                       \
 	  "1 if this node has found corruption in its database")                                   \
@@ -98,6 +101,10 @@ struct request;
 	X(tables_free_bytes, now->sampler->reclaimable_bytes,                                      \
 	  "Free space inside the database files, available for reuse")                             \
 	X(tables_ids_bytes, now->sampler->id_bytes, "Size of the event ID index in the database")  \
+	X(tables_streams_bytes, now->sampler->stream_bytes,                                        \
+	  "Size of the stream index in the database")                                              \
+	X(tables_tags_bytes, now->sampler->tag_bytes, "Size of the tag index in the database")     \
+	X(major_faults, now->major_faults, "Times that a thread waited for a page from the disk")  \
 	X(oldest_hidden_ms, (uint64_t)(now->store.oldest_hidden / 1000000),                        \
 	  "Unix time at which the oldest deleted event still on disk was written; 0 if there is "  \
 	  "none")                                                                                  \

@@ -332,6 +332,14 @@ bool arguments_find(const struct arguments *arguments, const char *name, struct 
 	return false;
 }
 
+bool arguments_is_true(const struct arguments *arguments, const char *name)
+{
+	struct mp_reader reader = arguments_reader(arguments, name);
+	bool value;
+
+	return mp_read_bool(&reader, &value) && value;
+}
+
 bool arguments_given(const struct arguments *arguments, const char *name)
 {
 	struct span raw;

@@ -81,6 +81,7 @@ bool arguments_pass_over(struct span key, const char *const *known, bool strict,
  * name that occurs twice the last one counts.
  */
 bool arguments_find(const struct arguments *arguments, const char *name, struct span *value);
+bool arguments_is_true(const struct arguments *arguments, const char *name);
 /* Returns whether arguments_find would find a value. */
 bool arguments_given(const struct arguments *arguments, const char *name);
 /* Returns a reader of the value. Every read fails if the value is absent. */

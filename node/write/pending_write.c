@@ -189,6 +189,15 @@ static void decided_stripped(struct proposal *proposal, const struct outcome *ou
 											 : outcome);
 }
 
+static void on_done(struct proposal *proposal, enum proposal_result result)
+{
+	struct pending_write *write = (struct pending_write *)proposal;
+
+	intake_settle(router_intake(write->request->node->router), &write->ticket, write->request,
+		      proposal->condition_ns);
+	(write->kind->done != NULL ? write->kind->done : write_done)(proposal, result);
+}
+
 void write_propose(struct pending_write *write)
 {
 	const struct write_kind *kind = write->kind;
@@ -207,12 +216,14 @@ void write_propose(struct pending_write *write)
 	write->proposal.uses_reserve =
 		(write->request->method->flags & (METHOD_AUDITED | METHOD_USES_RESERVE)) != 0;
 	write->proposal.decided = is_stripped ? decided_stripped : kind->decided;
-	write->proposal.done = kind->done != NULL ? kind->done : write_done;
+	write->proposal.done = on_done;
 	enum propose_refusal refusal =
 		replica_propose(write->request->node->replica, &write->proposal);
 
 	if (refusal == PROPOSE_ACCEPTED) {
 		write->request->maybe_proposed = true;
+		intake_charge(router_intake(write->request->node->router), &write->ticket,
+			      write->request, write->proposal.item);
 		return;
 	}
 	if (kind->refused != NULL)

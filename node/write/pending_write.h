@@ -19,6 +19,7 @@
 #include "base/hash_table.h"
 #include "base/workers.h"
 #include "node/core/core.h"
+#include "node/leader/intake.h"
 #include "node/request/request.h"
 #include "node/write/erased_ids.h"
 
@@ -53,6 +54,7 @@ struct pending_write {
 	struct buffer item; /* storage/format/command.h; does not change while it is proposed */
 	struct buffer answer;
 	enum status_code code; /* of the answer */
+	struct intake_ticket ticket;
 	struct work work;
 	struct node_post post;
 	struct write_deletion deletion; /* make() may set it */

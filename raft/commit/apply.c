@@ -1,7 +1,9 @@
 #include "raft/commit/apply.h"
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "base/memory.h"
+#include "base/recent_cost.h"
 #include "base/thread.h"
 
 #include <errno.h>
@@ -12,6 +14,15 @@
 /* A slice ends at this many commands, or once they have this many bytes uncompressed. */
 #define SLICE_ITEMS 256u
 #define SLICE_BYTES (32 * KIB)
+/* Unless the whole database is cached, the next commands may need the disk although the last ones did not. */
+#define UNCACHED_ASSUMED_NS 125.0 /* per byte, like the next two */
+#define UNCACHED_NS_MIN     4.0
+#define SAMPLE_NS_MAX       100000u /* one large deletion says nothing about the commands after it */
+#define TRUSTED_BYTES       (256.0 * KIB)
+/* A node that has been busy this long, and still has BACKLOG_MS of work, asks for a pace. */
+#define BUSY_MS       300
+#define BACKLOG_MS    500.0
+#define PACE_PART_MIN 0.85 /* of its speed; the rest reduces the backlog */
 
 struct apply {
 	struct store *store;
@@ -25,7 +36,10 @@ struct apply {
 	uint64_t handed_over;         /* loop: items that the thread has, or has applied */
 	uint64_t put_index;           /* loop */
 	uint64_t backlog_bytes;       /* loop */
-	int status;                   /* the first error of the store; of the thread that applies */
+	/* Loop: the thread's time per uncompressed byte without conditions, and per byte of the backlog with them. */
+	struct recent_cost plain_cost, backlog_cost;
+	int64_t busy_since_ms; /* loop: when the thread last had nothing */
+	int status;            /* the first error of the store; of the thread that applies */
 	struct error error;
 };
 
@@ -65,6 +79,7 @@ static struct mail *apply_slice(struct apply *apply, struct mail *first)
 	struct mail *rest = first, *last = first;
 	uint32_t count = 0;
 	size_t bytes = 0;
+	int64_t begun_ns = clock_monotonic_ns();
 
 	for (; rest != NULL && count < SLICE_ITEMS && bytes < SLICE_BYTES; rest = rest->next) {
 		struct apply_item *item = (struct apply_item *)rest;
@@ -81,6 +96,8 @@ static struct mail *apply_slice(struct apply *apply, struct mail *first)
 	count = 0;
 	for (struct mail *mail = first; mail != NULL; mail = mail->next)
 		apply_one(apply, (struct apply_item *)mail, commands[count++].size, true);
+	((struct apply_item *)last)->slice_ns = (uint64_t)(clock_monotonic_ns() - begun_ns);
+	((struct apply_item *)last)->slice_bytes = bytes;
 	mailbox_put_all(&apply->done, first);
 	return rest;
 }
@@ -174,6 +191,8 @@ bool apply_flush(struct apply *apply)
 		*applied = NULL;
 		some = true;
 	}
+	if (first != NULL && apply->handed_over == 0)
+		apply->busy_since_ms = clock_monotonic_ms();
 	for (struct mail *mail = first; mail != NULL; mail = mail->next)
 		apply->handed_over++;
 	mailbox_put_all(&apply->todo, first);
@@ -184,9 +203,24 @@ bool apply_flush(struct apply *apply)
 
 static void add_from_thread(struct apply *apply, struct mail **last)
 {
+	uint64_t ns = 0, condition_ns = 0, bytes = 0, plain_bytes = 0;
+	uint64_t now_ms = (uint64_t)clock_monotonic_ms();
+
 	*last = mailbox_take_all(&apply->done);
-	for (struct mail *mail = *last; mail != NULL; mail = mail->next)
+	for (struct mail *mail = *last; mail != NULL; mail = mail->next) {
+		const struct apply_item *item = (struct apply_item *)mail;
+
 		apply->handed_over--;
+		ns += item->slice_ns;
+		condition_ns += item->result.condition_ns;
+		bytes += item->size;
+		plain_bytes += item->slice_bytes;
+	}
+	ns -= condition_ns;
+	if (ns > plain_bytes * SAMPLE_NS_MAX)
+		ns = plain_bytes * SAMPLE_NS_MAX;
+	recent_cost_add(&apply->plain_cost, now_ms, ns, plain_bytes);
+	recent_cost_add(&apply->backlog_cost, now_ms, ns + condition_ns, bytes);
 }
 
 struct apply_item *apply_take(struct apply *apply)
@@ -212,6 +246,29 @@ struct apply_item *apply_take(struct apply *apply)
 uint64_t apply_backlog_bytes(const struct apply *apply)
 {
 	return apply->backlog_bytes;
+}
+
+void apply_get_load(struct apply *apply, struct apply_load *load)
+{
+	int64_t now_ms = clock_monotonic_ms();
+	bool is_cached = store_is_cached(apply->store);
+	double backlog_ms =
+		(double)apply->backlog_bytes / 1e6 *
+		recent_cost_expect(&apply->backlog_cost, (uint64_t)now_ms, 0, TRUSTED_BYTES);
+
+	load->byte_ns = recent_cost_expect(&apply->plain_cost, (uint64_t)now_ms,
+					   is_cached ? 0 : UNCACHED_ASSUMED_NS, TRUSTED_BYTES);
+	if (!is_cached && load->byte_ns < UNCACHED_NS_MIN)
+		load->byte_ns = UNCACHED_NS_MIN;
+	load->pace = 0;
+	if (apply->handed_over == 0 || now_ms - apply->busy_since_ms < BUSY_MS ||
+	    backlog_ms < BACKLOG_MS)
+		return;
+	/* The backlog settles at three times BACKLOG_MS. */
+	double part = 3 * BACKLOG_MS / backlog_ms;
+
+	load->pace = 1 + (uint64_t)(apply->plain_cost.amount * 1e9 / apply->backlog_cost.ns *
+				    (part > PACE_PART_MIN ? part : PACE_PART_MIN));
 }
 
 uint64_t apply_put_index(const struct apply *apply)

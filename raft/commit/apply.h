@@ -15,6 +15,7 @@
 #define RAFT_APPLY_H
 
 #include "base/mailbox.h"
+#include "raft/commit/proposal.h"
 #include "storage/flusher.h"
 
 struct apply;
@@ -34,6 +35,8 @@ struct apply_item {
 	struct error error;
 	struct apply_result result;
 	uint64_t head; /* of the store after this item */
+	uint64_t slice_ns,
+		slice_bytes; /* in the last item of a slice; the bytes are uncompressed */
 	/* Markers only: the replica calls it when it takes the item. */
 	void (*passed)(void *arg, uint64_t head);
 	void *arg;
@@ -50,6 +53,8 @@ bool apply_flush(struct apply *apply);
 struct apply_item *apply_take(struct apply *apply);
 /* Of items that were put and not taken yet. */
 uint64_t apply_backlog_bytes(const struct apply *apply);
+/* Loop. Sets load->byte_ns and load->pace. */
+void apply_get_load(struct apply *apply, struct apply_load *load);
 uint64_t apply_put_index(const struct apply *apply); /* of the last command put */
 /* The store has got records by store_ingest while no item was under way: go on from where it is now. */
 void apply_resync(struct apply *apply);

@@ -67,6 +67,7 @@ struct propose {
 		now_ms; /* a monotonic time, which the owner sets before propose_flush and propose_settled */
 	uint32_t eager, samples;
 	uint64_t fastest_ms; /* among the samples */
+	double commit_ms;    /* a moving average */
 	struct pack pack;
 	struct buffer gathered; /* scratch: a batch before it is packed */
 };

@@ -188,6 +188,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	ASSERT(options->tail_bytes_max > 0);
 	store->contents.kv = options->kv;
 	store->tail_bytes_max = options->tail_bytes_max;
+	store->ration.tail_bytes_max = options->tail_bytes_max;
 	store->packing = options->packing;
 	store->packer.window_bytes = options->packing.uncompressed_bytes;
 	erasures_init(&store->contents.erasures, &store->contents.hidden);
@@ -291,6 +292,16 @@ uint64_t store_reusable_bytes(struct store *store)
 uint64_t store_id_bytes(struct store *store)
 {
 	return kv_table_bytes(store->contents.kv, KV_EVENT_ID);
+}
+
+uint64_t store_stream_bytes(struct store *store)
+{
+	return kv_table_bytes(store->contents.kv, KV_STREAM);
+}
+
+uint64_t store_tag_bytes(struct store *store)
+{
+	return kv_table_bytes(store->contents.kv, KV_TAG);
 }
 
 uint64_t store_last_event(struct store *store)
@@ -474,6 +485,18 @@ bool store_is_full(struct store *store)
 	       store->tail_bytes_max;
 }
 
+bool store_is_cached(struct store *store)
+{
+	return kv_is_in_memory(store->contents.kv);
+}
+
+uint64_t store_pace(struct store *store)
+{
+	uint64_t pace = ration_pace(&store->ration, clock_monotonic_ms(), tail_bytes_now(store));
+
+	return pace - pace / 3; /* the rest goes to the tail's indexes */
+}
+
 /* ---- identity ---- */
 
 bool store_is_corrupt(struct store *store)
@@ -631,8 +654,12 @@ static int flush_frozen(struct store *store, struct error *error)
 {
 	struct tables_state state = store->frozen;
 	int64_t started_ns = clock_monotonic_ns();
+	uint64_t names = 0;
 
+	for (int kind = 0; kind < TABLES_LISTS; kind++)
+		names += store->contents.tail.frozen->names[kind].map.count;
 	store->tail_bytes_before_flush = tail_bytes_now(store);
+	ration_begin(&store->ration, started_ns / 1000000, store->tail_bytes_before_flush, names);
 	int rc = learn_ids(store, error);
 
 	store->flush_blocks.ids.filter = store->known.is_whole ? &store->known.filter : NULL;
@@ -640,7 +667,7 @@ static int flush_frozen(struct store *store, struct error *error)
 		rc = flush_generation(store->contents.kv, store->contents.tail.frozen,
 				      &store->flush_blocks, &store->contents.waiting, &state,
 				      error);
-
+	ration_end(&store->ration, clock_monotonic_ms());
 	if (rc != 0) {
 		error_prefix(error, "flush");
 		return rc;

@@ -87,6 +87,9 @@ uint64_t store_reclaimable_bytes(struct store *store);
 uint64_t store_reusable_bytes(struct store *store);
 /* Of the tables' files, what the ids of events take. Cheap. */
 uint64_t store_id_bytes(struct store *store);
+/* These return the sizes of the indexes of stream names and of tags. Cheap. */
+uint64_t store_stream_bytes(struct store *store);
+uint64_t store_tag_bytes(struct store *store);
 uint64_t store_last_event(
 	struct store *store); /* its position: the last record but for those of the system */
 /*
@@ -113,6 +116,18 @@ uint64_t store_last_undelete(struct store *store); /* the same for undeletes alo
 uint32_t store_level(struct store *store);         /* the same; see base/format/feature_level.h */
 bool store_is_full(struct store *store);           /* cheap: the tail has passed its bound */
 bool store_is_corrupt(struct store *store);        /* cheap: corruption has been found */
+
+/* Returns whether the whole database is known to be in memory. Cheap. */
+bool store_is_cached(struct store *store);
+/* Returns how many bytes of commands per second the running flush leaves room for, or 0 for no limit. Cheap. */
+uint64_t store_pace(struct store *store);
+
+/* Returns whether the tail is full and has no reserve either (flush/ration.h). Cheap. */
+static inline bool store_is_exhausted(struct store *store)
+{
+	/* A flush can end between the first two calls. */
+	return store_is_full(store) && store_pace(store) == 0 && store_is_full(store);
+}
 
 /* ---- identity: written once, when the directory is made; -ENODATA before ---- */
 

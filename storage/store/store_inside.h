@@ -21,6 +21,7 @@
 #include "base/format/feature_level.h"
 #include "storage/flush/flush.h"
 #include "storage/flush/packer.h"
+#include "storage/flush/ration.h"
 #include "storage/format/life.h"
 #include "storage/format/system_record.h"
 #include "storage/read/contents.h"
@@ -86,6 +87,7 @@ struct store {
 	int64_t scrub_begun_ms;
 	int64_t scrub_ms; /* the last one that came to its end; under the tail's lock */
 
+	struct ration ration;
 	struct store_packing packing; /* never changes */
 	atomic_bool allows_packing;   /* the durable level does, or that of an ingest's source */
 	uint32_t level_highest;       /* that this node reads; never changes */

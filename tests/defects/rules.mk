@@ -5,8 +5,8 @@ DEFECTS       ?=
 # For each defect: runs of the simulator of raft (two to a seed), seeds of whole nodes.
 MUTANT_RUNS       ?= 200
 WHOLE_MUTANT_RUNS ?= 400
-# It holds back garbage collection, which on real nodes can finish before a test sees the mutant.
-MUTANT_UNIT_TEST  := unit/storage/test_erasure_complete
+# The first holds back garbage collection, which on real nodes can finish before a test sees the mutant. The second has virtual time.
+MUTANT_UNIT_TESTS := unit/storage/test_erasure_complete unit/node/test_intake
 
 ifneq ($(DEFECTS),)
 $(patsubst $(DEFECTS)/%.c,$(B)/%.o,$(shell find $(DEFECTS) -name '*.c')): $(B)/%.o: $(DEFECTS)/%.c | $(LIBRAFT_READY)
@@ -14,7 +14,7 @@ $(patsubst $(DEFECTS)/%.c,$(B)/%.o,$(shell find $(DEFECTS) -name '*.c')): $(B)/%
 	@echo "  CC    $<"
 	@$(COMPILE) -Wno-misleading-indentation -MMD -MP -c $< -o $@
 
-$(ANNALD) $(B)/$(MUTANT_UNIT_TEST): $(B)/tests/defects/defects.o
+$(ANNALD) $(MUTANT_UNIT_TESTS:%=$(B)/%): $(B)/tests/defects/defects.o
 endif
 
 MUTANT_OPTIONS_sim       = --rows tests/sim/regressions --runs $(MUTANT_RUNS) --seeds 10001-$$((10000 + $(MUTANT_RUNS) / 2))
@@ -26,7 +26,7 @@ ifeq ($(PART),processes)
 	@$(MAKE) --no-print-directory -j2 all $(SHIFTED_CLOCK)
 	@tests/defects/defects.py plant $(DEFECTS_BUILD)/sources
 	@$(MAKE) --no-print-directory -j2 B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/annald \
-	    $(DEFECTS_BUILD)/$(MUTANT_UNIT_TEST)
+	    $(MUTANT_UNIT_TESTS:%=$(DEFECTS_BUILD)/%)
 	@ln -sfn ../annal ../model -t $(DEFECTS_BUILD)
 	@ANNAL_BIN_DIR=$(abspath $(DEFECTS_BUILD)) SHIFTED_CLOCK_LIBRARY=$(abspath $(SHIFTED_CLOCK)) \
 	    tests/defects/defects.py run $(PYTHON) $(ARGS)

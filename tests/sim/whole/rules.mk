@@ -18,7 +18,7 @@ $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
 SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \
                      store_wants_gc tail_add_hole request_answer_result groups_new group_save store_apply)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,request_new requests_abandon session_answer_result \
-                     session_answer_page session_answer_error os_disk_slow write_route replica_propose)
+                     session_answer_page session_answer_error os_disk_slow write_route replica_propose write_budget_admits)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,auto_join_free peer_client_call snapshot_find packed_builder_finish)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,wal_batch_seal wal_files_renew instance_steer wire_entries_that_fit replica_resume)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,backup_writer_open backup_writer_open_sink snapshot_expiry_look)

@@ -33,6 +33,7 @@
 
 struct node;
 struct kv_memory_disk;
+struct kv_operations;
 
 /* ---- faults ---- */
 
@@ -64,6 +65,7 @@ struct kv_memory_disk;
 	X(ROT, "bits flipped in a power cut")                                                      \
 	X(WRONG_CLOCK, "wall clocks wrong by a month")                                             \
 	X(BEHIND, "followers that catch up slowly")                                                \
+	X(COLD, "slow lookups")                                                                    \
 	X(CLOCK_ALONE, "wrong clocks while a voter is down")                                       \
 	X(LARGE_ALONE, "large appends on slow links")                                              \
 	X(SICK_ALONE, "sick nodes")
@@ -79,6 +81,8 @@ enum whole_fault {
 #define WHOLE_FIRST_SCENARIO WHOLE_FAULT_CLOCK_ALONE
 
 const char *whole_fault_name(unsigned fault);
+/* Adds slow lookups to a copy of the operations of the database in memory. */
+void whole_cold_wrap(const struct kv_operations *memory, struct kv_operations *operations);
 
 /* ---- what must come up, at least once in a range of seeds ---- */
 
@@ -148,6 +152,9 @@ const char *whole_fault_name(unsigned fault);
 	X(INCREMENT, "increments of a backup written")                                             \
 	X(PACKED, "compressed blocks written")                                                     \
 	X(PACKED_SEARCHED, "compressed frames searched after a scrub")                             \
+	X(COLD_LOOKUP, "lookups that waited for the disk")                                         \
+	X(WARMED, "of them by a warming thread")                                                   \
+	X(WRITE_HELD, "times that a write had to wait for its turn")                               \
 	X(SMALL_TAIL, "runs with the smallest tail")                                               \
 	X(SMALL_LOG, "runs with the smallest log")                                                 \
 	X(SMALL_QUEUE, "runs with the smallest output queue")                                      \
@@ -213,6 +220,7 @@ bool whole_seed_shrink(const struct whole_options *options, const struct whole_o
 struct whole_node {
 	struct os_process *process;
 	struct node *node; /* NULL: not started, or ended */
+	bool is_cold;      /* whole_cold.c */
 	struct kv_memory_disk *tables;
 	uint64_t id;           /* its number, until auto-join draws another */
 	uint64_t head_to_join; /* a new node is not ready before it has this position; 0: it was */

@@ -180,6 +180,8 @@ static uint64_t counter_of(enum whole_fault fault)
 		return os.counters.delayed_messages;
 	case WHOLE_FAULT_SLOW_DISK:
 		return os.counters.slow_writes;
+	case WHOLE_FAULT_COLD:
+		return whole.outcome->seen[WHOLE_SEEN_COLD_LOOKUP];
 	case WHOLE_FAULT_DISK_FULL:
 		return os.counters.refused_writes + whole.outcome->seen[WHOLE_SEEN_NO_SPACE];
 	default:
@@ -257,6 +259,9 @@ static bool begin_machine(struct active *active)
 	switch (active->fault) {
 	case WHOLE_FAULT_SLOW_DISK:
 		os_disk_slow(node->process->disk, SLOW_DISK_NS);
+		return true;
+	case WHOLE_FAULT_COLD:
+		node->is_cold = true;
 		return true;
 	case WHOLE_FAULT_DELAY:
 		slow_links(node, SLOW_LINK_NS);
@@ -571,6 +576,9 @@ static void end(struct active *active)
 	case WHOLE_FAULT_SLOW_DISK:
 		os_disk_slow(active->node->process->disk, 0);
 		break;
+	case WHOLE_FAULT_COLD:
+		active->node->is_cold = false;
+		break;
 	case WHOLE_FAULT_WRONG_CLOCK:
 		active->node->process->clock_offset_ns = 0;
 		return;
@@ -595,8 +603,8 @@ static void end(struct active *active)
 static bool is_frequent(enum whole_fault fault)
 {
 	return fault == WHOLE_FAULT_SILENT || fault == WHOLE_FAULT_SLOW_DISK ||
-	       fault == WHOLE_FAULT_ROLE || fault == WHOLE_FAULT_REPLACE ||
-	       fault == WHOLE_FAULT_LOST;
+	       fault == WHOLE_FAULT_COLD || fault == WHOLE_FAULT_ROLE ||
+	       fault == WHOLE_FAULT_REPLACE || fault == WHOLE_FAULT_LOST;
 }
 
 static bool is_active(enum whole_fault fault)
@@ -734,6 +742,7 @@ static bool fits_single_node(enum whole_fault fault)
 	case WHOLE_FAULT_CLIENT_RESET:
 	case WHOLE_FAULT_CLIENT_CUT:
 	case WHOLE_FAULT_SLOW_DISK:
+	case WHOLE_FAULT_COLD:
 	case WHOLE_FAULT_CLOCK:
 	case WHOLE_FAULT_RATE:
 	case WHOLE_FAULT_DISK_ERROR:

@@ -28,6 +28,7 @@ int kv_lmdb_open(struct kv **kv, const struct kv_lmdb_options *options, struct e
 	memory_operations = (*kv)->operations;
 	slow_operations = *memory_operations;
 	slow_operations.commit = slow_commit;
+	whole_cold_wrap(memory_operations, &slow_operations);
 	(*kv)->operations = &slow_operations;
 	return 0;
 }

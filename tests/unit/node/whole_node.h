@@ -56,6 +56,7 @@ struct whole_node {
 	struct proposal *proposals; /* in order */
 	struct proposal **proposals_last;
 	uint64_t index;
+	struct apply_load load;
 	enum propose_refusal refusal; /* what replica_propose answers */
 	enum proposal_result result;  /* what becomes of proposals */
 	uint32_t proposal_count;      /* all that were taken */
@@ -148,6 +149,12 @@ enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes,
 	(void)item_bytes;
 	(void)uses_reserve;
 	return whole_node_of_replica->refusal;
+}
+
+void replica_get_load(struct replica *replica, struct apply_load *load)
+{
+	(void)replica;
+	*load = whole_node_of_replica->load;
 }
 
 void replica_retry_proposals(struct replica *replica)

@@ -1,0 +1,332 @@
+/*
+ * The leader's queue of writes, in virtual time. A model of the apply thread spends a fixed time on each append, and every run
+ * checks the guarantees: each connection's order, and that an append with the outcome "none" is never stored.
+ */
+#include "tests/unit/node/whole_node.h"
+#include "tests/unit/unit.h"
+
+#include <sys/syscall.h>
+
+#define APPENDS_MAX 30000u
+#define APPEND_US   2000 /* so 500 per second */
+#define ITEM_BYTES  100
+#define SCAN        ", condition: {fail_if: [{stream_prefix: 'x'}]}"
+#define UNIQUE      ", condition: {fail_if: [{tags: ['x']}]}"
+
+enum result { WAITS, STORED, NONE, UNKNOWN, NO_LEADER, RESULTS };
+
+struct writer {
+	struct fake_client client;
+	struct writer *through; /* the node that forwards its appends, or NULL */
+	const char *extra;
+	uint32_t last_stored, results[RESULTS];
+	int64_t slowest_ms;
+};
+
+static struct whole_node whole;
+static int64_t now_ms = 1000000;
+static struct {
+	struct writer writers[8];
+	struct {
+		struct writer *writer;
+		int64_t sent_ms;
+		enum result result;
+		bool is_stored;
+	} appends[APPENDS_MAX];
+	uint32_t count;
+	int64_t append_us, idle_us;
+} run;
+static struct writer *const heavy = &run.writers[0], *const light = &run.writers[1];
+
+int virtual_clock(clockid_t clock, struct timespec *time) __asm__("clock_gettime");
+int virtual_clock(clockid_t clock, struct timespec *time)
+{
+	if (clock != CLOCK_MONOTONIC && clock != CLOCK_MONOTONIC_COARSE)
+		return (int)syscall(SYS_clock_gettime, clock, time);
+	int64_t ms = __atomic_load_n(&now_ms, __ATOMIC_RELAXED);
+
+	*time = (struct timespec){ms / 1000, ms % 1000 * 1000000};
+	return 0;
+}
+
+static void send_appends(struct writer *writer, uint32_t count, int timeout_ms)
+{
+	while (count-- > 0) {
+		char message[400];
+		uint32_t number = ++run.count;
+
+		assert_true(number < APPENDS_MAX);
+		run.appends[number].writer = writer;
+		run.appends[number].sent_ms = now_ms;
+		snprintf(message, sizeof message,
+			 "[0, %u, 'append', [{stream: 's', strict: true, timeout_ms: %d, events: "
+			 "[{type: 'T', data: '', id: '00000000-0000-7000-8000-%012u'}]%s}]]",
+			 number, timeout_ms, number, writer->extra);
+		fake_client_send(&(writer->through != NULL ? writer->through : writer)->client,
+				 message);
+	}
+}
+
+static void apply_for_a_millisecond(void)
+{
+	run.idle_us = whole.proposals == NULL ? 0 : run.idle_us + 1000;
+	for (; whole.proposals != NULL && run.idle_us >= run.append_us;
+	     run.idle_us -= run.append_us) {
+		struct proposal *proposal = whole.proposals;
+		uint32_t number = ((struct pending_write *)proposal)->request->msgid;
+		struct writer *writer = run.appends[number].writer;
+
+		whole.proposals = proposal->next;
+		if (whole.proposals == NULL)
+			whole.proposals_last = &whole.proposals;
+		assert_true(number > writer->last_stored);
+		writer->last_stored = number;
+		run.appends[number].is_stored = true;
+		whole_node_apply(&whole, proposal);
+		proposal->condition_ns = (uint64_t)run.append_us * 1000;
+		proposal->done(proposal, PROPOSAL_DECIDED);
+	}
+}
+
+static void take_responses(struct fake_client *client)
+{
+	struct span raw;
+
+	session_flush(client->session);
+	for (struct mp_reader reader = mp_reader_of(buffer_span(&client->out));
+	     mp_read_raw(&reader, &raw);) {
+		MP_UNPACK(response, raw);
+		const msgpack_object *code = mp_get(mp_at(response, 2), "code");
+		uint64_t number = mp_at(response, 1)->via.u64;
+		struct writer *writer = run.appends[number].writer;
+		enum result result = code == NULL ? STORED : NO_LEADER;
+
+		if (mp_equals(code, "TIMEOUT"))
+			result = mp_equals(mp_get(mp_at(response, 2), "outcome"), "none") ? NONE
+											  : UNKNOWN;
+		assert_true(result != NO_LEADER || mp_equals(code, "NO_LEADER"));
+		run.appends[number].result = result;
+		writer->results[result]++;
+		if (now_ms - run.appends[number].sent_ms > writer->slowest_ms)
+			writer->slowest_ms = now_ms - run.appends[number].sent_ms;
+	}
+	buffer_clear(&client->out);
+}
+
+static void pass(int ms)
+{
+	while (ms-- > 0) {
+		__atomic_add_fetch(&now_ms, 1, __ATOMIC_RELAXED);
+		uv_run(&whole.loop, UV_RUN_NOWAIT);
+		apply_for_a_millisecond();
+		deadlines_advance(whole.node.deadlines, now_ms);
+		for (size_t i = 0; i < COUNT_OF(run.writers); i++)
+			take_responses(&run.writers[i].client);
+	}
+}
+
+static int begin(void **state)
+{
+	(void)state;
+	memset(&run, 0, sizeof run);
+	whole_node_init(&whole);
+	run.append_us = APPEND_US;
+	whole.load.byte_ns = APPEND_US * 1000.0 / ITEM_BYTES;
+	for (size_t i = 0; i < COUNT_OF(run.writers); i++) {
+		run.writers[i].extra = "";
+		fake_client_open(&run.writers[i].client, &whole);
+	}
+	return 0;
+}
+
+static int end(void **state)
+{
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(run.writers); i++)
+		fake_client_close_session(&run.writers[i].client);
+	assert_int_equal(intake_stats(router_intake(whole.node.router))->waiting, 0);
+	while (whole.proposals != NULL)
+		apply_for_a_millisecond();
+	for (uint32_t i = 1; i <= run.count; i++)
+		if (run.appends[i].result != WAITS && run.appends[i].result != UNKNOWN)
+			assert_int_equal(run.appends[i].is_stored, run.appends[i].result == STORED);
+	activities_release_accounts(&whole.node.activities);
+	whole_node_close(&whole);
+	return 0;
+}
+
+/* Offers a multiple of the capacity for eight seconds, beside a light service. */
+static void check_overload(uint32_t times)
+{
+	for (int second = 0; second < 8; second++) {
+		uint32_t before = heavy->results[STORED];
+
+		for (int i = 0; i < 20; i++) {
+			send_appends(heavy, 25 * times, 2500);
+			send_appends(light, 1, 2500);
+			pass(50);
+		}
+		assert_in_range(heavy->results[STORED] - before, 400, 600);
+	}
+	pass(2500);
+	assert_int_equal(heavy->results[STORED] + heavy->results[NONE], 4000 * times);
+	assert_true(heavy->slowest_ms <= 2500);
+	assert_int_equal(light->results[STORED], 160);
+	assert_true(light->slowest_ms < 250);
+	assert_null(whole.proposals);
+}
+
+static void twice_the_capacity_slows_only_the_heavy_writer(void **state)
+{
+	(void)state;
+	check_overload(2);
+}
+
+static void five_times_the_capacity_does_too(void **state)
+{
+	(void)state;
+	check_overload(5);
+}
+
+static void clients_of_one_follower_take_turns(void **state)
+{
+	(void)state;
+	heavy->through = light->through = &run.writers[2];
+	heavy->extra = ", forward_by: 7";
+	light->extra = ", forward_by: 8";
+	session_is_of_node(run.writers[2].client.session);
+	check_overload(5);
+}
+
+static void a_fast_leader_keeps_the_pace_of_its_followers(void **state)
+{
+	(void)state;
+	run.append_us = 1;
+	whole.load.byte_ns = 0;
+	intake_set_followers_pace(router_intake(whole.node.router), 500 * ITEM_BYTES);
+	check_overload(2);
+}
+
+static void an_account_gains_nothing_from_more_connections(void **state)
+{
+	(void)state;
+	for (size_t i = 2; i < COUNT_OF(run.writers); i++) {
+		session_set_activity(
+			run.writers[i].client.session,
+			activity_of_account(&whole.node.activities, span_of_string("batch")));
+		send_appends(&run.writers[i], 1000, 60000);
+	}
+	send_appends(light, 1000, 60000);
+	pass(2000);
+	assert_in_range(light->results[STORED], 420, 520);
+	assert_in_range(run.writers[7].results[STORED], 60, 90);
+}
+
+static void a_burst_that_outlasts_one_attempt_is_stored_in_order(void **state)
+{
+	(void)state;
+	send_appends(heavy, 2000, 2500);
+	pass(4100);
+	assert_true(heavy->results[UNKNOWN] > 0);
+	assert_int_equal(store_head(whole.node.store), 2000);
+}
+
+static void only_conditions_that_can_scan_start_slowly(void **state)
+{
+	(void)state;
+	whole.load.byte_ns = 0;
+	light->extra = UNIQUE;
+	run.append_us = 1;
+	for (uint32_t sent = 2000; sent <= 4000; sent += 2000) {
+		send_appends(light, 2000, 2500);
+		assert_int_equal(whole.proposal_count, sent);
+		pass(10);
+	}
+	heavy->extra = SCAN;
+	run.append_us = 8000;
+	send_appends(heavy, 2000, 60000);
+	assert_in_range(whole.proposal_count - 4000, 1, 16);
+	pass(1000);
+	assert_in_range(heavy->results[STORED], 120, 125);
+	assert_in_range(whole.proposal_count - 4000 - heavy->results[STORED], 1, 16);
+}
+
+static void nothing_starts_for_a_client_that_has_gone(void **state)
+{
+	(void)state;
+	send_appends(heavy, 2000, 60000);
+	uint32_t proposed = whole.proposal_count;
+
+	fake_client_close_session(&heavy->client);
+	fake_client_open(&heavy->client, &whole);
+	pass(1000);
+	assert_in_range(proposed, 1, 100);
+	assert_int_equal(whole.proposal_count, proposed);
+}
+
+static void a_client_that_closes_its_sending_half_gets_every_result(void **state)
+{
+	(void)state;
+	send_appends(heavy, 1500, 5000);
+	requests_end_input(heavy->client.session);
+	pass(3100);
+	assert_int_equal(heavy->results[STORED], 1500);
+}
+
+static void a_waiting_append_is_not_proposed_in_a_later_term(void **state)
+{
+	(void)state;
+	send_appends(heavy, 1000, 5000);
+	uint32_t proposed = whole.proposal_count;
+
+	whole.status.term++;
+	send_appends(light, 1, 5000);
+	pass(500);
+	assert_int_equal(heavy->results[NO_LEADER], 1000 - proposed);
+	assert_int_equal(light->results[STORED], 1);
+}
+
+static void a_checkpoint_does_not_overtake_the_appends_of_its_connection(void **state)
+{
+	(void)state;
+	send_appends(heavy, 299, 5000);
+	run.appends[++run.count].writer = heavy;
+	fake_client_send(&heavy->client,
+			 "[0, 300, 'checkpoint_put', [{consumer: 'c', position: 0}]]");
+	pass(700);
+	assert_int_equal(heavy->results[STORED], 300);
+}
+
+static void a_small_write_does_not_wait_for_the_debt_of_a_large_one(void **state)
+{
+	struct write_budget budget = {.debt_bytes = 10 * MIB};
+
+	(void)state;
+	write_budget_update(&budget, 1, &(struct apply_load){.pace = MIB});
+	assert_true(write_budget_admits(&budget, 200));
+	assert_false(write_budget_admits(&budget, MIB));
+	write_budget_update(&budget, 2, &(struct apply_load){0});
+	assert_true(write_budget_admits(&budget, MIB));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(twice_the_capacity_slows_only_the_heavy_writer),
+		TEST(five_times_the_capacity_does_too),
+		TEST(clients_of_one_follower_take_turns),
+		TEST(a_fast_leader_keeps_the_pace_of_its_followers),
+		TEST(an_account_gains_nothing_from_more_connections),
+		TEST(a_burst_that_outlasts_one_attempt_is_stored_in_order),
+		TEST(only_conditions_that_can_scan_start_slowly),
+		TEST(nothing_starts_for_a_client_that_has_gone),
+		TEST(a_client_that_closes_its_sending_half_gets_every_result),
+		TEST(a_waiting_append_is_not_proposed_in_a_later_term),
+		TEST(a_checkpoint_does_not_overtake_the_appends_of_its_connection),
+		cmocka_unit_test(a_small_write_does_not_wait_for_the_debt_of_a_large_one),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
