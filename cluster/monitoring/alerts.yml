@@ -58,6 +58,12 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: appends are refused: a disk is full, or they come faster than disks and peers take them"
+      - alert: AnnalConnectionsRefused
+        expr: rate(annal_connections_refused_total[5m]) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }}: new connections are rejected; `annal stats --accounts` shows who holds the others"
       - alert: AnnalConsumerBehind
         # moved-in: counts rows of PostgreSQL, so the log says nothing of its lag.
         expr: max by (job, consumer) (annal_consumer_lag_seconds{consumer!~"moved-in:.*"}) > 300

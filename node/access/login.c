@@ -29,6 +29,7 @@
 #include "node/access/jwt.h"
 #include "node/access/providers.h"
 #include "node/access/session_expiry.h"
+#include "node/net/account_report.h"
 #include "node/net/listener.h"
 #include "node/net/session.h"
 
@@ -314,7 +315,7 @@ static struct principal *judge(const struct login *login)
 	} else if (principal == NULL) {
 		refuse(login, problem);
 	} else if (!has_room(login, principal)) {
-		access->node->counters->connections_refused++;
+		account_report_rejection(access->node);
 		request_answer_retry(
 			request, STATUS_OVERLOADED, "connections",
 			"this node has reached its connection limit (max-connections); the "

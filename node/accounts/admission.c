@@ -163,7 +163,7 @@ static bool may_run_unconfirmed(const struct request *request)
 	void (*handle)(struct request *) = request->method->handle;
 
 	return handle == method_hello || handle == method_cluster_status ||
-	       handle == method_stats || handle == method_digest;
+	       handle == method_stats || handle == method_account_stats || handle == method_digest;
 }
 
 static bool has_waited_enough(const struct request *request, int64_t now_ms)

@@ -8,6 +8,7 @@
 #include "node/backup/backup.h"
 #include "node/core/core.h"
 #include "node/group/groups.h"
+#include "node/metrics/account_stats.h"
 #include "node/metrics/sampler.h"
 #include "node/metrics/stats.h"
 #include <inttypes.h>
@@ -306,6 +307,39 @@ static void write_tokens(struct buffer *into, struct node *node)
 	buffer_close(&list);
 }
 
+static void write_accounts(struct buffer *into, const struct node *node,
+			   const struct session *session)
+{
+	static const struct {
+		const char *name, *kind, *help;
+		double units;
+	} series[] = {
+#define X(key, field, name, kind, units, help) {name, kind, help, units},
+		ACCOUNT_STATS(X)
+#undef X
+	};
+	struct account_report report;
+
+	account_stats_take(&report, node, session, ACCOUNT_STATS_LABELS);
+	for (size_t at = 0; at < sizeof series / sizeof series[0]; at++) {
+		begin(into, series[at].name, series[at].kind, series[at].help);
+		for (const struct account_row *row = report.rows; row < report.rows + report.count;
+		     row++) {
+#define X(key, field, ...) row->field,
+			const uint64_t values[] = {ACCOUNT_STATS(X)};
+#undef X
+
+			if (row->name == NULL)
+				continue;
+			buffer_append_string(into, series[at].name);
+			write_label(into, "account", span_of_string(row->name));
+			buffer_append_format(into, " %.15g\n",
+					     (double)values[at] / series[at].units);
+		}
+	}
+	account_report_close(&report);
+}
+
 /* ---- this process ---- */
 
 static void write_process(struct buffer *into, struct node *node)
@@ -328,7 +362,7 @@ static void write_process(struct buffer *into, struct node *node)
 		      (double)tls_identity_ends_s(node->identity));
 }
 
-void metrics_write(struct buffer *into, struct node *node)
+void metrics_write(struct buffer *into, struct node *node, const struct session *session)
 {
 	struct backup_status backup;
 
@@ -340,6 +374,7 @@ void metrics_write(struct buffer *into, struct node *node)
 	write_sample(into, node);
 	write_groups(into, node);
 	write_tokens(into, node);
+	write_accounts(into, node, session);
 	backup_service_get_status(node->backup, &backup);
 	if (backup.last_ns > 0)
 		gauge(into, "annal_backup_last_success_timestamp_seconds",

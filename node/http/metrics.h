@@ -11,7 +11,8 @@
 #define METRICS_WAIT_MS 2000u /* how long a scrape waits for a new sample */
 
 struct node;
+struct session;
 
-void metrics_write(struct buffer *into, struct node *node);
+void metrics_write(struct buffer *into, struct node *node, const struct session *session);
 
 #endif

@@ -124,7 +124,7 @@ static void on_stats(struct http_exchange *exchange, bool failed, struct span an
 		return;
 	}
 	buffer_init(&body);
-	metrics_write(&body, exchange->node);
+	metrics_write(&body, exchange->node, exchange->session);
 	http_exchange_reply(exchange, 200, METRICS_TYPE, &body, NULL);
 }
 

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "node/core/activity.h"
 #include "node/leader/intake.h"
 #include "node/net/translator.h"
 #include "storage/tables/kv.h"
@@ -32,7 +33,8 @@
 	X(LIMIT_GRPC_FILTERS *LIMIT_GRPC_FILTER_BYTES, "",                                         \
 	  "Filters of gRPC reads and subscriptions")                                               \
 	X((LIMIT_MEMBERS - 1) * LIMIT_PROPOSE_QUEUE_BYTES, "", "Appends forwarded by other nodes") \
-	X(LIMIT_NODE_UNSENT_BYTES, "", "Unsent responses and notifications")                       \
+	X(LIMIT_NODE_OUTPUT_BYTES, "", "Unsent responses and notifications")                       \
+	X(LIMIT_SUBSCRIPTION_PAGES *LIMIT_EVENT_BYTES, "", "Pages read for subscriptions")         \
 	X(LIMIT_NODE_READ_BYTES + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                      \
 	X(LIMIT_AUDIT_LOGINS *UINT64_C(64), "", "Recently audited logins")                         \
 	X(LIMIT_FOLLOWED_BYTES, "", "Subscription queries")                                        \
@@ -82,6 +84,7 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		"per billion positions.\n"
 		"- About 150 bytes per retention policy of a stream that is not tombstoned, or 450 "
 		"on the leader, and about 1 KiB per user or token name.\n"
+		"- The block of events that each read thread is decompressing.\n"
 		"- Allocator fragmentation.\n"
 		"- Mapped database pages. They belong to the page cache, which the kernel "
 		"reclaims as needed.\n");

@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/core/core.h"
+#include "node/net/account_report.h"
 #include "node/net/connection.h"
 #include <errno.h>
 #include <netdb.h>
@@ -221,13 +222,13 @@ static bool refuse_beyond_limits(struct listener *listener, int fd, bool http_on
 	if (count < limits.clients + (authenticates ? limits.reserved : 0) ||
 	    connections_make_room(listener->connections))
 		return false;
-	if (count >= node->settings.max_connections)
-		log_warn("listener", "rejecting connections: max-connections has been reached",
-			 "max=%llu", (unsigned long long)node->settings.max_connections);
-	else
+	if (count >= node->settings.max_connections) {
+		account_report_rejection(node);
+	} else {
 		log_warn("listener", "rejecting connections: the open file limit has been reached",
 			 "connections=%u open-files=%u", count, limit);
-	node->counters->connections_refused++;
+		node->counters->connections_refused++;
+	}
 	/*
 	 * A refusal holds a file until the client has read it, so refusals get a part of the files that are kept
 	 * back.

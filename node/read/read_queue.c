@@ -227,16 +227,20 @@ static struct session_reads *session_reads_of(struct read_queue *queue, struct s
 	return reads;
 }
 
+/* Adds the job at the end, but before the jobs that wait for the ceiling on output, which must not delay small reads. */
 static void session_reads_add(struct session_reads *reads, struct read_job *job)
 {
 	job->place = READ_JOB_QUEUED;
 	job->reads = reads;
+	job->next = NULL;
 	job->previous = reads->last;
-	if (reads->last != NULL)
-		reads->last->next = job;
-	else
-		reads->first = job;
-	reads->last = job;
+	while (job->previous != NULL && job->previous->needs_room && !job->needs_room &&
+	       !session_has_room(reads->session)) {
+		job->next = job->previous;
+		job->previous = job->next->previous;
+	}
+	*(job->previous != NULL ? &job->previous->next : &reads->first) = job;
+	*(job->next != NULL ? &job->next->previous : &reads->last) = job;
 }
 
 static void session_reads_await_memory(struct read_queue *queue, struct session_reads *reads)
@@ -472,7 +476,6 @@ static bool requeue_if_too_large(struct read_job *job)
 		job->range.bytes_max = LIMIT_SMALL_OUTPUT_BYTES;
 	buffer_close(&job->result);
 	job->busy_ns = 0;
-	job->next = NULL;
 	job->work.run = read_job_run;
 	job->queue->status.waiting++;
 	session_reads_add(job->reads, job);

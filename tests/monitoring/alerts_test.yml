@@ -32,6 +32,8 @@ tests:
       - {series: 'annal_disk_sync_duration_seconds_bucket{instance="b", le="0.1"}', values: "0+90x400"}
       - {series: 'annal_disk_sync_duration_seconds_bucket{instance="b", le="0.25"}', values: "0+100x400"}
       - {series: 'annal_disk_sync_duration_seconds_bucket{instance="b", le="+Inf"}', values: "0+100x400"}
+      - {series: 'annal_connections_refused_total{instance="a"}', values: "7x400"}
+      - {series: 'annal_connections_refused_total{instance="b"}', values: "0+1x400"}
       - {series: 'annal_append_overloads_total{instance="a"}', values: "7x400"}
       - {series: 'annal_append_overloads_total{instance="b"}', values: "0+1x400"}
       - {series: 'annal_consumer_lag_seconds{job="good", consumer="mailer"}', values: "299x400"}
@@ -78,6 +80,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: b}
             exp_annotations: {summary: "b: one write of the log in a hundred takes more than 235ms"}
+      - alertname: AnnalConnectionsRefused
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: b}
+            exp_annotations: {summary: "b: new connections are rejected; `annal stats --accounts` shows who holds the others"}
       - alertname: AnnalAppendsRefused
         eval_time: 3600s
         exp_alerts:

@@ -1,4 +1,4 @@
-/* `annal ping`, `annal stats` and `annal digest`: what a node says of itself. */
+/* `annal ping` and `annal digest`: what a node says of itself. */
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
@@ -41,32 +41,6 @@ const struct tool_command tool_ping = {
 	.timeout_ms = 2000,
 	.client_options = TOOL_ONE_NODE,
 	.run = run_ping,
-};
-
-static enum tool_exit run_stats(struct tool *tool)
-{
-	struct annal_bytes result;
-
-	if (annal_call(tool->client, ANNAL_TARGET_READ, "stats", (struct annal_bytes){0},
-		       &result) != ANNAL_OK)
-		return tool_failed(tool->client, "stats");
-	json_t *object = tool_json_from_msgpack(span_of(result.data, result.size));
-
-	if (object == NULL) {
-		tool_complain("stats: the node's response is malformed");
-		return TOOL_REFUSED;
-	}
-	tool_print_object(tool, object);
-	return TOOL_DONE;
-}
-
-const struct tool_command tool_stats = {
-	.name = "stats",
-	.summary = "Show a node's counters and gauges.",
-	.details = "Example:\n"
-		   "  annal stats --url annal://127.0.0.1:7001",
-	.client_options = TOOL_ONE_NODE,
-	.run = run_stats,
 };
 
 /* ---- digest ---- */

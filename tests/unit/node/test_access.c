@@ -124,6 +124,7 @@ static const struct {
 	{"token_revoke", "{}", "----++"},
 	{"limit_put", "{}", "----++"},
 	{"stats", "{}", "---+++"},
+	{"account_stats", "{}", "---+++"},
 	{"digest", "{}", "---+++"},
 	{"cluster_status", "{}", "---+++"},
 	{"cluster_add", "{}", "---+++"},

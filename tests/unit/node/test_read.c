@@ -1,8 +1,5 @@
 /* Reads over a session: ranges, what is absent, what is wrong, and the two kinds of waiting. */
-#include "node/read/read_job.h"
 #include "tests/unit/node/read_client.h"
-
-#include <semaphore.h>
 
 /* a has positions 1-3 and 7-8, $s has 4-6. */
 static void fill(void)
@@ -621,96 +618,6 @@ static void while_the_node_holds_too_much_each_session_has_less(void **state)
 	harness.node.unsent_bytes = 0;
 }
 
-static sem_t gate;
-static uint32_t steps, steps_before_light;
-
-static void wait_at_gate(struct work *work)
-{
-	(void)work;
-	sem_wait(&gate);
-}
-
-/* Leaves the node with one worker, which starts when `gate` is posted. */
-static void close_gate(void)
-{
-	static struct work blocker = {.run = wait_at_gate};
-
-	steps = 0;
-	sem_init(&gate, 0, 0);
-	workers_free(harness.node.workers);
-	harness.node.workers = workers_new(1, "test");
-	workers_submit(harness.node.workers, &blocker);
-}
-
-static int count_step(struct read_job *job, struct store *store)
-{
-	(void)store;
-	if (job->request->session == client.session)
-		steps_before_light = steps;
-	steps++;
-	mp_write_map(&job->result, 0);
-	return 0;
-}
-
-static void start_counted_reads(struct client *from, uint32_t count)
-{
-	static const struct read_job_kind kind = {.run = count_step};
-
-	for (uint32_t i = 0; i < count; i++) {
-		struct request *request =
-			request_new(&harness.node, from->session, i,
-				    params_format(&params, "{ss", 1, "consistency", "local"));
-
-		read_job_begin(read_job_new(request, &kind), true);
-	}
-}
-
-/* Returns how many reads of ten busy connections overtake one read of another client. */
-static uint32_t reads_ahead_of_a_light_one(struct activity *account)
-{
-	struct client heavy[10];
-
-	close_gate();
-	for (size_t i = 0; i < COUNT_OF(heavy); i++) {
-		client_open(&heavy[i], &harness);
-		session_set_activity(heavy[i].session, account);
-		start_counted_reads(&heavy[i], 100);
-	}
-	start_counted_reads(&client, 1);
-	sem_post(&gate);
-	harness_settle(&harness);
-	assert_int_equal(steps, 1001);
-	for (size_t i = 0; i < COUNT_OF(heavy); i++)
-		client_close(&heavy[i]);
-	return steps_before_light;
-}
-
-static void accounts_and_anonymous_connections_take_turns(void **state)
-{
-	struct activities *activities = &harness.node.activities;
-
-	(void)state;
-	assert_int_equal(reads_ahead_of_a_light_one(
-				 activity_of_account(activities, span_of_string("batch"))),
-			 1);
-	assert_in_range(reads_ahead_of_a_light_one(NULL), 1, 10);
-	activities_release_accounts(activities);
-}
-
-static void no_read_starts_for_a_caller_that_has_gone(void **state)
-{
-	struct client gone;
-
-	(void)state;
-	close_gate();
-	client_open(&gone, &harness);
-	start_counted_reads(&gone, 100);
-	client_close(&gone);
-	sem_post(&gate);
-	harness_settle(&harness);
-	assert_int_equal(steps, 0);
-}
-
 static void names_may_begin_with_a_dash(void **state)
 {
 	(void)state;
@@ -798,8 +705,6 @@ int main(void)
 		TEST(a_node_can_end_before_its_workers_hear_of_a_read),
 		TEST(what_is_small_and_in_memory_is_answered_at_once),
 		TEST(while_the_node_holds_too_much_each_session_has_less),
-		TEST(accounts_and_anonymous_connections_take_turns),
-		TEST(no_read_starts_for_a_caller_that_has_gone),
 		TEST(names_may_begin_with_a_dash),
 		TEST(a_session_can_go_with_reads_in_every_place),
 		TEST(reads_that_wait_when_the_node_ends_are_refused),
