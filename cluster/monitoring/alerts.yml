@@ -53,7 +53,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: one write of the log in a hundred takes more than {{ $value | humanizeDuration }}"
       - alert: AnnalAppendsRefused
-        expr: rate(annal_append_overloads_total[5m]) > 0
+        expr: rate(annal_append_overloads_total[5m]) > 0 or rate(annal_writes_expired_total[5m]) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -42,7 +42,6 @@ struct activity {
 	TAILQ_HEAD(, subscription) replays;
 	TAILQ_ENTRY(activity) in_replays;
 	uint64_t fan_out_iteration, fan_out_bytes;
-	struct write_share *writes;    /* belongs to node/write/ */
 	LIST_HEAD(, session) sessions; /* belongs to node/net/session.c */
 	struct activities *activities;
 	LIST_ENTRY(activity) in_all;
