@@ -69,6 +69,20 @@ const struct sockaddr *address_walk_next(struct address_walk *walk)
 	return walk->taken < walk->count ? &walk->items[walk->taken++].any : NULL;
 }
 
+bool address_walk_is_hurried(const struct address_walk *walk)
+{
+	return walk->taken > 0 && walk->taken < walk->count - walk->postponed &&
+	       walk->count < ADDRESS_BOOK_PER_NAME;
+}
+
+void address_walk_postpone(struct address_walk *walk)
+{
+	if (!address_walk_is_hurried(walk))
+		return;
+	walk->items[walk->count++] = walk->items[walk->taken - 1];
+	walk->postponed++;
+}
+
 void address_walk_demote(const struct address_walk *walk)
 {
 	struct address_walk *known = walk->taken > 0 ? find(&walk->name) : NULL;

@@ -11,6 +11,7 @@
 #include <netinet/in.h>
 
 #define ADDRESS_BOOK_PER_NAME 16u /* further addresses are ignored */
+#define ADDRESS_WALK_HURRY_MS 400 /* see address_walk_is_hurried() */
 
 union socket_address {
 	struct sockaddr any;
@@ -23,6 +24,7 @@ struct address_walk {
 	struct address name;
 	union socket_address items[ADDRESS_BOOK_PER_NAME];
 	uint32_t count, taken;
+	uint32_t postponed; /* the last items, which repeat earlier ones */
 };
 
 /* Stores the result of a lookup. Known addresses keep their order, and new ones follow. NULL forgets all of them. */
@@ -32,6 +34,10 @@ void address_book_update(const struct address *name, const struct addrinfo *foun
 bool address_walk_init(struct address_walk *walk, const struct address *name);
 /* Returns the next address, which belongs to the walk, or NULL after the last. */
 const struct sockaddr *address_walk_next(struct address_walk *walk);
+/* Returns whether untried addresses remain, so that the current one gets only ADDRESS_WALK_HURRY_MS to connect. */
+bool address_walk_is_hurried(const struct address_walk *walk);
+/* Call this after a timeout. A hurried address gets a second, unhurried turn at the end, because it may only be distant. */
+void address_walk_postpone(struct address_walk *walk);
 /* Makes later walks try the current address last. Does nothing before the first address. */
 void address_walk_demote(const struct address_walk *walk);
 

@@ -459,7 +459,9 @@ static struct peer_link *new_link(struct peer_client *client)
 	client->link = memory_zeroed(1, sizeof *client->link);
 	client->link->client = client;
 	client->link->tcp.data = client->link;
-	uv_timer_start(&client->timer, on_connect_timeout, CONNECT_MS, 0);
+	uv_timer_start(&client->timer, on_connect_timeout,
+		       address_walk_is_hurried(&client->walk) ? ADDRESS_WALK_HURRY_MS : CONNECT_MS,
+		       0);
 	return client->link;
 }
 
@@ -500,6 +502,8 @@ static void on_connected(uv_connect_t *connect, int status)
 	if (client == NULL)
 		return;
 	ASSERT(client->state == PEER_CONNECTING);
+	if (address_walk_is_hurried(&client->walk)) /* the handshake gets the full time */
+		uv_timer_start(&client->timer, on_connect_timeout, CONNECT_MS, 0);
 	if (status == 0 && client->identity != NULL && !client->plain)
 		link->tls = tls_connect_to_node(client->identity);
 	if (status == 0)
@@ -532,7 +536,10 @@ static void opened(struct peer_client *client)
 
 static void on_connect_timeout(uv_timer_t *timer)
 {
-	connect_to_next(timer->data, UV_ETIMEDOUT);
+	struct peer_client *client = timer->data;
+
+	address_walk_postpone(&client->walk);
+	connect_to_next(client, UV_ETIMEDOUT);
 }
 
 /* A lookup that nobody waits for any more still serves the next connection. */

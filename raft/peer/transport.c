@@ -123,6 +123,8 @@ static void on_link_timer(uv_timer_t *timer)
 	} else if (link->state == LINK_WAITING) {
 		link_start(link);
 	} else if (link->connection != NULL) {
+		if (link->state == LINK_CONNECTING)
+			address_walk_postpone(&link->walk);
 		transport_link_problem(
 			link, link->state == LINK_CONNECTING
 				      ? "the connection timed out; check the peer's machine and "
@@ -244,7 +246,8 @@ static void link_connect(struct link *link, const struct sockaddr *address)
 	link->state = LINK_CONNECTING;
 	link->connection = connection;
 	connection->link = link;
-	link_set_timer(link, TRANSPORT_CONNECT_MS);
+	link_set_timer(link, address_walk_is_hurried(&link->walk) ? ADDRESS_WALK_HURRY_MS
+								  : TRANSPORT_CONNECT_MS);
 	int status =
 		uv_tcp_connect(&connection->connecting, &connection->tcp, address, on_connected);
 

@@ -55,6 +55,22 @@ static void the_working_address_stays_first(void **state)
 	check_walk("", "");
 }
 
+static void each_silent_address_gets_one_unhurried_turn(void **state)
+{
+	struct address_walk walk;
+
+	(void)state;
+	resolve_to("XYb");
+	assert_true(address_walk_init(&walk, &name));
+	for (size_t i = 0; i < 5; i++) {
+		assert_non_null(address_walk_next(&walk));
+		assert_int_equal(walk.items[i].v4.sin_port, "XYbXY"[i]);
+		assert_int_equal(address_walk_is_hurried(&walk), i < 2);
+		address_walk_postpone(&walk);
+	}
+	assert_null(address_walk_next(&walk));
+}
+
 static void a_long_list_is_cut(void **state)
 {
 	(void)state;
@@ -66,6 +82,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_working_address_stays_first),
+		cmocka_unit_test(each_silent_address_gets_one_unhurried_turn),
 		cmocka_unit_test(a_long_list_is_cut),
 	};
 
