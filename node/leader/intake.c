@@ -287,7 +287,8 @@ static void update_budget(struct intake *intake)
 	struct apply_load load;
 
 	replica_get_load(intake->node->replica, &load);
-	load.pace = pace_slower(load.pace, intake->followers_pace);
+	/* The window bounds the leader's own backlog, so only its flush sets a pace. */
+	load.pace = pace_slower(store_pace(intake->node->store), intake->followers_pace);
 	write_budget_update(&intake->budget, uv_now(intake->node->loop), &load);
 }
 

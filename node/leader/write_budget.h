@@ -11,7 +11,7 @@
 #define NODE_LEADER_WRITE_BUDGET_H
 
 #include "base/recent_cost.h"
-#include "raft/commit/proposal.h"
+#include "raft/replica.h"
 
 #define WRITE_WINDOW_MS 50u
 

@@ -19,10 +19,13 @@
 #define UNCACHED_NS_MIN     4.0
 #define SAMPLE_NS_MAX       100000u /* one large deletion says nothing about the commands after it */
 #define TRUSTED_BYTES       (256.0 * KIB)
-/* A node that has been busy this long, and still has BACKLOG_MS of work, asks for a pace. */
-#define BUSY_MS       300
-#define BACKLOG_MS    500.0
-#define PACE_PART_MIN 0.85 /* of its speed; the rest reduces the backlog */
+/* A node that has been busy this long, and has as much work left, asks for a pace at which its backlog settles at BACKLOG_MS. */
+#define BUSY_MS    300
+#define BACKLOG_MS 200.0
+/* The pace outlasts the backlog, because the leader would otherwise send its whole queue at once. */
+#define PACED_MS      2000
+#define PACE_PART_MIN 0.85 /* of the node's speed */
+#define PACE_PART_MAX 3.0
 
 struct apply {
 	struct store *store;
@@ -38,8 +41,9 @@ struct apply {
 	uint64_t backlog_bytes;       /* loop */
 	/* Loop: the thread's time per uncompressed byte without conditions, and per byte of the backlog with them. */
 	struct recent_cost plain_cost, backlog_cost;
-	int64_t busy_since_ms; /* loop: when the thread last had nothing */
-	int status;            /* the first error of the store; of the thread that applies */
+	int64_t paced_until_ms; /* loop */
+	int64_t busy_since_ms;  /* loop: when the thread last had nothing */
+	int status;             /* the first error of the store; of the thread that applies */
 	struct error error;
 };
 
@@ -261,11 +265,15 @@ void apply_get_load(struct apply *apply, struct apply_load *load)
 	if (!is_cached && load->byte_ns < UNCACHED_NS_MIN)
 		load->byte_ns = UNCACHED_NS_MIN;
 	load->pace = 0;
-	if (apply->handed_over == 0 || now_ms - apply->busy_since_ms < BUSY_MS ||
-	    backlog_ms < BACKLOG_MS)
+	if (now_ms < apply->paced_until_ms
+		    ? backlog_ms > BACKLOG_MS / 2
+		    : apply->handed_over > 0 && now_ms - apply->busy_since_ms >= BUSY_MS &&
+			      backlog_ms >= BUSY_MS)
+		apply->paced_until_ms = now_ms + PACED_MS;
+	if (now_ms >= apply->paced_until_ms)
 		return;
-	/* The backlog settles at three times BACKLOG_MS. */
-	double part = 3 * BACKLOG_MS / backlog_ms;
+	double part =
+		backlog_ms * PACE_PART_MAX > BACKLOG_MS ? BACKLOG_MS / backlog_ms : PACE_PART_MAX;
 
 	load->pace = 1 + (uint64_t)(apply->plain_cost.amount * 1e9 / apply->backlog_cost.ns *
 				    (part > PACE_PART_MIN ? part : PACE_PART_MIN));
