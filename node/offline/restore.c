@@ -181,16 +181,16 @@ static void report_contents(const struct restore *restore)
 			"allow-plain\n");
 }
 
-static void print_progress(struct restore *restore, const char *what, uint64_t position)
+void restore_print_progress(struct restore *restore, const char *what, uint64_t done,
+			    uint64_t total)
 {
-	const uint64_t wanted = restore->header.position;
 	int64_t now = clock_monotonic_ms();
 
 	if (now - restore->printed_ms < PROGRESS_MS)
 		return;
 	restore->printed_ms = now;
-	printf("%s %" PRIu64 " of %" PRIu64 " (%" PRIu64 " %%)\n", what, position, wanted,
-	       wanted == 0 ? 100 : position * 100 / wanted);
+	printf("%s %" PRIu64 " of %" PRIu64 " (%" PRIu64 " %%)\n", what, done, total,
+	       total == 0 ? 100 : done * 100 / total);
 	fflush(stdout);
 }
 
@@ -201,7 +201,7 @@ static void count_progress(struct restore *restore, const char *what,
 	if (restore->surveyed_bytes < MIB)
 		return;
 	restore->surveyed_bytes = 0;
-	print_progress(restore, what, item->last);
+	restore_print_progress(restore, what, item->last, restore->header.position);
 }
 
 static void on_surveyed(void *arg, const struct backup_item *item)
@@ -240,7 +240,7 @@ static void on_restored(void *arg, const struct backup_progress *progress)
 
 	if (!restore->is_surveyed)
 		backup_survey_note(&restore->survey, progress->items);
-	print_progress(restore, "position", progress->position);
+	restore_print_progress(restore, "position", progress->position, restore->header.position);
 }
 
 static void offline_options_of(const struct restore *restore, struct offline_options *options)
@@ -348,7 +348,7 @@ static int make(struct restore *restore, struct error *error)
 	return status;
 }
 
-static void print_done(const struct restore *restore)
+void restore_print_done(const struct restore *restore)
 {
 	const struct node_settings *settings = &restore->settings;
 	char cluster[CLUSTER_ID_TEXT_BYTES];
@@ -653,6 +653,6 @@ int restore_run(struct restore *restore)
 		error_prefix(&error, "%s is unusable: remove it", restore->settings.data_dir);
 		return subcommand_complain(subcommand_exit_of(status), error.message);
 	}
-	print_done(restore);
+	restore_print_done(restore);
 	return NODE_EXIT_OK;
 }

@@ -6,6 +6,8 @@
  *                    accepts appends at once; others are added to it, empty
  *   --join           a node that will be added to the SAME cluster: it pulls only what is missing
  *
+ * With --join, BACKUP can also be a copy of a member's database: see restore_copy.c.
+ *
  * DIR is empty or not there. Until all is done it carries a mark that no node starts on.
  */
 #ifndef NODE_RESTORE_H

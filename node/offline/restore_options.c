@@ -36,7 +36,9 @@ static const char usage[] =
 	"                    with --dry-run and without BACKUP, only check the syntax of FILE\n"
 	"  --allow-missed    with --tags: continue although a rule cannot tag some of its events\n"
 	"  --dry-run         print what would be restored, and create nothing\n"
-	"  --join            prepare a new node to be added to the existing cluster";
+	"  --join            prepare a new node to be added to the existing cluster. BACKUP can\n"
+	"                    also be a member's data directory or data.mdb, from a stopped node\n"
+	"                    or a volume snapshot; if it is DIR itself, it is converted in place";
 
 /* `text` is the value of --until, or NULL. */
 static int take_until(struct restore *restore, const char *text, struct error *error)
@@ -140,7 +142,8 @@ static int parse_and_run(struct restore *restore, int argc, char **argv)
 	if (take_settings(restore, argc, argv, &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	if (restore->file != NULL)
-		return restore_run(restore);
+		return restore_is_copy(restore->file) ? restore_copy_run(restore)
+						      : restore_run(restore);
 	printf("the syntax of the rules is valid; pass a backup to try them on its events\n");
 	return NODE_EXIT_OK;
 }

@@ -184,7 +184,8 @@ static unsigned verdict_data_lost(const struct founding *founding, struct handsh
 		       "node %" PRIu64
 		       " of cluster %s previously had another data directory. Its data is lost: "
 		       "remove the node (annal cluster remove %" PRIu64
-		       "), start it under a new ID, and add it again (annal cluster add)",
+		       "), empty its data directory, start it under a new ID, and add it again "
+		       "(annal cluster add)",
 		       id, founding->cluster_name, id);
 }
 

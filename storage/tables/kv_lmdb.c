@@ -18,21 +18,30 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/memory.h"
+#include "storage/tables/lmdb_pages.h"
 #include "storage/tables/old_files.h"
 #include "storage/tables/read_ahead.h"
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/param.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #define DISK_FULL_BYTES (1 * MIB)
 #define PATH_BYTES      4096
+#define CATALOG_DBI     1
+#define LEAVES_AHEAD    32u /* more would delay the Raft log's writes on a slow disk */
 
 struct lmdb_cursor {
 	struct kv_cursor base;
 	MDB_cursor *mdb;
 	struct read_ahead ahead;
+	enum kv_table table;
+	uintptr_t leaf;              /* the page of the last key */
+	unsigned scanned, requested; /* the leaves of the current scan before and after that page */
 };
 
 static struct lmdb_kv *lmdb_of(struct kv *kv)
@@ -392,6 +401,7 @@ static int lmdb_cursor_open(struct kv_txn *base, enum kv_table table, struct kv_
 
 	ASSERT(!base->write);
 	cursor->base.txn = base;
+	cursor->table = table;
 	int rc = mdb_cursor_open(txn->mdb, lmdb_of(base->kv)->tables[table], &cursor->mdb);
 	if (rc != 0) {
 		memory_free(cursor);
@@ -449,19 +459,78 @@ static void lmdb_will_read(struct kv_cursor *base, struct span value)
 		ahead->requested = 0; /* decide again at the next page */
 }
 
+/* LMDB reveals neither a table's root nor the map's address. The catalog has the root, and its page states its own number. */
+static bool find_tree(const struct lmdb_cursor *cursor, struct lmdb_map *map,
+		      struct lmdb_tree *tree)
+{
+	const struct lmdb_kv *kv = lmdb_of(cursor->base.txn->kv);
+	MDB_val name = to_val(span_of_string(kv_table_name(cursor->table))), value;
+	mdb_filehandle_t fd;
+	struct stat file;
+
+	if (MDB_VERSION_MAJOR != 0 ||
+	    mdb_get(mdb_cursor_txn(cursor->mdb), CATALOG_DBI, &name, &value) != 0 ||
+	    mdb_env_get_fd(kv->env, &fd) != 0 || fstat(fd, &file) != 0)
+		return false;
+	const uint8_t *page =
+		(const uint8_t *)value.mv_data - (uintptr_t)value.mv_data % kv->page_bytes;
+
+	*map = (struct lmdb_map){.base = page - bytes_le64(page) * kv->page_bytes,
+				 .pages = (uint64_t)file.st_size / kv->page_bytes,
+				 .page_bytes = kv->page_bytes};
+	/* The current leaf must agree, in case a page number is corrupt or the file has another page size. */
+	const uint8_t *leaf = (const uint8_t *)cursor->leaf;
+
+	return lmdb_page_at(map, bytes_le64(leaf)) == leaf &&
+	       lmdb_tree_parse(to_span(&value), tree);
+}
+
+/* An index's leaves are scattered over the file, so a scan asks for the next ones by number. The window grows with the scan. */
+static void request_leaves(struct lmdb_cursor *cursor, struct span key)
+{
+	struct kv *kv = cursor->base.txn->kv;
+	const uintptr_t leaf = (uintptr_t)key.data & ~(uintptr_t)(lmdb_of(kv)->page_bytes - 1);
+	uint64_t leaves[1 + LEAVES_AHEAD];
+	struct lmdb_tree tree;
+	struct lmdb_map map;
+
+	if (leaf == cursor->leaf)
+		return;
+	cursor->leaf = leaf;
+	cursor->scanned = MIN(cursor->scanned + 1, LEAVES_AHEAD);
+	cursor->requested -= cursor->requested > 0;
+	if (cursor->scanned < READ_AHEAD_PAGES_MIN || cursor->requested > cursor->scanned / 2 ||
+	    lmdb_is_in_memory(kv) || !read_ahead_is_useful(clock_monotonic_ms()) ||
+	    !find_tree(cursor, &map, &tree))
+		return;
+	const unsigned count = lmdb_tree_list_leaves(&map, &tree, key, leaves, 1 + cursor->scanned);
+
+	for (unsigned i = 1 + cursor->requested, run; i < count; i += run) {
+		for (run = 1; i + run < count && leaves[i + run] == leaves[i] + run;)
+			run++;
+		read_ahead_request(span_of(lmdb_page_at(&map, leaves[i]), run * map.page_bytes));
+	}
+	cursor->requested = cursor->scanned;
+}
+
 static int lmdb_cursor_seek(struct kv_cursor *base, enum kv_seek how, struct span key,
 			    struct kv_pair *pair, struct error *error)
 {
+	struct lmdb_cursor *cursor = (struct lmdb_cursor *)base;
 	MDB_val mdb_key, mdb_value;
-	int rc = seek((struct lmdb_cursor *)base, how, key, &mdb_key, &mdb_value);
+	int rc = seek(cursor, how, key, &mdb_key, &mdb_value);
 
 	if (rc == MDB_NOTFOUND)
 		return -ENOENT;
 	if (rc != 0)
 		return lmdb_failed(lmdb_of(base->txn->kv), rc, "seek", error);
 	*pair = (struct kv_pair){.key = to_span(&mdb_key), .value = to_span(&mdb_value)};
-	if (how == KV_NEXT)
+	if (how == KV_NEXT) {
 		lmdb_will_read(base, pair->value);
+		request_leaves(cursor, pair->key);
+	} else {
+		cursor->scanned = cursor->requested = 0;
+	}
 	return 0;
 }
 
@@ -703,6 +772,7 @@ int kv_lmdb_open(struct kv **result, const struct kv_lmdb_options *options, stru
 		lmdb_close(&kv->base);
 		return rc;
 	}
+	kv->page_bytes = MIN((size_t)sysconf(_SC_PAGESIZE), 32 * KIB);
 	*result = &kv->base;
 	return 0;
 }

@@ -22,6 +22,7 @@ struct lmdb_kv {
 	MDB_env *env;
 	MDB_dbi tables[KV_TABLE_COUNT];
 	char *path;
+	size_t page_bytes;    /* what LMDB chooses on this system */
 	pthread_mutex_t lock; /* guards the fields below */
 	pthread_cond_t changed;
 	bool growing;

@@ -472,6 +472,22 @@ int tables_write_identity(struct kv *kv, const struct store_identity *identity, 
 	return kv_write(kv, put_identity, &copy, error);
 }
 
+static int adopt(struct kv_txn *txn, void *identity, struct error *error)
+{
+	int rc = kv_delete(txn, KV_META, span_of_string(SCRUBBED_KEY), error);
+
+	if (rc == 0 || rc == -ENOENT)
+		rc = kv_delete(txn, KV_META, span_of_string(SWEPT_KEY), error);
+	return rc == 0 || rc == -ENOENT ? put_identity(txn, identity, error) : rc;
+}
+
+int tables_adopt(struct kv *kv, const struct store_identity *identity, struct error *error)
+{
+	struct store_identity copy = *identity;
+
+	return kv_write(kv, adopt, &copy, error);
+}
+
 static bool is_whole(enum kv_table table, const struct kv_pair *pair)
 {
 	struct span content;

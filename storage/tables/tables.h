@@ -179,6 +179,11 @@ int tables_get_row(struct kv_txn *txn, enum tables_list list, struct span name,
 /* Write the identity over any that is there. It is durable when the function returns. */
 int tables_write_identity(struct kv *kv, const struct store_identity *identity,
 			  struct error *error);
+/*
+ * Durably gives a copy of a database to another node. It also forgets the scrubs, which vouch for the first node's Raft log:
+ * the new node may yet receive erased data from a leader that has not scrubbed.
+ */
+int tables_adopt(struct kv *kv, const struct store_identity *identity, struct error *error);
 int tables_get_id(struct kv_txn *txn, const uint8_t id[UUID_BYTES], uint64_t *position,
 		  struct error *error);
 

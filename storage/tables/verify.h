@@ -18,7 +18,7 @@
 #ifndef STORAGE_VERIFY_H
 #define STORAGE_VERIFY_H
 
-#include "storage/tables/kv.h"
+#include "storage/tables/tables.h"
 
 #include <stdint.h>
 
@@ -47,5 +47,24 @@ struct verify_report {
 /* 0: the store was checked, and the report says how it is. Otherwise an operating error. The kv may be read-only. */
 int verify_store(struct kv *kv, const struct verify_options *options, struct verify_report *report,
 		 struct error *error);
+
+/*
+ * ---- a copy of a database file: verify_copy.c ----
+ *
+ * Both functions only read the file, and are safe on any contents. They return -EBADMSG with the first problem, and -ENOTSUP for
+ * a newer feature level.
+ */
+
+/* A part that the database lacks is all zeros. */
+struct copy_summary {
+	struct store_identity identity;
+	struct tables_state state;
+};
+
+/* Reads only a few pages. */
+int verify_summarize_copy(const char *path, struct copy_summary *summary, struct error *error);
+/* Checks every page that is in use, at nearly sequential speed. Reports its progress in bytes. */
+int verify_copy(const char *path, const struct verify_options *options,
+		struct copy_summary *summary, struct error *error);
 
 #endif

@@ -155,6 +155,8 @@ def start(session, nodes):
 def inspect_stopped(session, node):
     """Verifies a stopped node's directory, and sometimes compacts it."""
     session.bed.must_run("annald", "verify", node.data)
+    done = session.bed.run("annald", "restore", node.data, "--join", "--dry-run", "--node-id", "999")
+    require(done.returncode == 0 or b"empty or catching up" in done.stderr, f"its copy is rejected: {done.stderr}")
     if session.draw.chance(0.5):
         session.note(f"node {node.number}: compacting")
         session.bed.must_run("annald", "compact", node.data)
