@@ -257,7 +257,7 @@ check:
 
 # Longer runs of the randomized suites, the full static analysis, arm64, and the KurrentDB clients that are slow to install.
 check-long: all $(B)/model/shifted_clock.so
-	@$(MAKE) --no-print-directory compat UPGRADE_FROM=all TESTS='test_upgrade rollback long_upgrade long_clients'
+	@$(MAKE) --no-print-directory compat UPGRADE_FROM=all TESTS='test_upgrade rollback long_upgrade long_clients long_masks test_interface'
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
 	@$(MAKE) --no-print-directory check-bundlers check-template-strings
