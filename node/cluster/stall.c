@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/cluster/member_monitor.h"
+#include "node/cluster/stall_cause.h"
 #include "node/core/core.h"
 #include "node/subscribe/notify.h"
 
@@ -16,6 +17,7 @@ struct stall_watch {
 	enum stall stall, logged;
 	bool is_cut_off;
 	struct lag_watch head, commit, apply;
+	struct stall_cause cause;
 	uint64_t since_logged_ms, copying_ms, unfit_ms;
 };
 
@@ -156,6 +158,16 @@ enum stall stall_of_member(const struct node *node, uint64_t id)
 
 /* ---- its consequences ---- */
 
+const char *stall_explain(const struct node *node, enum stall stall)
+{
+	const struct stall_watch *watch = node->stall_watch;
+	const char *message = stall == STALL_WRITES ? stall_cause_message(&watch->cause, node,
+									  !watch->commit.is_late)
+						    : NULL;
+
+	return message != NULL ? message : stall_message(stall);
+}
+
 /* leader_contact.c logs a missing leader, with the voters that it can reach. */
 static void log_stall(struct stall_watch *watch, uint64_t elapsed_ms)
 {
@@ -171,10 +183,12 @@ static void log_stall(struct stall_watch *watch, uint64_t elapsed_ms)
 	if (watch->stall == STALL_NONE)
 		log_info("stall", "this node is making progress again", "");
 	else
-		log_warn("stall", stall_message(watch->stall),
-			 "stalled=%s head=%" PRIu64 " disk_full=%s unsynced_entries=%" PRIu64,
+		log_warn("stall", stall_explain(watch->node, watch->stall),
+			 "stalled=%s head=%" PRIu64 " disk_full=%s unsynced_entries=%" PRIu64
+			 " most_conditions=\"%s\"",
 			 stall_name(watch->stall), store_head(watch->node->store),
-			 status->disk_full ? "yes" : "no", status->unsynced_entries);
+			 status->disk_full ? "yes" : "no", status->unsynced_entries,
+			 stall_cause_account(&watch->cause, watch->node));
 }
 
 static void on_transferred(void *arg, int status, const struct error *error)
@@ -209,6 +223,7 @@ void stall_watch_tick(struct stall_watch *watch, uint64_t elapsed_ms, bool is_cu
 	bool is_copying = node_replica_status(watch->node)->state == REPLICA_PULLING;
 	const char *problem = NULL;
 
+	stall_cause_tick(&watch->cause, watch->node, elapsed_ms);
 	watch->is_cut_off = is_cut_off;
 	watch->stall = judge(watch, elapsed_ms);
 	watch->copying_ms = is_copying ? watch->copying_ms + elapsed_ms : 0;
@@ -233,5 +248,7 @@ struct stall_watch *stall_watch_new(struct node *node)
 
 void stall_watch_free(struct stall_watch *watch)
 {
+	if (watch != NULL)
+		stall_cause_close(&watch->cause);
 	memory_free(watch);
 }

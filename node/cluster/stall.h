@@ -42,5 +42,7 @@ const char *stall_name(enum stall stall);
 enum stall stall_parse(struct span name);
 /* Returns a sentence for operators. */
 const char *stall_message(enum stall stall);
+/* The same for this node's own stall, with its cause if that is known. It names no account. */
+const char *stall_explain(const struct node *node, enum stall stall);
 
 #endif

@@ -181,7 +181,7 @@ bool health_write(struct buffer *into, struct node *node, bool write)
 	check_applied(&checks, node, status);
 	/* While no node can write, this one still has every event, and readers would gain nothing elsewhere. */
 	if (stall == STALL_BEHIND || (write && stall == STALL_WRITES))
-		add(&checks, "progress", false, stall_message(stall));
+		add(&checks, "progress", false, stall_explain(node, stall));
 	if (write || node->access != NULL)
 		check_forwarding(&checks, node, status);
 	if (write) {

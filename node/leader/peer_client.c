@@ -28,12 +28,13 @@
 #include <sys/socket.h>
 #include <uv.h>
 
-#define CONNECT_MS    2000
-#define LOOKUP_MS     500    /* after this, the name's known addresses are tried */
-#define SILENT_MS     10000u /* bytes sent and not acknowledged for so long: the peer is gone */
-#define RECEIVE_BYTES (256 * KIB)
-#define KEPT_BYTES    (1 * MIB) /* an empty buffer larger than this is given back */
-#define ANSWER_BYTES  (LIMIT_MESSAGE_BYTES + 64 * KIB) /* the longest answer that is taken */
+#define CONNECT_MS      2000
+#define CONNECT_TICK_MS 125
+#define LOOKUP_MS       500    /* after this, the name's known addresses are tried */
+#define SILENT_MS       10000u /* bytes sent and not acknowledged for so long: the peer is gone */
+#define RECEIVE_BYTES   (256 * KIB)
+#define KEPT_BYTES      (1 * MIB) /* an empty buffer larger than this is given back */
+#define ANSWER_BYTES    (LIMIT_MESSAGE_BYTES + 64 * KIB) /* the longest answer that is taken */
 
 enum peer_state { PEER_IDLE, PEER_RESOLVING, PEER_CONNECTING, PEER_OPEN };
 
@@ -64,6 +65,7 @@ struct peer_client {
 	struct peer_call **last;
 	struct peer_call *unsent; /* the first of them whose bytes are in `out` */
 	uint32_t next_msgid;
+	uint32_t connect_ticks; /* that are left */
 	int64_t heard_ms;
 	struct buffer out;
 	struct buffer in;
@@ -453,15 +455,31 @@ static int say_what_we_are(struct peer_link *link)
 static void on_connected(uv_connect_t *connect, int status);
 static void on_connect_timeout(uv_timer_t *timer);
 
+static void on_connect_tick(uv_timer_t *timer)
+{
+	struct peer_client *client = timer->data;
+
+	if (--client->connect_ticks > 0)
+		uv_timer_start(timer, on_connect_tick, CONNECT_TICK_MS, 0);
+	else
+		on_connect_timeout(timer);
+}
+
+/* Counts ticks instead of time, so that a process with little CPU time can finish its handshake. */
+static void start_connect_timer(struct peer_client *client, uint32_t timeout_ms)
+{
+	client->connect_ticks = (timeout_ms + CONNECT_TICK_MS - 1) / CONNECT_TICK_MS;
+	uv_timer_start(&client->timer, on_connect_tick, CONNECT_TICK_MS, 0);
+}
+
 static struct peer_link *new_link(struct peer_client *client)
 {
 	abandon_link(client);
 	client->link = memory_zeroed(1, sizeof *client->link);
 	client->link->client = client;
 	client->link->tcp.data = client->link;
-	uv_timer_start(&client->timer, on_connect_timeout,
-		       address_walk_is_hurried(&client->walk) ? ADDRESS_WALK_HURRY_MS : CONNECT_MS,
-		       0);
+	start_connect_timer(client, address_walk_is_hurried(&client->walk) ? ADDRESS_WALK_HURRY_MS
+									   : CONNECT_MS);
 	return client->link;
 }
 
@@ -503,7 +521,7 @@ static void on_connected(uv_connect_t *connect, int status)
 		return;
 	ASSERT(client->state == PEER_CONNECTING);
 	if (address_walk_is_hurried(&client->walk)) /* the handshake gets the full time */
-		uv_timer_start(&client->timer, on_connect_timeout, CONNECT_MS, 0);
+		start_connect_timer(client, CONNECT_MS);
 	if (status == 0 && client->identity != NULL && !client->plain)
 		link->tls = tls_connect_to_node(client->identity);
 	if (status == 0)

@@ -38,7 +38,7 @@ struct read_points {
 	struct queue asking;   /* these wait for the question that is out */
 	struct question *question;
 	bool asked_elsewhere;
-	int64_t asked_ms;
+	int64_t asked_ms, checked_ms;
 	bool retrying;              /* a try is due when the timer fires */
 	struct peer_client *leader; /* NULL: none yet */
 	char leader_address[ADDRESS_TEXT_BYTES];
@@ -259,6 +259,10 @@ static void check_question(struct read_points *read_points, int64_t now)
 		return;
 	const char *leader = node_replica_status(read_points->node)->leader_address;
 
+	/* Time in which this process did not run is not the leader's silence. A new connection would take even longer. */
+	if (now - read_points->checked_ms > CHECK_MS)
+		read_points->asked_ms += now - read_points->checked_ms - CHECK_MS;
+	read_points->checked_ms = now;
 	if (strcmp(leader, read_points->leader_address) == 0 &&
 	    now - read_points->asked_ms < SILENCE_MS)
 		return;
@@ -425,7 +429,7 @@ static void ask(struct read_points *read_points)
 		at->asking = true;
 	read_points->question = memory_zeroed(1, sizeof *read_points->question);
 	read_points->question->read_points = read_points;
-	read_points->asked_ms = clock_monotonic_ms();
+	read_points->asked_ms = read_points->checked_ms = clock_monotonic_ms();
 	read_points->asked_elsewhere = !here;
 	if (here) {
 		replica_read_barrier(read_points->node->replica, answered_here,

@@ -12,6 +12,7 @@
 #define WARN_AGAIN_MS 10000
 
 enum { ROW_ANONYMOUS, ROW_USERS, ROW_OTHER, ROW_FIRST_ACCOUNT };
+static const char *const sum_names[] = {"(anonymous)", "(users)", "(other)"};
 
 struct listed_session {
 	size_t row;
@@ -23,7 +24,6 @@ struct listed_session {
 static size_t find_row(struct account_report *report, const struct activity *activity,
 		       bool names_users)
 {
-	static const char *const names[] = {"(anonymous)", "(users)", "(other)"};
 	size_t row = ROW_FIRST_ACCOUNT + activity->number - 1;
 
 	if (activity->number == 0)
@@ -32,7 +32,7 @@ static size_t find_row(struct account_report *report, const struct activity *act
 		row = ROW_USERS;
 	else if (row >= report->count)
 		row = ROW_OTHER;
-	report->rows[row].name = row < ROW_FIRST_ACCOUNT ? names[row] : activity->who;
+	report->rows[row].name = row < ROW_FIRST_ACCOUNT ? sum_names[row] : activity->who;
 	return row;
 }
 
@@ -120,6 +120,7 @@ void account_report_init(struct account_report *report, const struct node *node,
 
 	report->count = ROW_FIRST_ACCOUNT + (accounts < limit ? accounts : limit);
 	report->rows = memory_zeroed(report->count, sizeof *report->rows);
+	report->rows[ROW_ANONYMOUS].name = sum_names[ROW_ANONYMOUS];
 	report->rows[ROW_ANONYMOUS].used = node->activities.departed;
 	LIST_FOREACH (activity, &node->activities.all, in_all) {
 		size_t index = find_row(report, activity, names_users);

@@ -21,7 +21,7 @@ struct account_row {
 	uint32_t client_count;
 };
 
-/* An account has the same index in every report with the same options. Names are valid until a session or the node ends. */
+/* An account has the same index in every report with the same options. Its clients are valid until a session ends. */
 struct account_report {
 	struct account_row *rows;
 	size_t count;

@@ -144,6 +144,24 @@ static void each_address_of_a_name_is_tried(void **state)
 	end_node();
 }
 
+static void a_pause_of_the_process_does_not_time_out_a_connection(void **state)
+{
+	struct asked asked = {.call.done = on_done};
+	char address[64];
+
+	(void)state;
+	snprintf(address, sizeof address, "127.0.0.1:%u", begin_node());
+	struct peer_client *client = peer_client_new(&loop, NULL, address);
+
+	peer_client_call(client, &asked.call, "question", span_of_string("\x80"));
+	uv_sleep(2100); /* longer than a connection may take */
+	while (!asked.done)
+		uv_run(&loop, UV_RUN_ONCE);
+	assert_int_equal(asked.result, PEER_ANSWERED);
+	peer_client_free(client);
+	end_node();
+}
+
 static void nothing_is_sent_where_nobody_listens(void **state)
 {
 	static const char *const hosts[] = {"127.0.0.1", "two.test", "no name"};
@@ -193,6 +211,7 @@ static void a_slow_lookup_falls_back_to_the_address_that_works(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_pause_of_the_process_does_not_time_out_a_connection),
 		cmocka_unit_test(nothing_is_sent_where_nobody_listens),
 		cmocka_unit_test(each_address_of_a_name_is_tried),
 		cmocka_unit_test(the_last_address_serves_until_the_name_is_gone),
