@@ -76,6 +76,14 @@ bench-tags: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/tags.py $(ARGS)
 .PHONY: bench-tags
 
+# ---- a light service beside each heavy load ----
+TYPED_TESTS += tests/system/idle_subscribers.py $(wildcard tests/bench/neighbors/*.py)
+
+bench-neighbors: all
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system:client/python $(PYTHON) tests/bench/neighbors/bench_neighbors.py \
+	    --json $(B)/bench-neighbors.json $(if $(LOADS),--loads $(LOADS)) $(ARGS)
+.PHONY: bench-neighbors
+
 # ---- the published results ----
 bench-figures:
 	@$(PYTHON) tests/bench/figures.py --check $(FIGURES)

@@ -3,11 +3,10 @@
 import socket
 import ssl
 from collections.abc import Callable
+from importlib import import_module
 from typing import Any
 
-import msgpack
-from grpc_client import STREAMS, Channel
-from kurrent_case import read_options
+msgpack, grpc_client, kurrent_case = map(import_module, ("msgpack", "grpc_client", "kurrent_case"))
 
 
 def open_socket(node: Any) -> socket.socket:
@@ -47,9 +46,9 @@ def http(node: Any, stream: str, token: str | None = None) -> socket.socket:
 
 
 def grpc(node: Any, stream: str, token: str | None = None) -> socket.socket:
-    channel = Channel.to(node, authorization=token and f"Bearer {token}")
-    call = channel.call(STREAMS + "Read", "ReadReq", "ReadResp")
-    call.send({"options": {**read_options(stream, "start"), "subscription": {}}}, last=True)
+    channel = grpc_client.Channel.to(node, authorization=token and f"Bearer {token}")
+    call = channel.call(grpc_client.STREAMS + "Read", "ReadReq", "ReadResp")
+    call.send({"options": {**kurrent_case.read_options(stream, "start"), "subscription": {}}}, last=True)
     call.receive()
     connection: socket.socket = channel.socket
     return connection
