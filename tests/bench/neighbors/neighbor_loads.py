@@ -44,6 +44,7 @@ class Job:
         return connection
 
     def channel(self) -> Any:
+        grpc_client.message_type("ReadReq")  # loads the schema, which is not thread-safe
         return grpc_client.Channel.to(self.leader, authorization=f"Bearer {self.token}")
 
     def repeat(self, steps: Iterable[Callable[[], object]]) -> None:
@@ -177,7 +178,6 @@ def timers(job: Job) -> None:
     store, due = annal.connect(job.url + "&timeout_ms=60000"), datetime.now(UTC)
     for first in range(0, 50_000, 2000):
         store.append(annal.set_timer(f"Reminder-{number}", due) for number in range(first, first + 2000))
-    store.timer_scheduler("Reminder")
     store.on_timer("Reminder", concurrency=4, batch=100)(lambda _: job.count())
     job.begin()
     store.run()
