@@ -280,7 +280,7 @@ static int take_line(struct erased_list *list, const char *path, uint64_t index,
 static int read_lines(struct text *text, const char *path, struct erased_list *list,
 		      struct error *error)
 {
-	struct span line;
+	struct span line = {0};
 	uint64_t lines = 0;
 	int rc;
 
