@@ -129,6 +129,20 @@ class Tables:
         self.catch_up()
         self.assertEqual([self.texts("notes"), self.texts("joined")], [list("aXc"), ["aXc"]])
 
+    def test_waiting_masks_replay_a_stream_only_once(self):
+        self.database.execute("CREATE TABLE calls (position integer, stream text, version integer, text text)")
+        settings = {"statements": [*STATEMENTS, "INSERT INTO calls VALUES ?"]}
+        positions = [self.append(text) for text in "abcd"]
+        self.run_release(**settings)
+        for position in positions[:3]:
+            self.store.erase(positions=[position], mask={"data.text": "X"})
+        self.start(**settings)
+        self.catch_up()
+        self.assertEqual([self.texts("joined"), len(self.texts("calls"))], [["XXXd"], 8])
+        self.store.erase(positions=positions[3:], mask={"data.text": "Y"})
+        self.catch_up()
+        self.assertEqual(self.texts("joined"), ["XXXY"])
+
     def test_a_new_model_gets_what_erasures_have_left(self):
         self.erase_parts([self.append(text) for text in "abcde"])
         self.start()

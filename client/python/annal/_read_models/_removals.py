@@ -159,7 +159,7 @@ class Removals:
 
     async def carry_out(self, tx: Any, removal: Removal, position: int, skipped: Collection[int]) -> int:
         """Return the position that the model has reached."""
-        owner, sql, (plan, lives, streams, events, strays) = self.owner, self.sql, removal
+        owner, sql, (plan, lives, streams, events, strays, _) = self.owner, self.sql, removal
         if plan == "refill" and streams:
             return await self._refill(tx, skipped)
         if plan == "forget":
