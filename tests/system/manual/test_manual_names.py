@@ -92,7 +92,7 @@ class ManualNamesTest(unittest.TestCase):
         """Functions of libannal and tables of the client libraries have the same prefix."""
         code = sources(
             "node/http/metrics.c", "client/c/annal.h", "client/python/annal/**/*.py", "client/typescript/src/**/*.ts"
-        )
+        ) + sources("node/metrics/account_stats.h")
         known = set(re.findall(r"\bannal_\w+", output("annald", "--print-stats-markdown") + code))
         self.check(
             lambda text: [
