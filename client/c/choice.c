@@ -1,4 +1,4 @@
-/* Chooses the server for a call or a subscription. "Choosing a node" in docs/reference/protocol.md states the rule. */
+/* Chooses the server for a call or a subscription. docs/internals/choosing-a-node.md states the rule. */
 #include "client/c/client.h"
 
 /* How long a call waits for a new connection before it tries the next server too. */

@@ -24,7 +24,7 @@ def shorten(text: str, bytes_max: int) -> str:
 
 class Park(Exception):
     """Raised by a group's handler to park the event without further attempts. The message is stored as the reason. It
-    cannot be erased, so it must not contain personal data."""
+    is erased with the event."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ class Failure(NamedTuple):
 
     position: int
     reason: str = ""
-    """Shortened to 200 bytes. It cannot be erased, so it must not contain personal data."""
+    """Shortened to 200 bytes. It is erased with the event."""
     retry_ms: int | None = None
     """Overrides the group's delay before the retry."""
     park: bool = False

@@ -125,7 +125,7 @@ export interface Ack {
 
 export interface Failure {
   position: number;
-  /** Cut to 200 bytes. It cannot be erased, so it must not contain personal data. */
+  /** Cut to 200 bytes. It is erased with the event. */
   reason?: string | undefined;
   /** Overrides the group's delay before the retry. */
   retryMs?: number | undefined;

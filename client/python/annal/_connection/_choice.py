@@ -1,4 +1,4 @@
-"""Chooses the node for a call or a subscription. "Choosing a node" in docs/reference/protocol.md states the rule."""
+"""Chooses the node for a call or a subscription. docs/internals/choosing-a-node.md states the rule."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-/** Chooses the node for a call or a subscription. "Choosing a node" in docs/reference/protocol.md states the rule. */
+/** Chooses the node for a call or a subscription. docs/internals/choosing-a-node.md states the rule. */
 
 import type { Machine } from "./machine.js";
 import { type Call, DEAD_MS, type Node, WORKING } from "./node.js";
