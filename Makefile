@@ -11,6 +11,7 @@ endif
 
 FLAVOUR ?= release
 B       := build/$(FLAVOUR)
+CORES   ?= $(shell nproc)
 PREFIX  ?= /usr/local
 VERSION := $(shell sed -nE 's/^\#define ANNAL_VERSION +"(.*)"$$/\1/p' client/c/annal.h)
 ifeq ($(origin CC),default)
@@ -247,7 +248,7 @@ $(TYPESCRIPT_PACKAGE): always
 
 # ---- the commands of the README ----
 demo: deps-build
-	@$(MAKE) --no-print-directory -j2 all
+	@$(MAKE) --no-print-directory -j$(CORES) all
 	@ANNAL_BIN_DIR=$(abspath $(B)) cluster/demo.sh
 
 check:
@@ -273,7 +274,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory faults ARGS='--short --seconds 30'
 
 bench: deps-build
-	@$(MAKE) --no-print-directory -j2 all
+	@$(MAKE) --no-print-directory -j$(CORES) all
 ifdef DELAY_MS
 	@cluster/install-packages.sh python3-msgpack
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/delay.py $(DELAY_MS)
@@ -287,7 +288,7 @@ endif
 tsan: export TSAN_OPTIONS := halt_on_error=1 $(TSAN_OPTIONS)
 tsan: export UNIT_PERCENT ?= 25
 define sanitized
-@begun=$$(date +%s); $(MAKE) --no-print-directory -j2 FLAVOUR=$@ $(1) && \
+@begun=$$(date +%s); $(MAKE) --no-print-directory -j$(CORES) FLAVOUR=$@ $(1) && \
     echo "$@: $(firstword $(1)) passed, $$(($$(date +%s) - begun)) s"
 endef
 asan:
@@ -351,7 +352,7 @@ CONTAINER_ENGINE ?= podman
 IMAGE            := localhost/annal
 image-files: deps-build
 	@cluster/install-packages.sh curl
-	@$(MAKE) --no-print-directory -s -j2 $(LINKED_PROGRAMS)
+	@$(MAKE) --no-print-directory -s -j$(CORES) $(LINKED_PROGRAMS)
 	@cluster/packaging/image.sh $(TAR_IN) build/image
 image: image-files
 	@command -v $(CONTAINER_ENGINE) >/dev/null || cluster/install-packages.sh podman

@@ -28,10 +28,10 @@ suite tools "${run[@]}" deps &
 wait
 suite lint tests/fast-malloc.sh "${run[@]}" lint || stop_early
 # Compiling here also keeps the compilers from competing with tests that have timeouts.
-suite build tests/fast-malloc.sh "${run[@]}" -j2 test-programs || stop_early
+suite build tests/fast-malloc.sh "${run[@]}" -j"$(nproc)" test-programs || stop_early
 
 # The simulator only computes, and uses the CPU time that is left.
-suite simulator tests/fast-malloc.sh nice -n 19 "${run[@]}" -j2 sim-check &
+suite simulator tests/fast-malloc.sh nice -n 19 "${run[@]}" -j"$(nproc)" sim-check &
 
 # These suites mostly wait for nodes. Unit, failover, model and fail-loops always use the disk.
 (

@@ -11,7 +11,7 @@ suites_begin build/test
 run=(make --no-print-directory)
 
 echo "building annal and its tests; the logs are in $logs"
-if suite build tests/fast-malloc.sh "${run[@]}" -j2 short-programs; then
+if suite build tests/fast-malloc.sh "${run[@]}" -j"$(nproc)" short-programs; then
 	echo "testing storage, Raft, the client library, a real cluster and failover"
 	suite unit "${run[@]}" -k -j3 --output-sync unit-short UNIT_SECONDS=0 &
 	suite cluster "${in_memory[@]}" "${run[@]}" system-short

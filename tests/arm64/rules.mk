@@ -4,7 +4,7 @@ ARM64       := build/arm64
 ARM64_TOOLS := $(abspath $(ARM64))/toolchain
 # QEMU's option -p would simulate larger pages, but it breaks LMDB's mapping.
 ARM64_QEMU  := qemu-aarch64 -L $(ARM64_TOOLS)/sysroot
-ARM64_MAKE   = $(MAKE) --no-print-directory -j2 B=$(ARM64)/$(FLAVOUR) LIBRAFT=$(ARM64)/libraft EMULATOR='$(ARM64_QEMU)' \
+ARM64_MAKE   = $(MAKE) --no-print-directory -j$(CORES) B=$(ARM64)/$(FLAVOUR) LIBRAFT=$(ARM64)/libraft EMULATOR='$(ARM64_QEMU)' \
                CC=$(ARM64_TOOLS)/bin/gcc LD=$(ARM64_TOOLS)/bin/ld AR=$(ARM64_TOOLS)/bin/ar OBJCOPY=$(ARM64_TOOLS)/bin/objcopy \
                FAST_LINKER=
 

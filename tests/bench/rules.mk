@@ -4,7 +4,7 @@
 SOAK_SECONDS := $(if $(filter command%,$(origin SECONDS)),$(SECONDS),600)
 soak: deps
 	@cluster/install-packages.sh gnuplot-nox
-	@$(MAKE) --no-print-directory -j2 all
+	@$(MAKE) --no-print-directory -j$(CORES) all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/soak.py --seconds $(SOAK_SECONDS) \
 	    --plot $(B)/soak.svg --json $(B)/soak.json $(SOAK)
 
@@ -41,8 +41,8 @@ FETCH_PEERS = $(if $(PEER_BUILT),tests/bench/peers/fetch.sh $(PEER_FOLDER) $(PEE
 
 bench-peers: deps-build
 	@$(FETCH_PEERS)
-	@$(MAKE) --no-print-directory -j2 all
-	@$(MAKE) --no-print-directory -k -j2 $(PEER_PROGRAMS) || true
+	@$(MAKE) --no-print-directory -j$(CORES) all
+	@$(MAKE) --no-print-directory -k -j$(CORES) $(PEER_PROGRAMS) || true
 	@ANNAL_BIN_DIR=$(abspath $(B)) PEERS="$(PEERS)" ROWS="$(ROWS)" \
 	    SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FAILOVERS="$(FAILOVERS)" FILL_STREAMS="$(FILL_STREAMS)" \
 	    MINUTES="$(MINUTES)" ROUNDS="$(ROUNDS)" HISTORY="$(abspath $(HISTORY))" \
@@ -60,7 +60,7 @@ FETCH_GROUP_PEERS = $(if $(GROUP_PEERS),tests/bench/peers/fetch.sh $(PEER_FOLDER
 
 bench-groups: deps-build
 	@$(FETCH_GROUP_PEERS)
-	@$(MAKE) --no-print-directory -j2 all $(B)/bench/groups-annal
+	@$(MAKE) --no-print-directory -j$(CORES) all $(B)/bench/groups-annal
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/groups/main.py --json $(B)/bench-groups.json \
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROWS),--rows $(ROWS)) $(SIZE:%=--size %)
 .PHONY: bench-groups
@@ -92,20 +92,20 @@ bench-figures:
 	@$(FETCH_GROUP_PEERS)
 	@cluster/install-packages.sh python3-msgpack
 	@tests/integration/unpack-server.sh postgresql
-	@$(MAKE) --no-print-directory -j2 all $(B)/bench/groups-annal
-	@$(MAKE) --no-print-directory -k -j2 $(PEER_PROGRAMS) || true
+	@$(MAKE) --no-print-directory -j$(CORES) all $(B)/bench/groups-annal
+	@$(MAKE) --no-print-directory -k -j$(CORES) $(PEER_PROGRAMS) || true
 	@HISTORY="$(abspath $(HISTORY))" $(PYTHON) tests/bench/figures.py $(FIGURES)
 
 # ---- KurrentDB's gRPC API beside the native protocol; the last part of `make bench` ----
 bench-grpc: deps-build
 	@cluster/install-packages.sh python3-msgpack
-	@$(MAKE) --no-print-directory -j2 all $(B)/bench/peers/bench-annal $(B)/bench/peers/bench-annal_grpc
+	@$(MAKE) --no-print-directory -j$(CORES) all $(B)/bench/peers/bench-annal $(B)/bench/peers/bench-annal_grpc
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/grpc_rows.py $(SECONDS_PER_ROW:%=--seconds %) $(PAIRS:%=--rounds %)
 .PHONY: bench-grpc
 
 # ---- a change: two builds of annal in turns, BEFORE=FOLDER (a build/release that was kept) and this one ----
 bench-pairs: deps-build
-	@$(MAKE) --no-print-directory -j2 all $(B)/bench/peers/bench-annal
+	@$(MAKE) --no-print-directory -j$(CORES) all $(B)/bench/peers/bench-annal
 	@ROWS="$(ROWS)" PAIRS="$(PAIRS)" COUNT="$(COUNT)" SECONDS_PER_ROW="$(SECONDS_PER_ROW)" FILL_STREAMS="$(FILL_STREAMS)" \
 	    $(PYTHON) tests/bench/peers/pairs.py "$(BEFORE)" $(abspath $(B))
 

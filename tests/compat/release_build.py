@@ -108,7 +108,7 @@ def combine_sources(folder: str) -> None:
 
 def make(folder: str) -> None:
     handed = [f"{name}={os.environ[name]}" for name in HANDED_ON if os.environ.get(name)]
-    command = ["make", "--no-builtin-rules", "-j2", "-C", folder, *FLAGS, *handed]
+    command = ["make", "--no-builtin-rules", f"-j{len(os.sched_getaffinity(0))}", "-C", folder, *FLAGS, *handed]
     # Those are of the make that runs this.
     inherited = ("MAKEFLAGS", "MFLAGS", "MAKELEVEL", "FLAVOUR", *HANDED_ON)
     environment = {name: value for name, value in os.environ.items() if name not in inherited}

@@ -11,7 +11,7 @@ COV_SYSTEM ?= test_backup test_cluster test_cluster_grow test_cluster_life test_
 COV_ROWS   := none all-clamp all-barrier all-hold all-commit all-serial all-jump all-vote all-flow all-failstop \
               all-members all-elect
 # Unoptimized, and perhaps beside other work: nothing here is about time.
-COV_MAKE   := $(MAKE) --no-print-directory -j2 FLAVOUR=cov UNIT_SECONDS=3600
+COV_MAKE   := $(MAKE) --no-print-directory -j$(CORES) FLAVOUR=cov UNIT_SECONDS=3600
 
 # The first rounds by chance take the branches that the last ones do.
 cov: export UNIT_PERCENT ?= 25

@@ -23,16 +23,16 @@ MUTANT_OPTIONS_sim-whole = --seeds 1-$(WHOLE_MUTANT_RUNS)
 # PART=sim or PART=sim-whole runs one simulator's mutants, and PART=processes those of annald.
 mutants:
 ifeq ($(PART),processes)
-	@$(MAKE) --no-print-directory -j2 all $(SHIFTED_CLOCK)
+	@$(MAKE) --no-print-directory -j$(CORES) all $(SHIFTED_CLOCK)
 	@tests/defects/defects.py plant $(DEFECTS_BUILD)/sources
-	@$(MAKE) --no-print-directory -j2 B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/annald \
+	@$(MAKE) --no-print-directory -j$(CORES) B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/annald \
 	    $(MUTANT_UNIT_TESTS:%=$(DEFECTS_BUILD)/%)
 	@ln -sfn ../annal ../model -t $(DEFECTS_BUILD)
 	@ANNAL_BIN_DIR=$(abspath $(DEFECTS_BUILD)) SHIFTED_CLOCK_LIBRARY=$(abspath $(SHIFTED_CLOCK)) \
 	    tests/defects/defects.py run $(PYTHON) $(ARGS)
 else ifdef MUTANT_OPTIONS_$(PART)
 	@tests/defects/defects.py plant $(DEFECTS_BUILD)/sources
-	@$(MAKE) --no-print-directory -j2 B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/$(PART)
+	@$(MAKE) --no-print-directory -j$(CORES) B=$(DEFECTS_BUILD) DEFECTS=$(DEFECTS_BUILD)/sources $(DEFECTS_BUILD)/$(PART)
 	@tests/defects/defects.py find $(PART) $(DEFECTS_BUILD)/$(PART) $(MUTANT_OPTIONS_$(PART)) $(ARGS)
 else
 	@+$(call EACH_PART,sim sim-whole processes)

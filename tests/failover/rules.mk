@@ -2,7 +2,7 @@
 #         ARGS='--seconds 600 --nodes 5 --seed 7'
 failover: deps-build
 	@cluster/install-packages.sh python3 python3-msgpack
-	@$(MAKE) --no-print-directory -s -j2 all
+	@$(MAKE) --no-print-directory -s -j$(CORES) all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/failover/failover.py $(ARGS)
 
 .PHONY: failover

@@ -32,7 +32,7 @@ ASAN_SHORT_TESTS := test_append test_reads test_subscribe test_bad_input test_er
 SANITIZED_BUILD := build/asan-clang
 SANITIZED_MAKE = $(MAKE) --no-print-directory FLAVOUR=asan CC=$(FUZZ_CC) B=$(SANITIZED_BUILD) CFLAGS='$(CFLAGS) -gline-tables-only'
 # Suites that run at the same time share this build, so they take turns making it.
-make_sanitized = mkdir -p build && flock $(SANITIZED_BUILD).lock nice -n 5 tests/fast-malloc.sh $(SANITIZED_MAKE) -s -j2 $(1)
+make_sanitized = mkdir -p build && flock $(SANITIZED_BUILD).lock nice -n 5 tests/fast-malloc.sh $(SANITIZED_MAKE) -s -j$(CORES) $(1)
 
 asan-short:
 	@+$(call make_sanitized,$(SYSTEM_PROGRAMS:$(B)/%=$(SANITIZED_BUILD)/%))

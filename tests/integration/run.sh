@@ -50,7 +50,7 @@ work() {
 
 suites_begin build/integration
 echo "setup started, log: $logs/setup.log"
-suite setup tests/fast-malloc.sh make --no-print-directory -k -j2 "${setup[@]}"
+suite setup tests/fast-malloc.sh make --no-print-directory -k -j"$(nproc)" "${setup[@]}"
 for ((job = 0; job < JOBS; job++)); do
 	work true "$@" &
 done

@@ -36,7 +36,7 @@ TIDY_STAMPS := build/tidy/$(TIDY_STATES)
 TIDY_RECENT = $(filter $(TIDY_SOURCES),$(shell { git diff --name-only HEAD; git log -n 50 --format= --name-only; } 2>/dev/null))
 
 lint: $(LINT_TOOLS)/.complete $(LIBRAFT_READY) $(KURRENT_SCHEMA)
-	@$(MAKE) --no-print-directory -s -j2 lint-project lint-scripts $(patsubst %.c,$(TIDY_STAMPS)/%.ok,$(TIDY_RECENT) $(TIDY_SOURCES))
+	@$(MAKE) --no-print-directory -s -j$(CORES) lint-project lint-scripts $(patsubst %.c,$(TIDY_STAMPS)/%.ok,$(TIDY_RECENT) $(TIDY_SOURCES))
 
 lint-project:
 	@$(PYTHON) tests/lint/test_lint.py --quiet

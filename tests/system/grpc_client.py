@@ -50,7 +50,8 @@ def _factory():
 
 @functools.cache
 def message_type(name):
-    return _factory().GetPrototype(_factory().pool.FindMessageTypeByName("kurrent." + name))
+    class_of = getattr(message_factory, "GetMessageClass", None) or _factory().GetPrototype  # before protobuf 4.22
+    return class_of(_factory().pool.FindMessageTypeByName("kurrent." + name))
 
 
 def _converted(field, value):
