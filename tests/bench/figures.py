@@ -43,7 +43,10 @@ BUILD = os.path.join(ROOT, "build", "release")
 MANUAL = "docs/reference/benchmarks.md"
 # The groups take ten minutes, and the others repeat their own measurements.
 ONCE = {"groups": features.groups, "clients": features.clients, "grpc": features.grpc, "image": features.image}
-PARTS = ("peers", "alone", "boundaries", *ONCE)
+# The README's workloads span many flushes and checkpoints.
+HEADLINE_ROUNDS, HEADLINE_SECONDS = 5, 30
+COMPARISONS = ("headlines", "peers")
+PARTS = (*COMPARISONS, "alone", "boundaries", *ONCE)
 GROUP_STORES = ("annal", "nats", "nats-sync", "kafka", "kafka-sync")
 # The two configurations of Kafka share their JVMs, which take long to start and to warm up.
 PEERS = ("annal", "nats", "nats-sync", "kafka,kafka-sync", "etcd", "umadb", "postgres", "redis")
@@ -76,6 +79,9 @@ def steps_of(parts: Sequence[str], seconds: float) -> list[Step]:
     boundaries = [isolated, "build/frameworks/bin/python", "tests/frameworks/bench_boundaries.py", "2"]
     groups = [sys.executable, "tests/bench/groups/main.py", "--rows", *features.GROUP_WORKLOADS]
     steps = [Step("peers", names, ["env", *settings, f"PEERS={names}", *peers]) for names in PEERS]
+    long = [*settings, f"SECONDS_PER_ROW={HEADLINE_SECONDS}", f"ROWS={' '.join(table.HEADLINE_ROWS)}"]
+    for name in ("annal", *table.HEADLINE_PEERS):
+        steps.append(Step("headlines", f"headlines-{name}", ["env", *long, f"PEERS={name}", *peers]))
     steps += [
         Step("alone", "alone", alone),
         Step("alone", "ratios", ratios),
@@ -127,7 +133,7 @@ def load(path: Path) -> Any:
 
 
 def has_all_stores(step: Step, path: Path) -> bool:
-    return step.part != "peers" or not any("missing" in store for store in load(path)["rounds"][0])
+    return step.part not in COMPARISONS or not any("missing" in store for store in load(path)["rounds"][0])
 
 
 class Session:
@@ -142,8 +148,13 @@ class Session:
     def path(self, number: int, step: Step, suffix: str = "json") -> Path:
         return self.directory / f"{number}-{step.name}.{suffix}"
 
+    def rounds_of(self, part: str) -> range:
+        least = HEADLINE_ROUNDS if part == "headlines" else 1
+        return range(1, 2 if part in ONCE else max(least, len(self.rounds)) + 1)
+
     def missing(self) -> list[tuple[int, Step]]:
-        due = [(number, step) for number in self.rounds for step in self.steps if number == 1 or step.part not in ONCE]
+        due = [(number, step) for step in self.steps for number in self.rounds_of(step.part)]
+        due.sort(key=lambda one: one[0])
         return [(number, step) for number, step in due if not self.path(number, step).exists()]
 
     def saved(self, number: int, step: Step) -> Any:
@@ -162,20 +173,20 @@ class Session:
         outcome = "finished" if is_complete else "FAILED"
         print(f"Round {number}: {step.name} {outcome} after {time.monotonic() - begun:.0f} s", flush=True)
 
-    def peers(self) -> dict[str, Any]:
+    def comparison(self, part: str) -> dict[str, Any]:
         merged: dict[str, Any] = {}
         rounds: list[list[Any]] = []
-        for number in self.rounds:
+        for number in self.rounds_of(part):
             rounds.append([])
-            for step in (step for step in self.steps if step.part == "peers"):
+            for step in (step for step in self.steps if step.part == part):
                 saved = self.saved(number, step)
                 merged = merged or saved
                 rounds[-1] += saved["rounds"][0]
         return merged | {"rounds": rounds}
 
     def results(self, part: str) -> dict[str, Any]:
-        if part == "peers":
-            return self.peers()
+        if part in COMPARISONS:
+            return self.comparison(part)
         if part in ONCE:
             first, *rest = (self.saved(1, step) for step in self.steps if step.part == part)
             for other in rest:
@@ -211,8 +222,10 @@ def publish(part: str, results: dict[str, Any]) -> None:
     save(f"tests/bench/results/{part}.json", results)
     if part == "peers":
         paste(MANUAL, "<!-- peers -->", table.published(Results(results)))
-        paste("README.md", "<!-- peers -->", table.headlines(Results(results)))
         print("", table.markdown(Results(results)), table.diagnostics(Results(results)), sep="\n\n")
+    elif part == "headlines":
+        for page in ("README.md", MANUAL):
+            paste(page, "<!-- headlines -->", table.headlines(Results(results)))
     elif part == "alone":
         paste(MANUAL, "<!-- bench -->", readme.complete(results))
     else:

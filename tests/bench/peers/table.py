@@ -17,6 +17,12 @@ from results import Results, Row
 from summary import Summary, count, markdown_table, two_digits
 
 DEFAULT = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "results", "peers.json")
+HEADLINE_PEERS = {"postgres": "PostgreSQL", "nats-sync": "NATS JetStream", "kafka-sync": "Kafka"}
+HEADLINE_ROWS = {
+    "append-64": "Appends, 64 in flight",
+    "batch-100": "Batches of 100",
+    "read-all": "Reading the whole log",
+}
 
 
 def milliseconds(value: float) -> str:
@@ -130,13 +136,28 @@ def factors(results: Results) -> str:
     return markdown_table(["Workload", *results.peers()], [row for row in rows if set(row[1:]) != {"–"}])
 
 
+def verdict(factor: Summary | None) -> str:
+    """Returns a ratio with its range. A range that includes 1 is a tie."""
+    if factor is None:
+        return "failed"
+    if factor.low <= 1 <= factor.high:
+        return f"tie ({two_digits(factor.low)}–{two_digits(factor.high)})"
+    return factor.text(two_digits, "×")
+
+
 def headlines(results: Results) -> str:
-    """Returns the README's table: annal's relative throughput against replicated stores that sync."""
-    peers = {"postgres": "PostgreSQL", "nats-sync": "NATS JetStream", "kafka-sync": "Kafka"}
-    titles = {"append-64": "Appends, 64 in flight", "read-all": "Reading the whole log"}
-    lines = [line for line in LINES if line.row in titles and line.field == "events_per_s"]
-    rows = [[titles[line.row], *(factor_cell(results, line, peer) for peer in peers)] for line in lines]
-    return markdown_table(["Workload", *peers.values()], rows)
+    """Returns the README's table: annal's throughput, and its ratio to that of replicated stores that sync."""
+    rows = []
+    for line in LINES:
+        if line.row in HEADLINE_ROWS and line.field == "events_per_s":
+            own = results.summary("annal", line.row, line.field)
+            ratios = (verdict(advantage(results, line, peer)) for peer in HEADLINE_PEERS)
+            rate = own.text(lambda value: count(round(value, -3))) if own else "failed"
+            rows.append([HEADLINE_ROWS[line.row], rate, *ratios])
+    return (
+        markdown_table(["Workload", "annal, events/s", *HEADLINE_PEERS.values()], rows)
+        + f"\n\nMedians and ranges of {len(results.rounds)} rounds of {results.run['seconds_per_row']} seconds."
+    )
 
 
 def noise(rows: list[Row]) -> Iterator[str]:

@@ -54,6 +54,10 @@ class Publishing(unittest.TestCase):
         self.assertIn("| 200 | 500 | failed |", evaluate(f"table.medians(Results({run}))").stdout)
         self.assertIn("| **0.50** | failed |", evaluate(f"table.factors(Results({run}))").stdout)
 
+    def test_a_range_that_includes_one_is_a_tie(self):
+        self.assertEqual(evaluate("table.verdict(summarize([1.08, 0.73, 1.27]))").stdout, "tie (0.73–1.3)\n")
+        self.assertEqual(evaluate("table.verdict(summarize([0.8, 0.7, 0.9]))").stdout, "0.80× (0.70–0.90)\n")
+
     def test_group_results_show_where_another_store_wins_or_failed(self):
         stores = {
             "annal": {"drain": {"rate": 2000}, "timers": {"p99_ms": 5}},
