@@ -270,6 +270,8 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory check-timers ARGS='--seeds 3'
 	@$(MAKE) --no-print-directory timer-mutants
 	@$(MAKE) --no-print-directory sim-whole SEEDS=101-200
+	@tests/sim/check.sh regressions $(B)/sim-whole
+	@$(MAKE) --no-print-directory sim SEEDS=10001-10080
 	@$(MAKE) --no-print-directory check-network ARGS=--all
 	@$(MAKE) --no-print-directory faults ARGS='--short --seconds 30'
 
@@ -361,6 +363,7 @@ image: image-files
 	@echo $(IMAGE):$(VERSION)
 # One after another, because they share the build directory.
 release:
+	@cluster/install-packages.sh python3-venv
 	@for part in deb tarball image $(TYPESCRIPT_PACKAGE); do $(MAKE) --no-print-directory $$part || exit 1; done
 	@cluster/packaging/release.sh $(VERSION) '$(CONTAINER_ENGINE)' $(IMAGE) build/dist
 .PHONY: deb tarball wheel image-files image release

@@ -2,8 +2,9 @@
 # The simulators' share of `make check`.
 #
 # usage: check.sh raft SIM          the guarded cluster is clean, the unguarded one is not, each row of the guard is missed
-#        check.sh whole SIM_WHOLE   whole nodes and clients hold, also where they did not before
-# Both: a seed gives the same run twice, another one another.       Exit codes: 0 all held, 1 not.
+#        check.sh whole SIM_WHOLE   whole nodes and clients hold
+#        check.sh regressions SIM_WHOLE   the seeds that once failed hold; part of `make check-long`
+# The first two: a seed gives the same run twice, another one another.       Exit codes: 0 all held, 1 not.
 set -u
 what=$1 sim=$2
 here=$(dirname "$0")
@@ -78,7 +79,7 @@ check_raft() {
 	expect "a seed of 5 nodes runs the same way twice" same_twice 10008 --nodes 5
 	expect "another seed is another run" other_seed_differs 10001 10002 --nodes 3
 	# These use all cores, so they come last.
-	expect "80 seeds of 3 and of 5 nodes hold" "$sim" --seeds 10001-10080
+	expect "30 seeds of 3 and of 5 nodes hold" "$sim" --seeds 10001-10030
 	expect "a cluster that grows while a disk stalls has one leader" \
 		"$sim" --seeds 33001-33040 --nodes 3 --faults 'grown cluster' --load 1/4
 }
@@ -93,8 +94,15 @@ first_seed_is_random() {
 	[[ $first == seeds* && $first != "$second" ]]
 }
 
-check_whole() {
+check_regressions() {
 	local nodes seed cause
+	while read -r nodes seed cause; do
+		[[ $nodes == [0-9]* ]] && expect "seed $seed, $nodes nodes: ${cause%% (*}" \
+			"$sim" --one "$seed" --nodes "$nodes"
+	done <"$here/whole/regressions"
+}
+
+check_whole() {
 	expect "12 seeds of whole nodes hold, and call every method that changes state" "$sim" --seeds 1-12 --seconds 5
 	expect "12 seeds of a single node hold" "$sim" --seeds 1-12 --seconds 5 --nodes 1
 	expect "one wrong clock has no effect while a voter is down" \
@@ -102,10 +110,6 @@ check_whole() {
 	expect "large appends on slow links cause no election" \
 		"$sim" --seeds 1-4 --nodes 3 --faults 'large appends on slow links'
 	expect "work moves away from a sick node" "$sim" --seeds 1-4 --nodes 3 --faults 'sick nodes'
-	while read -r nodes seed cause; do
-		[[ $nodes == [0-9]* ]] && expect "seed $seed, $nodes nodes: ${cause%% (*}" \
-			"$sim" --one "$seed" --nodes "$nodes"
-	done <"$here/whole/regressions"
 	expect "a seed of 3 nodes runs the same way twice" same_twice 21 --seconds 2
 	expect "a seed of 5 nodes runs the same way twice" same_twice 22 --seconds 2
 	expect "another seed is another run" other_seed_differs 11 13 --seconds 1
