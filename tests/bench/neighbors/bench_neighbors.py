@@ -21,8 +21,9 @@ from neighbor_service import OPERATIONS, serve
 
 AFTER_S = 1  # the service continues for this long after the load has been killed
 COLUMNS = ("failed", *(f"{name}_ms" for name in OPERATIONS), "elections", "growth_mib", "cpu_after_ms", "load_done")
-LEGEND = """Latencies are the service's p99; the aim is 250 ms. growth_mib is the leader's peak memory growth, cpu_after_ms its CPU
-time in the second after the load, and load_done the number of the load's own operations that succeeded.
+LEGEND = """Latencies are the service's p99; the aim is 250 ms.
+growth_mib is the leader's peak memory growth, cpu_after_ms its CPU time in the second after the load.
+load_done is the number of the load's own operations that succeeded.
 """
 PROCESSES = multiprocessing.get_context("fork")
 
@@ -57,7 +58,8 @@ def run_load(name: str, job: Job) -> None:
 def measure(cluster: Any, tokens: dict[str, str], name: str, seconds: float) -> dict[str, int]:
     leader, ready, go = cluster.leader(), PROCESSES.Event(), PROCESSES.Event()
     urls = {account: cluster.url().replace(cluster.token(), token) for account, token in tokens.items()}
-    term, memory, cpu_ms = leader.call("stats")["term"], [leader.memory_bytes()], []
+    term, memory = leader.call("stats")["term"], [leader.memory_bytes()]
+    cpu_ms: list[int] = []
 
     def begin() -> None:
         ready.set()

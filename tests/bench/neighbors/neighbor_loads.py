@@ -15,8 +15,9 @@ from functools import partial
 from importlib import import_module
 from typing import Any
 
-import annal
 import idle_subscribers
+
+import annal
 
 annal_rpc, grpc_client, http_client, kurrent_case = map(
     import_module, ("annal_rpc", "grpc_client", "http_client", "kurrent_case")
@@ -215,6 +216,6 @@ LOADS: dict[str, Callable[[Job], None]] = {
     "gather": partial(gather, 10_000, lambda _: None),
     "one-stream": partial(pipeline, 200, 1, "append", partial(batch, "Hot-1", 1, 100)),
     "import": partial(pipeline, 1, 8, "append", partial(batch, "Import-1", 1000, 200)),
-    "large-events": partial(pipeline, 1, 16, "append", partial(batch, "Large-1", 1, LARGE_BYTES)),
+    "large-events": partial(pipeline, 16, 1, "append", partial(batch, "Large-1", 1, LARGE_BYTES)),
     "grpc-large-events": grpc_large_events,
 }

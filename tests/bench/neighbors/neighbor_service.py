@@ -1,4 +1,4 @@
-"""The light service: it appends, reads a stream and runs a tag query 20 times per second, and subscribes to its events."""
+"""The light service: it appends, reads a stream and runs a tag query 20 times per second, and subscribes."""
 
 import asyncio
 import time

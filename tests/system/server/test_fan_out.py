@@ -59,7 +59,7 @@ class FanOutTest(OwnCase):
             self.append(writer, "Order-1")
             small.events(1)
             self.assertIn(data, fast.events(1, timeout=120)[0])
-            self.until(lambda: writer.call("stats")["subscription_events"] >= 183)
+            self.until(lambda: writer.call("stats")["connections_cut"] > 0)
         finally:
             done.set()
             reader.join()
