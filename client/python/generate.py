@@ -31,10 +31,10 @@ class Client:
 
     def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = {{}}, types: EventTypes = (),
                  metadata: MetadataHook | None = None, renamed: Mapping[str, Renamed] = {{}},
-                 strict_types: bool | Names = False) -> None:
+                 strict_types: bool | Names = False, tags: DeclaredTags = {{}}, tracing: bool = False) -> None:
         """{init}"""
         self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, renamed=renamed,
-                                   strict_types=strict_types, _io=BlockingIo)
+                                   strict_types=strict_types, tags=tags, tracing=tracing, _io=BlockingIo)
 
     def __enter__(self) -> Client:
         return self

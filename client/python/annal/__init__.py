@@ -59,6 +59,7 @@ from ._query import Names, Query, query
 from ._read_models._read_model import ReadModel
 from ._read_models._sql_models import AsyncPostgresModel, PostgresModel, SqliteModel
 from ._registry import Envelope, Renamed, with_envelope
+from ._tags import DeclaredTags, Tag
 from ._timers import cancel_timer, set_timer
 
 __version__ = "1.1.0.dev0"
@@ -77,6 +78,8 @@ def connect(
     metadata: MetadataHook | None = None,
     renamed: Mapping[str, Renamed] = {},
     strict_types: bool | Names = False,
+    tags: DeclaredTags = {},
+    tracing: bool = False,
 ) -> Client:
     """Return a client for the cluster at `url`, such as annal://HOST:PORT,…
 
@@ -86,8 +89,20 @@ def connect(
 
     `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With `strict_types`,
     update(), decide() and the consumers raise UnknownEventType for an event whose type is not registered. It is True,
-    or a list of further known types."""
-    return Client(url, upcast=upcast, types=types, metadata=metadata, renamed=renamed, strict_types=strict_types)
+    or a list of further known types.
+
+    `tags` declares the tags that every event of a type gets, as {"SeatSold": Tag("data.seat", "seat:")}. `tracing`
+    creates OpenTelemetry spans, and stores their context in the events' metadata."""
+    return Client(
+        url,
+        upcast=upcast,
+        types=types,
+        metadata=metadata,
+        renamed=renamed,
+        strict_types=strict_types,
+        tags=tags,
+        tracing=tracing,
+    )
 
 
 __all__ = [
@@ -142,6 +157,7 @@ __all__ = [
     "StreamDeleted",
     "StreamInfo",
     "StreamNotFound",
+    "Tag",
     "Timeout",
     "TooLarge",
     "Unauthenticated",

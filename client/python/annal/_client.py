@@ -6,6 +6,7 @@ import inspect
 import os
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from types import TracebackType
 from typing import (
     Any,
@@ -53,6 +54,7 @@ from ._lifecycle_calls import LifecycleCalls
 from ._query import Names, Query, check_query, name_list
 from ._read_models._read_model import Projection, ReadModel
 from ._registry import Registry, Renamed
+from ._tags import DeclaredTags
 from ._turns import Queues
 from ._writes import expect_of, to_writes
 
@@ -67,7 +69,6 @@ Made = Union[None, NewEvents]
 MetadataHook = Callable[[], Union[Mapping[str, Any], None]]
 HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 
-MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
 PAGE_EVENTS = (1000, 10000)  # in the first page of a read, and at most
 PAGE_BYTES = (256 << 10, 4 << 20)  # likewise
 
@@ -99,6 +100,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         metadata: MetadataHook | None = None,
         renamed: Mapping[str, Renamed] = {},
         strict_types: bool | Names = False,
+        tags: DeclaredTags = {},
+        tracing: bool = False,
         _io: Callable[[Machine], Io] | None = None,
     ) -> None:
         """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
@@ -107,7 +110,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
         `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With
         `strict_types`, update(), decide() and the consumers raise UnknownEventType for an event whose type is not
-        registered. It is True, or a list of further known types."""
+        registered. It is True, or a list of further known types.
+
+        `tags` declares the tags that every event of a type gets, as {"SeatSold": Tag("data.seat", "seat:")}. `tracing`
+        creates OpenTelemetry spans, and stores their context in the events' metadata."""
         address = _address.parse(url or _address.of_environment(os.environ) or URL_DEFAULT)
         if metadata is not None and not callable(metadata):
             raise TypeError(f"invalid metadata hook {metadata!r}: expected a function that returns a dict")
@@ -117,7 +123,14 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             )
         if address.trust is not None:
             _ = address.trust.context  # loading a large bundle is slow, and must not count against a call's timeout
-        self._registry = Registry(types, upcast, renamed, strict_types)
+        self._registry = Registry(types, upcast, renamed, strict_types, tags)
+        if not isinstance(tracing, bool):
+            raise TypeError(f"invalid tracing {tracing!r}: expected True or False")
+        self._tracing = None
+        if tracing:
+            from . import _tracing
+
+            self._tracing = _tracing.Tracing()
         self._queues = Queues()
         self._metadata = metadata
         self._machine = Machine(address, self._registry.decoders)
@@ -170,17 +183,6 @@ class AsyncClient(GroupCalls, LifecycleCalls):
                 value.close()
             raise _consumer.NeedsAsyncClient("an async function")
         return await value
-
-    async def _read(
-        self, method: str, params: dict[str, Any], consistency: Consistency | None, timeout: float | None
-    ) -> Any:
-        needs = "erase" if params.get("marks") or params.get("erased") else "life" if params.get("deleted") else ""
-        if method in MARKED:  # nodes without erasure ignore the parameter
-            params = {**params, "marks": True}
-        if consistency is None:
-            return await self._call(method, params, timeout, in_session=True, needs=needs)
-        asked = consistency if isinstance(consistency, str) else {"at_least": consistency}
-        return await self._call(method, {**params, "consistency": asked}, timeout, needs=needs)
 
     async def call(
         self,
@@ -274,9 +276,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             request["ack"], needs = ack._asdict(), "groups"  # older nodes would ignore it
         for consumer in tuple(self._unplaced):
             await consumer.place_before_append(timeout)
-        answer = await self._call(
-            "append", request, timeout, writes=True, has_ids=bool(writes), needs=needs, store=store
-        )
+        send = partial(self._tracing.append, self._call) if self._tracing else self._call
+        answer = await send("append", request, timeout, writes=True, has_ids=bool(writes), needs=needs, store=store)
         stored = answer.get("checkpoint")
         return Appended(
             answer.get("first_position", answer["position"]),
@@ -314,7 +315,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         None if `decision` returns no event. Calls of this client that conflict take turns. The wait for a turn does
         not count toward the timeout."""
         check_query(query)
-        return await _decisions.decide(self, self._registry.expand(query), decision, timeout)
+        work = _decisions.decide(self, self._registry.expand(query), decision, timeout)
+        return await (self._tracing.decision("decide", None, work) if self._tracing else work)
 
     async def update(
         self,
@@ -339,7 +341,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         `snapshot_codec` is the state's type, such as a dataclass or dict[int, str], or a Codec. It defaults to the type
         of `initial`. If a snapshot would change the state, TypeError is raised before anything is appended."""
         update = _decisions.Update(self, stream, fold, initial, snapshot_every, snapshot_type, snapshot_codec)
-        return await update.run(decision, timeout)
+        work = update.run(decision, timeout)
+        return await (self._tracing.decision("update", stream, work) if self._tracing else work)
 
     # ---- read ----
 

@@ -35,6 +35,7 @@ from ._group_types import Ack, Acked, Failure, GroupKey, GroupStatus, Lease, Wid
 from ._query import Names, Query
 from ._read_models._read_model import ReadModel
 from ._registry import Renamed
+from ._tags import DeclaredTags
 
 
 class Client:
@@ -56,6 +57,8 @@ class Client:
         metadata: MetadataHook | None = None,
         renamed: Mapping[str, Renamed] = {},
         strict_types: bool | Names = False,
+        tags: DeclaredTags = {},
+        tracing: bool = False,
     ) -> None:
         """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
         maps event types to functions that convert old data to its current form. `types` registers the classes that
@@ -63,7 +66,10 @@ class Client:
 
         `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With
         `strict_types`, update(), decide() and the consumers raise UnknownEventType for an event whose type is not
-        registered. It is True, or a list of further known types."""
+        registered. It is True, or a list of further known types.
+
+        `tags` declares the tags that every event of a type gets, as {"SeatSold": Tag("data.seat", "seat:")}. `tracing`
+        creates OpenTelemetry spans, and stores their context in the events' metadata."""
         self._client = AsyncClient(
             url,
             upcast=upcast,
@@ -71,6 +77,8 @@ class Client:
             metadata=metadata,
             renamed=renamed,
             strict_types=strict_types,
+            tags=tags,
+            tracing=tracing,
             _io=BlockingIo,
         )
 

@@ -14,13 +14,14 @@ from ._decisions import known_events
 from ._errors import EventIdConflict
 from ._events import Appended, Event, NewEvent, NewEvents, event_list
 from ._query import Query, check_query, matches
+from ._tags import add_tags
 
 
 class _History:
     def __init__(self, store: AsyncClient, events: Sequence[NewEvent]) -> None:
         self._store = store
         self._log: list[list[Any]] = []  # as on the wire
-        self._append(events, 0)
+        self._append(events, 0, allow_missed=True)  # an earlier form of the data may lack a declared tag's field
         self._checked = len(self._log)
 
     def expect(self, *events: NewEvents) -> None:
@@ -36,18 +37,19 @@ class _History:
         if differs:
             raise AssertionError(f"expected {_listed(encoded)}\nbut the decision appended {_listed(found)}")
 
-    def _encode(self, event: NewEvent, position: int, version: int) -> list[Any]:
+    def _encode(self, event: NewEvent, position: int, version: int, allow_missed: bool = False) -> list[Any]:
         event = copy.copy(event)  # a test may use one object several times
         hook = self._store._metadata
         wire = event.to_wire(self._store._registry, hook() if hook else None)
-        payloads = [wire["data"], wire.get("metadata", b""), list(event.tags)]
+        add_tags(self._store._registry.tag_rules, wire, allow_missed)
+        payloads = [wire["data"], wire.get("metadata", b""), wire.get("tags", [])]
         return [position, version, 0, wire["id"], event.stream, wire["type"], *payloads]
 
-    def _append(self, events: Sequence[NewEvent], created: int) -> Appended | None:
+    def _append(self, events: Sequence[NewEvent], created: int, allow_missed: bool = False) -> Appended | None:
         first, log = len(self._log), list(self._log)
         versions = {raw[4]: raw[1] for raw in log}
         for event in events:
-            raw = self._encode(event, len(log) + 1, 0)
+            raw = self._encode(event, len(log) + 1, 0, allow_missed)
             raw[1] = versions[raw[4]] = versions.get(raw[4], 0) + 1
             raw[2] = created
             log.append(raw)

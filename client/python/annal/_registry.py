@@ -1,4 +1,4 @@
-"""A client's event types: their classes, upcasters and former names."""
+"""A client's event types: their classes, upcasters, former names and declared tags."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from ._errors import UnknownEventType
 from ._fold_type import describe_upcasters, prefix_for
 from ._log import log, visible
 from ._query import Names, Query, name_list
+from ._tags import DeclaredTags, Tag, TagRule
 
 if TYPE_CHECKING:
     from ._events import Event
@@ -144,6 +145,7 @@ class Registry:
         upcast: Mapping[str, Upcast],
         renamed: Mapping[str, Renamed] = {},
         strict: bool | Names = False,
+        tags: DeclaredTags = {},
     ) -> None:
         self.codecs: dict[str, Codec] = {}
         self.names: dict[type, str] = {}
@@ -167,6 +169,9 @@ class Registry:
         self._warned_types: set[str] = set()
         if self.is_strict and not self._known:
             raise ValueError("strict_types would reject every event; register the types, or pass a list of their names")
+        self.tag_rules: dict[str, list[TagRule]] = {}
+        """By stored type."""
+        self._add_tags(tags)
 
     @cached_property
     def upcasters_text(self) -> str:
@@ -218,6 +223,23 @@ class Registry:
             if former in self._decoders:
                 raise ValueError(f"{former} is a former name of {name}; register its class and upcaster as {name}")
             self._decoders[former] = Decoder(upcast, decode, name)
+
+    def _add_tags(self, tags: DeclaredTags) -> None:
+        if not isinstance(tags, Mapping):
+            raise TypeError(f"invalid tags {tags!r}: expected {{type: [annal.Tag(field, prefix)]}}")
+        for kind, declared in tags.items():
+            name = self.names.get(kind, kind.__name__) if is_model(kind) else kind
+            if not isinstance(name, str) or not name:
+                raise TypeError(f"invalid key {kind!r} in 'tags': expected the name or the class of an event type")
+            names = self._all_names.get(name, [name])
+            if name != names[0]:
+                raise ValueError(f"{name} is a former name of {names[0]}; declare its tags as {names[0]}")
+            if self.is_strict and name not in self._known:
+                raise ValueError(f"the type {name} in 'tags' is not registered; add it to 'types' or 'strict_types'")
+            is_list = isinstance(declared, (list, tuple)) and not isinstance(declared, Tag)
+            listed: Iterable[Any] = declared if is_list else [declared]
+            for one in names:
+                self.tag_rules.setdefault(one, []).extend(TagRule(tag, f"tags[{name!r}]") for tag in listed)
 
     def expand(self, query: Query) -> Query:
         """Return a query that lists all names of each renamed type. An invalid argument is left to its caller."""

@@ -160,6 +160,9 @@ class Timers:
     async def _append(self, ready: list[tuple[Event, int]]) -> None:
         while ready:
             events = [_due_event(timer, due) for timer, due in ready]
+            if self._store._tracing:
+                for event, (timer, _) in zip(events, ready):
+                    event.metadata = {**event.metadata, **self._store._tracing.context_of(timer)}
             expect = {timer.stream: timer.version for timer, _ in ready}
             checks = [exists(stream) for stream in expect]
             try:

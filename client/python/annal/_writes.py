@@ -7,6 +7,7 @@ from typing import Any
 
 from ._events import Expected, NewEvent
 from ._registry import Registry
+from ._tags import add_tags
 
 EXPECTATIONS = ("any", "no_stream", "stream_exists")
 
@@ -28,6 +29,10 @@ def to_writes(
         if not writes or writes[-1]["stream"] != event.stream:
             writes.append({"stream": event.stream, "events": []})
         writes[-1]["events"].append(event.to_wire(registry, metadata))
+    if registry is not None and registry.tag_rules:
+        for write in writes:
+            for encoded in write["events"]:
+                add_tags(registry.tag_rules, encoded)
     return writes
 
 

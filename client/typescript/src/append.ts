@@ -23,6 +23,7 @@ import { isBytes, serializable, toBytes } from "./payload.js";
 import { nameList, queryToWire } from "./query.js";
 import { checkReadBack, keepsValues } from "./read-back.js";
 import type { Registry } from "./registry.js";
+import { addTags } from "./tags.js";
 
 const EXPECTATIONS: readonly unknown[] = ["any", "no_stream", "stream_exists"];
 const EVENT_FIELDS = ["stream", "type", "data", "tags", "metadata", "id"];
@@ -236,10 +237,13 @@ export class Appender {
     throw new TypeError(`this client stores ${type} as ${wire.type}, so the upcaster would change the data; ${fix}`);
   }
 
-  /** Returns the events as they would be stored. */
-  encode(events: readonly NewEvent[], tags: readonly string[] = []): ReadyEvent[] {
+  /** Returns the events as they would be stored. With `allowMissed`, they may lack the field of a declared tag. */
+  encode(events: readonly NewEvent[], tags: readonly string[] = [], allowMissed = false): ReadyEvent[] {
     const shared = events.length > 0 ? this.sharedMetadata() : undefined;
-    return idsOf(events).map((id, index) => this.prepare(events[index] as NewEvent, id, shared, tags));
+    const ready = idsOf(events).map((id, index) => this.prepare(events[index] as NewEvent, id, shared, tags));
+    const { tagRules } = this.registry;
+    if (tagRules.size > 0) for (const { wire } of ready) addTags(tagRules, wire, allowMissed);
+    return ready;
   }
 
   /** Decodes the data as a reader would, so that no event is stored that would be read back differently. */
@@ -305,12 +309,15 @@ export class Appender {
   private async sendRequest(request: Params, options: AppendOptions, store: string | undefined): Promise<Appended> {
     const writes = request.writes as Write[] | undefined;
     if (this.preparations.length > 0) await this.runPreparations(options);
-    const answer: Answer = await this.requests.send("append", request, options, {
+    const how = {
       toLeader: true,
       hasIds: writes !== undefined,
       needs: request.ack ? "groups" : undefined, // an older node would store the events without the check
       store,
-    });
+    };
+    const send = (params: Params) => this.requests.send("append", params, options, how);
+    const tracing = store && !writes ? undefined : this.requests.tracing; // a timer scheduler only reads the clock
+    const answer: Answer = await (tracing?.append(request, send) ?? send(request));
     const appended: Appended = {
       firstPosition: answer.first_position ?? answer.position,
       position: answer.position,

@@ -79,7 +79,9 @@ import { type ReadModel, ReadModelConsumer } from "./read-models/read-model.js";
 import { EventReader } from "./reader.js";
 import { type FollowOptions, follow, type ReadOptions, read, readOne } from "./reads.js";
 import { Registry, type Renamed } from "./registry.js";
+import type { Tag } from "./tags.js";
 import { DUE, type TimerDue } from "./timers.js";
+import { type OpenTelemetry, Tracing } from "./tracing.js";
 import { warn } from "./warnings.js";
 
 const URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
@@ -107,7 +109,8 @@ export class Client<Events = AnyEvents> {
   /** @internal */
   constructor(url: string, options: ConnectOptions) {
     this.registry = new Registry(options);
-    this.requests = new Requests(new Machine(parseAddress(url), new EventReader(this.registry), warn));
+    const tracing = options.tracing ? new Tracing(options.tracing) : undefined;
+    this.requests = new Requests(new Machine(parseAddress(url), new EventReader(this.registry), warn), tracing);
     this.appender = new Appender(this.requests, options.metadata);
   }
 
@@ -189,7 +192,8 @@ export class Client<Events = AnyEvents> {
     options: Options = {},
   ): Promise<Appended | null> {
     refuseUnknown(options, EACH, "decide()");
-    return decide(this.appender, this.registry.expand(query), decision as never, options);
+    const work = () => decide(this.appender, this.registry.expand(query), decision as never, options);
+    return this.requests.tracing?.decision("decide", undefined, work) ?? work();
   }
 
   /**
@@ -204,7 +208,8 @@ export class Client<Events = AnyEvents> {
     options: Options = {},
   ): Promise<Appended | null> {
     refuseUnknown(options, EACH, "update()");
-    return update(this.appender, stream, how as never, decision as never, options);
+    const work = () => update(this.appender, stream, how as never, decision as never, options);
+    return this.requests.tracing?.decision("update", stream, work) ?? work();
   }
 
   // ---- read ----
@@ -760,6 +765,13 @@ export interface ConnectOptions<Events = AnyEvents> {
    * `renamed`. It is true, or a list of further known types.
    */
   strictTypes?: boolean | readonly string[] | undefined;
+  /** Declares the tags that every event of a type gets, as { SeatSold: { field: "data.seat", prefix: "seat:" } }. */
+  tags?: { [Type in TypeOf<Events>]?: Tag | readonly Tag[] } | undefined;
+  /**
+   * Creates OpenTelemetry spans, and stores their context in the events' metadata. Pass the module from
+   * `import * as opentelemetry from "@opentelemetry/api"`.
+   */
+  tracing?: OpenTelemetry | false | undefined;
 }
 
 /**
@@ -779,6 +791,10 @@ export function connect(to: string | ConnectOptions = {}, more?: unknown): unkno
     );
   }
   const options = typeof to === "string" ? { url: to } : to;
-  refuseUnknown(options, ["url", "upcast", "types", "metadata", "renamed", "strictTypes"], "connect()");
+  refuseUnknown(
+    options,
+    ["url", "upcast", "types", "metadata", "renamed", "strictTypes", "tags", "tracing"],
+    "connect()",
+  );
   return new Client(options.url || urlOfEnvironment(process.env) || URL_DEFAULT, options);
 }

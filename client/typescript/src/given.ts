@@ -41,7 +41,7 @@ class History {
     private readonly appender: Appender,
     events: readonly NewEvent[],
   ) {
-    this.add(appender.encode(events), 0n); // without validation, because the data may have an earlier form
+    this.add(appender.encode(events, [], true), 0n); // without validation, because the data may have an earlier form
   }
 
   decide(query: Query, decision: Decision): Promise<Appended | null> {

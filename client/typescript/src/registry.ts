@@ -1,4 +1,4 @@
-/** A client's event types: their codecs, upcasters and former names. */
+/** A client's event types: their codecs, upcasters, former names and declared tags. */
 
 import { inspect } from "node:util";
 import { type Codec, checkCodec } from "./codecs.js";
@@ -7,6 +7,7 @@ import type { StoredEvent } from "./events.js";
 import { entriesOf, isRecord, refuseUnknown } from "./options.js";
 import { NOT_JSON, parseJson } from "./payload.js";
 import { type Names, nameList, type QueryItem } from "./query.js";
+import { type Tag, TagRule } from "./tags.js";
 import { visible, warn } from "./warnings.js";
 
 /** The other names of an event type. */
@@ -50,6 +51,7 @@ export function withEnvelope<Data>(upcast: (data: any, envelope: Envelope) => Da
 interface RegistryOptions {
   upcast?: object | undefined;
   types?: object | undefined;
+  tags?: object | undefined;
   renamed?: object | undefined;
   strictTypes?: boolean | Names | undefined;
 }
@@ -57,6 +59,8 @@ interface RegistryOptions {
 export class Registry {
   /** By current name. */
   readonly codecs: ReadonlyMap<string, Codec>;
+  /** By stored type. */
+  readonly tagRules = new Map<string, readonly TagRule[]>();
   private readonly upcasters: ReadonlyMap<string, Upcaster | undefined>;
   /** By each name of a renamed type, all of its names. The current one comes first. */
   private readonly allNames = new Map<string, readonly [string, ...string[]]>();
@@ -65,16 +69,28 @@ export class Registry {
   private readonly known: ReadonlySet<string> | undefined;
   private readonly warnedTypes = new Set<string>();
 
-  constructor({ upcast = {}, types = {}, renamed = {}, strictTypes = false }: RegistryOptions) {
+  constructor({ upcast = {}, types = {}, renamed = {}, strictTypes = false, tags = {} }: RegistryOptions) {
     this.upcasters = new Map(entriesOf<Upcaster>(upcast, "upcast"));
     this.codecs = new Map(entriesOf<Codec>(types, "types"));
     for (const [type, codec] of this.codecs) checkCodec(codec, `types.${type}`);
     for (const [type, names] of entriesOf<Renamed>(renamed, "renamed")) this.addFormerNames(type, names);
+    for (const [type, declared] of entriesOf<Tag | Tag[] | undefined>(tags, "tags")) this.addTags(type, declared);
     if (strictTypes === false) return;
     const listed = strictTypes === true ? [] : nameList(strictTypes, "strictTypes");
     this.known = new Set([...this.codecs.keys(), ...this.written.keys(), ...listed]);
     if (this.known.size === 0)
       throw new TypeError("strictTypes would reject every event; register the types, or pass a list of their names");
+    for (const type of this.tagRules.keys()) {
+      if (!this.known.has(this.currentName(type)))
+        throw new TypeError(`the type ${type} in 'tags' is not registered; add it to 'types' or 'strictTypes'`);
+    }
+  }
+
+  private addTags(type: string, declared: Tag | Tag[] = []): void {
+    const current = this.currentName(type);
+    if (current !== type) throw new TypeError(`${type} is a former name of ${current}; declare its tags as ${current}`);
+    const rules = [declared].flat().map((tag) => new TagRule(tag, `tags.${type}`));
+    for (const name of this.allNames.get(type) ?? [type]) this.tagRules.set(name, rules);
   }
 
   private addFormerNames(type: string, renamed: Renamed): void {

@@ -171,7 +171,10 @@ export class Timers {
   }
 
   private async append(ready: readonly Ready[]): Promise<void> {
-    const events = ready.map(dueEvent);
+    const events = ready.map((one) => {
+      const [event, context] = [dueEvent(one), this.appender.requests.tracing?.contextOf(one.timer)];
+      return context ? { ...event, metadata: { ...(event.metadata as object), ...context } } : event;
+    });
     const expect = new Map(ready.map(({ timer }) => [timer.stream, timer.version]));
     const checks = Array.from(expect.keys(), exists);
     try {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import repeat
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .. import _errors as errors
 from .._events import Event, mark_erased
@@ -13,6 +13,11 @@ from ._io import Io
 from ._machine import Machine
 from ._node import Call
 
+if TYPE_CHECKING:
+    from .._client import Consistency
+    from .._tracing import Tracing
+
+MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
 TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
 
 
@@ -20,6 +25,7 @@ class Calls:
     _machine: Machine
     _io: Io
     _registry: Registry
+    _tracing: Tracing | None
 
     def _left(self, timeout: float | None) -> tuple[float, float]:
         """Seconds, and when they are over."""
@@ -58,6 +64,19 @@ class Calls:
             store=store,
         )
         return await self._io.call(call)
+
+    async def _read(
+        self, method: str, params: dict[str, Any], consistency: Consistency | None, timeout: float | None
+    ) -> Any:
+        needs = "erase" if params.get("marks") or params.get("erased") else "life" if params.get("deleted") else ""
+        if method in MARKED:  # nodes without erasure ignore the parameter
+            params = {**params, "marks": True}
+        if consistency is None:
+            call = self._call(method, params, timeout, in_session=True, needs=needs)
+        else:
+            asked = consistency if isinstance(consistency, str) else {"at_least": consistency}
+            call = self._call(method, {**params, "consistency": asked}, timeout, needs=needs)
+        return await (self._tracing.read(method, params, call) if self._tracing else call)
 
     def _events(self, page: dict[str, Any]) -> list[Event]:
         upcast = self._machine.upcast

@@ -49,6 +49,10 @@ class Abandon(Exception):
     """The worker gives up the rest of its batch."""
 
 
+def _to_output(result: Any) -> Output:
+    return result if isinstance(result, Output) else Output(result)
+
+
 class Group(Consumer):
     kind = "group"
     checks_types = True  # whether strict_types applies
@@ -297,8 +301,11 @@ class Group(Consumer):
         try:
             if self.checks_types:
                 self.store._registry.check_known(event)
-            result: Any = await self._result_of(self.handler(event)) if is_current else None
-            handled = encode(self.store, self.name, event, result if isinstance(result, Output) else Output(result))
+            if self.store._tracing and is_current:
+                handled = await self.store._tracing.handle(self, event, _to_output)
+            else:
+                result: Any = await self._result_of(self.handler(event)) if is_current else None
+                handled = encode(self.store, self.name, event, _to_output(result))
         except Exception as error:
             if isinstance(error, NeedsAsyncClient) or (isinstance(error, errors.Closed) and self.stopping):
                 raise

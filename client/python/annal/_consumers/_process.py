@@ -86,9 +86,12 @@ class Process(SingleConsumer):
             return known[1]
         result: Handled | Exception
         try:
-            made = self.handler(event)
-            made = () if made is None else await self._result_of(made)
-            result = encode(self.store, self.name, event, Output(made))
+            if self.store._tracing:
+                result = await self.store._tracing.handle(self, event, Output)
+            else:
+                made = self.handler(event)
+                made = () if made is None else await self._result_of(made)
+                result = encode(self.store, self.name, event, Output(made))
         except Exception as error:
             result = error
         self._results[event.position] = event, result

@@ -689,7 +689,8 @@ class Projection(SingleConsumer):
 
     async def apply(self, tx: Any, events: Sequence[Event], *, may_end_early: bool = False) -> int:
         """Return the number of events that were applied."""
-        apply, now = self.model.apply, self.io.now
+        tracing, now = self.store._tracing, self.io.now
+        apply = tracing.applying(self.name, self.model.apply) if tracing else self.model.apply
         count, until, checked = 0, now() + STORE_SECONDS, self._checks_each_event
         violations = await self.execute(tx, self._sql.count_violations()) if checked else 0
         self._has_applied |= bool(events)

@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import { AnnalError, NotFound } from "../errors.js";
 import type { RawEvent, StoredEvent } from "../events.js";
 import { checkEncodable, wholeNumber } from "../options.js";
+import type { Tracing } from "../tracing.js";
 import type { Machine } from "./machine.js";
 import { Call, type CallOptions } from "./node.js";
 import { Sockets } from "./sockets.js";
@@ -38,7 +39,10 @@ export type Params = Record<string, unknown>;
 export class Requests {
   readonly io: Sockets;
 
-  constructor(readonly machine: Machine) {
+  constructor(
+    readonly machine: Machine,
+    readonly tracing?: Tracing,
+  ) {
     this.io = new Sockets(machine);
   }
 
@@ -75,6 +79,15 @@ export class Requests {
 
   /** Sends a read, with session consistency unless the options ask for another. */
   query(method: string, params: Params, options: Options & { consistency?: Consistency | undefined }): Promise<Answer> {
+    const send = () => this.sendQuery(method, params, options);
+    return this.tracing?.read(method, params, send) ?? send();
+  }
+
+  private sendQuery(
+    method: string,
+    params: Params,
+    options: Options & { consistency?: Consistency | undefined },
+  ): Promise<Answer> {
     const { consistency } = options;
     const needs = params.marks || params.erased ? "erase" : params.deleted ? "life" : undefined;
     const marks = FLAGGING.includes(method);

@@ -345,8 +345,10 @@ export class GroupWorker extends Runner {
     const isCurrent = !this.isCurrent || (await this.isCurrent(event, isFirst));
     try {
       if (this.checksTypes) client.appender.registry.checkKnown(event);
-      const handled = isCurrent ? await handler(event) : undefined;
-      output = this.guard(await finish(client.appender, this.name, event, ...outputOf(handled)));
+      const encode = (handled: Handled) => finish(client.appender, this.name, event, ...outputOf(handled));
+      const tracing = isCurrent ? requests.tracing : undefined;
+      const traced = tracing?.handle(this.name, event, async () => encode(await handler(event)));
+      output = this.guard(await (traced ?? encode(isCurrent ? await handler(event) : undefined)));
     } catch (error) {
       if (error instanceof UnknownEventType) throw error; // stops the worker, so that a newer one gets the event
       if (this.isInterruption(error)) throw error;

@@ -130,12 +130,19 @@ export class Process extends Consumer {
     this.done = Math.max(this.done, position);
   }
 
+  private encode(event: StoredEvent, made: Made): Promise<Finished> {
+    return finish(this.client.appender, this.name, event, eventList(made));
+  }
+
   /** Calls the handler, unless its result for this event is known. */
   private async resultOf(event: StoredEvent): Promise<Result> {
-    const { handler } = this;
+    const { handler, name } = this;
+    const { tracing } = this.requests;
     let result = this.results.get(event.position);
     try {
-      result ??= await finish(this.client.appender, this.name, event, eventList(await handler(event)));
+      result ??= await (tracing
+        ? tracing.handle(name, event, async () => this.encode(event, await handler(event)))
+        : this.encode(event, await handler(event)));
     } catch (error) {
       result = { error };
     }

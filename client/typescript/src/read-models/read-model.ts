@@ -267,6 +267,8 @@ export class ReadModelConsumer extends Consumer {
     this.client.appender.registry.checkKnown(event);
     if (this.sql && this.sql.plan !== "forget" && !hasData(event)) return undefined;
     this.hasApplied = true;
+    const { tracing } = this.requests;
+    if (tracing) return tracing.apply(this.name, event, () => this.model.apply(transaction, event));
     return this.model.apply(transaction, event);
   }
 

@@ -1,0 +1,111 @@
+"""Tags that are declared for an event type.
+
+They are derived from the encoded event, exactly as a node's tag rules derive them from a stored one. They never name
+the event's stream, because a retry is only a duplicate in its original stream.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, Union
+
+TAG_BYTES_MAX = 255
+KEYS_MAX = 8
+_STEP = r'\[\]|\.[^.\[\]"]+|\."(?:[^"\\\x00-\x1f]|\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})*"'
+
+
+class Tag(NamedTuple):
+    """A tag that every event of a type gets, for connect(tags=…)."""
+
+    field: str
+    """The value's path in the stored JSON, such as "data.customer.id", "data.seats[]" or "metadata.tenant"."""
+    prefix: str
+    """The text before the value, such as "customer:"."""
+    optional: bool = False
+    """Whether the field may be absent, null or empty. Otherwise, appending such an event raises ValueError."""
+
+
+DeclaredTags = Mapping[Any, Union[Tag, Sequence[Tag]]]
+"""Maps event types, given by name or class, to their tags."""
+
+
+def _is_valid(tag: str) -> bool:
+    return not re.search(r"^\$|[\x00\ud800-\udfff]", tag) and len(tag.encode()) <= TAG_BYTES_MAX
+
+
+def _reject(constant: str) -> None:
+    raise ValueError(constant)
+
+
+# Integers keep their text, and the first of two equal keys counts.
+_DECODER = json.JSONDecoder(parse_int=str, parse_constant=_reject, object_pairs_hook=lambda pairs: dict(pairs[::-1]))
+
+
+def _parse(payload: bytes | None) -> Any:
+    try:
+        return _DECODER.decode(payload.decode("utf-8-sig")) if payload else None
+    except ValueError:
+        raise ValueError("the payload is not JSON") from None
+
+
+class TagRule:
+    """A validated declaration."""
+
+    def __init__(self, tag: Tag, where: str) -> None:
+        if not isinstance(tag, Tag) or not all(map(isinstance, tag, (str, str, bool))):
+            raise TypeError(f'invalid {where} {tag!r}: expected a tag such as annal.Tag("data.seat", "seat:")')
+        path = re.fullmatch(f"(data|metadata)(?:{_STEP})*", tag.field)
+        steps = re.findall(_STEP, tag.field)
+        if not path or steps.count("[]") > 1 or len(steps) - steps.count("[]") > KEYS_MAX:
+            raise ValueError(
+                f"invalid field {tag.field!r} in {where}: expected a path such as data.customer.id, data.items[].sku"
+                f" or metadata.tenant, with at most {KEYS_MAX} keys and one []"
+            )
+        if not _is_valid(tag.prefix + "x"):
+            raise ValueError(
+                f"invalid prefix {tag.prefix!r} in {where}: it must not begin with $ or contain a zero byte, and must"
+                f" be shorter than {TAG_BYTES_MAX} bytes"
+            )
+        self.tag, self.source = tag, path[1]
+        self._keys = [None if one == "[]" else json.loads(one[1:]) if one[1] == '"' else one[1:] for one in steps]
+
+    def tags_of(self, value: Any, depth: int = 0) -> Iterator[str]:
+        """Yield the tags for a value that is `depth` steps along the path. Raises ValueError if it gives none."""
+        is_last = depth == len(self._keys)
+        if value is None or (value == "" if is_last else self._keys[depth] is None and value == []):
+            if not self.tag.optional:
+                raise ValueError("the field is absent, null or empty; set it, or declare the tag as optional")
+        elif is_last:
+            if not isinstance(value, (str, bool)):
+                raise ValueError("expected a string, an integer or a boolean; [] selects the elements of an array")
+            tag = self.tag.prefix + (value if isinstance(value, str) else json.dumps(value))
+            if not _is_valid(tag):
+                raise ValueError(
+                    f"the tag would exceed {TAG_BYTES_MAX} bytes, begin with $, or have an invalid character"
+                )
+            yield tag
+        elif self._keys[depth] is None:
+            if not isinstance(value, list):
+                raise ValueError("the value before [] is not an array")
+            for element in value:
+                yield from self.tags_of(element, depth + 1)
+        elif isinstance(value, dict):
+            yield from self.tags_of(value.get(self._keys[depth]), depth + 1)
+        else:
+            raise ValueError("the path leads through a value that is not an object")
+
+
+def add_tags(rules: Mapping[str, Sequence[TagRule]], event: dict[str, Any], allow_missed: bool = False) -> None:
+    """Add the declared tags to an encoded event, after its own."""
+    name = event["type"].decode(errors="replace") if isinstance(event["type"], bytes) else event["type"]
+    payloads: dict[str, Any] = {}
+    for rule in rules.get(name, ()):
+        try:
+            if rule.source not in payloads:
+                payloads[rule.source] = _parse(event.get(rule.source))
+            event["tags"] = list(dict.fromkeys([*event.get("tags", ()), *rule.tags_of(payloads[rule.source])]))
+        except ValueError as error:
+            if not allow_missed:
+                raise ValueError(f"cannot derive a declared tag of {name} from {rule.tag.field}: {error}") from None

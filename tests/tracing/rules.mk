@@ -1,0 +1,20 @@
+# check-tracing: the Python and TypeScript clients with OpenTelemetry's SDKs. TESTS=FailoverTest selects tests.
+INTEGRATION_SUITES += check-tracing
+# Inside the TypeScript client's directory, so that Node.js finds both the client and the SDK.
+TRACING := build/typescript/user/tracing
+
+$(TRACING)/.complete: tests/tracing/rules.mk | $(TYPESCRIPT_PACKAGE)
+	@echo "  FETCH OpenTelemetry's SDKs into $(@D)"
+	@cluster/install-packages.sh python3-venv
+	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile msgpack opentelemetry-sdk==1.46.2
+	@npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error \
+	    @opentelemetry/api@1.9.1 @opentelemetry/sdk-trace-node@2.12.2
+	@touch $@
+
+check-tracing: all $(TRACING)/.complete
+	@cp tests/tracing/application.mts $(TRACING)/
+	@build/typescript/package/node_modules/.bin/tsc --strict --target es2022 --lib es2022 --module nodenext --skipLibCheck \
+	    --types node --typeRoots build/typescript/package/node_modules/@types $(TRACING)/application.mts
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system:client/python $(TRACING)/bin/python tests/tracing/test_tracing.py $(TESTS)
+
+.PHONY: check-tracing
