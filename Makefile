@@ -267,6 +267,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MODEL) --seeds 4 --steps 40
 	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures
 	@$(POINT_IN_TIME) --points 150
+	@$(MAKE) --no-print-directory system TESTS='--jobs 2 long_tagging'
 	@$(MAKE) --no-print-directory check-timers ARGS='--seeds 3'
 	@$(MAKE) --no-print-directory timer-mutants
 	@$(MAKE) --no-print-directory sim-whole SEEDS=101-200

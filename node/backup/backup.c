@@ -106,6 +106,7 @@ static void answer_failure(struct backup_job *job, struct request *request)
 				     "partial backup was discarded");
 		break;
 	case -EBUSY:
+	case -ERESTART:
 	case -ENODATA:
 		request_answer_retry(request, STATUS_OVERLOADED, "catching_up", message);
 		break;
@@ -155,6 +156,8 @@ static void answer_fetch_failure(struct backup_job *job, struct request *request
 		request_answer_not_found(
 			request, "backup",
 			"the backup was canceled: the data received so far is incomplete");
+	else if (job->status == -ERESTART) /* a retry of this piece would hide the reason */
+		request_answer_not_found(request, "backup", message);
 	else if (job->status == -EBUSY || job->status == -ENODATA)
 		request_answer_retry(request, STATUS_OVERLOADED, "catching_up", message);
 	else if (job->status == -EXDEV)
@@ -535,15 +538,25 @@ static bool has_increment(struct request *request, const struct wanted *wanted)
 	return !request->answered;
 }
 
+/* A batch of tags can end a backup between two of its client's requests. */
+static const char *explain_absence(const struct request *request)
+{
+	const struct backup_job *jobs = request->node->backup->jobs;
+
+	for (const struct backup_job *job = jobs; job < jobs + BACKUP_JOBS; job++)
+		if (job->request == NULL && job->fetched && job->status == -ERESTART &&
+		    strstr(job->path, session_peer_name(request->session)) != NULL)
+			return job->error.message;
+	return "cannot continue the backup: no backup is in progress on this connection; "
+	       "discard the incomplete data and start a new backup";
+}
+
 static struct backup_job *find_idle_job(struct request *request, const struct wanted *wanted)
 {
 	struct backup_job *jobs = request->node->backup->jobs;
 
 	if (wanted->offset > 0) {
-		request_answer_not_found(
-			request, "backup",
-			"cannot continue the backup: no backup is in progress on this connection; "
-			"discard the incomplete data and start a new backup");
+		request_answer_not_found(request, "backup", explain_absence(request));
 		return NULL;
 	}
 	if ((wanted->cluster_id.data != NULL && !is_this_cluster(request, wanted->cluster_id)) ||

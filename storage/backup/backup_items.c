@@ -5,6 +5,7 @@
 #include "base/format/seal.h"
 #include "base/random.h"
 #include "storage/format/hole.h"
+#include "storage/format/reseal.h"
 
 bool backup_item_next(struct span *items, struct backup_item *item)
 {
@@ -49,18 +50,7 @@ void backup_item_append(const struct record_fields *fields, uint64_t version,
 void backup_item_replace(const struct backup_item *item, uint64_t hash_before, struct span record,
 			 struct buffer *into)
 {
-	const int64_t date = seal_date(item->bytes);
-	uint64_t unsalted;
-
-	if (seal_is_emptied(seal_size(item->bytes))) {
-		seal_write_emptied(into, record, item->hash, date);
-		return;
-	}
-	/* Exactly one salt leads to the same running hash (seal.h). */
-	(void)seal_hash(record, 0, hash_before, &unsalted);
-	seal_write_date(into, date);
-	seal_write_salt(into, unsalted ^ item->hash ^ (uint64_t)date);
-	buffer_append_span(into, record);
+	reseal(item->bytes, hash_before, item->hash, record, into);
 }
 
 int backup_items_visit(struct backup_reader *reader, backup_visitor *visit, void *arg,

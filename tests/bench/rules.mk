@@ -74,7 +74,9 @@ bench-clients: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) build/typesc
 # ---- a restore that adds tags ----
 bench-tags: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/tags.py $(ARGS)
-.PHONY: bench-tags
+bench-online-tags: all $(B)/bench/cold_driver
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -u tests/bench/online_tags.py $(ARGS)
+.PHONY: bench-tags bench-online-tags
 
 # ---- a light service beside each heavy load ----
 TYPED_TESTS += tests/system/idle_subscribers.py $(wildcard tests/bench/neighbors/*.py)

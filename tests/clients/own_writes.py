@@ -63,6 +63,12 @@ WRITES = {
         {"do": "snapshot", **NOTE, "version": 2, "data": 2},
     ),
     "snapshot_delete": Write(NOTE, "snapshot_get", NOTE, "NOT_FOUND", "snapshot delete Note-1", "snapshot get Note-1"),
+    "tag_add": Write(
+        {"rules": '[{"field": "data", "prefix": "n:"}]', "until": 1},
+        "count",
+        {"query": [{"tags": ["n:1"]}]},
+        {"count": 1},
+    ),
     "erase": Write(
         {**NOTE, "versions": [2]},
         "read_event",

@@ -40,6 +40,20 @@ class FullDiskTest(DiskCase):
         self.assertNotIn("a majority of the voting nodes no longer", small.log.read_text())
         self.assert_catches_up_with_space(small, roomy)
 
+    def test_a_full_follower_gets_added_tags_once_it_has_space(self) -> None:
+        roomy, small = self.start_cluster()
+        for batch in range(10):
+            sales = [event(data=b'{"u": %d}' % (500 * batch + number)) for number in range(500)]
+            roomy.call("append", stream="Sale-1", events=sales)
+        self.disk.fill(14 * MIB)
+        self.until(small.is_full)
+        result = {"next": 1, "end": False}
+        while not result["end"]:
+            result = roomy.call("tag_add", rules='[{"field": "data.u", "prefix": "u:"}]', **{"from": result["next"]})
+        self.assert_catches_up_with_space(small, roomy)
+        self.assertEqual(small.call("tag_digest", until=5000), roomy.call("tag_digest", until=5000))
+        self.assertEqual(small.call("count", query=[{"tags": ["u:4999"]}])["count"], 1)
+
     def test_a_catch_up_that_does_not_fit_pauses(self) -> None:
         roomy, small = self.start_cluster()
         small.stop()

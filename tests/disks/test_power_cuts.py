@@ -1,6 +1,7 @@
 """Cuts the power of busy nodes, and compares every node with the acknowledged writes."""
 
 import contextlib
+import json
 import os
 import random
 import signal
@@ -136,6 +137,35 @@ class PowerCutTest(VolatileDiskCase):
 
     def test_a_single_node(self) -> None:
         self.check_single_node(CUTS)
+
+    def test_tagging(self) -> None:
+        self.start_cluster("ext4", 3)
+        sales = [event("Sold", b'{"u": %d}' % (number % 7)) for number in range(700)]
+        last = self.nodes[0].call("append", stream="Sale-1", events=sales)["position"]
+        acknowledged: list[int] = []
+
+        def add_tags(prefixes: range) -> None:
+            with contextlib.suppress(*FAILURES):
+                for prefix in prefixes:
+                    rules = json.dumps([{"types": ["Sold"], "field": "data.u", "prefix": f"p{prefix}:"}])
+                    first = last - 699 + prefix % 100 * 7
+                    if self.nodes[0].call_once("tag_add", rules=rules, until=first + 6, **{"from": first})["end"]:
+                        acknowledged.append(prefix)
+
+        for number in range(min(CUTS, 30)):  # each round can add one tag to every event
+            with ThreadPoolExecutor() as pool:
+                tagging = pool.submit(add_tags, range(100 * number, 100 * number + 100))
+                self.cut(self.nodes)
+                tagging.result()
+            self.check_nodes()
+            tags = [[found[-1] for found in self.read_all(node) if found[0] <= last] for node in self.nodes]
+            self.assertTrue(tags[0] == tags[1] == tags[2])
+            wanted = {f"p{prefix}:{value}" for prefix in acknowledged for value in range(7)}
+            self.assertFalse(wanted.difference(*tags[0]))
+        self.assertTrue(acknowledged)
+        for node in self.nodes:
+            node.stop()
+            self.assertTrue(self.succeeds(self.annald, "verify", node.data), self.logs())
 
     def test_a_node_that_does_not_sync_its_log_is_caught(self) -> None:
         self.annald = program("disks/annald")

@@ -30,6 +30,7 @@ SHAPES = {
     "erase": [["positions"], ["ids"], ["stream", "versions"], ["query", "until"]],
     "read_event": [["position"], ["id"], ["stream", "version"]],
     "limit_put": [["token", "subscriptions"], ["token", "events_per_second", "bytes_per_second"]],
+    "tag_add": [["rules", "allow_missed"]],
     "user_put": [["user", "password", "grants"]],
     "group_put": [["group"], ["group", "query", "key", "reset"]],
     "group_ack": [["group", "lease", "positions"], ["group", "lease", "failed"]],
@@ -91,6 +92,9 @@ class Requests:
             return os.path.join(
                 self.cluster.parent, values.choice(["backup", "no/backup", "x" * values.size(255, 4000)])
             )
+        if name == "rules" and values.chance(0.8):
+            field = values.choice(["data", "data[]", "data.a", "metadata.a"])
+            return json.dumps([{"field": field, "prefix": values.choice(["", "added:", "x" * 254])}])
         if schema.get("format") == "uuid":
             return values.choice(values.world.ids) if name == "ids" else values.id()
         return values.text(name, *(schema[key] for key in ("minLength", "maxLength") if key in schema))

@@ -19,7 +19,7 @@ MAY_INCLUDE = {
 TOP = ""
 LINES = {
     "base": [TOP, "settings", "format", "json", "tls"],
-    "storage": ["format", "tables", "decide", "tail", "search", "flush", "read", "store", "gc", "backup", TOP],
+    "storage": ["format", "tags", "tables", "decide", "tail", "search", "flush", "read", "store", "gc", "backup", TOP],
     "raft": ["format", "log", "peer", "guard", "engine", "members", "commit", TOP],
     "node": [
         "core", "net", "request", "access", "leader", "catch_up", "read", "write", "client_state",
@@ -30,7 +30,7 @@ LINES = {
 }  # fmt: skip
 DOORS = {
     "storage": ["storage/*.h", "storage/store/store.h", "storage/gc/expiry.h", "storage/backup/backup.h",
-                "storage/gc/snapshot_expiry.h",
+                "storage/gc/snapshot_expiry.h", "storage/store/store_tag.h", "storage/tags/*.h",
                 "storage/format/*.h", "storage/tables/kv.h",
                 "storage/tables/tables.h", "storage/tables/verify.h"],
     "raft": ["raft/*.h", "raft/engine/libraft.h", "raft/format/endpoint.h", "raft/format/payload.h"],

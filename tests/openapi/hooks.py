@@ -38,6 +38,7 @@ RULES_BEYOND_SCHEMA = {
     "retention_get": "stream",
     "retention_put": "stream",
     "snapshot_put": "|data",
+    "tag_add": "rules",
     "token_make": "token|expires",
     "user_put": "password|grants",
 }

@@ -8,7 +8,7 @@ MUTANT_ANNALD := $(B)/mutant/annald
 $(MUTANT_ANNALD): $(B)/tests/system/mutant/diverging.o $(B)/node/main.o $(B)/version.o $(WITH_node)
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"
-	@$(LINK) -Wl,--wrap=machine_decide -o $@ $^ $(LIBS_node)
+	@$(LINK) -Wl,--wrap=machine_decide,--wrap=tagger_is_event -o $@ $^ $(LIBS_node)
 
 FULL_DISK := $(B)/mutant/full_disk.so
 $(FULL_DISK): $(B)/tests/system/mutant/full_disk.o

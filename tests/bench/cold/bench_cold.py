@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from cold_rows import Result, measure_cluster, measure_store
+from cold_rows import Result, measure_cluster, measure_store, measure_tagging
 from cold_setup import BUILD, ROOT, Options
 
 APPENDS = ["append", "append-tags", "append-ids"]
@@ -17,11 +17,12 @@ OVERLOADS = {"overload-2": 2, "overload-5": 5, "warm-leader-2": 2, "warm-leader-
 STORES = ["postgres", "annal"]
 STORE_COLUMNS = "per_s ratio p50_ms p99_ms failed flush_s reads read_kib writes in_flight late_ms".split()
 CLUSTER_COLUMNS = "offered per_s ratio gap_s elections recover_s p50_ms failed reads in_flight late_ms".split()
+TAGGING_COLUMNS = "offered p50_ms p99_ms max_ms failed".split()
 
 
 def parse_options() -> Options:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    add, rows = parser.add_argument, [*COMPARED, *OVERLOADS]
+    add, rows = parser.add_argument, [*COMPARED, *OVERLOADS, "tag-add"]
     add("--rows", nargs="+", choices=rows, default=rows, metavar="ROW", help="the workloads")
     add("--stores", nargs="+", choices=STORES, default=STORES, help="the stores")
     add("--iops", nargs="+", type=int, default=[3000, 16000], help="the disks; clusters use only the first")
@@ -72,6 +73,11 @@ def overload(options: Options) -> Iterator[tuple[str, Result]]:
         yield f"{options.iops[0]} {row}", result | {"ratio": result["per_s"] / best["per_s"]}
 
 
+def tagging(options: Options) -> Iterator[tuple[str, Result]]:
+    if "tag-add" in options.rows and "annal" in options.stores:
+        yield f"{options.iops[0]} tag-add", measure_tagging(options)
+
+
 def cell(value: float | None) -> str:
     return "" if value is None else f"{value:.0f}" if value >= 100 or isinstance(value, int) else f"{value:.2f}"
 
@@ -81,8 +87,8 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the disks are removed
     options.dir.mkdir(parents=True, exist_ok=True)
     results = {}
-    for columns, rows in ((STORE_COLUMNS, compare(options)), (CLUSTER_COLUMNS, overload(options))):
-        for number, (name, result) in enumerate(rows):
+    for columns, rows in ((STORE_COLUMNS, compare), (CLUSTER_COLUMNS, overload), (TAGGING_COLUMNS, tagging)):
+        for number, (name, result) in enumerate(rows(options)):
             if number == 0:
                 print(f"\n{'IOPS and workload':26}", *(f"{column:>9}" for column in columns))
             print(f"{name:26}", *(f"{cell(result.get(column)):>9}" for column in columns), flush=True)

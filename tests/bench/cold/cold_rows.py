@@ -1,5 +1,6 @@
 """The measurements of the cold-store benchmark. Each starts from a fresh copy of the image."""
 
+import subprocess
 import time
 from contextlib import ExitStack
 from itertools import pairwise
@@ -7,14 +8,17 @@ from itertools import pairwise
 import page_cache
 from cold_annal import Annal
 from cold_postgres import Postgres
-from cold_setup import Call, Options
-from slow_disk import Counts, Limits
+from cold_setup import Call, Options, annal_rpc
+from slow_disk import Counts, Limits, stop_at_exit
 
 Result = dict[str, float]
 
 IN_FLIGHT, REPLAYS, CACHED_READS_PER_SECOND = 64, 4, 20
 WRITERS, WRITER_IN_FLIGHT_MAX = 4, 20000
 NORMAL_SECONDS, RECOVERY_SECONDS_MAX = 0.5, 60
+# These new tags are scattered among the existing ones.
+TAG_RULES = '[{"field": "data.orderId", "prefix": "customer:"}]'
+APPENDS_BESIDE_TAGGING = 200  # per second
 
 
 def limits_of(options: Options, iops: int) -> Limits:
@@ -102,3 +106,27 @@ def measure_cluster(options: Options, rate: float = 0, warm_leader: bool = False
             **latencies(calls),
             **disk_use(counts, len(ends)),
         }
+
+
+def measure_tagging(options: Options) -> Result:
+    """Appends at a steady rate during the first batches of `annal tag add`, on three cold nodes."""
+    with ExitStack() as stack:
+        cluster, seconds, rules = Annal(stack, options, 3), options.overload_seconds, options.dir / "rules.json"
+        rules.write_text(TAG_RULES, encoding="ascii")
+        command = [str(options.bin / "annal"), "--url", cluster.url, "tag", "add", str(rules), "--yes"]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE)
+        stop_at_exit(stack, process)
+        assert process.stdout is not None
+        process.stdout.readline()  # the dry run has ended
+        for node in cluster.nodes:
+            node.cool()
+            node.disk.limit(limits_of(options, options.iops[0]))
+        connection = stack.enter_context(annal_rpc.Connection(cluster.nodes[0].address))
+        stream = {"stream": "$taggings", "consistency": "linearizable"}
+        rate = APPENDS_BESIDE_TAGGING / options.slowdown
+        calls = cluster.drive(options.overload_workload, seconds, WRITER_IN_FLIGHT_MAX, rate)()
+        if process.poll():
+            raise RuntimeError("annal tag add has failed")
+        longest = max(call.ended - call.began for call in calls)
+        print(f"  {connection.call('stream_info', stream)['version']} batches of tags")
+        return {"offered": len(calls) / seconds, "max_ms": 1000 * longest} | latencies(calls)

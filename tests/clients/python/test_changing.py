@@ -38,9 +38,9 @@ def steps_from(heading, until=None):
 
 
 (_, _, FIRST_RELEASE), *EARLIER_STEPS = steps_from("## The example service", "## Enforce a rule")
-RESTORE_STEPS = steps_from("## Enforce a rule", "### If you cannot stop")
-STAND_IN_STEPS = steps_from("### If you cannot stop", "## Replace a read model")
-STEPS = EARLIER_STEPS + RESTORE_STEPS + steps_from("## Replace a read model")
+TAG_STEPS = steps_from("## Enforce a rule", "### Add the tag with a restore")
+RESTORE_STEPS = steps_from("### Add the tag with a restore", "## Replace a read model")
+STEPS = EARLIER_STEPS + TAG_STEPS + steps_from("## Replace a read model")
 
 
 def patched(source, diff):
@@ -169,42 +169,36 @@ class ServiceCase(GuideCase):
         self.assertGreaterEqual(max(bought.values()), 4)
 
 
-class RecipesTest(ServiceCase):
+class ClusterCase(ServiceCase):
     @classmethod
     def setUpClass(cls):
         cls.cluster = Cluster(3, (*STEADY_LEADER, *SMALL_SEGMENTS), secure=True)
         cls.addClassCleanup(cls.cluster.close)
         cls.url = with_long_timeout(cls.cluster.start().url())
 
-    def run_on(self, node, block):
-        places = {"/var/lib/annal": node.data, "/etc/annal/annald.conf": node.conf}
-        for number, member in self.cluster.nodes.items():
-            places |= {f"db{number}:7101": member.peer_address, f"db{number}:7001": member.address}
-        for place, ours in places.items():
-            block = block.replace(place, ours)
-        self.run_commands(block, {"systemctl stop annald": node.stop, "systemctl start annald": node.restart})
+    def check_tagged(self, head):
+        self.assertEqual(self.sell_to_ada("A4", "A5"), [True, False])
+        for node in self.cluster.nodes.values():
+            url = re.sub(r"@[^/?]+", f"@{node.address}", self.url) + "&follow=off"
+            sales = self.connect(url).read(annal.query(tags="customer:ada"), consistency="linearizable")
+            self.assertEqual([sale.data["seat"] for sale in sales], ["A1", "A2", "A3", "A4"])
+        old = sum(sale.position <= head for sale in self.store.read(annal.query(types="SeatSold")))
+        self.until(lambda: self.instances[0].service.sold() > old)
 
+
+class RecipesTest(ClusterCase):
     def test_no_seat_is_sold_twice_and_every_hold_ends_once(self):
         source, limit_from = FIRST_RELEASE, None
         self.start_service(source)
         self.assertEqual(self.sell_to_ada("A1", "A2", "A3"), [True] * 3)
         self.work()
         for text, kind, block in STEPS:
-            if "Stop the service" in text:
-                self.stop_service()
-                self.store.close()
-            if hosts := re.findall(r"`db(\d)`", text):
-                for host in hosts:
-                    self.run_on(self.cluster[int(host)], block)
-            elif kind == "console":
+            if kind == "console":
                 self.run_commands(block)
-            elif "Start the service" in text:
-                self.store = self.connect()
-                limit_from = self.store.head()
-                self.start_service(source := patched(source, block))
-                self.check_restored(limit_from)
             else:
                 self.deploy(source := patched(source, block))
+            if "enforces the limit" in text:
+                self.check_tagged(limit_from := self.store.head())
         for instance in self.instances:
             instance.is_ending.set()
         for customer in (customer for one in self.instances for customer in one.customers):
@@ -219,15 +213,6 @@ class RecipesTest(ServiceCase):
             self.assertEqual(status, {"expiry": (True, None), "revenue": (True, None)})
             instance.stop()
 
-    def check_restored(self, head):
-        self.assertEqual(self.sell_to_ada("A4", "A5"), [True, False])
-        for node in self.cluster.nodes.values():
-            url = re.sub(r"@[^/?]+", f"@{node.address}", self.url) + "&follow=off"
-            sales = self.connect(url).read(annal.query(tags="customer:ada"), consistency="linearizable")
-            self.assertEqual([sale.data["seat"] for sale in sales], ["A1", "A2", "A3", "A4"])
-        old = sum(sale.position <= head for sale in self.store.read(annal.query(types="SeatSold")))
-        self.until(lambda: self.instances[0].service.sold() > old)
-
     def check_holds(self, events):
         by_seat = collections.defaultdict(list)
         for event in events:
@@ -239,21 +224,33 @@ class RecipesTest(ServiceCase):
         self.assertEqual(len({(event.category, event.type) for event in events}), 2 * len(letters))
 
 
-class StandInTest(ServiceCase):
-    def test_the_limit_counts_old_sales_without_an_outage(self):
+class RestoreTest(ClusterCase):
+    def run_on(self, node, block):
+        places = {"/var/lib/annal": node.data, "/etc/annal/annald.conf": node.conf}
+        for number, member in self.cluster.nodes.items():
+            places |= {f"db{number}:7101": member.peer_address, f"db{number}:7001": member.address}
+        for place, ours in places.items():
+            block = block.replace(place, ours)
+        self.run_commands(block, {"systemctl stop annald": node.stop, "systemctl start annald": node.restart})
+
+    def test_the_limit_counts_old_sales_after_a_restore(self):
         source = FIRST_RELEASE
         for step in EARLIER_STEPS:
             source = patched(source, step.block) if step.kind == "diff" else source
         self.start_service(source)
         self.assertEqual(self.sell_to_ada("A1", "A2", "A3"), [True] * 3)
         self.until(self.instances[0].service.sold)
-        add_type, backfill, count_both = (step.block for step in STAND_IN_STEPS)
-        self.deploy(source := patched(patched(source, RESTORE_STEPS[0].block), add_type))
-        for _ in range(2):
-            self.run_commands(backfill)
-        self.deploy(patched(patched(source, RESTORE_STEPS[-1].block), count_both))
+        self.deploy(source := patched(source, TAG_STEPS[0].block))
+        for text, _, block in RESTORE_STEPS:
+            if "Stop the service" in text:
+                self.stop_service()
+                self.store.close()
+            for host in re.findall(r"`db(\d)`", text) or [1]:
+                self.run_on(self.cluster[int(host)], block)
+        self.store = self.connect()
         limit_from = self.store.head()
-        self.assertEqual(self.sell_to_ada("A4", "A5"), [True, False])
+        self.start_service(patched(source, TAG_STEPS[-1].block))
+        self.check_tagged(limit_from)
         self.work()
         self.stop_service()
         self.check_limit(self.store.read(annal.query(types="SeatSold"), consistency="linearizable"), limit_from)

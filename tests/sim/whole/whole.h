@@ -132,6 +132,7 @@ void whole_cold_wrap(const struct kv_operations *memory, struct kv_operations *o
 	X(SNAPSHOT_EXPIRED, "streams of snapshots truncated")                                      \
 	X(SNAPSHOT_READ, "snapshots read")                                                         \
 	X(READ_ERASED, "erased events read")                                                       \
+	X(READ_TAGGED, "events read with an added tag")                                            \
 	X(ERASED_REMOVED, "events erased after their removal")                                     \
 	X(SCRUBBED, "nodes searched after scrubbing")                                              \
 	X(TAG_SCRUBBED, "nodes searched for erased tags")                                          \
@@ -448,6 +449,7 @@ void client_change_snapshot(struct whole_client *client);
 void client_change_checkpoint(struct whole_client *client);
 void client_change_account(struct whole_client *client);
 void client_change_group(struct whole_client *client);
+void client_add_tags(struct whole_client *client);
 void client_erase(struct whole_client *client);
 void client_operate(struct whole_client *client); /* whole_members.c */
 

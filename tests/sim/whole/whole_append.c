@@ -292,7 +292,7 @@ static void refused(struct whole_client *client, uint32_t number, const struct a
 	}
 	if (error->code == ANNAL_CONDITION_FAILED &&
 	    (error->position <= append->query_after || error->position > model.head ||
-	     !model_matches(append->query, append->query_name, error->position, 0)))
+	     !model_may_match(append->query, append->query_name, error->position, 0)))
 		os_violation("append %u was refused for position %" PRIu64
 			     ", which does not meet its condition",
 			     number, error->position);

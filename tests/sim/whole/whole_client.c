@@ -146,6 +146,8 @@ static void change(struct whole_client *client)
 		client_change_account(client);
 	if (os_chance(300))
 		client_change_group(client);
+	if (os_chance(200))
+		client_add_tags(client);
 	os_sleep(os_between(0, whole.limits.change_ns));
 }
 

@@ -66,7 +66,9 @@ static bool may_cover(const struct erase_request *request, uint64_t position)
 	for (uint32_t i = 0; request->by == BY_IDS && i < request->named_count; i++)
 		if (model.records[request->named[i]].event == model.records[position].event)
 			return true;
-	return covers(request, position, request->floor);
+	return covers(request, position, request->floor) ||
+	       (model.records[position].tagged_at > request->floor &&
+		covers(request, position, model.records[position].tagged_at));
 }
 
 /* Below LEVEL_SCOPES an erasure takes only what the leader still has. */
@@ -275,7 +277,7 @@ static void check_response(const struct call *call, const struct erase_request *
 		return;
 	}
 	for (uint64_t position = 1; position <= request->floor; position++)
-		if (must_cover(request, position))
+		if (must_cover(request, position) && covers(request, position, request->floor))
 			os_violation("erase finds nothing to erase, but covers position %" PRIu64,
 				     position);
 }

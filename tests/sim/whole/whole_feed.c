@@ -49,7 +49,9 @@ static uint64_t first_owed(struct whole_feed *feed, uint64_t last)
 	for (; feed->checked < last && feed->checked < model.head; feed->checked++) {
 		uint64_t position = feed->checked + 1;
 
+		/* A subscription does not go back for an event that gains a tag. */
 		if (model.records[position].hidden_at == 0 &&
+		    model_matches(feed->kind, feed->query_name, position, position) &&
 		    model_matches(feed->kind, feed->query_name, position, model.head))
 			return position;
 	}
@@ -72,7 +74,7 @@ void whole_feed_event(struct whole_feed *feed, const struct annal_event *event)
 
 	if (model_check_event(feed->name, event, floor) == NULL)
 		return;
-	if (!model_matches(feed->kind, feed->query_name, event->position, floor))
+	if (!model_may_match(feed->kind, feed->query_name, event->position, floor))
 		os_violation("%s got position %" PRIu64 ", which it did not ask for", feed->name,
 			     event->position);
 	if (event->position <= floor && !model_was_visible(event->position, floor))

@@ -68,17 +68,18 @@ static struct annal_bytes bytes_of(struct span span)
 
 static void check_event(const struct call *call, const struct record *record)
 {
-	const struct annal_bytes tag =
-		bytes_of(record->tag_count > 0 ? record->tags[0] : record->type);
+	struct annal_bytes tags[LIMIT_TAGS];
 	struct annal_event event = {.position = record->position,
 				    .version = record->version,
 				    .created_ns = record->created,
 				    .stream = bytes_of(record->stream),
 				    .type = bytes_of(record->type),
 				    .data = bytes_of(record->data),
-				    .tags = &tag,
+				    .tags = tags,
 				    .tags_count = record->tag_count};
 
+	for (uint32_t i = 0; i < record->tag_count; i++)
+		tags[i] = bytes_of(record->tags[i]);
 	memcpy(event.id, record->id, sizeof event.id);
 	if (model_check_event(os_current()->name, &event, call->floor) == NULL)
 		return;

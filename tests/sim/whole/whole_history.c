@@ -226,6 +226,7 @@ static void take_record(const struct record *record, uint64_t hash, int64_t writ
 		{"$$", document_take_record},
 		{"$retention-", retention_take_record},
 		{"$erasures", erasure_take_record},
+		{"$taggings", tagging_take_record},
 		{"$snapshot-", snapshot_take_record},
 		{"$truncated-$snapshot-", snapshot_take_expiry},
 		{"$checkpoint-", checkpoint_take_record},

@@ -42,6 +42,16 @@ static uint64_t count_erased_later(unsigned kind, uint32_t name, uint64_t head)
 	return count;
 }
 
+static uint64_t count_with_later_tags(unsigned kind, uint32_t name, uint64_t head)
+{
+	uint64_t count = 0;
+
+	for (uint64_t position = 1; position <= head; position++)
+		count += model_may_match(kind, name, position, head) &&
+			 model_is_visible(position, head);
+	return count;
+}
+
 static void get_count(struct whole_client *client, uint32_t stream)
 {
 	unsigned kind = (unsigned)os_between(0, WHOLE_QUERIES - 1);
@@ -54,7 +64,7 @@ static void get_count(struct whole_client *client, uint32_t stream)
 	uint64_t wanted = count_matches(kind, stream, head_of(&call));
 	uint64_t got = field_number(call.result, "count");
 
-	if (got > wanted ||
+	if ((got > wanted && got > count_with_later_tags(kind, stream, head_of(&call))) ||
 	    (got < wanted && wanted - got > count_erased_later(kind, stream, head_of(&call))))
 		call_expect(&call, "count", wanted);
 }

@@ -156,7 +156,9 @@ static size_t fill_data(const struct whole_event *event, bool is_masked, uint8_t
 		model_write_marker(number, at);
 		at = put(at + WHOLE_MARKER_BYTES, span_of_string("\""));
 	}
-	at = put(at, span_of_string(", \"p\":\""));
+	at = put(at, span_of_string(", \"o\":\""));
+	at = put(at, span_of_string(model.streams[event->stream].owner_tag + strlen("owner:")));
+	at = put(at, span_of_string("\", \"p\":\""));
 	at = put(at, span_of(pattern + number % PATTERN_SHIFT, event->size - WHOLE_DATA_BYTES_MIN));
 	return (size_t)(put(at, span_of_string("\"}")) - into);
 }
@@ -297,16 +299,24 @@ static const char *tags_problem(const struct whole_record *record, const struct 
 				uint64_t floor)
 {
 	const char *tag = model_tag_name(record->event);
+	const size_t own = tag != NULL;
+	const size_t least = own + (record->tagged_at != 0 && record->tagged_at <= floor);
 
-	if (event->tags_count == 0)
-		return tag == NULL || record->tags_erased_at != 0
-			       ? NULL
-			       : "lacks a tag that nobody erased";
+	if (event->tags_count == 0 && record->tags_erased_at != 0)
+		return NULL;
+	if (event->tags_count < least)
+		return "lacks a tag that nobody erased";
 	if (record->tags_erased_at != 0 && record->tags_erased_at <= floor)
 		return "has a tag that was erased";
-	return tag != NULL && event->tags_count == 1 && is_text(event->tags[0], tag)
+	if (event->tags_count > own + (record->tagged_at != 0) ||
+	    (tag != NULL && !is_text(event->tags[0], tag)))
+		return "has a tag that nobody appended";
+	if (event->tags_count == own)
+		return NULL;
+	whole_saw(WHOLE_SEEN_READ_TAGGED);
+	return is_text(event->tags[own], model.streams[record->event->stream].owner_tag)
 		       ? NULL
-		       : "has a tag that nobody appended";
+		       : "has gained a wrong tag";
 }
 
 const struct whole_record *model_check_event(const char *who, const struct annal_event *event,

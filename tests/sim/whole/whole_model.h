@@ -90,6 +90,7 @@ struct whole_record {
 	/* The positions of the records that first did this to the event; 0: none did. */
 	uint64_t hidden_at, data_erased_at, tags_erased_at;
 	uint64_t emptied_at, masked_at; /* data_erased_at is the first of these */
+	uint64_t tagged_at; /* it gained the owner tag; this can be one more than the head */
 	/* A count limit applied when it was appended, so it can be delivered until a lifecycle change covers it. */
 	bool is_counted;
 	uint64_t withheld_at;
@@ -171,8 +172,8 @@ bool model_retire_stream(uint32_t stream);
 void model_write_marker(uint32_t number, uint8_t into[WHOLE_MARKER_BYTES]);
 bool model_read_marker(struct span bytes, uint32_t *number);
 /* Writes the data of an event. Returns its size. */
-/* An event's data is {"m":"MARKER", "p":"PATTERN"}, and a mask overwrites the marker. */
-#define WHOLE_DATA_BYTES_MIN (WHOLE_MARKER_BYTES + 16)
+/* An event's data is {"m":"MARKER", "o":"OWNER", "p":"PATTERN"}, and a mask overwrites the marker. */
+#define WHOLE_DATA_BYTES_MIN (WHOLE_MARKER_BYTES + 26)
 #define WHOLE_MASK           "{\"data.m\":null}"
 bool model_read_event_marker(struct span data, uint32_t *number);
 size_t model_fill_data(const struct whole_event *event, uint8_t into[WHOLE_DATA_BYTES]);
@@ -220,6 +221,8 @@ uint32_t model_draw_query_name(unsigned kind);
 const struct annal_query *model_query(unsigned kind, uint32_t name);
 /* Returns whether the event, visible or not, matches with the tags that it has at `head`. */
 bool model_matches(unsigned kind, uint32_t name, uint64_t position, uint64_t head);
+/* The same, but also with a tag that it gains after `head`, which a node may already show. */
+bool model_may_match(unsigned kind, uint32_t name, uint64_t position, uint64_t head);
 /* Returns the set of streams that the query selects by name alone, without types or tags. */
 uint64_t model_whole_streams(unsigned kind, uint32_t name);
 /* Gives the append a condition, often one whose cost is at or next to the limit. */
@@ -239,6 +242,7 @@ void lifecycle_take_record(const struct record *record); /* whole_lifecycle.c */
 void document_take_record(const struct record *record);  /* whole_lifecycle.c */
 void retention_take_record(const struct record *record); /* whole_retention.c */
 void erasure_take_record(const struct record *record);   /* whole_erasure.c */
+void tagging_take_record(const struct record *record);   /* whole_tagging.c */
 void snapshot_take_expiry(const struct record *record);
 void snapshot_take_record(const struct record *record);   /* whole_snapshot.c */
 void checkpoint_take_record(const struct record *record); /* whole_checkpoint.c */

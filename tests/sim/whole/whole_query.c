@@ -136,8 +136,10 @@ static bool has_type(const struct item *item, const struct whole_record *record)
 static bool has_tag(const struct item *item, const struct whole_record *record, uint64_t head)
 {
 	bool erased = record->tags_erased_at != 0 && record->tags_erased_at <= head;
+	bool gained =
+		item->tag == WHOLE_TAG_OWNER && record->tagged_at != 0 && record->tagged_at <= head;
 
-	return item->tag == ANY || (item->tag == record->event->tag && !erased);
+	return item->tag == ANY || ((item->tag == record->event->tag || gained) && !erased);
 }
 
 static bool item_matches(const struct item *item, const struct whole_record *record, uint64_t head)
@@ -155,6 +157,13 @@ bool model_matches(unsigned kind, uint32_t name, uint64_t position, uint64_t hea
 		if (item_matches(&query->items[i], record, head))
 			return true;
 	return false;
+}
+
+bool model_may_match(unsigned kind, uint32_t name, uint64_t position, uint64_t head)
+{
+	/* An event that gains a tag has not been erased until then. */
+	whole_raise(&head, model.records[position].tagged_at);
+	return model_matches(kind, name, position, head);
 }
 
 uint64_t model_whole_streams(unsigned kind, uint32_t name)

@@ -100,7 +100,8 @@ static void check_log_page(const struct annal_read *read, unsigned kind, uint32_
 		bool is_readable = model_matches(kind, name, position, head) &&
 				   model_is_visible(position, head);
 
-		if (is_next && is_readable)
+		if (is_next && model_may_match(kind, name, position, head) &&
+		    model_is_visible(position, head))
 			model_check_event(who, &page->events[taken++], head);
 		else if (is_next)
 			break;

@@ -107,7 +107,8 @@ static uint64_t find_erased_tags(const struct search *search)
 	for (uint64_t position = 1; position <= model.head; position++) {
 		const struct whole_record *record = &model.records[position];
 
-		if (record->event == NULL || record->event->tag != WHOLE_TAG_OWNER)
+		if (record->event == NULL ||
+		    (record->event->tag != WHOLE_TAG_OWNER && record->tagged_at == 0))
 			continue;
 		used |= UINT64_C(1) << record->event->stream;
 		if (!is_scrubbed(search, record->tags_erasure))

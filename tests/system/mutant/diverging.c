@@ -1,13 +1,15 @@
 /*
  * A mutant of annald that decides some appends differently from a correct node, for the tests of divergence detection. It is
- * linked with --wrap=machine_decide, and the name of the stream selects the bug:
+ * linked with --wrap, and the name of the stream selects the bug:
  *
  *   MutantDrops-…     requires that the stream exists, so it rejects a first event that correct nodes store
  *   MutantAdds-…      ignores the expected version, so it stores an event that correct nodes reject
  *   MutantChanges-…   stores the event with another time, so the positions agree and the running hashes do not
+ *   MutantTags-…      gains no tag from tag_add
  */
 #include "storage/decide/machine.h"
 #include "storage/format/command.h"
+#include "storage/tags/tagger.h"
 
 #include <string.h>
 
@@ -45,4 +47,12 @@ int mutant_decide(struct machine *machine, struct span sections, uint8_t *memory
 			created += TIME_SKEW_NS;
 	}
 	return real_decide(machine, sections, memory, created, level, before, decision, error);
+}
+
+bool real_is_event(const struct record *record) __asm__("__real_tagger_is_event");
+bool mutant_is_event(const struct record *record) __asm__("__wrap_tagger_is_event");
+
+bool mutant_is_event(const struct record *record)
+{
+	return real_is_event(record) && !has_prefix(record->stream, "MutantTags-");
 }

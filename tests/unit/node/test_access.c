@@ -112,6 +112,8 @@ static const struct {
 	{"erase", "{}", "----++"},
 	{"erasure_status", "{}", "----++"},
 	{"erasure_list", "{}", "----++"},
+	{"tag_add", "{}", "----++"},
+	{"tag_digest", "{}", "----++"},
 	{"$erased", "{}", "-----+"},
 	{"$diverged", "{}", "-----+"},
 	{"$confirm", "{}", "-----+"},

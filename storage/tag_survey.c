@@ -1,0 +1,188 @@
+#include "storage/tag_survey.h"
+
+#include "base/checksum.h"
+#include "base/clock.h"
+#include "base/format/seal.h"
+#include "base/mp.h"
+#include "storage/backup/backup_items.h"
+#include "storage/store/store_inside.h"
+#include "storage/tags/tally.h"
+
+#include <errno.h>
+#include <sys/param.h>
+
+/* Appends wait while a batch is applied, so every part of its work has a limit. */
+#define BATCH_BYTES        MIB
+#define BATCH_LATER_EVENTS 1000000u
+#define SHORT_LIST_EVENTS  256u /* such a list costs about as much as a new one */
+/* These limit the time for which one request occupies a worker. */
+#define READ_BYTES    (8 * MIB)
+#define READ_MS       500
+#define CHECKSUMS_MAX 16384u
+
+struct walk {
+	struct tag_survey *survey;
+	struct error *error;
+	uint64_t last;
+	int64_t end_ms;
+	bool is_full;
+	struct tagger tagger;
+	struct list_tables tables;
+	struct map tags; /* whose later events are counted */
+	uint64_t later_events;
+};
+
+static int read_page(struct store *store, uint64_t from, struct page *page, struct error *error)
+{
+	const struct read_range range = {.from = from, .limit = 4096, .bytes_max = 64 * KIB};
+
+	buffer_clear(&page->records);
+	return store_read_raw(store, &range, page, error);
+}
+
+/* ---- planning a batch ---- */
+
+/* Adds the events after `position` that have the tag, unless the batch has met the tag before. This also loads its index pages. */
+static int count_later(struct walk *walk, struct span tag, uint64_t position, uint64_t *sum)
+{
+	struct list_cursor cursor;
+	uint64_t earlier = 0;
+
+	if (*map_put(&walk->tags, tag, position) != position)
+		return 0;
+	int rc = list_cursor_open_tables(&cursor, &walk->tables, TABLES_TAGS, tag, false,
+					 walk->error);
+
+	if (rc != 0 || cursor.count <= SHORT_LIST_EVENTS)
+		return rc == -ENOENT ? 0 : rc;
+	rc = list_cursor_rank(&cursor, position, &earlier, walk->error);
+	*sum += cursor.count - earlier;
+	if (cursor.count - earlier > TAG_LATER_EVENTS_MAX)
+		walk->survey->crowded = position;
+	return rc;
+}
+
+/* Takes the event into the batch, or sets is_full. */
+static int try_event(struct walk *walk, const struct record *event, bool is_erased)
+{
+	struct tag_survey *survey = walk->survey;
+	const struct record *tagged = &walk->tagger.tagged;
+	const bool gains = tagger_apply(&walk->tagger, &survey->rules, event, is_erased);
+	uint64_t later = 0;
+	int rc = 0;
+
+	for (uint32_t i = event->tag_count; rc == 0 && i < tagged->tag_count; i++)
+		rc = count_later(walk, tagged->tags[i], event->position, &later);
+	walk->is_full = !survey->is_dry_run && later > 0 && walk->later_events > 0 &&
+			walk->later_events + later > BATCH_LATER_EVENTS;
+	if (rc != 0 || walk->is_full)
+		return rc;
+	walk->later_events += later;
+	survey->tags += tagged->tag_count - event->tag_count;
+	if (gains)
+		tagging_note_had(&survey->had, survey->from, event);
+	tally_event(&survey->report, &walk->tagger);
+	return 0;
+}
+
+static int try_items(struct walk *walk, struct span items)
+{
+	struct tag_survey *survey = walk->survey;
+	struct backup_item item = {0};
+
+	while (!walk->is_full && backup_item_next(&items, &item)) {
+		const bool is_gone = item.is_hole || seal_is_emptied(seal_size(item.bytes));
+		const int rc = !item.is_hole && tagger_is_event(&item.record)
+				       ? try_event(walk, &item.record, is_gone)
+				       : 0;
+
+		if (rc != 0 || walk->is_full)
+			return rc;
+		survey->lacks_events |= is_gone;
+		survey->to = MIN(item.last, walk->last);
+		walk->is_full = survey->to == walk->last || clock_monotonic_ms() > walk->end_ms ||
+				(!survey->is_dry_run && survey->tags >= survey->tags_max);
+	}
+	return 0;
+}
+
+int tag_survey_run(struct tag_survey *survey, struct store *store, struct error *error)
+{
+	const size_t bytes_max = survey->is_dry_run ? READ_BYTES : BATCH_BYTES;
+	struct walk walk = {.survey = survey,
+			    .error = error,
+			    .last = MIN(survey->until, survey->from + TAGGING_POSITIONS_MAX - 1),
+			    .end_ms = clock_monotonic_ms() + READ_MS,
+			    .is_full = survey->from > survey->until};
+	struct page page = {0};
+	int rc = 0;
+
+	survey->to = survey->from - 1;
+	tally_begin(&survey->report, &survey->rules);
+	for (size_t bytes = 0; rc == 0 && !walk.is_full && bytes < bytes_max;
+	     bytes += page.records.size) {
+		struct kv_txn *txn = NULL;
+
+		rc = read_page(store, survey->to + 1, &page, error);
+		if (rc == 0)
+			rc = kv_begin(store->contents.kv, KV_READ, &txn, error);
+		if (rc != 0)
+			break;
+		walk.tables = (struct list_tables){.txn = txn};
+		rc = try_items(&walk, buffer_span(&page.records));
+		list_tables_close(&walk.tables);
+		kv_abort(txn);
+	}
+	buffer_close(&page.records);
+	tagger_close(&walk.tagger);
+	map_close(&walk.tags);
+	return rc;
+}
+
+void tag_survey_close(struct tag_survey *survey)
+{
+	tag_rules_close(&survey->rules);
+	buffer_close(&survey->had);
+	tag_report_close(&survey->report);
+}
+
+/* ---- comparing members ---- */
+
+static uint32_t checksum_of(struct store *store, const struct backup_item *item)
+{
+	const struct record *record = &item->record;
+	uint64_t sum = 0;
+
+	if (item->is_hole || (seal_is_emptied(seal_size(item->bytes)) &&
+			      (record->tag_count == 0 || store_is_hidden(store, item->last))))
+		return 0;
+	for (uint32_t i = 0; i < record->tag_count; i++)
+		sum = checksum64_seeded(record->tags[i].data, record->tags[i].size, sum);
+	return (uint32_t)sum | 1u;
+}
+
+int tag_survey_checksums(struct store *store, uint64_t *next, uint64_t until, struct buffer *into,
+			 struct error *error)
+{
+	const uint64_t head = store_head(store), first = *next;
+	const uint64_t end = MIN(until, head), last = MIN(end, first + CHECKSUMS_MAX - 1);
+	struct buffer sums = {0};
+	struct page page = {0};
+	int rc = 0;
+
+	for (size_t bytes = 0; rc == 0 && *next <= last && bytes < READ_BYTES;
+	     bytes += page.records.size) {
+		struct backup_item item = {0};
+
+		rc = read_page(store, *next, &page, error);
+		for (struct span left = buffer_span(&page.records);
+		     rc == 0 && backup_item_next(&left, &item);)
+			for (; *next <= MIN(item.last, last); ++*next)
+				mp_write_u64(&sums, checksum_of(store, &item));
+	}
+	mp_write_array(into, (uint32_t)(*next - first));
+	buffer_append_span(into, buffer_span(&sums));
+	buffer_close(&sums);
+	buffer_close(&page.records);
+	return rc;
+}
