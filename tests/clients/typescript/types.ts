@@ -125,6 +125,7 @@ export async function timers() {
   const store = connect<Events>();
   const timer = setTimer("Closing-1", new Date());
   await store.append([{ type: "Enrolled", data: { student: "a" } }, timer]);
+  await store.append([...["Closing-1"].map(cancelTimer), cancelTimer("Closing-2", { id: timer.id })]);
   await store.decide({ types: "Closed" }, () => cancelTimer("Closing-1"));
   store.onTimer("Closing", (due) => [{ type: "Closed" }, setTimer(due.stream, new Date(due.data.due))]);
   await fireDueTimers(store, "Closing", new Date());

@@ -231,6 +231,7 @@ class ScopeTest(BackupCase):
             return list(self.call("erase", **request)["remains"].get("unverified_snapshots", []))
 
         by_category = self.erase(categories=["Emptied"])
+        self.assertEqual(by_category["remains"].pop("streams_losing_state"), ["Emptied-1"])
         self.assertEqual((by_category["snapshots"], len(by_category["remains"])), (1, 4))
         self.assertEqual(self.call("load", stream="Emptied-1")["snapshot"], None)
         by_tag = {"query": [{"tags": [TAG]}], "until": self.call("ping")["head"]}
