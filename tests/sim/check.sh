@@ -80,6 +80,7 @@ check_raft() {
 	expect "another seed is another run" other_seed_differs 10001 10002 --nodes 3
 	# These use all cores, so they come last.
 	expect "30 seeds of 3 and of 5 nodes hold" "$sim" --seeds 10001-10030
+	expect "4 seeds hold while stored events gain tags" "$sim" --seeds 10001-10004 --tags
 	expect "a cluster that grows while a disk stalls has one leader" \
 		"$sim" --seeds 33001-33040 --nodes 3 --faults 'grown cluster' --load 1/4
 }

@@ -89,7 +89,7 @@ static bool parse_seconds(const char *text, uint64_t *time_us)
 	return end != text && *end == '\0' && seconds >= 0.001 && seconds <= 300;
 }
 
-enum { KEY_TRACE = 256, KEY_FAULTS, KEY_STRIKES, KEY_LOAD, KEY_NO_READS };
+enum { KEY_TRACE = 256, KEY_FAULTS, KEY_STRIKES, KEY_LOAD, KEY_NO_READS, KEY_TAGS };
 
 static error_t on_argument(int key, char *value, struct argp_state *state)
 {
@@ -127,6 +127,9 @@ static error_t on_argument(int key, char *value, struct argp_state *state)
 			argp_error(state, "\"%s\" is no load, like 1/4", value);
 		form->load = seed_parse_number(state, value + 2, 1, 1000, "as the divisor");
 		return 0;
+	case KEY_TAGS:
+		form->adds_tags = true;
+		return 0;
 	case KEY_NO_READS:
 		form->no_reads = true;
 		return 0;
@@ -143,6 +146,7 @@ static const struct argp_option options[] = {
 	{"strikes", KEY_STRIKES, "N,...", 0, "only these strikes, by their numbers (all)", 1},
 	{"load", KEY_LOAD, "1/N", 0, "a part of the writes (1/1)", 1},
 	{"no-reads", KEY_NO_READS, NULL, 0, "no linearizable reads", 1},
+	{"tags", KEY_TAGS, NULL, 0, "also add tags to stored events", 1},
 	{"trace", KEY_TRACE, NULL, 0, "with --one: print what happens", 1},
 	{0},
 };

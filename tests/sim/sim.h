@@ -168,6 +168,7 @@ struct sim_options {
 	uint64_t kinds;     /* of faults, by number: SIM_KINDS_ALL */
 	unsigned load;      /* one in so many writes: 1 */
 	bool no_reads;      /* no linearizable ones */
+	bool adds_tags;     /* see sim_tagging.c */
 	bool chosen;        /* only these strikes, by number from 1 */
 	uint8_t strikes[SIM_STRIKES / 8];
 	bool trace; /* print each event */
@@ -660,6 +661,8 @@ static inline void sim_see(struct sim *sim, enum sim_seen seen)
 	sim->outcome.seen[seen]++;
 }
 void sim_see_asked(struct sim *sim, const struct sim_append *append);
+void sim_see_refused(struct sim *sim, const struct sim_append *append,
+		     const struct sim_decided *decided);
 /* Before the append is stored, and after that. `epoch`: of its consumer before. */
 void sim_see_begun(struct sim *sim, const struct sim_append *append, uint32_t level);
 void sim_see_stored(struct sim *sim, const struct sim_append *append, uint64_t epoch);

@@ -34,6 +34,8 @@ static void name_stream(unsigned stream, char *text, size_t size)
 	if (stream < SIM_STREAMS)
 		snprintf(text, size, "%s%u%s", before[stream % 8], stream,
 			 stream % 8 == 3 ? "-a" : "");
+	else if (stream == SIM_TAGGINGS)
+		snprintf(text, size, "$taggings");
 	else if (stream >= SIM_DOCUMENTS)
 		snprintf(text, size, "$$%s", sim_stream_name(stream - SIM_DOCUMENTS));
 	else if (stream > SIM_ERASURES)
@@ -71,7 +73,7 @@ const char *sim_type_name(unsigned type)
 		"Opened",     "Changed",           "Moved",       "Closed",
 		"$snapshot",  "$snapshot-deleted", "$checkpoint", "$checkpoint-deleted",
 		"$truncated", "$deleted",          "$undeleted",  "$tombstoned",
-		"$retention", ERASURE_TYPE,        "$metadata"};
+		"$retention", ERASURE_TYPE,        "$metadata",   "$tagged"};
 
 	ASSERT(type < SIM_TYPE_COUNT);
 	return names[type];
@@ -565,6 +567,7 @@ static void encode_event(struct sim *sim, const struct sim_event_asked *event, u
 		.stream = span_of_string(sim_stream_name(event->stream)),
 		.type = span_of_string(sim_type_name(event->type)),
 		.data = span_of(zeros, event->data_bytes),
+		.metadata = span_of_string(sim->options.adds_tags ? "1" : ""),
 	};
 
 	ASSERT(event->data_bytes <= sizeof zeros);
@@ -735,6 +738,8 @@ void sim_append_encode(struct sim *sim, const struct sim_append *append, uint32_
 		command_item_end(into, item);
 		return;
 	}
+	if (append->tagging.id != 0)
+		sim_tagging_encode(sim, &append->tagging, into);
 	query_init(&query);
 	for (unsigned i = 0; i < append->expectation_count; i++) {
 		const struct sim_expectation *asked = &append->expectations[i];

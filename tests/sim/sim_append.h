@@ -18,9 +18,11 @@
 #define SIM_CATEGORIES 4
 #define SIM_ERASURES   (4 * SIM_STREAMS + SIM_CONSUMERS + SIM_CATEGORIES) /* the stream of erasures */
 #define SIM_DOCUMENTS  (SIM_ERASURES + 1 + SIM_STREAMS) /* before it those of truncations */
-#define SIM_NAMES      (SIM_DOCUMENTS + SIM_STREAMS)
+#define SIM_TAGGINGS   (SIM_DOCUMENTS + SIM_STREAMS)
+#define SIM_NAMES      (SIM_TAGGINGS + 1)
 #define SIM_TYPES      4 /* behind them those of system records */
 #define SIM_TAGS       5
+#define SIM_ADDED_TAG  3 /* "user:1" */
 #define SIM_EVENTS     6 /* of one append */
 #define SIM_EXPECTED   8
 #define SIM_ITEMS      3 /* of one command */
@@ -38,6 +40,7 @@ enum sim_type {
 	SIM_TYPE_RETENTION,
 	SIM_TYPE_ERASED,
 	SIM_TYPE_METADATA,
+	SIM_TYPE_TAGGED,
 	SIM_TYPE_COUNT,
 };
 
@@ -99,7 +102,12 @@ struct sim_life {
 	uint64_t prior_id, policy_id;
 };
 
+struct sim_tagging {
+	uint64_t from, to, id;
+};
+
 struct sim_append {
+	struct sim_tagging tagging; /* if it has an ID, the append has nothing else */
 	unsigned event_count, expectation_count, condition_count;
 	struct sim_event_asked events[SIM_EVENTS];
 	struct sim_expectation expectations[SIM_EXPECTED];
@@ -265,6 +273,12 @@ void sim_query_build(const struct sim_query *query, struct query *into);
 void sim_append_encode(struct sim *sim, const struct sim_append *append, uint32_t level,
 		       struct buffer *into);
 
+/* ---- taggings (sim_tagging.c) ---- */
+
+/* Sometimes replaces the only append of a command by a tagging. */
+void sim_draw_tagging(struct sim_node *leader, struct sim_append *append);
+void sim_tagging_encode(struct sim *sim, const struct sim_tagging *asked, struct buffer *into);
+
 /* ---- the model (sim_model.c) ---- */
 
 struct sim_stored {
@@ -272,6 +286,8 @@ struct sim_stored {
 	uint64_t version, id, snapshot_of;
 	int64_t created;
 	uint64_t previous;   /* the position of the stream's previous record; 0: none */
+	bool is_taggable;    /* it has the field from which SIM_ADDED_TAG is derived */
+	uint64_t tagged;     /* by the record at this position; 0: by none */
 	uint64_t superseded; /* by the record at this position; 0: by none */
 	uint64_t
 		erased; /* the same: it has lost its tags from then on, and a snapshot all that it says */

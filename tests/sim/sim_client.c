@@ -195,6 +195,8 @@ static void write_to(struct sim_node *node)
 
 		first = i == 0 ? id : first;
 	}
+	if (count == 1)
+		sim_draw_tagging(node, sim->writes[first].append);
 	uint64_t index = propose(node, first, count);
 
 	for (unsigned i = 0; index == 0 && i < count; i++) {

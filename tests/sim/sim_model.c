@@ -54,7 +54,9 @@ static bool is_in_category(const char *stream, const char *category)
 
 unsigned sim_model_tags(const struct sim_stored *stored, uint64_t head)
 {
-	return stored->erased != 0 && stored->erased <= head ? 0 : stored->tags;
+	unsigned added = stored->tagged != 0 && stored->tagged <= head ? 1u << SIM_ADDED_TAG : 0;
+
+	return stored->erased != 0 && stored->erased <= head ? 0 : stored->tags | added;
 }
 
 static bool item_matches(const struct sim_query_item *item, const struct sim_stored *stored,
@@ -427,11 +429,13 @@ static bool store_all(struct sim_model *model, const struct sim_append *append, 
 	decided->first_position = model->head + 1;
 	for (unsigned i = 0; i < append->event_count; i++) {
 		pass_time(model, time_of(append, i, created, level));
-		store(model, (struct sim_stored){.stream = append->events[i].stream,
-						 .type = append->events[i].type,
-						 .tags = append->events[i].tags,
-						 .id = append->events[i].id,
-						 .snapshot_of = append->events[i].snapshot_of});
+		store(model,
+		      (struct sim_stored){.stream = append->events[i].stream,
+					  .type = append->events[i].type,
+					  .tags = append->events[i].tags,
+					  .is_taggable = append->events[i].stream < SIM_STREAMS,
+					  .id = append->events[i].id,
+					  .snapshot_of = append->events[i].snapshot_of});
 		gone = keep_last(model, append->events[i].stream,
 				 max_count_of(model, append->events[i].stream)) ||
 		       gone;
@@ -692,6 +696,18 @@ static void live_with_records(struct sim *sim, const struct sim_life *life, int6
 	sim_see(sim, SEEN_LIFE_WITH_RECORDS);
 }
 
+static void add_tags(struct sim_model *model, const struct sim_tagging *tagging, int64_t created,
+		     struct sim_decided *decided)
+{
+	pass_time(model, created);
+	decided->created = model->created;
+	decided->first_position = model->head + 1;
+	store_prior(model, SIM_TAGGINGS, SIM_TYPE_TAGGED, tagging->id, decided);
+	for (uint64_t at = tagging->from; at <= tagging->to; at++)
+		if (model->stored[at].is_taggable && model->stored[at].tagged == 0)
+			model->stored[at].tagged = model->head;
+}
+
 static bool is_tombstoned(const struct sim_model *model, const struct sim_append *append,
 			  struct sim_decided *decided)
 {
@@ -728,30 +744,6 @@ static void see_unexpected(struct sim *sim, const struct sim_append *append, uin
 		sim_see(sim, SEEN_WRONG_SEVERAL);
 }
 
-static void see_refused(struct sim *sim, const struct sim_append *append, uint32_t level,
-			const struct sim_decided *decided)
-{
-	if (decided->code == STATUS_WRONG_EXPECTED_VERSION)
-		see_unexpected(sim, append, level);
-	else if (decided->code == STATUS_CONDITION_FAILED)
-		sim_see(sim, SEEN_WRONG_CONDITION);
-	else if (decided->code == STATUS_INVALID_ARGUMENT)
-		sim_see(sim, SEEN_WRONG_BEYOND);
-	else if (decided->code == STATUS_EVENT_ID_CONFLICT && decided->conflict_id == append->alias)
-		sim_see(sim, SEEN_WRONG_ALIAS);
-	else if (decided->code == STATUS_EVENT_ID_CONFLICT)
-		sim_see(sim, decided->conflict_version > 0 ? SEEN_WRONG_ID : SEEN_WRONG_ID_TWICE);
-	else if (decided->code == STATUS_NOT_FOUND)
-		sim_see(sim, SEEN_WRONG_NOT_FOUND);
-	else if (append->checkpoint.claims)
-		sim_see(sim, SEEN_CLAIM_LATE);
-	else if (append->checkpoint.epoch < decided->checkpoint_epoch &&
-		 !append->checkpoint.deleted)
-		sim_see(sim, SEEN_WRONG_EPOCH);
-	else
-		sim_see(sim, SEEN_WRONG_IF_POSITION);
-}
-
 void sim_model_append(struct sim *sim, const struct sim_append *append, int64_t created,
 		      uint32_t level, struct sim_decided *decided)
 {
@@ -760,6 +752,10 @@ void sim_model_append(struct sim *sim, const struct sim_append *append, int64_t 
 	const struct when when = {.level = level, .now = model->created};
 
 	*decided = (struct sim_decided){0};
+	if (append->tagging.id != 0) {
+		add_tags(model, &append->tagging, created, decided);
+		return;
+	}
 	if (append->life.present && level >= 6) {
 		if (append->life.erased_count > 0 && level >= 7)
 			erase(sim, &append->life, created, decided);
@@ -782,8 +778,10 @@ void sim_model_append(struct sim *sim, const struct sim_append *append, int64_t 
 	    is_fenced(model, append, level, decided)) {
 		if (decided->duplicate)
 			sim_see(sim, append->is_part ? SEEN_DUPLICATE_PART : SEEN_DUPLICATE);
+		else if (decided->code == STATUS_WRONG_EXPECTED_VERSION)
+			see_unexpected(sim, append, level);
 		else
-			see_refused(sim, append, level, decided);
+			sim_see_refused(sim, append, decided);
 		return;
 	}
 	if (is_no_further(model, append, level, decided)) {

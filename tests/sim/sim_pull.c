@@ -135,11 +135,14 @@ static int take_page(struct sim_node *node, const struct got *got, uint64_t from
 	if (from <= to)
 		rc = pull_page_cut(&got->answer, from, to, store_head(store), &items, &has_hole,
 				   error);
+	/* Nothing in a record shows that a later one has tagged it. */
+	const bool needs_horizon = has_hole || node->sim->options.adds_tags;
+
 	if (rc == 0)
-		rc = look_at_horizon(node, &got->answer, has_hole);
+		rc = look_at_horizon(node, &got->answer, needs_horizon);
 	if (rc != 0)
 		return rc;
-	if (has_hole)
+	if (needs_horizon)
 		store_ingest_horizon(store, got->answer.horizon);
 	node->sim->outcome.seen[SEEN_PULL_PAGE] += items.size > 0;
 	node->sim->outcome.seen[SEEN_PULL_HOLE] += has_hole;

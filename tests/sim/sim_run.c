@@ -88,6 +88,8 @@ void run_format(const struct range *range, const struct sim_options *options, st
 		add_text(text, " --defect %s", defect_planted());
 	if (options->load > 1)
 		add_text(text, " --load 1/%u", options->load);
+	if (options->adds_tags)
+		add_text(text, " --tags");
 	if (options->no_reads)
 		add_text(text, " --no-reads");
 	add_kinds(text, options->kinds);

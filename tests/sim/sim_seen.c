@@ -75,3 +75,25 @@ void sim_see_stored(struct sim *sim, const struct sim_append *append, uint64_t e
 	if (sim->model.consumers[checkpoint->consumer].holder > 0)
 		sim_see(sim, checkpoint->claims ? SEEN_CLAIM : SEEN_CLAIM_KEPT);
 }
+
+void sim_see_refused(struct sim *sim, const struct sim_append *append,
+		     const struct sim_decided *decided)
+{
+	if (decided->code == STATUS_CONDITION_FAILED)
+		sim_see(sim, SEEN_WRONG_CONDITION);
+	else if (decided->code == STATUS_INVALID_ARGUMENT)
+		sim_see(sim, SEEN_WRONG_BEYOND);
+	else if (decided->code == STATUS_EVENT_ID_CONFLICT && decided->conflict_id == append->alias)
+		sim_see(sim, SEEN_WRONG_ALIAS);
+	else if (decided->code == STATUS_EVENT_ID_CONFLICT)
+		sim_see(sim, decided->conflict_version > 0 ? SEEN_WRONG_ID : SEEN_WRONG_ID_TWICE);
+	else if (decided->code == STATUS_NOT_FOUND)
+		sim_see(sim, SEEN_WRONG_NOT_FOUND);
+	else if (append->checkpoint.claims)
+		sim_see(sim, SEEN_CLAIM_LATE);
+	else if (append->checkpoint.epoch < decided->checkpoint_epoch &&
+		 !append->checkpoint.deleted)
+		sim_see(sim, SEEN_WRONG_EPOCH);
+	else
+		sim_see(sim, SEEN_WRONG_IF_POSITION);
+}

@@ -233,6 +233,15 @@ static void failed(struct sim_node *node, const char *what, const struct error *
 			      error->message);
 }
 
+/* After a crash, a store can have the tags of a tagging whose record it has not replayed yet. */
+static bool has_later_tags(struct sim_node *node)
+{
+	struct store_status status;
+
+	store_get_status(node->store.store, &status);
+	return node->sim->options.adds_tags && status.horizon == status.head + 1;
+}
+
 void sim_verify_query(struct sim_node *node)
 {
 	struct sim *sim = node->sim;
@@ -246,7 +255,7 @@ void sim_verify_query(struct sim_node *node)
 
 	sim_draw_query(sim, &asked);
 	range.backward = sim_chance(sim, 500);
-	if (head == 0)
+	if (head == 0 || has_later_tags(node))
 		return;
 	range.from = sim_between(sim, 1, head);
 	query_init(&query);
@@ -506,6 +515,7 @@ void sim_verify_answers(struct sim *sim)
 			sim_violation(sim, "acknowledged write %" PRIu64 " is lost", i);
 		const struct sim_life *life = &write->append->life;
 
+		told[write->append->tagging.id] = write->proposed ? what : ID_ABSENT;
 		if (life->present) /* its records are no events of a client */
 			told[life->id] = told[life->prior_id] = told[life->policy_id] = ID_UNKNOWN;
 		for (unsigned j = 0; write->proposed && j < write->append->event_count; j++) {
