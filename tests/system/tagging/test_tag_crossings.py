@@ -62,6 +62,20 @@ class OneNodeTest(TagCase):
         for node in self.node, self.restored(follower.directory)[0]:
             self.assertEqual([found[TAGS] for found in read(node)], [[], ["u:1"], ["u:1"]])
 
+    def test_an_erasure_by_an_added_tag_gives_the_same_warnings_as_by_the_stream(self):
+        sell(self.node, "S-1", 3)
+        ask(self.node, "snapshot_put", stream="S-1", version=3, data=b"state")
+        ask(self.node, "stream_truncate", stream="S-1", before=3)
+        ask(self.node, "append", stream="S-1", events=[event("A", b'{"u": 1, "name": "Anna"}')])
+        add_batches(self.node)
+        mask = {"fields": ["mask"], "replacement": b'{"data.name":0}', "until": head(self.node)}
+        by_tag, by_stream = (
+            ask(self.node, "erase", query=query, dry_run=True, **mask)["remains"]
+            for query in (by("u:1"), [{"streams": ["S-1"]}])
+        )
+        self.assertEqual(by_tag, by_stream)
+        self.assertTrue(by_tag["unmatched"] and by_tag["streams_losing_state"])
+
     def start_backup(self):
         """Returns a backup that stalls before the events that RULE covers, and its first bytes."""
         pad(self.node, 400)
