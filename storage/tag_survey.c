@@ -117,8 +117,7 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 	struct page page = {0};
 	int rc = 0;
 
-	survey->to = survey->from - 1;
-	tally_begin(&survey->report, &survey->rules);
+	tag_survey_clear(survey);
 	for (size_t bytes = 0; rc == 0 && !walk.is_full && bytes < bytes_max;
 	     bytes += page.records.size) {
 		struct kv_txn *txn = NULL;
@@ -137,6 +136,17 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 	tagger_close(&walk.tagger);
 	map_close(&walk.tags);
 	return rc;
+}
+
+void tag_survey_clear(struct tag_survey *survey)
+{
+	survey->to = survey->from - 1;
+	survey->tags = survey->crowded = 0;
+	survey->lacks_events = false;
+	buffer_clear(&survey->had);
+	tag_report_close(&survey->report);
+	survey->report = (struct tag_report){0};
+	tally_begin(&survey->report, &survey->rules);
 }
 
 void tag_survey_close(struct tag_survey *survey)

@@ -27,6 +27,8 @@ struct tag_survey {
 
 /* Tries the rules until the batch is full. It covers at least one position, unless `from` is after `until`. */
 int tag_survey_run(struct tag_survey *survey, struct store *store, struct error *error);
+/* Makes the output that of a batch without any position. */
+void tag_survey_clear(struct tag_survey *survey);
 void tag_survey_close(struct tag_survey *survey);
 
 /*
