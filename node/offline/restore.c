@@ -160,6 +160,12 @@ static void report_contents(const struct restore *restore)
 	const struct buffer *accounts = &restore->survey.accounts.report;
 
 	fflush(stdout);
+	if (restore->survey.is_tagged_later && restore->survey.missed > 0)
+		fprintf(stderr, "annald: warning: tags were added after the restore point. An "
+				"erasure by such a "
+				"tag misses the events that the cluster had already "
+				"garbage-collected. Add the "
+				"tags again, and repeat those erasures\n");
 	print_unverified(restore);
 	warn_of_age_limits(restore);
 	if (accounts->size > 0)

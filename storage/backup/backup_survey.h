@@ -47,7 +47,8 @@ struct backup_survey {
 	const struct backup_entry *unreadable; /* the file of a plan at which a read has failed */
 	uint32_t missed;                       /* erasures after the restore point */
 	struct later_accounts accounts;
-	bool knows_accounts; /* no later change to an account can be in a missing file */
+	bool knows_accounts;  /* no later change to an account can be in a missing file */
+	bool is_tagged_later; /* events were tagged after the restore point */
 	bool has_accounts, has_audit;
 	struct map policy_ages, policy_positions; /* of each retention stream's last record */
 };
