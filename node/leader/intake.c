@@ -498,6 +498,7 @@ void intake_charge(struct intake *intake, struct intake_ticket *ticket,
 void intake_settle(struct intake *intake, struct intake_ticket *ticket,
 		   const struct request *request, uint64_t condition_ns)
 {
+	refresh_budget(intake);
 	write_budget_settle(&intake->budget, &ticket->share->costs, &ticket->charge, condition_ns);
 	request->activity->used.conditions += ticket->charge.kind != CONDITION_NONE;
 	request->activity->used.condition_ns += condition_ns;

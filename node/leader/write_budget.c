@@ -5,8 +5,9 @@
 #define FREE_BYTES (8 * KIB) /* may always be in flight, so that cold lookups can run in parallel */
 /* A scan is assumed to be as long as the limits allow, until its account has shown otherwise. */
 #define SCAN_ASSUMED_NS 5e6
-#define SCAN_NS_MIN     100000u
+#define SCAN_NS_MIN     200000u
 #define TRUSTED_SCANS   4
+#define KEPT_SCANS      12    /* the weight of earlier bursts */
 #define SHORT_SCAN      1024u /* positions */
 #define PACE_MIN        (8 * KIB)
 #define PACE_BURST_MS   20
@@ -100,6 +101,19 @@ static enum condition_kind classify(struct span item, uint64_t head)
 	return kind;
 }
 
+/* A new burst may have other queries than the last one, so it starts slowly again. */
+static void begin_scan(const struct write_budget *budget, struct condition_costs *costs)
+{
+	struct recent_cost *cost = &costs->of[CONDITION_MAY_SCAN];
+	uint64_t idle_ns = (budget->now_ms - costs->scanned_ms) * 1000000;
+
+	if (costs->scans++ > 0 || idle_ns < write_budget_window_ns(budget) / 4 ||
+	    cost->amount <= KEPT_SCANS)
+		return;
+	cost->ns *= KEPT_SCANS / cost->amount;
+	cost->amount = KEPT_SCANS;
+}
+
 struct write_charge write_budget_charge(struct write_budget *budget, struct condition_costs *costs,
 					struct span item, uint64_t head)
 {
@@ -107,6 +121,8 @@ struct write_charge write_budget_charge(struct write_budget *budget, struct cond
 		.bytes = item.size, .proposed_ms = budget->now_ms, .kind = classify(item, head)};
 	bool scans = charge.kind == CONDITION_MAY_SCAN;
 
+	if (scans)
+		begin_scan(budget, costs);
 	if (charge.kind != CONDITION_NONE)
 		charge.condition_ns =
 			(uint64_t)recent_cost_expect(&costs->of[charge.kind], budget->now_ms,
@@ -130,6 +146,10 @@ void write_budget_settle(struct write_budget *budget, struct condition_costs *co
 	budget->latency_ms += more_ms > 0 ? more_ms : more_ms / 256;
 	budget->bytes -= charge->bytes;
 	budget->condition_ns -= charge->condition_ns;
+	if (charge->kind == CONDITION_MAY_SCAN) {
+		costs->scans--;
+		costs->scanned_ms = budget->now_ms;
+	}
 	if (charge->kind != CONDITION_NONE && condition_ns > 0)
 		recent_cost_add(&costs->of[charge->kind], budget->now_ms, condition_ns, 1);
 }

@@ -20,6 +20,8 @@ enum condition_kind { CONDITION_LOOKS_UP, CONDITION_MAY_SCAN, CONDITION_NONE };
 /* What one account's conditions cost. It starts zeroed. */
 struct condition_costs {
 	struct recent_cost of[CONDITION_NONE];
+	uint32_t scans;      /* in flight */
+	uint64_t scanned_ms; /* when the last one ended */
 };
 
 /* What a write in flight has taken from the budget. */

@@ -251,6 +251,21 @@ static void only_conditions_that_can_scan_start_slowly(void **state)
 	assert_in_range(whole.proposal_count - 4000 - heavy->results[STORED], 1, 16);
 }
 
+static void cheap_scans_do_not_vouch_for_the_next_burst(void **state)
+{
+	(void)state;
+	whole.load.byte_ns = 0;
+	heavy->extra = SCAN;
+	run.append_us = 1;
+	for (uint32_t sent = 1100; sent <= 2200; sent += 1100) {
+		send_appends(heavy, 1100, 2500);
+		pass(100);
+		assert_int_equal(heavy->results[STORED], sent);
+	}
+	send_appends(heavy, 1000, 2500);
+	assert_in_range(whole.proposal_count - 2200, 1, 48);
+}
+
 static void nothing_starts_for_a_client_that_has_gone(void **state)
 {
 	(void)state;
@@ -321,6 +336,7 @@ int main(void)
 		TEST(an_account_gains_nothing_from_more_connections),
 		TEST(a_burst_that_outlasts_one_attempt_is_stored_in_order),
 		TEST(only_conditions_that_can_scan_start_slowly),
+		TEST(cheap_scans_do_not_vouch_for_the_next_burst),
 		TEST(nothing_starts_for_a_client_that_has_gone),
 		TEST(a_client_that_closes_its_sending_half_gets_every_result),
 		TEST(a_waiting_append_is_not_proposed_in_a_later_term),
