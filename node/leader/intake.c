@@ -17,9 +17,10 @@
 #define TICKS_PER_WINDOW 4u
 #define TURN_NS_MIN      2000u /* about what the loop spends on any request */
 #define SHARE_KEPT_MS    5000u
-#define SHARES_SEARCHED  64u /* for a small write */
+#define SHEDS_MS         3000 /* after a line's last late request */
+#define SHARES_SEARCHED  64u  /* for a small write */
 
-/* The start of a share or a line. The numbers are those of an account, a session, and a forwarding node's session. */
+/* The start of a share, line or place. The numbers are those of an account, a session, and a forwarding node's session. */
 struct keyed {
 	struct hash_table_link link;
 	struct key {
@@ -31,9 +32,19 @@ struct waiter {
 	struct intake *intake;
 	struct request *request; /* one reference */
 	void (*here)(struct request *request);
-	struct line *line; /* NULL: it only waits for its deadline */
+	struct line *line;   /* NULL: it only waits for its deadline */
+	struct place *place; /* NULL until an attempt has timed out */
 	bool is_read_ahead;
 	TAILQ_ENTRY(waiter) in_line;
+};
+
+/* Where the retry of an append belongs. Its key has the account, and a hash of the first ID as the session. */
+struct place {
+	struct keyed keyed;
+	struct waiter *
+		waiter; /* NULL: the append has had its turn, so the retry only fetches its result */
+	int64_t ends_ms; /* when the client gives up */
+	TAILQ_ENTRY(place) in_served;
 };
 
 /* The waiting requests of one client connection. It exists while there are any. */
@@ -42,16 +53,14 @@ struct line {
 	struct write_share *share;
 	TAILQ_HEAD(, waiter) waiters;
 	TAILQ_ENTRY(line) in_share;
-	int64_t served_ms,
-		late_ms;        /* when a request last had its turn, and when one was last late */
-	int64_t keeps_until_ms; /* late appends keep their place until then */
+	int64_t served_ms; /* when a request last had its turn */
+	int64_t sheds_until_ms;
 };
 
 struct write_share {
 	struct keyed keyed;
 	struct condition_costs costs;
-	uint64_t condition_ns; /* of its last write */
-	uint64_t due_ns;       /* in virtual time */
+	uint64_t due_ns; /* in virtual time */
 	uint64_t used_ms;
 	uint32_t waiting, in_flight;
 	TAILQ_HEAD(, line) lines;
@@ -62,7 +71,8 @@ struct intake {
 	struct node *node;
 	struct write_budget budget;
 	struct intake_stats stats;
-	struct hash_table shares, lines;
+	struct hash_table shares, lines, places;
+	TAILQ_HEAD(, place) served;
 	TAILQ_HEAD(share_list, write_share) turns; /* those that have lines, by due_ns */
 	struct share_list all;                     /* the last used comes last */
 	uint32_t turn_count, read_ahead;
@@ -182,12 +192,33 @@ static struct waiter *first_of(const struct write_share *share)
 	return TAILQ_FIRST(&TAILQ_FIRST(&share->lines)->waiters);
 }
 
+static void free_place(struct intake *intake, struct place *place)
+{
+	hash_table_remove(&intake->places, &place->keyed.link);
+	memory_free(place);
+}
+
+static void forget_served(struct intake *intake, int64_t now_ms)
+{
+	for (struct place *place = TAILQ_FIRST(&intake->served), *next;
+	     place != NULL &&
+	     (place->ends_ms < now_ms || intake->places.count > 2 * INTAKE_READ_AHEAD);
+	     place = next) {
+		next = TAILQ_NEXT(place, in_served);
+		TAILQ_REMOVE(&intake->served, place, in_served);
+		free_place(intake, place);
+	}
+}
+
 static void leave_line(struct waiter *waiter)
 {
 	struct intake *intake = waiter->intake;
 	struct line *line = waiter->line;
 	struct write_share *share = line->share;
 
+	if (waiter->place != NULL)
+		free_place(intake, waiter->place);
+	waiter->place = NULL;
 	waiter->line = NULL;
 	waiter->request->activity->writes_waiting--;
 	intake->stats.waiting--;
@@ -234,36 +265,42 @@ static bool is_late(const struct intake *intake, const struct request *request)
 	       (double)left_ms < intake->budget.latency_ms * 1.5 + WRITE_WINDOW_MS;
 }
 
-static int64_t waiting_work_ms(const struct intake *intake)
+static struct key place_of(const struct request *request)
 {
-	uint64_t ns = write_budget_bytes_ns(&intake->budget, intake->waiting_bytes);
-	const struct write_share *share;
-
-	TAILQ_FOREACH (share, &intake->turns, in_turns)
-		ns += share->waiting * share->condition_ns;
-	return (int64_t)(ns / 1000000);
+	return (struct key){.account = request->activity->number,
+			    .session = hash_table_hash(forward_first_id(&request->arguments))};
 }
 
-/* Returns whether the line continues in order although this request is late. Its first late request decides that. */
+/* The libraries are strict, and retry an append whose events have IDs. */
+static bool is_retried(const struct request *request)
+{
+	return request->method->handle == method_append && request->arguments.strict &&
+	       forward_has_ids(&request->arguments);
+}
+
+/* Returns whether a late request stays in its line. No estimate can tell a brief slowdown from a lasting one, so none is used. */
 static bool keeps_order(struct waiter *waiter)
 {
-	int64_t now_ms = clock_monotonic_ms(), timeout_ms = timeout_ms_of(waiter->request);
+	const struct request *request = waiter->request;
+	int64_t now_ms = clock_monotonic_ms(), timeout_ms = timeout_ms_of(request);
+	int64_t ends_ms = waiter->place != NULL ? waiter->place->ends_ms
+						: request->deadline.at_ms + timeout_ms;
+	struct intake *intake = waiter->intake;
 	struct line *line = waiter->line;
 
-	if (!waiter->request->answered &&
-	    (line->late_ms == 0 || now_ms - line->late_ms > timeout_ms) &&
-	    waiter->intake->waiting_bytes < LIMIT_PROPOSE_QUEUE_BYTES &&
-	    waiting_work_ms(waiter->intake) < timeout_ms)
-		line->keeps_until_ms = waiter->request->deadline.at_ms + timeout_ms;
-	line->late_ms = now_ms;
-	return now_ms < line->keeps_until_ms;
-}
-
-/* Only a retry with the same IDs can find out what became of an append. */
-static bool may_outlive_deadline(const struct request *request)
-{
-	return !request->answered && request->method->handle == method_append &&
-	       forward_has_ids(&request->arguments);
+	if (!waiter->is_read_ahead || !is_retried(request))
+		return false;
+	if (now_ms < line->sheds_until_ms || now_ms > ends_ms ||
+	    intake->waiting_bytes > LIMIT_PROPOSE_QUEUE_BYTES) {
+		line->sheds_until_ms = now_ms + SHEDS_MS;
+		return false;
+	}
+	if (waiter->place == NULL) {
+		waiter->place = add(&intake->places, place_of(request), sizeof *waiter->place);
+		waiter->place->waiter = waiter;
+		waiter->place->ends_ms = ends_ms;
+	}
+	return true;
 }
 
 /* The deadline has come, or the session has gone. */
@@ -271,7 +308,7 @@ static void on_ended(struct request *request)
 {
 	struct waiter *waiter = request->handler;
 
-	if (waiter->line != NULL && may_outlive_deadline(request) && keeps_order(waiter)) {
+	if (waiter->line != NULL && !request->answered && keeps_order(waiter)) {
 		request_answer_unknown(request);
 		return;
 	}
@@ -307,13 +344,14 @@ static void serve(struct intake *intake, struct write_share *share)
 	int64_t now_ms = clock_monotonic_ms();
 
 	if (is_late(intake, request) && !keeps_order(waiter)) {
+		intake->stats.expired += request->answered;
 		if (request->answered)
 			request_release(end_wait(waiter));
 		else
 			leave_line(waiter); /* an earlier response would only invite a retry */
 		return;
 	}
-	if (now_ms >= request->deadline.at_ms && may_outlive_deadline(request))
+	if (now_ms >= request->deadline.at_ms && waiter->place != NULL)
 		request_answer_unknown(request); /* as on_ended is about to */
 	/* A client that keeps accepting responses has closed only its sending half. */
 	if (request->input_ended_ms != 0 && request->input_ended_ms < line->served_ms)
@@ -323,6 +361,11 @@ static void serve(struct intake *intake, struct write_share *share)
 
 	if (!is_stale)
 		line->served_ms = now_ms;
+	if (!is_stale && waiter->place != NULL) {
+		TAILQ_INSERT_TAIL(&intake->served, waiter->place, in_served);
+		waiter->place->waiter = NULL;
+		waiter->place = NULL;
+	}
 	TAILQ_REMOVE(&share->lines, line, in_share);
 	TAILQ_INSERT_TAIL(&share->lines, line, in_share);
 	if (intake->virtual_ns < share->due_ns && share == TAILQ_FIRST(&intake->turns))
@@ -381,6 +424,7 @@ static void on_tick(uv_timer_t *timer)
 	struct write_share *share;
 
 	check_leadership(intake);
+	forget_served(intake, TAILQ_EMPTY(&intake->turns) ? INT64_MAX : clock_monotonic_ms());
 	if (TAILQ_EMPTY(&intake->turns)) {
 		uv_timer_stop(timer);
 		return;
@@ -454,6 +498,36 @@ static void begin_wait(struct intake *intake, struct line *line, struct request 
 	uv_timer_start(&intake->timer, on_tick, 1, TICK_MS);
 }
 
+/* Takes the request if it is the retry of an append that has kept its place. */
+static bool takes_place(struct intake *intake, struct request *request,
+			void (*here)(struct request *request))
+{
+	struct place *place = intake->places.count > 0 && is_retried(request)
+				      ? find(&intake->places, place_of(request))
+				      : NULL;
+
+	if (place == NULL)
+		return false;
+	struct waiter *earlier = place->waiter;
+
+	if (earlier == NULL) {
+		TAILQ_REMOVE(&intake->served, place, in_served);
+		free_place(intake, place);
+		here(request);
+		return true;
+	}
+	if (!earlier->request->answered)
+		return false;
+	begin_wait(intake, earlier->line, request, here);
+	place->waiter = request->handler;
+	place->waiter->place = place;
+	TAILQ_REMOVE(&earlier->line->waiters, place->waiter, in_line);
+	TAILQ_INSERT_BEFORE(earlier, place->waiter, in_line);
+	earlier->place = NULL;
+	request_release(end_wait(earlier));
+	return true;
+}
+
 void intake_enter(struct intake *intake, struct request *request,
 		  void (*here)(struct request *request))
 {
@@ -465,6 +539,8 @@ void intake_enter(struct intake *intake, struct request *request,
 		return;
 	}
 	check_leadership(intake);
+	if (takes_place(intake, request, here))
+		return;
 	struct line *line = find(&intake->lines, connection_of(request));
 
 	if (line != NULL ||
@@ -483,10 +559,10 @@ void intake_charge(struct intake *intake, struct intake_ticket *ticket,
 	ticket->charge = write_budget_charge(&intake->budget, &share->costs, item,
 					     store_head(intake->node->store));
 	share->in_flight++;
-	share->condition_ns = ticket->charge.condition_ns;
 	if (intake->turn_count == 0)
 		return;
-	uint64_t ns = write_budget_bytes_ns(&intake->budget, item.size) + share->condition_ns;
+	uint64_t ns =
+		write_budget_bytes_ns(&intake->budget, item.size) + ticket->charge.condition_ns;
 
 	reschedule(intake, share, ns);
 	intake->charged_ns += ns;
@@ -512,6 +588,7 @@ struct intake *intake_new(struct node *node)
 	intake->node = node;
 	TAILQ_INIT(&intake->turns);
 	TAILQ_INIT(&intake->all);
+	TAILQ_INIT(&intake->served);
 	uv_timer_init(node->loop, &intake->timer);
 	intake->timer.data = intake;
 	return intake;
@@ -522,6 +599,8 @@ void intake_free(struct intake *intake)
 	forget_shares(intake, UINT64_MAX);
 	hash_table_close(&intake->shares);
 	hash_table_close(&intake->lines);
+	forget_served(intake, INT64_MAX);
+	hash_table_close(&intake->places);
 	node_free_with_timer(intake, &intake->timer);
 }
 

@@ -10,8 +10,9 @@
  * Accounts get equal time, and so do anonymous connections. An account's lines alternate. A line keeps the order of all requests
  * for the leader, except for renewals of claims and leases, changes of accounts, and methods that are unordered anyway.
  *
- * The client libraries retry an append after half of their timeout, and the retry would be stored after later appends. So if
- * everything that waits can be done within one more timeout, a late append keeps its place, and its outcome is "unknown".
+ * The client libraries retry an append after half of their timeout, and the retry would be stored after later appends. So their
+ * append keeps its place for one more timeout, with the outcome "unknown", and a retry takes over that place. Once even that time
+ * has not sufficed, a call has failed and the overload is lasting: the line then sheds its late requests, until it has none.
  *
  * Loop thread.
  */

@@ -9,6 +9,8 @@
 
 #define APPENDS_MAX 30000u
 #define APPEND_US   2000 /* so 500 per second */
+#define CALL_MS     5000
+#define BACKOFF_MS  50
 #define ITEM_BYTES  100
 #define SCAN        ", condition: {fail_if: [{stream_prefix: 'x'}]}"
 #define UNIQUE      ", condition: {fail_if: [{tags: ['x']}]}"
@@ -19,6 +21,8 @@ struct writer {
 	struct fake_client client;
 	struct writer *through; /* the node that forwards its appends, or NULL */
 	const char *extra;
+	bool retries; /* like the libraries: each attempt gets half of what is left of CALL_MS */
+	bool may_reorder;
 	uint32_t last_stored, results[RESULTS];
 	int64_t slowest_ms;
 };
@@ -29,11 +33,11 @@ static struct {
 	struct writer writers[8];
 	struct {
 		struct writer *writer;
-		int64_t sent_ms;
+		int64_t sent_ms, retry_ms;
 		enum result result;
-		bool is_stored;
+		bool is_stored, was_unknown;
 	} appends[APPENDS_MAX];
-	uint32_t count;
+	uint32_t count, retries[APPENDS_MAX], retries_begun, retries_sent;
 	int64_t append_us, idle_us;
 } run;
 static struct writer *const heavy = &run.writers[0], *const light = &run.writers[1];
@@ -49,21 +53,42 @@ int virtual_clock(clockid_t clock, struct timespec *time)
 	return 0;
 }
 
-static void send_appends(struct writer *writer, uint32_t count, int timeout_ms)
+static void send_attempt(uint32_t number, int timeout_ms)
 {
-	while (count-- > 0) {
-		char message[400];
-		uint32_t number = ++run.count;
+	struct writer *writer = run.appends[number].writer;
+	char message[400];
 
-		assert_true(number < APPENDS_MAX);
-		run.appends[number].writer = writer;
-		run.appends[number].sent_ms = now_ms;
+	if (writer->retries)
 		snprintf(message, sizeof message,
 			 "[0, %u, 'append', [{stream: 's', strict: true, timeout_ms: %d, events: "
 			 "[{type: 'T', data: '', id: '00000000-0000-7000-8000-%012u'}]%s}]]",
 			 number, timeout_ms, number, writer->extra);
-		fake_client_send(&(writer->through != NULL ? writer->through : writer)->client,
-				 message);
+	else
+		snprintf(message, sizeof message,
+			 "[0, %u, 'append', [{stream: 's', strict: true, timeout_ms: %d, events: "
+			 "[{type: 'T', data: ''}]%s}]]",
+			 number, timeout_ms, writer->extra);
+	fake_client_send(&(writer->through != NULL ? writer->through : writer)->client, message);
+}
+
+static void send_appends(struct writer *writer, uint32_t count, int timeout_ms)
+{
+	while (count-- > 0) {
+		assert_true(++run.count < APPENDS_MAX);
+		run.appends[run.count].writer = writer;
+		run.appends[run.count].sent_ms = now_ms;
+		send_attempt(run.count, timeout_ms);
+	}
+}
+
+static void send_retries(void)
+{
+	for (; run.retries_sent < run.retries_begun; run.retries_sent++) {
+		uint32_t number = run.retries[run.retries_sent % APPENDS_MAX];
+
+		if (run.appends[number].retry_ms > now_ms)
+			return;
+		send_attempt(number, (int)(run.appends[number].sent_ms + CALL_MS - now_ms) / 2);
 	}
 }
 
@@ -79,8 +104,12 @@ static void apply_for_a_millisecond(void)
 		whole.proposals = proposal->next;
 		if (whole.proposals == NULL)
 			whole.proposals_last = &whole.proposals;
-		assert_true(number > writer->last_stored);
-		writer->last_stored = number;
+		if (run.appends[number].is_stored) {
+			run.idle_us += run.append_us; /* a duplicate is cheap */
+		} else {
+			assert_true(number > writer->last_stored || writer->may_reorder);
+			writer->last_stored = number;
+		}
 		run.appends[number].is_stored = true;
 		whole_node_apply(&whole, proposal);
 		proposal->condition_ns = (uint64_t)run.append_us * 1000;
@@ -105,6 +134,13 @@ static void take_responses(struct fake_client *client)
 			result = mp_equals(mp_get(mp_at(response, 2), "outcome"), "none") ? NONE
 											  : UNKNOWN;
 		assert_true(result != NO_LEADER || mp_equals(code, "NO_LEADER"));
+		run.appends[number].was_unknown |= result == UNKNOWN;
+		if (writer->retries && result != STORED &&
+		    now_ms + 2 * BACKOFF_MS < run.appends[number].sent_ms + CALL_MS) {
+			run.appends[number].retry_ms = now_ms + BACKOFF_MS;
+			run.retries[run.retries_begun++ % APPENDS_MAX] = (uint32_t)number;
+			continue;
+		}
 		run.appends[number].result = result;
 		writer->results[result]++;
 		if (now_ms - run.appends[number].sent_ms > writer->slowest_ms)
@@ -118,6 +154,7 @@ static void pass(int ms)
 	while (ms-- > 0) {
 		__atomic_add_fetch(&now_ms, 1, __ATOMIC_RELAXED);
 		uv_run(&whole.loop, UV_RUN_NOWAIT);
+		send_retries();
 		apply_for_a_millisecond();
 		deadlines_advance(whole.node.deadlines, now_ms);
 		for (size_t i = 0; i < COUNT_OF(run.writers); i++)
@@ -148,7 +185,7 @@ static int end(void **state)
 	while (whole.proposals != NULL)
 		apply_for_a_millisecond();
 	for (uint32_t i = 1; i <= run.count; i++)
-		if (run.appends[i].result != WAITS && run.appends[i].result != UNKNOWN)
+		if (run.appends[i].result != WAITS && !run.appends[i].was_unknown)
 			assert_int_equal(run.appends[i].is_stored, run.appends[i].result == STORED);
 	activities_release_accounts(&whole.node.activities);
 	whole_node_close(&whole);
@@ -225,10 +262,40 @@ static void an_account_gains_nothing_from_more_connections(void **state)
 static void a_burst_that_outlasts_one_attempt_is_stored_in_order(void **state)
 {
 	(void)state;
-	send_appends(heavy, 2000, 2500);
-	pass(4100);
-	assert_true(heavy->results[UNKNOWN] > 0);
-	assert_int_equal(store_head(whole.node.store), 2000);
+	heavy->retries = true;
+	send_appends(heavy, 2300, 2500);
+	pass(CALL_MS);
+	assert_true(run.appends[2300].was_unknown);
+	assert_int_equal(heavy->results[STORED], 2300);
+}
+
+static void a_brief_slowdown_fails_and_reorders_nothing(void **state)
+{
+	(void)state;
+	heavy->retries = true;
+	for (int ms = 0; ms < 6000; ms += 5) {
+		run.append_us = ms < 3000 ? 200000 : 200;
+		whole.load.byte_ns = (double)run.append_us * 1000 / ITEM_BYTES;
+		send_appends(heavy, 1, 2500);
+		pass(5);
+	}
+	assert_int_equal(heavy->results[STORED], 1200);
+}
+
+static void a_library_keeps_getting_results_under_lasting_overload(void **state)
+{
+	(void)state;
+	heavy->retries = heavy->may_reorder = true;
+	for (int second = 0; second < 14; second++) {
+		uint32_t before = heavy->results[STORED];
+
+		for (int i = 0; i < 20; i++) {
+			send_appends(heavy, 50, 2500);
+			pass(50);
+		}
+		assert_true(heavy->results[STORED] > before);
+	}
+	assert_true(heavy->results[STORED] >= 14 * 400);
 }
 
 static void only_conditions_that_can_scan_start_slowly(void **state)
@@ -335,6 +402,8 @@ int main(void)
 		TEST(a_fast_leader_keeps_the_pace_of_its_followers),
 		TEST(an_account_gains_nothing_from_more_connections),
 		TEST(a_burst_that_outlasts_one_attempt_is_stored_in_order),
+		TEST(a_brief_slowdown_fails_and_reorders_nothing),
+		TEST(a_library_keeps_getting_results_under_lasting_overload),
 		TEST(only_conditions_that_can_scan_start_slowly),
 		TEST(cheap_scans_do_not_vouch_for_the_next_burst),
 		TEST(nothing_starts_for_a_client_that_has_gone),
