@@ -262,6 +262,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
 	@$(MAKE) --no-print-directory check-bundlers check-template-strings
+	@$(MAKE) --no-print-directory check-read-models WITH_RELEASES=yes
 	@$(MAKE) --no-print-directory lint TIDY_STATES=225000
 	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-arm64
 	@$(MODEL) --seeds 4 --steps 40

@@ -10,6 +10,7 @@ $(READ_MODEL_DRIVERS)/.complete: tests/read_models/rules.mk
 	    --ignore-scripts pg@8.16.3 libsql@0.5.22 better-sqlite3@13.2.0 >&2
 	@touch $@
 
+# WITH_RELEASES=yes adds the programs of releases 0.4 and 0.5, as `make check-long` does.
 check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_MODEL_DRIVERS)/.complete \
                    build/runtimes/node-newest/.complete
 	@tests/integration/unpack-server.sh postgresql pgbouncer
@@ -19,7 +20,7 @@ check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_M
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_production.py &&) \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_deletions.py &&) \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_plans.py &&) \
-	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/releases.py &&) \
+	    $(if $(WITH_RELEASES),build/frameworks/bin/python tests/read_models/releases.py &&) \
 	    build/frameworks/bin/python tests/read_models/faults.py $(ARGS)
 
 # check-template-strings: a PostgreSQL model whose statements are template strings, which need Python 3.14.

@@ -82,6 +82,17 @@ class MembersTest(RunbookCase):
         restart.finish({"ID": 2}, on=["db2"])
         self.check_totals()
 
+    @follows("troubleshooting.md#One application slows down the others")
+    def test_a_heavy_account_is_found_and_limited(self, heavy):
+        self.start_all()
+        batch = self.url(self.token("batch", "'writer:*'"))
+        self.annal(f"append Job-1 --type Started --url '{batch}'")
+        self.assertIn("token batch", heavy.step())
+        self.annal("limit put token batch --events-per-second 10")
+        heavy.finish()
+        self.assert_rejected(batch, "token")
+        self.check_totals()
+
     @follows("troubleshooting.md#A node has diverged")
     def test_a_diverged_leader(self, diverged):
         """The consumers store positions far beyond the end of the majority's log, and fail unless they are repaired."""
