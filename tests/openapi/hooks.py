@@ -38,7 +38,7 @@ RULES_BEYOND_SCHEMA = {
     "retention_get": "stream",
     "retention_put": "stream",
     "snapshot_put": "|data",
-    "tag_add": "rules",
+    "tag_add": "rules|allow_missed",
     "token_make": "token|expires",
     "user_put": "password|grants",
 }
