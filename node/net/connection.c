@@ -128,20 +128,24 @@ static void receive(struct connection *connection, const uint8_t *bytes, size_t 
 	}
 }
 
-static void take_held(struct connection *connection)
+/* Continues a postponed handshake, and returns the milliseconds that it took. */
+static int64_t take_held(struct connection *connection)
 {
 	struct buffer held = connection->held;
 
 	if (held.size == 0 || connection->state != CONNECTION_OPEN)
-		return;
+		return 0;
 	if (connection_must_wait(connection)) {
 		mark_dirty(connection);
-		return;
+		return 0;
 	}
+	int64_t begun_ms = clock_monotonic_ms();
+
 	buffer_init(&connection->held);
 	decrypt(connection, buffer_span(&held));
 	buffer_close(&held);
 	go_on_reading(connection);
+	return clock_monotonic_ms() - begun_ms;
 }
 
 static void tell_refusal(struct connection *connection);
@@ -563,7 +567,7 @@ static void flush_translator(struct connection *connection)
 
 /*
  * Serves the dirty connections in order. Those that become dirty meanwhile, or are left after TURN_MS, are served after the next
- * poll, which then does not wait.
+ * poll, which then does not wait. Handshakes have their own budget; if they used up this one, responses would wait for them all.
  */
 static void on_turn(uv_idle_t *turn)
 {
@@ -579,7 +583,7 @@ static void on_turn(uv_idle_t *turn)
 
 		unlink_dirty(connection);
 		connection_check(connection);
-		take_held(connection);
+		until_ms += take_held(connection);
 		if (connection->session != NULL && connection->ended)
 			connections->node->session_handlers->input_ended(connection->session);
 		if (connection->session != NULL)
