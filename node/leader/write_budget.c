@@ -14,6 +14,8 @@
 /* A large write can use up seconds of the pace. Small writes do not wait for that, but get only a part of the pace meanwhile. */
 #define SMALL_BYTES (4 * KIB)
 #define SMALL_PART  4
+/* Larger writes can be quick to apply, but slow to replicate. This much keeps the links busy, and more would delay small writes. */
+#define LARGE_BYTES_MAX (LIMIT_PEER_IN_FLIGHT_BYTES / 2)
 
 static double repay(double debt, double pace, uint64_t elapsed_ms)
 {
@@ -54,6 +56,8 @@ bool write_budget_admits(const struct write_budget *budget, size_t bytes)
 {
 	uint64_t ns = budget->condition_ns;
 
+	if (bytes > SMALL_BYTES && budget->large_bytes > LARGE_BYTES_MAX)
+		return false;
 	if (budget->bytes > FREE_BYTES)
 		ns += (uint64_t)((double)budget->bytes * budget->load.byte_ns);
 	return ns < write_budget_window_ns(budget) &&
@@ -130,6 +134,7 @@ struct write_charge write_budget_charge(struct write_budget *budget, struct cond
 	if (scans && charge.condition_ns < SCAN_NS_MIN)
 		charge.condition_ns = SCAN_NS_MIN;
 	budget->bytes += charge.bytes;
+	budget->large_bytes += charge.bytes > SMALL_BYTES ? charge.bytes : 0;
 	budget->condition_ns += charge.condition_ns;
 	if (budget->debt_bytes > 0)
 		budget->small_debt_bytes += (double)charge.bytes;
@@ -145,6 +150,7 @@ void write_budget_settle(struct write_budget *budget, struct condition_costs *co
 
 	budget->latency_ms += more_ms > 0 ? more_ms : more_ms / 256;
 	budget->bytes -= charge->bytes;
+	budget->large_bytes -= charge->bytes > SMALL_BYTES ? charge->bytes : 0;
 	budget->condition_ns -= charge->condition_ns;
 	if (charge->kind == CONDITION_MAY_SCAN) {
 		costs->scans--;

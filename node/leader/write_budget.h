@@ -35,6 +35,7 @@ struct write_budget {
 	struct apply_load load;
 	uint64_t now_ms;
 	uint64_t bytes, condition_ns; /* in flight */
+	uint64_t large_bytes;         /* the part of `bytes` that is not in small writes */
 	double latency_ms;            /* of the slower recent writes, from proposal to decision */
 	double debt_bytes;            /* written ahead of the pace */
 	double small_debt_bytes;      /* the part of it that small writes have added meanwhile */

@@ -391,6 +391,24 @@ static void a_small_write_does_not_wait_for_the_debt_of_a_large_one(void **state
 	assert_true(write_budget_admits(&budget, MIB));
 }
 
+static void large_writes_leave_an_entry_for_a_small_one(void **state)
+{
+	static uint8_t item[4 * MIB];
+	struct write_budget budget = {0};
+	struct condition_costs costs = {0};
+	struct write_charge charge = {0};
+
+	(void)state;
+	for (uint32_t entries = 1; write_budget_admits(&budget, sizeof item); entries++) {
+		assert_true(entries < LIMIT_ENTRIES_IN_FLIGHT);
+		charge = write_budget_charge(&budget, &costs, span_of(item, sizeof item), 0);
+	}
+	assert_in_range(budget.bytes, 2 * sizeof item, LIMIT_PEER_IN_FLIGHT_BYTES);
+	assert_true(write_budget_admits(&budget, 200));
+	write_budget_settle(&budget, &costs, &charge, 0);
+	assert_true(write_budget_admits(&budget, sizeof item));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(void)
@@ -411,6 +429,7 @@ int main(void)
 		TEST(a_waiting_append_is_not_proposed_in_a_later_term),
 		TEST(a_checkpoint_does_not_overtake_the_appends_of_its_connection),
 		cmocka_unit_test(a_small_write_does_not_wait_for_the_debt_of_a_large_one),
+		cmocka_unit_test(large_writes_leave_an_entry_for_a_small_one),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
