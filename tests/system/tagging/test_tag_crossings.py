@@ -132,6 +132,21 @@ class OneNodeTest(TagCase):
         events = read(self.restored(*undo)[0], query=[{"types": ["A"]}])
         self.assertEqual([(found[DATA], found[TAGS]) for found in events], [(b"", [])] * 55)
 
+    def test_a_restore_before_a_tagging_warns_of_erasures_by_its_tags(self):
+        sell(self.node, "Gone-1", 50)
+        before = sell(self.node, "S-1", 5)
+        follower = self.follow()
+        ask(self.node, "stream_tombstone", stream="Gone-1")
+        self.collect(50)
+        self.assert_exit(self.tag([RULE], "--yes"), 0)
+        ask(self.node, "erase", query=by("u:1"), until=head(self.node))
+        self.wait_backed_up(follower)
+        other = self.other_cluster(self.segments)
+        other.stop()
+        warning = "repeat those erasures"
+        self.assertIn(warning, self.replace_data(other[1], follower.directory, "--until", str(before)))
+        self.assertNotIn(warning, self.replace_data(other[1], follower.directory))
+
     def test_a_batch_does_not_use_the_reserve_of_a_full_disk(self):
         sell(self.node, "S-1", 10)
         flag, library = Path(f"{self.node.data}.full"), Path(program("annald")).parent / "mutant" / "full_disk.so"

@@ -379,6 +379,6 @@ class Group(Consumer):
             exc_info=error if event.attempt == 1 and not parks else None,
         )
         self._inspect_at = 0.0 if is_last else self._inspect_at
-        # Reasons cannot be erased, and an exception's message may contain personal data.
+        # Reasons are stored in the log, and an exception's message may contain personal data.
         reason = (parks and str(error)) or type(error).__name__
         await self._report(held, failure=Failure(event.position, reason, park=parks))
