@@ -7,6 +7,7 @@
 #include "node/core/core.h"
 #include "node/leader/forward.h"
 #include "node/leader/reject.h"
+#include "node/leader/write_turns.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 
@@ -15,186 +16,45 @@
 #define TICK_MS 2u
 /* One tick fills only a part of the window, so that one entry is replicated while another is applied. */
 #define TICKS_PER_WINDOW 4u
-#define TURN_NS_MIN      2000u /* about what the loop spends on any request */
-#define SHARE_KEPT_MS    5000u
 #define SHEDS_MS         3000 /* after a line's last late request */
-#define SHARES_SEARCHED  64u  /* for a small write */
-
-/* The start of a share, line or place. The numbers are those of an account, a session, and a forwarding node's session. */
-struct keyed {
-	struct hash_table_link link;
-	struct key {
-		uint64_t account, session, origin;
-	} key;
-};
 
 struct waiter {
+	/* First. It holds a reference to the request. Without a line, it only waits for its deadline. */
+	struct write_turn turn;
 	struct intake *intake;
-	struct request *request; /* one reference */
 	void (*here)(struct request *request);
-	struct line *line;   /* NULL: it only waits for its deadline */
 	struct place *place; /* NULL until an attempt has timed out */
 	bool is_read_ahead;
-	TAILQ_ENTRY(waiter) in_line;
 };
 
-/* Where the retry of an append belongs. Its key has the account, and a hash of the first ID as the session. */
+/* Where the retry of an append belongs. */
 struct place {
-	struct keyed keyed;
-	struct waiter *
-		waiter; /* NULL: the append has had its turn, so the retry only fetches its result */
+	struct hash_table_link link; /* first; see place_of() */
+	/* NULL: the append has had its turn, so the retry only fetches its result. */
+	struct waiter *waiter;
 	int64_t ends_ms; /* when the client gives up */
 	TAILQ_ENTRY(place) in_served;
-};
-
-/* The waiting requests of one client connection. It exists while there are any. */
-struct line {
-	struct keyed keyed;
-	struct write_share *share;
-	TAILQ_HEAD(, waiter) waiters;
-	TAILQ_ENTRY(line) in_share;
-	int64_t served_ms; /* when a request last had its turn */
-	int64_t sheds_until_ms;
-};
-
-struct write_share {
-	struct keyed keyed;
-	struct condition_costs costs;
-	uint64_t due_ns; /* in virtual time */
-	uint64_t used_ms;
-	uint32_t waiting, in_flight;
-	TAILQ_HEAD(, line) lines;
-	TAILQ_ENTRY(write_share) in_turns, in_all;
 };
 
 struct intake {
 	struct node *node;
 	struct write_budget budget;
+	struct write_turns turns;
 	struct intake_stats stats;
-	struct hash_table shares, lines, places;
+	struct hash_table places;
 	TAILQ_HEAD(, place) served;
-	TAILQ_HEAD(share_list, write_share) turns; /* those that have lines, by due_ns */
-	struct share_list all;                     /* the last used comes last */
-	uint32_t turn_count, read_ahead;
-	uint64_t virtual_ns; /* the time that a share has got if it has always been waiting */
+	uint32_t read_ahead;
 	uint64_t charged_ns; /* in this tick */
 	uint64_t waiting_bytes, followers_pace, ticked_ms;
 	uint64_t term; /* for which the requests wait */
 	uv_timer_t timer;
 };
 
-/* ---- shares and lines ---- */
-
-static bool is_key(const struct keyed *keyed, struct key key)
-{
-	return keyed->key.account == key.account && keyed->key.session == key.session &&
-	       keyed->key.origin == key.origin;
-}
-
-static uint64_t hash_of(struct key key)
-{
-	return hash_table_hash_number(key.account << 48 ^ key.origin << 24 ^ key.session);
-}
-
-static void *find(const struct hash_table *table, struct key key)
-{
-	struct hash_table_link *link = hash_table_first(table, hash_of(key));
-
-	while (link != NULL && !is_key((struct keyed *)link, key))
-		link = hash_table_next(link);
-	return link;
-}
-
-static void *add(struct hash_table *table, struct key key, size_t bytes)
-{
-	struct keyed *keyed = memory_zeroed(1, bytes);
-
-	keyed->key = key;
-	hash_table_put(table, &keyed->link, hash_of(key));
-	return keyed;
-}
-
-static struct key connection_of(const struct request *request)
-{
-	struct key key = {0};
-
-	if (request->session == NULL)
-		return key;
-	key.session = session_requests(request->session)->number;
-	if (arguments_has(&request->arguments, ARGUMENT_FORWARD_BY) &&
-	    session_serves_node(request->session)) {
-		key.origin = forward_origin_of(request);
-		/* Nodes before release 1.1 name only the account. */
-		key.account = key.origin == 0 ? request->activity->number : 0;
-	}
-	return key;
-}
-
-static void forget_shares(struct intake *intake, uint64_t now_ms)
-{
-	for (struct write_share *share = TAILQ_FIRST(&intake->all), *next;
-	     share != NULL && share->used_ms + SHARE_KEPT_MS < now_ms; share = next) {
-		next = TAILQ_NEXT(share, in_all);
-		if (share->waiting > 0 || share->in_flight > 0)
-			continue;
-		TAILQ_REMOVE(&intake->all, share, in_all);
-		hash_table_remove(&intake->shares, &share->keyed.link);
-		memory_free(share);
-	}
-}
-
-static struct write_share *share_of(struct intake *intake, const struct request *request)
-{
-	uint64_t account = request->activity->number;
-	struct key key = account != 0 ? (struct key){.account = account} : connection_of(request);
-	struct write_share *share = TAILQ_LAST(&intake->all, share_list);
-
-	if (share == NULL || !is_key(&share->keyed, key)) {
-		share = find(&intake->shares, key);
-		if (share != NULL) {
-			TAILQ_REMOVE(&intake->all, share, in_all);
-		} else {
-			forget_shares(intake, intake->budget.now_ms);
-			share = add(&intake->shares, key, sizeof *share);
-			TAILQ_INIT(&share->lines);
-		}
-		TAILQ_INSERT_TAIL(&intake->all, share, in_all);
-	}
-	share->used_ms = intake->budget.now_ms;
-	return share;
-}
-
-/* Makes the share due `ns` later, and moves it to its place among those that wait. An idle share saves up no time. */
-static void reschedule(struct intake *intake, struct write_share *share, uint64_t ns)
-{
-	if (TAILQ_IS_LINKED(share, in_turns)) {
-		TAILQ_UNLINK(&intake->turns, share, in_turns);
-		intake->turn_count--;
-	} else if (share->due_ns < intake->virtual_ns) {
-		share->due_ns = intake->virtual_ns;
-	}
-	share->due_ns += ns;
-	if (share->waiting == 0)
-		return;
-	struct write_share *before = TAILQ_LAST(&intake->turns, share_list);
-
-	while (before != NULL && before->due_ns > share->due_ns)
-		before = TAILQ_PREV(before, share_list, in_turns);
-	if (before == NULL)
-		TAILQ_INSERT_HEAD(&intake->turns, share, in_turns);
-	else
-		TAILQ_INSERT_AFTER(&intake->turns, before, share, in_turns);
-	intake->turn_count++;
-}
-
-static struct waiter *first_of(const struct write_share *share)
-{
-	return TAILQ_FIRST(&TAILQ_FIRST(&share->lines)->waiters);
-}
+/* ---- leaving ---- */
 
 static void free_place(struct intake *intake, struct place *place)
 {
-	hash_table_remove(&intake->places, &place->keyed.link);
+	hash_table_remove(&intake->places, &place->link);
 	memory_free(place);
 }
 
@@ -210,36 +70,29 @@ static void forget_served(struct intake *intake, int64_t now_ms)
 	}
 }
 
-static void leave_line(struct waiter *waiter)
+static void leave_line(struct waiter *waiter, bool is_served)
 {
 	struct intake *intake = waiter->intake;
-	struct line *line = waiter->line;
-	struct write_share *share = line->share;
 
 	if (waiter->place != NULL)
 		free_place(intake, waiter->place);
 	waiter->place = NULL;
-	waiter->line = NULL;
-	waiter->request->activity->writes_waiting--;
+	waiter->turn.request->activity->writes_waiting--;
 	intake->stats.waiting--;
-	intake->waiting_bytes -= waiter->request->params.size;
-	TAILQ_REMOVE(&line->waiters, waiter, in_line);
-	if (TAILQ_EMPTY(&line->waiters)) {
-		TAILQ_REMOVE(&share->lines, line, in_share);
-		hash_table_remove(&intake->lines, &line->keyed.link);
-		memory_free(line);
-	}
-	if (--share->waiting == 0)
-		reschedule(intake, share, 0);
+	intake->waiting_bytes -= waiter->turn.request->params.size;
+	if (is_served)
+		write_turns_take(&intake->turns, &waiter->turn);
+	else
+		write_turns_remove(&intake->turns, &waiter->turn);
 }
 
 /* Frees the waiter, and returns its reference to the request. */
 static struct request *end_wait(struct waiter *waiter)
 {
-	struct request *request = waiter->request;
+	struct request *request = waiter->turn.request;
 
-	if (waiter->line != NULL)
-		leave_line(waiter);
+	if (waiter->turn.line != NULL)
+		leave_line(waiter, false);
 	waiter->intake->read_ahead -= waiter->is_read_ahead;
 	if (request->session != NULL)
 		session_requests(request->session)->read_ahead -= waiter->is_read_ahead;
@@ -265,10 +118,10 @@ static bool is_late(const struct intake *intake, const struct request *request)
 	       (double)left_ms < intake->budget.latency_ms * 1.5 + WRITE_WINDOW_MS;
 }
 
-static struct key place_of(const struct request *request)
+/* Returns a hash of the account and the first ID. */
+static uint64_t place_of(const struct request *request)
 {
-	return (struct key){.account = request->activity->number,
-			    .session = hash_table_hash(forward_first_id(&request->arguments))};
+	return hash_table_hash(forward_first_id(&request->arguments)) ^ request->activity->number;
 }
 
 /* The libraries are strict, and retry an append whose events have IDs. */
@@ -281,12 +134,12 @@ static bool is_retried(const struct request *request)
 /* Returns whether a late request stays in its line. No estimate can tell a brief slowdown from a lasting one, so none is used. */
 static bool keeps_order(struct waiter *waiter)
 {
-	const struct request *request = waiter->request;
+	const struct request *request = waiter->turn.request;
 	int64_t now_ms = clock_monotonic_ms(), timeout_ms = timeout_ms_of(request);
 	int64_t ends_ms = waiter->place != NULL ? waiter->place->ends_ms
 						: request->deadline.at_ms + timeout_ms;
 	struct intake *intake = waiter->intake;
-	struct line *line = waiter->line;
+	struct write_line *line = waiter->turn.line;
 
 	if (!waiter->is_read_ahead || !is_retried(request))
 		return false;
@@ -296,7 +149,8 @@ static bool keeps_order(struct waiter *waiter)
 		return false;
 	}
 	if (waiter->place == NULL) {
-		waiter->place = add(&intake->places, place_of(request), sizeof *waiter->place);
+		waiter->place = memory_zeroed(1, sizeof *waiter->place);
+		hash_table_put(&intake->places, &waiter->place->link, place_of(request));
 		waiter->place->waiter = waiter;
 		waiter->place->ends_ms = ends_ms;
 	}
@@ -308,7 +162,7 @@ static void on_ended(struct request *request)
 {
 	struct waiter *waiter = request->handler;
 
-	if (waiter->line != NULL && !request->answered && keeps_order(waiter)) {
+	if (waiter->turn.line != NULL && !request->answered && keeps_order(waiter)) {
 		request_answer_unknown(request);
 		return;
 	}
@@ -335,20 +189,19 @@ static void refresh_budget(struct intake *intake)
 		update_budget(intake);
 }
 
-static void serve(struct intake *intake, struct write_share *share)
+static void serve(struct intake *intake, struct waiter *waiter)
 {
-	struct waiter *waiter = first_of(share);
-	struct request *request = waiter->request;
+	struct request *request = waiter->turn.request;
 	void (*here)(struct request *) = waiter->here;
-	struct line *line = waiter->line;
+	struct write_line *line = waiter->turn.line;
 	int64_t now_ms = clock_monotonic_ms();
 
 	if (is_late(intake, request) && !keeps_order(waiter)) {
 		intake->stats.expired += request->answered;
 		if (request->answered)
 			request_release(end_wait(waiter));
-		else
-			leave_line(waiter); /* an earlier response would only invite a retry */
+		else /* a response before the deadline would only invite a retry */
+			leave_line(waiter, false);
 		return;
 	}
 	if (now_ms >= request->deadline.at_ms && waiter->place != NULL)
@@ -366,36 +219,13 @@ static void serve(struct intake *intake, struct write_share *share)
 		waiter->place->waiter = NULL;
 		waiter->place = NULL;
 	}
-	TAILQ_REMOVE(&share->lines, line, in_share);
-	TAILQ_INSERT_TAIL(&share->lines, line, in_share);
-	if (intake->virtual_ns < share->due_ns && share == TAILQ_FIRST(&intake->turns))
-		intake->virtual_ns = share->due_ns;
+	leave_line(waiter, true);
 	end_wait(waiter);
-	reschedule(intake, share, TURN_NS_MIN);
-	intake->charged_ns += TURN_NS_MIN;
+	intake->charged_ns += WRITE_TURN_NS_MIN;
 	if (is_stale || (intake->node->access != NULL && access_refuses_again(request)))
 		request_release(request);
 	else
 		here(request);
-}
-
-static struct write_share *next_share(const struct intake *intake)
-{
-	struct write_share *share = TAILQ_FIRST(&intake->turns);
-
-	for (uint32_t i = 0; share != NULL && i < SHARES_SEARCHED; i++) {
-		struct line *line = TAILQ_FIRST(&share->lines);
-
-		if (write_budget_admits(&intake->budget, first_of(share)->request->params.size))
-			return share;
-		if (!write_budget_admits(&intake->budget, 0))
-			break;
-		/* Another of its lines may have a small write for the next tick. */
-		TAILQ_REMOVE(&share->lines, line, in_share);
-		TAILQ_INSERT_TAIL(&share->lines, line, in_share);
-		share = TAILQ_NEXT(share, in_turns);
-	}
-	return NULL;
 }
 
 /* Rejects the waiting requests if the leadership for which they wait has ended. */
@@ -403,11 +233,11 @@ static void check_leadership(struct intake *intake)
 {
 	struct node *node = intake->node;
 
-	if (TAILQ_EMPTY(&intake->turns) || (!node->stopping && replica_is_leader(node->replica) &&
-					    replica_term(node->replica) == intake->term))
+	if (intake->stats.waiting == 0 || (!node->stopping && replica_is_leader(node->replica) &&
+					   replica_term(node->replica) == intake->term))
 		return;
-	while (!TAILQ_EMPTY(&intake->turns)) {
-		struct request *request = end_wait(first_of(TAILQ_FIRST(&intake->turns)));
+	for (struct write_turn *turn; (turn = write_turns_next(&intake->turns, NULL)) != NULL;) {
+		struct request *request = end_wait((struct waiter *)turn);
 
 		reject_rest_of_epoch(request);
 		if (node->stopping)
@@ -421,11 +251,11 @@ static void check_leadership(struct intake *intake)
 static void on_tick(uv_timer_t *timer)
 {
 	struct intake *intake = timer->data;
-	struct write_share *share;
+	struct write_turn *turn;
 
 	check_leadership(intake);
-	forget_served(intake, TAILQ_EMPTY(&intake->turns) ? INT64_MAX : clock_monotonic_ms());
-	if (TAILQ_EMPTY(&intake->turns)) {
+	forget_served(intake, intake->stats.waiting == 0 ? INT64_MAX : clock_monotonic_ms());
+	if (intake->stats.waiting == 0) {
 		uv_timer_stop(timer);
 		return;
 	}
@@ -435,8 +265,9 @@ static void on_tick(uv_timer_t *timer)
 
 	intake->ticked_ms = intake->budget.now_ms;
 	intake->charged_ns = 0;
-	while (intake->charged_ns < most_ns && (share = next_share(intake)) != NULL)
-		serve(intake, share);
+	while (intake->charged_ns < most_ns &&
+	       (turn = write_turns_next(&intake->turns, &intake->budget)) != NULL)
+		serve(intake, (struct waiter *)turn);
 }
 
 /* ---- entering ---- */
@@ -466,24 +297,16 @@ static bool counts_from_call(const struct request *request)
 		arguments_has(&request->arguments, ARGUMENT_TIMEOUT_MS));
 }
 
-static void begin_wait(struct intake *intake, struct line *line, struct request *request,
+static void begin_wait(struct intake *intake, struct write_turn *before, struct request *request,
 		       void (*here)(struct request *request))
 {
 	struct waiter *waiter = memory_zeroed(1, sizeof *waiter);
 
-	if (line == NULL) {
-		line = add(&intake->lines, connection_of(request), sizeof *line);
-		line->share = share_of(intake, request);
-		TAILQ_INIT(&line->waiters);
-		TAILQ_INSERT_TAIL(&line->share->lines, line, in_share);
-	}
-	*waiter = (struct waiter){.intake = intake, .request = request, .here = here, .line = line};
+	*waiter = (struct waiter){.turn.request = request, .intake = intake, .here = here};
 	waiter->is_read_ahead = intake->read_ahead < INTAKE_READ_AHEAD && counts_from_call(request);
 	intake->read_ahead += waiter->is_read_ahead;
 	session_requests(request->session)->read_ahead += waiter->is_read_ahead;
-	TAILQ_INSERT_TAIL(&line->waiters, waiter, in_line);
-	if (line->share->waiting++ == 0)
-		reschedule(intake, line->share, 0);
+	write_turns_add(&intake->turns, &waiter->turn, before, intake->budget.now_ms);
 	ASSERT(request->ended == NULL && request->handler == NULL);
 	request->handler = waiter;
 	request->ended = request->left = on_ended;
@@ -502,9 +325,10 @@ static void begin_wait(struct intake *intake, struct line *line, struct request 
 static bool takes_place(struct intake *intake, struct request *request,
 			void (*here)(struct request *request))
 {
-	struct place *place = intake->places.count > 0 && is_retried(request)
-				      ? find(&intake->places, place_of(request))
-				      : NULL;
+	struct place *place =
+		intake->places.count > 0 && is_retried(request)
+			? (struct place *)hash_table_first(&intake->places, place_of(request))
+			: NULL;
 
 	if (place == NULL)
 		return false;
@@ -516,13 +340,11 @@ static bool takes_place(struct intake *intake, struct request *request,
 		here(request);
 		return true;
 	}
-	if (!earlier->request->answered)
+	if (!earlier->turn.request->answered)
 		return false;
-	begin_wait(intake, earlier->line, request, here);
+	begin_wait(intake, &earlier->turn, request, here);
 	place->waiter = request->handler;
 	place->waiter->place = place;
-	TAILQ_REMOVE(&earlier->line->waiters, place->waiter, in_line);
-	TAILQ_INSERT_BEFORE(earlier, place->waiter, in_line);
 	earlier->place = NULL;
 	request_release(end_wait(earlier));
 	return true;
@@ -532,7 +354,7 @@ void intake_enter(struct intake *intake, struct request *request,
 		  void (*here)(struct request *request))
 {
 	refresh_budget(intake);
-	if ((TAILQ_EMPTY(&intake->turns) &&
+	if ((intake->stats.waiting == 0 &&
 	     write_budget_admits(&intake->budget, request->params.size)) ||
 	    request->answered || may_overtake(request)) {
 		here(request);
@@ -541,11 +363,9 @@ void intake_enter(struct intake *intake, struct request *request,
 	check_leadership(intake);
 	if (takes_place(intake, request, here))
 		return;
-	struct line *line = find(&intake->lines, connection_of(request));
-
-	if (line != NULL ||
-	    (request->write_kind != NULL && (request->method->flags & METHOD_RATE_LIMITED) != 0))
-		begin_wait(intake, line, request, here);
+	if ((request->write_kind != NULL && (request->method->flags & METHOD_RATE_LIMITED) != 0) ||
+	    write_turns_has_line(&intake->turns, request))
+		begin_wait(intake, NULL, request, here);
 	else
 		here(request);
 }
@@ -553,22 +373,20 @@ void intake_enter(struct intake *intake, struct request *request,
 void intake_charge(struct intake *intake, struct intake_ticket *ticket,
 		   const struct request *request, struct span item)
 {
-	struct write_share *share = share_of(intake, request);
+	struct write_share *share =
+		write_turns_share(&intake->turns, request, intake->budget.now_ms);
 
 	ticket->share = share;
 	ticket->charge = write_budget_charge(&intake->budget, &share->costs, item,
 					     store_head(intake->node->store));
 	share->in_flight++;
-	if (intake->turn_count == 0)
+	if (intake->stats.waiting == 0)
 		return;
 	uint64_t ns =
 		write_budget_bytes_ns(&intake->budget, item.size) + ticket->charge.condition_ns;
 
-	reschedule(intake, share, ns);
+	write_turns_charge(&intake->turns, share, ns);
 	intake->charged_ns += ns;
-	/* Otherwise, a stream of new connections would always come before those that wait. */
-	if (share->waiting == 0)
-		intake->virtual_ns += ns / (intake->turn_count + 1) / 2;
 }
 
 void intake_settle(struct intake *intake, struct intake_ticket *ticket,
@@ -586,8 +404,7 @@ struct intake *intake_new(struct node *node)
 	struct intake *intake = memory_zeroed(1, sizeof *intake);
 
 	intake->node = node;
-	TAILQ_INIT(&intake->turns);
-	TAILQ_INIT(&intake->all);
+	write_turns_init(&intake->turns);
 	TAILQ_INIT(&intake->served);
 	uv_timer_init(node->loop, &intake->timer);
 	intake->timer.data = intake;
@@ -596,9 +413,7 @@ struct intake *intake_new(struct node *node)
 
 void intake_free(struct intake *intake)
 {
-	forget_shares(intake, UINT64_MAX);
-	hash_table_close(&intake->shares);
-	hash_table_close(&intake->lines);
+	write_turns_close(&intake->turns);
 	forget_served(intake, INT64_MAX);
 	hash_table_close(&intake->places);
 	node_free_with_timer(intake, &intake->timer);

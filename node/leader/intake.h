@@ -7,7 +7,7 @@
  *                        ├─ the leadership ends ──► NO_LEADER or SHUTTING_DOWN
  *                        └─ too late to finish in time ──► TIMEOUT {outcome: "none"}, at its deadline
  *
- * Accounts get equal time, and so do anonymous connections. An account's lines alternate. A line keeps the order of all requests
+ * Accounts get equal time (write_turns.h), and so do anonymous connections. A connection's line keeps the order of all requests
  * for the leader, except for renewals of claims and leases, changes of accounts, and methods that are unordered anyway.
  *
  * The client libraries retry an append after half of their timeout, and the retry would be stored after later appends. So their
