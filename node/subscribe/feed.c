@@ -287,6 +287,14 @@ static void feed_visit_one(void *arg, struct span record)
 		feed_link(feed, subscribers, feed->count - 1);
 }
 
+static void feed_visit_unless_withheld(void *arg, struct span record)
+{
+	const struct feed_one *one = arg;
+
+	if (!store_is_withheld(one->notifier->node->store, record_position(record.data)))
+		feed_visit_one(arg, record);
+}
+
 void feed_page_for_one(const struct subscription *only, struct span records, uint64_t last)
 {
 	struct notifier *notifier = only->notifier;
@@ -295,7 +303,7 @@ void feed_page_for_one(const struct subscription *only, struct span records, uin
 
 	feed_begin(notifier);
 	notifier->feed.last = last;
-	if (visit_records(records, feed_visit_one, &one) != 0) {
+	if (visit_records(records, feed_visit_unless_withheld, &one) != 0) {
 		error_set(&error, -EBADMSG,
 			  "cannot deliver events to a subscriber: the records after position %llu "
 			  "cannot be parsed",

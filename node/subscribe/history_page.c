@@ -6,6 +6,7 @@
 #include "base/memory.h"
 #include "node/request/request.h"
 #include "node/subscribe/life.h"
+#include "node/subscribe/life_query.h"
 #include "storage/format/record.h"
 
 #include <string.h>
@@ -92,13 +93,60 @@ static int read_records(struct history_page *page, struct store *store)
 	return store_read_all(store, &page->range, page->with_system, &page->page, &page->error);
 }
 
+/* Reads the matches of a query, hidden or not, or without a query the live log. */
+static int read_candidates(struct history_page *page, struct store *store,
+			   const struct query *query)
+{
+	struct read_range range = page->range;
+
+	if (query == NULL)
+		return store_read_all(store, &range, true, &page->page, &page->error);
+	range.with_hidden = true;
+	range.with_notices = page->life;
+	return store_read_query(store, query, &range, &page->page, &page->error);
+}
+
+static int read_life_candidates(struct history_page *page, struct store *store)
+{
+	struct life_query life;
+	bool is_indexed = life_query_init(&life, store, &page->live_query->query);
+	int rc = read_candidates(page, store, is_indexed ? &life.query : NULL);
+
+	/* A policy that was set meanwhile may need more candidates. */
+	if (rc == 0 && is_indexed && store_last_retention(store) != life.retention) {
+		buffer_clear(&page->page.records);
+		rc = read_candidates(page, store, NULL);
+	}
+	life_query_close(&life);
+	return rc;
+}
+
+/* Reads what a deferred subscription may be owed. Thousands can be deferred at once, so they must not each scan the log. */
+static int read_live(struct history_page *page, struct store *store)
+{
+	struct query query = {0};
+
+	if (page->live_query != NULL)
+		return page->life ? read_life_candidates(page, store)
+				  : read_candidates(page, store, &page->live_query->query);
+	/* Queries match no system records. */
+	if (page->live_stream == NULL || page->live_stream->name.data[0] == '$')
+		return read_candidates(page, store, NULL);
+	query_add_item(&query);
+	query_add_name(&query, QUERY_STREAMS, page->live_stream->name);
+	int rc = read_candidates(page, store, &query);
+
+	query_close(&query);
+	return rc;
+}
+
 static int read_page(struct history_page *page, struct store *store)
 {
 	if (page->request != NULL)
 		return store_stream_status(store, page->live_stream->name, &page->stream,
 					   &page->error);
 	if (page->range.is_live)
-		return store_read_all(store, &page->range, true, &page->page, &page->error);
+		return read_live(page, store);
 	message_begin(&page->page.records);
 	int rc = read_records(page, store);
 

@@ -34,7 +34,7 @@ struct history_page {
 	atomic_bool given_up; /* the subscription has ended */
 	int64_t busy_ns;
 	uint64_t passed;         /* the subscription's position */
-	struct read_range range; /* with is_live, the page has unfiltered records and no header */
+	struct read_range range; /* with is_live, the page is for feed_page_for_one() */
 	uint64_t head_before;    /* the store's head when the page was requested */
 	bool with_system, life;
 	struct page page;
@@ -55,7 +55,7 @@ static inline void message_begin(struct buffer *message)
 	message->size = EVENTS_HEADER_BYTES;
 }
 
-/* Returns whether the subscription is owed events that a count limit has removed from the indexes, and must read the log. */
+/* Returns whether the subscription may be owed events that a count limit has hidden. */
 bool history_needs_live_log(const struct subscription *subscription);
 /* Reads the next page on a worker, and then posts `arrived`. With a `request`, it only finds the end of the stream. */
 void history_page_start(struct subscription *subscription, struct request *request,

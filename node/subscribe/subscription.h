@@ -171,7 +171,7 @@ uint64_t feed_join(struct notifier *notifier, uint64_t last);
  * False: the tail does not reach back that far.
  */
 bool feed_for_one(struct notifier *notifier, const struct subscription *only);
-/* The same from a page of the log that ends at `last`. */
+/* The same from a page that covers the log up to `last`. It skips unwanted and withheld records. */
 void feed_page_for_one(const struct subscription *only, struct span records, uint64_t last);
 
 /* ---- progress.c: subscriptions that get no events learn how far the log has gone ---- */

@@ -36,6 +36,29 @@ class FanOutTest(OwnCase):
                 subscription.unsubscribe()
         self.assertEqual(writer.call("stats")["subscriptions_fell_behind"], 0)
 
+    def test_deferred_subscribers_get_notices_but_no_truncated_events(self) -> None:
+        node = self.cluster[1]
+        writer = self.connect(node)
+        writer.call("retention_put", {"stream": "News-1", "max_count": 100})
+        query = [{"types": ["Published"]}]
+        sources = [{"stream": "News-1"}, {"query": query}, {"query": query, "life": True}] * 8
+        subscriptions = [self.connect(node).subscribe(after="end", window=1, **source) for source in sources]
+        for subscription in subscriptions:
+            subscription.until_caught_up()
+        self.append(writer, "News-1", events=[event("Published", data) for data in (os.urandom(2 * MIB), b"", b"")])
+        for subscription in subscriptions:
+            subscription.events(1)
+            self.assertEqual(subscription.next()[0], "fell_behind")
+        writer.call("stream_truncate", {"stream": "News-1", "before": 3})
+        for subscription, source in zip(subscriptions, sources):
+            subscription.credit(10)
+            versions, notices = [], []
+            while (message := subscription.next())[0] != "caught_up":
+                method, (_, content, *_) = message
+                versions += [one[VERSION] for one in content] if method == "events" else []
+                notices += [content["before"]] if method == "life" and "count_limit" not in content else []
+            self.assertEqual((versions, notices), ([3], [3] if "life" in source else []))
+
     def test_subscribers_that_do_not_read_give_way_to_those_that_do(self) -> None:
         node, data = self.cluster[1], os.urandom(4_000_000)
         writer = self.connect(node)
