@@ -111,10 +111,10 @@ static void print_change(const struct affected *group)
 	if (group->rekeyed > 0)
 		fprintf(stderr,
 			"annald: group %s is ordered by a tag that the rules add to %" PRIu64
-			" of its events. Let it finish its work, including parked events, note its "
-			"settings and floor with `annal group get`, delete it before the backup, "
-			"and "
-			"create it again with --after FLOOR\n",
+			" of its events. Let it finish its work, including parked events, stop its "
+			"workers, note its settings and floor with `annal group get`, and delete "
+			"it before the backup. Create it again with --after FLOOR before they "
+			"start\n",
 			group->name, group->rekeyed);
 	else if (group->lost > 0)
 		fprintf(stderr,
