@@ -54,9 +54,9 @@ class Annal:
         own = Annal(*self.nodes)  # a connection of its own, so that call() works meanwhile
         while True:
             own.call("subscribe", after=after, need_leader=True, **what)
-            own.socket.settimeout(None)  # no event for long is no failure
+            own.socket.settimeout(3)
             try:
-                for _, name, params in own.messages():
+                for _, name, params, *_ in own.messages(pings=True):
                     if name == "dropped":
                         break
                     for event in params[1] if name == "events" else []:
@@ -71,8 +71,6 @@ class Annal:
         if not self.socket:
             host, port = next(self.turns).rsplit(":", 1)
             self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout=5)
-            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 10)
             self.unpacker = msgpack.Unpacker()
         self.socket.settimeout(params.get("timeout_ms", 5000) / 1000 + 5)
         msgid = next(self.ids)
@@ -83,10 +81,17 @@ class Annal:
                     raise Refused(message[2])
                 return message[3]
 
-    def messages(self):
+    def messages(self, pings=False):
         while True:
             yield from self.unpacker
-            received = self.socket.recv(65536)
+            try:
+                received = self.socket.recv(65536)
+            except socket.timeout:
+                if not pings:
+                    raise
+                # A quiet node responds, and a dead one times out again.
+                self.socket.sendall(msgpack.packb([0, next(self.ids), "ping", []]))
+                received = self.socket.recv(65536)
             if not received:
                 raise ConnectionError("the connection was lost")
             self.unpacker.feed(received)

@@ -103,6 +103,12 @@ class PageForCTest(unittest.TestCase):
 
 class LostConnectionTest(unittest.TestCase):
     def test_the_python_client_goes_on_at_another_node(self):
+        self.check_failover("kill")
+
+    def test_the_python_client_leaves_a_frozen_node(self):
+        self.check_failover("pause")
+
+    def check_failover(self, fault):
         cluster = Cluster(3)
         self.addCleanup(cluster.close)
         cluster.start()
@@ -113,7 +119,7 @@ class LostConnectionTest(unittest.TestCase):
             with cluster.leader().connect() as connection:
                 connection.call("append", {"stream": "Order-1", "events": [{"type": "Placed", "data": b""}]})
             versions = [process.stdout.readline()]
-            cluster[1].kill()  # both of its connections are to this one, or will be
+            getattr(cluster[1], fault)()  # both of its connections are to this one, or will be
             for _ in range(3):
                 process.stdin.write("go on\n")
                 process.stdin.flush()
