@@ -11,6 +11,13 @@
 
 #define NAME_BYTES 16 /* what the kernel keeps of a thread's name */
 
+struct worker {
+	struct workers *workers;
+	pthread_t thread;
+	/* The address of its work's lane, which may have been freed by now; 0: none. */
+	uintptr_t lane;
+};
+
 struct workers {
 	pthread_mutex_t lock;
 	pthread_cond_t changed; /* work came, or stopping began */
@@ -18,8 +25,8 @@ struct workers {
 	uint32_t queued;
 	bool stopping;
 	char name[NAME_BYTES];
-	uint32_t threads_count;
-	pthread_t threads[];
+	uint32_t threads_count, lane_threads;
+	struct worker threads[];
 };
 
 /* The caller holds the lock. */
@@ -40,17 +47,39 @@ static void advance_lane(struct workers *workers, struct work_lane *lane)
 	STAILQ_INSERT_TAIL(&workers->queue, next, entry);
 }
 
-/* Waits for the next piece of work; NULL when stopping and nothing is left. */
-static struct work *next_work(struct workers *workers)
+/* Returns whether the lane has all the threads that it may have. The caller holds the lock. */
+static bool is_at_limit(const struct workers *workers, const struct work_lane *lane)
 {
-	pthread_mutex_lock(&workers->lock);
-	while (STAILQ_EMPTY(&workers->queue) && !workers->stopping)
-		pthread_cond_wait(&workers->changed, &workers->lock);
+	uint32_t running = 0;
+
+	for (uint32_t i = 0; lane != NULL && i < workers->threads_count; i++)
+		running += workers->threads[i].lane == (uintptr_t)lane;
+	return running >= workers->lane_threads && !workers->stopping;
+}
+
+static struct work *first_startable(const struct workers *workers)
+{
 	struct work *work = STAILQ_FIRST(&workers->queue);
 
+	while (work != NULL && is_at_limit(workers, work->lane))
+		work = STAILQ_NEXT(work, entry);
+	return work;
+}
+
+/* Waits for the next piece of work. Returns NULL when stopping and nothing is left. */
+static struct work *next_work(struct worker *worker)
+{
+	struct workers *workers = worker->workers;
+	struct work *work;
+
+	pthread_mutex_lock(&workers->lock);
+	worker->lane = 0;
+	while ((work = first_startable(workers)) == NULL && !workers->stopping)
+		pthread_cond_wait(&workers->changed, &workers->lock);
 	workers_check(workers);
 	if (work != NULL) {
-		STAILQ_REMOVE_HEAD(&workers->queue, entry);
+		STAILQ_REMOVE(&workers->queue, work, work, entry);
+		worker->lane = (uintptr_t)work->lane;
 		workers->queued--;
 		if (work->lane != NULL)
 			advance_lane(workers, work->lane);
@@ -61,11 +90,11 @@ static struct work *next_work(struct workers *workers)
 
 static void *run_worker(void *arg)
 {
-	struct workers *workers = arg;
+	struct worker *worker = arg;
 	struct work *work;
 
-	pthread_setname_np(pthread_self(), workers->name);
-	while ((work = next_work(workers)) != NULL)
+	pthread_setname_np(pthread_self(), worker->workers->name);
+	while ((work = next_work(worker)) != NULL)
 		work->run(work);
 	return NULL;
 }
@@ -81,6 +110,7 @@ struct workers *workers_new(uint32_t threads, const char *thread_name)
 	pthread_cond_init(&workers->changed, NULL);
 	STAILQ_INIT(&workers->queue);
 	workers->threads_count = threads;
+	workers->lane_threads = (threads + 1) / 2;
 	snprintf(workers->name, sizeof workers->name, "%s", thread_name);
 	/*
 	 * The new threads leave signals to the thread that handles them. SIGBUS is the exception: a failed read of a mapped file
@@ -89,8 +119,10 @@ struct workers *workers_new(uint32_t threads, const char *thread_name)
 	sigfillset(&all);
 	sigdelset(&all, SIGBUS);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
-	for (uint32_t i = 0; i < threads; i++)
-		thread_start(&workers->threads[i], run_worker, workers);
+	for (uint32_t i = 0; i < threads; i++) {
+		workers->threads[i].workers = workers;
+		thread_start(&workers->threads[i].thread, run_worker, &workers->threads[i]);
+	}
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
 	return workers;
 }
@@ -120,7 +152,8 @@ void workers_submit_in(struct workers *workers, struct work_lane *lane, struct w
 			advance_lane(workers, lane);
 	}
 	workers->queued++;
-	pthread_cond_signal(&workers->changed);
+	if (!is_at_limit(workers, lane))
+		pthread_cond_signal(&workers->changed);
 	pthread_mutex_unlock(&workers->lock);
 }
 
@@ -140,7 +173,7 @@ void workers_free(struct workers *workers)
 	pthread_cond_broadcast(&workers->changed);
 	pthread_mutex_unlock(&workers->lock);
 	for (uint32_t i = 0; i < workers->threads_count; i++)
-		pthread_join(workers->threads[i], NULL);
+		pthread_join(workers->threads[i].thread, NULL);
 	workers_check(workers);
 	ASSERT(workers->queued == 0);
 	pthread_cond_destroy(&workers->changed);

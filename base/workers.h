@@ -3,7 +3,7 @@
  * of libuv, so that slow reads do not delay snapshots or lookups of names.
  *
  * Work starts in the order of submission, except that lanes take turns: each lane has one piece of work in the shared queue, and
- * keeps the rest in its own. A lane that is alone still gets all threads.
+ * keeps the rest in its own. A lane gets at most half of the threads, so that its slow work leaves some for the others.
  */
 #ifndef BASE_WORKERS_H
 #define BASE_WORKERS_H

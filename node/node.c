@@ -298,7 +298,7 @@ static void begin_services(struct node *node)
 	node->page_pool = page_pool_new();
 	node->deadlines = deadlines_new(clock_monotonic_ms());
 	node->flusher = flusher_new(&flusher);
-	node->workers = workers_new((uint32_t)node->settings.read_threads, "annal-read");
+	node->workers = workers_new(2 * (uint32_t)node->settings.read_threads, "annal-read");
 	node->appends = append_service_new(node);
 	node->append_acks = &groups_append_acks;
 	node->groups = groups_new(node, on_stamp);

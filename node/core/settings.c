@@ -161,9 +161,9 @@ static const struct setting rows[] = {
 	      "Appends are rejected while the file system of data-dir has less free space. The "
 	      "rest is reserved for elections and operator actions.",
 	      RELOADS),
-	NUMBER("limits", "read-threads", read_threads, "16", 1, 256, "COUNT",
-	       "The number of threads that read from the database. Each can wait for the disk, so "
-	       "more threads keep reads of cold data from delaying those of cached data."),
+	NUMBER("limits", "read-threads", read_threads, "4", 1, 256, "COUNT",
+	       "The number of threads that read from the database for one account. A node has "
+	       "twice as many, so that one account's reads of cold data do not delay the others."),
 	NUMBER("limits", "undelete-seconds", undelete_seconds, "604800", 0, 315360000, "SECONDS",
 	       "Seconds for which a deleted stream can be undeleted. The leader's value at the "
 	       "time of the deletion applies."),

@@ -379,6 +379,7 @@ struct groups *groups_new(struct node *node, groups_clock *read_clock)
 	STAILQ_INIT(&groups->waiters);
 	TAILQ_INIT(&groups->all);
 	TAILQ_INIT(&groups->awake);
+	work_lane_init(&groups->lane);
 	hash_table_init(&groups->by_name);
 	live_queries_init(&groups->queries);
 	uv_idle_init(node->loop, &groups->step);

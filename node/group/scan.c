@@ -435,7 +435,7 @@ static void start_read(struct group *group, struct span stream, uint64_t from, u
 					  .limit = room < PAGE_EVENTS ? room : PAGE_EVENTS,
 					  .bytes_max = PAGE_BYTES};
 	scan->work.run = run_read;
-	workers_submit(scan->node->workers, &scan->work);
+	workers_submit_in(scan->node->workers, &group->groups->lane, &scan->work);
 }
 
 static bool awaits_due_time(const struct group *group)

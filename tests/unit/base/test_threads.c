@@ -216,6 +216,37 @@ static void lanes_take_turns(void **state)
 	sem_destroy(&gate);
 }
 
+static void a_blocked_lane_leaves_threads_for_others(void **state)
+{
+	struct work_lane heavy, light;
+	struct job jobs[9];
+	atomic_int runs = 0;
+	sem_t gate;
+	struct workers *workers = workers_new(4, "read");
+
+	(void)state;
+	sem_init(&gate, 0, 0);
+	work_lane_init(&heavy);
+	work_lane_init(&light);
+	for (size_t i = 0; i < COUNT_OF(jobs); i++)
+		jobs[i] = (struct job){
+			.work = {.run = run_job}, .runs = &runs, .gate = i < 8 ? &gate : NULL};
+	for (size_t i = 0; i < 8; i++)
+		workers_submit_in(workers, &heavy, &jobs[i].work);
+	while (workers_queued(workers) > 6)
+		sched_yield();
+	workers_submit_in(workers, &light, &jobs[8].work);
+	while (runs < 1)
+		sched_yield();
+	assert_int_equal(workers_queued(workers), 6);
+	for (size_t i = 0; i < 8; i++)
+		sem_post(&gate);
+	while (runs < 9)
+		sched_yield();
+	workers_free(workers);
+	sem_destroy(&gate);
+}
+
 static void workers_that_ran_dry_take_work_again(void **state)
 {
 	atomic_int runs = 0;
@@ -288,6 +319,7 @@ int main(void)
 		cmocka_unit_test(no_mail_and_no_wake_is_lost_among_threads),
 		cmocka_unit_test(one_worker_runs_in_order_and_finishes_what_is_queued),
 		cmocka_unit_test(lanes_take_turns),
+		cmocka_unit_test(a_blocked_lane_leaves_threads_for_others),
 		cmocka_unit_test(workers_that_ran_dry_take_work_again),
 		cmocka_unit_test(a_slow_job_does_not_stop_the_other_workers),
 		cmocka_unit_test(signals_stay_with_the_thread_that_made_the_workers),
