@@ -108,10 +108,14 @@
 #define LIMIT_PULL_RECORDS         4000u /* in each of them */
 
 /* The log. */
-#define LIMIT_ENTRY_BYTES          (256 * KIB) /* a batch is closed at this size ... */
-#define LIMIT_ENTRY_BYTES_MAX      (9 * MIB)   /* ... and one append never exceeds this */
-#define LIMIT_ENTRIES_IN_FLIGHT    8u
-#define LIMIT_PROPOSE_QUEUE_BYTES  (64 * MIB)
+#define LIMIT_ENTRY_BYTES         (256 * KIB) /* a batch is closed at this size ... */
+#define LIMIT_ENTRY_BYTES_MAX     (9 * MIB)   /* ... and one append never exceeds this */
+#define LIMIT_ENTRIES_IN_FLIGHT   8u
+#define LIMIT_PROPOSE_QUEUE_BYTES (64 * MIB)
+/* While a node forwards a full queue, it has this much more for connections with little in flight. */
+#define LIMIT_FORWARD_RESERVE_BYTES (4 * MIB)
+/* The leader reads all of that, with the forwarding node's additions, so that the accounts can take turns. */
+#define LIMIT_FORWARDED_BYTES      (LIMIT_PROPOSE_QUEUE_BYTES + 2 * LIMIT_FORWARD_RESERVE_BYTES)
 #define LIMIT_PEER_IN_FLIGHT_BYTES (16 * MIB)
 #define LIMIT_LOG_RETAINED_BYTES   (48 * MIB)
 #define LIMIT_LOG_TRAILING_BYTES   (16 * MIB)

@@ -17,7 +17,7 @@ static void write_hello(struct annal_client *client, const char *token)
 		     {"password", uri->password},
 		     {"token", token}};
 	struct wire_request request;
-	uint32_t count = 1;
+	uint32_t count = 2;
 
 	wire_request_init(&request);
 	for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++)
@@ -28,6 +28,7 @@ static void write_hello(struct annal_client *client, const char *token)
 			wire_write_text(&request.bytes, pairs[i].key, pairs[i].value);
 	/* Asks the node to reject unknown parameters. Release 0.1 ignores this. */
 	mp_put_bool(&request.bytes, "strict", true);
+	mp_put_bool(&request.bytes, "read_ahead", true); /* timeouts count from the call */
 	wire_request_patch(&request, CLIENT_MSGID_HELLO, LIMIT_HANDSHAKE_MS, false);
 	buffer_close(&client->hello);
 	client->hello = request.bytes;

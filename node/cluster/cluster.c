@@ -160,7 +160,9 @@ void method_hello(struct request *request)
 	bool strict = session_is_strict(request->session);
 
 	if (misspelled_in_hello(request) || !request_arg_str(request, "client", &client) ||
-	    !request_arg_bool(request, "strict", &strict)) {
+	    !request_arg_bool(request, "strict", &strict) ||
+	    !request_arg_bool(request, "read_ahead",
+			      &session_requests(request->session)->wants_read_ahead)) {
 		request_release(request);
 		return;
 	}

@@ -24,6 +24,7 @@ struct waiter {
 	struct intake *intake;
 	void (*here)(struct request *request);
 	struct place *place; /* NULL until an attempt has timed out */
+	bool may_stay;       /* beyond its deadline; it counts toward INTAKE_READ_AHEAD */
 	bool is_read_ahead;
 };
 
@@ -43,7 +44,7 @@ struct intake {
 	struct intake_stats stats;
 	struct hash_table places;
 	TAILQ_HEAD(, place) served;
-	uint32_t read_ahead;
+	uint32_t staying;    /* waiters with may_stay */
 	uint64_t charged_ns; /* in this tick */
 	uint64_t waiting_bytes, followers_pace, ticked_ms;
 	uint64_t term; /* for which the requests wait */
@@ -93,7 +94,7 @@ static struct request *end_wait(struct waiter *waiter)
 
 	if (waiter->turn.line != NULL)
 		leave_line(waiter, false);
-	waiter->intake->read_ahead -= waiter->is_read_ahead;
+	waiter->intake->staying -= waiter->may_stay;
 	if (request->session != NULL)
 		session_requests(request->session)->read_ahead -= waiter->is_read_ahead;
 	request->ended = request->left = NULL;
@@ -139,9 +140,9 @@ static bool keeps_order(struct waiter *waiter)
 	int64_t ends_ms = waiter->place != NULL ? waiter->place->ends_ms
 						: request->deadline.at_ms + timeout_ms;
 	struct intake *intake = waiter->intake;
-	struct write_line *line = waiter->turn.line;
+	struct turn_line *line = waiter->turn.line;
 
-	if (!waiter->is_read_ahead || !is_retried(request))
+	if (!waiter->may_stay || !is_retried(request))
 		return false;
 	if (now_ms < line->sheds_until_ms || now_ms > ends_ms ||
 	    intake->waiting_bytes > LIMIT_PROPOSE_QUEUE_BYTES) {
@@ -180,6 +181,7 @@ static void update_budget(struct intake *intake)
 	replica_get_load(intake->node->replica, &load);
 	/* The window bounds the leader's own backlog, so only its flush sets a pace. */
 	load.pace = pace_slower(store_pace(intake->node->store), intake->followers_pace);
+	intake->budget.may_be_cold = !store_is_cached(intake->node->store);
 	write_budget_update(&intake->budget, uv_now(intake->node->loop), &load);
 }
 
@@ -193,7 +195,7 @@ static void serve(struct intake *intake, struct waiter *waiter)
 {
 	struct request *request = waiter->turn.request;
 	void (*here)(struct request *) = waiter->here;
-	struct write_line *line = waiter->turn.line;
+	struct turn_line *line = waiter->turn.line;
 	int64_t now_ms = clock_monotonic_ms();
 
 	if (is_late(intake, request) && !keeps_order(waiter)) {
@@ -287,10 +289,15 @@ static bool may_overtake(const struct request *request)
 }
 
 /*
- * A timeout starts when the node reads the request. That suits a client that relies on TCP's back-pressure. The libraries and
- * forwarding nodes count from the call, so their requests must not grow old in the socket.
+ * A timeout starts when the node reads the request. That suits a client that relies on TCP's back-pressure. Forwarding nodes, and
+ * clients that say so, count from the call, so their requests must not grow old in the socket.
  */
-static bool counts_from_call(const struct request *request)
+static bool counts_from_call(struct session *session)
+{
+	return session_serves_node(session) || session_requests(session)->wants_read_ahead;
+}
+
+static bool has_own_timeout(const struct request *request)
 {
 	return session_serves_node(request->session) ||
 	       (request->arguments.strict &&
@@ -303,8 +310,9 @@ static void begin_wait(struct intake *intake, struct write_turn *before, struct 
 	struct waiter *waiter = memory_zeroed(1, sizeof *waiter);
 
 	*waiter = (struct waiter){.turn.request = request, .intake = intake, .here = here};
-	waiter->is_read_ahead = intake->read_ahead < INTAKE_READ_AHEAD && counts_from_call(request);
-	intake->read_ahead += waiter->is_read_ahead;
+	waiter->may_stay = intake->staying < INTAKE_READ_AHEAD && has_own_timeout(request);
+	waiter->is_read_ahead = waiter->may_stay && counts_from_call(request->session);
+	intake->staying += waiter->may_stay;
 	session_requests(request->session)->read_ahead += waiter->is_read_ahead;
 	write_turns_add(&intake->turns, &waiter->turn, before, intake->budget.now_ms);
 	ASSERT(request->ended == NULL && request->handler == NULL);
@@ -354,8 +362,7 @@ void intake_enter(struct intake *intake, struct request *request,
 		  void (*here)(struct request *request))
 {
 	refresh_budget(intake);
-	if ((intake->stats.waiting == 0 &&
-	     write_budget_admits(&intake->budget, request->params.size)) ||
+	if ((intake->stats.waiting == 0 && write_turns_may_start(&intake->budget, request)) ||
 	    request->answered || may_overtake(request)) {
 		here(request);
 		return;

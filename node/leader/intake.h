@@ -22,7 +22,7 @@
 #include "node/leader/write_budget.h"
 #include "node/request/request.h"
 
-/* This many waiting writes do not count toward their connections' LIMIT_REQUESTS_IN_FLIGHT. */
+/* This many waiting writes may outlast their deadline, or exceed their connections' LIMIT_REQUESTS_IN_FLIGHT. */
 #define INTAKE_READ_AHEAD 65536u
 
 struct intake;

@@ -18,8 +18,9 @@
 #define RETRY_AFTER_MS   100u /* clients are told to wait so long */
 #define BACKOFF_MS_FIRST 5u
 #define BACKOFF_MS_MAX   200u
-#define RETIRED_MS       10000u /* so long a former leader may take to answer */
-#define DOUBT_TIMEOUTS   3u     /* election timeouts that requests wait for a later leader */
+#define RETIRED_MS       10000u     /* so long a former leader may take to answer */
+#define DOUBT_TIMEOUTS   3u         /* election timeouts that requests wait for a later leader */
+#define LIGHT_BYTES      (64 * KIB) /* of a connection's requests in flight */
 
 struct route {
 	struct router *router;
@@ -717,6 +718,15 @@ void route_send_after(const struct request *request, const char *method, struct 
 	peer_client_call(router->target->client, call, method, params);
 }
 
+/* A heavy application that fills the queue leaves a reserve for light ones. */
+static uint64_t bytes_max_for(const struct request *request)
+{
+	bool is_light = request->session != NULL &&
+			session_requests(request->session)->bytes <= LIGHT_BYTES;
+
+	return LIMIT_PROPOSE_QUEUE_BYTES + (is_light ? LIMIT_FORWARD_RESERVE_BYTES : 0);
+}
+
 static void enqueue(struct request *request, void (*here)(struct request *request))
 {
 	struct router *router = router_of(request);
@@ -725,7 +735,7 @@ static void enqueue(struct request *request, void (*here)(struct request *reques
 	if (router->stopping) {
 		reject_stopping(request);
 		request_release(request);
-	} else if (router->bytes + forwarded > LIMIT_PROPOSE_QUEUE_BYTES ||
+	} else if (router->bytes + forwarded > bytes_max_for(request) ||
 		   router->count >= router->count_max) {
 		if (!request_answer_if_unsure(request))
 			request_answer_retry(request, STATUS_OVERLOADED, "forward",

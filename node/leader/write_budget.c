@@ -11,11 +11,15 @@
 #define SHORT_SCAN      1024u /* positions */
 #define PACE_MIN        (8 * KIB)
 #define PACE_BURST_MS   20
-/* A large write can use up seconds of the pace. Small writes do not wait for that, but get only a part of the pace meanwhile. */
-#define SMALL_BYTES (4 * KIB)
-#define SMALL_PART  4
+/* A large write can use up seconds of the pace. Small and medium writes do not wait for that, but each get only a part of it. */
+#define SMALL_BYTES  (4 * KIB)
+#define MEDIUM_BYTES (128 * KIB)
+#define SMALL_PART   4
 /* Larger writes can be quick to apply, but slow to replicate. This much keeps the links busy, and more would delay small writes. */
 #define LARGE_BYTES_MAX (LIMIT_PEER_IN_FLIGHT_BYTES / 2)
+/* Cheap bytes say nothing about the cold lookups of the next records, so a window holds about 2,000 records, or a few batches. */
+#define RECORD_NS     25000u
+#define LOOKUP_NS_MAX 20000000u /* of one write */
 
 static double repay(double debt, double pace, uint64_t elapsed_ms)
 {
@@ -37,6 +41,8 @@ void write_budget_update(struct write_budget *budget, uint64_t now_ms,
 	budget->debt_bytes = repay(budget->debt_bytes, (double)pace, elapsed_ms);
 	budget->small_debt_bytes =
 		repay(budget->small_debt_bytes, (double)pace / SMALL_PART, elapsed_ms);
+	budget->medium_debt_bytes =
+		repay(budget->medium_debt_bytes, (double)pace / SMALL_PART, elapsed_ms);
 }
 
 uint64_t write_budget_window_ns(const struct write_budget *budget)
@@ -52,6 +58,13 @@ uint64_t write_budget_bytes_ns(const struct write_budget *budget, uint64_t bytes
 			  (paced_ns > budget->load.byte_ns ? paced_ns : budget->load.byte_ns));
 }
 
+static bool keeps_pace(const struct write_budget *budget, size_t bytes)
+{
+	return budget->debt_bytes <= 0 ||
+	       (bytes <= MEDIUM_BYTES && budget->small_debt_bytes <= 0 &&
+		(bytes <= SMALL_BYTES || budget->medium_debt_bytes <= 0));
+}
+
 bool write_budget_admits(const struct write_budget *budget, size_t bytes)
 {
 	uint64_t ns = budget->condition_ns;
@@ -60,8 +73,9 @@ bool write_budget_admits(const struct write_budget *budget, size_t bytes)
 		return false;
 	if (budget->bytes > FREE_BYTES)
 		ns += (uint64_t)((double)budget->bytes * budget->load.byte_ns);
-	return ns < write_budget_window_ns(budget) &&
-	       (budget->debt_bytes <= 0 || (bytes <= SMALL_BYTES && budget->small_debt_bytes <= 0));
+	if (ns < budget->lookup_ns)
+		ns = budget->lookup_ns;
+	return ns < write_budget_window_ns(budget) && keeps_pace(budget, bytes);
 }
 
 /* A prefix has no index, and several filters are intersected. */
@@ -105,6 +119,18 @@ static enum condition_kind classify(struct span item, uint64_t head)
 	return kind;
 }
 
+static uint64_t lookup_ns_of(struct span item)
+{
+	struct command_section section;
+	struct span sections = {0};
+	uint64_t ns = 0;
+
+	(void)command_next_item(&item, &sections);
+	while (ns < LOOKUP_NS_MAX && command_next_section(&sections, &section))
+		ns += section.tag == COMMAND_RECORD ? RECORD_NS : 0;
+	return ns;
+}
+
 /* A new burst may have other queries than the last one, so it starts slowly again. */
 static void begin_scan(const struct write_budget *budget, struct condition_costs *costs)
 {
@@ -133,10 +159,14 @@ struct write_charge write_budget_charge(struct write_budget *budget, struct cond
 						     scans ? SCAN_ASSUMED_NS : 0, TRUSTED_SCANS);
 	if (scans && charge.condition_ns < SCAN_NS_MIN)
 		charge.condition_ns = SCAN_NS_MIN;
+	charge.lookup_ns = budget->may_be_cold ? lookup_ns_of(item) : 0;
+	budget->lookup_ns += charge.lookup_ns;
 	budget->bytes += charge.bytes;
 	budget->large_bytes += charge.bytes > SMALL_BYTES ? charge.bytes : 0;
 	budget->condition_ns += charge.condition_ns;
-	if (budget->debt_bytes > 0)
+	if (budget->debt_bytes > 0 && charge.bytes > SMALL_BYTES)
+		budget->medium_debt_bytes += (double)charge.bytes;
+	else if (budget->debt_bytes > 0)
 		budget->small_debt_bytes += (double)charge.bytes;
 	if (budget->load.pace > 0)
 		budget->debt_bytes += (double)charge.bytes;
@@ -149,6 +179,7 @@ void write_budget_settle(struct write_budget *budget, struct condition_costs *co
 	double more_ms = (double)(budget->now_ms - charge->proposed_ms) - budget->latency_ms;
 
 	budget->latency_ms += more_ms > 0 ? more_ms : more_ms / 256;
+	budget->lookup_ns -= charge->lookup_ns;
 	budget->bytes -= charge->bytes;
 	budget->large_bytes -= charge->bytes > SMALL_BYTES ? charge->bytes : 0;
 	budget->condition_ns -= charge->condition_ns;

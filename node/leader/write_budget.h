@@ -26,19 +26,22 @@ struct condition_costs {
 
 /* What a write in flight has taken from the budget. */
 struct write_charge {
-	uint64_t bytes, condition_ns, proposed_ms;
+	uint64_t bytes, condition_ns, lookup_ns, proposed_ms;
 	enum condition_kind kind;
 };
 
 /* Starts zeroed. */
 struct write_budget {
 	struct apply_load load;
+	bool may_be_cold; /* the owner sets it */
 	uint64_t now_ms;
 	uint64_t bytes, condition_ns; /* in flight */
 	uint64_t large_bytes;         /* the part of `bytes` that is not in small writes */
+	uint64_t lookup_ns;           /* the least that their records are assumed to take */
 	double latency_ms;            /* of the slower recent writes, from proposal to decision */
 	double debt_bytes;            /* written ahead of the pace */
 	double small_debt_bytes;      /* the part of it that small writes have added meanwhile */
+	double medium_debt_bytes;     /* the same for medium ones */
 };
 
 void write_budget_update(struct write_budget *budget, uint64_t now_ms,

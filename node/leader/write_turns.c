@@ -6,8 +6,12 @@
 #include "node/net/session.h"
 #include "node/request/methods.h"
 
-#define SHARE_KEPT_MS   5000u
-#define SHARES_SEARCHED 64u /* for a small write */
+#define SHARE_KEPT_MS 5000u
+/* The search for a write that may start covers this many shares, and this many lines of each. */
+#define SHARES_SEARCHED 64u
+#define LINES_SEARCHED  64u
+/* Writes that wait for a deletion are not charged yet, and enter the log together. */
+#define HELD_MAX 32u
 
 static bool is_key(const struct write_source *source, struct write_key key)
 {
@@ -122,7 +126,7 @@ void write_turns_add(struct write_turns *turns, struct write_turn *turn, struct 
 		     uint64_t now_ms)
 {
 	struct write_key key = connection_of(turn->request);
-	struct write_line *line = before != NULL ? before->line : find(&turns->lines, key);
+	struct turn_line *line = before != NULL ? before->line : find(&turns->lines, key);
 
 	if (line == NULL) {
 		line = add(&turns->lines, key, sizeof *line);
@@ -141,7 +145,7 @@ void write_turns_add(struct write_turns *turns, struct write_turn *turn, struct 
 
 void write_turns_remove(struct write_turns *turns, struct write_turn *turn)
 {
-	struct write_line *line = turn->line;
+	struct turn_line *line = turn->line;
 	struct write_share *share = line->share;
 
 	turn->line = NULL;
@@ -155,28 +159,47 @@ void write_turns_remove(struct write_turns *turns, struct write_turn *turn)
 		reschedule(turns, share, 0);
 }
 
-static void move_to_end(struct write_line *line)
+static void move_to_end(struct turn_line *line)
 {
 	TAILQ_REMOVE(&line->share->lines, line, in_share);
 	TAILQ_INSERT_TAIL(&line->share->lines, line, in_share);
 }
 
+bool write_turns_may_start(const struct write_budget *budget, const struct request *request)
+{
+	return write_budget_admits(budget, request->params.size) &&
+	       (request->session == NULL || session_requests(request->session)->held < HELD_MAX);
+}
+
+static struct write_turn *next_of(struct write_share *share, const struct write_budget *budget)
+{
+	struct turn_line *line = TAILQ_FIRST(&share->lines);
+
+	for (uint32_t i = 0; line != NULL && i < LINES_SEARCHED; i++) {
+		struct write_turn *turn = TAILQ_FIRST(&line->turns);
+
+		if (budget == NULL || write_turns_may_start(budget, turn->request))
+			return turn;
+		line = TAILQ_NEXT(line, in_share);
+	}
+	/* The next search reaches one more line. */
+	if (line != NULL)
+		move_to_end(TAILQ_FIRST(&share->lines));
+	return NULL;
+}
+
 struct write_turn *write_turns_next(struct write_turns *turns, const struct write_budget *budget)
 {
 	struct write_share *share = TAILQ_FIRST(&turns->due);
+	struct write_turn *turn = NULL;
 
-	for (uint32_t i = 0; share != NULL && i < SHARES_SEARCHED; i++) {
-		struct write_turn *turn = TAILQ_FIRST(&TAILQ_FIRST(&share->lines)->turns);
-
-		if (budget == NULL || write_budget_admits(budget, turn->request->params.size))
-			return turn;
-		if (!write_budget_admits(budget, 0))
-			break;
-		/* Another of its lines may have a small write for the next tick. */
-		move_to_end(turn->line);
+	if (share == NULL || (budget != NULL && !write_budget_admits(budget, 0)))
+		return NULL;
+	for (uint32_t i = 0; turn == NULL && share != NULL && i < SHARES_SEARCHED; i++) {
+		turn = next_of(share, budget);
 		share = TAILQ_NEXT(share, in_due);
 	}
-	return NULL;
+	return turn;
 }
 
 void write_turns_take(struct write_turns *turns, struct write_turn *turn)

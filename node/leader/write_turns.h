@@ -25,16 +25,16 @@ struct write_source {
 
 struct write_turn {
 	struct request *request;
-	struct write_line *line; /* NULL: it has left */
+	struct turn_line *line; /* NULL: it has left */
 	TAILQ_ENTRY(write_turn) in_line;
 };
 
 /* The waiting requests of one client connection. It exists while there are any. */
-struct write_line {
+struct turn_line {
 	struct write_source source;
 	struct write_share *share;
 	TAILQ_HEAD(, write_turn) turns;
-	TAILQ_ENTRY(write_line) in_share;
+	TAILQ_ENTRY(turn_line) in_share;
 	int64_t served_ms, sheds_until_ms; /* for the intake; they start at 0 */
 };
 
@@ -45,7 +45,7 @@ struct write_share {
 	uint64_t due_ns; /* in virtual time */
 	uint64_t used_ms;
 	uint32_t waiting, in_flight;
-	TAILQ_HEAD(, write_line) lines;
+	TAILQ_HEAD(, turn_line) lines;
 	TAILQ_ENTRY(write_share) in_due, in_all;
 };
 
@@ -72,7 +72,9 @@ void write_turns_add(struct write_turns *turns, struct write_turn *turn, struct 
 /* Removes a turn that will not be served. */
 void write_turns_remove(struct write_turns *turns, struct write_turn *turn);
 
-/* Returns the first turn that the budget admits, or NULL. Without a budget, every turn is admitted. */
+/* Returns whether the budget and the request's connection have room for it. */
+bool write_turns_may_start(const struct write_budget *budget, const struct request *request);
+/* Returns the first turn that may start, or NULL. Without a budget, every turn may. */
 struct write_turn *write_turns_next(struct write_turns *turns, const struct write_budget *budget);
 /* Removes a turn that is being served, and charges WRITE_TURN_NS_MIN. */
 void write_turns_take(struct write_turns *turns, struct write_turn *turn);

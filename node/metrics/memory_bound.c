@@ -19,8 +19,9 @@
 	X(settings->log_retained_bytes + settings->log_trailing_bytes + 2 * settings->tail_bytes,  \
 	  "`log-retained-bytes` + `log-trailing-bytes` + 2 × `tail-bytes`",                        \
 	  "The in-memory Raft log")                                                                \
-	X(3 * LIMIT_PROPOSE_QUEUE_BYTES + LIMIT_ENTRIES_IN_FLIGHT * LIMIT_ENTRY_BYTES_MAX, "",     \
-	  "Appends being proposed, forwarded or applied")                                          \
+	X(3 * LIMIT_PROPOSE_QUEUE_BYTES + LIMIT_FORWARD_RESERVE_BYTES +                            \
+		  LIMIT_ENTRIES_IN_FLIGHT * LIMIT_ENTRY_BYTES_MAX,                                 \
+	  "", "Appends being proposed, forwarded or applied")                                      \
 	X((LIMIT_MEMBERS - 1) * 3 * LIMIT_PEER_IN_FLIGHT_BYTES, "",                                \
 	  "Messages to and from up to 8 peers")                                                    \
 	X(INTAKE_READ_AHEAD *UINT64_C(2304), "", "Writes waiting for their turn")                  \
@@ -32,7 +33,7 @@
 	X(2 * LIMIT_GRPC_INPUT_BYTES, "", "Two translated copies of each gRPC append")             \
 	X(LIMIT_GRPC_FILTERS *LIMIT_GRPC_FILTER_BYTES, "",                                         \
 	  "Filters of gRPC reads and subscriptions")                                               \
-	X((LIMIT_MEMBERS - 1) * LIMIT_PROPOSE_QUEUE_BYTES, "", "Appends forwarded by other nodes") \
+	X((LIMIT_MEMBERS - 1) * LIMIT_FORWARDED_BYTES, "", "Appends forwarded by other nodes")     \
 	X(LIMIT_NODE_OUTPUT_BYTES, "", "Unsent responses and notifications")                       \
 	X(LIMIT_SUBSCRIPTION_PAGES *LIMIT_EVENT_BYTES, "", "Pages read for subscriptions")         \
 	X(LIMIT_NODE_READ_BYTES + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                      \

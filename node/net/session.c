@@ -376,7 +376,10 @@ bool session_is_pressed(const struct session *session)
 
 bool session_has_room(const struct session *session)
 {
-	return activity_has_room(session->activity) || session->input.of_node;
+	/* Without accounts, the reserve is for reads, which slow subscribers must not block. */
+	return activity_has_room(session->activity) || session->input.of_node ||
+	       (session->activity->number == 0 && LIST_EMPTY(&session->subscriptions) &&
+		session->node->activities.output_bytes < LIMIT_NODE_OUTPUT_BYTES);
 }
 
 size_t session_unsent_max(const struct session *session)
@@ -530,7 +533,8 @@ static bool is_stalled(const struct session *session)
 {
 	return session->held ||
 	       session->requests.count >= LIMIT_REQUESTS_IN_FLIGHT + session->requests.read_ahead ||
-	       session->requests.bytes > 2 * session->node->settings.max_message ||
+	       (session->requests.bytes > 2 * session->node->settings.max_message &&
+		(!session->input.of_node || session->requests.bytes > LIMIT_FORWARDED_BYTES)) ||
 	       (session->unsent > LIMIT_PRESSED_OUT_BYTES &&
 		session->unsent > session_unsent_max(session));
 }

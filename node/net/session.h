@@ -131,12 +131,13 @@ struct session_requests {
 	uint32_t count;                /* of those that wait */
 	size_t bytes;                  /* of their params */
 	uint64_t number;               /* identifies the session, from its first request on */
-	uint32_t
-		read_ahead; /* of those that wait, how many are exempt from LIMIT_REQUESTS_IN_FLIGHT */
+	uint32_t read_ahead;           /* those that are exempt from LIMIT_REQUESTS_IN_FLIGHT */
+	bool wants_read_ahead;         /* see `hello` */
 	/* These belong to node/accounts/admission.c. */
 	uint32_t parked;
 	uint64_t blocked_in_pass;
 	struct write_line *line; /* belongs to node/write/write_line.c */
+	uint32_t held;           /* the writes that wait in that line */
 };
 struct session_requests *session_requests(struct session *session);
 uint32_t session_requests_in_flight(const struct session *session);

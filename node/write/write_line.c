@@ -279,6 +279,8 @@ static void advance(struct write_line *line)
 			TAILQ_INSERT_HEAD(&line->waiting, write, in_line);
 			return;
 		}
+		if (line->first->session != NULL)
+			session_requests(line->first->session)->held--;
 	}
 	if (line->working_count > 0)
 		return;
@@ -319,4 +321,5 @@ void write_line_enter(struct pending_write *write)
 		return;
 	join(line, write);
 	TAILQ_INSERT_TAIL(&line->waiting, write, in_line);
+	session_requests(session)->held++;
 }

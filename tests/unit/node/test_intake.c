@@ -172,6 +172,7 @@ static int begin(void **state)
 	for (size_t i = 0; i < COUNT_OF(run.writers); i++) {
 		run.writers[i].extra = "";
 		fake_client_open(&run.writers[i].client, &whole);
+		session_requests(run.writers[i].client.session)->wants_read_ahead = true;
 	}
 	return 0;
 }
@@ -379,6 +380,49 @@ static void a_checkpoint_does_not_overtake_the_appends_of_its_connection(void **
 	assert_int_equal(heavy->results[STORED], 300);
 }
 
+static void a_pipeline_without_read_ahead_keeps_its_back_pressure(void **state)
+{
+	(void)state;
+	session_requests(heavy->client.session)->wants_read_ahead = false;
+	run.append_us = 200;
+	whole.load.byte_ns /= 10;
+	send_appends(heavy, 12000, 1500);
+	pass(2600);
+	assert_int_equal(heavy->results[STORED], 12000);
+}
+
+static void cheap_bytes_do_not_vouch_for_the_lookups_of_a_burst(void **state)
+{
+	(void)state;
+	whole.load.byte_ns = 1;
+	send_appends(heavy, 4000, 60000);
+	assert_in_range(whole.proposal_count, 1000, 2500);
+}
+
+static void writes_that_a_deletion_would_hold_wait_for_their_turn(void **state)
+{
+	(void)state;
+	session_requests(heavy->client.session)->held = 100;
+	send_appends(heavy, 100, 5000);
+	send_appends(light, 1, 5000);
+	pass(300);
+	assert_int_equal(whole.proposal_count, 1);
+	assert_int_equal(light->results[STORED], 1);
+	session_requests(heavy->client.session)->held = 0;
+	pass(300);
+	assert_int_equal(heavy->results[STORED], 100);
+}
+
+static void a_leader_reads_all_that_a_follower_can_forward(void **state)
+{
+	(void)state;
+	session_is_of_node(light->client.session);
+	session_requests(light->client.session)->bytes += LIMIT_PROPOSE_QUEUE_BYTES;
+	send_appends(light, 1, 5000);
+	session_requests(light->client.session)->bytes -= LIMIT_PROPOSE_QUEUE_BYTES;
+	assert_int_equal(whole.proposal_count, 1);
+}
+
 static void a_small_write_does_not_wait_for_the_debt_of_a_large_one(void **state)
 {
 	struct write_budget budget = {.debt_bytes = 10 * MIB};
@@ -386,6 +430,7 @@ static void a_small_write_does_not_wait_for_the_debt_of_a_large_one(void **state
 	(void)state;
 	write_budget_update(&budget, 1, &(struct apply_load){.pace = MIB});
 	assert_true(write_budget_admits(&budget, 200));
+	assert_true(write_budget_admits(&budget, 6000));
 	assert_false(write_budget_admits(&budget, MIB));
 	write_budget_update(&budget, 2, &(struct apply_load){0});
 	assert_true(write_budget_admits(&budget, MIB));
@@ -428,6 +473,10 @@ int main(void)
 		TEST(a_client_that_closes_its_sending_half_gets_every_result),
 		TEST(a_waiting_append_is_not_proposed_in_a_later_term),
 		TEST(a_checkpoint_does_not_overtake_the_appends_of_its_connection),
+		TEST(a_pipeline_without_read_ahead_keeps_its_back_pressure),
+		TEST(cheap_bytes_do_not_vouch_for_the_lookups_of_a_burst),
+		TEST(writes_that_a_deletion_would_hold_wait_for_their_turn),
+		TEST(a_leader_reads_all_that_a_follower_can_forward),
 		cmocka_unit_test(a_small_write_does_not_wait_for_the_debt_of_a_large_one),
 		cmocka_unit_test(large_writes_leave_an_entry_for_a_small_one),
 	};

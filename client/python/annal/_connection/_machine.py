@@ -64,7 +64,8 @@ class Machine:
         self.position = 0  # highest known: the token for reading own writes
         self.writer = Writer()
         self.places = Places()
-        self.greeting: dict[str, Any] = {"client": "annal-python", "strict": True, **dict(address.greeting)}
+        self.greeting: dict[str, Any] = {"client": "annal-python", "strict": True, "read_ahead": True}
+        self.greeting.update(address.greeting)
         self.changed: dict[Link, None] = {}
         self.nodes = [Node(self, node) for node in address.nodes[:NODES_MAX]]
         self.leader: Node | None = None

@@ -119,6 +119,7 @@ export class Machine {
     return this.writer.request(msgid, "hello", {
       client: "annal-typescript",
       strict: true,
+      read_ahead: true,
       ...others,
       ...(token === undefined || (msgid !== HELLO && token.startsWith("eyJ")) ? {} : { token }),
     });
