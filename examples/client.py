@@ -86,7 +86,7 @@ class Annal:
             yield from self.unpacker
             try:
                 received = self.socket.recv(65536)
-            except socket.timeout:
+            except TimeoutError:
                 if not pings:
                     raise
                 # A quiet node responds, and a dead one times out again.
