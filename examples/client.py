@@ -34,11 +34,11 @@ class Annal:
         self.turns, self.ids, self.socket = itertools.cycle(self.nodes), itertools.count(), None
 
     def call(self, method, **params):
-        """The result. Asks again for up to ten seconds; events get ids first, so that none is stored twice."""
+        """The result. Asks again for up to 15 seconds; events get ids first, so that none is stored twice."""
         for write in [params, *params.get("writes", [])]:
             for event in write.get("events", []):
                 event.setdefault("id", uuid.uuid4().bytes)
-        give_up = time.monotonic() + 10
+        give_up = time.monotonic() + 15
         while True:
             try:
                 return self.ask(method, params)
@@ -86,7 +86,7 @@ class Annal:
             yield from self.unpacker
             try:
                 received = self.socket.recv(65536)
-            except TimeoutError:
+            except socket.timeout:  # noqa: UP041 - Python 3.9 does not raise TimeoutError
                 if not pings:
                     raise
                 # A quiet node responds, and a dead one times out again.
