@@ -385,7 +385,7 @@ void intake_charge(struct intake *intake, struct intake_ticket *ticket,
 
 	ticket->share = share;
 	ticket->charge = write_budget_charge(&intake->budget, &share->costs, item,
-					     store_head(intake->node->store));
+					     request->params.size, store_head(intake->node->store));
 	share->in_flight++;
 	if (intake->stats.waiting == 0)
 		return;

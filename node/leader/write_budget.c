@@ -145,10 +145,12 @@ static void begin_scan(const struct write_budget *budget, struct condition_costs
 }
 
 struct write_charge write_budget_charge(struct write_budget *budget, struct condition_costs *costs,
-					struct span item, uint64_t head)
+					struct span item, size_t admitted_bytes, uint64_t head)
 {
-	struct write_charge charge = {
-		.bytes = item.size, .proposed_ms = budget->now_ms, .kind = classify(item, head)};
+	struct write_charge charge = {.bytes = item.size,
+				      .proposed_ms = budget->now_ms,
+				      .kind = classify(item, head),
+				      .is_small = admitted_bytes <= SMALL_BYTES};
 	bool scans = charge.kind == CONDITION_MAY_SCAN;
 
 	if (scans)
@@ -162,9 +164,9 @@ struct write_charge write_budget_charge(struct write_budget *budget, struct cond
 	charge.lookup_ns = budget->may_be_cold ? lookup_ns_of(item) : 0;
 	budget->lookup_ns += charge.lookup_ns;
 	budget->bytes += charge.bytes;
-	budget->large_bytes += charge.bytes > SMALL_BYTES ? charge.bytes : 0;
+	budget->large_bytes += charge.is_small ? 0 : charge.bytes;
 	budget->condition_ns += charge.condition_ns;
-	if (budget->debt_bytes > 0 && charge.bytes > SMALL_BYTES)
+	if (budget->debt_bytes > 0 && !charge.is_small)
 		budget->medium_debt_bytes += (double)charge.bytes;
 	else if (budget->debt_bytes > 0)
 		budget->small_debt_bytes += (double)charge.bytes;
@@ -181,7 +183,7 @@ void write_budget_settle(struct write_budget *budget, struct condition_costs *co
 	budget->latency_ms += more_ms > 0 ? more_ms : more_ms / 256;
 	budget->lookup_ns -= charge->lookup_ns;
 	budget->bytes -= charge->bytes;
-	budget->large_bytes -= charge->bytes > SMALL_BYTES ? charge->bytes : 0;
+	budget->large_bytes -= charge->is_small ? 0 : charge->bytes;
 	budget->condition_ns -= charge->condition_ns;
 	if (charge->kind == CONDITION_MAY_SCAN) {
 		costs->scans--;

@@ -28,6 +28,7 @@ struct condition_costs {
 struct write_charge {
 	uint64_t bytes, condition_ns, lookup_ns, proposed_ms;
 	enum condition_kind kind;
+	bool is_small;
 };
 
 /* Starts zeroed. */
@@ -52,9 +53,9 @@ uint64_t write_budget_bytes_ns(const struct write_budget *budget, uint64_t bytes
 /* Returns whether a write of about this size may be proposed now. If one may, so may any smaller one. */
 bool write_budget_admits(const struct write_budget *budget, size_t bytes);
 
-/* Charges a command item that is proposed at this head position. */
+/* Charges a command item that is proposed at this head position. `admitted_bytes` is the size that write_budget_admits() saw. */
 struct write_charge write_budget_charge(struct write_budget *budget, struct condition_costs *costs,
-					struct span item, uint64_t head);
+					struct span item, size_t admitted_bytes, uint64_t head);
 /* Ends a charge. `condition_ns` is what the conditions really took, or 0 if they were not evaluated. */
 void write_budget_settle(struct write_budget *budget, struct condition_costs *costs,
 			 const struct write_charge *charge, uint64_t condition_ns);

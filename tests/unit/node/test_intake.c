@@ -446,12 +446,32 @@ static void large_writes_leave_an_entry_for_a_small_one(void **state)
 	(void)state;
 	for (uint32_t entries = 1; write_budget_admits(&budget, sizeof item); entries++) {
 		assert_true(entries < LIMIT_ENTRIES_IN_FLIGHT);
-		charge = write_budget_charge(&budget, &costs, span_of(item, sizeof item), 0);
+		charge = write_budget_charge(&budget, &costs, span_of(item, sizeof item),
+					     sizeof item, 0);
 	}
 	assert_in_range(budget.bytes, 2 * sizeof item, LIMIT_PEER_IN_FLIGHT_BYTES);
 	assert_true(write_budget_admits(&budget, 200));
 	write_budget_settle(&budget, &costs, &charge, 0);
 	assert_true(write_budget_admits(&budget, sizeof item));
+}
+
+static void a_write_that_grows_in_the_log_keeps_the_pace(void **state)
+{
+	static uint8_t item[512 * KIB];
+
+	(void)state;
+	for (size_t bytes = 100; 2 * bytes <= sizeof item; bytes += bytes / 2) {
+		struct write_budget budget = {0};
+		struct condition_costs costs = {0};
+
+		for (uint64_t ms = 1; ms <= 5000; ms++) {
+			write_budget_update(&budget, ms, &(struct apply_load){.pace = MIB});
+			while (budget.bytes < 7 * MIB && write_budget_admits(&budget, bytes))
+				write_budget_charge(&budget, &costs, span_of(item, 2 * bytes),
+						    bytes, 0);
+		}
+		assert_in_range(budget.bytes, 4 * MIB, 6 * MIB);
+	}
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
@@ -479,6 +499,7 @@ int main(void)
 		TEST(a_leader_reads_all_that_a_follower_can_forward),
 		cmocka_unit_test(a_small_write_does_not_wait_for_the_debt_of_a_large_one),
 		cmocka_unit_test(large_writes_leave_an_entry_for_a_small_one),
+		cmocka_unit_test(a_write_that_grows_in_the_log_keeps_the_pace),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
