@@ -79,7 +79,7 @@ def steps_of(parts: Sequence[str], seconds: float) -> list[Step]:
     boundaries = [isolated, "build/frameworks/bin/python", "tests/frameworks/bench_boundaries.py", "2"]
     groups = [sys.executable, "tests/bench/groups/main.py", "--rows", *features.GROUP_WORKLOADS]
     steps = [Step("peers", names, ["env", *settings, f"PEERS={names}", *peers]) for names in PEERS]
-    long = [*settings, f"SECONDS_PER_ROW={HEADLINE_SECONDS}", f"ROWS={' '.join(table.HEADLINE_ROWS)}"]
+    long = [*settings, "OWN_READS=1", f"SECONDS_PER_ROW={HEADLINE_SECONDS}", f"ROWS={' '.join(table.HEADLINE_ROWS)}"]
     for name in ("annal", *table.HEADLINE_PEERS):
         steps.append(Step("headlines", f"headlines-{name}", ["env", *long, f"PEERS={name}", *peers]))
     steps += [

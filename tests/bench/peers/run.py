@@ -10,6 +10,7 @@ Environment: PEERS        stores, by name (default: all)
              HISTORY      NDJSON file for the history workload (default: this repository's file history)
              ROUNDS       how many times each store is measured, taking turns with the others (default 1)
              BRIEF        when set, shortens the warm-up and the wait for an idle disk, except where bytes are counted
+             OWN_READS    when set, the stores that sync measure their reads, instead of sharing those of their defaults
              MINUTES      rows that have not begun by then are left out (default: no limit)
              KEEP         when set, folders and logs stay
              ANNAL_BIN_DIR     the build: annald, annal and bench/peers/bench-*
@@ -81,6 +82,7 @@ class Settings:
         self.fill_streams = self.number(environment, "FILL_STREAMS", 10000)
         self.rounds = self.number(environment, "ROUNDS", 1)
         self.brief = BRIEF if environment.get("BRIEF") else {}
+        self.own_reads = bool(environment.get("OWN_READS"))
         self.history: Row = {}  # the result of history.prepare()
         self.history_file = ""
         self.end = time.monotonic() + 60 * self.number(environment, "MINUTES", 24 * 60)
@@ -315,10 +317,11 @@ class Run:
             cluster.close()
 
     def all(self, cluster: Cluster) -> dict[str, Row]:
-        for name in self.wanted(self.kind.same_rows):
+        same_rows = () if self.settings.own_reads else self.kind.same_rows
+        for name in self.wanted(same_rows):
             self.rows[name] = {"same_as": self.kind.same_as}
         appends = (self.appends, self.wanted(list(APPEND_ROWS)))
-        reads = (self.reads, [name for name in self.wanted(list(READ_ROWS)) if name not in self.kind.same_rows])
+        reads = (self.reads, [name for name in self.wanted(list(READ_ROWS)) if name not in same_rows])
         if "read-all" in reads[1]:  # finds nothing but what it is to read
             self.fresh(cluster, appends)
             self.fresh(cluster, reads)
