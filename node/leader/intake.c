@@ -95,8 +95,10 @@ static struct request *end_wait(struct waiter *waiter)
 	if (waiter->turn.line != NULL)
 		leave_line(waiter, false);
 	waiter->intake->staying -= waiter->may_stay;
-	if (request->session != NULL)
+	if (request->session != NULL) {
 		session_requests(request->session)->read_ahead -= waiter->is_read_ahead;
+		session_requests(request->session)->queued--;
+	}
 	request->ended = request->left = NULL;
 	request->handler = NULL;
 	memory_free(waiter);
@@ -154,6 +156,8 @@ static bool keeps_order(struct waiter *waiter)
 		hash_table_put(&intake->places, &waiter->place->link, place_of(request));
 		waiter->place->waiter = waiter;
 		waiter->place->ends_ms = ends_ms;
+		/* Retries on a new connection must not be split between two lines. */
+		session_requests(request->session)->grace_ends_ms = 0;
 	}
 	return true;
 }
@@ -308,12 +312,15 @@ static void begin_wait(struct intake *intake, struct write_turn *before, struct 
 		       void (*here)(struct request *request))
 {
 	struct waiter *waiter = memory_zeroed(1, sizeof *waiter);
+	struct session_requests *requests = session_requests(request->session);
 
 	*waiter = (struct waiter){.turn.request = request, .intake = intake, .here = here};
 	waiter->may_stay = intake->staying < INTAKE_READ_AHEAD && has_own_timeout(request);
 	waiter->is_read_ahead = waiter->may_stay && counts_from_call(request->session);
 	intake->staying += waiter->may_stay;
-	session_requests(request->session)->read_ahead += waiter->is_read_ahead;
+	requests->read_ahead += waiter->is_read_ahead;
+	if (requests->queued++ == 0 && !session_serves_node(request->session))
+		requests->grace_ends_ms = clock_monotonic_ms() + REQUEST_CLOSED_GRACE_MS;
 	write_turns_add(&intake->turns, &waiter->turn, before, intake->budget.now_ms);
 	ASSERT(request->ended == NULL && request->handler == NULL);
 	request->handler = waiter;

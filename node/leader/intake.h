@@ -14,6 +14,9 @@
  * append keeps its place for one more timeout, with the outcome "unknown", and a retry takes over that place. Once even that time
  * has not sufficed, a call has failed and the overload is lasting: the line then sheds its late requests, until it has none.
  *
+ * A client may send a burst and close its connection. Its session stays until the burst has waited for REQUEST_CLOSED_GRACE_MS.
+ * An older backlog ends with its connection.
+ *
  * Loop thread.
  */
 #ifndef NODE_LEADER_INTAKE_H

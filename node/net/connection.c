@@ -75,18 +75,6 @@ static void take_bytes(struct connection *connection, const uint8_t *bytes, size
 	go_on_reading(connection);
 }
 
-/* The first byte of all tells whether the other side encrypts. */
-static void meet(struct connection *connection, uint8_t first)
-{
-	struct tls_identity *identity = connection->connections->node->identity;
-
-	connection->met = true;
-	if (identity != NULL && first == TLS_FIRST_BYTE)
-		connection->tls = tls_accept_client(identity);
-	else if (identity != NULL && !tls_identity_allows_plain(identity))
-		session_refuse_plain(connection->session);
-}
-
 static void decrypt(struct connection *connection, struct span bytes)
 {
 	struct buffer *plain = &connection->connections->decrypted;
@@ -116,7 +104,7 @@ static void decrypt(struct connection *connection, struct span bytes)
 static void receive(struct connection *connection, const uint8_t *bytes, size_t size)
 {
 	if (!connection->met)
-		meet(connection, bytes[0]);
+		connection_detect_tls(connection, bytes[0]);
 	if (connection->tls == NULL) {
 		take_bytes(connection, bytes, size);
 	} else if (connection->held.size == 0 && !connection_must_wait(connection)) {
@@ -509,8 +497,8 @@ static void linger(struct connection *connection)
 
 /*
  * A client that has closed only its sending half may still read: each of its requests is answered, and its
- * subscriptions end with the last answer. A client that has gone altogether refuses the first answer; the rest is
- * dropped.
+ * subscriptions end with the last answer. A client that has gone altogether rejects the first response, which breaks
+ * the connection.
  */
 static bool is_awaited(const struct connection *connection)
 {
@@ -530,7 +518,7 @@ static void settle(struct connection *connection)
 
 	if (connection->state == CONNECTION_CLOSING && all_sent && !connection->broken)
 		linger(connection);
-	if (connection->broken ||
+	if ((connection->broken && !connection_has_recent_writes(connection)) ||
 	    (connection->ended && connection->state == CONNECTION_LINGERING) ||
 	    (connection->ended && all_sent && !is_awaited(connection)))
 		end_connection(connection);
@@ -602,7 +590,9 @@ static void on_turn(uv_idle_t *turn)
 
 static void end_if_stuck(struct connection *connection, int64_t now_ms)
 {
-	if (connection->state == CONNECTION_REFUSED) {
+	if (connection->broken) {
+		mark_dirty(connection); /* its writes' grace period may have ended */
+	} else if (connection->state == CONNECTION_REFUSED) {
 		if (now_ms >= connection->linger_until_ms)
 			tell_refusal(connection);
 	} else if (connection->state == CONNECTION_LINGERING) {

@@ -83,6 +83,8 @@ connection_multiplexing(const struct connection *connection)
 /* Enough of HTTP/2's preface to tell it from POST, PUT and PATCH. */
 #define CONNECTION_HTTP2_PREFACE "PRI"
 
+/* Starts TLS if the first byte asks for it, or rejects plain text if the node requires TLS. */
+void connection_detect_tls(struct connection *connection, uint8_t first);
 bool connection_speaks_http(const struct connection *connection, uint8_t first);
 /* Returns the translation for HTTP/1 or HTTP/2, or NULL after counting `bytes` in preface_seen if they could begin either. */
 const struct translation *connection_choose_http(struct connection *connection, struct span bytes);
@@ -98,6 +100,8 @@ void connection_note_read(struct connection *connection, ssize_t count, size_t s
 
 void connection_check(const struct connection *connection);
 uint32_t connection_requests_in_flight(const struct connection *connection);
+/* Returns whether writes wait for their turn within their grace period; see node/leader/intake.h. */
+bool connection_has_recent_writes(const struct connection *connection);
 /* Returns whether an HTTP/1 request awaits its response. */
 bool connection_owes_response(const struct connection *connection);
 /*

@@ -1,7 +1,20 @@
 /* Recognizes a connection's protocol by its first bytes. */
 #include "node/net/connection_inside.h"
 
+#include "base/tls/identity.h"
+#include "base/tls/tls.h"
 #include "node/core/core.h"
+
+void connection_detect_tls(struct connection *connection, uint8_t first)
+{
+	struct tls_identity *identity = connection->connections->node->identity;
+
+	connection->met = true;
+	if (identity != NULL && first == TLS_FIRST_BYTE)
+		connection->tls = tls_accept_client(identity);
+	else if (identity != NULL && !tls_identity_allows_plain(identity))
+		session_refuse_plain(connection->session);
+}
 
 /* MessagePack begins with an array, and HTTP with a letter. */
 bool connection_speaks_http(const struct connection *connection, uint8_t first)

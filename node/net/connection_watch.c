@@ -21,6 +21,15 @@ void connection_check(const struct connection *connection)
 	ASSERT(connection->sending.count == 0 || connection->writing || connection->broken);
 }
 
+bool connection_has_recent_writes(const struct connection *connection)
+{
+	if (connection->state != CONNECTION_OPEN)
+		return false;
+	const struct session_requests *requests = session_requests(connection->session);
+
+	return requests->queued > 0 && clock_monotonic_ms() < requests->grace_ends_ms;
+}
+
 bool connection_owes_response(const struct connection *connection)
 {
 	return connection->speaks != NULL && connection->speaks->owes_response != NULL &&

@@ -133,6 +133,8 @@ struct session_requests {
 	uint64_t number;               /* identifies the session, from its first request on */
 	uint32_t read_ahead;           /* those that are exempt from LIMIT_REQUESTS_IN_FLIGHT */
 	bool wants_read_ahead;         /* see `hello` */
+	uint32_t queued;               /* writes that wait for their turn on the leader */
+	int64_t grace_ends_ms;         /* until then, those keep a broken connection's session */
 	/* These belong to node/accounts/admission.c. */
 	uint32_t parked;
 	uint64_t blocked_in_pass;

@@ -5,6 +5,10 @@
 #include "tests/unit/node/whole_node.h"
 #include "tests/unit/unit.h"
 
+#include "node/net/connection.h"
+
+#include <signal.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 
 #define APPENDS_MAX 30000u
@@ -347,6 +351,55 @@ static void nothing_starts_for_a_client_that_has_gone(void **state)
 	assert_int_equal(whole.proposal_count, proposed);
 }
 
+/* Sends a burst over a socket, closes it after `open_ms`, and returns how many appends start after that. */
+static uint32_t send_and_close(uint32_t count, int open_ms)
+{
+	struct connections *connections = connections_new(&whole.node);
+	struct buffer burst = {0};
+	char message[200];
+	int ends[2];
+
+	while (run.count < count) {
+		run.appends[++run.count].writer = heavy;
+		snprintf(message, sizeof message,
+			 "[0, %u, 'append', [{stream: 's', events: [{type: 'T', data: ''}]}]]",
+			 run.count);
+		notation_append(&burst, message);
+	}
+	(void)signal(SIGPIPE, SIG_IGN);
+	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, ends), 0);
+	connections_open(connections, ends[0], false);
+	assert_int_equal(write(ends[1], burst.data, burst.size), burst.size);
+	pass(open_ms);
+	uint32_t proposed = whole.proposal_count;
+
+	close(ends[1]);
+	pass(REQUEST_CLOSED_GRACE_MS + CONNECTION_CHECK_MS);
+	assert_int_equal(connections_count(connections), 0);
+	connections_free(connections);
+	buffer_close(&burst);
+	return whole.proposal_count - proposed;
+}
+
+static void a_burst_is_stored_although_its_client_closes_at_once(void **state)
+{
+	(void)state;
+	assert_int_equal(send_and_close(400, 0), 400);
+	assert_int_equal(heavy->last_stored, 400);
+}
+
+static void a_closed_connection_gets_one_second_of_turns(void **state)
+{
+	(void)state;
+	assert_in_range(send_and_close(2000, 0), 500, 600);
+}
+
+static void an_older_backlog_ends_with_its_connection(void **state)
+{
+	(void)state;
+	assert_in_range(send_and_close(2000, REQUEST_CLOSED_GRACE_MS), 0, 2);
+}
+
 static void a_client_that_closes_its_sending_half_gets_every_result(void **state)
 {
 	(void)state;
@@ -490,6 +543,9 @@ int main(void)
 		TEST(only_conditions_that_can_scan_start_slowly),
 		TEST(cheap_scans_do_not_vouch_for_the_next_burst),
 		TEST(nothing_starts_for_a_client_that_has_gone),
+		TEST(a_burst_is_stored_although_its_client_closes_at_once),
+		TEST(a_closed_connection_gets_one_second_of_turns),
+		TEST(an_older_backlog_ends_with_its_connection),
 		TEST(a_client_that_closes_its_sending_half_gets_every_result),
 		TEST(a_waiting_append_is_not_proposed_in_a_later_term),
 		TEST(a_checkpoint_does_not_overtake_the_appends_of_its_connection),
