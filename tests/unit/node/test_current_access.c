@@ -1,5 +1,6 @@
 /* Authorization uses current accounts, errors and the audit log reveal no secrets, and the audit log loses nothing. */
 #include "tests/unit/node/secure_node.h"
+#include "tests/unit/virtual_clock.h"
 
 #include "base/tls/openssl.h"
 

@@ -4,12 +4,12 @@
  */
 #include "tests/unit/node/whole_node.h"
 #include "tests/unit/unit.h"
+#include "tests/unit/virtual_clock.h"
 
 #include "node/net/connection.h"
 
 #include <signal.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 
 #define APPENDS_MAX 30000u
 #define APPEND_US   2000 /* so 500 per second */
@@ -32,7 +32,7 @@ struct writer {
 };
 
 static struct whole_node whole;
-static int64_t now_ms = 1000000;
+static int64_t now_ms;
 static struct {
 	struct writer writers[8];
 	struct {
@@ -45,17 +45,6 @@ static struct {
 	int64_t append_us, idle_us;
 } run;
 static struct writer *const heavy = &run.writers[0], *const light = &run.writers[1];
-
-int virtual_clock(clockid_t clock, struct timespec *time) __asm__("clock_gettime");
-int virtual_clock(clockid_t clock, struct timespec *time)
-{
-	if (clock != CLOCK_MONOTONIC && clock != CLOCK_MONOTONIC_COARSE)
-		return (int)syscall(SYS_clock_gettime, clock, time);
-	int64_t ms = __atomic_load_n(&now_ms, __ATOMIC_RELAXED);
-
-	*time = (struct timespec){ms / 1000, ms % 1000 * 1000000};
-	return 0;
-}
 
 static void send_attempt(uint32_t number, int timeout_ms)
 {
@@ -156,7 +145,7 @@ static void take_responses(struct fake_client *client)
 static void pass(int ms)
 {
 	while (ms-- > 0) {
-		__atomic_add_fetch(&now_ms, 1, __ATOMIC_RELAXED);
+		now_ms = virtual_clock_advance(1000) / 1000;
 		uv_run(&whole.loop, UV_RUN_NOWAIT);
 		send_retries();
 		apply_for_a_millisecond();
@@ -170,6 +159,7 @@ static int begin(void **state)
 {
 	(void)state;
 	memset(&run, 0, sizeof run);
+	now_ms = clock_monotonic_ms();
 	whole_node_init(&whole);
 	run.append_us = APPEND_US;
 	whole.load.byte_ns = APPEND_US * 1000.0 / ITEM_BYTES;
