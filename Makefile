@@ -150,6 +150,7 @@ $$(B)/unit/$(1)/%: $$(B)/tests/unit/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1))
 	@$$(LINK) $$(FAST_LINKER) -o $$@ $$^ -lcmocka $$(LIBS_$(1))
 endef
 $(foreach module,$(MODULES),$(eval $(call unit_rules,$(module))))
+$(B)/unit/raft/test_hardstate: LIBS_raft += -Wl,--wrap=mmap
 $(B)/unit/storage/test_expiry: LIBS_storage += -Wl,--wrap=store_read_version
 $(B)/unit/node/test_divergence: LIBS_node += -Wl,--wrap=store_get_status,--wrap=store_get_identity,--wrap=data_dir_mark_diverged \
                                              -Wl,--wrap=member_monitor_report,--wrap=member_monitor_call

@@ -9,22 +9,20 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 static char path[64];
 
-/* As a kernel whose pages have 64 KiB. */
-void *mmap(void *at, size_t size, int protect, int flags, int file, off_t from)
-{
-	long mapped;
+__typeof__(mmap) real_mmap __asm__("__real_mmap"), large_page_mmap __asm__("__wrap_mmap");
 
+/* Acts like a kernel with pages of 64 KiB. Replacing mmap() itself would crash the thread sanitizer at startup. */
+void *large_page_mmap(void *at, size_t size, int protect, int flags, int file, off_t from)
+{
 	if (from % (64 * 1024) != 0) {
 		errno = EINVAL;
 		return MAP_FAILED;
 	}
-	mapped = syscall(SYS_mmap, at, size, protect, flags, file, from);
-	return (void *)mapped;
+	return real_mmap(at, size, protect, flags, file, from);
 }
 
 static int set_up(void **state)
