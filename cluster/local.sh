@@ -258,6 +258,7 @@ require_free_ports() {
 launch() {
 	local node=$1 folder=$dir/node-$1 setting flags=()
 	find_program annald
+	wait_for_exit "$node"
 	require_free_ports "$node"
 	for setting in "${made_settings[@]}"; do
 		flags+=("--${setting%%=*}" "${setting#*=}")
@@ -343,6 +344,18 @@ is_gone() {
 	has_state "$1" Z || return 1
 	threads=(/proc/"$1"/task/*)
 	((${#threads[@]} <= 1))
+}
+
+# Waits for a node that was killed from outside this script. An exiting process loses its command line at once, but keeps
+# its ports until its last thread has finished its disk I/O.
+wait_for_exit() {
+	local pid name deadline=$((SECONDS + STOP_SECONDS))
+	read -r pid 2>/dev/null <"$dir/node-$1/annald.pid" || return 0
+	while read -r name 2>/dev/null <"/proc/$pid/comm" && [[ $name == annald ]] && ((SECONDS < deadline)); do
+		read -r -d '' _ 2>/dev/null <"/proc/$pid/cmdline" && return 0 # another annald has reused the pid
+		is_gone "$pid" && return 0
+		nap 0.01
+	done
 }
 
 stop_nodes() {

@@ -4,11 +4,27 @@ import os
 import pathlib
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 
 from case import OwnCase, SharedCase
 from cluster import SCRIPT, ClusterError, free_base_port, is_free, program
+
+# Looks like a killed node whose last thread waits for the disk: it has no command line, and holds its port for two seconds.
+EXITING_NODE = """
+import ctypes, os, pathlib, socket, sys, threading, time
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+pathlib.Path("/proc/self/comm").write_text("annald")
+def linger():
+    while pathlib.Path(f"/proc/{os.getpid()}/cmdline").read_bytes():
+        time.sleep(0.01)
+    print(flush=True)
+    time.sleep(2)
+    os._exit(0)
+threading.Thread(target=linger).start()
+ctypes.CDLL(None).pthread_exit(None)
+"""
 
 
 class Script(SharedCase):
@@ -158,6 +174,19 @@ class StrikeTest(OwnCase):
         node.restart()
         self.assertNotEqual(second, node.pid())
         self.cluster.wait_converged()
+
+    def test_a_killed_node_starts_once_its_old_process_has_released_the_port(self):
+        node = self.cluster[2]
+        for name, start in (("restart", node.restart), ("start", self.cluster.start)):
+            with self.subTest(name):
+                node.stop()
+                command = [sys.executable, "-c", EXITING_NODE, node.address.split(":")[1]]
+                with subprocess.Popen(command, stdout=subprocess.PIPE) as exiting:
+                    self.assertEqual(exiting.stdout.readline(), b"\n")
+                    pathlib.Path(node.folder, "annald.pid").write_text(f"{exiting.pid}\n", encoding="ascii")
+                    start()
+                self.assertEqual(exiting.returncode, 0)
+                self.cluster.wait_converged()
 
     def test_restart_fails_if_the_node_rejects_its_data(self):
         node = self.cluster[1]
