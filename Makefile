@@ -267,7 +267,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory lint TIDY_STATES=225000
 	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-arm64
 	@$(MODEL) --seeds 4 --steps 40
-	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures
+	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures unverified_restore
 	@$(POINT_IN_TIME) --points 150
 	@$(MAKE) --no-print-directory system TESTS='--jobs 2 long_tagging'
 	@$(MAKE) --no-print-directory check-timers ARGS='--seeds 3'

@@ -25,6 +25,7 @@ class Effect:
     keeps_snapshots: bool
     snapshots: dict  # stream: the first version whose snapshots are erased
     in_backups: dict = field(default_factory=dict)  # the same, including snapshots that the leader had removed
+    unnamed: set = field(default_factory=set)  # streams of `snapshots` that neither the query nor the record names
 
 
 @dataclass
@@ -164,22 +165,32 @@ def erase(state, params, outcome):
         record, now = outcome.record, outcome.sent
         effect.snapshots = erased_snapshots(state, first_versions(found), listed_snapshots(record), now)
         effect.in_backups = erased_snapshots(state, effect.snapshots, scoped_snapshots(state, record), now)
+        if "query" in params:
+            named = {name for item in params["query"] for name in item.get("streams", ())}
+            named |= {name for name, _ in [*listed_snapshots(record), *scoped_snapshots(state, record)]}
+            effect.unnamed = effect.snapshots.keys() - named
     carry_out(state, effect, position, number)
     state.erasures.append(Erasure(status, [effect]))
     state.notices.append(Notice(position, {"what": "erased", "erasure": number}))
     return {**expected, "erasure": number, "position": position}
 
 
-def restore(state, later_erasures, backed_up, records):
+def restore(state, later_erasures, backed_up, records, unverified):
     """Applies the erasures that were made after the backup that `state` describes.
 
     `records` are those that the restore appended. Their number is the cluster's choice: it leaves out erasures that
     cover nothing in the backup, and splits large ones.
+
+    `unverified` are the streams that the restore printed. The backup lacks their first events, so it cannot tell
+    whether a category or prefix covered those. Their snapshots may stay, unless an erasure names the stream or covers
+    an event in the backup.
     """
     effects = []
     for effect in (effect for erasure in later_erasures for effect in erasure.effects):
         positions = [one for one in effect.positions if one <= state.head]
         snapshots = effect.snapshots | effect.in_backups
+        for name in effect.unnamed & unverified:
+            snapshots.pop(name, None)
         stored = [event for event in map(state.events.get, positions) if not state.is_expired(event, backed_up)]
         for name, version in first_versions(stored).items() if not effect.keeps_snapshots else ():
             snapshots[name] = min(version, snapshots.get(name, version))

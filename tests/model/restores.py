@@ -2,6 +2,7 @@
 
 import os
 import pickle
+import re
 import shutil
 from dataclasses import dataclass
 
@@ -112,7 +113,8 @@ def start_restored(session, backup, path, count):
     if path and "lists-" in path:
         check_cut_list(session, node, backup, path)
     options = ("--erasures", path, *trust) if path else ()
-    bed.must_run("annald", "restore", backup.path, *options, "--data", node.data, "--config", node.conf)
+    output = bed.must_run("annald", "restore", backup.path, *options, "--data", node.data, "--config", node.conf)
+    unverified = set(re.findall(r"^unverified snapshots: (.*)$", output.decode(), re.MULTILINE))
     found = markers.search(node.data)  # before the node runs: erased data must never have been written
     bed.must_run("annald", "verify", node.data)
     bed.start([node])
@@ -120,7 +122,7 @@ def start_restored(session, backup, path, count):
     records = [record for record in added["events"] if not record[STREAM].startswith("$truncated-")]
     changed = accounts.changed_streams(session.state, newest)
     erasure_count = sum(record[STREAM] == "$erasures" for record in records)
-    erasures.restore(session.state, later, backup.time, records[:erasure_count])
+    erasures.restore(session.state, later, backup.time, records[:erasure_count], unverified)
     accounts.restore(session.state, newest, changed, records[erasure_count:])
     session.search(node, node.data, is_complete=True, found=found)
     session.await_expiry()

@@ -317,6 +317,26 @@ def late_erasure(session):
     restores.restore(session, backup, restores.export_erasures(session))
 
 
+def unverified_restore(session):
+    """Erases by prefix once a snapshot has been collected, and restores a backup that has it without its events."""
+    name, draw = new_stream(session), session.draw
+    first, version = session.state.stream(name).events[0], session.state.stream(name).version
+
+    def collect():
+        before = removed_records(session)
+        jump_clock(session, 5)
+        collect_garbage(session, session.bed.up, 2, before)
+
+    session.write("snapshot_put", {**draw.snapshot_put(name)[1], "version": version})
+    session.write("stream_truncate", {"stream": name, "id": draw.new_id(), "before": version})
+    collect()
+    backup = restores.back_up(session)
+    end(session, name)
+    collect()
+    session.write("erase", {"query": [{"stream_prefix": name}], "until": first.position, "id": draw.new_id()})
+    restores.restore(session, backup, restores.export_erasures(session))
+
+
 def idle_collection(session):
     """Deletes a stream, and waits for every node to collect it although no client writes any more."""
     bed, name = session.bed, new_stream(session)
@@ -446,7 +466,7 @@ WEIGHTS = {
 }  # fmt: skip
 # These write tens of thousands of events.
 HEAVY_WEIGHTS = {busy_reads: 0.3, long_catch_up: 0.3, catch_up_under_erasures: 0.2, slow_collector: 0.3}
-STEPS = {step.__name__: step for step in (*WEIGHTS, *HEAVY_WEIGHTS)}
+STEPS = {step.__name__: step for step in (*WEIGHTS, *HEAVY_WEIGHTS, unverified_restore)}
 
 
 def finish(session):

@@ -11,7 +11,7 @@ import time
 from case import OwnCase, SharedCase
 from cluster import SCRIPT, ClusterError, free_base_port, is_free, program
 
-# Looks like a killed node whose last thread waits for the disk: it has no command line, and holds its port for two seconds.
+# Looks like a killed node whose last thread waits for the disk: it has no command line, but holds its port.
 EXITING_NODE = """
 import ctypes, os, pathlib, socket, sys, threading, time
 listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
