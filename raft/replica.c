@@ -151,8 +151,9 @@ void replica_review(struct replica *replica)
 	replica_step_repair(replica);
 	replica_step_lead(replica);
 	replica_step_move(replica);
-	members_step(&replica->members, replica->instance, replica->propose.unsettled == 0,
-		     store_head(replica->options.store));
+	if (!replica->abandoned) /* otherwise the caller may have closed the store */
+		members_step(&replica->members, replica->instance, replica->propose.unsettled == 0,
+			     store_head(replica->options.store));
 	propose_tell(&replica->propose);
 	tell_changed(replica);
 	replica_step_barrier(replica);
