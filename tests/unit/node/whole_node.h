@@ -182,8 +182,7 @@ void replica_read_barrier(struct replica *replica, void (*ready)(void *arg, uint
 	struct whole_node_barrier barrier = {ready, arg};
 
 	(void)replica;
-	if (whole_node_of_replica->has_barriers)
-		buffer_append(&whole_node_of_replica->barriers, &barrier, sizeof barrier);
+	buffer_append(&whole_node_of_replica->barriers, &barrier, sizeof barrier);
 }
 
 bool replica_await_applied(struct replica *replica, void (*ready)(void *arg, uint64_t position),
@@ -321,7 +320,7 @@ static inline void whole_node_turn(struct whole_node *whole)
 			whole_node_apply(whole, proposal);
 		proposal->done(proposal, whole->result);
 	}
-	if (!whole->holds_barriers)
+	if (whole->has_barriers && !whole->holds_barriers)
 		whole_node_pass_barriers(whole);
 	uv_run(&whole->loop, UV_RUN_NOWAIT);
 	deadlines_advance(whole->node.deadlines, clock_monotonic_ms());
@@ -398,6 +397,8 @@ static inline void whole_node_raise_level(struct whole_node *whole)
 /* Sessions are gone. */
 static inline void whole_node_close(struct whole_node *whole)
 {
+	/* Like the real replica, this one calls every barrier's callback, which frees its argument. */
+	whole->has_barriers = true;
 	whole->holds_barriers = false;
 	whole_node_turn(whole);
 	backup_service_stop(whole->node.backup);
