@@ -27,7 +27,8 @@ Commands:
   kill N...        kill nodes (SIGKILL)
   pause N...       freeze nodes (SIGSTOP)
   resume N...      resume frozen nodes (SIGCONT)
-  restart N...     stop nodes if they are running, and start them
+  restart N...     stop nodes if they are running, and start them; unlike start, it does not
+                   wait until they have caught up and accept writes
   add N...         start new, empty nodes; make them members with `annal cluster add`
   wipe N...        delete the data of stopped nodes
 

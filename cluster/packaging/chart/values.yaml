@@ -40,7 +40,7 @@ storage:
   size: 20Gi
   class: "" # empty for the default storage class
 
-# The memory bound of the default settings, plus some page cache (docs/reference/configuration.md). A restore gets the same.
+# The memory bound of the default settings; the page cache gets what is unused (docs/reference/configuration.md). A restore gets the same.
 resources:
   requests: { cpu: "1", memory: 6Gi }
 
