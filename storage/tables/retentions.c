@@ -203,18 +203,26 @@ static int read_one(struct kv_txn *txn, const struct kv_pair *pair, struct reten
 	return rc;
 }
 
+/* Reads all policies of one kind. A corrupt key would hide policies from the scan, so the rows at both of its ends are checked. */
 static int read_kind(struct kv_txn *txn, enum retention_kind kind, struct retentions *retentions,
 		     struct error *error)
 {
 	struct span prefix = span_of_string(retention_prefix(kind));
+	struct tables_key key;
+	struct tables_row row;
 	struct kv_scan scan;
-	int rc = kv_scan_open(&scan, txn, KV_STREAM, prefix, error);
+	int rc = tables_get_row(txn, TABLES_STREAMS, prefix, &key, &row, error);
 
+	if (rc != 0 && rc != -ENOENT)
+		return rc;
+	rc = kv_scan_open(&scan, txn, KV_STREAM, prefix, error);
 	while (rc == 0 && span_extends(scan.pair.key, retention_prefix(kind))) {
 		rc = read_one(txn, &scan.pair, retentions, error);
 		if (rc == 0)
 			rc = kv_scan_next(&scan);
 	}
+	if (rc == 0 && tables_row_decode(scan.pair.key, scan.pair.value, &row) != 0)
+		rc = tables_damage(txn->kv, error, "a row in the 'stream' table");
 	return kv_scan_close(&scan, rc);
 }
 

@@ -1,5 +1,6 @@
 /* A key with a flipped bit, which looks as if it had never been there: nobody may take its absence for the truth. */
 #include "tests/unit/storage/feed.h"
+#include "tests/unit/storage/kept.h"
 #include "tests/unit/storage/lmdb_page.h"
 
 #include "storage/tables/tables.h"
@@ -120,6 +121,62 @@ static void no_key_vanishes(void **state)
 	feed_place_close(&place);
 }
 
+/* ---- retention policies, which the store lists when it opens ---- */
+
+static const char *const POLICY_NAMES[] = {"Order", "Parcel", "Sensor"};
+#define POLICIES (sizeof POLICY_NAMES / sizeof *POLICY_NAMES)
+
+/* Returns false if the store reports corruption. Otherwise, it must have every policy. */
+static bool opens_with_all_policies(struct feed_place *place)
+{
+	struct store_options options = {.kv = feed_kv(place), .tail_bytes_max = 1 * MIB};
+	struct store *store;
+	struct error error;
+	int rc = store_open(&store, &options, &error);
+
+	if (rc != 0) {
+		assert_int_equal(rc, -EBADMSG);
+		return false;
+	}
+	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++)
+		for (size_t i = 0; i < POLICIES; i++) {
+			const struct retention_setting setting = retentions_get(
+				&store->retentions, kind, span_of_string(POLICY_NAMES[i]));
+
+			assert_int_equal(setting.retention.max_count, i + 1);
+		}
+	store_close(store);
+	return true;
+}
+
+static void no_retention_policy_vanishes(void **state)
+{
+	struct kept kept = {.now = HOUR};
+	struct error error;
+
+	(void)state;
+	feed_place_init(&kept.place, true);
+	kept.store = feed_store(&kept.place);
+	append_to(&kept, "$meta");
+	append(&kept);
+	for (enum retention_kind kind = 0; kind < RETENTION_KINDS; kind++)
+		for (size_t i = 0; i < POLICIES; i++)
+			keep_count(&kept, kind, POLICY_NAMES[i], i + 1);
+	assert_ok(store_flush(kept.store, &error));
+	store_close(kept.store);
+	for (size_t at = 0; at < kv_memory_disk_count(kept.place.disk, KV_STREAM); at++) {
+		const size_t size = kv_memory_disk_pair(kept.place.disk, KV_STREAM, at).key.size;
+
+		for (uint64_t bit = 0; bit < 8 * size; bit++) {
+			kv_memory_disk_flip(kept.place.disk, KV_STREAM, at, bit);
+			(void)opens_with_all_policies(&kept.place);
+			kv_memory_disk_flip(kept.place.disk, KV_STREAM, at, bit);
+		}
+	}
+	assert_true(opens_with_all_policies(&kept.place));
+	feed_place_close(&kept.place);
+}
+
 /* ---- LMDB: a key of an inner page is damaged, so that keys are looked for on another page ---- */
 
 #define MANY         3000
@@ -226,6 +283,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(no_key_vanishes),
+		cmocka_unit_test(no_retention_policy_vanishes),
 		cmocka_unit_test(no_key_vanishes_behind_a_damaged_inner_page),
 	};
 
