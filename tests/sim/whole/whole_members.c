@@ -205,12 +205,12 @@ static void retire(struct whole_node *node)
 
 static void conclude(void)
 {
-	struct whole_node *old = &whole.nodes[operator.old - 1];
-
 	if (operator.old == 0) {
 		whole.outcome->struck[WHOLE_FAULT_ROLE]++;
 		return;
 	}
+	struct whole_node *old = &whole.nodes[operator.old - 1];
+
 	os_trace("node %u is replaced by node %u", operator.old, operator.new);
 	whole.outcome->struck[operator.lost ? WHOLE_FAULT_LOST : WHOLE_FAULT_REPLACE]++;
 	if (!old->retired)
