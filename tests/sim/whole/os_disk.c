@@ -382,7 +382,8 @@ static void show_in_mapped(struct os_inode *inode, size_t at, size_t size)
 void os_inode_write(struct os_inode *inode, uint64_t at, const void *bytes, size_t size)
 {
 	extend(&inode->now, (size_t)at + size);
-	memcpy(inode->now.data + at, bytes, size);
+	if (size > 0) /* an empty file has no buffer */
+		memcpy(inode->now.data + at, bytes, size);
 	show_in_mapped(inode, (size_t)at, size);
 	mark(inode, at, size, 1);
 }
