@@ -58,11 +58,20 @@ bool whole_join_needs(const struct whole_node *node)
 	       count_initial_members() <= 2;
 }
 
+/* A member that missed the bootstrap has no data yet, so another lost disk could leave a minority. */
+static bool have_all_logs(void)
+{
+	for (unsigned i = 0; i < whole.options.nodes; i++)
+		if (whole_node_in_use(&whole.nodes[i]) && !whole_raft_logs_itself(&whole.nodes[i]))
+			return false;
+	return true;
+}
+
 void whole_join_lose_disk(struct whole_node *node)
 {
 	if (!whole_join_uses_auto_join(node) || node->id != node->process->number ||
 	    node->excused || count_initial_members() < 2 || !whole_members_settled() ||
-	    !whole_rot_is_over() || whole_raft_voters() != whole.options.nodes)
+	    !whole_rot_is_over() || whole_raft_voters() != whole.options.nodes || !have_all_logs())
 		return;
 	os_trace("%s loses its disk, and is to join again", node->process->name);
 	wipe(node);
