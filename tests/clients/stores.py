@@ -149,6 +149,8 @@ class Three:
         if name == "heal":
             self.heal()
             return
+        if name == "demote_followers":
+            self.wait_reachable()
         leader = self.cluster.leader()
         if name in ("demote_followers", "promote_followers"):
             role = "spare" if name == "demote_followers" else "voter"
@@ -169,6 +171,16 @@ class Three:
             return
         {"kill_leader": leader.kill, "pause_leader": leader.pause}[name]()
         self.struck.append(leader)
+
+    def wait_reachable(self):
+        """Waits until the leader reaches every voter. It rejects a demotion while a restarted one is not connected."""
+        deadline = time.monotonic() + 60
+        while True:
+            members = self.cluster.leader().call("cluster_status")["nodes"]
+            if all(one["state"] in ("leader", "follower") and not one["unreachable_address"] for one in members):
+                return
+            assert time.monotonic() < deadline, f"the leader does not reach every voter: {members}"
+            time.sleep(0.05)
 
     def remove(self, node):
         """Repeats the removal if an election interrupts it, or if the leader has not heard from a node lately."""
