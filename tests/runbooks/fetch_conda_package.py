@@ -1,17 +1,21 @@
 """Installs a package from conda-forge on a system without micromamba. Requires py-rattler.
 
 usage: tests/runbooks/fetch_conda_package.py DIRECTORY NAME=VERSION
+CONDA_SUBDIR selects another platform, such as win-64.
 """
 
 import asyncio
+import os
 import sys
 
-from rattler import VirtualPackage, install, solve
+from rattler import Platform, VirtualPackage, install, solve
 
 
 async def fetch(directory: str, package: str) -> None:
-    records = await solve(["conda-forge"], [package], virtual_packages=VirtualPackage.detect())
-    await install(records, directory, show_progress=False)
+    platform = Platform(os.environ.get("CONDA_SUBDIR") or str(Platform.current()))
+    virtual = VirtualPackage.detect()
+    records = await solve(["conda-forge"], [package], platforms=[platform, "noarch"], virtual_packages=virtual)
+    await install(records, directory, platform=platform, show_progress=False)
 
 
 if __name__ == "__main__":

@@ -19,6 +19,7 @@ from ._link import Link
 from ._machine import Machine
 from ._node import Call
 from ._places import Place, look_up
+from ._reasons import reason_of
 from ._secure import CLOSED
 from ._subscription import Subscription
 
@@ -52,7 +53,7 @@ class Connection(asyncio.Protocol):
                 raise
             await self.loop.create_connection(lambda: self, sock=connection)
         except OSError as error:
-            self.lost(os.strerror(error.errno) if error.errno and error.errno > 0 else str(error))
+            self.lost(reason_of(error))
 
     async def resolve(self) -> list[Place]:
         places = self.io.machine.places
@@ -79,7 +80,7 @@ class Connection(asyncio.Protocol):
         self.tell(lambda machine: machine.received(self.link, data))
 
     def connection_lost(self, error: Exception | None) -> None:
-        self.lost(str(error) if error else CLOSED)
+        self.lost(reason_of(error) if isinstance(error, OSError) else str(error or CLOSED))
 
     def apply(self) -> None:
         """Do what the link says."""

@@ -6,6 +6,8 @@ A finalizer or a signal handler can re-enter the client on a thread that is alre
 temporary connection, and closing is deferred until the interrupted code has finished its step.
 
 A signal handler can also raise an exception at any point, after which the program may continue to use the client.
+
+A socket error never reaches the caller directly. It ends the connection, and the machine decides each call's outcome.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import (
     Any,
     Callable,
@@ -31,12 +34,16 @@ from ._link import Link
 from ._machine import ABSENT_SECONDS, Machine
 from ._node import Call
 from ._places import Place, look_up
+from ._reasons import reason_of
 from ._secure import CLOSED
 from ._subscription import Subscription
 
 RECEIVE_BYTES = 256 << 10
 # A signal does not end a wait if it arrives just before it or in another thread. Its handler runs when the wait ends.
 SIGNAL_SECONDS = 0.1
+# Windows has only select(), which raises ValueError for more than 512 sockets.
+SELECT_SOCKETS_MAX = 500
+FAILED_POLL_SECONDS = 0.01  # keeps a lasting failure from using a whole CPU
 T = TypeVar("T")
 
 _fork_locks: dict[int, threading.RLock] = {}  # by process ID: an inherited lock may be held by a thread that is gone
@@ -123,10 +130,13 @@ class BlockingIo(Io):
         self._sleepers: dict[threading.Condition, Call | Subscription] = {}  # threads that wait while another polls
         self._selector = selectors.DefaultSelector()
         self._polling = False  # a thread waits for the sockets
+        self._closing: list[socket.socket] = []  # sockets to close when that wait ends
         self._news = False  # a thread has what it waited for
         self._alarm, self._bell = (_Socket(fileno=end.detach()) for end in socket.socketpair())
         for end in (self._alarm, self._bell):
             end.setblocking(False)
+        if self._bell.family in (socket.AF_INET, socket.AF_INET6):  # on Windows, the pair is a TCP connection
+            self._bell.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._selector.register(self._alarm, selectors.EVENT_READ)
 
     def _leave_parent(self) -> None:
@@ -194,15 +204,17 @@ class BlockingIo(Io):
             step()
         except BaseException:
             if self._holds_lock():  # otherwise the step was only waiting
-                watched = [key.data for key in self._selector.get_map().values() if key.data is not None]
-                for link in (*watched, *self.machine.changed):
+                for link in (*self._watched(), *self.machine.changed):
                     self.machine.close(link)
                 self.machine.reconnect([what for what in self._sleepers.values() if isinstance(what, Call)])
                 self._ring()
             raise
 
+    def _watched(self) -> list[Link]:
+        return [key.data for key in self._selector.get_map().values() if key.data is not None]
+
     def _lost(self, link: Link, error: OSError) -> None:
-        self.machine.lost(link, error.strerror or str(error))
+        self.machine.lost(link, reason_of(error))
 
     def _apply(self) -> None:
         """Do with each link what it says."""
@@ -223,6 +235,8 @@ class BlockingIo(Io):
                 self._watch(link, events)
             except OSError as error:
                 self._lost(link, error)
+        if self._closing:
+            self._close_sockets()
 
     def _open(self, link: Link) -> None:
         try:
@@ -236,7 +250,7 @@ class BlockingIo(Io):
             self.machine.places.end_lookup(link, self.machine.now)
             found = self._lookups.pop(link).result()
         link.handle = connect(self.machine.places.choose(link, found))
-        self._selector.register(link.handle, selectors.EVENT_WRITE, link)
+        self._watch(link, selectors.EVENT_WRITE)
 
     def _watch(self, link: Link, events: int) -> None:
         if link.handle.fileno() < 0:  # a subscription can be finalized after its socket
@@ -244,6 +258,9 @@ class BlockingIo(Io):
         known = self._selector.get_map().get(link.handle)
         if known is None:
             if events:
+                uses_select = isinstance(self._selector, selectors.SelectSelector)
+                if uses_select and len(self._selector.get_map()) > SELECT_SOCKETS_MAX:
+                    raise OSError(f"a Client has at most {SELECT_SOCKETS_MAX} connections here; use a second Client")
                 self._selector.register(link.handle, events, link)
         elif not events:
             self._selector.unregister(link.handle)
@@ -267,8 +284,17 @@ class BlockingIo(Io):
         self._lookups.pop(link, None)
         if link.handle is not None:
             self._watch(link, 0)
-            link.handle.close()
+            self._closing.append(link.handle)
             link.handle = None
+
+    def _close_sockets(self) -> None:
+        """Close the sockets of ended links, unless a thread is polling them, which would then fail on Windows."""
+        if self._polling:
+            self._ring()
+            return
+        while self._closing:
+            with suppress(OSError):
+                self._closing.pop().close()
 
     def _ready(self, link: Link, events: int) -> None:
         if link.closed or link.handle is None:
@@ -278,7 +304,7 @@ class BlockingIo(Io):
                 if not link.is_open:
                     problem = link.handle.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
                     if problem:
-                        raise OSError(problem, os.strerror(problem))
+                        raise OSError(problem, "cannot connect")
                     self.machine.opened(link)
                 self.machine.changed[link] = None
             if events & selectors.EVENT_READ:
@@ -303,26 +329,42 @@ class BlockingIo(Io):
         if machine.now - self._polled > ABSENT_SECONDS:
             # Send nothing on a connection that has closed meanwhile. A last message can precede its end.
             for _ in range(2):
-                self._take_ready(self._selector.select(0), clears_alarm=False)
+                self._take_ready(self._poll(0), clears_alarm=False)
         until = min(until, machine.work())
         self._apply()
         if self._news:
             until = machine.now
         self._polling = True
         self._lock.release()
-        found = self._selector.select(None if until == float("inf") else max(0.0, until - self.now()))
+        found = self._poll(None if until == float("inf") else max(0.0, until - self.now()))
         self._lock.acquire()
         self._polling = False
         machine.now = self._polled = self.now()
+        self._close_sockets()
         self._take_ready(found, clears_alarm=True)
 
-    def _take_ready(self, found: list[tuple[selectors.SelectorKey, int]], clears_alarm: bool) -> None:
-        """Handle the sockets that are ready. Unless `clears_alarm`, an alarm stays set to end the next wait."""
+    def _poll(self, seconds: float | None) -> list[tuple[selectors.SelectorKey, int]] | OSError:
+        """Return the sockets that are ready, or the system's error. The caller need not hold the lock."""
+        try:
+            return self._selector.select(seconds)
+        except OSError as error:
+            if error.errno is None:  # from a signal handler, such as a TimeoutError
+                raise
+            time.sleep(FAILED_POLL_SECONDS)
+            return error
+
+    def _take_ready(self, found: list[tuple[selectors.SelectorKey, int]] | OSError, clears_alarm: bool) -> None:
+        """Handle the result of _poll(). Unless `clears_alarm`, an alarm stays set to end the next wait."""
+        if isinstance(found, OSError):
+            for link in self._watched():
+                self._lost(link, found)
+            return
         for key, events in found:
             if key.data is not None:
                 self._ready(key.data, events)
             elif clears_alarm:
-                self._alarm.recv(4096)
+                with suppress(BlockingIOError, ConnectionError):
+                    self._alarm.recv(4096)
                 self.machine.changed.update({link: None for link, lookup in self._lookups.items() if lookup.done()})
 
     def _wait(self, what: Call | Subscription, ready: Callable[[], bool], until: float = float("inf")) -> None:
