@@ -31,8 +31,8 @@ static bool is_of_service(const char *name, const char *value)
 /* Whether the variable is meant for the tool, for an image or for annal's own scripts. */
 static bool is_of_others(const char *name)
 {
-	static const char *const others[] = {"URL",       "VERSION",   "BIN_DIR",
-					     "CONTAINER", "DEMO_PORT", "DEMO_SECONDS"};
+	static const char *const others[] = {"URL",       "VERSION",      "BIN_DIR", "CONTAINER",
+					     "DEMO_PORT", "DEMO_SECONDS", "IMAGE"};
 
 	for (size_t i = 0; i < sizeof others / sizeof others[0]; i++)
 		if (strcmp(name, others[i]) == 0)

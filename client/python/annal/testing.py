@@ -12,8 +12,11 @@ import time
 from collections.abc import Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
+from functools import partial
+from pathlib import Path
 from typing import Any, overload
 
+from . import _test_container
 from ._client import AsyncClient
 from ._client_blocking import Client
 from ._connection._blocking import run
@@ -51,7 +54,7 @@ def find_program(name: str = "annald") -> str:
     found = None if asked else _installed_program(name) or shutil.which(name)
     if found is None:
         where = f"in ANNAL_BIN_DIR={asked}" if asked else "in the PATH, and ANNAL_BIN_DIR is not set"
-        raise FileNotFoundError(f"cannot find {name} {where}; install the wheel that `make wheel` builds")
+        raise FileNotFoundError(f"cannot find {name} {where}; on Linux, install the wheel that `make wheel` builds")
     return found
 
 
@@ -74,6 +77,10 @@ def _has_final_level(client: Client, timeout: float) -> bool:
     return level >= min(supported, hello.get("level_hold", supported))
 
 
+def _not_started(reason: object, log: str) -> AnnalError:
+    return AnnalError(f"annald did not start: {reason}\n{Path(log).read_text('utf-8', 'replace')[-2000:]}")
+
+
 def _wait(url: str, process: subprocess.Popen[bytes], log: str) -> None:
     """Wait until the node accepts writes of every kind."""
     deadline = time.monotonic() + START_SECONDS
@@ -89,8 +96,7 @@ def _wait(url: str, process: subprocess.Popen[bytes], log: str) -> None:
             except Unavailable as error:
                 if process.poll() is None and time.monotonic() < deadline:
                     continue
-                with open(log, encoding="utf-8", errors="replace") as file:
-                    raise AnnalError(f"annald did not start: {error}\n{file.read()[-2000:]}") from None
+                raise _not_started(error, log) from None
 
 
 # Reads the end of its input when the program that wanted the node is gone, however it ended: then the node goes, too.
@@ -114,10 +120,7 @@ def _running(command: list[str], folder: str, log: str) -> Iterator[subprocess.P
 
 
 @contextmanager
-def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
-    """Start a single-node store, yield its URL, and delete it afterward. `settings` are annald settings."""
-    program = find_program()
-    folder = tempfile.mkdtemp(prefix="annal-testing-")
+def _local_node(program: str, settings: Mapping[str, str], folder: str) -> Iterator[str]:
     client, peer = _free_addresses(2)
     wanted = {
         "node-id": "1",
@@ -132,14 +135,50 @@ def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
     }
     log = os.path.join(folder, "annald.log")
     command = [program, *(part for name, value in wanted.items() for part in (f"--{name}", value))]
+    with _running(command, folder, log) as process:
+        url = f"annal://{client}"
+        if wanted.get("cluster-key-file"):
+            url = subprocess.run(
+                [*command, "--print-connection"], check=True, stdout=subprocess.PIPE, text=True
+            ).stdout.strip()
+        _wait(url, process, log)
+        yield url
+
+
+@contextmanager
+def _container_node(image: str, settings: Mapping[str, str], folder: str) -> Iterator[str]:
+    (address,) = _free_addresses(1)
+    output, log = os.path.join(folder, "url"), os.path.join(folder, "annald.log")
+    with _test_container.running(image, address, settings, output, log) as process:
+        url = f"annal://{address}"
+        if settings.get("cluster-key-file"):
+            deadline = time.monotonic() + START_SECONDS
+            while not (printed := Path(output).read_text("utf-8")).endswith("\n"):
+                if process.poll() is not None or time.monotonic() > deadline:
+                    raise _not_started("it printed no URL", log)
+                time.sleep(POLL_SECONDS)
+            url = printed.strip()
+        _wait(url, process, log)
+        yield url
+
+
+@contextmanager
+def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
+    """Start a single-node store, yield its URL, and delete it afterward. `settings` are annald settings.
+
+    If annald is not installed, the node runs in a container of the image that ANNAL_IMAGE names."""
     try:
-        with _running(command, folder, log) as process:
-            url = f"annal://{client}"
-            if wanted.get("cluster-key-file"):
-                url = subprocess.run(
-                    [*command, "--print-connection"], check=True, stdout=subprocess.PIPE, text=True
-                ).stdout.strip()
-            _wait(url, process, log)
+        start = partial(_local_node, find_program())
+    except FileNotFoundError as error:
+        if os.environ.get("ANNAL_BIN_DIR"):
+            raise
+        if not os.environ.get("ANNAL_IMAGE"):
+            advice = "With Docker or Podman, run `make image` and set ANNAL_IMAGE=localhost/annal instead"
+            raise FileNotFoundError(f"{error}. {advice}") from None
+        start = partial(_container_node, os.environ["ANNAL_IMAGE"])
+    folder = tempfile.mkdtemp(prefix="annal-testing-")
+    try:
+        with start(settings, folder) as url:
             yield url
     finally:
         shutil.rmtree(folder, ignore_errors=True)

@@ -12,6 +12,7 @@ import { type Client, connect } from "./client.js";
 import { parseAddress } from "./connection/address.js";
 import { ParkedTimers } from "./consumers/parked-timers.js";
 import { AnnalError, NotFound, Unavailable } from "./errors.js";
+import { runContainer } from "./test-container.js";
 import { BEFORE_ALL, checkCategory, SET, secondOf, Timers } from "./timers.js";
 
 export { type Given, given } from "./given.js";
@@ -19,10 +20,9 @@ export { type Given, given } from "./given.js";
 const START_MS = 60_000;
 const POLL_MS = 10;
 
-/** In ANNAL_BIN_DIR, else in the PATH. */
-function findProgram(name: string): string {
-  const asked = process.env.ANNAL_BIN_DIR;
-  for (const folder of (asked ?? process.env.PATH ?? "").split(delimiter)) {
+/** Looks in ANNAL_BIN_DIR, or else in the PATH. */
+function findProgram(name: string): string | undefined {
+  for (const folder of (process.env.ANNAL_BIN_DIR ?? process.env.PATH ?? "").split(delimiter)) {
     const path = join(folder, name);
     try {
       accessSync(path, constants.X_OK);
@@ -31,8 +31,7 @@ function findProgram(name: string): string {
       // perhaps in the next one
     }
   }
-  const where = asked ? `in ANNAL_BIN_DIR=${asked}` : "in the PATH, and ANNAL_BIN_DIR is not set";
-  throw new Error(`cannot find ${name} ${where}; build annal, or install it`);
+  return undefined;
 }
 
 /**
@@ -54,23 +53,36 @@ export async function reserveAddress(): Promise<string> {
 // Reads the end of its input when the program that wanted the node is gone, however it ended: then the node goes, too.
 const GUARD = 'read -r _ && exit; kill -KILL "$1"; sleep 0.1; rm -rf -- "$2"';
 
+function hasEnded(child: ChildProcess): boolean {
+  return child.exitCode !== null || child.signalCode !== null;
+}
+
+/** Lets this process exit while the child runs, and tolerates a child that has closed its input. */
+function detach(child: ChildProcess): void {
+  child.unref();
+  child.stdin?.on("error", () => {});
+  (child.stdin as { unref?(): void } | null)?.unref?.(); // Bun's pipes have no unref()
+}
+
+async function notStarted(reason: string, log: string): Promise<AnnalError> {
+  return new AnnalError(`annald did not start: ${reason}\n${(await readFile(log, "utf8")).slice(-2000)}`);
+}
+
 /** An empty single-node store. It does not keep the process alive. */
 export class TestNode {
   /** @internal */
   constructor(
     readonly url: string,
     private readonly node: ChildProcess,
-    private readonly guard: ChildProcess,
+    private readonly terminate: () => void,
     private readonly folder: string,
   ) {}
 
   /** Stop the node and delete its data. */
   async stop(): Promise<void> {
-    const ended = this.node.exitCode !== null || this.node.signalCode !== null;
-    const end = ended ? undefined : new Promise((resolve) => this.node.once("exit", resolve));
+    const end = hasEnded(this.node) ? undefined : new Promise((resolve) => this.node.once("exit", resolve));
     this.node.ref();
-    this.guard.stdin?.end("done\n");
-    this.node.kill("SIGKILL");
+    this.terminate();
     await end;
     await rm(this.folder, { recursive: true, force: true });
   }
@@ -98,9 +110,7 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string)
         return;
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
-        if (process.exitCode === null && Date.now() < deadline) continue;
-        const said = (await readFile(log, "utf8")).slice(-2000);
-        throw new AnnalError(`annald did not start: ${error.message}\n${said}`);
+        if (hasEnded(process) || Date.now() > deadline) throw await notStarted(error.message, log);
       }
     }
   } finally {
@@ -108,9 +118,7 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string)
   }
 }
 
-/** Start a single-node store. `settings` are annald settings. */
-export async function startNode(settings: Readonly<Record<string, string>> = {}): Promise<TestNode> {
-  const program = findProgram("annald");
+async function startLocalNode(program: string, settings: Readonly<Record<string, string>>): Promise<TestNode> {
   const [client, peer] = await Promise.all([reserveAddress(), reserveAddress()]);
   const folder = await mkdtemp(join(tmpdir(), "annal-testing-"));
   const wanted = {
@@ -133,13 +141,16 @@ export async function startNode(settings: Readonly<Record<string, string>> = {})
     detached: true,
     stdio: ["pipe", "ignore", "ignore"],
   });
-  process.unref();
-  guard.unref();
-  (guard.stdin as unknown as { unref(): void }).unref();
+  detach(process);
+  detach(guard);
   const url = settings["cluster-key-file"]
     ? execFileSync(program, [...command, "--print-connection"], { encoding: "utf8" }).trim()
     : `annal://${client}`;
-  const node = new TestNode(url, process, guard, folder);
+  const terminate = () => {
+    guard.stdin?.end("done\n");
+    process.kill("SIGKILL");
+  };
+  const node = new TestNode(url, process, terminate, folder);
   try {
     await waitForWrites(node, process, log);
   } catch (error) {
@@ -147,6 +158,52 @@ export async function startNode(settings: Readonly<Record<string, string>> = {})
     throw error;
   }
   return node;
+}
+
+/** Waits for the URL that a secure node's container writes to the file `output`. */
+async function readUrl(engine: ChildProcess, output: string, log: string): Promise<string> {
+  const deadline = Date.now() + START_MS;
+  for (; ; await sleep(POLL_MS)) {
+    const printed = await readFile(output, "utf8");
+    if (printed.endsWith("\n")) return printed.trim();
+    if (hasEnded(engine) || Date.now() > deadline) throw await notStarted("it printed no URL", log);
+  }
+}
+
+async function startContainerNode(image: string, settings: Readonly<Record<string, string>>): Promise<TestNode> {
+  const address = await reserveAddress();
+  const folder = await mkdtemp(join(tmpdir(), "annal-testing-"));
+  const [output, log] = [join(folder, "url"), join(folder, "annald.log")];
+  let stop = () => rm(folder, { recursive: true, force: true });
+  try {
+    const engine = await runContainer(image, address, settings, output, log);
+    detach(engine);
+    const nodeAt = (url: string) => new TestNode(url, engine, () => engine.stdin?.end("stop\n"), folder);
+    let node = nodeAt(`annal://${address}`);
+    stop = () => node.stop();
+    if (settings["cluster-key-file"]) node = nodeAt(await readUrl(engine, output, log));
+    await waitForWrites(node, engine, log);
+    return node;
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+}
+
+/**
+ * Start a single-node store. `settings` are annald settings. If annald is not installed, the node runs in a container
+ * of the image that ANNAL_IMAGE names.
+ */
+export async function startNode(settings: Readonly<Record<string, string>> = {}): Promise<TestNode> {
+  const program = findProgram("annald");
+  if (program) return startLocalNode(program, settings);
+  const { ANNAL_BIN_DIR: folder, ANNAL_IMAGE: image } = process.env;
+  if (folder) throw new Error(`cannot find annald in ANNAL_BIN_DIR=${folder}; build annal, or install it`);
+  if (image) return startContainerNode(image, settings);
+  throw new Error(
+    "cannot find annald in the PATH, and ANNAL_BIN_DIR is not set; on Linux, build annal or install it. " +
+      "With Docker or Podman, run `make image` and set ANNAL_IMAGE=localhost/annal instead",
+  );
 }
 
 /**
