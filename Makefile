@@ -3,11 +3,20 @@
 # Non-recursive: each folder of sources is a library; one build folder for each flavour.
 
 OS_RELEASE ?= /etc/os-release
+# A system that cannot build annal runs these goals in a container. It skips the rest of this file, which needs GNU make 4.3.
+CONTAINER_GOALS := demo failover test image
+IN_CONTAINER    :=
 ifeq ($(MAKELEVEL)$(ANY_SYSTEM),0)
-ifneq ($(filter-out help clean,$(or $(MAKECMDGOALS),all)),)
+ifeq ($(filter-out $(CONTAINER_GOALS),$(or $(MAKECMDGOALS),all)),)
+IN_CONTAINER := $(shell cluster/check-system.sh $(OS_RELEASE) 2>/dev/null || echo yes)
+endif
+ifneq ($(if $(IN_CONTAINER),,$(filter-out help clean,$(or $(MAKECMDGOALS),all))),)
 $(if $(shell cluster/check-system.sh $(OS_RELEASE) || echo failed),$(error unsupported system))
 endif
 endif
+ifdef IN_CONTAINER
+include cluster/in-container.mk
+else
 
 FLAVOUR ?= release
 B       := build/$(FLAVOUR)
@@ -248,8 +257,11 @@ $(TYPESCRIPT_PACKAGE): always
 	@tests/clients/typescript/build.sh
 
 # ---- the commands of the README ----
-demo: deps-build
+# prepare-GOAL installs and builds what the goal needs. The Containerfile keeps the result in an image.
+.PHONY: prepare-demo
+prepare-demo: deps-build
 	@$(MAKE) --no-print-directory -j$(CORES) all
+demo: prepare-demo
 	@ANNAL_BIN_DIR=$(abspath $(B)) cluster/demo.sh
 
 check:
@@ -263,6 +275,8 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
 	@$(MAKE) --no-print-directory check-bundlers check-template-strings
+	@$(MAKE) --no-print-directory check-laptop
+	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-windows
 	@$(MAKE) --no-print-directory check-read-models WITH_RELEASES=yes
 	@$(MAKE) --no-print-directory lint TIDY_STATES=225000
 	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-arm64
@@ -418,6 +432,7 @@ define HELP
   make deb|tarball|wheel  build a package in build/packages
   make image              build the container image localhost/annal
   make release            build all of these in build/dist, with checksums
+On a system that cannot build annal, demo, failover, test and image use a container.
 
 Test (docs/internals/testing.md lists every suite)
   make test               the core tests, in about five minutes
@@ -449,3 +464,4 @@ help:
 include $(wildcard tests/*/*.mk) tests/sim/whole/rules.mk
 
 -include $(shell find $(B) -name '*.d' 2>/dev/null)
+endif # IN_CONTAINER

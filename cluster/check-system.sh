@@ -24,9 +24,9 @@ esac
 if [ $support = no ]; then
 	cat >&2 <<END
 annal cannot be built on $PRETTY_NAME. The build requires Debian 12 or 13, or Ubuntu 24.04. Alternatives:
-  - Build and run the container image:
-      docker build -f cluster/packaging/containers/Containerfile -t localhost/annal . &&
-      docker run -p 127.0.0.1:7001:7001 localhost/annal
+  - With Docker or Podman, \`make demo\`, \`make failover\` and \`make test\` run in a container.
+  - Build the container image, and run a single node (with Podman, replace docker):
+      make image && docker run -p 127.0.0.1:7001:7001 localhost/annal
   - Run \`make wheel\` or \`make tarball\` on Debian 12, for example in a container or a virtual machine.
     Both results run without a compiler on Linux with glibc 2.34 or later.
   - To connect to an existing cluster, install only a client: pip install ./client/python

@@ -5,6 +5,7 @@
 #
 # ANNAL_BIN_DIR: directory of annald and annal; ANNAL_DEMO_PORT: base port (default 7000);
 # ANNAL_DEMO_SECONDS: duration of the import (default 10).
+# In a container, in-container.sh sets DEMO_ENGINE and DEMO_CONTAINER, for the commands that the demo suggests.
 set -u -o pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -15,6 +16,7 @@ readonly work=$demos/files
 readonly port=${ANNAL_DEMO_PORT:-7000}
 readonly events_min=200
 readonly import_seconds=${ANNAL_DEMO_SECONDS:-10}
+readonly engine=${DEMO_ENGINE:-} container=${DEMO_CONTAINER:-}
 readonly converge_seconds=60
 # Refused by its expectation, so it writes nothing; but only a leader can say so.
 readonly probe=(append annal-demo-probe --type probe --data '{}' --expect stream_exists)
@@ -57,6 +59,15 @@ find_annal() {
 
 node_url() {
 	printf 'annal://127.0.0.1:%s\n' $((port + $1))
+}
+
+# Prints a command as the user must type it. A container's paths are made relative, because Git for Windows' shell
+# rewrites absolute ones.
+for_user() {
+	if [[ -n $container ]]; then
+		set -- "$engine" exec "$container" "${@#"$PWD"/}"
+	fi
+	printf '%s\n' "$*"
 }
 
 # ---- the events ----
@@ -123,14 +134,14 @@ make_way() {
 	fi
 	"$local_sh" stop --dir "$before" || fail "cannot stop the previous demo cluster"
 	printf '  Stopped and kept: it may contain your own data\n'
-	printf '    To use it again, stop the new cluster and run: %s start --dir %s\n' "$local_sh" "$before"
-	printf '    To delete it: rm -r %s\n' "$before"
+	printf '    To use it again, stop the new cluster and run: %s\n' "$(for_user "$local_sh" start --dir "$before")"
+	printf '    To delete it: %s\n' "$(for_user rm -r "$before")"
 }
 
 # ---- the storm ----
 
 start_cluster() {
-	url=$("$local_sh" start --dir "$dir" --base-port "$port") ||
+	url=$("$local_sh" start --dir "$dir" --base-port "$port" ${container:+--listen 0.0.0.0}) ||
 		fail "the cluster did not start. To use other ports: ANNAL_DEMO_PORT=7400 make demo"
 }
 
@@ -236,13 +247,15 @@ report() {
 	printf '%sOK: no acknowledged event was lost.%s\n\n' "$green" "$plain"
 	printf 'The cluster is still running. Web UI: http://127.0.0.1:%s/\nTry:\n' $((port + 1))
 	printf '  export ANNAL_URL=%s\n' "$url"
-	printf '  %s status\n' "$annal"
-	printf '  %s read %s\n' "$annal" "$(example_stream)"
-	printf '  %s tail --all --after end\n' "$annal"
+	printf '  %s\n' "$(for_user "$annal" status)" "$(for_user "$annal" read "$(example_stream)")"
+	printf '  %s\n' "$(for_user "$annal" tail --all --after end)"
 	printf 'KurrentDB clients: kurrentdb://%s?tls=false\n' "${url#annal://}"
-	printf 'Kill a node:       %s kill 1 --dir %s\n' "$local_sh" "$dir"
-	printf 'Restart it:        %s start --dir %s\n' "$local_sh" "$dir"
-	printf 'Stop the cluster:  %s stop --dir %s\n' "$local_sh" "$dir"
+	printf 'Kill a node:       %s\n' "$(for_user "$local_sh" kill 1 --dir "$dir")"
+	printf 'Restart it:        %s\n' "$(for_user "$local_sh" start --dir "$dir")"
+	printf 'Stop the cluster:  %s\n' "$(for_user "$local_sh" stop --dir "$dir")"
+	[[ -n $container ]] || return 0
+	printf 'Stop the container and free its ports:  %s rm --force %s\n' "$engine" "$container"
+	printf 'Then, to delete the data:               %s volume rm %s\n' "$engine" "$container"
 }
 
 example_stream() {

@@ -8,6 +8,7 @@
 #   LIBRAFT_FILE=FILE     a local copy; no other source is tried then
 #   apt                   from DEBIAN_MIRROR=URL, or from the mirror that cluster/debian-mirror.sh finds
 #   LIBRAFT_URL=URL       a copy that curl downloads
+#   curl                  from that mirror, on a system without apt
 # LIBRAFT_SHA256=SUM replaces the recorded checksum, for example on another CPU.
 # Exit codes: 0 success, 1 failure, with the reason on stderr.
 set -eu
@@ -20,7 +21,7 @@ die() {
 }
 
 if [ $# -eq 0 ] || [ "$1" = --help ]; then
-	sed -n '2,12s/^# \{0,1\}//p' "$0"
+	sed -n '2,13s/^# \{0,1\}//p' "$0"
 	exit 0
 fi
 
@@ -34,6 +35,8 @@ name=libraft-dev_${VERSION}_$architecture.deb
 [ -n "$sum" ] || die "no checksum is recorded for $name; set LIBRAFT_SHA256"
 
 directory=$1
+mirror=$("$(dirname "$0")/debian-mirror.sh")
+path=pool/main/r/raft/$name
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -56,27 +59,28 @@ private_apt() {
 }
 
 from_apt() {
-	mirror=$("$(dirname "$0")/debian-mirror.sh")
-	if ! command -v apt-get >/dev/null || [ ! -r "$KEYRING" ] || [ -z "$mirror" ]; then
-		echo "libraft: this system lacks apt-get, debian-archive-keyring or a Debian mirror" >&2
-		return 1
-	fi
+	command -v apt-get >/dev/null && [ -r "$KEYRING" ] && [ -n "$mirror" ] || return 1
 	mkdir -p "$work/lists/partial" "$work/cache/archives/partial"
 	echo "deb [signed-by=$KEYRING] $mirror $SUITE main" >"$work/sources"
 	(cd "$work" && private_apt update && private_apt download "libraft-dev=$VERSION") && verify "$mirror"
 }
 
+# from_url URL SOURCE: downloads the package, unless the URL is empty. Messages call it SOURCE.
 from_url() {
-	[ -n "${LIBRAFT_URL-}" ] && curl --fail --silent --show-error --location --output "$work/$name" "$LIBRAFT_URL" &&
-		verify LIBRAFT_URL
+	[ -n "$1" ] && curl --fail --silent --show-error --location --connect-timeout 30 --output "$work/$name" "$1" && verify "$2"
 }
 
 echo "  FETCH $name into $directory"
 if [ -n "${LIBRAFT_FILE-}" ]; then
 	{ cp "$LIBRAFT_FILE" "$work/$name" && verify "$LIBRAFT_FILE"; } || die "LIBRAFT_FILE must be a copy of $name"
 else
-	from_apt || from_url || die "cannot download $name. Check the network connection, or name a source:
-  make LIBRAFT_FILE=FILE, make LIBRAFT_URL=URL, or make DEBIAN_MIRROR=http://HOST/debian (a mirror that has $SUITE)"
+	from_apt || from_url "${LIBRAFT_URL-}" LIBRAFT_URL || from_url "${mirror:+${mirror%/}/$path}" "$mirror" ||
+		die "cannot download $name with apt or curl. Every Debian mirror has it, as
+  $path
+Choose a mirror from https://www.debian.org/mirror/list, and add one of these to the make command:
+  DEBIAN_MIRROR=http://HOST/debian   to download the file from there
+  LIBRAFT_FILE=FILE                  if you have saved the file yourself, in any directory
+  LIBRAFT_URL=URL                    to download another copy"
 fi
 
 (cd "$work" && ar x "$name" data.tar.xz && tar --no-same-owner -xf data.tar.xz) || die "cannot unpack $name; install ar, tar and xz"

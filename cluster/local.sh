@@ -37,6 +37,8 @@ Options:
   --dir DIR        cluster directory (default ${TMPDIR:-/tmp}/annal-local-UID)
   --base-port P    node N serves clients on port P+N and peers on port P+100+N (default 7000)
   --hosts A.B.C    node N listens on the address A.B.C.N (default: all on 127.0.0.1)
+  --listen HOST    accept clients on this address, such as 0.0.0.0 in a container; the nodes
+                   still advertise their own addresses
   --secure         create the cluster with a cluster key, which enables TLS and authentication
   --set NAME=VALUE an annald setting for all nodes, kept for later starts; can be repeated
   -h, --help       show this help
@@ -106,6 +108,7 @@ read_cluster() {
 		nodes) made_nodes=$value ;;
 		base-port) made_port=$value ;;
 		hosts) made_hosts=$value ;;
+		listen) made_listen=$value ;;
 		set) made_settings+=("$value") ;;
 		esac
 	done <"$dir/cluster"
@@ -115,6 +118,7 @@ write_cluster() {
 	local setting
 	{
 		printf 'nodes=%s\nbase-port=%s\nhosts=%s\n' "$made_nodes" "$made_port" "$made_hosts"
+		[[ -z $made_listen ]] || printf 'listen=%s\n' "$made_listen"
 		for setting in "${made_settings[@]}"; do
 			printf 'set=%s\n' "$setting"
 		done
@@ -184,7 +188,7 @@ cluster-name = local
 data-dir = $folder/data
 
 [client]
-client-listen = $host:$client_port
+client-listen = ${made_listen:-$host}:$client_port
 client-advertise = $host:$client_port
 
 [peer]
@@ -411,6 +415,7 @@ make_cluster() {
 	made_nodes=${nodes:-3}
 	made_port=${base_port:-7000}
 	made_hosts=$hosts
+	made_listen=$listen
 	made_settings=("${settings[@]}")
 	for ((node = 1; node <= made_nodes; node++)); do
 		require_free_ports "$node"
@@ -434,6 +439,8 @@ check_existing_cluster() {
 		die 2 "the cluster in $dir uses base port $made_port, which cannot be changed: omit --base-port or choose another --dir"
 	[[ -z $hosts || $hosts == "$made_hosts" ]] ||
 		die 2 "the nodes in $dir use the addresses ${made_hosts:-127.0.0.1}, which cannot be changed: omit --hosts or choose another --dir"
+	[[ -z $listen || $listen == "$made_listen" ]] ||
+		die 2 "--listen applies only to a new cluster: omit it or choose another --dir"
 	[[ -z $secure || -f $dir/cluster.key ]] ||
 		die 2 "the cluster in $dir has no key, and --secure applies only to a new cluster: choose another --dir"
 	[[ -z $nodes || $nodes -le $made_nodes ]] ||
@@ -572,7 +579,7 @@ parse() {
 			exit 0
 			;;
 		--secure) secure=yes ;;
-		--nodes | --dir | --base-port | --hosts | --set)
+		--nodes | --dir | --base-port | --hosts | --listen | --set)
 			(($# > 1)) || die 2 "$1 requires a value"
 			parse_option "$1" "$2"
 			shift
@@ -594,6 +601,10 @@ parse_option() {
 		[[ $2 =~ ^([0-9]{1,3}\.){2}[0-9]{1,3}$ ]] || die 2 "--hosts takes A.B.C, not '$2'"
 		hosts=$2
 		;;
+	--listen)
+		[[ $2 =~ ^([0-9]{1,3}\.){3}[0-9]{1,3}$ ]] || die 2 "--listen takes an IPv4 address, not '$2'"
+		listen=$2
+		;;
 	--set)
 		[[ $2 == ?*=* ]] || die 2 "--set takes NAME=VALUE, not '$2'"
 		settings+=("$2")
@@ -605,7 +616,7 @@ parse_option() {
 main() {
 	local command='' nodes='' base_port='' hosts='' secure='' has_administrator='' dir=${TMPDIR:-/tmp}/annal-local-$UID
 	local operands=() settings=() made_nodes=3 made_port=7000 made_hosts='' made_settings=() taken_ports='' empty_pipe=''
-	local annald='' annal='' connection=''
+	local annald='' annal='' connection='' listen='' made_listen=''
 	parse "$@"
 	dir=$(realpath -m -- "$dir") # the configuration's path tells our processes from others
 	case $command in

@@ -73,8 +73,8 @@ def docker_api():
             service.terminate()
 
 
-def isolate(storage=None):
-    """Restarts this program in private namespaces, and builds the image there. Returns the image's name.
+def enter_namespaces(storage=None, driver="vfs"):
+    """Restarts this program in private namespaces, with a Podman that has no images.
 
     Images and volumes are kept in memory, unless `storage` names a directory to mount in their place."""
     if os.getppid() != 1 or "PODMAN_IS_ISOLATED" not in os.environ:
@@ -88,9 +88,14 @@ def isolate(storage=None):
     run("ip", "link", "set", "lo", "up")
     Path("/run/containers.conf").write_text(ENGINE_SETTINGS)
     Path("/run/storage.conf").write_text(
-        '[storage]\ndriver = "vfs"\ngraphroot = "/run/storage"\nrunroot = "/run/state"\n'
+        f'[storage]\ndriver = "{driver}"\ngraphroot = "/run/storage"\nrunroot = "/run/state"\n'
     )
     for name in [name for name in os.environ if name.startswith(("MAKE", "ANNAL_")) or name.lower().endswith("_proxy")]:
         del os.environ[name]
     os.environ.update(CONTAINERS_CONF="/run/containers.conf", CONTAINERS_STORAGE_CONF="/run/storage.conf")
+
+
+def isolate(storage=None):
+    """Calls enter_namespaces(), and builds the image there. Returns the image's name."""
+    enter_namespaces(storage)
     return run("make", "--no-print-directory", "-C", ROOT, "--assume-old=image-files", "image").stdout.split()[-1]

@@ -47,6 +47,18 @@ check-containers: image-files build/kurrent/python/.complete build/kubernetes/he
 	@$(MAKE) --no-print-directory all
 	@$(IN_PODMAN) tests/packages/test_image.py --verbose $(TESTS)
 
+# check-laptop: the README's commands and the tutorials' tests on a pretended Fedora, with Podman and a base image from
+#         debootstrap. It builds annal in a container, so it is part of check-long. It needs root or sudo.
+check-laptop: $(TYPESCRIPT_PACKAGE) build/typescript/drivers/.complete build/bun/.complete
+	@cluster/install-packages.sh $(PODMAN_PACKAGES) debootstrap python3-msgpack
+	@storage=$$(mktemp -d) && $(AS_ROOT) env "PATH=$$PATH" /usr/bin/python3 -B tests/packages/test_laptop.py $$storage --verbose $(TESTS); \
+	    status=$$?; $(AS_ROOT) rm -rf --one-file-system $$storage; exit $$status
+build/bun/.complete:
+	@$(INSTALL_NPM)
+	@npm install --prefix $(@D) --no-audit --no-fund --loglevel=error bun@1
+	@touch $@
+.PHONY: check-laptop
+
 # bench-image: the image's size, and the time until a new single node is ready. It needs root or sudo.
 bench-image: image-files
 	@cluster/install-packages.sh $(PODMAN_PACKAGES)

@@ -45,8 +45,11 @@ SHORT_STORAGE := backup command condition erasure flusher kv life machine machin
 SHORT_UNITS   := $(filter run-unit/raft/% run-unit/client/%,$(UNIT_RUNS)) $(SHORT_STORAGE:%=run-unit/storage/test_%)
 SHORT_SYSTEM  := test_append test_conditions test_reads test_subscribe test_protocol test_forward
 
-test: deps-build
+deps-test: deps-build
 	@cluster/install-packages.sh libcmocka-dev procps python3 python3-h2 python3-msgpack
+prepare-test: deps-test
+	@$(MAKE) --no-print-directory -j$(CORES) short-programs
+test: deps-test
 	@tests/test.sh
 
 short-programs: $(SYSTEM_PROGRAMS) $(SHORT_UNITS:run-unit/%=$(B)/unit/%)
@@ -55,7 +58,7 @@ unit-rest: $(filter-out $(if $(AFTER_TEST),$(SHORT_UNITS)),$(UNIT_RUNS))
 system-short: TESTS = --jobs 4 $(SHORT_SYSTEM)
 system-rest: TESTS = --jobs 6 $(if $(AFTER_TEST),$(SHORT_SYSTEM:%=--without %))
 system-short system-rest: system
-.PHONY: test short-programs unit-short unit-rest system-short system-rest
+.PHONY: test deps-test prepare-test short-programs unit-short unit-rest system-short system-rest
 
 # point-in-time: restores every file of a continuous backup that was taken while nodes and the CLI were killed.
 #         ARGS='--points 100 --seed 7'

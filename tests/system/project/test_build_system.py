@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import shutil
 import subprocess
 import tempfile
 import unittest
@@ -19,6 +20,9 @@ class BuildSystemTest(unittest.TestCase):
         self.work = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.release = self.work / "os-release"
         self.mock("uname", "case $1 in -s) echo Linux ;; *) echo x86_64 ;; esac")
+        self.mock("curl", f'case "$*" in *file://*) exec {shutil.which("curl")} "$@" ;; *) exit 6 ;; esac')
+        for engine in ("docker", "podman"):
+            self.mock(engine, f"echo {engine} is stopped >&2; exit 1")
 
     def mock(self, name, script):
         (self.work / name).write_text(f"#!/bin/sh\n{script}\n")
@@ -63,10 +67,10 @@ class BuildSystemTest(unittest.TestCase):
         self.assertEqual(self.check(UBUNTU), "rejected")
 
     def test_make_stops_before_any_step_and_names_the_alternatives(self):
-        for goal in ((), ("demo",)):
+        for goal in ((), ("check",), ("demo", "install")):
             result = self.make('ID=fedora\nPRETTY_NAME="Fedora 41"', "--dry-run", *goal)
             self.assertEqual((result.returncode, result.stdout), (2, ""))
-            for word in ("Fedora 41", "Containerfile", "make wheel", "make tarball", "ANY_SYSTEM=yes"):
+            for word in ("Fedora 41", "make demo", "make image", "make wheel", "make tarball", "ANY_SYSTEM=yes"):
                 self.assertIn(word, result.stderr)
 
     def test_help_and_the_override_work_on_any_system(self):
@@ -127,6 +131,18 @@ class BuildSystemTest(unittest.TestCase):
             self.assertIn("LIBRAFT_FILE", self.fetch_libraft(mirror))
             for source in (f"LIBRAFT_FILE={package}", f"LIBRAFT_URL={package.as_uri()}"):
                 self.assertIsNone(self.fetch_libraft(mirror, source, f"LIBRAFT_SHA256={checksum}"))
+
+    def test_libraft_comes_from_a_mirror_without_apt_or_the_error_says_where_it_is(self):
+        package, checksum = self.make_package()
+        self.mock("apt-get", "exit 127")
+        self.mock("debootstrap", "")
+        path = f"pool/main/r/raft/{LIBRAFT_PACKAGE}"
+        self.assertIn(path, self.fetch_libraft("ANY_SYSTEM=yes"))
+        (self.work / path).parent.mkdir(parents=True)
+        package.rename(self.work / path)
+        variables = "ANY_SYSTEM=yes", f"DEBIAN_MIRROR={self.work.as_uri()}/"
+        self.assertIn(checksum, self.fetch_libraft(*variables))
+        self.assertIsNone(self.fetch_libraft(*variables, f"LIBRAFT_SHA256={checksum}"))
 
     def test_libraft_with_a_wrong_checksum_is_rejected_from_every_source(self):
         package, checksum = self.make_package()
