@@ -59,7 +59,7 @@ from ._query import Names, Query, query
 from ._read_models._read_model import ReadModel
 from ._read_models._sql_models import AsyncPostgresModel, PostgresModel, SqliteModel
 from ._registry import Envelope, Renamed, with_envelope
-from ._tags import DeclaredTags, Tag
+from ._tags import DeclaredTags, Tag, tag_of
 from ._timers import cancel_timer, set_timer
 
 __version__ = "1.1.0"
@@ -173,6 +173,7 @@ __all__ = [
     "new_id",
     "query",
     "set_timer",
+    "tag_of",
     "with_envelope",
 ]
 

@@ -9,7 +9,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime, time
 from typing import Any, NamedTuple, Union
+
+from ._codecs import to_bytes
 
 TAG_BYTES_MAX = 255
 KEYS_MAX = 8
@@ -95,6 +98,25 @@ class TagRule:
             yield from self.tags_of(value.get(self._keys[depth]), depth + 1)
         else:
             raise ValueError("the path leads through a value that is not an object")
+
+
+def tag_of(prefix: str, value: object) -> str:
+    """Return the tag that a declared tag or a tag rule gives an event with this value in its field.
+
+    Use it in queries instead of an f-string, which spells an enum or a boolean differently. Raises ValueError if the
+    value gives no tag, such as None or a float, and TypeError if its spelling in JSON is not certain.
+    """
+    if isinstance(value, datetime) or (isinstance(value, time) and value.tzinfo is not None):
+        raise TypeError(
+            f"cannot form a tag of {value!r}, which dataclasses and pydantic store differently: pass the stored text"
+        )
+    rule = TagRule(Tag("data", prefix, optional=True), "tag_of()")
+    try:
+        for tag in rule.tags_of(_parse(to_bytes([value]))[0]):
+            return tag
+        raise ValueError("an absent or empty value gives no tag")
+    except ValueError as error:
+        raise ValueError(f"cannot form a tag of {value!r}: {error}") from None
 
 
 def add_tags(rules: Mapping[str, Sequence[TagRule]], event: dict[str, Any], allow_missed: bool = False) -> None:

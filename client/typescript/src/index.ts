@@ -93,6 +93,6 @@ export type { SqlModelOptions } from "./read-models/sql-models.js";
 export { type SqliteDatabase, sqliteModel } from "./read-models/sqlite-model.js";
 export type { FollowOptions, ReadOptions } from "./reads.js";
 export { type Envelope, type Renamed, withEnvelope } from "./registry.js";
-export type { Tag } from "./tags.js";
+export { type Tag, tagOf } from "./tags.js";
 export { cancelTimer, setTimer, type TimerDue, type TimerEvent } from "./timers.js";
 export type { OpenTelemetry } from "./tracing.js";

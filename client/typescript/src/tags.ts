@@ -8,6 +8,7 @@
 import { inspect, TextDecoder } from "node:util";
 import type { ReadyEvent } from "./append.js";
 import { isRecord, refuseUnknown } from "./options.js";
+import { toBytes } from "./payload.js";
 
 /** A tag that every event of a type gets. */
 export interface Tag {
@@ -110,6 +111,22 @@ export class TagRule {
     const tag = `${this.tag.prefix}${value}`;
     if (isValid(tag)) return [tag];
     throw new TypeError(`the tag would exceed ${TAG_BYTES_MAX} bytes, begin with $, or have an invalid character`);
+  }
+}
+
+/**
+ * Returns the tag that a declared tag or a tag rule gives an event with this value in its field. Use it in queries
+ * instead of a template string, which spells a Date differently. Throws a TypeError if the value gives no tag.
+ */
+export function tagOf(prefix: string, value: string | number | bigint | boolean | { toJSON(): unknown }): string {
+  const rule = new TagRule({ field: "data", prefix, optional: true }, "tagOf()");
+  try {
+    const [stored] = parse(toBytes([typeof value === "bigint" ? `${value}` : value])) as unknown[];
+    const [tag] = rule.tagsOf(stored);
+    if (tag === undefined) throw new TypeError("an absent or empty value gives no tag");
+    return tag;
+  } catch (error) {
+    throw new TypeError(`cannot form a tag of ${inspect(value)}: ${(error as Error).message}`);
   }
 }
 

@@ -1,12 +1,15 @@
 """Every way to append sets declared tags. tests/declared_tags compares their text with that of a node's rules."""
 
 from dataclasses import dataclass
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum, IntEnum
 from uuid import uuid4
 
 from support import NodeCase, in_thread
 
 import annal
-from annal import Tag, new, query
+from annal import Tag, new, query, tag_of
 from annal.testing import given
 
 SEAT = Tag("data.seat", "seat:")
@@ -53,6 +56,17 @@ class DeclaredTagsTest(NodeCase):
         store.expect(new("S-2", Sold("1")))
         with self.assertRaisesRegex(ValueError, "Sold from data.seat"):
             store.decide(self.query, lambda _: new("S-1", "Sold"))
+
+    def test_tag_of_spells_a_value_as_the_stored_tag(self):
+        area, level = Enum("Area", {"north": "27.4.a"}), IntEnum("Level", {"high": 3})
+        store = self.connect(tags={"Noted": Tag("data.value", "v:")})
+        for value in area.north, level.high, date(2027, 1, 2), True, -7, 2**70, "é", uuid4(), Decimal("1.50"):
+            stored = store.event(position=store.append(new(self.stream, "Noted", {"value": value})).position)
+            self.assertEqual(list(stored.tags), [tag_of("v:", value)])
+        for value in None, "", 1.5, [1], {"a": 1}, "x" * 255:
+            self.assertRaises(ValueError, tag_of, "v:", value)
+        for value in datetime(2027, 1, 2), b"bytes":
+            self.assertRaises(TypeError, tag_of, "v:", value)
 
     def test_invalid_declarations_are_rejected(self):
         fields = ("seat", "data.", "data.a[0]", "data[][]", "database", "data" + ".a" * 9)

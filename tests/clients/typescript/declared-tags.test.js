@@ -2,11 +2,25 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { connect, newId } = require("@annal/client");
+const { connect, newId, tagOf } = require("@annal/client");
 const { given, startNode } = require("@annal/client/testing");
 
 const tags = { Sold: { field: "data.seat", prefix: "seat:" } };
 const sold = (seat) => ({ type: "Sold", data: { seat } });
+
+test("tagOf spells a value as the stored tag", async (context) => {
+  const node = await startNode();
+  const store = connect({ url: `${node.url}?timeout_ms=60000`, tags });
+  context.after(() => store.close().finally(() => node.stop()));
+  for (const value of [new Date(0), true, -7, "é"]) {
+    const { position } = await store.append({ stream: "Sale-1", ...sold(value) });
+    assert.deepEqual((await store.event({ position })).tags, [tagOf("seat:", value)]);
+  }
+  assert.equal(tagOf("seat:", 2n ** 70n), "seat:1180591620717411303424");
+  for (const value of [null, undefined, "", 1.5, 1e21, Number.NaN, [1], {}, new Date(Number.NaN), "x".repeat(255)]) {
+    assert.throws(() => tagOf("seat:", value), TypeError);
+  }
+});
 
 test("every way to append sets declared tags, and an earlier event's retry is a duplicate", async (context) => {
   const node = await startNode();
