@@ -27,11 +27,12 @@
 #define LIMIT_STREAM_NAME_BYTES     1024u
 #define LIMIT_TYPE_BYTES            255u
 #define LIMIT_TAG_BYTES             255u
-#define LIMIT_TAG_RULES             64u   /* in one restore */
-#define LIMIT_TAG_RULE_KEYS         8u    /* in the field of a rule */
-#define LIMIT_TAGS                  32u   /* different ones ... */
-#define LIMIT_TAGS_GIVEN            64u   /* ... of so many, duplicates included */
-#define LIMIT_QUERY_ITEMS           64u   /* of one query ... */
+#define LIMIT_TAG_RULES             64u        /* in one file, and kept by a cluster */
+#define LIMIT_TAG_WORK_BYTES        (80 * MIB) /* of the kept rules for one append */
+#define LIMIT_TAG_RULE_KEYS         8u         /* in the field of a rule */
+#define LIMIT_TAGS                  32u        /* different ones ... */
+#define LIMIT_TAGS_GIVEN            64u        /* ... of so many, duplicates included */
+#define LIMIT_QUERY_ITEMS           64u        /* of one query ... */
 #define LIMIT_QUERY_NAMES           1024u /* ... and in all of them together; of an append's too */
 #define LIMIT_CONDITIONS            64u   /* of one append */
 #define LIMIT_CONSUMER_BYTES        1024u /* name of a consumer, see storage/format/system_record.h */

@@ -13,7 +13,8 @@
 
 /* Appends wait while a batch is applied, so every part of its work has a limit. */
 #define BATCH_BYTES        MIB
-#define BATCH_LATER_EVENTS 1000000u
+#define BATCH_TAGS_USEFUL  100u
+#define EARLY_LATER_EVENTS (UINT64_C(4) * TAG_LATER_EVENTS_MAX)
 #define SHORT_LIST_EVENTS  256u /* such a list costs about as much as a new one */
 /* These limit the time for which one request occupies a worker. */
 #define READ_BYTES    (8 * MIB)
@@ -28,8 +29,8 @@ struct walk {
 	bool is_full;
 	struct tagger tagger;
 	struct list_tables tables;
-	struct map tags; /* whose later events are counted */
-	uint64_t later_events;
+	struct map tags;             /* whose later events are counted */
+	uint64_t early_later_events; /* those of the batch's first BATCH_TAGS_USEFUL tags */
 };
 
 static int read_page(struct store *store, uint64_t from, struct page *page, struct error *error)
@@ -62,6 +63,20 @@ static int count_later(struct walk *walk, struct span tag, uint64_t position, ui
 	return rc;
 }
 
+/*
+ * Returns whether the batch can afford lists with this many more later events. The next batch would rewrite the same common tags'
+ * lists again, so they must not end a batch before it has a useful size, nor use up the allowance of its other tags.
+ */
+static bool affords(const struct walk *walk, uint64_t later)
+{
+	const struct tag_survey *survey = walk->survey;
+	const uint64_t allowed = survey->tags < BATCH_TAGS_USEFUL
+					 ? EARLY_LATER_EVENTS
+					 : walk->early_later_events + TAG_LATER_EVENTS_SLOW;
+
+	return later == 0 || survey->later_events == 0 || survey->later_events + later <= allowed;
+}
+
 /* Takes the event into the batch, or sets is_full. */
 static int try_event(struct walk *walk, const struct record *event, bool is_erased)
 {
@@ -73,11 +88,12 @@ static int try_event(struct walk *walk, const struct record *event, bool is_eras
 
 	for (uint32_t i = event->tag_count; rc == 0 && i < tagged->tag_count; i++)
 		rc = count_later(walk, tagged->tags[i], event->position, &later);
-	walk->is_full = !survey->is_dry_run && later > 0 && walk->later_events > 0 &&
-			walk->later_events + later > BATCH_LATER_EVENTS;
+	walk->is_full = !survey->is_dry_run && !affords(walk, later);
 	if (rc != 0 || walk->is_full)
 		return rc;
-	walk->later_events += later;
+	survey->later_events += later;
+	if (survey->tags < BATCH_TAGS_USEFUL)
+		walk->early_later_events = survey->later_events;
 	survey->tags += tagged->tag_count - event->tag_count;
 	if (gains)
 		tagging_note_had(&survey->had, survey->from, event);
@@ -141,7 +157,7 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 void tag_survey_clear(struct tag_survey *survey)
 {
 	survey->to = survey->from - 1;
-	survey->tags = survey->crowded = 0;
+	survey->tags = survey->later_events = survey->crowded = 0;
 	survey->lacks_events = false;
 	buffer_clear(&survey->had);
 	tag_report_close(&survey->report);

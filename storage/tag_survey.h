@@ -7,6 +7,8 @@
 
 /* A tag's list is rewritten from the first new position on, so a tag may have at most this many later events. */
 #define TAG_LATER_EVENTS_MAX 5000000u
+/* With more later events than this, the lists take most of a batch's time. */
+#define TAG_LATER_EVENTS_SLOW 1000000u
 
 /* Starts zeroed, apart from the input. */
 struct tag_survey {
@@ -19,9 +21,10 @@ struct tag_survey {
 	/* Output. */
 	uint64_t to; /* the batch's last position */
 	uint64_t tags;
-	uint64_t crowded;  /* an event whose new tag exceeds TAG_LATER_EVENTS_MAX, or 0 */
-	bool lacks_events; /* which another node or a backup may still have */
-	struct buffer had; /* see struct tagging */
+	uint64_t later_events; /* that have one of the new tags, summed over the distinct tags */
+	uint64_t crowded;      /* an event whose new tag exceeds TAG_LATER_EVENTS_MAX, or 0 */
+	bool lacks_events;     /* which another node or a backup may still have */
+	struct buffer had;     /* see struct tagging */
 	struct tag_report report;
 };
 

@@ -211,25 +211,45 @@ static bool check_names(const char *program, uint32_t number, const char *kind,
 	return is_good;
 }
 
+static bool check_misses(const struct tag_tally *tally, const char *program, uint32_t number,
+			 bool allows_missed)
+{
+	if (tally->events[TAG_MISSED] > 0 && !allows_missed) {
+		fprintf(stderr,
+			"%s: rule %" PRIu32
+			" misses events, which no condition or erasure would find by the tag. "
+			"Correct or narrow the rule, set \"optional\": true if the field may be "
+			"absent, or pass --allow-missed\n",
+			program, number);
+		return false;
+	}
+	return true;
+}
+
 static bool check_rule(const struct tag_tally *tally, const char *program, uint32_t number,
 		       bool allows_missed)
 {
 	const bool has_types = check_names(program, number, "type", &tally->types);
-	const char *problem = NULL;
 
 	if (!check_names(program, number, "category", &tally->categories) || !has_types)
 		return false;
 	if (!tally->has_value)
-		problem = "finds a usable value in no event; correct its field, which is "
-			  "case-sensitive, or remove the rule";
-	else if (tally->events[TAG_MISSED] > 0 && !allows_missed)
-		problem = "misses events, which no condition or erasure would find by the tag. "
-			  "Correct or "
-			  "narrow the rule, set \"optional\": true if the field may be absent, or "
-			  "pass --allow-missed";
-	if (problem != NULL)
-		fprintf(stderr, "%s: rule %" PRIu32 " %s\n", program, number, problem);
-	return problem == NULL;
+		fprintf(stderr,
+			"%s: rule %" PRIu32
+			" finds a usable value in no event; correct its field, which is "
+			"case-sensitive, or remove the rule\n",
+			program, number);
+	return tally->has_value && check_misses(tally, program, number, allows_missed);
+}
+
+bool tag_report_check_misses(const struct tag_report *report, const char *program,
+			     bool allows_missed)
+{
+	bool is_good = true;
+
+	for (uint32_t i = 0; i < report->count; i++)
+		is_good &= check_misses(&report->rules[i], program, i + 1, allows_missed);
+	return is_good;
 }
 
 bool tag_report_check(const struct tag_report *report, const char *program, bool allows_missed)

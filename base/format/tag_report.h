@@ -48,5 +48,8 @@ bool tag_report_merge(struct tag_report *report, struct span response);
 void tag_report_print(const struct tag_report *report);
 /* Returns whether the rules may be applied. Otherwise, prints the reasons to stderr, after the program's name. */
 bool tag_report_check(const struct tag_report *report, const char *program, bool allows_missed);
+/* The same for misses alone. It accepts types, categories and fields that no event has yet. */
+bool tag_report_check_misses(const struct tag_report *report, const char *program,
+			     bool allows_missed);
 
 #endif

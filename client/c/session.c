@@ -4,11 +4,13 @@
 #include <string.h>
 
 /* The methods that take `consistency`. */
-static const char *const reads[] = {
-	"read_stream",    "read_all",        "read_event",   "load",          "stream_info",
-	"stream_list",    "category_list",   "type_list",    "count",         "position_at",
-	"checkpoint_get", "checkpoint_list", "snapshot_get", "retention_get", "erasure_status",
-	"erasure_list",   "user_list",       "token_list",   "digest",        NULL};
+static const char *const reads[] = {"read_stream",   "read_all",       "read_event",
+				    "load",          "stream_info",    "stream_list",
+				    "category_list", "type_list",      "count",
+				    "position_at",   "checkpoint_get", "checkpoint_list",
+				    "snapshot_get",  "retention_get",  "erasure_status",
+				    "erasure_list",  "user_list",      "token_list",
+				    "digest",        "tag_list",       NULL};
 
 /* These writes report their place in the log as `position`. Elsewhere, that key can be any number. */
 static const char *const position_writes[] = {"append",

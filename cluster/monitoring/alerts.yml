@@ -64,6 +64,12 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }}: new connections are rejected; `annal stats --accounts` shows who holds the others"
+      - alert: AnnalTagsMissed
+        # The second term covers misses between a node's start and its first scrape.
+        expr: max by (job) (increase(annal_tag_misses_total[1h]) > 0 or (annal_tag_misses_total > 0 unless annal_tag_misses_total offset 1h)) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: a kept tag rule has missed events, so conditions overlook them; the nodes' logs name them"
       - alert: AnnalConsumerBehind
         # moved-in: counts rows of PostgreSQL, so the log says nothing of its lag.
         expr: max by (job, consumer) (annal_consumer_lag_seconds{consumer!~"moved-in:.*"}) > 300

@@ -3,6 +3,7 @@
 #include "base/json/write.h"
 #include "base/text.h"
 #include "node/access/grants.h"
+#include "node/request/own_strict.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -46,6 +47,7 @@ static const char *const recorded[] = {"user",
 				       "dry_run",
 				       "rules",
 				       "allow_missed",
+				       "complete",
 				       "group",
 				       "reset",
 				       "skip",
@@ -201,6 +203,10 @@ void audit_about_write(struct buffer *json, const struct request *request, struc
 	struct about about = {.json = json, .start = json->size};
 	struct span raw;
 
+	if (request->method->handle == method_tag_keep && request_asks_for_strict(request))
+		write_member(
+			&about, "strict",
+			&(msgpack_object){.type = MSGPACK_OBJECT_BOOLEAN, .via.boolean = true});
 	if (request->method->needs == NEEDS_ERASE) {
 		if (result.size > 0)
 			write_erasure(&about, result);

@@ -110,6 +110,7 @@ static bool only_grows(const char *name)
 					    "flushed_records",
 					    "flush_ms",
 					    "removed_records",
+					    "tag_misses",
 					    "cpu_ms",
 					    "log_lines_dropped",
 					    "certificates_refused"};

@@ -54,6 +54,7 @@ struct request;
 	X(flush_ms, now->store.flush_ns / 1000000, "Time spent flushing")                          \
 	X(removed_records, now->store.removed,                                                     \
 	  "Deleted or erased records removed from the database")                                   \
+	X(tag_misses, now->store.tag_misses, "Events stored although a kept tag rule missed them") \
 	X(compressed_position, now->store.packed, "Position up to which records are compressed")   \
 	X(compression_wanted, now->store.pack_wanted,                                              \
 	  "Position up to which records are due for compression")                                  \

@@ -155,17 +155,33 @@ static void print_unverified(const struct restore *restore)
 		"`annal erase STREAM --versions 1` after the node has started\n");
 }
 
+static void warn_of_tags(const struct restore *restore)
+{
+	const struct backup_survey *survey = &restore->survey;
+
+	if (survey->is_tagged_later)
+		fprintf(stderr, "annald: warning: tags were added after the restore point, so "
+				"conditions and queries now overlook events. Add the tags again. "
+				"Events that were erased since then cannot get them back\n");
+	if (survey->is_tagged_later && survey->missed > 0)
+		fprintf(stderr, "annald: warning: an erasure by such a tag misses the events that "
+				"the cluster had already garbage-collected; repeat those erasures "
+				"once the tags are back\n");
+	if (survey->has_later_rules)
+		fprintf(stderr, "annald: warning: the kept tag rules changed after the restore "
+				"point. Check `annal tag list`, and repeat `annal tag add --keep` "
+				"before applications rely on the tags\n");
+	else if (survey->has_tag_rules && restore->undo.count > 0)
+		fprintf(stderr, "annald: warning: the events that --undo brings back can lack the "
+				"tags of the kept rules; repeat `annal tag add --keep`\n");
+}
+
 static void report_contents(const struct restore *restore)
 {
 	const struct buffer *accounts = &restore->survey.accounts.report;
 
 	fflush(stdout);
-	if (restore->survey.is_tagged_later && restore->survey.missed > 0)
-		fprintf(stderr, "annald: warning: tags were added after the restore point. An "
-				"erasure by such a "
-				"tag misses the events that the cluster had already "
-				"garbage-collected. Add the "
-				"tags again, and repeat those erasures\n");
+	warn_of_tags(restore);
 	print_unverified(restore);
 	warn_of_age_limits(restore);
 	if (accounts->size > 0)

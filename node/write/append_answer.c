@@ -101,9 +101,14 @@ void append_answer_error(struct buffer *into, const struct outcome *outcome, uin
 		error_answer_absent(into, outcome->message, "checkpoint", "consumer",
 				    outcome->consumer);
 		break;
-	case STATUS_INVALID_ARGUMENT: /* of a condition, whose index the message tells */
+	case STATUS_INVALID_ARGUMENT: /* the message names the event or the condition */
 		error_answer_begin(into, extra + 1, outcome->code, outcome->message);
-		mp_put_string(into, "argument", "condition");
+		mp_put_string(into, "argument", outcome->is_about_events ? "events" : "condition");
+		break;
+	case STATUS_TOO_LARGE:
+		error_answer_begin(into, extra + 2, outcome->code, outcome->message);
+		mp_put_u64(into, "limit", outcome->limit);
+		mp_put_u64(into, "size", outcome->size);
 		break;
 	case STATUS_STREAM_TOMBSTONED:
 	case STATUS_STREAM_DELETED:

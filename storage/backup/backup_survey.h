@@ -49,7 +49,8 @@ struct backup_survey {
 	struct later_accounts accounts;
 	bool knows_accounts;  /* no later change to an account can be in a missing file */
 	bool is_tagged_later; /* events were tagged after the restore point */
-	bool has_accounts, has_audit;
+	bool has_later_rules; /* the kept tag rules changed after it */
+	bool has_accounts, has_audit, has_tag_rules;
 	struct map policy_ages, policy_positions; /* of each retention stream's last record */
 };
 

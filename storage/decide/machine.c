@@ -37,6 +37,8 @@ void machine_free(struct machine *machine)
 	buffer_close(&machine->conditions);
 	buffer_close(&machine->rewritten);
 	buffer_close(&machine->life_name);
+	buffer_close(&machine->tagged);
+	tagger_close(&machine->tagger);
 	for (uint32_t i = 0; i < COUNT(machine->queries, struct query); i++)
 		query_close(&ARRAY(machine->queries, struct query)[i]);
 	buffer_close(&machine->queries);
@@ -191,6 +193,10 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 				"invalid command in the raft log: malformed erasure record");
 		machine->erases = true;
 	}
+	if (record.stream.data[0] == '$' && kept_rules_is_stream(record.stream) &&
+	    (machine->level < LEVEL_KEPT_RULES || kept_rules_validate(record.data, error) != 0))
+		return error_set(error, -EBADMSG,
+				 "invalid command in the raft log: malformed tag rules");
 	struct machine_write write = {.bytes = bytes + seal,
 				      .size = (uint32_t)bare.size,
 				      .seal = seal,
@@ -603,7 +609,7 @@ static void keep_times(struct machine *machine, int64_t last)
 	machine->rewrites = machine->rewrites || machine->rewritten.size > 0;
 }
 
-/* Rule 8: the records are stamped and written. */
+/* Rules 8 and 9. */
 static void write_all(struct machine *machine, int64_t created, struct machine_decision *made)
 {
 	int64_t before = made->head.created;
@@ -611,6 +617,9 @@ static void write_all(struct machine *machine, int64_t created, struct machine_d
 	if (machine->times.size > 0 &&
 	    history_goes_back(COUNT(machine->writes, struct machine_write), machine->times, before))
 		keep_times(machine, before);
+	if (machine->view.tag_rules != NULL && machine->view.tag_rules->rules.count > 0 &&
+	    !machine_add_tags(machine, made))
+		return;
 	begin_streams(machine);
 	stamp_all(machine, created, &made->head, &made->outcome);
 	made->write_count = COUNT(machine->writes, struct machine_write);
@@ -668,7 +677,7 @@ int machine_decide(struct machine *machine, struct span sections, uint8_t *memor
 		write_all(machine, created, &made);
 	if (made.outcome.code == STATUS_OK)
 		tell_streams(machine, &made.outcome);
-	made.erases = !decided && machine->erases;
+	made.erases = made.write_count > 0 && machine->erases;
 	made.target_count = COUNT(machine->targets, struct machine_target);
 	made.targets = ARRAY(machine->targets, struct machine_target);
 	*decision = made;

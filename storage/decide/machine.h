@@ -15,7 +15,12 @@
  *      is none to delete (checkpoint.h)
  *      a lifecycle change is decided here (life.h); for
  *      rules 3 and 4 it has the id of its record
- *   8. else the records are stamped, the checkpoint's last   OK
+ *   8. a strict kept tag rule misses an event                INVALID_ARGUMENT
+ *      the kept rules need too much work or space            TOO_LARGE
+ *   9. else the events gain the kept rules' tags, and the    OK
+ *      records are stamped, the checkpoint's last
+ *
+ * Rule 8 comes last because a stripped retry, or a lookup of an ID, has no data, and needs the result of rules 3 to 5.
  *
  * When several conditions fail, the answer names the first of them in the order of the item. A condition whose search
  * would take too long (struct match_budget) gives INVALID_ARGUMENT instead.
@@ -43,6 +48,7 @@
 #include "storage/decide/checkpoint.h"
 #include "storage/format/outcome.h"
 #include "storage/format/stream.h"
+#include "storage/tags/kept_rules.h"
 
 /*
  * The work that the conditions of one append may cause, since all other appends wait meanwhile.
@@ -76,6 +82,7 @@ struct match_budget {
 /* All that the machine may look at. Each function returns 0 or an operating error with a message. */
 struct machine_view {
 	void *arg;
+	const struct kept_rules *tag_rules; /* as of the head; NULL: there are none */
 	/* A stream that never existed: state STREAM_NONE, all else 0. */
 	int (*find_stream)(void *arg, struct span name, struct stream_facts *facts,
 			   struct error *error);
@@ -120,10 +127,20 @@ struct machine_target {
 	bool written, begins; /* begins: its first record ever is in this append */
 };
 
+/* The events that are stored although a kept rule missed them. */
+struct machine_misses {
+	uint32_t count;
+	/* Of the first miss. */
+	uint64_t position, rule;
+	const char *problem;
+};
+
 /* Valid until the next decision. */
 struct machine_decision {
 	/* Where the checkpoint's record lies if the item has another; whoever keeps the records takes the memory. */
 	struct buffer *rewritten; /* NULL: all lie in the item */
+	struct buffer *tagged;    /* likewise for the events that gained tags; NULL: none did */
+	struct machine_misses misses;
 	struct outcome outcome;
 	uint32_t write_count; /* 0 unless records are to be written */
 	bool erases; /* the first write is the record of an erasure (storage/format/erasure.h) */

@@ -6,6 +6,7 @@
 #include "storage/decide/life.h"
 #include "storage/decide/machine.h"
 #include "storage/format/system_record.h"
+#include "storage/tags/tagger.h"
 
 /* Comparing up to so many names or ids one by one is quicker than hashing them. */
 #define FEW 8
@@ -54,6 +55,8 @@ struct machine {
 	struct span times;    /* that the item asks for; empty: the time of the command */
 	struct map names;     /* stream → target, once there are more than FEW */
 	struct map ids;
+	struct buffer tagged; /* the events that gained tags, with their seals */
+	struct tagger tagger;
 };
 
 #define ARRAY(buffer, type) ((type *)(void *)(buffer).data)
@@ -78,6 +81,11 @@ int machine_check_life_item(const struct machine *machine, struct error *error);
 /* For such an item. */
 int machine_decide_life(struct machine *machine, struct outcome *outcome, bool *decided,
 			struct error *error);
+
+/* ---- machine_tags.c ---- */
+
+/* Rule 8. Returns false if made->outcome now rejects the append. */
+bool machine_add_tags(struct machine *machine, struct machine_decision *made);
 
 /* ---- duplicates.c ---- */
 

@@ -30,7 +30,8 @@ struct outcome_stream {
 struct outcome {
 	/* OK, WRONG_EXPECTED_VERSION, CONDITION_FAILED, EVENT_ID_CONFLICT, CHECKPOINT_CONFLICT,
 	 * STREAM_TOMBSTONED, NOT_FOUND (a checkpoint to delete, or a deleted stream), INVALID_ARGUMENT (a
-	 * condition that looks at more than LIMIT_CONDITION_SCAN records), STREAM_NOT_FOUND and
+	 * condition that looks at more than LIMIT_CONDITION_SCAN records, or a strict tag rule),
+	 * TOO_LARGE (because of the kept tag rules), STREAM_NOT_FOUND and
 	 * STREAM_DELETED (only where the life of a stream is to change). */
 	enum status_code code;
 	bool duplicate; /* OK: stored before; the numbers are those of then */
@@ -46,8 +47,10 @@ struct outcome {
 	uint64_t conflict_version;
 	uint32_t condition_index;    /* CONDITION_FAILED, and INVALID_ARGUMENT: which one */
 	uint64_t condition_position; /* the first one that matches */
-	struct span consumer;        /* CHECKPOINT_CONFLICT and NOT_FOUND: whose */
-	bool has_checkpoint;         /* OK: the append came with one */
+	bool is_about_events; /* INVALID_ARGUMENT: not a condition, but an event is at fault */
+	uint32_t limit, size; /* TOO_LARGE */
+	struct span consumer; /* CHECKPOINT_CONFLICT and NOT_FOUND: whose */
+	bool has_checkpoint;  /* OK: the append came with one */
 	/* CHECKPOINT_CONFLICT, and OK with one: what is stored. 0, 0: none. */
 	uint64_t checkpoint_position, checkpoint_epoch;
 	/* Of a stream that was truncated, deleted, brought back or tombstoned: as it is now. */

@@ -115,6 +115,8 @@ static int load_all(struct store *store, struct kv_txn *txn, struct error *error
 		rc = store_load_erasures(store, txn, error);
 	if (rc == 0)
 		rc = retentions_read(txn, &store->retentions, error);
+	if (rc == 0 && store->durable.position > 0)
+		rc = store_load_tag_rules(store, txn, error);
 	if (rc == 0)
 		rc = look_for_life(store, txn, error);
 	if (rc == 0)
@@ -199,6 +201,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 		hidden_close(&store->contents.hidden);
 		erasures_close(&store->contents.erasures);
 		retentions_close(&store->retentions);
+		kept_rules_close(&store->tag_rules);
 		free_waiting(store);
 		id_filter_close(&store->known.filter);
 		kv_close(store->contents.kv);
@@ -257,6 +260,7 @@ void store_close(struct store *store)
 	hidden_close(&store->contents.hidden);
 	erasures_close(&store->contents.erasures);
 	retentions_close(&store->retentions);
+	kept_rules_close(&store->tag_rules);
 	free_waiting(store);
 	hidden_close(&store->gc_gone);
 	hidden_close(&store->gc_tagless);
@@ -322,6 +326,8 @@ void store_note_system(struct store *store, struct span record)
 	if (store->account_watcher != NULL && system_is_access_stream(stream))
 		store->account_watcher(store->account_watcher_arg, record);
 	notices_note(&store->contents.notices, record.data);
+	if (kept_rules_is_stream(stream))
+		store_note_tag_rules(store, record);
 	if (life_is_stream(stream) || erasure_is_stream(stream))
 		atomic_store_explicit(&store->has_life, true, memory_order_release);
 	if (life_is_undelete(record)) {
@@ -446,6 +452,7 @@ void store_get_status(struct store *store, struct store_status *status)
 		.event_count = store->contents.event_count,
 		.flushes = store->flushes,
 		.flushed_records = store->flushed_records,
+		.tag_misses = atomic_load(&store->tag_misses),
 		.flush_ns = store->flush_ns,
 		.removed = atomic_load(&store->removed),
 		.sweeps_ids = atomic_load(&store->gc_sweeps_ids),

@@ -57,7 +57,8 @@ struct store_status {
 	uint64_t stream_count; /* of all kinds */
 	uint64_t event_count;  /* records outside of system streams */
 	uint64_t flushes, flushed_records;
-	uint64_t flush_ns; /* time spent in flushes */
+	uint64_t tag_misses; /* events applied since the start that a kept tag rule missed */
+	uint64_t flush_ns;   /* time spent in flushes */
 	uint64_t
 		removed; /* hidden records that left the tables, or what they said, since the start */
 	bool sweeps_ids;      /* garbage collection is removing the IDs of the next ones */

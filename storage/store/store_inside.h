@@ -58,6 +58,7 @@ struct store {
 	struct kv_txn *lookup;     /* NULL unless the tables are looked into */
 	struct matcher matcher;    /* of conditions */
 	struct buffer counts;      /* of conditions, see condition.c */
+	uint64_t tagged_through;   /* an ingest's events have the tags of the taggings up to here */
 	bool failed;               /* an error left a command half applied: the store is stopped */
 
 	uint64_t applied_index, applied_position; /* apply */
@@ -69,6 +70,7 @@ struct store {
 	uint64_t reasons_checked; /* apply: the head at the last store_find_lacking */
 	bool has_identity;        /* apply */
 	struct store_identity identity; /* apply */
+	struct kept_rules tag_rules;    /* apply */
 	struct tables_state durable;    /* apply: as of the last flush or trim */
 	struct id_filter known_ids;     /* apply: a copy of that below, once it is whole */
 	uint64_t flushes, flushed_records, flush_ns; /* apply */
@@ -108,6 +110,7 @@ struct store {
 	atomic_uint_fast64_t swept;        /* the last erasure whose sweep has ended */
 	atomic_int_fast64_t scrub_due_ms;  /* when the next try may begin */
 	atomic_uint_fast64_t gc_retained;  /* a copy of the pass's */
+	atomic_uint_fast64_t tag_misses;   /* see store_status */
 	atomic_uint_fast64_t gc_holds;     /* calls of store_hold_gc not released yet */
 };
 
@@ -127,6 +130,14 @@ void store_warm_records(struct store *store, struct span records);
 /* A system record joins the tail. */
 void store_note_system(struct store *store, struct span record);
 void store_raise_level(struct store *store, uint32_t level); /* under apply_lock */
+
+/* ---- the kept tag rules: store_kept_rules.c ---- */
+
+int store_load_tag_rules(struct store *store, struct kv_txn *txn, struct error *error);
+/* Takes over the rules of a valid record that joins the tail. */
+void store_note_tag_rules(struct store *store, struct span record);
+/* Counts and logs the misses of an append. */
+void store_note_misses(struct store *store, const struct machine_misses *misses);
 
 /*
  * ---- the life of streams: store_lifecycle.c ----

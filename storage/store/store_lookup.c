@@ -263,6 +263,7 @@ static int view_find_match(void *arg, const struct query *query, uint64_t after,
 struct machine_view store_view(struct store *store)
 {
 	return (struct machine_view){.arg = store,
+				     .tag_rules = &store->tag_rules,
 				     .find_stream = view_find_stream,
 				     .find_id = view_find_id,
 				     .is_forgotten = view_is_forgotten,

@@ -30,6 +30,8 @@ bool tagging_parse(struct span data, struct tagging *tagging);
 void tagging_note_had(struct buffer *had, uint64_t from, const struct record *event);
 /* Returns how many tags the event had before the tagging, or UINT32_MAX if it is not listed. */
 uint32_t tagging_find_had(const struct tagging *tagging, uint64_t position);
+/* Appends the event that the tagger has just tagged, with blanks for its position, version and time. */
+void tagging_append_event(const struct tagger *tagger, struct buffer *into);
 /* Replaces the buffer's contents with the event that the tagger has just tagged. */
 void tagging_write_event(const struct tagger *tagger, struct buffer *into);
 

@@ -76,7 +76,9 @@ bench-tags: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/tags.py $(ARGS)
 bench-online-tags: all $(B)/bench/cold_driver
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -u tests/bench/online_tags.py $(ARGS)
-.PHONY: bench-tags bench-online-tags
+bench-kept-rules: all
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -u tests/bench/kept_rules.py
+.PHONY: bench-tags bench-online-tags bench-kept-rules
 
 # ---- a light service beside each heavy load ----
 TYPED_TESTS += tests/system/idle_subscribers.py $(wildcard tests/bench/neighbors/*.py)

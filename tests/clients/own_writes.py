@@ -69,6 +69,10 @@ WRITES = {
         {"query": [{"tags": ["n:1"]}]},
         {"count": 1},
     ),
+    "tag_keep": Write(
+        {"rules": '[{"types": ["Sold"], "field": "data", "prefix": "n:"}]'}, "tag_list", {}, {"rules": [{"id": 1}]}
+    ),
+    "tag_stop": Write({"ids": [1]}, "tag_list", {}, {"rules": []}, "tag stop 1 --yes", "tag list"),
     "erase": Write(
         {**NOTE, "versions": [2]},
         "read_event",

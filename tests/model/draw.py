@@ -304,6 +304,7 @@ class Requests:
             ("checkpoint_list", self.listing(("bill", "x"), CONSUMERS)),
             ("user_list", {}),
             ("token_list", {}),
+            ("tag_list", {}),
             ("retention_get", {"category": self.random.choice(CATEGORIES)}),
             ("digest", {}),
         ]

@@ -245,6 +245,11 @@ def token_list(state, params, response, _now):
     check_list("tokens", state.tokens, params, response)
 
 
+def tag_list(_state, _params, response, _now):
+    """This workload keeps no rule. The whole-node simulator compares kept ones."""
+    expect({"rules": []}, response)
+
+
 def digest(state, _params, response, _now):
     """The hash depends on random salts, so it is compared between nodes instead."""
     expect({"position": state.head}, response)
@@ -255,7 +260,7 @@ CHECKS = {
     for check in (
         read_stream, load, read_all, read_event, stream_info, stream_list, category_list, type_list, count,
         position_at, checkpoint_get, checkpoint_wait, checkpoint_list, snapshot_get, retention_get, erasure_status,
-        erasure_list, user_list, token_list, digest,
+        erasure_list, user_list, token_list, tag_list, digest,
     )
 }  # fmt: skip
 

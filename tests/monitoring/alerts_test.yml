@@ -15,6 +15,8 @@ tests:
       - {series: 'up{job="something else", instance="c"}', values: "0x400"}
       - {series: 'annal_peer_last_contact_seconds{job="bad", instance="a", peer="2"}', values: "0x5 1+10x400"}
       - {series: 'annal_peer_last_contact_seconds{job="bad", instance="a", peer="3"}', values: "0.05x400"}
+      - {series: 'annal_tag_misses_total{job="good", instance="a"}', values: "0x400"}
+      - {series: 'annal_tag_misses_total{job="bad", instance="a"}', values: "0x300 1x100"}
       - {series: 'annal_stalled{instance="a"}', values: "0x400"}
       - {series: 'annal_stalled{instance="b"}', values: "0x5 1x400"}
       - {series: 'annal_store_corrupt{instance="a"}', values: "0x400"}
@@ -90,6 +92,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: b}
             exp_annotations: {summary: "b: appends are refused: a disk is full, or they come faster than disks and peers take them"}
+      - alertname: AnnalTagsMissed
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: bad}
+            exp_annotations: {summary: "bad: a kept tag rule has missed events, so conditions overlook them; the nodes' logs name them"}
       - alertname: AnnalConsumerBehind
         eval_time: 3600s
         exp_alerts:

@@ -39,6 +39,8 @@ RULES_BEYOND_SCHEMA = {
     "retention_put": "stream",
     "snapshot_put": "|data",
     "tag_add": "rules|allow_missed",
+    "tag_keep": "rules|complete",
+    "tag_stop": "ids",
     "token_make": "token|expires",
     "user_put": "password|grants",
 }

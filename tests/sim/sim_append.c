@@ -36,6 +36,8 @@ static void name_stream(unsigned stream, char *text, size_t size)
 			 stream % 8 == 3 ? "-a" : "");
 	else if (stream == SIM_TAGGINGS)
 		snprintf(text, size, "$taggings");
+	else if (stream == SIM_TAG_RULES)
+		snprintf(text, size, "$tag-rules");
 	else if (stream >= SIM_DOCUMENTS)
 		snprintf(text, size, "$$%s", sim_stream_name(stream - SIM_DOCUMENTS));
 	else if (stream > SIM_ERASURES)
@@ -73,7 +75,8 @@ const char *sim_type_name(unsigned type)
 		"Opened",     "Changed",           "Moved",       "Closed",
 		"$snapshot",  "$snapshot-deleted", "$checkpoint", "$checkpoint-deleted",
 		"$truncated", "$deleted",          "$undeleted",  "$tombstoned",
-		"$retention", ERASURE_TYPE,        "$metadata",   "$tagged"};
+		"$retention", ERASURE_TYPE,        "$metadata",   "$tagged",
+		"$tag-rules"};
 
 	ASSERT(type < SIM_TYPE_COUNT);
 	return names[type];

@@ -19,7 +19,8 @@
 #define SIM_ERASURES   (4 * SIM_STREAMS + SIM_CONSUMERS + SIM_CATEGORIES) /* the stream of erasures */
 #define SIM_DOCUMENTS  (SIM_ERASURES + 1 + SIM_STREAMS) /* before it those of truncations */
 #define SIM_TAGGINGS   (SIM_DOCUMENTS + SIM_STREAMS)
-#define SIM_NAMES      (SIM_TAGGINGS + 1)
+#define SIM_TAG_RULES  (SIM_TAGGINGS + 1)
+#define SIM_NAMES      (SIM_TAG_RULES + 1)
 #define SIM_TYPES      4 /* behind them those of system records */
 #define SIM_TAGS       5
 #define SIM_ADDED_TAG  3 /* "user:1" */
@@ -41,6 +42,7 @@ enum sim_type {
 	SIM_TYPE_ERASED,
 	SIM_TYPE_METADATA,
 	SIM_TYPE_TAGGED,
+	SIM_TYPE_TAG_RULES,
 	SIM_TYPE_COUNT,
 };
 
@@ -104,6 +106,8 @@ struct sim_life {
 
 struct sim_tagging {
 	uint64_t from, to, id;
+	bool keeps;     /* it is no tagging, but replaces the kept rules */
+	unsigned rules; /* by these; see sim_tagging.c */
 };
 
 struct sim_append {
@@ -277,7 +281,12 @@ void sim_append_encode(struct sim *sim, const struct sim_append *append, uint32_
 
 /* Sometimes replaces the only append of a command by a tagging. */
 void sim_draw_tagging(struct sim_node *leader, struct sim_append *append);
+/* Sometimes replaces any append by a new set of kept rules. */
+void sim_draw_kept_rules(struct sim_node *leader, struct sim_append *append);
 void sim_tagging_encode(struct sim *sim, const struct sim_tagging *asked, struct buffer *into);
+/* The model of the kept rules. These return the tags with which an event is stored, and whether an append is rejected. */
+unsigned sim_kept_tags(unsigned rules, const struct sim_event_asked *event);
+bool sim_kept_rejects(unsigned rules, const struct sim_append *append, struct sim_decided *decided);
 
 /* ---- the model (sim_model.c) ---- */
 
@@ -322,6 +331,7 @@ struct sim_model {
 	struct sim_stream_model streams[SIM_NAMES];
 	struct sim_consumer_model consumers[SIM_CONSUMERS];
 	uint64_t max_counts[SIM_CATEGORIES];
+	unsigned kept_rules;
 	uint64_t *positions; /* by number of the id; 0: not stored */
 	size_t ids;          /* room in it */
 };

@@ -194,6 +194,7 @@ static void write_to(struct sim_node *node)
 		uint64_t id = new_write(sim);
 
 		first = i == 0 ? id : first;
+		sim_draw_kept_rules(node, sim->writes[id].append);
 	}
 	if (count == 1)
 		sim_draw_tagging(node, sim->writes[first].append);

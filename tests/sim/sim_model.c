@@ -52,13 +52,6 @@ static bool is_in_category(const char *stream, const char *category)
 	return strlen(category) == size && strncmp(stream, category, size) == 0;
 }
 
-unsigned sim_model_tags(const struct sim_stored *stored, uint64_t head)
-{
-	unsigned added = stored->tagged != 0 && stored->tagged <= head ? 1u << SIM_ADDED_TAG : 0;
-
-	return stored->erased != 0 && stored->erased <= head ? 0 : stored->tags | added;
-}
-
 static bool item_matches(const struct sim_query_item *item, const struct sim_stored *stored,
 			 uint64_t head)
 {
@@ -429,13 +422,13 @@ static bool store_all(struct sim_model *model, const struct sim_append *append, 
 	decided->first_position = model->head + 1;
 	for (unsigned i = 0; i < append->event_count; i++) {
 		pass_time(model, time_of(append, i, created, level));
-		store(model,
-		      (struct sim_stored){.stream = append->events[i].stream,
-					  .type = append->events[i].type,
-					  .tags = append->events[i].tags,
-					  .is_taggable = append->events[i].stream < SIM_STREAMS,
-					  .id = append->events[i].id,
-					  .snapshot_of = append->events[i].snapshot_of});
+		store(model, (struct sim_stored){
+				     .stream = append->events[i].stream,
+				     .type = append->events[i].type,
+				     .tags = sim_kept_tags(model->kept_rules, &append->events[i]),
+				     .is_taggable = append->events[i].stream < SIM_STREAMS,
+				     .id = append->events[i].id,
+				     .snapshot_of = append->events[i].snapshot_of});
 		gone = keep_last(model, append->events[i].stream,
 				 max_count_of(model, append->events[i].stream)) ||
 		       gone;
@@ -702,8 +695,10 @@ static void add_tags(struct sim_model *model, const struct sim_tagging *tagging,
 	pass_time(model, created);
 	decided->created = model->created;
 	decided->first_position = model->head + 1;
-	store_prior(model, SIM_TAGGINGS, SIM_TYPE_TAGGED, tagging->id, decided);
-	for (uint64_t at = tagging->from; at <= tagging->to; at++)
+	store_prior(model, SIM_TAGGINGS + tagging->keeps, SIM_TYPE_TAGGED + tagging->keeps,
+		    tagging->id, decided);
+	model->kept_rules = tagging->keeps ? tagging->rules : model->kept_rules;
+	for (uint64_t at = tagging->from; !tagging->keeps && at <= tagging->to; at++)
 		if (model->stored[at].is_taggable && model->stored[at].tagged == 0)
 			model->stored[at].tagged = model->head;
 }
@@ -788,6 +783,8 @@ void sim_model_append(struct sim *sim, const struct sim_append *append, int64_t 
 		sim_see(sim, SEEN_NO_FURTHER);
 		return;
 	}
+	if (sim_kept_rejects(model->kept_rules, append, decided))
+		return;
 	for (unsigned i = 0; i < append->event_count; i++)
 		if (model->streams[append->events[i].stream].state == STREAM_DELETED)
 			sim_see(sim, SEEN_BEGUN_ANEW);

@@ -50,7 +50,10 @@ static enum tool_exit connect_all(struct tag_members *members, const char *optio
 
 		if (client == NULL)
 			return TOOL_USAGE;
-		members->all[members->count++] = (struct tag_member){at->id, client, 0};
+		struct tag_member *member = &members->all[members->count++];
+
+		*member = (struct tag_member){.id = at->id, .client = client};
+		memcpy(member->address, address, sizeof address);
 	}
 	if (members->count > 0)
 		return TOOL_DONE;
@@ -65,6 +68,21 @@ enum tool_exit tag_members_find(struct tag_members *members)
 }
 
 /* ---- before a batch ---- */
+
+void tag_members_probe(struct tag_members *members)
+{
+	for (struct tag_member *at = members->all; at < members->all + members->count; at++) {
+		json_t *stats = tool_ask_stats(at->client);
+
+		if (stats == NULL)
+			tool_complain("tag: warning: cannot ask node %" PRIu64
+				      " from here at its advertised address %s. The tags can be "
+				      "stored, but "
+				      "not confirmed, so the command will exit with code 3",
+				      at->id, at->address);
+		json_decref(stats);
+	}
+}
 
 static uint64_t number_of(const json_t *object, const char *key)
 {
@@ -173,9 +191,11 @@ static enum tool_exit compare_range(struct tag_members *members, struct comparis
 		if (code != ANNAL_OK)
 			(void)tool_failed(member->client, "tag");
 		tool_complain("tag: the tags are stored, but node %" PRIu64
-			      " has not confirmed them. Do not rely on them yet: start or remove "
-			      "that node, and run the command again",
-			      member->id);
+			      " has not confirmed them. Do not rely on them yet. If the node is "
+			      "down, start or remove it, and run the command again. If it is up, "
+			      "run the command where its advertised address %s can be reached, not "
+			      "through a port forward",
+			      member->id, member->address);
 		return TOOL_UNREACHABLE;
 	}
 	return TOOL_DONE;

@@ -7,6 +7,7 @@
 struct tag_member {
 	uint64_t id;
 	struct annal_client *client;
+	char address[ANNAL_ADDRESS_BYTES];
 	int64_t due_ms; /* of the next check for a backup */
 };
 
@@ -20,6 +21,8 @@ struct tag_members {
 /* Finds the current members. */
 enum tool_exit tag_members_find(struct tag_members *members);
 void tag_members_close(struct tag_members *members);
+/* Warns of each member that does not respond, because the final comparison needs all. */
+void tag_members_probe(struct tag_members *members);
 /* Waits while a member makes a full backup, which a batch would spoil, or has a long flush ahead, which would delay its reads. */
 void tag_members_await_idle(struct tag_members *members);
 /* Finds the members again, waits until each has every batch, and compares their tags up to this position. Reports any failure. */

@@ -3,6 +3,7 @@
 #define CLIENT_TOOL_H
 
 #include "base/buffer.h"
+#include "base/limits.h"
 #include "client/c/annal.h"
 #include "client/tool/shared/options.h"
 #include "client/tool/shared/query.h"
@@ -39,7 +40,7 @@ struct tool {
 	bool query_is_whole;
 	struct annal_query built_query;
 	/* For a command with `verbs` or `missing_operand`: its operands, starting with the verb. */
-	const char *words[5];
+	const char *words[1 + LIMIT_TAG_RULES];
 	size_t word_count;
 	const struct tool_verb *verb; /* set before the command's `check` runs */
 	bool must_be_new;             /* the verb was typed as `create` or a synonym */

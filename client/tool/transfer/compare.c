@@ -16,23 +16,16 @@ static bool has_tag(const struct annal_event *event, const char *tag)
 	return false;
 }
 
-/* A tag that is given twice is stored once. */
-static bool same_tags(const struct tool_line *line, const uint8_t *bytes,
-		      const struct annal_event *event)
+/* The stored event can have more tags, which tag rules have added. */
+static bool has_tags(const struct tool_line *line, const uint8_t *bytes,
+		     const struct annal_event *event)
 {
 	const char *tag = (const char *)bytes + line->tags_at;
-	size_t different = 0;
 
-	for (size_t i = 0; i < line->tags_count; i++, tag += strlen(tag) + 1) {
-		const char *before = (const char *)bytes + line->tags_at;
-
+	for (size_t i = 0; i < line->tags_count; i++, tag += strlen(tag) + 1)
 		if (!has_tag(event, tag))
 			return false;
-		while (strcmp(before, tag) != 0)
-			before += strlen(before) + 1;
-		different += before == tag;
-	}
-	return different == event->tags_count;
+	return true;
 }
 
 /*
@@ -65,7 +58,7 @@ bool tool_compare_content(const struct tool_line *line, const uint8_t *bytes,
 			  const struct annal_event *event)
 {
 	return span_equal_string(span_from(event->type), (const char *)bytes + line->type_at) &&
-	       same_tags(line, bytes, event) &&
+	       has_tags(line, bytes, event) &&
 	       tool_compare_payload(span_of(bytes + line->data_at, line->data_size),
 				    span_from(event->data)) &&
 	       same_metadata(span_of(bytes + line->metadata_at, line->metadata_size), line,

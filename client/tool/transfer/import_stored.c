@@ -145,9 +145,7 @@ void import_stored_settle(struct import *import, uint32_t index)
 			import, event->number,
 			"the event %s@%" PRIu64
 			" has the same id but different content. If \"id\" identifies an "
-			"entity and not the event, use --keep id to move it into the metadata. "
-			"If a restore has added tags to the stored events, import only the new "
-			"lines instead",
+			"entity and not the event, use --keep id to move it into the metadata",
 			batch_stream(batch, index), event->version);
 		return;
 	}

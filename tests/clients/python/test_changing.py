@@ -27,19 +27,20 @@ import annal
 import annal.testing
 
 GUIDE = Path(ROOT, "docs", "guides", "changing.md").read_text(encoding="utf-8").split("\n## In TypeScript")[0]
+RESTORE_PAGE = Path(ROOT, "docs", "operations", "tagging-by-restore.md").read_text(encoding="utf-8")
 HOLDS_PER_PHASE = 10  # by each instance
 _numbers = itertools.count()
 Step = collections.namedtuple("Step", "text kind block")
 
 
-def steps_from(heading, until=None):
-    part = GUIDE[GUIDE.index(heading) : GUIDE.index(until) if until else None]
+def steps_from(heading, until=None, page=GUIDE):
+    part = page[page.index(heading) : page.index(until) if until else None]
     return [Step(*found) for found in re.findall(r"\n(.*?)^```(\w+)\n(.*?)^```$", part, re.M | re.S)]
 
 
 (_, _, FIRST_RELEASE), *EARLIER_STEPS = steps_from("## The example service", "## Enforce a rule")
-TAG_STEPS = steps_from("## Enforce a rule", "### Add the tag with a restore")
-RESTORE_STEPS = steps_from("### Add the tag with a restore", "## Replace a read model")
+TAG_STEPS = steps_from("## Enforce a rule", "## Replace a read model")
+RESTORE_STEPS = steps_from("## Procedure", "## During a migration", RESTORE_PAGE)
 STEPS = EARLIER_STEPS + TAG_STEPS + steps_from("## Replace a read model")
 
 
@@ -240,7 +241,7 @@ class RestoreTest(ClusterCase):
         self.start_service(source)
         self.assertEqual(self.sell_to_ada("A1", "A2", "A3"), [True] * 3)
         self.until(self.instances[0].service.sold)
-        self.deploy(source := patched(source, TAG_STEPS[0].block))
+        self.deploy(source)
         for text, _, block in RESTORE_STEPS:
             if "Stop the service" in text:
                 self.stop_service()

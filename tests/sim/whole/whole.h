@@ -450,6 +450,7 @@ void client_change_checkpoint(struct whole_client *client);
 void client_change_account(struct whole_client *client);
 void client_change_group(struct whole_client *client);
 void client_add_tags(struct whole_client *client);
+void client_change_kept_rules(struct whole_client *client);
 void client_erase(struct whole_client *client);
 void client_operate(struct whole_client *client); /* whole_members.c */
 

@@ -148,6 +148,8 @@ static void change(struct whole_client *client)
 		client_change_group(client);
 	if (os_chance(200))
 		client_add_tags(client);
+	if (os_chance(150))
+		client_change_kept_rules(client);
 	os_sleep(os_between(0, whole.limits.change_ns));
 }
 

@@ -211,6 +211,7 @@ static void take_event(const struct record *record)
 	model.records[record->position].is_counted = max_count > 0;
 	if (model.records[record->position].written > record->created + WHOLE_HOUR_NS / 4)
 		model.last_backdated = event->append;
+	kept_rules_take_event(record->position);
 	clock_check_event(record->position);
 	model_change_state(event->stream, &state);
 }
@@ -227,6 +228,7 @@ static void take_record(const struct record *record, uint64_t hash, int64_t writ
 		{"$retention-", retention_take_record},
 		{"$erasures", erasure_take_record},
 		{"$taggings", tagging_take_record},
+		{"$tag-rules", kept_rules_take_record},
 		{"$snapshot-", snapshot_take_record},
 		{"$truncated-$snapshot-", snapshot_take_expiry},
 		{"$checkpoint-", checkpoint_take_record},

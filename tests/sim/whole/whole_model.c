@@ -300,7 +300,9 @@ static const char *tags_problem(const struct whole_record *record, const struct 
 {
 	const char *tag = model_tag_name(record->event);
 	const size_t own = tag != NULL;
-	const size_t least = own + (record->tagged_at != 0 && record->tagged_at <= floor);
+	const size_t least =
+		own + (record->tagged_at != 0 &&
+		       (record->tagged_at <= floor || record->tagged_at == event->position));
 
 	if (event->tags_count == 0 && record->tags_erased_at != 0)
 		return NULL;

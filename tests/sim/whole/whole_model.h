@@ -238,11 +238,13 @@ void model_check_appends(void);
 
 /* ---- system records: each function checks a new record and updates the model ---- */
 
-void lifecycle_take_record(const struct record *record); /* whole_lifecycle.c */
-void document_take_record(const struct record *record);  /* whole_lifecycle.c */
-void retention_take_record(const struct record *record); /* whole_retention.c */
-void erasure_take_record(const struct record *record);   /* whole_erasure.c */
-void tagging_take_record(const struct record *record);   /* whole_tagging.c */
+void lifecycle_take_record(const struct record *record);  /* whole_lifecycle.c */
+void document_take_record(const struct record *record);   /* whole_lifecycle.c */
+void retention_take_record(const struct record *record);  /* whole_retention.c */
+void erasure_take_record(const struct record *record);    /* whole_erasure.c */
+void tagging_take_record(const struct record *record);    /* whole_tagging.c */
+void kept_rules_take_record(const struct record *record); /* whole_kept_rules.c */
+void kept_rules_take_event(uint64_t position);
 void snapshot_take_expiry(const struct record *record);
 void snapshot_take_record(const struct record *record);   /* whole_snapshot.c */
 void checkpoint_take_record(const struct record *record); /* whole_checkpoint.c */

@@ -9,7 +9,7 @@ import subprocess
 import time
 
 import test_tag_random
-from annal_rpc import TAGS, RpcError
+from annal_rpc import TAGS, RpcError, event
 from cluster import program
 from tag_case import RULE, TagCase, add_batches, ask, by, head, read, sell
 
@@ -20,6 +20,18 @@ class SeedsTest(test_tag_random.RandomCase):
 
 for seed in map(int, os.environ.get("TAG_SEEDS", "").split() or random.sample(range(10**6), 5)):
     setattr(SeedsTest, f"test_seed_{seed}", lambda self, seed=seed: self.check(seed, 3, 300, is_long=True))
+
+
+class CommonTagsTest(TagCase):
+    def test_batches_keep_their_size_beside_millions_of_later_events(self):
+        for user in range(300):
+            sell(self.node, "S-1", 1, user % 8)
+        events = [event("B", tags=[f"u:{user}" for user in range(8)]) for _ in range(10_000)]
+        for _ in range(110):
+            ask(self.node, "append", stream="S-2", events=[{**one, "id": None} for one in events])
+        self.until(lambda: (stats := ask(self.node, "stats"))["durable_position"] == stats["head"], seconds=300)
+        self.assert_exit(self.tag([RULE], "--yes"), 0, "later events")
+        self.assertLessEqual(ask(self.node, "stream_info", stream="$taggings")["version"], 3)
 
 
 class BesideRunTest(TagCase):

@@ -8,7 +8,7 @@ from typing import Any
 READS = frozenset(
     "read_stream read_all read_event load stream_info stream_list category_list type_list count position_at"
     " checkpoint_get checkpoint_list snapshot_get retention_get erasure_status erasure_list user_list token_list"
-    " digest".split()
+    " digest tag_list".split()
 )
 # These writes report their place in the log as `position`. Elsewhere, that key can be any number.
 POSITION_WRITES = frozenset(

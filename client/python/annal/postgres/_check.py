@@ -276,7 +276,9 @@ class _Check:
                 wanted = [wanted, row.kept]
         elif row.kept:
             wanted = [wanted, row.kept]
-        return row.content._replace(metadata=wanted), event.content._replace(metadata=found, timestamp=timestamp)
+        tags = [tag for tag in event.content.tags if tag in row.content.tags]  # tag rules can add others
+        stored = event.content._replace(metadata=found, tags=tags, timestamp=timestamp)
+        return row.content._replace(metadata=wanted), stored
 
     def _deleted_up_to(self, stream: str) -> int:
         """Returns the stream's version if all its events were deleted, and otherwise 0."""
