@@ -329,6 +329,15 @@ static int rewrite_blocks(struct gc *gc)
 
 /* ---- the transaction ---- */
 
+/*
+ * Returns whether the store knows every record that other nodes may have collected. During catch-up it does not: a hole can stand
+ * for the record that has deleted an event here, and only a record after the erasure may reveal that.
+ */
+static bool knows_garbage(const struct tables_state *state)
+{
+	return !state->ingesting;
+}
+
 /* Returns how many positions of the batch are done once this step is committed. */
 static uint32_t erased_so_far(const struct gc *gc)
 {
@@ -385,7 +394,8 @@ static int write_all(struct gc *gc)
 	/* During catch-up, the horizon of the peer's holes can lie beyond this store's last position. */
 	if (gc->state->horizon < gc->state->position)
 		gc->state->horizon = gc->state->position;
-	if (gc->erasure != NULL && erased_so_far(gc) == gc->erasure->count &&
+	if (gc->erasure != NULL && knows_garbage(gc->state) &&
+	    erased_so_far(gc) == gc->erasure->count &&
 	    hidden_count(gc->pass->hidden) == 0) /* no pass is needed */
 		gc->state->erased = gc->erasure->version;
 	return rc == 0 ? tables_put_state(gc->write, gc->state, gc->error) : rc;
@@ -544,6 +554,11 @@ static bool awaits_pass(struct store *store, const struct tables_state *state)
 	return atomic_load(&store->contents.erasures.emptied) > state->erased;
 }
 
+static bool is_erasure_pass_due(struct store *store, const struct tables_state *state)
+{
+	return awaits_pass(store, state) && knows_garbage(state);
+}
+
 static bool awaits_sweep(struct store *store)
 {
 	return atomic_load(&store->scrub_wanted) > atomic_load(&store->swept);
@@ -554,7 +569,7 @@ static bool has_work(struct store *store, int64_t late_ms)
 	pthread_rwlock_rdlock(&store->contents.tail.lock);
 	bool due = has_enough_superseded(&store->durable, atomic_load(&store->gc_retained)) ||
 		   erasures_next_position(&store->contents.erasures) <= store->durable.position ||
-		   awaits_pass(store, &store->durable) || is_pass_useful(store, late_ms) ||
+		   is_erasure_pass_due(store, &store->durable) || is_pass_useful(store, late_ms) ||
 		   store->durable.loose != 0;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
 	return due;
@@ -603,7 +618,7 @@ static void begin_erasure_pass(struct store *store, const struct tables_state *s
 	bool backup_waits =
 		atomic_load(&erasures->collect_wanted) > atomic_load(&erasures->collected);
 
-	if (pass->full_at != 0 || !(batch_is_ready || backup_waits))
+	if (pass->full_at != 0 || !knows_garbage(state) || !(batch_is_ready || backup_waits))
 		return;
 	pass->full_at = state->position;
 	pass->erasure = emptied;
@@ -719,7 +734,7 @@ static int gc_locked(struct store *store, struct buffer *empty_pages, bool *agai
 	pthread_mutex_unlock(&store->apply_lock);
 	/* While a read holds up the pass, more steps would only spin. The flush thread polls as long as erasures wait. */
 	if (!pass->paused)
-		*again = *again || awaits_pass(store, &state) ||
+		*again = *again || is_erasure_pass_due(store, &state) ||
 			 erasures_next_position(pass->erasures) <= state.position;
 	*again = *again || awaits_sweep(store);
 	return rc;

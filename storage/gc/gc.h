@@ -15,7 +15,8 @@
  * An erasure (tables/erasures.h) is completed in two phases. First, steps of their own rewrite the records that all waiting
  * erasures list. An erasure cannot list records that the leader had already collected, but this node may still hold those. Whether a record can be
  * collected depends on the log alone, so a full pass that starts after the erasure is durable collects them here too. Only
- * then does `erased` advance in the durable state. Erasures that arrive close together share one pass.
+ * then does `erased` advance in the durable state. Erasures that arrive close together share one pass. A store that is
+ * catching up does not know all such records yet, so its pass waits for the end of the catch-up.
  *
  * The lists of categories, types and tags lose such positions by and by (gc_lists.c), and a list that has no others goes
  * whole. A node that takes over holes does not have these positions at all. So nothing that all nodes decide alike may depend

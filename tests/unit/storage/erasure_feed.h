@@ -12,6 +12,8 @@
 #define EVENTS 60
 #define MARKER "Anna Schmidt"
 
+static uint32_t erasure_feed_level = LEVEL_ENDS; /* of the commands */
+
 static inline int apply_items_at(struct store *store, uint64_t index, int64_t created,
 				 const struct buffer *items)
 {
@@ -19,7 +21,7 @@ static inline int apply_items_at(struct store *store, uint64_t index, int64_t cr
 	struct apply_result result;
 	struct error error;
 
-	command_header_set_level((uint8_t *)(uintptr_t)body.data, LEVEL_ENDS);
+	command_header_set_level((uint8_t *)(uintptr_t)body.data, erasure_feed_level);
 	return store_apply(store, index, (uint8_t *)(uintptr_t)body.data, body.size, NULL, &result,
 			   &error);
 }

@@ -464,6 +464,89 @@ static void a_node_that_catches_up_receives_no_unlisted_garbage(void **state)
 	}
 }
 
+static void ingest_range(struct store *store, struct store *source, uint64_t from, uint64_t to,
+			 struct transfer *transfer)
+{
+	const struct read_range range = {
+		.from = from, .limit = (uint32_t)(to - from + 1), .bytes_max = MIB};
+	struct page page = {0};
+	struct error error;
+
+	assert_ok(store_read_transfer(source, &range, &page, transfer, &error));
+	store_ingest_horizon(store, transfer->horizon);
+	assert_ok(store_ingest(store, buffer_span(&page.records), &error));
+	assert_ok(store_flush(store, &error));
+	buffer_close(&page.records);
+}
+
+/* Events that the store had before its catch-up, with or without a deleted one. Returns the last index. */
+static uint64_t add_shared_events(struct store *store, bool has_hidden)
+{
+	uint64_t index = 0;
+
+	while (index < EVENTS)
+		add_event(store, ++index);
+	if (has_hidden)
+		end_stream(store, ++index, "Customer-1", LIFE_TRUNCATE, 2);
+	return index;
+}
+
+/*
+ * The leader had collected the truncated events, so the erasure does not list them. The store that catches up still has them, and
+ * gets a hole instead of the truncation. Only a second truncation, after the erasure, tells it that they are deleted.
+ */
+static void an_erasure_is_not_complete_while_a_hole_conceals_a_deletion(void **state)
+{
+	(void)state;
+	erasure_feed_level = LEVEL_TRUNCATIONS;
+	for (int variant = 0; variant < 4; variant++) {
+		const bool has_hidden = variant % 2 == 1, restarts = variant / 2 == 1;
+		struct feed_place places[2];
+		struct transfer transfer;
+		struct error error;
+
+		feed_place_init(&places[0], true);
+		feed_place_init(&places[1], true);
+		struct store *source = feed_store(&places[0]), *store = feed_store(&places[1]);
+		const uint64_t shared = add_shared_events(store, has_hidden);
+		uint64_t index = add_shared_events(source, has_hidden);
+
+		end_stream(source, ++index, "Customer-1", LIFE_TRUNCATE, EVENTS - 1);
+		add_event_to(source, ++index, 2 * LIMIT_ID_MEMORY_NS, "Other-1");
+		const uint64_t listed[] = {EVENTS - 1, EVENTS, index}, erasure = ++index;
+
+		erase(source, erasure, listed, 3, ERASE_ALL);
+		end_stream(source, ++index, "Customer-1", LIFE_TRUNCATE, EVENTS);
+		assert_ok(store_flush(source, &error));
+		gc_all(source);
+		assert_false(is_told(source, MARKER));
+
+		assert_ok(store_ingest_begin(store, &error));
+		ingest_range(store, source, shared + 1, erasure, &transfer);
+		if (restarts) {
+			store_close(store);
+			store = feed_store(&places[1]);
+		}
+		gc_all(store);
+		assert_true(is_told(store, MARKER));
+		assert_int_equal(completed_erasures(store), 0);
+		assert_true(store_expects_gc(store) && !store_wants_gc(store));
+
+		ingest_range(store, source, erasure + 1, index, &transfer);
+		assert_ok(store_ingest_end(store, &transfer.manifest, &error));
+		assert_true(store_wants_gc(store));
+		gc_all(store);
+		assert_int_equal(completed_erasures(store), 1);
+		store_close(store);
+		store_close(source);
+		assert_false(tables_have(&places[1], MARKER));
+		check_whole(&places[1]);
+		feed_place_close(&places[0]);
+		feed_place_close(&places[1]);
+	}
+	erasure_feed_level = LEVEL_ENDS;
+}
+
 static void a_node_that_catches_up_receives_what_can_be_undeleted(void **state)
 {
 	struct feed_place places[2];
@@ -539,6 +622,7 @@ int main(void)
 		cmocka_unit_test(waiting_erasures_share_their_steps),
 		cmocka_unit_test(a_scrub_erases_the_reasons_of_erased_and_collected_events),
 		cmocka_unit_test(a_node_that_catches_up_receives_no_unlisted_garbage),
+		cmocka_unit_test(an_erasure_is_not_complete_while_a_hole_conceals_a_deletion),
 		cmocka_unit_test(a_node_that_catches_up_receives_what_can_be_undeleted),
 		cmocka_unit_test(an_erasure_hides_the_reasons_of_events_in_a_copied_hole),
 	};
