@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -10,9 +11,12 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
+import threading
 import unittest
 import uuid
+from unittest import mock
 
+import psycopg
 from surroundings import PATIENCE_S, Postgres, PostgresServer, Sqlite, start_worker, wait_for
 
 import annal
@@ -528,6 +532,30 @@ class AsyncioPostgresTest(EventLoop, Case):
         with contextlib.closing(Mixed(self.surroundings.direct)) as model:
             asyncio.run(run(model))
         self.assertEqual(applied, [(self.name,)])
+
+    def test_statements_reach_the_cursor_class_that_instrumentation_has_installed(self):
+        statements, connect = [], psycopg.connect
+
+        class Instrumented(psycopg.Cursor):
+            def execute(self, query, *rest, **options):
+                statements.append(query)
+                return super().execute(query, *rest, **options)
+
+        class Seen(annal.PostgresModel):
+            schema, tables = "CREATE TABLE IF NOT EXISTS seen (stream text)", ["seen"]
+
+            def apply(self, tx, event):
+                tx.execute("INSERT INTO seen VALUES (%s)", [event.stream])
+
+        self.enterContext(mock.patch("psycopg.connect", functools.partial(connect, cursor_factory=Instrumented)))
+        with contextlib.closing(Seen(self.surroundings.direct)) as model:
+            self.store.read_model(self.name, annal.query(streams=self.name), model)
+            running = threading.Thread(target=self.store.run)
+            running.start()
+            self.store.checkpoint_wait(self.name, self.store.append(annal.new(self.name, "T")).position)
+            self.store.stop()
+            running.join()
+        self.assertIn("INSERT INTO seen VALUES (%s)", statements)
 
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):

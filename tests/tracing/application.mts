@@ -65,6 +65,27 @@ const scenarios: Record<string, () => Promise<void>> = {
     await store.read("Retry-1").next();
   },
 
+  /** Another writer wins the first attempt of an update. A batched replay then returns more events than before. */
+  async conflicts() {
+    const rival = connect({ url: process.argv[3] });
+    await store.update("Race-1", { initial: 0, fold: (count) => count + 1 }, async (count) => {
+      if (count === 0) await rival.append({ stream: "Race-1", type: "Ran" });
+      return { stream: "Race-1", type: "Ran" };
+    });
+    await rival.close();
+    for (const length of [1, 2]) {
+      const worker = connect({ url: process.argv[3], tracing: opentelemetry });
+      const echo = () => Array.from({ length }, () => ({ stream: "Echo-1", type: "Echoed" }));
+      worker.process("echo", { types: "Ran" }, echo, { batch: 10 });
+      const running = worker.run();
+      await worker.checkpointWait("echo", 2);
+      worker.stop();
+      await running;
+      await worker.checkpointDelete("echo");
+      await worker.close();
+    }
+  },
+
   /** Runs until the input ends. */
   async consume() {
     store.group("ship", { categories: "Order" }, (event) => {
@@ -73,7 +94,10 @@ const scenarios: Record<string, () => Promise<void>> = {
     });
     const bill = () => store.count().then(() => ({ stream: "Bill-1", type: "Billed" }));
     store.process("bill", { types: "Placed" }, bill, { batch: 10 });
-    store.onTimer("Reminder", () => ({ stream: "Mail-1", type: "Sent" }));
+    store.onTimer("Reminder", async ({ stream, version }) => {
+      if (stream === "Reminder-again" && version === 2) await store.append(setTimer(stream, new Date("2020-01-02")));
+      return { stream: "Mail-1", type: "Sent" };
+    });
     let bookmark = "";
     store.readModel(
       "orders",

@@ -4,6 +4,7 @@ import asyncio
 import json
 import sys
 import tempfile
+import threading
 from contextlib import suppress
 from datetime import UTC, datetime
 from uuid import UUID
@@ -74,6 +75,29 @@ def calls(url):
         list(store.read("Retry-1"))
 
 
+def conflicts(url):
+    """Another writer wins the first attempt of an update. A batched replay then returns more events than before."""
+    with annal.connect(url, tracing=True) as store, annal.connect(url) as rival:
+
+        def decision(count):
+            if count == 0:
+                rival.append(new("Race-1", "Ran"))
+            return new("Race-1", "Ran")
+
+        store.update("Race-1", lambda count, _: count + 1, decision, 0)
+    for copies in (1, 2):
+        with annal.connect(url, tracing=True) as store:
+            store.process("echo", query(types="Ran"), batch=10)(
+                lambda _, copies=copies: [new("Echo-1", "Echoed") for _ in range(copies)]
+            )
+            running = threading.Thread(target=store.run)
+            running.start()
+            store.checkpoint_wait("echo", 2)
+            store.stop()
+            running.join()
+            store.checkpoint_delete("echo")
+
+
 async def consume(url):
     """Runs until the input ends."""
 
@@ -86,6 +110,11 @@ async def consume(url):
         await store.count()
         return new("Bill-1", "Billed")
 
+    async def remind(event):
+        if event.stream == "Reminder-again" and event.version == 2:
+            await store.append(annal.set_timer(event.stream, datetime(2020, 1, 2, tzinfo=UTC)))
+        return new("Mail-1", "Sent")
+
     class Model(annal.SqliteModel):
         schema, tables, on_removal = "CREATE TABLE IF NOT EXISTS orders (stream TEXT)", ["orders"], "replay"
 
@@ -96,7 +125,7 @@ async def consume(url):
         async with annal.AsyncClient(url, tracing=True) as store:
             store.group("ship", query(categories="Order"))(ship)
             store.process("bill", query(types="Placed"), batch=10)(bill)
-            store.on_timer("Reminder")(lambda _: new("Mail-1", "Sent"))
+            store.on_timer("Reminder")(remind)
             store.read_model("orders", query(types="Placed"), Model(f"{directory}/orders.db"))
             running = asyncio.create_task(store.run())
             await asyncio.to_thread(sys.stdin.read)
@@ -110,4 +139,10 @@ provider.add_span_processor(Broken())
 trace.set_tracer_provider(provider)
 tracer = trace.get_tracer("application")
 context.attach(baggage.set_baggage("user", "secret"))
-{"request": request, "calls": calls, "consume": lambda url: asyncio.run(consume(url))}[sys.argv[1]](sys.argv[2])
+scenarios = {
+    "request": request,
+    "calls": calls,
+    "conflicts": conflicts,
+    "consume": lambda url: asyncio.run(consume(url)),
+}
+scenarios[sys.argv[1]](sys.argv[2])

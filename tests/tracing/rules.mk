@@ -1,4 +1,5 @@
 # check-tracing: the Python and TypeScript clients with OpenTelemetry's SDKs. TESTS=FailoverTest selects tests.
+# check-tracing-guide: the guide's workers with the auto-instrumentation, which is slow to install. Part of check-long.
 INTEGRATION_SUITES += check-tracing
 # Inside the TypeScript client's directory, so that Node.js finds both the client and the SDK.
 TRACING := build/typescript/user/tracing
@@ -17,4 +18,16 @@ check-tracing: all $(TRACING)/.complete
 	    --types node --typeRoots build/typescript/package/node_modules/@types $(TRACING)/application.mts
 	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system:client/python $(TRACING)/bin/python tests/tracing/test_tracing.py $(TESTS)
 
-.PHONY: check-tracing
+$(TRACING)-guide/.complete: tests/tracing/rules.mk | $(TYPESCRIPT_PACKAGE)
+	@echo "  FETCH OpenTelemetry's auto-instrumentation into $(@D)"
+	@cluster/install-packages.sh python3-venv
+	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile msgpack \
+	    opentelemetry-distro==0.66b2 opentelemetry-exporter-otlp-proto-http==1.45.2
+	@npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error \
+	    @opentelemetry/api@1.9.1 @opentelemetry/auto-instrumentations-node@0.81.2
+	@touch $@
+
+check-tracing-guide: all $(TRACING)-guide/.complete
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system:client/python $(TRACING)-guide/bin/python tests/tracing/test_shutdown.py $(TESTS)
+
+.PHONY: check-tracing check-tracing-guide

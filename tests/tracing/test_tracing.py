@@ -6,18 +6,24 @@ import sys
 import tempfile
 import unittest
 from contextlib import contextmanager
+from datetime import UTC, datetime
+from urllib.parse import urlsplit
 
 from case import Case, OwnCase
 from cluster import ROOT
 from opentelemetry.semconv._incubating.attributes import messaging_attributes
-from opentelemetry.semconv.attributes import db_attributes, error_attributes
+from opentelemetry.semconv.attributes import db_attributes, error_attributes, server_attributes
 
 import annal
 from annal import new, query
 
 PYTHON = [sys.executable, f"{ROOT}/tests/tracing/application.py"]
 TYPESCRIPT = ["node", f"{ROOT}/build/typescript/user/tracing/application.mjs"]
-CONVENTIONS = [name for part in (db_attributes, error_attributes, messaging_attributes) for name in vars(part).values()]
+CONVENTIONS = [
+    name
+    for part in (db_attributes, error_attributes, messaging_attributes, server_attributes)
+    for name in vars(part).values()
+]
 
 
 def stored_span(event):
@@ -84,7 +90,36 @@ class PythonTest(Spans, Case):
         self.assertEqual(failed, [("append Taken", "CONDITION_FAILED")])
         [read] = self.named("read_stream Retry")
         attributes = {"db.system.name": "annal", "db.operation.name": "read_stream", "db.collection.name": "Retry"}
+        node = urlsplit(self.url)
+        attributes |= {"server.address": node.hostname, "server.port": node.port, "db.response.status_code": "OK"}
         self.assertEqual((read["kind"], read["attributes"]), ("CLIENT", attributes))
+
+    def test_expected_conflicts_are_no_errors_and_waits_have_spans(self):
+        self.play(self.program, "conflicts")
+
+        def values(name, attribute):
+            return [span["attributes"].get(attribute) for span in self.named(name)]
+
+        self.assertEqual([span["name"] for span in self.spans.values() if span["failed"]], [])
+        self.assertEqual(values("append Race", "db.response.status_code"), ["WRONG_EXPECTED_VERSION", "OK"])
+        self.assertEqual(set(values("append Echo", "db.response.status_code")), {"OK", "EVENT_ID_CONFLICT"})
+        self.assertEqual(values("checkpoint_wait", "db.response.status_code"), ["OK", "OK"])
+        for name in ("append Echo", "process Race", "checkpoint_wait"):
+            self.assertEqual(set(values(name, "messaging.consumer.group.name")), {"echo"})
+            self.assertEqual(set(values(name, "server.port")), {urlsplit(self.url).port})
+
+    def test_a_timer_that_is_set_again_while_it_is_handled_causes_no_error(self):
+        past = datetime(2020, 1, 1, tzinfo=UTC)
+        self.store.append(annal.set_timer("Reminder-again", past))
+        with self.running(self.program, "consume"):
+            self.wait_for("Mail-1", 1)
+        self.assertIn(
+            "WRONG_EXPECTED_VERSION",
+            [one["attributes"]["db.response.status_code"] for one in self.named("append Mail")],
+        )
+        self.assertEqual([span["name"] for span in self.spans.values() if span["failed"]], [])
+        consumers = {span["attributes"].get("messaging.consumer.group.name") for span in self.named("append Reminder")}
+        self.assertIn("Reminder-scheduler", consumers)
 
     def test_handlers_continue_the_traces_of_the_other_language(self):
         self.play(self.other, "request")
@@ -138,6 +173,8 @@ class FailoverTest(Spans, OwnCase):
             self.play(PYTHON, "request")
             self.store.group_put("ship", query(categories="Order"), delay_ms=0)
             parcels = self.wait_for("Parcel-1", 3)
+        ports = [span["attributes"]["server.port"] for span in self.named("append Order")]
+        self.assertNotEqual(ports[1], ports[2])
         for request, parcel in zip(self.named("request"), parcels, strict=True):
             self.assertEqual(stored_span(parcel)[:32], request["id"][:32])
             self.assertEqual(

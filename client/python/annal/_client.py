@@ -21,6 +21,7 @@ from . import _errors as errors
 from ._codecs import EventTypes, Upcast, to_bytes
 from ._connection import _address
 from ._connection._asyncio import AsyncioIo
+from ._connection._calls import Observer
 from ._connection._io import Io
 from ._connection._machine import Machine
 from ._connection._session import READS
@@ -130,7 +131,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         if tracing:
             from . import _tracing
 
-            self._tracing = _tracing.Tracing()
+            self._tracing = _tracing.Tracing(address.nodes[0])
         self._queues = Queues()
         self._metadata = metadata
         self._machine = Machine(address, self._registry.decoders)
@@ -237,6 +238,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         store: str = "",
         ack: Ack | None = None,
         checks: Sequence[Mapping[str, Any]] = (),
+        expected: Callable[[Exception], bool] | None = None,
     ) -> Appended:
         if ack is not None and not isinstance(ack, Ack):
             raise TypeError(f"invalid ack {ack!r}: expected lease.ack(positions)")
@@ -244,7 +246,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             raise TypeError(f"invalid checkpoint {checkpoint!r}: expected a Checkpoint(consumer, position)")
         writes = self._encode(events)
         unwritten = expect_of(writes, expect) if expect is not None else []
-        return await self._write(writes, [*unwritten, *checks], condition, checkpoint, timeout, store, ack)
+        return await self._write(writes, [*unwritten, *checks], condition, checkpoint, timeout, store, ack, expected)
 
     def _encode(self, events: Sequence[NewEvent]) -> list[dict[str, Any]]:
         metadata = self._metadata() if self._metadata is not None and events else None
@@ -261,7 +263,9 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         timeout: float | None,
         store: str,
         ack: Ack | None,
+        expected: Callable[[Exception], bool] | None,
     ) -> Appended:
+        """`expected` tells which rejections the library resolves by itself. Traces do not show them as errors."""
         request: dict[str, Any] = {
             "writes": writes or None,
             "checks": checks or None,
@@ -276,7 +280,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             request["ack"], needs = ack._asdict(), "groups"  # older nodes would ignore it
         for consumer in tuple(self._unplaced):
             await consumer.place_before_append(timeout)
-        send = partial(self._tracing.append, self._call) if self._tracing else self._call
+        send = partial(self._tracing.append, self._call, expected) if self._tracing else self._call
         answer = await send("append", request, timeout, writes=True, has_ids=bool(writes), needs=needs, store=store)
         stored = answer.get("checkpoint")
         return Appended(
@@ -710,10 +714,16 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         """Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns
         the checkpoint's position, or raises Timeout. If this client has registered the read model, the model's own
         database must include the event too."""
+        wait = partial(self._wait_for_consumer, consumer, position, timeout)
+        return await (self._tracing.wait(consumer, position, wait) if self._tracing else wait())
+
+    async def _wait_for_consumer(
+        self, consumer: str, position: int, timeout: float | None, observe: Observer | None = None
+    ) -> int:
         _, deadline = self._left(timeout)
         model = self._consumers.get(consumer)
         try:
-            reached = await self._wait_for_checkpoint(consumer, position, timeout)
+            reached = await self._wait_for_checkpoint(consumer, position, timeout, observe)
         except errors.Timeout:
             if model is None or model.error is None:
                 raise
@@ -723,12 +733,14 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             await model.wait_for_bookmark(min(position, reached), deadline)
         return reached
 
-    async def _wait_for_checkpoint(self, consumer: str, position: int, timeout: float | None) -> int:
+    async def _wait_for_checkpoint(
+        self, consumer: str, position: int, timeout: float | None, observe: Observer | None
+    ) -> int:
         """Nodes without the `checkpoint_wait` feature are polled."""
         seconds, deadline = self._left(timeout)
         request = {"consumer": consumer, "position": position}
         try:
-            answer = await self._call("checkpoint_wait", request, timeout, needs="checkpoint_wait")
+            answer = await self._call("checkpoint_wait", request, timeout, needs="checkpoint_wait", observe=observe)
             return int(answer["position"])
         except errors.Unsupported:
             pass

@@ -92,6 +92,11 @@ class _Conflict(Exception):
         self.error = error
 
 
+def _is_conflict(error: Exception) -> bool:
+    """Return whether to decide again. After an unknown outcome, a second decision could be stored beside the first."""
+    return isinstance(error, (errors.ConditionFailed, errors.WrongExpectedVersion)) and not error.outcome_unknown
+
+
 async def _append(
     store: AsyncClient, result: Any, expect: Any, condition: Any, checks: Sequence[Any], timeout: float | None
 ) -> Any:
@@ -106,12 +111,12 @@ async def _append(
     if store._io.now() < store._machine.checks_state_after:
         checks = ()
     try:
-        return await store._write(writes, [*unwritten, *checks], condition, None, timeout, "", None)
+        return await store._write(writes, [*unwritten, *checks], condition, None, timeout, "", None, _is_conflict)
     except errors.InvalidArgument as error:
         if not checks or not error.argument.startswith("checks[") or error.outcome_unknown:
             raise
-    except (errors.ConditionFailed, errors.WrongExpectedVersion) as error:
-        if error.outcome_unknown:  # a second decision could be stored in addition to the first
+    except errors.Refused as error:
+        if not _is_conflict(error):
             raise
         raise _Conflict(error) from None
     # Releases up to 0.3 cannot check both the version and the state of a stream.

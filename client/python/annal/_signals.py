@@ -1,7 +1,8 @@
 """SIGTERM and Ctrl-C while consumers run.
 
 The first signal stops the consumers, so that they release their claims, and then ends the program. A second one ends it
-immediately. A handler that the program has installed is left in place.
+immediately. A handler that the program has installed is left in place. A signal skips the program's exit hooks, so
+whatever must not be lost is added to `before_end`.
 """
 
 from __future__ import annotations
@@ -10,10 +11,11 @@ import os
 import signal
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Callable
 
+before_end: set[Callable[[], object]] = set()
 _running: list[Callable[[], None]] = []  # by the main thread
 _came = False
 
@@ -55,6 +57,9 @@ def ended_by_signal(stop: Callable[[], None]) -> Iterator[None]:
         if not _running and signal.getsignal(signal.SIGTERM) is _end:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
         if not _running and _came:
+            for hook in before_end:
+                with suppress(Exception):
+                    hook()
             os.kill(os.getpid(), signal.SIGTERM)
 
 

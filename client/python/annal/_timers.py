@@ -165,10 +165,9 @@ class Timers:
                     event.metadata = {**event.metadata, **self._store._tracing.context_of(timer)}
             expect = {timer.stream: timer.version for timer, _ in ready}
             checks = [exists(stream) for stream in expect]
+            append = partial(self._store._append, events, expect, None, None, None, self._cluster_id, checks=checks)
             try:
-                await self._attempt(
-                    partial(self._store._append, events, expect, None, None, None, self._cluster_id, checks=checks)
-                )
+                await self._attempt(partial(append, expected=lambda error: bool(changed_streams(error))))
                 return
             except errors.AnnalError as error:
                 if isinstance(error, errors.TooLarge) and len(ready) > 1:

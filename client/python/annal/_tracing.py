@@ -11,13 +11,16 @@ import json
 import re
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Callable, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 
 from . import __version__
 from . import _errors as errors
+from ._connection._address import split_node
+from ._consumers._consumer import current
 from ._consumers._outputs import Handled, encode
 from ._events import Event
 from ._group_types import Output
+from ._signals import before_end
 from ._timers import DUE
 
 try:
@@ -27,11 +30,14 @@ except ImportError as missing:
     raise ImportError("tracing=True requires OpenTelemetry's API; run `pip install opentelemetry-api`") from missing
 
 if TYPE_CHECKING:
+    from ._connection._calls import Observer
+    from ._connection._node import Call
     from ._consumers._group import Group
     from ._consumers._process import Process
 
 Result = TypeVar("Result")
 Request = dict[str, Any]
+Expected = Optional[Callable[[Exception], bool]]  # whether an error is part of healthy work
 
 EVENT_READS = ("read_stream", "read_all", "read_event", "load", "count")
 CONTEXT_KEYS = ("traceparent", "tracestate")
@@ -87,6 +93,30 @@ def _with_context(write: Request, span: trace.Span) -> Request:
     return {**write, "events": [stamped(event) for event in write["events"]]}
 
 
+def _flush() -> None:
+    """Export the spans that the application's SDK still holds. Without an SDK, the provider has no such method."""
+    getattr(trace.get_tracer_provider(), "force_flush", lambda: None)()
+
+
+def _server(address: str) -> Request:
+    host, port = split_node(address)
+    return {"server.address": host, "server.port": port}
+
+
+def _observer(span: trace.Span) -> Observer:
+    def observe(call: Call) -> None:
+        if call.address:
+            span.set_attributes(_server(call.address))
+        if call.address and call.done:
+            span.set_attribute("db.response.status_code", call.error.code if call.error else "OK")
+
+    return observe
+
+
+def _is_missing_stream(error: Exception) -> bool:
+    return isinstance(error, errors.StreamNotFound)
+
+
 def _end(span: trace.Span, error: BaseException | None = None) -> None:
     with suppress(Exception):  # of the application's span processors
         if isinstance(error, Exception):
@@ -98,17 +128,17 @@ def _end(span: trace.Span, error: BaseException | None = None) -> None:
 
 
 @contextmanager
-def _active(span: trace.Span, expected: tuple[type[Exception], ...] = ()) -> Iterator[None]:
+def _active(span: trace.Span, expected: Expected = None) -> Iterator[None]:
     """Make the span current, and end it if the block raises an exception."""
     try:
         with trace.use_span(span, record_exception=False, set_status_on_exception=False):
             yield
     except BaseException as error:
-        _end(span, None if isinstance(error, expected) else error)
+        _end(span, None if expected and isinstance(error, Exception) and expected(error) else error)
         raise
 
 
-async def _within(span: trace.Span, work: Awaitable[Result], expected: tuple[type[Exception], ...] = ()) -> Result:
+async def _within(span: trace.Span, work: Awaitable[Result], expected: Expected = None) -> Result:
     with _active(span, expected):
         result = await work
     _end(span)
@@ -116,8 +146,11 @@ async def _within(span: trace.Span, work: Awaitable[Result], expected: tuple[typ
 
 
 class Tracing:
-    def __init__(self) -> None:
+    def __init__(self, address: str) -> None:
+        """`address` stands for the cluster in spans that have no request of their own."""
         self._tracer = trace.get_tracer("annal", __version__)
+        self._server = _server(address)
+        before_end.add(_flush)
 
     def _start(
         self,
@@ -128,7 +161,7 @@ class Tracing:
         links: Sequence[trace.Span],
     ) -> trace.Span:
         parent = parent or trace.get_current_span()
-        known = {key: value for key, value in attributes.items() if value is not None}
+        known = {key: value for key, value in {**self._server, **attributes}.items() if value is not None}
         linked = [trace.Link(one.get_span_context()) for one in links if one.get_span_context().is_valid]
         try:
             return self._tracer.start_span(name.strip(), trace.set_span_in_context(parent), kind, known, linked)
@@ -136,9 +169,19 @@ class Tracing:
             return trace.NonRecordingSpan(parent.get_span_context())
 
     def _start_call(
-        self, operation: str, category: str | None, parent: trace.Span | None = None, links: Sequence[trace.Span] = ()
+        self,
+        operation: str,
+        category: str | None,
+        parent: trace.Span | None = None,
+        links: Sequence[trace.Span] = (),
+        consumer: str | None = None,
     ) -> trace.Span:
-        attributes = {"db.system.name": "annal", "db.operation.name": operation, "db.collection.name": category}
+        attributes = {
+            "db.system.name": "annal",
+            "db.operation.name": operation,
+            "db.collection.name": category,
+            "messaging.consumer.group.name": consumer,
+        }
         kind = trace.SpanKind.INTERNAL if operation in ("update", "decide") else trace.SpanKind.CLIENT
         return self._start(f"{operation} {category or ''}", kind, attributes, parent, links)
 
@@ -164,14 +207,26 @@ class Tracing:
     def decision(self, operation: str, stream: str | None, work: Awaitable[Result]) -> Awaitable[Result]:
         return _within(self._start_call(operation, _category(stream)), work)
 
-    def read(self, method: str, request: Request, work: Awaitable[Result]) -> Awaitable[Result]:
+    def read(self, method: str, request: Request, send: Callable[..., Awaitable[Result]]) -> Awaitable[Result]:
         if method not in EVENT_READS:
-            return work
-        expected = () if method == "read_event" else (errors.StreamNotFound,)  # the caller gets an empty result
-        return _within(self._start_call(method, _category(request.get("stream"))), work, expected)
+            return send()
+        expected = None if method == "read_event" else _is_missing_stream  # the caller gets an empty result
+        span = self._start_call(method, _category(request.get("stream")))
+        return _within(span, send(observe=_observer(span)), expected)
+
+    def wait(self, consumer: str, position: int, wait: Callable[[Observer], Awaitable[int]]) -> Awaitable[int]:
+        span = self._start_call("checkpoint_wait", None, consumer=consumer)
+        span.set_attribute("annal.position", position)
+        return _within(span, wait(_observer(span)))
 
     async def append(
-        self, send: Callable[..., Awaitable[Any]], method: str, request: Request, *rest: Any, **how: Any
+        self,
+        send: Callable[..., Awaitable[Any]],
+        expected: Expected,
+        method: str,
+        request: Request,
+        *rest: Any,
+        **how: Any,
     ) -> Any:
         """Call send() with the other arguments. The outputs of several handlers each stay in their own trace."""
         writes = request["writes"] or ()
@@ -180,11 +235,13 @@ class Tracing:
         origins = list(dict.fromkeys(write.origin for write in writes if isinstance(write, _OutputWrite)))
         categories = {_category(write["stream"], write["events"][0].get("tags", ())) for write in writes}
         category, is_shared = categories.pop() if len(categories) == 1 else None, len(origins) > 1
+        consumer = getattr(current.get(), "name", None)
         if is_shared:
-            span = self._start_call(method, category, trace.INVALID_SPAN, origins)
+            span = self._start_call(method, category, trace.INVALID_SPAN, origins, consumer)
         else:
-            span = self._start_call(method, category, origins[0] if origins else None)
-        with _active(span):
+            span = self._start_call(method, category, origins[0] if origins else None, (), consumer)
+        how["observe"] = _observer(span)
+        with _active(span, expected):
             stamped = [_with_context(write, write.origin if is_shared else span) for write in writes]
             try:
                 response = await send(method, {**request, "writes": stamped or None}, *rest, **how)

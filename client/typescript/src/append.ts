@@ -2,6 +2,7 @@
 
 import { inspect, types } from "node:util";
 import { encode } from "./codecs.js";
+import type { Observer } from "./connection/node.js";
 import type { Answer, Options, Params, Requests } from "./connection/requests.js";
 import { EventIdConflict, Refused } from "./errors.js";
 import {
@@ -178,12 +179,20 @@ function requestOf({ writes, checks }: Encoded, options: AppendOptions, registry
   };
 }
 
-/** Settings of an append that only the client itself uses. */
-interface Internal {
-  /** Tags to add to every event. */
-  tags?: readonly string[];
+/** The part of the library that makes an append. */
+export interface Sender {
   /** The cluster ID that the append is meant for. */
   store?: string;
+  /** The consumer's name, for traces. */
+  consumer?: string | undefined;
+  /** Tells which rejections the library resolves by itself, so that traces do not show them as errors. */
+  expected?: (error: unknown) => boolean;
+}
+
+/** Settings of an append that only the client itself uses. */
+interface Internal extends Sender {
+  /** Tags to add to every event. */
+  tags?: readonly string[];
   /** Checks to add after those of the `expect` option. */
   checks?: readonly Params[];
   /** The stream of the update() that makes this append. */
@@ -282,7 +291,7 @@ export class Appender {
   async append(
     events: readonly NewEvent[],
     options: AppendOptions,
-    { tags = [], store, checks, updated }: Internal = {},
+    { tags = [], checks, updated, ...sender }: Internal = {},
   ): Promise<Appended> {
     const ready = this.encode(events, tags);
     if (updated) this.registry.checkUpdate(updated, ready);
@@ -291,7 +300,7 @@ export class Appender {
     if (checks) request.checks = [...encoded.checks, ...checks];
     if (this.registry.codecs.size > 0) await this.inOrder(this.validate(events, ready));
     try {
-      const appended = await this.sendRequest(request, options, store);
+      const appended = await this.sendRequest(request, options, sender);
       forgetIds(events, ready);
       return appended;
     } catch (error) {
@@ -302,11 +311,12 @@ export class Appender {
     }
   }
 
-  send(encoded: Encoded, options: Omit<AppendOptions, "expect">, store?: string): Promise<Appended> {
-    return this.sendRequest(requestOf(encoded, options, this.registry), options, store);
+  send(encoded: Encoded, options: Omit<AppendOptions, "expect">, sender: Sender): Promise<Appended> {
+    return this.sendRequest(requestOf(encoded, options, this.registry), options, sender);
   }
 
-  private async sendRequest(request: Params, options: AppendOptions, store: string | undefined): Promise<Appended> {
+  private async sendRequest(request: Params, options: AppendOptions, sender: Sender): Promise<Appended> {
+    const { store } = sender;
     const writes = request.writes as Write[] | undefined;
     if (this.preparations.length > 0) await this.runPreparations(options);
     const how = {
@@ -315,9 +325,10 @@ export class Appender {
       needs: request.ack ? "groups" : undefined, // an older node would store the events without the check
       store,
     };
-    const send = (params: Params) => this.requests.send("append", params, options, how);
+    const send = (params: Params, observe?: Observer) =>
+      this.requests.send("append", params, options, observe ? { ...how, observe } : how);
     const tracing = store && !writes ? undefined : this.requests.tracing; // a timer scheduler only reads the clock
-    const answer: Answer = await (tracing?.append(request, send) ?? send(request));
+    const answer: Answer = await (tracing?.append(request, send, sender) ?? send(request));
     const appended: Appended = {
       firstPosition: answer.first_position ?? answer.position,
       position: answer.position,

@@ -4,6 +4,7 @@ import { Appender, type AppendOptions, eventList, type MetadataHook } from "./ap
 import type { Codec, EventsOf } from "./codecs.js";
 import { parseAddress, urlOfEnvironment } from "./connection/address.js";
 import { Machine } from "./connection/machine.js";
+import type { Observer } from "./connection/node.js";
 import {
   type Answer,
   type Consistency,
@@ -109,8 +110,9 @@ export class Client<Events = AnyEvents> {
   /** @internal */
   constructor(url: string, options: ConnectOptions) {
     this.registry = new Registry(options);
-    const tracing = options.tracing ? new Tracing(options.tracing) : undefined;
-    this.requests = new Requests(new Machine(parseAddress(url), new EventReader(this.registry), warn), tracing);
+    const address = parseAddress(url);
+    const tracing = options.tracing ? new Tracing(options.tracing, address.nodes[0] as string) : undefined;
+    this.requests = new Requests(new Machine(address, new EventReader(this.registry), warn), tracing);
     this.appender = new Appender(this.requests, options.metadata);
   }
 
@@ -647,9 +649,14 @@ export class Client<Events = AnyEvents> {
    */
   async checkpointWait(consumer: string, position: number, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "checkpointWait()");
+    const wait = (observe?: Observer) => this.waitForConsumer(consumer, position, options, observe);
+    return this.requests.tracing?.wait(consumer, position, wait) ?? wait();
+  }
+
+  private async waitForConsumer(consumer: string, position: number, options: Options, observe?: Observer) {
     const [, deadline] = this.requests.deadlineOf(options);
     const model = this.consumers.find(consumer);
-    const reached = await this.waitForCheckpoint(consumer, position, options).catch((error) => {
+    const reached = await this.waitForCheckpoint(consumer, position, options, observe).catch((error) => {
       if (!(error instanceof Timeout) || model?.error === undefined) throw error;
       const problem = `consumer '${consumer}' did not reach position ${position} in time, and has stopped in this client`;
       throw Object.assign(new Timeout(`${problem}: ${model.error}`), { cause: model.error });
@@ -660,11 +667,12 @@ export class Client<Events = AnyEvents> {
   }
 
   /** Nodes without the `checkpoint_wait` feature are polled. */
-  private async waitForCheckpoint(consumer: string, position: number, options: Options): Promise<number> {
+  private async waitForCheckpoint(consumer: string, position: number, options: Options, observe?: Observer) {
     const [ms, deadline] = this.requests.deadlineOf(options);
     const request = { consumer, position: wholeNumber(position, "position") };
     try {
-      return (await this.requests.send("checkpoint_wait", request, options, { needs: "checkpoint_wait" })).position;
+      const how = { needs: "checkpoint_wait", observe };
+      return (await this.requests.send("checkpoint_wait", request, options, how)).position as number;
     } catch (error) {
       if (!(error instanceof Unsupported)) throw error;
     }

@@ -53,6 +53,11 @@ export interface Fold<State, Event> {
 type Decision<Input> = (input: Input) => Made | Promise<Made>;
 type AnyFold = Fold<unknown, StoredEvent>;
 
+/** Returns whether to decide again. After an unknown outcome, a second decision could be stored beside the first. */
+function isConflict(error: unknown): error is ConditionFailed | WrongExpectedVersion {
+  return (error instanceof ConditionFailed || error instanceof WrongExpectedVersion) && !error.outcomeUnknown;
+}
+
 /** Appends without the state check if the leader rejects it, as releases up to 0.3 do. */
 async function appendChecked(
   appender: Appender,
@@ -64,14 +69,14 @@ async function appendChecked(
   const { io, machine } = appender.requests;
   if (checks.length > 0 && io.now() >= machine.checksStateAfter) {
     try {
-      return await appender.append(events, options, { checks, updated });
+      return await appender.append(events, options, { checks, updated, expected: isConflict });
     } catch (error) {
       const isOld = error instanceof InvalidArgument && error.argument.startsWith("checks[");
       if (!isOld || error.outcomeUnknown) throw error;
       machine.checksStateAfter = io.now() + OLD_LEADER_MS;
     }
   }
-  return appender.append(events, options, { updated });
+  return appender.append(events, options, { updated, expected: isConflict });
 }
 
 /** Returns a key for the stream, or for each query item that matches the conflicting event, if there is one. */
@@ -115,9 +120,7 @@ async function untilStored(
         appended = await appendChecked(appender, events, { ...options, ...guard }, checks, updated);
         return appended;
       } catch (error) {
-        const isConflict = error instanceof ConditionFailed || error instanceof WrongExpectedVersion;
-        // After an unknown outcome, a second decision could be stored in addition to the first.
-        if (!isConflict || error.outcomeUnknown || io.now() >= deadline) throw error;
+        if (!isConflict(error) || io.now() >= deadline) throw error;
         conflict = error;
       }
       machine.observe(conflict.fields.position);

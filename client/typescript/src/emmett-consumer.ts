@@ -234,7 +234,7 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
     const running = this.processors.map((processor, place) => this.run(processor, this.runners[place] as Runner));
     this.running = Promise.all(running).then(() => {
       this.isRunning = false;
-      ended();
+      return ended();
     });
     return this.running;
   };

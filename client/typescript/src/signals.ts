@@ -1,38 +1,86 @@
 /**
- * Ctrl-C and SIGTERM while processes run: without this they would end the program at once, with its claims.
+ * Ctrl-C and SIGTERM while consumers run, which would otherwise end the program at once and leave its claims in place.
  *
- * The first one stops all that runs, and ends the program when that has ended; a second one ends it at once. Signals that
- * the program handles itself are left to it.
+ * The first signal stops all consumers, and ends the program when they have ended. A second one ends it at once. A signal
+ * that the program handles is left to the program.
+ *
+ * OpenTelemetry's auto-instrumentation listens for SIGTERM only to shut its SDK down, and leaves the program running. Unless
+ * the program has a handler too, that listener is held back until the consumers have ended their last spans.
  */
 
+import { warn } from "./warnings.js";
+
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+const PATIENCE_MS = 5000; // shorter than the time after which container runtimes send SIGKILL
+
+/** What must run before a signal ends the program, which skips its exit hooks. */
+export const beforeEnd = new Map<string, () => unknown>();
 
 const running = new Set<() => void>();
-let heard: NodeJS.Signals[] = [];
+let heldBack: NodeJS.SignalsListener[] = [];
 let came: NodeJS.Signals | undefined;
+let reminder: NodeJS.Timeout | undefined;
+
+/** The SDK exports no handle to its listener. An unrecognized one counts as the program's, and watch() reports it. */
+function isOpenTelemetrys(listener: NodeJS.SignalsListener): boolean {
+  const atExit: unknown[] = process.listeners("beforeExit");
+  return atExit.includes(listener) && /diag\.debug\(.OpenTelemetry SDK terminated/.test(String(listener));
+}
 
 function end(signal: NodeJS.Signals): void {
+  if (signal === "SIGTERM" && heldBack.length > 0 && process.listenerCount(signal) > 1) {
+    for (const listener of heldBack) listener(signal);
+    remind(); // the program has added its handler since the consumers started
+    return;
+  }
   came = signal;
   forget();
   for (const stop of running) stop();
 }
 
-function forget(): void {
-  for (const signal of heard) process.off(signal, end);
-  heard = [];
+function remind(): void {
+  const message = `consumers are still running ${PATIENCE_MS / 1000} s after SIGTERM; the program has its own SIGTERM listener, which must call store.stop()`;
+  reminder ??= setTimeout(warn, PATIENCE_MS, message).unref();
 }
 
-/** From now on they call stop(). Call what is returned when it has ended. */
-export function endBySignal(stop: () => void): () => void {
-  if (running.size === 0) {
-    heard = SIGNALS.filter((signal) => process.listenerCount(signal) === 0);
-    for (const signal of heard) process.on(signal, end);
-  }
+/** Runs before the program's handler. If the program has removed that by now, the signal has its default effect. */
+function watch(signal: NodeJS.Signals): void {
+  if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+  else remind();
+}
+
+function listen(): void {
+  const others = process.listeners("SIGTERM");
+  if (others.every(isOpenTelemetrys)) heldBack = others;
+  for (const listener of heldBack) process.off("SIGTERM", listener);
+  for (const signal of SIGNALS) if (process.listenerCount(signal) === 0) process.on(signal, end);
+  if (others.length > heldBack.length) process.prependOnceListener("SIGTERM", watch);
+}
+
+function forget(): void {
+  for (const signal of SIGNALS) process.off(signal, end);
+  process.off("SIGTERM", watch);
+  clearTimeout(reminder);
+  reminder = undefined;
+}
+
+/** Makes the signals call stop(). Call and await the result when the consumers have ended. */
+export function endBySignal(stop: () => void): () => Promise<void> {
+  if (running.size === 0) listen();
   running.add(stop);
-  return () => {
+  return async () => {
     running.delete(stop);
     if (running.size > 0) return;
+    const [signal, listeners] = [came, heldBack.splice(0)];
     forget();
-    if (came) process.kill(process.pid, came);
+    if (!signal) {
+      for (const listener of listeners) process.on("SIGTERM", listener);
+      return;
+    }
+    for (const hook of [...beforeEnd.values(), ...listeners])
+      await Promise.resolve(signal)
+        .then(hook)
+        .catch(() => {});
+    process.kill(process.pid, signal);
   };
 }

@@ -133,6 +133,7 @@ export class Timers {
     private readonly appender: Appender,
     private readonly store = "",
     private readonly attempt = <Result>(step: () => Promise<Result>) => step(),
+    private readonly consumer?: string,
   ) {}
 
   private async *pages(query: Query, range: Params, position: number): AsyncGenerator<StoredEvent[]> {
@@ -177,8 +178,10 @@ export class Timers {
     });
     const expect = new Map(ready.map(({ timer }) => [timer.stream, timer.version]));
     const checks = Array.from(expect.keys(), exists);
+    const { store, consumer } = this;
+    const expected = (error: unknown) => changedStreams(error).size > 0;
     try {
-      await this.attempt(() => this.appender.append(events, { expect }, { store: this.store, checks }));
+      await this.attempt(() => this.appender.append(events, { expect }, { store, checks, consumer, expected }));
     } catch (error) {
       if (error instanceof TooLarge && ready.length > 1) {
         await this.append(ready.slice(0, ready.length >> 1));

@@ -6,12 +6,15 @@
  * application's propagators are not used, because they would store its baggage permanently.
  */
 
-import type { Encoded, Write } from "./append.js";
+import type { Encoded, Sender, Write } from "./append.js";
+import { splitNode } from "./connection/address.js";
+import type { Observer } from "./connection/node.js";
 import type { Answer, Params } from "./connection/requests.js";
 import { AnnalError, StreamNotFound, TooLarge } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import { isRecord } from "./options.js";
 import { parseJson } from "./payload.js";
+import { beforeEnd } from "./signals.js";
 import { DUE } from "./timers.js";
 
 interface SpanContext {
@@ -34,6 +37,7 @@ export interface OpenTelemetry {
   context: { active(): unknown; with<Result>(context: unknown, work: () => Result): Result };
   trace: {
     getTracer(name: string): { startSpan(name: string, options?: object, context?: unknown): Span };
+    getTracerProvider?(): object;
     getSpanContext(context: unknown): SpanContext | undefined;
     setSpan(context: unknown, span: Span): unknown;
     wrapSpanContext(context: SpanContext): Span;
@@ -75,17 +79,42 @@ function withContext(write: Write, span: SpanContext): Write {
   return { ...write, events };
 }
 
+function serverOf(address: string): object {
+  const [host, port] = splitNode(address);
+  return { "server.address": host, "server.port": port };
+}
+
+function observerOf(span: Span): Observer {
+  return ({ address, done, error }) => {
+    if (address) span.setAttributes(serverOf(address));
+    if (address && done) span.setAttributes({ "db.response.status_code": error?.code ?? "OK" });
+  };
+}
+
+/** Exports the spans that the application's SDK still holds. Without an SDK, the provider has no such method. */
+function flush(api: OpenTelemetry): unknown {
+  const proxy: { getDelegate?(): { forceFlush?(): unknown } } | undefined = api.trace.getTracerProvider?.();
+  return proxy?.getDelegate?.().forceFlush?.();
+}
+
 export class Tracing {
   /** The handler's span for each of its writes, which are appended later, possibly with other handlers' writes. */
   private readonly origins = new WeakMap<Write, SpanContext>();
+  private readonly server: object;
 
-  constructor(private readonly api: OpenTelemetry) {
+  /** `address` stands for the cluster in spans that have no request of their own. */
+  constructor(
+    private readonly api: OpenTelemetry,
+    address: string,
+  ) {
     if (!api.trace?.getTracer || !api.context?.with || !api.createTraceState) {
       throw new TypeError(
         'invalid tracing option: expected the module from `import * as opentelemetry from "@opentelemetry/api"`, ' +
           "version 1.1 or later",
       );
     }
+    this.server = serverOf(address);
+    beforeEnd.set("tracing", () => flush(api));
   }
 
   private start(
@@ -99,15 +128,28 @@ export class Tracing {
     const within = parent ? trace.setSpan(context.active(), trace.wrapSpanContext(parent)) : context.active();
     const links = linked.filter(isValid).map((one) => ({ context: one }));
     try {
-      return trace.getTracer("annal").startSpan(name.trim(), { kind, attributes, links }, within);
+      return trace
+        .getTracer("annal")
+        .startSpan(name.trim(), { kind, attributes: { ...this.server, ...attributes }, links }, within);
     } catch {
       // The application's sampler or span processor has failed.
       return trace.wrapSpanContext(trace.getSpanContext(within) ?? NO_SPAN);
     }
   }
 
-  private startCall(operation: string, category?: string, parent?: SpanContext, links?: SpanContext[]): Span {
-    const attributes = { "db.system.name": "annal", "db.operation.name": operation, "db.collection.name": category };
+  private startCall(
+    operation: string,
+    category?: string,
+    parent?: SpanContext,
+    links?: SpanContext[],
+    consumer?: string,
+  ): Span {
+    const attributes = {
+      "db.system.name": "annal",
+      "db.operation.name": operation,
+      "db.collection.name": category,
+      "messaging.consumer.group.name": consumer,
+    };
     const kind = ["update", "decide"].includes(operation) ? KIND.internal : KIND.client;
     return this.start(`${operation} ${category ?? ""}`, kind, attributes, parent, links);
   }
@@ -131,13 +173,13 @@ export class Tracing {
   private async within<Result>(
     span: Span,
     work: () => Result,
-    expected?: typeof StreamNotFound,
+    expected?: Sender["expected"],
   ): Promise<Awaited<Result>> {
     const { trace, context } = this.api;
     try {
       return await context.with(trace.setSpan(context.active(), span), work);
     } catch (error) {
-      if (expected && error instanceof expected) throw error;
+      if (expected?.(error)) throw error;
       const type = error instanceof AnnalError ? error.code : (error as object)?.constructor?.name;
       span.setAttributes({ "error.type": type || "_OTHER" });
       span.setStatus({ code: STATUS_ERROR });
@@ -171,28 +213,42 @@ export class Tracing {
     return this.within(this.startCall(operation, categoryOf(stream)), work);
   }
 
-  read(method: string, request: Params, send: () => Promise<Answer>): Promise<Answer> {
+  read(method: string, request: Params, send: (observe?: Observer) => Promise<Answer>): Promise<Answer> {
     if (!EVENT_READS.includes(method)) return send();
-    const expected = method === "read_event" ? undefined : StreamNotFound; // the caller gets an empty result
-    return this.within(this.startCall(method, categoryOf(request.stream)), send, expected);
+    // The caller gets an empty result for a missing stream.
+    const expected = (error: unknown) => method !== "read_event" && error instanceof StreamNotFound;
+    const span = this.startCall(method, categoryOf(request.stream));
+    return this.within(span, () => send(observerOf(span)), expected);
+  }
+
+  wait(consumer: string, position: number, wait: (observe: Observer) => Promise<number>): Promise<number> {
+    const span = this.startCall("checkpoint_wait", undefined, undefined, [], consumer);
+    span.setAttributes({ "annal.position": position });
+    return this.within(span, () => wait(observerOf(span)));
   }
 
   /** Sends an append. The outputs of several handlers each stay in their own trace. */
-  append(request: Params, send: (request: Params) => Promise<Answer>): Promise<Answer> {
+  append(
+    request: Params,
+    send: (request: Params, observe: Observer) => Promise<Answer>,
+    { consumer, expected }: Sender,
+  ): Promise<Answer> {
     const writes = request.writes as Write[] | undefined;
     const origins = [...new Set(writes?.flatMap((write) => this.origins.get(write) ?? []))];
     const categories = [...new Set(writes?.map(({ stream, events }) => categoryOf(stream, events[0]?.tags)))];
     const [category, isShared] = [categories.length === 1 ? categories[0] : undefined, origins.length > 1];
-    const span = this.startCall("append", category, isShared ? NO_SPAN : origins[0], isShared ? origins : []);
-    return this.within(span, async () => {
+    const span = this.startCall("append", category, isShared ? NO_SPAN : origins[0], isShared ? origins : [], consumer);
+    const observe = observerOf(span);
+    const work = async () => {
       const stamped = writes?.map((one) => withContext(one, (isShared && this.origins.get(one)) || span.spanContext()));
-      const response = await send({ ...request, writes: stamped }).catch((error) => {
+      const response = await send({ ...request, writes: stamped }, observe).catch((error) => {
         if (!(error instanceof TooLarge) || error.outcomeUnknown) throw error;
-        return send(request); // it may fit without the context
+        return send(request, observe); // it may fit without the context
       });
       span.setAttributes({ "annal.position": response.position, "annal.duplicate": response.duplicate });
       return response;
-    });
+    };
+    return this.within(span, work, expected);
   }
 
   /** Runs a function that calls a consumer's handler and encodes its output. */

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from itertools import repeat
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Callable
 
 from .. import _errors as errors
 from .._events import Event, mark_erased
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events
 TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
+
+Observer = Callable[[Call], None]  # is told of a call that has ended
 
 
 class Calls:
@@ -48,6 +51,7 @@ class Calls:
         in_session: bool = False,
         needs: str = "",
         store: str = "",
+        observe: Observer | None = None,
     ) -> Any:
         sent = {name: value for name, value in params.items() if value is not None}
         seconds, _ = self._left(timeout)
@@ -63,7 +67,11 @@ class Calls:
             needs=needs,
             store=store,
         )
-        return await self._io.call(call)
+        try:
+            return await self._io.call(call)
+        finally:
+            if observe is not None:
+                observe(call)
 
     async def _read(
         self, method: str, params: dict[str, Any], consistency: Consistency | None, timeout: float | None
@@ -72,11 +80,11 @@ class Calls:
         if method in MARKED:  # nodes without erasure ignore the parameter
             params = {**params, "marks": True}
         if consistency is None:
-            call = self._call(method, params, timeout, in_session=True, needs=needs)
+            send = partial(self._call, method, params, timeout, in_session=True, needs=needs)
         else:
             asked = consistency if isinstance(consistency, str) else {"at_least": consistency}
-            call = self._call(method, {**params, "consistency": asked}, timeout, needs=needs)
-        return await (self._tracing.read(method, params, call) if self._tracing else call)
+            send = partial(self._call, method, {**params, "consistency": asked}, timeout, needs=needs)
+        return await (self._tracing.read(method, params, send) if self._tracing else send())
 
     def _events(self, page: dict[str, Any]) -> list[Event]:
         upcast = self._machine.upcast

@@ -371,7 +371,7 @@ class Machine:
             self.write(node.link, self.writer.pack((NOTIFICATION, "progress", ())))
         self.write(node.link, request)
         node.expect_response()
-        call.msgid, call.node = self._msgid, node
+        call.msgid, call.node, call.address = self._msgid, node, node.address
         call.attempts += 1
         node.in_flight[call.msgid] = call
 

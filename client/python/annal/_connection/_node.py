@@ -34,6 +34,7 @@ class Call:
     """One request until its end: `done`, then `result` or `error`."""
 
     __slots__ = (
+        "address",
         "arguments",
         "attempts",
         "deadline",
@@ -84,6 +85,7 @@ class Call:
         self.needs = needs  # a feature of the node
         self.store = store  # the ID of the cluster that its positions belong to
         self.node: Node | None = None
+        self.address = ""  # of the node that got the last attempt
         self.msgid = 0
         self.attempts = 0
         self.due = 0.0

@@ -355,9 +355,16 @@ class Group(Consumer):
         writes = writes_of(outputs)
         timeout = AppendTimeout(self.io.machine.address.timeout, writes)
 
+        def is_expected(error: Exception) -> bool:
+            if isinstance(error, errors.Refused) and len(outputs) > 1:  # they are tried again in smaller appends
+                return True
+            return isinstance(error, errors.LeaseLost) or any(self._is_obsolete(one, error) for one in outputs)
+
         async def write() -> None:
             try:
-                await self.store._write(writes, checks, outputs[0].condition, None, timeout.seconds, "", ack)
+                await self.store._write(
+                    writes, checks, outputs[0].condition, None, timeout.seconds, "", ack, is_expected
+                )
             except errors.Unavailable as error:
                 timeout.note_failure(error)
                 raise

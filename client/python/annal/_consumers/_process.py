@@ -133,10 +133,20 @@ class Process(SingleConsumer):
     async def _append(self, outputs: Sequence[Handled]) -> None:
         writes, position = writes_of(outputs), outputs[-1].cause.position
         timeout = AppendTimeout(self.io.machine.address.timeout, writes)
+
+        def is_expected(error: Exception) -> bool:
+            if len(outputs) > 1:  # they are tried again in smaller appends
+                return isinstance(error, errors.Refused)
+            return isinstance(error, errors.CheckpointConflict) or (
+                isinstance(error, errors.EventIdConflict) and not outputs[0].has_own_ids
+            )
+
         while writes:
             checkpoint = Checkpoint(self.name, position, self.epoch, self.stored)
             try:
-                appended = await self.store._write(writes, (), None, checkpoint, timeout.seconds, self.cluster_id, None)
+                appended = await self.store._write(
+                    writes, (), None, checkpoint, timeout.seconds, self.cluster_id, None, is_expected
+                )
             except errors.Unavailable as error:
                 if self.stopping:
                     return  # the next start finds out whether it was stored

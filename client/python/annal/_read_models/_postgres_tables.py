@@ -104,7 +104,8 @@ class _Postgres(Tables):
             raise TypeError(f"read model '{self.name}' has no database; call super().__init__(url)")
 
     def _recording(self, base: Any) -> type:
-        """Return a cursor class that keeps the last statement and its rows of values, which psycopg's errors lack."""
+        """Return a cursor class that keeps the last statement and its rows of values, which psycopg's errors lack.
+        `base` is the connection's own class, which instrumentation may have replaced."""
 
         def execute(cursor: Any, query: Any, params: Any = None, **options: Any) -> Any:
             self.last_statement = query, [params]
@@ -297,7 +298,7 @@ class PostgresTables(_Postgres):
         self._check_pause()
         if self.connection is None or self.connection.closed:
             self.connection = self._psycopg.connect(self.url, **self._options())
-            self.connection.cursor_factory = self._recording(self._psycopg.Cursor)
+            self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
         try:
             if not self._is_set_up:
@@ -333,7 +334,7 @@ class AsyncPostgresTables(_Postgres):
         self._check_pause()
         if self.connection is None or self.connection.closed:
             self.connection = await self._psycopg.AsyncConnection.connect(self.url, **self._options())
-            self.connection.cursor_factory = self._recording(self._psycopg.AsyncCursor)
+            self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
         try:
             if not self._is_set_up:

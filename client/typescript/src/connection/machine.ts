@@ -360,6 +360,7 @@ export class Machine {
     node.expectResponse();
     call.msgid = this.msgid;
     call.node = node;
+    call.address = node.address;
     call.attempts += 1;
     node.inFlight.set(call.msgid, call);
   }

@@ -46,7 +46,11 @@ export interface CallOptions {
   needs?: string | undefined;
   /** The cluster ID that the request is meant for. It fails with OtherStore instead of reaching another store. */
   store?: string | undefined;
+  /** Is told of the call once it has ended. */
+  observe?: Observer | undefined;
 }
+
+export type Observer = (call: Call) => void;
 
 /** One request until its end: `done`, then `result` or `error`. */
 export class Call {
@@ -58,6 +62,7 @@ export class Call {
   readonly needs: string | undefined;
   readonly store: string | undefined;
   node: Node | null = null;
+  address = ""; // of the node that got the last attempt
   msgid = 0;
   attempts = 0;
   due = 0;

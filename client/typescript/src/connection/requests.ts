@@ -6,7 +6,7 @@ import type { RawEvent, StoredEvent } from "../events.js";
 import { checkEncodable, wholeNumber } from "../options.js";
 import type { Tracing } from "../tracing.js";
 import type { Machine } from "./machine.js";
-import { Call, type CallOptions } from "./node.js";
+import { Call, type CallOptions, type Observer } from "./node.js";
 import { Sockets } from "./sockets.js";
 
 export const TIMEOUT_MS_MAX = 3_600_000; // the nodes' limit
@@ -74,12 +74,14 @@ export class Requests {
       if (error instanceof AnnalError) await this.machine.reader.settle(error.events);
       if (error instanceof Error && error !== signal?.reason) Error.captureStackTrace(error); // the caller's stack
       throw error;
+    } finally {
+      how.observe?.(call);
     }
   }
 
   /** Sends a read, with session consistency unless the options ask for another. */
   query(method: string, params: Params, options: Options & { consistency?: Consistency | undefined }): Promise<Answer> {
-    const send = () => this.sendQuery(method, params, options);
+    const send = (observe?: Observer) => this.sendQuery(method, params, options, observe);
     return this.tracing?.read(method, params, send) ?? send();
   }
 
@@ -87,13 +89,15 @@ export class Requests {
     method: string,
     params: Params,
     options: Options & { consistency?: Consistency | undefined },
+    observe: Observer | undefined,
   ): Promise<Answer> {
     const { consistency } = options;
     const needs = params.marks || params.erased ? "erase" : params.deleted ? "life" : undefined;
     const marks = FLAGGING.includes(method);
-    if (consistency === undefined) return this.send(method, params, options, { inSession: true, needs, marks });
+    if (consistency === undefined)
+      return this.send(method, params, options, { inSession: true, needs, marks, observe });
     const asked = typeof consistency === "string" ? consistency : { at_least: wholeNumber(consistency, "consistency") };
-    return this.send(method, { ...params, consistency: asked }, options, { needs, marks });
+    return this.send(method, { ...params, consistency: asked }, options, { needs, marks, observe });
   }
 
   /** Returns the events of a page. */

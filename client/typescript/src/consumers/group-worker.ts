@@ -21,6 +21,7 @@ import {
   InvalidArgument,
   LeaseLost,
   NotFound,
+  Refused,
   Timeout,
   Unauthenticated,
   Unavailable,
@@ -370,10 +371,15 @@ export class GroupWorker extends Runner {
     const [first, encoded] = [outputs[0], join(outputs)];
     if (!first) return;
     if (encoded.writes.length === 0) return lease.ack(outputs.length);
+    const expected = (error: unknown) =>
+      error instanceof LeaseLost ||
+      (error instanceof Refused && outputs.length > 1) || // they are tried again in smaller appends
+      outputs.some((output) => this.isObsolete(output, error));
+    const sender = { consumer: this.name, expected };
     try {
       await lease.ackWith(outputs.length, (positions) => {
         const options = { condition: first.condition, ack: { group: this.name, lease: lease.name, positions } };
-        const send = (timeoutMs: number) => this.client.appender.send(encoded, { ...options, timeoutMs });
+        const send = (timeoutMs: number) => this.client.appender.send(encoded, { ...options, timeoutMs }, sender);
         return this.persist(withUploadTime(this.requests, encoded, send));
       });
     } catch (error) {

@@ -12,7 +12,7 @@
 import { inspect } from "node:util";
 import { eventList } from "../append.js";
 import type { Client } from "../client.js";
-import { AccessDenied, CheckpointConflict, OtherStore, Unauthenticated, Unavailable } from "../errors.js";
+import { AccessDenied, CheckpointConflict, OtherStore, Refused, Unauthenticated, Unavailable } from "../errors.js";
 import type { Batch, Made, NewCheckpoint, StoredEvent } from "../events.js";
 import type { Query } from "../query.js";
 import { Consumer, type ConsumerOptions } from "./consumer.js";
@@ -188,8 +188,13 @@ export class Process extends Consumer {
   private async append(outputs: readonly Finished[]): Promise<void> {
     const encoded = join(outputs);
     const { position } = (outputs.at(-1) as Finished).cause;
+    const expected = (error: unknown) =>
+      outputs.length > 1 // they are tried again in smaller appends
+        ? error instanceof Refused
+        : error instanceof CheckpointConflict || wasHandledBefore(error, outputs);
     const write = async (checkpoint: NewCheckpoint) => {
-      const send = (timeoutMs: number) => this.client.appender.send(encoded, { checkpoint, timeoutMs }, this.store);
+      const sender = { store: this.store, consumer: this.name, expected };
+      const send = (timeoutMs: number) => this.client.appender.send(encoded, { checkpoint, timeoutMs }, sender);
       const appended = await this.persist(withUploadTime(this.requests, encoded, send));
       // A duplicate does not store its checkpoint.
       const stored = appended.checkpoint?.position ?? (appended.duplicate ? this.stored : position);

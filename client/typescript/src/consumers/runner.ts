@@ -198,7 +198,7 @@ export class Consumers {
     const failures = [...errors.values()];
     errors.clear(); // nothing is restarted from now on
     signal?.removeEventListener("abort", stop);
-    ended();
+    await ended();
     if (failures.length > 0) throw failures[0];
   }
 

@@ -43,7 +43,7 @@ export class TimerScheduler extends Consumer {
   }
 
   private get timers(): Timers {
-    return new Timers(this.client.appender, this.store, (step) => this.attempt(step));
+    return new Timers(this.client.appender, this.store, (step) => this.attempt(step), this.name);
   }
 
   /** Repeats a request while the cluster is unavailable. Throws Interrupted after stop() or a lost claim. */
