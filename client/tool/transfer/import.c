@@ -18,6 +18,10 @@
 #define FIRST_PAUSE_MS          1000
 #define PAUSE_MS                20
 
+#define OTHER_CAUSES                                                                               \
+	"the store had later events, erasures or audit entries, or the file has future "           \
+	"timestamps, skips versions or counts them from 0"
+
 static void take_map(struct argp_state *state, struct arguments *arguments, char *text)
 {
 	struct error error;
@@ -165,14 +169,28 @@ static void store_file(struct import *import)
 		import_fail(import, error.message);
 }
 
+static void warn_of_order(const struct import *import, bool has_more)
+{
+	tool_complain("import: warning: %s is not sorted by time, so %s%" PRIu64
+		      " event(s) cannot keep their timestamps (first at line %" PRIu64
+		      "). To keep them, sort the file by \"created\", for example with ORDER BY "
+		      "created, version, and import it into an empty store",
+		      import->source.name, has_more ? "at least " : "", import->check.unsorted,
+		      import->check.first_unsorted_line);
+}
+
 static void import_parts(struct import *import)
 {
 	for (bool has_more = true; has_more && !import->stop; import->check.part++) {
+		const bool was_sorted = import->check.unsorted == 0;
+
 		has_more = check_part(import);
 		while (!import->stop && import_ahead_ns(import, import->check.latest_ns) > 0)
 			import_poll(import, 1);
 		if (import->stop)
 			return;
+		if (was_sorted && import->check.unsorted > 0)
+			warn_of_order(import, has_more);
 		if (import->check.part == 0) {
 			import->longest_gap_ns = 0;
 			import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
@@ -241,6 +259,17 @@ static void free_import(struct import *import)
 	memory_free(import);
 }
 
+static const char *cause_of_adjustments(const struct import *import)
+{
+	if (!import->fields.keeps_times)
+		return "this cluster cannot preserve them; --keep created,version saves the "
+		       "original values in the metadata";
+	if (import->adjusted <= import->check.unsorted)
+		return "the file is not sorted by time";
+	return import->check.unsorted > 0 ? "the file is not sorted by time, and also " OTHER_CAUSES
+					  : OTHER_CAUSES;
+}
+
 /* Reports what the numbers of the summary do not show. */
 static void tell_notes(const struct import *import)
 {
@@ -285,13 +314,7 @@ static void tell_notes(const struct import *import)
 	if (import->adjusted > 0)
 		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64
 			      " events was not preserved, because %s",
-			      import->adjusted,
-			      import->fields.keeps_times
-				      ? "the store had later events, erasures or audit entries, "
-					"or the file has future timestamps, skips versions or "
-					"counts them from 0"
-				      : "this cluster cannot preserve them; --keep created,version "
-					"saves the original values in the metadata");
+			      import->adjusted, cause_of_adjustments(import));
 	if (import->outcome == TOOL_INTERRUPTED && import->lines[IMPORT_STORING] == 0)
 		tool_complain("import: interrupted; nothing was stored");
 	else if (import->outcome == TOOL_INTERRUPTED)

@@ -395,6 +395,21 @@ void import_check_flush(struct import *import)
 	}
 }
 
+/* A timestamp of 0 stands for an unknown time, which no order can preserve. */
+static void check_time_order(struct import *import, const struct batch_event *event)
+{
+	struct import_check *check = &import->check;
+	const struct tool_line *line = &event->line;
+
+	if (!import->fields.keeps_times || line->is_document || !line->has_created ||
+	    line->created_ns == 0)
+		return;
+	if (line->created_ns >= check->newest_ns)
+		check->newest_ns = line->created_ns;
+	else if (check->unsorted++ == 0)
+		check->first_unsorted_line = event->number;
+}
+
 void import_check_line(struct import *import, struct span text, uint64_t number)
 {
 	struct batch *batch = import->filling;
@@ -403,6 +418,8 @@ void import_check_line(struct import *import, struct span text, uint64_t number)
 
 	if (event != NULL && check_limits(import, &event->line, &error) != 0)
 		event = NULL;
+	if (event != NULL)
+		check_time_order(import, event);
 	/* The node checks the order of metadata documents. */
 	batch->count += event != NULL && !event->line.is_document;
 	if (batch_is_full(batch) || (event == NULL && !import->arguments->skip_bad))

@@ -98,6 +98,9 @@ struct import_check {
 	bool found_without_id; /* an event without an ID was already stored */
 	int64_t latest_ns;   /* the highest timestamp that must have passed before storing begins */
 	int64_t progress_ms; /* when progress is shown next */
+	/* Events that are older than one before them, and so cannot keep their timestamps. */
+	uint64_t unsorted, first_unsorted_line;
+	int64_t newest_ns;
 };
 
 struct import {

@@ -274,6 +274,30 @@ class FailoverTest(test_tool.Tool, OwnCase):
         self.assertEqual([event["data"] for event in self.good("export").lines()], list(range(2000)))
 
 
+class TimeOrderTest(ImportCase):
+    nodes = 1
+
+    def test_a_file_that_is_not_sorted_by_time_is_accepted_with_a_warning(self):
+        events = [
+            {"stream": f"Case-{case}", "type": "Step", "created": f"2024-0{month}-0{case}T08:00:00Z", "data": {}}
+            for case in (1, 2, 3)
+            for month in (1, 5, 9)
+        ]
+
+        def import_into_empty_store(lines):
+            cluster = Cluster(1)
+            self.addCleanup(cluster.close)
+            cluster.start()
+            result = self.good("import", self.file(lines_of(*lines)), "--url", cluster.url())
+            self.assertEqual(result.json()["new"], 9)
+            return result.err
+
+        warning, note = import_into_empty_store(events).splitlines()
+        self.assertRegex(warning, r"not sorted by time, so 4 event.*first at line 4\).*ORDER BY created")
+        self.assertRegex(note, r"of 4 events was not preserved, because the file is not sorted by time$")
+        self.assertEqual(import_into_empty_store(sorted(events, key=lambda event: event["created"])), "")
+
+
 class RoundTripTest(ImportCase):
     """Exports random histories, imports them into another store, and compares both stores."""
 
