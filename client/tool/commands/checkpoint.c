@@ -150,6 +150,21 @@ static bool adopt_epoch(struct tool *tool, struct annal_checkpoint *checkpoint)
 	return code == ANNAL_OK || code == ANNAL_NOT_FOUND;
 }
 
+static enum tool_exit run_put(struct tool *tool, const struct arguments *arguments)
+{
+	if (annal_checkpoint_put(tool->client, &arguments->checkpoint,
+				 arguments->has_if_position ? &arguments->if_position : NULL) ==
+	    ANNAL_OK)
+		return tool_print_done(tool, "put");
+	const struct annal_error *error = annal_client_error(tool->client);
+	const enum tool_exit outcome = tool_failed(tool->client, "checkpoint");
+
+	if (error->code == ANNAL_CHECKPOINT_CONFLICT && error->epoch > 0 &&
+	    arguments->checkpoint.epoch == 0)
+		tool_complain("  to move a consumer that holds or has held a claim, add --force");
+	return outcome;
+}
+
 static enum tool_exit run(struct tool *tool)
 {
 	struct arguments *arguments = tool->arguments;
@@ -166,12 +181,10 @@ static enum tool_exit run(struct tool *tool)
 		return run_advance_or_wait(tool, arguments->advance, &arguments->checkpoint);
 	if (tool_verb_is(tool, "claim"))
 		return run_claim(tool, arguments);
+	if (tool_verb_is(tool, "put"))
+		return run_put(tool, arguments);
 	if (tool_verb_is(tool, "release"))
 		code = annal_release(tool->client, consumer, tool->words[2]);
-	else if (tool_verb_is(tool, "put"))
-		code = annal_checkpoint_put(tool->client, &arguments->checkpoint,
-					    arguments->has_if_position ? &arguments->if_position
-								       : NULL);
 	else
 		code = annal_checkpoint_delete(tool->client, consumer);
 	return code == ANNAL_OK ? tool_print_done(tool, tool->verb->name)

@@ -487,6 +487,7 @@ class ConsumerTest(ToolCase):
         arguments = ["checkpoint", "put", first, 30]
         self.bad(REFUSED, ["CHECKPOINT_CONFLICT", "20"], *arguments, "--if-position", 10, "--epoch", 5)
         self.bad(REFUSED, ["CHECKPOINT_CONFLICT", "epoch 5"], *arguments, "--epoch", 4)
+        self.bad(REFUSED, ["CHECKPOINT_CONFLICT", "--force"], *arguments)
         self.good("checkpoint", "put", second, 2**64 - 1, "--epoch", 2**64 - 1)
         self.assertEqual(self.good("checkpoint", "get", second).json()["epoch"], str(2**64 - 1))
         self.good("checkpoint", "delete", second)
