@@ -274,7 +274,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory compat UPGRADE_FROM=all TESTS='test_upgrade rollback long_upgrade long_clients long_masks test_interface'
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
-	@$(MAKE) --no-print-directory check-bundlers check-template-strings
+	@$(MAKE) --no-print-directory check-bundlers check-template-strings check-tracing-guide
 	@$(MAKE) --no-print-directory check-laptop
 	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-windows
 	@$(MAKE) --no-print-directory check-read-models WITH_RELEASES=yes
