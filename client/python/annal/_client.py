@@ -18,10 +18,10 @@ from uuid import UUID
 
 from . import _decisions
 from . import _errors as errors
+from ._checkpoint_wait import wait_for_consumer
 from ._codecs import EventTypes, Upcast, to_bytes
 from ._connection import _address
 from ._connection._asyncio import AsyncioIo
-from ._connection._calls import Observer
 from ._connection._io import Io
 from ._connection._machine import Machine
 from ._connection._session import READS
@@ -714,47 +714,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         """Wait until a consumer's checkpoint reaches a position, so that its read model includes that event. Returns
         the checkpoint's position, or raises Timeout. If this client has registered the read model, the model's own
         database must include the event too."""
-        wait = partial(self._wait_for_consumer, consumer, position, timeout)
+        wait = partial(wait_for_consumer, self, consumer, position, timeout)
         return await (self._tracing.wait(consumer, position, wait) if self._tracing else wait())
-
-    async def _wait_for_consumer(
-        self, consumer: str, position: int, timeout: float | None, observe: Observer | None = None
-    ) -> int:
-        _, deadline = self._left(timeout)
-        model = self._consumers.get(consumer)
-        try:
-            reached = await self._wait_for_checkpoint(consumer, position, timeout, observe)
-        except errors.Timeout:
-            if model is None or model.error is None:
-                raise
-            problem = f"{model} did not reach position {position} in time, and has stopped in this client"
-            raise errors.Timeout(f"{problem}: {model.error!r}") from model.error
-        if isinstance(model, Projection):
-            await model.wait_for_bookmark(min(position, reached), deadline)
-        return reached
-
-    async def _wait_for_checkpoint(
-        self, consumer: str, position: int, timeout: float | None, observe: Observer | None
-    ) -> int:
-        """Nodes without the `checkpoint_wait` feature are polled."""
-        seconds, deadline = self._left(timeout)
-        request = {"consumer": consumer, "position": position}
-        try:
-            answer = await self._call("checkpoint_wait", request, timeout, needs="checkpoint_wait", observe=observe)
-            return int(answer["position"])
-        except errors.Unsupported:
-            pass
-        while True:
-            stored = await self.checkpoint_get(consumer, timeout=max(deadline - self._io.now(), 0.001))
-            if stored is not None and stored.position >= position:
-                return stored.position
-            if self._io.now() >= deadline:
-                at = stored.position if stored else 0
-                raise errors.Timeout(
-                    f"consumer '{consumer}' did not reach position {position} within {seconds:g} s"
-                    f" (current position: {at})"
-                )
-            await self._io.sleep(0.02)
 
     async def checkpoint_delete(self, consumer: str, *, timeout: float | None = None) -> None:
         """Delete a consumer's checkpoint. Raises NotFound if it has none."""
