@@ -146,6 +146,18 @@ static bool concerns_life(const struct notifier *notifier, const uint8_t *record
 	       live_queries_may_cover(&notifier->live_queries, stream);
 }
 
+/* Records do not say where an append ends, but all of its records have the same timestamp. */
+static void note_continuation(struct feed *feed, const uint8_t *record)
+{
+	if (feed->count == 0)
+		return;
+	struct feed_entry *entry = &feed->entries[feed->count - 1];
+	const uint8_t *before = feed->records.data + entry->offset;
+
+	if (record_position(before) + 1 == record_position(record))
+		entry->is_continued = record_created(before) == record_created(record);
+}
+
 void feed_visit(void *arg, struct span record)
 {
 	struct notifier *notifier = arg;
@@ -155,8 +167,10 @@ void feed_visit(void *arg, struct span record)
 	bool wanted =
 		!TAILQ_EMPTY(&notifier->live) && (notifier->live_system_count > 0 || is_event);
 
-	if (is_event || checkpoint_is_work(record.data))
+	if (is_event || checkpoint_is_work(record.data)) {
 		notifier->last_work = record_position(record.data);
+		note_continuation(&notifier->feed, record.data);
+	}
 	if (live_stream == NULL && !concerns && !wanted && !concerns_life(notifier, record.data))
 		return;
 	struct feed_entry *entry = feed_add(&notifier->feed, record);

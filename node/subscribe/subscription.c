@@ -282,7 +282,7 @@ static uint32_t events_limit(const struct subscription *subscription)
 /* Sends one notification from the place `at` on. Returns the next place with an entry that is wanted. */
 static uint32_t send_batch(struct subscription *subscription, uint32_t at)
 {
-	const struct feed *feed = &subscription->notifier->feed;
+	struct feed *feed = &subscription->notifier->feed;
 	struct buffer *message = &subscription->notifier->message;
 	uint32_t count = 0, limit = events_limit(subscription);
 	const uint8_t *last = NULL;
@@ -308,6 +308,7 @@ static uint32_t send_batch(struct subscription *subscription, uint32_t at)
 			break;
 		last = feed->records.data + entry->offset;
 		buffer_append(message, last, entry->size);
+		feed->ends_inside_append = entry->is_continued;
 		count++;
 		at = next_wanted(subscription, place_after(subscription, at));
 	}
@@ -349,8 +350,13 @@ void subscription_feed(struct subscription *subscription)
 	ASSERT(subscription->state == SUBSCRIPTION_LIVE);
 	if (subscription->position < notifier->seen)
 		subscription->position = notifier->seen;
+	notifier->feed.ends_inside_append = false;
 	enum subscription_state next = send_feed(subscription);
 	if (next == SUBSCRIPTION_LIVE) {
+		/* The writer may be waiting for this consumer to reach the end of its append. */
+		if (notifier->feed.ends_inside_append && subscription->live_stream == NULL &&
+		    subscription->position > subscription->last_reported)
+			notify_place(subscription, "checkpoint");
 		notify_checkpoint_if_due(subscription);
 		return;
 	}

@@ -87,6 +87,7 @@ struct feed_entry {
 	uint64_t kept_from; /* see count_limit_find */
 	uint32_t size;
 	bool system;
+	bool is_continued;               /* the next record may belong to the same append */
 	bool concerns;                   /* a live query may match it */
 	struct live_stream *live_stream; /* NULL: no live subscription follows its stream */
 };
@@ -106,6 +107,7 @@ struct feed {
 	struct subscribers *touched;
 	uint64_t last; /* everything that is wanted up to this position is in the feed */
 	bool busy;
+	bool ends_inside_append; /* the last event sent to the subscription at hand is_continued */
 };
 
 struct feed_page;

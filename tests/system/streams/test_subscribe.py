@@ -42,6 +42,29 @@ class SubscribeTest(SharedCase):
                 self.assertEqual(self.ids(events), self.sent_ids(sent))
                 self.assertEqual(events[-1][POSITION], answer["position"])
 
+    def test_the_end_of_an_append_is_reported_with_its_matching_events(self):
+        client, other = self.connect(), self.new_stream("Other")
+        matching, idle = (client.subscribe(query=[{"streams": [one]}], after="end") for one in (self.stream, "Idle-1"))
+        matching.until_caught_up()
+        _, start = idle.until_caught_up()
+
+        def append(*streams):
+            writes = [{"stream": one, "events": [event()]} for one in streams]
+            return client.call("append", {"writes": writes})["position"]
+
+        # The periodic checkpoints alone would not follow each of these appends.
+        ends = [*(append(self.stream, other) for _ in range(20)), append(other, self.stream)]
+        told = []
+        while not told or told[-1][1] < ends[-1]:
+            method, params = matching.next()
+            told.append((method, params[-1]))
+        expected = [one for end in ends[:-1] for one in (("events", end - 1), ("checkpoint", end))]
+        self.assertEqual(told[:-1], expected)
+        checkpoints = 0
+        while start < ends[-1]:
+            checkpoints, start = checkpoints + 1, idle.next()[1][-1]
+        self.assertLess(checkpoints, len(ends))
+
     def test_falling_behind_after_an_undelete(self):
         client, stream = self.connect(self.cluster.leader()), {"stream": self.stream, "timeout_ms": 60_000}
         subscription = client.subscribe(stream=self.stream, window=1)
