@@ -10,9 +10,11 @@
 #include "node/core/core.h"
 #include "node/leader/route.h"
 #include "node/net/session.h"
+#include "node/read/read_queue.h"
 #include "node/request/methods.h"
 #include "node/request/misspelled.h"
 #include "node/request/needs_level.h"
+#include "node/subscribe/notify.h"
 
 #define UNREACHABLE_ELECTIONS                                                                      \
 	3 /* election timeouts without a word: the member is told to be unreachable */
@@ -175,6 +177,21 @@ void method_hello(struct request *request)
 		answer_hello(request);
 }
 
+/* Writes the head, and for a node that is joining two more pairs, which the leader compares with its own (join_check.h). */
+static void write_head(struct buffer *into, const struct node *node, bool is_joining)
+{
+	struct store_status store;
+
+	if (!is_joining) {
+		mp_put_u64(into, "head", store_head(node->store));
+		return;
+	}
+	store_get_status(node->store, &store);
+	mp_put_u64(into, "head", store.head);
+	mp_put_u64(into, "hash", store.hash);
+	mp_put_u64(into, "applied_index", store.applied_index);
+}
+
 void method_ping(struct request *request)
 {
 	struct node *node = request->node;
@@ -192,17 +209,18 @@ void method_ping(struct request *request)
 	struct cluster_time now = cluster_clock_now(&node->clock);
 	bool has_time = now.is_confirmed && node->clock.count > 0;
 	enum stall stall = stall_for(request);
+	bool is_joining = status->joining && session_serves_node(request->session);
 	struct apply_load load = {0};
 
 	if (session_serves_node(request->session))
 		replica_get_load(node->replica, &load);
 	mp_write_map(&result, 7u + (load.pace > 0) + status->disk_full + is_corrupt + has_time +
 				      (stall != STALL_NONE) + is_spare(node, status) +
-				      (echo.size > 0));
+				      (echo.size > 0) + 2u * is_joining);
 	mp_put_i64(&result, "time", cluster_clock_own_ns());
 	if (has_time)
 		mp_put_i64(&result, "cluster_time", now.ns);
-	mp_put_u64(&result, "head", store_head(node->store));
+	write_head(&result, node, is_joining);
 	mp_put_u64(&result, "last_event", store_last_event(node->store));
 	mp_put_string(&result, "role", replica_role_name(status->role));
 	write_leader(&result, status);
@@ -263,19 +281,28 @@ static void write_own_metrics(struct buffer *into, const struct node *node,
 			      const struct replica_status *status)
 {
 	struct backup_status backup;
+	struct read_queue_status reads;
+	struct notifier_status notifier;
 
+	read_queue_get_status(node->read_queue, &reads);
+	notifier_get_status(node->notifier, &notifier);
 	backup_service_get_status(node->backup, &backup);
 	mp_put_string(into, "version", version_text());
 	mp_put_u64(into, "disk_free_bytes", status->disk_free_bytes);
 	mp_put_u64(into, "disk_size_bytes", status->disk_size_bytes);
 	mp_put_u64(into, "last_backup_ms", (uint64_t)(backup.last_ns / 1000000));
+	mp_put_u64(into, "append_events", node->counters->append_events);
+	mp_put_u64(into, "read_events", reads.events);
+	mp_put_u64(into, "subscription_events", notifier.events);
 }
 
 /* Writes nil for whatever the member has not reported. The first release reports only its version. */
 static void write_polled_metrics(struct buffer *into, const struct member_results *polled,
 				 uint64_t id)
 {
-	static const char *const names[] = {"disk_free_bytes", "disk_size_bytes", "last_backup_ms"};
+	static const char *const names[] = {"disk_free_bytes", "disk_size_bytes",
+					    "last_backup_ms",  "append_events",
+					    "read_events",     "subscription_events"};
 	static const struct member_result none;
 	const struct member_result *member = &none;
 	char version[64] = "";
@@ -322,11 +349,11 @@ static void write_member(struct buffer *into, const struct node *node,
 	uint64_t match = self ? status->last_index : member->match_index;
 	uint64_t own = store_head(node->store), head = self ? own : member->head;
 	bool is_known = self || member->told;
-	uint64_t furthest = replica_furthest_head(status, own);
+	uint64_t furthest = stall_furthest_head(node, own);
 	const char *unreachable = unreachable_address(node, status, member);
 	enum stall stall = stall_of_member(node, member->id);
 
-	mp_write_map(into, (polled != NULL ? 14u : 10u) + (stall != STALL_NONE));
+	mp_write_map(into, (polled != NULL ? 17u : 10u) + (stall != STALL_NONE));
 	mp_put_u64(into, "id", member->id);
 	mp_put_string(into, "address", member->peer_address);
 	mp_put_string(into, "client_address", member->client_address);

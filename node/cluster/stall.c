@@ -9,6 +9,7 @@
 #include "node/subscribe/notify.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #define WARN_AGAIN_MS 60000
 
@@ -51,6 +52,50 @@ enum stall stall_parse(struct span name)
 	return STALL_NONE;
 }
 
+/* ---- the other members' heads ---- */
+
+/* Returns the highest head that counts; see stall_furthest_head(). */
+static uint64_t head_limit(struct node *node, uint64_t own)
+{
+	const struct replica_status *status = node_replica_status(node);
+	uint64_t highest = own, second = own, ahead_id = 0;
+	uint32_t voters = 0, witnesses = 0;
+	bool has_leader = false;
+
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		const struct member *member = &status->members[i];
+		uint64_t head = MAX(member->told ? member->head : 0,
+				    member_monitor_report(node->member_monitor, member->id)->head);
+
+		second = MAX(second, MIN(head, highest));
+		if (head > highest) {
+			highest = head;
+			ahead_id = member->id;
+		}
+	}
+	for (uint32_t i = 0; i < status->member_count; i++) {
+		const struct member *member = &status->members[i];
+		bool is_witness =
+			member->id != ahead_id &&
+			(member->id == node->settings.node_id ||
+			 member_monitor_report(node->member_monitor, member->id)->is_current);
+
+		voters += member->role == MEMBER_VOTER;
+		witnesses += member->role == MEMBER_VOTER && is_witness;
+		has_leader = has_leader || (is_witness && member->id == status->leader_id);
+	}
+	return has_leader && witnesses > voters / 2 ? second : highest;
+}
+
+uint64_t stall_furthest_head(const struct node *node, uint64_t own)
+{
+	struct stall_watch *watch = node->stall_watch;
+	const uint64_t furthest = replica_furthest_head(node_replica_status(watch->node), own);
+	const uint64_t limit = head_limit(watch->node, own);
+
+	return MIN(furthest, limit);
+}
+
 /* ---- the verdict ---- */
 
 static uint64_t limit_ms(const struct stall_watch *watch)
@@ -62,8 +107,8 @@ static uint64_t limit_ms(const struct stall_watch *watch)
  * Returns the position that this node should have. A copy of the store can take hours, so it only has to advance. So does a standby,
  * whose readers would otherwise move onto the link that it needs to catch up.
  */
-static uint64_t expected_head(const struct node *node, const struct replica_status *status,
-			      uint64_t head, bool is_standby)
+static uint64_t expected_head(struct node *node, const struct replica_status *status, uint64_t head,
+			      bool is_standby)
 {
 	uint64_t furthest = head;
 
@@ -78,6 +123,9 @@ static uint64_t expected_head(const struct node *node, const struct replica_stat
 		if (report->is_current && report->head > furthest)
 			furthest = report->head;
 	}
+	const uint64_t limit = head_limit(node, head);
+
+	furthest = MIN(furthest, limit);
 	if (status->state == REPLICA_PULLING ||
 	    ((status->joining || is_standby) && furthest > head))
 		return head + 1;

@@ -28,6 +28,11 @@ void stall_watch_tick(struct stall_watch *watch, uint64_t elapsed_ms, bool is_cu
 
 /* Returns the verdict. A stall begins only at a tick, but this call notices its end at once. */
 enum stall stall_of(const struct node *node);
+/*
+ * Returns the highest head that a member has reported, and at least `own`. It leaves out a single member that is ahead of the leader
+ * and of a majority of the voters: that member is either a moment ahead, or has another history.
+ */
+uint64_t stall_furthest_head(const struct node *node, uint64_t own);
 /* Returns whether this node follows a leader whose client address it has been unable to reach for some seconds. */
 bool stall_cannot_forward(const struct node *node);
 /*

@@ -96,7 +96,7 @@ static void check_applied(struct checks *checks, struct node *node,
 		add(checks, "applied", false, reason);
 		return;
 	}
-	uint64_t furthest = replica_furthest_head(status, store.head);
+	uint64_t furthest = stall_furthest_head(node, store.head);
 	int64_t behind_ms = (cluster_clock_ns(&node->clock) - store.created) / 1000000;
 
 	snprintf(reason, sizeof reason, "at position %" PRIu64 " of %" PRIu64, store.head,

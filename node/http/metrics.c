@@ -6,6 +6,7 @@
 #include "node/access/access.h"
 #include "node/access/token_expiry.h"
 #include "node/backup/backup.h"
+#include "node/cluster/stall.h"
 #include "node/core/core.h"
 #include "node/group/groups.h"
 #include "node/metrics/account_stats.h"
@@ -155,7 +156,7 @@ static void write_members(struct buffer *into, struct node *node)
 	      "How far this node lags behind the most advanced member; absent while it is cut off");
 	if (replica_knows_lag(status))
 		buffer_append_format(into, "annal_applied_lag_positions %" PRIu64 "\n",
-				     replica_furthest_head(status, own) - own);
+				     stall_furthest_head(node, own) - own);
 	begin(into, "annal_peer_last_contact_seconds", "gauge",
 	      "Time since the last message from a member; only on the leader");
 	for (uint32_t i = 0; i < status->member_count; i++) {

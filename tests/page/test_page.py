@@ -401,6 +401,34 @@ class EncryptedTest(SharedCase):
             run_calls(self.browser, folder, ANNAL_URL=self.cluster.url(), TOKEN=self.cluster.token())
         self.assertEqual(len(self.read(self.client, stream)["events"]), 4)
 
+    def test_accounts_are_listed_heaviest_first_and_only_for_operators(self):
+        tokens = {
+            name: self.client.call("token_make", {"token": name, "grants": [grant]})["token"]
+            for name, grant in (("a-light", "reader:*"), ("z-heavy", "reader:*"), ("watcher", "operator"))
+        }
+        self.browser = Browser(arguments=["--ignore-certificate-errors"])
+        self.addCleanup(self.browser.close)
+        self.browser.open(self.cluster.leader(), "#/accounts", "https")
+        self.log_in(tokens["a-light"])
+        self.browser.wait_for("the denial", lambda: "'operate'" in self.browser.text("[role=alert]"))
+        self.assertEqual(self.browser.all("tbody tr"), [])
+        self.browser.all(".leave")[0].click()
+        self.log_in(tokens["watcher"])
+        heavy = self.connect()
+        heavy.call("hello", {"client": HOSTILE, "token": tokens["z-heavy"]})
+
+        def is_first():
+            for _ in range(50):
+                heavy.call("count")
+            return "z-heavy" in self.browser.all("tbody .name")[0].text
+
+        self.browser.wait_for("the heavy account at the top", is_first)
+        self.assertIn("a-light", self.browser.text("tbody .name"))
+        self.assertIn("<img", self.browser.text("tbody .instance"))
+        self.assertEqual(self.browser.all("main img, main button, main input"), [])
+        self.assertEqual(self.browser.text("h1"), "Accounts on node 1")
+        self.assertEqual(self.browser.complaints(), [])
+
     def test_a_person_logs_in_with_a_password(self):
         user = f"ada{os.getpid()}"
         self.client.call("user_put", {"user": user, "password": "correct horse ", "grants": ["reader:*"]})
@@ -443,6 +471,24 @@ class LeaderKilledTest(OwnCase):
         browser.wait_for("its row", lambda: browser.all(button))[0].click()
         browser.wait_for("the new leader", lambda: other.address in browser.all("tr:has(.leader)")[0].text)
         self.assertIs(self.cluster.leader(), other)
+
+    def test_a_follower_charts_the_work_of_the_leader(self):
+        browser = Browser()
+        self.addCleanup(browser.close)
+        follower, client = self.cluster.followers()[0], self.connect(self.cluster.leader())
+        self.append(client, "Rate-1", 100)
+        browser.open(follower, "#/cluster")
+
+        def has_rates():
+            self.append(client, "Rate-2", 20)
+            self.read(client, "Rate-1")
+            appended, read, sent = (one.text for one in browser.all(".whole-cluster strong"))
+            return "0 /s" not in (appended, read) and sent == "0 /s"
+
+        browser.wait_for("the cluster's rates", has_rates)
+        browser.wait_for("the label", lambda: browser.text(".one-node h2") == f"Node {follower.number} only")
+        self.assertIn("Events read from this node 0 /s", browser.text(".one-node figcaption").replace("\n", " "))
+        self.assertEqual(browser.complaints(), [])
 
     def test_a_stalled_node_is_shown(self):
         browser = Browser()

@@ -55,6 +55,9 @@ export interface Member {
   disk_free_bytes?: number | null;
   disk_size_bytes?: number | null;
   last_backup_ms?: number | null; // 0: it has made none
+  append_events?: number | null; // this and the next two count since the member started
+  read_events?: number | null;
+  subscription_events?: number | null;
 }
 
 export interface ClusterStatus {

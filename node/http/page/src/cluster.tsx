@@ -1,11 +1,10 @@
-/** Members with what each says of itself, and figures of this node over the last minutes. */
+/** Shows the members, and the metrics of the cluster and of this node over the last minutes. */
 import { Component, h } from "preact";
-import { type ClusterStatus, call, figures, type Member } from "./api";
+import { type ClusterStatus, call, figures, type Hello, type Member } from "./api";
 import { Plot, type Point } from "./plot";
 import { bytes, count, duration, Plain } from "./text";
 
 const LOOK_MS = 2000;
-const REPORTS_MS = 10_000; // the node asks all others each time
 const LEADER_MS = 1000; // to wait for what the leader knows
 const KEPT = 150; // five minutes
 const SCARCE = 0.15; // of a disk: AnnalDiskLow tells it, too
@@ -15,9 +14,16 @@ interface Sample {
   figures: Record<string, number>;
 }
 
+/** What the members have reported about themselves at one time. */
+interface Round {
+  time: number;
+  members: Member[];
+}
+
 interface State {
+  node: number | null; // that serves the page
   status: ClusterStatus | null;
-  reports: Member[]; // what members said of themselves last
+  rounds: Round[];
   samples: Sample[];
   problem: string;
   refused: string; // why the last thing to do was not done
@@ -62,6 +68,18 @@ function growth(samples: Sample[], name: string, each?: string): Point[] {
     const grown = (of: string): number => (sample.figures[of] ?? 0) - (before.figures[of] ?? 0);
     const by = each === undefined ? (sample.time - before.time) / 1000 : grown(each);
     return { time: sample.time, value: by > 0 ? Math.max(0, grown(name)) / by : Number.NaN };
+  });
+}
+
+/** Adds up the members' rates. A member counts only if it has reported in both rounds, and has not restarted in between. */
+function clusterRate(rounds: Round[], name: "append_events" | "read_events" | "subscription_events"): Point[] {
+  return rounds.slice(1).map(({ time, members }, at) => {
+    const before = rounds[at] as Round;
+    const grown = members.map((member) => {
+      const [now, earlier] = [member[name], before.members.find(({ id }) => id === member.id)?.[name]];
+      return typeof now === "number" && typeof earlier === "number" ? Math.max(0, now - earlier) : 0;
+    });
+    return { time, value: (grown.reduce((sum, one) => sum + one, 0) * 1000) / (time - before.time) };
   });
 }
 
@@ -156,15 +174,19 @@ async function status(): Promise<ClusterStatus> {
 }
 
 export class Cluster extends Component<Record<string, never>, State> {
-  override state: State = { status: null, reports: [], samples: [], problem: "", refused: "" };
+  override state: State = { node: null, status: null, rounds: [], samples: [], problem: "", refused: "" };
   private timers: number[] = [];
 
   override componentDidMount(): void {
     this.look();
     this.ask();
+    call<Hello>("hello").then(
+      (hello) => this.setState({ node: hello.node_id }),
+      () => undefined, // look() reports the problem
+    );
     this.timers = [
       window.setInterval(() => document.hidden || this.look(), LOOK_MS),
-      window.setInterval(() => document.hidden || this.ask(), REPORTS_MS),
+      window.setInterval(() => document.hidden || this.ask(), LOOK_MS),
     ];
   }
 
@@ -172,10 +194,13 @@ export class Cluster extends Component<Record<string, never>, State> {
     this.timers.map(window.clearInterval);
   }
 
-  /** Takes up to a second where a member is silent. */
+  /** A silent member delays the response by a second, but the others report at once, so the round has the request's time. */
   private async ask(): Promise<void> {
+    const time = performance.now();
     const answer = await call<ClusterStatus>("cluster_status", { figures: true }).catch(() => null);
-    if (answer !== null) this.setState({ reports: answer.nodes });
+    const { rounds } = this.state;
+    if (answer !== null && rounds.every((round) => round.time < time))
+      this.setState({ rounds: [...rounds, { time, members: answer.nodes }].slice(-KEPT) });
   }
 
   private async lead(id: number): Promise<void> {
@@ -195,7 +220,7 @@ export class Cluster extends Component<Record<string, never>, State> {
   }
 
   private members(status: ClusterStatus): JSX.Element {
-    const { reports } = this.state;
+    const reports = this.state.rounds[this.state.rounds.length - 1]?.members ?? [];
     const { good, text, ask } = standing(status);
     return (
       <section>
@@ -238,10 +263,26 @@ export class Cluster extends Component<Record<string, never>, State> {
     );
   }
 
+  private rates(rounds: Round[]): JSX.Element {
+    const silent =
+      rounds[rounds.length - 1]?.members.filter((member) => typeof member.append_events !== "number") ?? [];
+    return (
+      <section class="whole-cluster">
+        <h2>Whole cluster</h2>
+        {silent.length > 0 && <p class="dim">Not included: {silent.map(({ id }) => `node ${id}`).join(", ")}</p>}
+        <div class="plots">
+          <Plot title="Events appended" unit="/s" points={clusterRate(rounds, "append_events")} />
+          <Plot title="Events read" unit="/s" points={clusterRate(rounds, "read_events")} />
+          <Plot title="Events sent to subscribers" unit="/s" points={clusterRate(rounds, "subscription_events")} />
+        </div>
+      </section>
+    );
+  }
+
   private figures(samples: Sample[]): JSX.Element {
     return (
-      <section>
-        <h2>This node</h2>
+      <section class="one-node">
+        <h2>Node {this.state.node} only</h2>
         <dl class="facts">
           {facts(samples[samples.length - 1]?.figures ?? {}).map(([name, value]) => (
             <div>
@@ -251,9 +292,8 @@ export class Cluster extends Component<Record<string, never>, State> {
           ))}
         </dl>
         <div class="plots">
-          <Plot title="Events appended" unit="/s" points={growth(samples, "annal_append_events_total")} />
           <Plot
-            title="Append latency"
+            title="Append latency as the leader"
             unit="ms"
             points={milliseconds(samples, "annal_append_commit_duration_seconds")}
           />
@@ -266,9 +306,9 @@ export class Cluster extends Component<Record<string, never>, State> {
             )}
           />
           <Plot title="Records applied" unit="/s" points={growth(samples, "annal_head_position")} />
-          <Plot title="Events read" unit="/s" points={growth(samples, "annal_read_events_total")} />
+          <Plot title="Events read from this node" unit="/s" points={growth(samples, "annal_read_events_total")} />
           <Plot
-            title="Events sent to subscribers"
+            title="Events sent by this node"
             unit="/s"
             points={growth(samples, "annal_subscription_events_total")}
           />
@@ -278,7 +318,7 @@ export class Cluster extends Component<Record<string, never>, State> {
   }
 
   override render(): JSX.Element {
-    const { status, samples, refused } = this.state;
+    const { status, rounds, samples, refused } = this.state;
     const problem = this.state.problem || refused;
     return (
       <div>
@@ -288,6 +328,7 @@ export class Cluster extends Component<Record<string, never>, State> {
           </p>
         )}
         {status && this.members(status)}
+        {rounds.length > 1 && this.rates(rounds)}
         {samples.length > 1 && this.figures(samples)}
       </div>
     );

@@ -1,5 +1,6 @@
 /** The page: its views, by address. */
 import { Component, h, render } from "preact";
+import { Accounts } from "./accounts";
 import { call, type Hello, logIn, NO_LOGIN } from "./api";
 import { Append } from "./append";
 import { Cluster } from "./cluster";
@@ -19,6 +20,7 @@ const VIEWS: Record<string, string> = {
   live: "Live",
   consumers: "Consumers",
   cluster: "Cluster",
+  accounts: "Accounts",
   append: "Append",
 };
 
@@ -46,6 +48,8 @@ function view({ view: name, search }: Route): JSX.Element {
       return <GroupView key={`${name}?${search}`} search={search} />;
     case "cluster":
       return <Cluster />;
+    case "accounts":
+      return <Accounts key={name} search={search} />;
     case "append":
       return <Append search={search} />;
     default:
