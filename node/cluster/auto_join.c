@@ -38,6 +38,7 @@ struct auto_join {
 	struct peer_client *client; /* NULL: the next round asks the next member */
 	struct peer_call call;
 	bool in_flight, has_failed;
+	bool is_added; /* according to the leader's latest status */
 	uint64_t give_up_ms, warn_ms;
 	uint32_t rounds_left_out;
 	char problem[256]; /* the latest reason for waiting */
@@ -58,14 +59,28 @@ static bool has_marker(const struct node_settings *settings)
 	return access(path, F_OK) == 0;
 }
 
-static bool is_random_id(uint64_t id)
+bool auto_join_is_random_id(uint64_t id)
 {
 	return id >= RANDOM_ID_FIRST;
 }
 
+uint64_t auto_join_draw_id(void)
+{
+	return RANDOM_ID_FIRST + random_u64() % RANDOM_ID_COUNT;
+}
+
+int auto_join_mark(const struct node_settings *settings, struct error *error)
+{
+	char path[PATH_BYTES];
+
+	marker_path(settings, path);
+	return file_replace(path, span_of_string("\n"), error);
+}
+
 bool auto_join_is_unfinished(const struct node_settings *settings)
 {
-	return settings->auto_join && is_random_id(settings->node_id) && has_marker(settings);
+	return settings->auto_join && auto_join_is_random_id(settings->node_id) &&
+	       has_marker(settings);
 }
 
 /* A node that the list omits could hold the only data while all listed nodes bootstrap a second cluster. */
@@ -79,7 +94,7 @@ int auto_join_check(const struct node_settings *settings, struct error *error)
 		return error_prefix(error, "initial-members"), -EINVAL;
 	const struct roster_member *own = roster_find(&roster, settings->node_id);
 
-	if (is_random_id(settings->node_id))
+	if (auto_join_is_random_id(settings->node_id))
 		return error_set(error, -EINVAL, "auto-join requires a node-id below %u",
 				 RANDOM_ID_FIRST);
 	if (roster.count < 3 || own == NULL ||
@@ -100,11 +115,11 @@ int auto_join_choose_id(struct node_settings *settings, struct error *error)
 		return 0;
 	int status = offline_node_id(settings->data_dir, &id, error);
 
-	if (status == 0 && !is_random_id(id) && has_marker(settings)) {
-		id = RANDOM_ID_FIRST + random_u64() % RANDOM_ID_COUNT;
+	if (status == 0 && !auto_join_is_random_id(id) && has_marker(settings)) {
+		id = auto_join_draw_id();
 		status = offline_change_node_id(settings->data_dir, id, error);
 	}
-	if (status == 0 && is_random_id(id)) {
+	if (status == 0 && auto_join_is_random_id(id)) {
 		settings->node_id = id;
 		log_set_node(id);
 	}
@@ -187,14 +202,12 @@ static void add_self(struct auto_join *join)
 
 static void give_up_id(struct auto_join *join)
 {
-	char path[PATH_BYTES];
 	struct error error;
 
 	log_warn("auto_join",
 		 "the cluster is running and this node has no data; joining under a new node ID",
 		 "");
-	marker_path(&join->node->settings, path);
-	if (file_replace(path, span_of_string("\n"), &error) != 0)
+	if (auto_join_mark(&join->node->settings, &error) != 0)
 		node_fail(join->node, &error);
 	join->restart(join->node);
 }
@@ -240,10 +253,11 @@ static void act_on_status(struct auto_join *join, const msgpack_object *status)
 {
 	const msgpack_object *occupant = find_occupant(join, status);
 	uint64_t own_id = join->node->settings.node_id, occupant_id = 0;
-	bool has_joining_id = is_random_id(own_id);
+	bool has_joining_id = auto_join_is_random_id(own_id);
 	bool is_added = mp_u64(mp_get(occupant, "id"), &occupant_id) && has_joining_id &&
 			occupant_id == own_id;
 
+	join->is_added = is_added;
 	if (!is_own_cluster(join->node, status)) {
 		note_problem(join, span_of_string("a listed node belongs to another cluster"));
 		join->has_failed = true;
@@ -311,7 +325,7 @@ static void on_round(uv_timer_t *timer)
 	const struct replica_status *status = node_replica_status(node);
 
 	if (status->removed ||
-	    (status->state != REPLICA_FORMING && !is_random_id(node->settings.node_id))) {
+	    (status->state != REPLICA_FORMING && !auto_join_is_random_id(node->settings.node_id))) {
 		finish(join);
 		return;
 	}
@@ -321,6 +335,10 @@ static void on_round(uv_timer_t *timer)
 			 "majority "
 			 "of the nodes have lost their data, run `annald recover` on a node that "
 			 "still has its data",
+			 "reason=\"%s\"", join->problem);
+		join->warn_ms = now_ms + WARNING_MS;
+	} else if (now_ms >= join->warn_ms && join->has_failed && !join->is_added) {
+		log_warn("auto_join", "this node has data, but the cluster has not added it",
 			 "reason=\"%s\"", join->problem);
 		join->warn_ms = now_ms + WARNING_MS;
 	}
@@ -338,7 +356,8 @@ struct auto_join *auto_join_new(struct node *node, void (*restart)(struct node *
 	const struct node_settings *settings = &node->settings;
 	struct error error;
 
-	if (!settings->auto_join || (is_random_id(settings->node_id) && !has_marker(settings)))
+	if (!settings->auto_join ||
+	    (auto_join_is_random_id(settings->node_id) && !has_marker(settings)))
 		return NULL;
 	struct auto_join *join = memory_zeroed(1, sizeof *join);
 	int status = roster_parse(settings->initial_members, &join->roster, &error);

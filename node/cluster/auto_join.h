@@ -7,6 +7,8 @@
  *            all of them are new too (raft/members/founding.h). Meanwhile it asks their client ports for the leader's status.
  * JOIN       The node asks the leader to remove the silent member at its own peer address, and then to add this node.
  *
+ * `annald restore --join` draws the ID itself, so a node that was made from a copy or a backup begins at JOIN.
+ *
  * Both changes are ordinary requests that a majority of the old members must commit. Without a leader, the node waits and logs
  * why. The file DIR/joining exists from the decision until the node is a voter, so a restart continues the procedure, and a later
  * demotion or removal by an operator is not undone. Loop thread.
@@ -25,6 +27,12 @@ int auto_join_check(const struct node_settings *settings, struct error *error);
  * directory's lock. Blocks on file I/O.
  */
 int auto_join_choose_id(struct node_settings *settings, struct error *error);
+
+/* Returns a random ID, which takes precedence over node-id once a data directory has it. */
+uint64_t auto_join_draw_id(void);
+bool auto_join_is_random_id(uint64_t id);
+/* Durably notes in the data directory that the node must join by itself. Blocks on file I/O. */
+int auto_join_mark(const struct node_settings *settings, struct error *error);
 
 /* Returns whether the node has taken a random ID and is not known to be a voter yet. Blocks on file I/O. */
 bool auto_join_is_unfinished(const struct node_settings *settings);

@@ -6,6 +6,7 @@
 #include "base/format/seal.h"
 #include "base/mp_tree.h"
 #include "base/time_text.h"
+#include "node/cluster/auto_join.h"
 #include "node/core/data_dir.h"
 #include "node/offline/restore_undo.h"
 #include "node/offline/subcommand.h"
@@ -362,6 +363,8 @@ static int make(struct restore *restore, struct error *error)
 		status = data_dir_mark(data_dir, DATA_DIR_RESTORE, error);
 	if (status == 0)
 		status = fill(restore, error);
+	if (status == 0 && restore->joins_itself)
+		status = auto_join_mark(&restore->settings, error);
 	if (status == 0)
 		status = data_dir_unmark(data_dir, error);
 	data_dir_give_to_owner(data_dir, &owner);
@@ -379,7 +382,11 @@ void restore_print_done(const struct restore *restore)
 	printf("%s contains all records up to position %" PRIu64 " (%.1f s)\n", settings->data_dir,
 	       restore->manifest.position,
 	       (double)(clock_monotonic_ms() - restore->began_ms) / 1000);
-	if (restore->join)
+	if (restore->joins_itself)
+		printf("start the node with this directory and auto-join: it joins by itself as "
+		       "node %" PRIu64 ", and replaces the member that had its peer address\n",
+		       settings->node_id);
+	else if (restore->join)
 		printf("start node %" PRIu64
 		       " with this directory, then run: annal cluster add %" PRIu64 " %s %s\n",
 		       settings->node_id, settings->node_id, settings->peer_advertise,

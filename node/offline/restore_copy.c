@@ -11,6 +11,7 @@
 
 #include "base/clock.h"
 #include "base/file.h"
+#include "node/cluster/auto_join.h"
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
@@ -316,6 +317,8 @@ static int adopt(struct adoption *adoption, struct error *error)
 	}
 	if (status == 0)
 		status = take_identity(adoption, store, error);
+	if (status == 0 && adoption->restore->joins_itself)
+		status = auto_join_mark(settings, error);
 	return status != 0 ? status : data_dir_unmark(dir, error);
 }
 

@@ -2,6 +2,7 @@
 #include "node/offline/restore.h"
 
 #include "base/clock.h"
+#include "node/cluster/auto_join.h"
 #include "node/offline/restore_inside.h"
 #include "node/offline/restore_undo.h"
 #include "node/offline/subcommand.h"
@@ -38,7 +39,8 @@ static const char usage[] =
 	"  --dry-run         print what would be restored, and create nothing\n"
 	"  --join            prepare a new node to be added to the existing cluster. BACKUP can\n"
 	"                    also be a member's data directory or data.mdb, from a stopped node\n"
-	"                    or a volume snapshot; if it is DIR itself, it is converted in place";
+	"                    or a volume snapshot; if it is DIR itself, it is converted in place.\n"
+	"                    With auto-join, the node gets a random ID and joins by itself";
 
 /* `text` is the value of --until, or NULL. */
 static int take_until(struct restore *restore, const char *text, struct error *error)
@@ -113,6 +115,9 @@ static int take_settings(struct restore *restore, int argc, char **argv, struct 
 
 	settings_set_defaults(&node_settings_table, settings);
 	snprintf(settings->cluster_name, sizeof settings->cluster_name, UNNAMED);
+	/* Only an ID that the operator has set can conflict with the source's. */
+	if (restore->join && restore->is_dry_run)
+		settings->node_id = auto_join_draw_id();
 	/* The directory may be missing because its flag is misspelled, which the settings report. */
 	int status =
 		subcommand_read_settings(argc, argv, missing ? "." : data_dir, settings, error);
@@ -121,6 +126,11 @@ static int take_settings(struct restore *restore, int argc, char **argv, struct 
 		return error_set(error, -EINVAL,
 				 "--data is missing: pass --data DIR with the directory to create, "
 				 "even if the configuration sets data-dir");
+	/* As on an empty node, node-id then only names the member to replace. */
+	restore->joins_itself =
+		restore->join && settings->auto_join && !auto_join_is_random_id(settings->node_id);
+	if (restore->joins_itself)
+		settings->node_id = auto_join_draw_id();
 	return status;
 }
 

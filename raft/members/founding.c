@@ -285,6 +285,10 @@ static unsigned judge_late_forming(const struct founding *founding, const struct
 	for (uint32_t i = 0; i < peers->initial_count; i++)
 		if (peers->initial[i].id == hello->from)
 			known = peers->initial[i].instance;
+	/* A node that knows the cluster is not bootstrapping: it is the leader, which is about to add this node. */
+	if (known == 0 && knows_cluster(hello->cluster_id))
+		return verdict(welcome, HANDSHAKE_LATER, 0,
+			       "node %" PRIu64 " is waiting to be added", founding->node_id);
 	if (known == 0)
 		return verdict(welcome, HANDSHAKE_MISMATCH, 0,
 			       "cluster %s was bootstrapped with different initial members than "

@@ -4,6 +4,8 @@ import json
 import os
 import re
 import unittest
+from pathlib import Path
+from typing import Any
 
 from scenario import ROOT, Scenario, manual
 
@@ -228,6 +230,47 @@ class ClusterTest(Scenario):
         self.step(manual("Replace a lost volume"))
         self.await_pods()
         self.assertNotIn(1, [node["id"] for node in self.status()["nodes"]])
+        self.check_events()
+
+    def provide_snapshot(self, source: str, target: str) -> None:
+        """Stands in for a storage driver: copies the source's volume to one that is reserved for the target."""
+
+        def volume_of(pod: str) -> Any:
+            name = self.query(f"kubectl get pvc data-{pod} -o jsonpath={{.spec.volumeName}}")
+            return json.loads(self.query(f"kubectl get pv {name} -o json"))["spec"]
+
+        (pid,) = (
+            pid
+            for pid in self.query("pgrep --exact annald").split()
+            if f"POD={source}".encode() in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+        )
+        origin, copy = volume_of(source)["local"]["path"], self.work / "snapshot"
+        self.step(f"kill -STOP {pid}; sleep 1; cp -a '{origin}' '{copy}'; kill -CONT {pid}")
+        claim = {"namespace": self.namespace, "name": f"data-{target}"}
+        spec = {**volume_of(target), "local": {"path": str(copy)}, "claimRef": claim}
+        volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": self.namespace}, "spec": spec}
+        (self.work / "volume.json").write_text(json.dumps(volume))
+        self.query("kubectl create -f volume.json")
+
+    def test_volume_is_replaced_from_a_snapshot(self) -> None:
+        heading = "Replace a large volume from a snapshot"
+        self.install()
+        head = self.status()["nodes"][0]["head"]
+        stats = 'kubectl exec orders-1 -- annal stats -o json --url "$NODE"'
+        node = next(node for node in self.status()["nodes"] if node["address"].startswith("orders-1."))
+        self.variables["NODE"] = re.sub(r"@.*\?", f"@{node['address']}?", self.variables["URL"])
+        self.until(lambda: json.loads(self.query(stats))["durable_position"] >= head, "a flush")
+        self.provide_snapshot("orders-1", "orders-2")
+        before = self.ready_pods()
+        self.step(manual(heading))
+        self.assertIn("the database of node 2", self.step(manual(heading, 1)))
+        self.step(manual(heading, 2))
+        self.await_pods()
+        self.assertEqual(len(self.ready_pods() & before), 2)
+        self.assertNotIn(3, [node["id"] for node in self.status()["nodes"]])
+        log = self.query("kubectl logs orders-2")
+        self.assertRegex(log, r'msg="started".* head=[1-9]')
+        self.assertNotIn("restart that node", log)
         self.check_events()
 
     def test_scaling_up_and_down(self) -> None:

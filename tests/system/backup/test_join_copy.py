@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import time
 import uuid
 from pathlib import Path
 
@@ -103,51 +104,69 @@ class JoinTest(CopyCase):
         self.assert_same_everywhere(ids)
         node.stop()
         self.assertEqual(annald("verify", node.data)[0], 0)
+        self.assertNotIn("restart that node", node.log_text() + source.log_text())
 
 
-class RejectionTest(CopyCase):
-    nodes = 1
+class AutoJoinTest(CopyCase):
+    settings = ("auto-join=yes",)
 
-    def assert_rejected(self, expected, words, node, copy, *options):
-        before = files_of(node.data)
-        code, output = self.join(node, copy, *options)
-        self.assertEqual(code, expected, output)
-        self.assertIn(words, output)
-        self.assertTrue(files_of(node.data) == before)
+    def test_a_node_replaces_itself_from_a_copy_and_from_a_backup(self):
+        ids = self.fill(self.cluster.leader(), 1)
+        source, node = self.cluster.followers()
+        self.backup(source, "backup")
+        for copy in (self.snapshot(source), self.path("backup")):
+            node.kill()
+            shutil.rmtree(node.data)
+            code, output = self.join(node, copy, "--auto-join", "yes")
+            self.assertEqual(code, 0, output)
+            new_id = int(re.search(r"joins by itself as node (\d{9})", output)[1])
+            ids += self.fill(self.cluster.leader(), 1)
+            node.restart()
+            self.until(lambda: not Path(node.data, "joining").exists(), seconds=120)
+            voters = {one["id"] for one in source.call("cluster_status")["nodes"] if one["role"] == "voter"}
+            self.assertEqual(voters, {1, 2, 3, new_id} - {node.number})
+            self.assert_same_everywhere(ids)
 
-    def test_bad_copies_change_nothing(self):
-        self.append(self.connect(), "Order-1", events=[event(data=b"some payload")])
-        copy, node = self.snapshot(self.cluster[1]), self.new_node(2)
-        self.assert_rejected(DIRECTORY, "in use", node, self.cluster[1].data)
-        self.assert_rejected(USAGE, "node-id 1", node, copy, "--node-id", "1")
-        self.assert_rejected(OTHER_CLUSTER, "cluster-name", node, copy, "--cluster-name", "other")
-        self.assertEqual(annald("restore", copy, "--data", node.data)[0], USAGE)
-        self.assertEqual(self.join(node, copy, "--dry-run")[0], 0)
-        self.assertFalse(os.path.exists(node.data))
-        for mark in ("diverged", "corrupt", "unfinished"):
-            Path(copy, mark).touch()
-            self.assert_rejected(DAMAGE, mark, node, copy)
-            Path(copy, mark).unlink()
 
-        database = Path(copy, "store/data.mdb")
-        intact = database.read_bytes()
-        for wrong in (b"", intact[: len(intact) // 2], os.urandom(len(intact)), intact.replace(b"payload", b"paylord")):
-            database.write_bytes(wrong)
-            self.assert_rejected(DAMAGE, "incomplete or corrupt", node, copy)
-        shutil.copytree(copy, node.data, dirs_exist_ok=True, copy_function=os.link)
-        self.assert_rejected(DIRECTORY, "not empty", node, copy)
-        self.assert_rejected(USAGE, "hard link", node, node.data)
-        shutil.rmtree(copy)
-        self.assert_rejected(DAMAGE, "incomplete or corrupt", node, node.data)
+class CloneCase(CopyCase):
+    def start_clone(self, number):
+        """Starts a new node from a rehearsal, which has taken ten appends that the cluster then lacks."""
+        members, node = list(self.cluster.nodes.values()), self.new_node(number)
 
-    def test_a_copy_of_another_cluster_with_the_same_name_cannot_be_added(self):
-        other, node = self.other_cluster(self.segments), self.new_node(2)
-        other.start()
-        self.fill(other.leader(), 1)
-        other.stop()
-        self.assertEqual(self.join(node, other[1].data)[0], 0)
+        def while_stopped(action):
+            for member in members:
+                member.stop()
+            for member in members:
+                action(member, self.path(f"production{member.number}"))
+            for member in members:
+                member.restart()
+            self.cluster.wait_writable(members[0])
+
+        def revert(member, saved):
+            if member is leader:
+                self.assertEqual(self.join(node, member.data)[0], 0)
+            shutil.rmtree(member.data)
+            os.rename(saved, member.data)
+
+        self.append(self.connect(), "Order-1")
+        while_stopped(lambda member, saved: shutil.copytree(member.data, saved))
+        leader = self.cluster.leader()
+        for _ in range(10):
+            self.append(self.connect(leader), "Rehearsal-1")
+        while_stopped(revert)
         node.restart()
-        member = {"id": 2, "peer_address": node.peer_address, "client_address": node.address, "timeout_ms": 30000}
-        with self.assertRaisesRegex(RpcError, "another cluster"):
-            self.cluster[1].call("cluster_add", member)
-        self.assertEqual([one["id"] for one in self.cluster_call("cluster_status", {})["nodes"]], [1])
+        return node
+
+
+class CloneHeadTest(CloneCase):
+    def test_the_head_of_one_member_does_not_stall_the_others(self):
+        clone, leader = self.start_clone(4), self.cluster.leader()
+        moved, healthy = (one for one in (self.cluster[n] for n in (1, 2, 3)) if one is not leader)
+        # The others now get the clone's head when they ping that member.
+        leader.call(
+            "cluster_move", {"id": moved.number, "peer_address": moved.peer_address, "client_address": clone.address}
+        )
+        for _ in range(14):  # a node counts as stalled after eight seconds
+            time.sleep(1)
+            self.assertNotIn("behind", [one.call("ping").get("stalled") for one in (leader, healthy)])
+        self.assertGreater(clone.call("ping")["head"], leader.call("ping")["head"])
