@@ -170,3 +170,53 @@ class CloneHeadTest(CloneCase):
             time.sleep(1)
             self.assertNotIn("behind", [one.call("ping").get("stalled") for one in (leader, healthy)])
         self.assertGreater(clone.call("ping")["head"], leader.call("ping")["head"])
+
+
+class RejectionTest(CopyCase):
+    nodes = 1
+
+    def assert_rejected(self, expected, words, node, copy, *options):
+        before = files_of(node.data)
+        code, output = self.join(node, copy, *options)
+        self.assertEqual(code, expected, output)
+        self.assertIn(words, output)
+        self.assertTrue(files_of(node.data) == before)
+
+    def test_bad_copies_change_nothing(self):
+        self.append(self.connect(), "Order-1", events=[event(data=b"some payload")])
+        copy, node = self.snapshot(self.cluster[1]), self.new_node(2)
+        self.assert_rejected(DIRECTORY, "in use", node, self.cluster[1].data)
+        self.assert_rejected(USAGE, "node-id 1", node, copy, "--node-id", "1")
+        self.assert_rejected(OTHER_CLUSTER, "cluster-name", node, copy, "--cluster-name", "other")
+        self.assertEqual(annald("restore", copy, "--data", node.data)[0], USAGE)
+        self.assertEqual(self.join(node, copy, "--dry-run")[0], 0)
+        self.assertEqual(annald("restore", copy, "--join", "--dry-run")[0], 0)
+        self.assertEqual(self.join(node, copy, "--dry-run", "--node-id", "1")[0], USAGE)
+        self.assertFalse(os.path.exists(node.data))
+        for mark in ("diverged", "corrupt", "unfinished"):
+            Path(copy, mark).touch()
+            self.assert_rejected(DAMAGE, mark, node, copy)
+            Path(copy, mark).unlink()
+
+        database = Path(copy, "store/data.mdb")
+        intact = database.read_bytes()
+        for wrong in (b"", intact[: len(intact) // 2], os.urandom(len(intact)), intact.replace(b"payload", b"paylord")):
+            database.write_bytes(wrong)
+            self.assert_rejected(DAMAGE, "incomplete or corrupt", node, copy)
+        shutil.copytree(copy, node.data, dirs_exist_ok=True, copy_function=os.link)
+        self.assert_rejected(DIRECTORY, "not empty", node, copy)
+        self.assert_rejected(USAGE, "hard link", node, node.data)
+        shutil.rmtree(copy)
+        self.assert_rejected(DAMAGE, "incomplete or corrupt", node, node.data)
+
+    def test_a_copy_of_another_cluster_with_the_same_name_cannot_be_added(self):
+        other, node = self.other_cluster(self.segments), self.new_node(2)
+        other.start()
+        self.fill(other.leader(), 1)
+        other.stop()
+        self.assertEqual(self.join(node, other[1].data)[0], 0)
+        node.restart()
+        member = {"id": 2, "peer_address": node.peer_address, "client_address": node.address, "timeout_ms": 30000}
+        with self.assertRaisesRegex(RpcError, "another cluster"):
+            self.cluster[1].call("cluster_add", member)
+        self.assertEqual([one["id"] for one in self.cluster_call("cluster_status", {})["nodes"]], [1])
