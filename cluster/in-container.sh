@@ -45,7 +45,7 @@ find_engine() {
 checksum_sources() {
 	{
 		echo "${BASE_IMAGE-}"
-		find . \( -path ./build -o -path ./.git -o -path ./client/typescript/dist -o -name __pycache__ -o -name node_modules \
+		find . \( -name build -o -path ./.git -o -path ./client/typescript/dist -o -name __pycache__ -o -name node_modules \
 			-o -name '*.egg-info' -o -name .DS_Store \) -prune -o -type f -exec cksum {} +
 	} | LC_ALL=C sort | cksum | tr ' ' -
 }

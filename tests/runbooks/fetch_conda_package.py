@@ -20,3 +20,4 @@ async def fetch(directory: str, package: str) -> None:
 
 if __name__ == "__main__":
     asyncio.run(fetch(*sys.argv[1:]))
+    os._exit(0)  # py-rattler's threads can crash the interpreter while it shuts down

@@ -20,10 +20,12 @@ URL = os.environ["PLAIN_URL"] + f"?timeout_ms={PATIENCE}000"
 
 
 class Values(annal.SqliteModel):
-    schema = "CREATE TABLE IF NOT EXISTS seen (value INTEGER)"
+    schema = "CREATE TABLE IF NOT EXISTS seen (stream TEXT, value INTEGER)"
+    tables = ["seen"]
+    on_removal = "replay"
 
     def apply(self, tx, event):
-        tx.execute("INSERT INTO seen VALUES (?)", (event.data,))
+        tx.execute("INSERT INTO seen VALUES (?, ?)", (event.stream, event.data))
 
 
 class FlowsTest(unittest.TestCase):

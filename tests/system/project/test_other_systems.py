@@ -80,7 +80,7 @@ class OtherSystemTest(unittest.TestCase):
     def test_an_image_is_reused_until_a_source_changes(self):
         self.install("docker")
         self.assertIn("docker build", self.make("demo")[1])
-        for name in ("build/a.o", ".git/index", "client/__pycache__/a.pyc", "client/node_modules/a.js"):
+        for name in ("client/build/a.py", ".git/index", "client/__pycache__/a.pyc", "client/node_modules/a.js"):
             (self.clone / name).parent.mkdir()
             (self.clone / name).write_text("new")
         self.assertNotIn("docker build", self.make("demo")[1])
