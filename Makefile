@@ -20,7 +20,7 @@ else
 
 FLAVOUR ?= release
 B       := build/$(FLAVOUR)
-CORES   ?= $(shell nproc)
+CORES   ?= $(shell nproc 2>/dev/null)
 PREFIX  ?= /usr/local
 VERSION := $(shell sed -nE 's/^\#define ANNAL_VERSION +"(.*)"$$/\1/p' client/c/annal.h)
 ifeq ($(origin CC),default)
@@ -151,7 +151,7 @@ UNIT_SECONDS ?= 600
 UNIT_TESTS   := $(patsubst tests/unit/%.c,$(B)/unit/%,$(UNIT_SOURCES))
 UNIT_RUNS    := $(UNIT_TESTS:$(B)/unit/%=run-unit/%)
 # gold, if installed, links in half the time.
-FAST_LINKER  := $(if $(filter release,$(FLAVOUR)),$(if $(shell command -v ld.gold),-fuse-ld=gold))
+FAST_LINKER  := $(if $(filter release,$(FLAVOUR)),$(if $(shell command -v ld.gold 2>/dev/null),-fuse-ld=gold))
 define unit_rules
 $$(B)/unit/$(1)/%: $$(B)/tests/unit/$(1)/%.o $$(KV_$(1)) $$(WITH_$(1))
 	@mkdir -p $$(@D)
