@@ -6,6 +6,7 @@
 #include "base/text.h"
 
 #include <errno.h>
+#include <sys/param.h>
 
 struct filling filling_begin(struct contents *contents, const struct read_range *range,
 			     struct page *page)
@@ -117,6 +118,48 @@ bool filling_add_raw(struct filling *filling, struct span bytes, uint64_t after)
 	buffer_close(&emptied);
 	buffer_close(&sealed);
 	return added;
+}
+
+/* Returns whether every kind of read delivers this verified record as it is stored. */
+static bool is_ordinary(const struct filling *filling, const struct hidden *hidden,
+			uint64_t position, struct span record)
+{
+	return !is_hidden(hidden, position) && !record_is_system(record.data) &&
+	       !erasures_may_change(filling->erasures, record.data) && !is_skipped(filling, record);
+}
+
+uint32_t filling_add_run(struct filling *filling, const struct block *block,
+			 const struct hidden *hidden, uint64_t first, uint64_t last)
+{
+	const struct read_range *range = filling->range;
+	struct page *page = filling->page;
+	size_t used = page->records.size - filling->start;
+	struct block_entry entry;
+	struct span record;
+	uint32_t taken = 0;
+	uint64_t hash;
+
+	ASSERT(!filling->full);
+	last = MIN(last, page->head);
+	if (range->backward || range->text.size > 0 || first > last || used >= range->bytes_max ||
+	    !block_holds(block, first) || block_find(block, first, &entry) != 0)
+		return 0;
+	uint64_t most = MIN(last - first + 1, block->count - entry.index);
+	/* Only filling_add grows the buffer, so that a short page does not get a large one. */
+	size_t room = MIN(range->bytes_max - used, page->records.capacity - page->records.size);
+
+	most = MIN(most, range->limit - page->count);
+	for (; taken < most; taken++) {
+		if (block_record(block, entry.index + taken, &record, &hash) != 0 ||
+		    record.size > room || !is_ordinary(filling, hidden, first + taken, record))
+			break;
+		memcpy(page->records.data + page->records.size, record.data, record.size);
+		page->records.size += record.size;
+		room -= record.size;
+	}
+	page->count += taken;
+	filling->full = page->count == range->limit;
+	return taken;
 }
 
 void contents_lock_snapshot(struct contents *contents, struct hidden_snapshot *snapshot)

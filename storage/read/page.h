@@ -9,6 +9,7 @@
 #ifndef STORAGE_PAGE_H
 #define STORAGE_PAGE_H
 
+#include "storage/format/block.h"
 #include "storage/read/contents.h"
 #include "storage/read/read.h"
 
@@ -41,6 +42,13 @@ struct filling filling_begin(struct contents *contents, const struct read_range 
 bool filling_add(struct filling *filling, struct span record);
 /* The same with a hole, or with a record and its seal (base/format/seal.h). `after`: the running hash after it. */
 bool filling_add_raw(struct filling *filling, struct span bytes, uint64_t after);
+/*
+ * Verifies and adds a block's records from position `first` to at most `last`, in one short loop. Returns how many it added, which
+ * is 0 for a backward read or a text search. The run ends before a hole, and before a record that is hidden, erased, a system
+ * record, corrupt or too large for the page. The caller decides about that one.
+ */
+uint32_t filling_add_run(struct filling *filling, const struct block *block,
+			 const struct hidden *hidden, uint64_t first, uint64_t last);
 
 /*
  * Takes the tail's lock for reading and opens a snapshot of what is hidden at the head. The caller releases the lock, and later

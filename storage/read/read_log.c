@@ -15,6 +15,7 @@
 #include "storage/tables/list.h"
 
 #include <errno.h>
+#include <sys/param.h>
 
 static struct span record_span(const struct tail_record *record)
 {
@@ -119,6 +120,19 @@ static void take_from_tail(struct reading_all *reading)
 	}
 }
 
+/* Takes the next records of a block, up to position `last`, as long as they need no decision. */
+static void take_run(struct reading_all *reading, const struct block *block, uint64_t last)
+{
+	if (reading->raw || done_all(reading))
+		return;
+	last = MIN(last, reading->position + (LIMIT_SCAN_RECORDS - reading->scanned) - 1);
+	uint32_t taken = filling_add_run(&reading->filling, block, &reading->snapshot.hidden,
+					 reading->position, last);
+
+	reading->scanned += taken;
+	reading->position += taken;
+}
+
 /* Take records from the tables: forward up to `last`, or backward. */
 static int take_from_tables(struct reading_all *reading, struct kv_txn *txn, uint64_t last,
 			    struct error *error)
@@ -144,6 +158,8 @@ static int take_from_tables(struct reading_all *reading, struct kv_txn *txn, uin
 		} else if (rc != 0 ||
 			   !take_record(reading, reading->raw ? blocks.sealed : record, hash)) {
 			break;
+		} else {
+			take_run(reading, &blocks.block, last);
 		}
 	}
 	block_reader_close(&blocks);
