@@ -24,11 +24,23 @@ static bool is_repeated(struct machine *machine, uint32_t index)
 	return false;
 }
 
+/* The clients generate ascending IDs, which cannot repeat. */
+static bool are_ascending(const struct machine_write *writes, uint32_t count)
+{
+	for (uint32_t i = 1; i < count; i++)
+		if (memcmp(writes[i - 1].bytes + RECORD_ID_OFFSET,
+			   writes[i].bytes + RECORD_ID_OFFSET, UUID_BYTES) >= 0)
+			return false;
+	return true;
+}
+
 bool machine_find_repeated(struct machine *machine, struct outcome *outcome)
 {
 	const struct machine_write *writes = ARRAY(machine->writes, struct machine_write);
 	uint32_t count = COUNT(machine->writes, struct machine_write);
 
+	if (are_ascending(writes, count))
+		return false;
 	for (uint32_t i = 0; i < count; i++) {
 		if (!is_repeated(machine, i))
 			continue;

@@ -8,9 +8,11 @@
 #include "base/thread.h"
 #include "storage/format/system_record.h"
 
+#include <sys/param.h>
+
 #define RECORDS_MIN    64u
 #define NAMES_MIN      16u
-#define PREFETCH_AHEAD 4u
+#define PREFETCH_AHEAD 16u
 #define SPARE_PART_MIN 8 /* arrays less full than 1/8 are freed */
 
 #define SLOTS_EACH 2u /* slots for each record that there is room for */
@@ -118,14 +120,29 @@ static void fill_slot(struct tail_generation *generation, uint64_t content)
 	*id_slot(generation, number) = content;
 }
 
-static void put_id(struct tail_generation *generation, uint32_t place)
+/* Returns the number of an ID's first slot, which is the low half of its hash. */
+static uint32_t id_number(const uint8_t *id)
+{
+	return (uint32_t)hash64(id, UUID_BYTES);
+}
+
+static bool is_above_all(const struct tail_generation *generation, const uint8_t *id)
+{
+	uint64_t high = bytes_be64(id), greatest = bytes_be64(generation->greatest_v7);
+
+	return uuid_is_v7(id) &&
+	       (high != greatest ? high > greatest
+				 : bytes_be64(id + 8) > bytes_be64(generation->greatest_v7 + 8));
+}
+
+static void put_id(struct tail_generation *generation, uint32_t place, uint32_t number)
 {
 	const uint8_t *record = generation->records[place].bytes, *id = record_id(record);
 
 	if (record_is_system(record) && system_is_checkpoint_record(record))
 		return;
-	fill_slot(generation, hash64(id, UUID_BYTES) << 32 | (place + 1));
-	if (uuid_is_v7(id) && memcmp(id, generation->greatest_v7, UUID_BYTES) > 0)
+	fill_slot(generation, (uint64_t)number << 32 | (place + 1));
+	if (is_above_all(generation, id))
 		memcpy(generation->greatest_v7, id, UUID_BYTES);
 }
 
@@ -168,11 +185,6 @@ static uint64_t find_id(const struct tail_generation *generation, const uint8_t 
 			found = place + 1;
 	}
 	return found > 0 ? tail_position(generation, found - 1) : 0;
-}
-
-static bool is_above_all(const struct tail_generation *generation, const uint8_t *id)
-{
-	return uuid_is_v7(id) && memcmp(id, generation->greatest_v7, UUID_BYTES) > 0;
 }
 
 /* ---- lists ---- */
@@ -255,24 +267,44 @@ static void add_tag(struct tail_generation *generation, struct span tag, uint32_
 		add_place(generation, list, place);
 }
 
+/* The lists of the previous record of a decision. Its neighbor usually shares them, and then needs no lookup. */
+struct recent_lists {
+	struct span stream, type; /* empty: there is none */
+	uint32_t stream_index, type_index;
+};
+
 static void add_labels(struct tail_generation *generation, uint32_t category,
-		       const struct tail_labels *labels, uint32_t place)
+		       const struct tail_labels *labels, uint32_t place,
+		       struct recent_lists *recent)
 {
+	bool added;
+
 	if (category != TAIL_NO_CATEGORY)
 		add_place(generation, &generation->names[TABLES_CATEGORIES].lists[category], place);
-	add_place(generation, list_for(generation, TABLES_TYPES, labels->type), place);
+	if (recent->type.size == 0 || !span_equal(recent->type, labels->type)) {
+		recent->type = labels->type;
+		recent->type_index =
+			find_or_add_name(generation, TABLES_TYPES, labels->type, &added);
+	}
+	add_place(generation, &generation->names[TABLES_TYPES].lists[recent->type_index], place);
 	for (uint32_t i = 0; i < labels->tag_count; i++)
 		add_tag(generation, labels->tags[i], place);
 }
 
 static void add_to_lists(struct tail_generation *generation, uint32_t place,
 			 const struct tail_labels *labels, struct span name,
-			 const struct stream_facts *facts)
+			 const struct stream_facts *facts, struct recent_lists *recent)
 {
 	const struct tail_record *record = &generation->records[place];
-	bool added;
-	uint32_t index = find_or_add_name(generation, TABLES_STREAMS, name, &added);
-	struct tail_stream *stream = &generation->streams[index];
+	bool added = false;
+
+	/* The writes of one target share the memory of its name, and its facts. */
+	if (recent->stream.data != name.data || recent->stream.size != name.size) {
+		recent->stream = name;
+		recent->stream_index = find_or_add_name(generation, TABLES_STREAMS, name, &added);
+		generation->streams[recent->stream_index].facts = *facts;
+	}
+	struct tail_stream *stream = &generation->streams[recent->stream_index];
 
 	if (added || stream->list.count == 0) {
 		stream->first_version = record_version(record->bytes);
@@ -284,10 +316,9 @@ static void add_to_lists(struct tail_generation *generation, uint32_t place,
 		 */
 		stream->first_version = record_version(record->bytes) - stream->list.count;
 	}
-	stream->facts = *facts;
 	add_place(generation, &stream->list, place);
 	if (stream->category != TAIL_SYSTEM)
-		add_labels(generation, stream->category, labels, place);
+		add_labels(generation, stream->category, labels, place, recent);
 }
 
 const struct tail_list *tail_list(const struct tail_generation *generation, enum tables_list kind,
@@ -358,12 +389,9 @@ void tail_own(struct tail *tail, uint8_t *take_body, size_t size)
 	tail->active->body_bytes += size;
 }
 
-void tail_add_record(struct tail *tail, const struct tail_record *record,
-		     const struct tail_labels *labels, struct span stream,
-		     const struct stream_facts *facts)
+/* Returns the record's place. The caller adds it to the lists and to the IDs. */
+static uint32_t append_record(struct tail_generation *generation, const struct tail_record *record)
 {
-	struct tail_generation *generation = tail->active;
-
 	ASSERT(record_position(record->bytes) == generation->next_position);
 	if (generation->count == generation->capacity) {
 		generation->capacity = generation->count == 0 ? RECORDS_MIN : generation->count * 2;
@@ -371,12 +399,19 @@ void tail_add_record(struct tail *tail, const struct tail_record *record,
 			generation->records, generation->capacity * sizeof generation->records[0]);
 		grow_ids(generation);
 	}
-	uint32_t place = generation->count++;
-
 	generation->next_position++;
-	generation->records[place] = *record;
-	add_to_lists(generation, place, labels, stream, facts);
-	put_id(generation, place);
+	generation->records[generation->count] = *record;
+	return generation->count++;
+}
+
+void tail_add_record(struct tail *tail, const struct tail_record *record,
+		     const struct tail_labels *labels, struct span stream,
+		     const struct stream_facts *facts)
+{
+	uint32_t place = append_record(tail->active, record);
+
+	add_to_lists(tail->active, place, labels, stream, facts, &(struct recent_lists){0});
+	put_id(tail->active, place, id_number(record_id(record->bytes)));
 }
 
 void tail_change_stream(struct tail *tail, struct span name, const struct stream_facts *facts)
@@ -389,12 +424,30 @@ void tail_change_stream(struct tail *tail, struct span name, const struct stream
 	generation->streams[index].facts = *facts;
 }
 
+/* Adds the IDs of the records from a place on. Their slots are scattered, so several are prefetched together. */
+static void put_ids(struct tail_generation *generation, uint32_t place)
+{
+	uint32_t numbers[PREFETCH_AHEAD];
+
+	while (place < generation->count) {
+		uint32_t count = MIN(generation->count - place, PREFETCH_AHEAD);
+
+		for (uint32_t i = 0; i < count; i++) {
+			numbers[i] = id_number(record_id(generation->records[place + i].bytes));
+			__builtin_prefetch(id_slot(generation, numbers[i]), 1);
+		}
+		for (uint32_t i = 0; i < count; i++)
+			put_id(generation, place++, numbers[i]);
+	}
+}
+
 void tail_add(struct tail *tail, const struct machine_decision *decision)
 {
+	struct tail_generation *generation = tail->active;
+	struct recent_lists recent = {0};
+	uint32_t first = generation->count;
+
 	for (uint32_t i = 0; i < decision->write_count; i++) {
-		if (i + PREFETCH_AHEAD < decision->write_count)
-			tail_prefetch_id(tail,
-					 record_id(decision->writes[i + PREFETCH_AHEAD].bytes));
 		const struct machine_write *write = &decision->writes[i];
 		const struct machine_target *target = &decision->targets[write->target];
 		struct tail_record record = {.bytes = write->bytes,
@@ -406,8 +459,10 @@ void tail_add(struct tail *tail, const struct machine_decision *decision)
 			.tags = write->tag_count > 0 ? decision->tags + write->first_tag : NULL,
 			.tag_count = write->tag_count};
 
-		tail_add_record(tail, &record, &labels, target->name, &target->facts);
+		add_to_lists(generation, append_record(generation, &record), &labels, target->name,
+			     &target->facts, &recent);
 	}
+	put_ids(generation, first);
 }
 
 static struct tail_hole *holes_of(const struct tail_generation *generation, size_t *count)
@@ -562,7 +617,7 @@ uint64_t tail_find_id(const struct tail *tail, const uint8_t id[UUID_BYTES])
 
 	if (!in_active && !in_frozen)
 		return 0;
-	uint32_t number = (uint32_t)hash64(id, UUID_BYTES);
+	uint32_t number = id_number(id);
 	uint64_t position = in_active ? find_id(tail->active, id, number) : 0;
 
 	if (position == 0 && in_frozen)
@@ -572,7 +627,7 @@ uint64_t tail_find_id(const struct tail *tail, const uint8_t id[UUID_BYTES])
 
 void tail_prefetch_id(const struct tail *tail, const uint8_t id[UUID_BYTES])
 {
-	uint32_t number = (uint32_t)hash64(id, UUID_BYTES);
+	uint32_t number = id_number(id);
 
 	if (tail->active->count > 0)
 		__builtin_prefetch(id_slot(tail->active, number), 1);
