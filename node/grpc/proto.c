@@ -9,12 +9,7 @@
 
 static inline size_t store_varint(uint8_t *at, uint64_t value)
 {
-	size_t size = 0;
-
-	for (; value >= 0x80; value >>= 7)
-		at[size++] = (uint8_t)(value | 0x80);
-	at[size] = (uint8_t)value;
-	return size + 1;
+	return (size_t)(proto_store_varint(at, value) - at);
 }
 
 static void append_varint(struct buffer *into, uint64_t value)
@@ -57,17 +52,34 @@ size_t proto_begin(struct buffer *into, uint32_t number)
 	return into->size;
 }
 
+/* Writes the length into the bytes that were reserved before `begun`, and moves the contents if it has another size. */
+static void end_message(struct buffer *into, size_t begun, size_t reserved)
+{
+	size_t size = into->size - begun, start = begun - reserved;
+	size_t contents = start + proto_varint_size(size);
+
+	if (contents != begun) {
+		(void)buffer_reserve(into, VARINT_BYTES);
+		memmove(into->data + contents, into->data + begun, size);
+		into->size = contents + size;
+	}
+	(void)store_varint(into->data + start, size);
+}
+
 void proto_end(struct buffer *into, size_t begun)
 {
-	uint8_t length[VARINT_BYTES];
-	size_t size = into->size - begun, more = store_varint(length, size) - 1;
+	end_message(into, begun, 1);
+}
 
-	if (more > 0) {
-		(void)buffer_reserve(into, more);
-		memmove(into->data + begun + more, into->data + begun, size);
-		into->size += more;
-	}
-	(void)store_varint(into->data + begun - 1, size);
+size_t proto_begin_long(struct buffer *into, uint32_t number)
+{
+	append_field(into, number << 3 | PB_WT_STRING, 0x80);
+	return into->size;
+}
+
+void proto_end_long(struct buffer *into, size_t begun)
+{
+	end_message(into, begun, 2);
 }
 
 static bool write_to_buffer(pb_ostream_t *out, const pb_byte_t *bytes, size_t size)

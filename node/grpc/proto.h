@@ -44,6 +44,53 @@ void proto_put_bytes(struct buffer *into, uint32_t number, struct span bytes);
 /* Begins a nested message. Append its fields, and pass the result to proto_end. */
 size_t proto_begin(struct buffer *into, uint32_t number);
 void proto_end(struct buffer *into, size_t begun);
+/* The same pair for a message that usually has 128 bytes to 16 KiB, which then need not be moved. */
+size_t proto_begin_long(struct buffer *into, uint32_t number);
+void proto_end_long(struct buffer *into, size_t begun);
+
+/* These write into reserved memory, for messages whose size is computed first. Each store returns the end of what it wrote. */
+
+static inline size_t proto_varint_size(uint64_t value)
+{
+	return (size_t)(70 - __builtin_clzll(value | 1)) / 7;
+}
+
+static inline size_t proto_number_size(uint32_t number, uint64_t value)
+{
+	return proto_varint_size(number << 3) + proto_varint_size(value);
+}
+
+static inline size_t proto_field_size(uint32_t number, size_t size)
+{
+	return proto_number_size(number, size) + size;
+}
+
+static inline uint8_t *proto_store_varint(uint8_t *at, uint64_t value)
+{
+	for (; value >= 0x80; value >>= 7)
+		*at++ = (uint8_t)(value | 0x80);
+	*at = (uint8_t)value;
+	return at + 1;
+}
+
+static inline uint8_t *proto_store_number(uint8_t *at, uint32_t number, uint64_t value)
+{
+	return proto_store_varint(proto_store_varint(at, number << 3 | PB_WT_VARINT), value);
+}
+
+/* Writes the key and length of a string or nested message. */
+static inline uint8_t *proto_store_head(uint8_t *at, uint32_t number, size_t size)
+{
+	return proto_store_varint(proto_store_varint(at, number << 3 | PB_WT_STRING), size);
+}
+
+static inline uint8_t *proto_store_bytes(uint8_t *at, uint32_t number, struct span bytes)
+{
+	at = proto_store_head(at, number, bytes.size);
+	if (bytes.size > 0)
+		memcpy(at, bytes.data, bytes.size);
+	return at + bytes.size;
+}
 
 /* nanopb calls this for each span and list. */
 bool proto_transfer_field(pb_istream_t *in, pb_ostream_t *out, const pb_field_t *field);

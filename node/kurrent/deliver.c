@@ -95,11 +95,11 @@ static void send_event(struct grpc_call *call, struct reader *reader, struct rec
 	if (reader->source.kind == KURRENT_SOURCE_METADATA && record->data.size == 0)
 		record->data = span_of_string("{}");
 	struct buffer *out = grpc_send_begin(call);
-	size_t event = proto_begin(out, kurrent_ReadResp_event_tag);
+	size_t event = proto_begin_long(out, kurrent_ReadResp_event_tag);
 
 	kurrent_source_put(&reader->source, reader->style, record, has_target ? &target : NULL,
 			   out);
-	proto_end(out, event);
+	proto_end_long(out, event);
 	grpc_send_end(call);
 }
 

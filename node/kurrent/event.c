@@ -29,26 +29,43 @@ bool kurrent_uuid_read(const kurrent_Uuid *uuid, uint8_t id[UUID_BYTES])
 	return true;
 }
 
+static inline size_t halves_size(const uint8_t id[UUID_BYTES])
+{
+	return proto_number_size(kurrent_UuidHalves_most_significant_bits_tag, bytes_be64(id)) +
+	       proto_number_size(kurrent_UuidHalves_least_significant_bits_tag, bytes_be64(id + 8));
+}
+
+/* Returns the size of the contents of a Uuid message. */
+static inline size_t uuid_size(const uint8_t id[UUID_BYTES], bool as_string)
+{
+	return as_string ? proto_field_size(kurrent_Uuid_string_tag, UUID_TEXT_BYTES - 1)
+			 : proto_field_size(kurrent_Uuid_structured_tag, halves_size(id));
+}
+
+static uint8_t *store_uuid(uint8_t *at, uint32_t number, const uint8_t id[UUID_BYTES],
+			   bool as_string)
+{
+	char text[UUID_TEXT_BYTES];
+
+	at = proto_store_head(at, number, uuid_size(id, as_string));
+	if (as_string) {
+		uuid_format(id, text);
+		return proto_store_bytes(at, kurrent_Uuid_string_tag,
+					 span_of(text, sizeof text - 1));
+	}
+	at = proto_store_head(at, kurrent_Uuid_structured_tag, halves_size(id));
+	at = proto_store_number(at, kurrent_UuidHalves_most_significant_bits_tag, bytes_be64(id));
+	return proto_store_number(at, kurrent_UuidHalves_least_significant_bits_tag,
+				  bytes_be64(id + 8));
+}
+
 void kurrent_put_uuid(struct buffer *into, uint32_t number, const uint8_t id[UUID_BYTES],
 		      bool as_string)
 {
-	size_t uuid = proto_begin(into, number);
+	size_t size = proto_field_size(number, uuid_size(id, as_string));
 
-	if (as_string) {
-		char text[UUID_TEXT_BYTES];
-
-		uuid_format(id, text);
-		proto_put_bytes(into, kurrent_Uuid_string_tag, span_of(text, sizeof text - 1));
-	} else {
-		size_t halves = proto_begin(into, kurrent_Uuid_structured_tag);
-
-		proto_put_varint(into, kurrent_UuidHalves_most_significant_bits_tag,
-				 bytes_be64(id));
-		proto_put_varint(into, kurrent_UuidHalves_least_significant_bits_tag,
-				 bytes_be64(id + 8));
-		proto_end(into, halves);
-	}
-	proto_end(into, uuid);
+	(void)store_uuid(buffer_reserve(into, size), number, id, as_string);
+	into->size += size;
 }
 
 /* ---- from records ---- */
@@ -115,48 +132,87 @@ bool kurrent_next_record(struct span *records, struct record *record)
 
 /* ---- encoding ---- */
 
-static void put_pair(struct buffer *into, const char *key, struct span value)
+static inline size_t pair_size(const char *key, struct span value)
 {
-	size_t pair = proto_begin(into, kurrent_RecordedEvent_metadata_tag);
-
-	proto_put_bytes(into, kurrent_Pair_key_tag, span_of_string(key));
-	proto_put_bytes(into, kurrent_Pair_value_tag, value);
-	proto_end(into, pair);
+	return proto_field_size(kurrent_Pair_key_tag, strlen(key)) +
+	       proto_field_size(kurrent_Pair_value_tag, value.size);
 }
 
-static void put_created(struct buffer *into, int64_t created_ns)
+static inline uint8_t *store_pair(uint8_t *at, const char *key, struct span value)
+{
+	at = proto_store_head(at, kurrent_RecordedEvent_metadata_tag, pair_size(key, value));
+	at = proto_store_bytes(at, kurrent_Pair_key_tag, span_of_string(key));
+	return proto_store_bytes(at, kurrent_Pair_value_tag, value);
+}
+
+/* Formats a time as decimal ticks, two digits per division. The result lies in `digits`. */
+static struct span format_ticks(int64_t created_ns, uint8_t digits[DECIMAL_DIGITS])
 {
 	uint64_t ticks = created_ns > 0 ? (uint64_t)created_ns / NS_PER_TICK : 0;
-	uint8_t digits[DECIMAL_DIGITS];
-	size_t first = sizeof digits;
+	size_t first = DECIMAL_DIGITS;
 
-	do
-		digits[--first] = (uint8_t)('0' + ticks % 10);
-	while ((ticks /= 10) > 0);
-	put_pair(into, "created", span_of(digits + first, sizeof digits - first));
+	do {
+		uint32_t two = (uint32_t)(ticks % 100);
+
+		digits[--first] = (uint8_t)('0' + two % 10);
+		digits[--first] = (uint8_t)('0' + two / 10);
+	} while ((ticks /= 100) > 0);
+	first += digits[first] == '0';
+	return span_of(digits + first, DECIMAL_DIGITS - first);
 }
 
-void kurrent_put_event(struct buffer *into, uint32_t number, const struct kurrent_event *event,
-		       bool string_ids)
+/* Returns the size of the contents of a RecordedEvent message. */
+static inline size_t event_size(const struct kurrent_event *event, bool string_ids,
+				struct span content_type, struct span created)
 {
-	size_t recorded = proto_begin(into, number);
+	const uint32_t pair = kurrent_RecordedEvent_metadata_tag;
+	size_t stream =
+		proto_field_size(kurrent_StreamIdentifier_stream_name_tag, event->stream.size);
+	size_t metadata = event->metadata.size == 0
+				  ? 0
+				  : proto_field_size(kurrent_RecordedEvent_custom_metadata_tag,
+						     event->metadata.size);
 
-	kurrent_put_uuid(into, kurrent_RecordedEvent_id_tag, event->id, string_ids);
-	size_t stream = proto_begin(into, kurrent_RecordedEvent_stream_identifier_tag);
+	return proto_field_size(kurrent_RecordedEvent_id_tag, uuid_size(event->id, string_ids)) +
+	       proto_field_size(kurrent_RecordedEvent_stream_identifier_tag, stream) +
+	       proto_number_size(kurrent_RecordedEvent_stream_revision_tag, event->revision) +
+	       proto_number_size(kurrent_RecordedEvent_prepare_position_tag, event->position) +
+	       proto_number_size(kurrent_RecordedEvent_commit_position_tag, event->position) +
+	       proto_field_size(pair, pair_size("type", event->type)) +
+	       proto_field_size(pair, pair_size("content-type", content_type)) +
+	       proto_field_size(pair, pair_size("created", created)) + metadata +
+	       proto_field_size(kurrent_RecordedEvent_data_tag, event->data.size);
+}
 
-	proto_put_bytes(into, kurrent_StreamIdentifier_stream_name_tag, event->stream);
-	proto_end(into, stream);
-	proto_put_varint(into, kurrent_RecordedEvent_stream_revision_tag, event->revision);
-	proto_put_varint(into, kurrent_RecordedEvent_prepare_position_tag, event->position);
-	proto_put_varint(into, kurrent_RecordedEvent_commit_position_tag, event->position);
-	put_pair(into, "type", event->type);
-	put_pair(into, "content-type",
-		 span_of_string(event->is_json ? "application/json" : "application/octet-stream"));
-	put_created(into, event->created_ns);
+/* Computes the size first, so that each byte is written once. Flattening turns the keys and their sizes into constants. */
+__attribute__((flatten)) void kurrent_put_event(struct buffer *into, uint32_t number,
+						const struct kurrent_event *event, bool string_ids)
+{
+	uint8_t digits[DECIMAL_DIGITS];
+	struct span created = format_ticks(event->created_ns, digits);
+	struct span content_type = event->is_json ? span_of_string("application/json")
+						  : span_of_string("application/octet-stream");
+	size_t size = event_size(event, string_ids, content_type, created);
+	uint8_t *at = buffer_reserve(into, proto_field_size(number, size));
+
+	into->size += proto_field_size(number, size);
+	at = proto_store_head(at, number, size);
+	at = store_uuid(at, kurrent_RecordedEvent_id_tag, event->id, string_ids);
+	at = proto_store_head(
+		at, kurrent_RecordedEvent_stream_identifier_tag,
+		proto_field_size(kurrent_StreamIdentifier_stream_name_tag, event->stream.size));
+	at = proto_store_bytes(at, kurrent_StreamIdentifier_stream_name_tag, event->stream);
+	at = proto_store_number(at, kurrent_RecordedEvent_stream_revision_tag, event->revision);
+	at = proto_store_number(at, kurrent_RecordedEvent_prepare_position_tag, event->position);
+	at = proto_store_number(at, kurrent_RecordedEvent_commit_position_tag, event->position);
+	at = store_pair(at, "type", event->type);
+	at = store_pair(at, "content-type", content_type);
+	at = store_pair(at, "created", created);
 	if (event->metadata.size > 0)
-		proto_put_bytes(into, kurrent_RecordedEvent_custom_metadata_tag, event->metadata);
-	proto_put_bytes(into, kurrent_RecordedEvent_data_tag, event->data);
-	proto_end(into, recorded);
+		at = proto_store_bytes(at, kurrent_RecordedEvent_custom_metadata_tag,
+				       event->metadata);
+	at = proto_store_bytes(at, kurrent_RecordedEvent_data_tag, event->data);
+	ASSERT(at == into->data + into->size);
 }
 
 /* ---- links that clients write ---- */
