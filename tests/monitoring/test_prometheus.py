@@ -40,6 +40,7 @@ NO_LIMITS |= {
     r"/ \((annal_disk_inodes) > 0\) < 0.05": r"<= \1",
     r"< time\(\)\)": "< 1e10)",
     r"1d:1m\]\)\) < 600": "1m:1s]))",
+    r"(annal_tag_misses_total) > 0 unless": r"\1 unless",
 }
 
 
