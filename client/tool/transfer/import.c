@@ -298,7 +298,8 @@ static void tell_notes(const struct import *import)
 			      "marked as erased; once all files are imported, repeat this import "
 			      "with --mark-erased and the grants `read` and `erase`. With `annal "
 			      "preload --tags`, start over and pass --mark-erased to the imports "
-			      "inside the preload, or these events can get tags",
+			      "inside the preload, or these events can get tags. Kept tag rules "
+			      "also tag them, so keep rules only after --mark-erased",
 			      import->unmarked);
 	if (import->unreadable_marks > 0)
 		tool_complain("import: %" PRIu64
