@@ -49,6 +49,8 @@ class OpenApiTest(unittest.TestCase):
                 params = example_of(method) | {"timeout_ms": 60000}
                 if "path" in params:
                     params["path"] = os.path.join(self.cluster.parent, "backup.annal")
+                if method == "tag_stop":  # the example of tag_keep is a dry run
+                    self.node.call("tag_keep", {"rules": example_of("tag_keep")["rules"]})
                 status, body = post(self.node.address, method, params)
                 self.assertEqual((status, mismatches(method, status, body)), (200, []), body)
 
