@@ -133,12 +133,7 @@ void work_lane_init(struct work_lane *lane)
 	lane->is_in_shared_queue = false;
 }
 
-void workers_submit(struct workers *workers, struct work *work)
-{
-	workers_submit_in(workers, NULL, work);
-}
-
-void workers_submit_in(struct workers *workers, struct work_lane *lane, struct work *work)
+static void submit(struct workers *workers, struct work_lane *lane, struct work *work)
 {
 	ASSERT(work->run != NULL);
 	pthread_mutex_lock(&workers->lock);
@@ -155,6 +150,17 @@ void workers_submit_in(struct workers *workers, struct work_lane *lane, struct w
 	if (!is_at_limit(workers, lane))
 		pthread_cond_signal(&workers->changed);
 	pthread_mutex_unlock(&workers->lock);
+}
+
+void workers_submit(struct workers *workers, struct work_lane *lane, struct work *work)
+{
+	ASSERT(lane != NULL);
+	submit(workers, lane, work);
+}
+
+void workers_submit_shared(struct workers *workers, struct work *work)
+{
+	submit(workers, NULL, work);
 }
 
 uint32_t workers_queued(struct workers *workers)

@@ -30,9 +30,10 @@ struct work_lane {
 void work_lane_init(struct work_lane *lane);
 
 struct workers *workers_new(uint32_t threads, const char *thread_name);
-void workers_submit(struct workers *workers, struct work *work); /* any thread */
-/* Like workers_submit, in a lane, which may be NULL. */
-void workers_submit_in(struct workers *workers, struct work_lane *lane, struct work *work);
+/* Submits work for a client, in that client's lane. Any thread. */
+void workers_submit(struct workers *workers, struct work_lane *lane, struct work *work);
+/* Submits work that no single client has caused. It waits for one piece of each lane. Any thread. */
+void workers_submit_shared(struct workers *workers, struct work *work);
 uint32_t workers_queued(struct workers *workers);
 void workers_free(struct workers *workers); /* runs what is queued, then joins */
 

@@ -234,8 +234,6 @@ static void dispatch_request(struct node *node, struct session *session, uint32_
 	struct request *request = request_new(node, session, msgid, map);
 
 	node->counters->requests++;
-	if (session_requests(session)->number == 0)
-		session_requests(session)->number = node->counters->requests;
 	if (refuse(request, method, has_map) || (node->access != NULL && expiry_rejects(request))) {
 		ASSERT(request->answered);
 		request_release(request);

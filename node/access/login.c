@@ -521,7 +521,7 @@ static bool submit_jwt(struct login *login)
 	login->work.run = verify_jwt;
 	login->post.run = on_jwt_verified;
 	session_hold(login->request->session, true);
-	workers_submit(access->verifier, &login->work);
+	workers_submit_shared(access->verifier, &login->work);
 	return true;
 }
 
@@ -603,7 +603,7 @@ static void submit_password(struct login *login)
 	login->hashing = true;
 	login->work.run = hash_password;
 	login->post.run = on_password_hashed;
-	workers_submit(access->workers, &login->work);
+	workers_submit_shared(access->workers, &login->work);
 }
 
 static void begin(struct request *request, void (*then)(struct request *request), struct span user,

@@ -59,7 +59,7 @@ void audit_spool_save(struct audit_spool *kept, struct span entries)
 {
 	set_contents(kept, entries);
 	kept->working = true;
-	workers_submit(kept->worker, &kept->work);
+	workers_submit_shared(kept->worker, &kept->work);
 }
 
 void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer *into)

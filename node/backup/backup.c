@@ -79,7 +79,7 @@ static void note_confirmation(struct node *node, const struct backup_made *made,
 		return;
 	service->save_due_ms = clock_monotonic_ms() + HISTORY_SAVE_MS;
 	if (!node->stopping && atomic_fetch_add(&service->saves_wanted, 1) == 0)
-		workers_submit(node->workers, &service->save);
+		workers_submit_shared(node->workers, &service->save);
 }
 
 static void answer_result(struct backup_job *job, struct request *request)

@@ -49,6 +49,7 @@ struct consumer {
 	uint64_t wake_at;                  /* look again at this head; UINT64_MAX: never */
 	bool is_looking, is_stale;
 	struct look look;
+	struct activity *client; /* whose lane the look uses; one reference while it runs */
 	struct work work;
 	struct node_post post;
 	LIST_ENTRY(consumer) in_all;
@@ -144,7 +145,10 @@ static void look_again(struct consumer *consumer)
 	consumer->is_looking = true;
 	consumer->look = (struct look){.number = ++consumer->waits->looks,
 				       .wanted = TAILQ_LAST(&consumer->queue, wait_list)->position};
-	workers_submit(consumer->waits->node->workers, &consumer->work);
+	consumer->client =
+		activity_hold(TAILQ_LAST(&consumer->queue, wait_list)->request->activity);
+	workers_submit(consumer->waits->node->workers, &consumer->client->lanes[LANE_READS],
+		       &consumer->work);
 }
 
 static void free_if_unused(struct consumer *consumer)
@@ -225,6 +229,7 @@ static void on_looked(struct node_post *post)
 	if (look->status != 0)
 		log_error("checkpoint", "cannot read a consumer's checkpoint from the store",
 			  "reason=\"%s\"", look->error.message);
+	activity_release(consumer->client);
 	consumer->known = look->found;
 	while ((wait = find_decided(consumer)) != NULL)
 		respond(take(wait), look);

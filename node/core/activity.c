@@ -13,7 +13,8 @@ static struct activity *activity_new(struct activities *activities, struct span 
 	memcpy(activity->who, who.data, who.size);
 	activity->activities = activities;
 	activity->references = 1;
-	work_lane_init(&activity->lane);
+	for (size_t i = 0; i < LANE_COUNT; i++)
+		work_lane_init(&activity->lanes[i]);
 	TAILQ_INIT(&activity->readers);
 	TAILQ_INIT(&activity->replays);
 	LIST_INSERT_HEAD(&activities->all, activity, in_all);

@@ -28,12 +28,15 @@ struct activity_counters {
 	uint64_t condition_ns;                            /* spent on evaluating them */
 };
 
+/* An account has a lane for each kind of work, so that its slow reads delay neither its writes nor its consumer groups. */
+enum activity_lane { LANE_READS, LANE_WRITES, LANE_GROUPS, LANE_COUNT };
+
 struct activity {
 	struct activity_counters used;
 	uint32_t writes_waiting; /* for their turn to enter the log */
 	uint32_t references;
-	uint64_t output_bytes; /* of buffers that have not been sent completely */
-	struct work_lane lane; /* any thread, through base/workers.h */
+	uint64_t output_bytes;              /* of buffers that have not been sent completely */
+	struct work_lane lanes[LANE_COUNT]; /* any thread, through base/workers.h */
 	/* These belong to node/read/read_queue.c. */
 	uint64_t read_bytes; /* reserved for running reads */
 	TAILQ_HEAD(, session_reads) readers;
@@ -56,6 +59,7 @@ struct activities {
 	LIST_HEAD(, activity) all;
 	struct hash_table accounts;
 	struct activity_counters departed;
+	uint64_t connections; /* so far; it numbers them */
 	uint64_t output_bytes;
 	uint64_t flushes_queued,
 		flushes_done; /* of connections with output, which are served in order */

@@ -166,6 +166,6 @@ bool group_count_earlier(struct request *request, struct group_survey **survey,
 	own->request = request_hold(request);
 	own->resume = resume;
 	own->work.run = run_count;
-	workers_submit(request->node->workers, &own->work);
+	workers_submit(request->node->workers, &request->activity->lanes[LANE_WRITES], &own->work);
 	return false;
 }

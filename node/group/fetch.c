@@ -363,6 +363,7 @@ static void start_waiting(struct request *request, struct group *group,
 		(void)request_hold(request);
 	group->table->must_save |= group->table->stop_reason.size > 0;
 	buffer_clear(&group->table->stop_reason);
+	group_set_client(group, request->activity);
 	TAILQ_INSERT_TAIL(&group->demands, &fetch->demand, in_queue);
 	hash_table_put(&group->fetches, &fetch->link, hash_table_hash(arguments->lease));
 	if (arguments->wait_ms == 0)

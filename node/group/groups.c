@@ -75,7 +75,29 @@ static void free_group(struct group *group)
 	hash_table_close(&group->fetches);
 	hash_table_remove(&groups->by_name, &group->link);
 	TAILQ_REMOVE(&groups->all, group, in_service);
+	if (group->client != NULL)
+		activity_release(group->client);
 	memory_free(group);
+}
+
+void group_set_client(struct group *group, struct activity *client)
+{
+	if (group->is_reading) /* the lane must outlive that work */
+		return;
+	activity_hold(client);
+	if (group->client != NULL)
+		activity_release(group->client);
+	group->client = client;
+}
+
+void group_submit(struct group *group, struct work *work)
+{
+	struct groups *groups = group->groups;
+
+	group->is_reading = true;
+	workers_submit(groups->node->workers,
+		       group->client != NULL ? &group->client->lanes[LANE_GROUPS] : &groups->lane,
+		       work);
 }
 
 /* Takes the reference. */

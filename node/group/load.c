@@ -185,7 +185,7 @@ void groups_list(struct groups *groups)
 	listing->groups = groups;
 	listing->term = groups->term;
 	listing->work.run = run_listing;
-	workers_submit(groups->node->workers, &listing->work);
+	workers_submit_shared(groups->node->workers, &listing->work);
 }
 
 /* ---- one group ---- */
@@ -442,10 +442,9 @@ void group_load(struct group *group)
 	struct load *load = memory_zeroed(1, sizeof *load);
 
 	group->state = GROUP_LOADING;
-	group->is_reading = true;
 	group->groups->loads++;
 	load->group = group;
 	load->generation = group->generation;
 	load->work.run = run_load;
-	workers_submit(group->groups->node->workers, &load->work);
+	group_submit(group, &load->work);
 }

@@ -103,6 +103,6 @@ bool groups_allow_scrub(struct groups *groups, uint64_t erasure)
 	check->groups = groups;
 	check->erasure = erasure;
 	check->work.run = run_check;
-	workers_submit(groups->node->workers, &check->work);
+	workers_submit_shared(groups->node->workers, &check->work);
 	return false;
 }

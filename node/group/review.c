@@ -153,12 +153,11 @@ bool group_review(struct group *group)
 	}
 	struct review *review = memory_zeroed(1, sizeof *review);
 
-	group->is_reading = true;
 	review->group = group;
 	review->node = group->groups->node;
 	review->generation = group->generation;
 	group_review_begin(group->table, &deal, REVIEW_POSITIONS, &review->positions);
 	review->work.run = run_review;
-	workers_submit(review->node->workers, &review->work);
+	group_submit(group, &review->work);
 	return true;
 }

@@ -424,7 +424,6 @@ static void start_read(struct group *group, struct span stream, uint64_t from, u
 	if (stream.size == 0 && group_delay_ns(group) > 0 &&
 	    room > group->page_events + DELAYED_PAGE_EVENTS)
 		room = group->page_events + DELAYED_PAGE_EVENTS;
-	group->is_reading = true;
 	scan->group = group;
 	scan->node = group->groups->node;
 	scan->generation = group->generation;
@@ -435,7 +434,7 @@ static void start_read(struct group *group, struct span stream, uint64_t from, u
 					  .limit = room < PAGE_EVENTS ? room : PAGE_EVENTS,
 					  .bytes_max = PAGE_BYTES};
 	scan->work.run = run_read;
-	workers_submit_in(scan->node->workers, &group->groups->lane, &scan->work);
+	group_submit(group, &scan->work);
 }
 
 static bool awaits_due_time(const struct group *group)

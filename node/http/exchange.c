@@ -403,7 +403,14 @@ static void answer(struct translator *translator, struct buffer *messages)
 	if (exchange->later.size == 0 && (is_short || has_time(exchange))) {
 		translate(exchange, buffer_span(messages));
 	} else {
-		buffer_append_span(&exchange->later, buffer_span(messages));
+		struct buffer later = exchange->later;
+
+		if (later.size == 0) { /* copying a page would take time too */
+			exchange->later = *messages;
+			*messages = later;
+		} else {
+			buffer_append_span(&exchange->later, buffer_span(messages));
+		}
 		exchange->way.dirty(exchange->way.arg);
 	}
 	buffer_clear(messages);

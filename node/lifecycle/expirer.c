@@ -170,7 +170,7 @@ static void look(struct expirer *expirer)
 	if (expirer->idle_looks >= IDLE_LOOKS)
 		expiry_advance_clock(expirer->expiry, expirer->now_ns, &expirer->items,
 				     &expirer->places);
-	workers_submit(expirer->node->workers, &expirer->work);
+	workers_submit_shared(expirer->node->workers, &expirer->work);
 }
 
 static void on_tick(uv_timer_t *timer)

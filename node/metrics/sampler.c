@@ -272,7 +272,7 @@ static void start(struct sampler *sampler)
 	sampler->round++;
 	sampler->next.begun_ms = clock_monotonic_ms();
 	sampler->with_consumers = node_replica_status(node)->role == REPLICA_LEADER;
-	workers_submit(node->workers, &sampler->work);
+	workers_submit_shared(node->workers, &sampler->work);
 }
 
 static void end_wait(struct request *request)

@@ -113,8 +113,13 @@ struct session *session_new(struct node *node, const struct session_transport *t
 	session->transport = *transport;
 	if (transport->shared == NULL)
 		session->transport.shared = &session->alone;
-	if (session->transport.shared->sessions++ == 0)
-		session->transport.shared->anonymous = activity_new_anonymous(&node->activities);
+	struct session_shared *shared = session->transport.shared;
+
+	if (shared->sessions++ == 0)
+		shared->anonymous = activity_new_anonymous(&node->activities);
+	if (shared->number == 0)
+		shared->number = ++node->activities.connections;
+	session->requests.number = shared->number;
 	session_set_activity(session, NULL);
 	session->usage.session = session;
 	session_set_peer_name(session, peer_name);

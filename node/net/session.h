@@ -39,6 +39,7 @@ struct request;
  * several at once. It starts zeroed, and must outlive them.
  */
 struct session_shared {
+	uint64_t number; /* of the connection */
 	uint64_t own_position;
 	size_t anonymous_bytes;  /* of incomplete HTTP bodies whose credentials are unchecked */
 	uint32_t authenticated;  /* sessions that have a principal */
@@ -130,7 +131,7 @@ struct session_requests {
 	LIST_HEAD(, request) answered; /* a method still works for them */
 	uint32_t count;                /* of those that wait */
 	size_t bytes;                  /* of their params */
-	uint64_t number;               /* identifies the session, from its first request on */
+	uint64_t number;               /* identifies the connection */
 	uint32_t read_ahead;           /* those that are exempt from LIMIT_REQUESTS_IN_FLIGHT */
 	bool wants_read_ahead;         /* see `hello` */
 	uint32_t queued;               /* writes that wait for their turn on the leader */

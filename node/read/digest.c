@@ -78,7 +78,8 @@ static void submit_digest(struct digest *digest)
 {
 	digest->request->ended = NULL;
 	digest->request->handler = NULL;
-	workers_submit(digest->request->node->workers, &digest->work);
+	workers_submit(digest->request->node->workers,
+		       &digest->request->activity->lanes[LANE_READS], &digest->work);
 }
 
 static void drop_digest(struct digest *digest)

@@ -3,7 +3,7 @@
  * result.
  *
  * Accounts (node/core/activity.h) take turns twice: at the node's memory for results, where the sessions of each account also take
- * turns, and at the workers, where each account has a lane.
+ * turns, and at the workers, where each account has a lane for reads.
  */
 #include "node/read/read_job.h"
 
@@ -34,14 +34,15 @@
 #define RESERVE_BYTES (LIMIT_NODE_READ_BYTES / 4)
 #define LIGHT_BYTES   (16 * MIB)
 
-/* What one session has under way; freed when that is nothing. */
+/* The reads of one connection, which has a session for each request if it uses HTTP/2. Freed when there are none. */
 struct session_reads {
-	struct hash_table_link link; /* by session */
-	struct session *session;
+	struct hash_table_link link; /* by connection */
+	uint64_t connection;
 	struct read_job *first, *last; /* these wait in the queue */
 	uint32_t running;
 	size_t running_bytes; /* the most that their pages may come to */
-	bool drains;          /* waits until its client has read some */
+	struct session
+		*drains; /* whose client must read before the first job starts; may be NULL */
 	struct session_drain drain;
 	struct activity
 		*waits_in; /* for the node's memory; one reference; NULL: it does not wait */
@@ -77,7 +78,8 @@ static void read_queue_check(const struct read_queue *queue)
 
 static void submit(struct read_job *job)
 {
-	workers_submit_in(job->queue->node->workers, &job->request->activity->lane, &job->work);
+	workers_submit(job->queue->node->workers, &job->request->activity->lanes[LANE_READS],
+		       &job->work);
 }
 
 /* Runs the job's next step, unless its caller has gone. Returns the time afterward. */
@@ -211,18 +213,19 @@ static void read_job_answer(struct read_job *job)
 
 static struct session_reads *session_reads_of(struct read_queue *queue, struct session *session)
 {
-	uint64_t hash = hash_table_hash_number((uintptr_t)session);
+	uint64_t connection = session_requests(session)->number;
+	uint64_t hash = hash_table_hash_number(connection);
 
 	for (struct hash_table_link *link = hash_table_first(&queue->sessions, hash); link != NULL;
 	     link = hash_table_next(link)) {
 		struct session_reads *reads = CONTAINER_OF(link, struct session_reads, link);
 
-		if (reads->session == session)
+		if (reads->connection == connection)
 			return reads;
 	}
 	struct session_reads *reads = memory_zeroed(1, sizeof *reads);
 
-	reads->session = session;
+	reads->connection = connection;
 	hash_table_put(&queue->sessions, &reads->link, hash);
 	return reads;
 }
@@ -235,7 +238,7 @@ static void session_reads_add(struct session_reads *reads, struct read_job *job)
 	job->next = NULL;
 	job->previous = reads->last;
 	while (job->previous != NULL && job->previous->needs_room && !job->needs_room &&
-	       !session_has_room(reads->session)) {
+	       !session_has_room(job->request->session)) {
 		job->next = job->previous;
 		job->previous = job->next->previous;
 	}
@@ -279,8 +282,9 @@ static void session_reads_remove(struct session_reads *reads, struct read_job *j
 	job->previous = NULL;
 	if (reads->first == NULL && reads->waits_in != NULL)
 		session_reads_stop_waiting(job->queue, reads);
-	if (reads->first == NULL && reads->drains) {
-		reads->drains = false;
+	if (reads->drains != NULL &&
+	    (reads->first == NULL || reads->first->request->session != reads->drains)) {
+		reads->drains = NULL;
 		session_cancel_drain(&reads->drain);
 	}
 }
@@ -289,7 +293,7 @@ static void session_reads_free_if_idle(struct read_queue *queue, struct session_
 {
 	if (reads->first != NULL || reads->running > 0)
 		return;
-	ASSERT(!reads->drains);
+	ASSERT(reads->drains == NULL);
 	hash_table_remove(&queue->sessions, &reads->link);
 	memory_free(reads);
 }
@@ -298,7 +302,7 @@ static void session_reads_drained(struct session_drain *drain)
 {
 	struct session_reads *reads = CONTAINER_OF(drain, struct session_reads, drain);
 
-	reads->drains = false;
+	reads->drains = NULL;
 	ASSERT(reads->first != NULL);
 	session_reads_run(reads->first->queue, reads);
 }
@@ -306,10 +310,10 @@ static void session_reads_drained(struct session_drain *drain)
 static void session_reads_await_drain(struct session_reads *reads, size_t below)
 {
 	session_cancel_drain(&reads->drain);
-	reads->drains = true;
+	reads->drains = reads->first->request->session;
 	reads->drain.below = below;
 	reads->drain.drained = session_reads_drained;
-	session_await_drain(reads->session, &reads->drain);
+	session_await_drain(reads->drains, &reads->drain);
 }
 
 static size_t bytes_of(const struct read_job *job)
@@ -337,7 +341,8 @@ static bool node_has_room(const struct read_queue *queue, const struct read_job 
 static bool session_reads_has_room(const struct session_reads *reads)
 {
 	return reads->running == 0 ||
-	       (!session_is_pressed(reads->session) && reads->running < LIMIT_SESSION_READS &&
+	       (!session_is_pressed(reads->first->request->session) &&
+		reads->running < LIMIT_SESSION_READS &&
 		reads->running_bytes + bytes_of(reads->first) <= LIMIT_SESSION_READ_BYTES);
 }
 
@@ -352,12 +357,15 @@ static void submit_group(struct read_queue *queue)
 	queue->group_first = NULL;
 	queue->group_last = NULL;
 	queue->group_count = 0;
-	struct work_lane *lane = &first->request->activity->lane;
+	struct activity *activity = first->request->activity;
+	const struct read_job *other = first->next;
 
-	for (const struct read_job *job = first->next; job != NULL; job = job->next)
-		if (job->request->activity != first->request->activity)
-			lane = NULL;
-	workers_submit_in(queue->node->workers, lane, &first->work);
+	while (other != NULL && other->request->activity == activity)
+		other = other->next;
+	if (other != NULL)
+		workers_submit_shared(queue->node->workers, &first->work);
+	else
+		workers_submit(queue->node->workers, &activity->lanes[LANE_READS], &first->work);
 }
 
 static void join_group(struct read_queue *queue, struct read_job *job)
@@ -378,7 +386,8 @@ static void session_reads_start(struct read_queue *queue, struct session_reads *
 	struct read_job *job = reads->first;
 
 	session_reads_remove(reads, job);
-	if (session_is_pressed(reads->session) && job->range.bytes_max > LIMIT_PRESSED_PAGE_BYTES)
+	if (session_is_pressed(job->request->session) &&
+	    job->range.bytes_max > LIMIT_PRESSED_PAGE_BYTES)
 		job->range.bytes_max = LIMIT_PRESSED_PAGE_BYTES;
 	job->place = READ_JOB_RUNS;
 	reads->running++;
@@ -409,12 +418,13 @@ static void session_reads_advance(struct read_queue *queue, struct session_reads
 				  bool has_turn)
 {
 	while (reads->first != NULL && reads->waits_in == NULL && session_reads_has_room(reads)) {
-		if (session_unsent(reads->session) >= session_unsent_max(reads->session)) {
-			session_reads_await_drain(reads,
-						  session_unsent_max(reads->session) / 2 + 1);
+		const struct session *session = reads->first->request->session;
+
+		if (session_unsent(session) >= session_unsent_max(session)) {
+			session_reads_await_drain(reads, session_unsent_max(session) / 2 + 1);
 			return;
 		}
-		if (reads->first->needs_room && !session_has_room(reads->session)) {
+		if (reads->first->needs_room && !session_has_room(session)) {
 			session_reads_await_drain(reads, SESSION_DRAIN_ROOM);
 			return;
 		}
@@ -569,12 +579,16 @@ static void read_job_ended(struct request *request)
 		atomic_store(&job->given_up, true);
 		return;
 	}
+	bool was_draining = reads != NULL && reads->drains != NULL;
+
 	if (job->place == READ_JOB_WAITS)
 		read_points_give_up(queue->node->read_points, &job->waiter);
 	else
 		session_reads_remove(reads, job);
 	queue->status.waiting--;
 	read_job_free(job);
+	if (was_draining && reads->drains == NULL)
+		session_reads_run(queue, reads);
 	if (reads != NULL)
 		session_reads_free_if_idle(queue, reads);
 }

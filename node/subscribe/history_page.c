@@ -223,7 +223,7 @@ void history_page_start(struct subscription *subscription, struct request *reque
 	buffer_init(&page->page.records);
 	subscription->page = page;
 	notifier->pages++;
-	workers_submit_in(notifier->node->workers, &page->activity->lane, &page->work);
+	workers_submit(notifier->node->workers, &page->activity->lanes[LANE_READS], &page->work);
 }
 
 void history_page_free(struct history_page *page)

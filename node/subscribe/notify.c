@@ -111,7 +111,7 @@ static void page_start(struct notifier *notifier)
 		  "be parsed",
 		  (unsigned long long)notifier->seen);
 	notifier->page = page;
-	workers_submit(notifier->node->workers, &page->work);
+	workers_submit_shared(notifier->node->workers, &page->work);
 }
 
 /* ---- the pump ---- */

@@ -106,7 +106,7 @@ static bool may_be_erased(struct erased_ids *ids, const uint8_t *id)
 	if (ids->words == NULL)
 		ids->words = memory_zeroed(FILTER_WORDS, sizeof *ids->words);
 	if (!atomic_exchange(&ids->is_loading, true))
-		workers_submit(ids->node->workers, &ids->work);
+		workers_submit_shared(ids->node->workers, &ids->work);
 	return true;
 }
 

@@ -64,7 +64,7 @@ static void continue_search(struct node_post *post)
 	}
 	overlong->is_searching = overlong->from.size > 0 && !overlong->node->stopping;
 	if (overlong->is_searching)
-		workers_submit(overlong->node->workers, &overlong->work);
+		workers_submit_shared(overlong->node->workers, &overlong->work);
 	else
 		end_search(overlong);
 }

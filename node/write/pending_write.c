@@ -300,7 +300,8 @@ void write_on_worker(struct pending_write *write, void (*run)(struct work *work)
 {
 	write_check(write);
 	write->work.run = run;
-	workers_submit(write->request->node->workers, &write->work);
+	workers_submit(write->request->node->workers, &write->request->activity->lanes[LANE_WRITES],
+		       &write->work);
 }
 
 struct pending_write *write_of_work(struct work *work)

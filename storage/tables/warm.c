@@ -131,7 +131,7 @@ static void look_up_in_parallel(struct warm *warm, struct round *round)
 	sem_init(&round->done, 0, 0);
 	for (size_t i = 0; i < threads; i++) {
 		helpers[i] = (struct helper){.work.run = help, .round = round};
-		workers_submit(warm->workers, &helpers[i].work);
+		workers_submit_shared(warm->workers, &helpers[i].work);
 	}
 	take_runs(round);
 	while (threads > 0)

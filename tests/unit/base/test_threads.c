@@ -173,7 +173,7 @@ static void one_worker_runs_in_order_and_finishes_what_is_queued(void **state)
 				       .runs = &runs,
 				       .order = order,
 				       .gate = i == 0 ? &gate : NULL};
-		workers_submit(workers, &jobs[i].work);
+		workers_submit_shared(workers, &jobs[i].work);
 	}
 	uint32_t queued = workers_queued(workers);
 
@@ -208,7 +208,7 @@ static void lanes_take_turns(void **state)
 				       .runs = &runs,
 				       .order = order,
 				       .gate = i == 0 ? &gate : NULL};
-		workers_submit_in(workers, lanes[i], &jobs[i].work);
+		workers_submit(workers, lanes[i], &jobs[i].work);
 	}
 	sem_post(&gate);
 	workers_free(workers);
@@ -232,10 +232,10 @@ static void a_blocked_lane_leaves_threads_for_others(void **state)
 		jobs[i] = (struct job){
 			.work = {.run = run_job}, .runs = &runs, .gate = i < 8 ? &gate : NULL};
 	for (size_t i = 0; i < 8; i++)
-		workers_submit_in(workers, &heavy, &jobs[i].work);
+		workers_submit(workers, &heavy, &jobs[i].work);
 	while (workers_queued(workers) > 6)
 		sched_yield();
-	workers_submit_in(workers, &light, &jobs[8].work);
+	workers_submit(workers, &light, &jobs[8].work);
 	while (runs < 1)
 		sched_yield();
 	assert_int_equal(workers_queued(workers), 6);
@@ -256,7 +256,7 @@ static void workers_that_ran_dry_take_work_again(void **state)
 	for (int i = 1; i <= 100; i++) {
 		struct job job = {.work = {.run = run_job}, .runs = &runs};
 
-		workers_submit(workers, &job.work);
+		workers_submit_shared(workers, &job.work);
 		while (atomic_load(&runs) < i)
 			sched_yield();
 		assert_int_equal(workers_queued(workers), 0);
@@ -275,10 +275,10 @@ static void a_slow_job_does_not_stop_the_other_workers(void **state)
 	sem_init(&gate, 0, 0);
 	for (size_t i = 0; i < 2; i++) {
 		slow[i] = (struct job){.work = {.run = run_job}, .runs = &runs, .gate = &gate};
-		workers_submit(workers, &slow[i].work);
+		workers_submit_shared(workers, &slow[i].work);
 	}
 	quick = (struct job){.work = {.run = run_job}, .runs = &runs};
-	workers_submit(workers, &quick.work);
+	workers_submit_shared(workers, &quick.work);
 	while (atomic_load(&runs) == 0) /* hangs if it has to wait for the slow ones */
 		sched_yield();
 	sem_post(&gate);
@@ -303,7 +303,7 @@ static void signals_stay_with_the_thread_that_made_the_workers(void **state)
 	sigset_t own;
 
 	(void)state;
-	workers_submit(workers, &work);
+	workers_submit_shared(workers, &work);
 	workers_free(workers);
 	pthread_sigmask(SIG_SETMASK, NULL, &own);
 	assert_true(sigismember(&worker_mask, SIGTERM) && sigismember(&worker_mask, SIGINT));

@@ -297,7 +297,7 @@ static void a_repeated_password_shares_the_pending_check(void **state)
 	call(world, admin, "user_put", "{user: 'anna', password: 'long enough', grants: []}");
 	workers_free(access->workers);
 	access->workers = workers_new(1, "test");
-	workers_submit(access->workers, &blocker.work);
+	workers_submit_shared(access->workers, &blocker.work);
 	for (uint32_t i = 0; i < COUNT_OF(clients); i++) {
 		clients[i] = connect_client(world);
 		buffer_clear(&bytes);

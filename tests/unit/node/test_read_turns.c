@@ -22,7 +22,7 @@ static void close_gate(void)
 	sem_init(&gate, 0, 0);
 	workers_free(harness.node.workers);
 	harness.node.workers = workers_new(1, "test");
-	workers_submit(harness.node.workers, &blocker);
+	workers_submit_shared(harness.node.workers, &blocker);
 }
 
 static int count_step(struct read_job *job, struct store *store)
