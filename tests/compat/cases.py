@@ -25,6 +25,7 @@ BATCH = (
     '{"stream":"Tool-2","type":"C","data_base64":"/w=="}\n'
 )
 IMPORT = BATCH.replace("Tool-", "Imported-").replace('"expected_version":"no_stream",', "").replace("0123", "1123")
+TAG_RULES = '[{"types": ["Tagged"], "field": "data.shop", "prefix": "shop:"}]'
 # (arguments, standard input)
 TOOL: list[tuple[str, str]] = [
     (
@@ -172,6 +173,12 @@ TOOL: list[tuple[str, str]] = [
     ("preload --data {dir}/tagged --work-dir {dir} --tags {dir}/absent --allow-missed --dry-run -- true", ""),
     ("append Masked-1 --type T --data '{\"name\":1,\"total\":2}'", ""),
     ("erase Masked-1 --mask data.name --mask data.total=0 --yes", ""),
+    ("erase Masked-1 --mask data.renamed --allow-absent --dry-run", ""),
+    ("append Tagged-1 --type Tagged --data '{\"shop\":1}'", ""),
+    ("append Tagged-1 --type Tagged --data '{}'", ""),
+    ("tag add /dev/stdin --dry-run -o json", TAG_RULES),
+    ("tag add /dev/stdin --yes -o json", TAG_RULES),
+    ("tag add /dev/stdin --allow-missed --batch 10 --yes -o json", TAG_RULES),
     ("ready --node 1", ""),
     ("compact --node 1", ""),
     ("compact --cancel", ""),
@@ -186,6 +193,7 @@ TOOL: list[tuple[str, str]] = [
     ("digest", ""),
     ("digest --position 1500 -o json", ""),
     ("stats", ""),
+    ("stats --accounts -o json", ""),
     ("ping", ""),
     (
         "bench --yes --rows append-1 --seconds 1 --streams 1000 --tagged 100000 --json {dir}/bench.json",
@@ -373,6 +381,11 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("erase", {"query": [{"streams": ["Method-4"]}], "until": 1500}),
     ("append", {"stream": "Masked-2", "events": [{"type": "T", "data": b'{"name":1}'}]}),
     ("erase", {"stream": "Masked-2", "versions": [1], "fields": ["mask"], "replacement": b'{"data.name":null}'}),
+    ("append", {"stream": "Tagged-2", "events": [{"type": "Tagged", "data": b'{"shop":2}'}]}),
+    ("tag_add", {"rules": TAG_RULES, "dry_run": True}),
+    ("tag_add", {"rules": TAG_RULES}),
+    ("tag_add", {"rules": TAG_RULES, "from": 1, "limit": 10, "allow_missed": True}),
+    ("tag_digest", {"from": 1, "until": 1500}),
     ("erasure_status", {"erasure": 1}),
     ("erasure_status", {"limit": 1, "before": 3}),
     ("erasure_status", {"erasure": 99}),
@@ -395,6 +408,7 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("cluster_remove", {"id": 5, "timeout_ms": 20000}),
     ("cluster_remove", {"id": 99}),
     ("stats", {}),
+    ("account_stats", {}),
     ("digest", {"position": 1500}),
     ("backup", {"path": "{dir}/method.annal", "timeout_ms": 20000}),
     ("backup", {"path": "{dir}/method.annal"}),
