@@ -289,6 +289,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory sim-whole SEEDS=101-200
 	@tests/sim/check.sh regressions $(B)/sim-whole
 	@$(MAKE) --no-print-directory sim SEEDS=10001-10080
+	@$(MAKE) --no-print-directory check-releases
 	@$(MAKE) --no-print-directory check-network ARGS=--all
 	@$(MAKE) --no-print-directory faults ARGS='--short --seconds 30'
 

@@ -124,6 +124,29 @@
 #define LIMIT_SEGMENT_BYTES        (16 * MIB)
 #define LIMIT_MEMBERS              9u
 
+/* The leader's queue of writes (docs/internals/decisions/0015-admission.md). */
+#define LIMIT_WRITE_WINDOW_MS    50u   /* what the writes in the log may cost together */
+#define LIMIT_TRANSFER_WINDOW_MS 2000u /* ... and how much more before a planned change of leader */
+#define LIMIT_WRITE_NS_MIN       2000  /* about what the event loop spends on any request */
+#define LIMIT_LIGHT_WRITE_BYTES  (4 * KIB) /* larger writes may fill only half of the peers' links */
+#define LIMIT_WRITES_HELD        32u /* of a connection, behind a deletion; they enter the log together */
+#define LIMIT_WRITES_KEPT                                                                          \
+	65536u /* that outlast their deadline, or exceed LIMIT_REQUESTS_IN_FLIGHT */
+#define LIMIT_RETRY_WAIT_MS      2000 /* for which a write without IDs holds up its connection */
+#define LIMIT_AT_RISK_WEIGHT     7
+#define LIMIT_OVERLOAD_MEMORY_MS 3000      /* how long a share, and an overload, are remembered */
+#define LIMIT_PACE_BYTES_MIN     (8 * KIB) /* per second */
+#define LIMIT_PACE_RESERVE_WINDOWS                                                                 \
+	4 /* the reserve's size; it gets one in as many parts of the pace */
+/* Assumed costs. A condition that can scan counts as a long scan, until several have been measured. */
+#define LIMIT_SCAN_ASSUMED_NS      5000000
+#define LIMIT_SCAN_NS_MIN          200000u
+#define LIMIT_SCANS_TRUSTED        4
+#define LIMIT_SHORT_SCAN_POSITIONS 1024u
+/* Unless the database is cached, a window holds about 2,000 records, or a few batches, however cheap the last ones were. */
+#define LIMIT_COLD_RECORD_NS 25000u
+#define LIMIT_COLD_WRITE_NS  20000000u
+
 /* The store. */
 #define LIMIT_POSITION (UINT64_C(1) << 62) /* enough for 146,000 years with a million a second */
 #define LIMIT_FIRST_VERSION                                                                        \

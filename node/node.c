@@ -42,6 +42,7 @@
 #include "node/http/exchange.h"
 #include "node/http/health.h"
 #include "node/kurrent/service.h"
+#include "node/leader/intake.h"
 #include "node/leader/read_point.h"
 #include "node/leader/route.h"
 #include "node/lifecycle/expirer.h"
@@ -576,6 +577,7 @@ void node_stop(struct node *node)
 	log_info("node", "stopping", "");
 	if (!node->inside->restarts)
 		service_tell("STOPPING=1");
+	intake_flush(router_intake(node->router));
 	audit_writer_flush(node->inside->audit);
 	node->stopping = true;
 	move_to(node, NODE_DRAINING);

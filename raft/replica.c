@@ -615,6 +615,8 @@ void replica_member_remove(struct replica *replica, uint64_t id, member_done don
 
 void replica_transfer(struct replica *replica, uint64_t id, member_done done, void *arg)
 {
-	if (!change_is_refused(replica, done, arg))
-		members_transfer(&replica->members, instance_for_change(replica), id, done, arg);
+	if (change_is_refused(replica, done, arg))
+		return;
+	replica_propose_queued(replica);
+	members_transfer(&replica->members, instance_for_change(replica), id, done, arg);
 }

@@ -303,6 +303,17 @@ static void propose(struct replica *replica)
 	wal_go_on(wal);
 }
 
+void replica_propose_queued(struct replica *replica)
+{
+	uint32_t eager = replica->propose.eager;
+
+	if (!replica->open || !replica_may_propose(replica) || replica->in_turn)
+		return;
+	replica->propose.eager = LIMIT_ENTRIES_IN_FLIGHT;
+	propose(replica);
+	replica->propose.eager = eager;
+}
+
 static void turn_round(struct replica *replica)
 {
 	if (replica->work & WORK_APPLY) {

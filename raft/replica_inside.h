@@ -199,6 +199,8 @@ void replica_open_handles(struct replica *replica);
 void replica_check(const struct replica *replica);
 /* Start the turns of the loop, and the apply thread. */
 void replica_begin_turns(struct replica *replica);
+/* Moves as many queued proposals into the log as it can take now. A transfer would reject them. */
+void replica_propose_queued(struct replica *replica);
 /* Put a command or a marker behind what is to be applied. Takes the item. */
 void replica_apply(struct replica *replica, struct apply_item *item);
 /* Propose a payload; batch NULL: a term marker. 0, or the status of libraft: then the payload is still the caller's. */

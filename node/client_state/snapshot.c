@@ -207,9 +207,18 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 		append_answer_error(&write->answer, outcome, 0);
 }
 
+static struct span stream_of(const struct request *request)
+{
+	struct span stream = {0};
+
+	(void)arguments_find_bytes(&request->arguments, "stream", &stream);
+	return stream;
+}
+
 void method_snapshot_put(struct request *request)
 {
-	static const struct write_kind kind = {.make = make_put, .decided = put_decided};
+	static const struct write_kind kind = {
+		.make = make_put, .subject = stream_of, .decided = put_decided};
 
 	write_route(request, &kind);
 }
@@ -340,6 +349,7 @@ void method_snapshot_delete(struct request *request)
 	static const struct write_kind kind = {
 		.bytes = sizeof(struct deletion),
 		.begin = delete_begin,
+		.subject = stream_of,
 		.decided = write_decided,
 		.done = delete_done,
 	};

@@ -21,6 +21,7 @@
 #include "node/cluster/level_watch.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
+#include "node/leader/intake.h"
 #include "node/leader/route.h"
 #include "node/request/methods.h"
 #include "node/request/misspelled.h"
@@ -450,6 +451,7 @@ static void transfer_here(struct request *request)
 		return;
 	}
 	request->maybe_proposed = true;
+	intake_flush(router_intake(request->node->router));
 	replica_transfer(request->node->replica, id, on_transferred, request);
 }
 

@@ -137,16 +137,3 @@ bool forward_has_ids(const struct arguments *arguments)
 		all = have_ids(&write);
 	return all;
 }
-
-struct span forward_first_id(const struct arguments *arguments)
-{
-	struct argument_maps writes = arguments_maps(arguments, "writes");
-	struct arguments write, event;
-	struct argument_maps events =
-		arguments_maps(arguments_next_map(&writes, &write) ? &write : arguments, "events");
-	struct span id = {0};
-
-	if (arguments_next_map(&events, &event))
-		(void)arguments_find(&event, "id", &id);
-	return id;
-}

@@ -40,7 +40,5 @@ enum forward_verdict forward_verdict_of(struct span error);
  * stored once. Nothing else of it is checked.
  */
 bool forward_has_ids(const struct arguments *arguments);
-/* Returns the encoded ID of an append's first event, or an empty span. */
-struct span forward_first_id(const struct arguments *arguments);
 
 #endif

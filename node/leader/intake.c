@@ -2,39 +2,29 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/container_of.h"
 #include "base/memory.h"
 #include "node/access/access.h"
 #include "node/core/core.h"
 #include "node/leader/forward.h"
 #include "node/leader/reject.h"
-#include "node/leader/write_turns.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 
 #include <uv.h>
 
 #define TICK_MS 2u
-/* One tick fills only a part of the window, so that one entry is replicated while another is applied. */
-#define TICKS_PER_WINDOW 4u
-#define SHEDS_MS         3000 /* after a line's last late request */
 
+/* It waits for its turn. Afterward, it may remain as the place of an append, so that the retry fetches the result at once. */
 struct waiter {
-	/* First. It holds a reference to the request. Without a line, it only waits for its deadline. */
-	struct write_turn turn;
+	struct write_turn turn; /* first; holds a reference to its request, if it has one */
 	struct intake *intake;
 	void (*here)(struct request *request);
-	struct place *place; /* NULL until an attempt has timed out */
-	bool may_stay;       /* beyond its deadline; it counts toward INTAKE_READ_AHEAD */
-	bool is_read_ahead;
-};
-
-/* Where the retry of an append belongs. */
-struct place {
-	struct hash_table_link link; /* first; see place_of() */
-	/* NULL: the append has had its turn, so the retry only fetches its result. */
-	struct waiter *waiter;
-	int64_t ends_ms; /* when the client gives up */
-	TAILQ_ENTRY(place) in_served;
+	int64_t given_up_ms; /* when the client stops retrying */
+	bool may_stay;       /* beyond its deadline; it counts toward LIMIT_WRITES_KEPT */
+	bool is_read_ahead, has_place;
+	struct hash_table_link place; /* by fingerprint() */
+	TAILQ_ENTRY(waiter) in_served;
 };
 
 struct intake {
@@ -43,123 +33,180 @@ struct intake {
 	struct write_turns turns;
 	struct intake_stats stats;
 	struct hash_table places;
-	TAILQ_HEAD(, place) served;
-	uint32_t staying;    /* waiters with may_stay */
-	uint64_t charged_ns; /* in this tick */
+	TAILQ_HEAD(, waiter) served; /* those that are only places */
+	uint32_t staying;            /* waiters with may_stay */
+	int64_t charged_ns;          /* in this tick */
 	uint64_t waiting_bytes, followers_pace, ticked_ms;
 	uint64_t term; /* for which the requests wait */
 	uv_timer_t timer;
 };
 
-/* ---- leaving ---- */
-
-static void free_place(struct intake *intake, struct place *place)
-{
-	hash_table_remove(&intake->places, &place->link);
-	memory_free(place);
-}
-
-static void forget_served(struct intake *intake, int64_t now_ms)
-{
-	for (struct place *place = TAILQ_FIRST(&intake->served), *next;
-	     place != NULL &&
-	     (place->ends_ms < now_ms || intake->places.count > 2 * INTAKE_READ_AHEAD);
-	     place = next) {
-		next = TAILQ_NEXT(place, in_served);
-		TAILQ_REMOVE(&intake->served, place, in_served);
-		free_place(intake, place);
-	}
-}
-
-static void leave_line(struct waiter *waiter, bool is_served)
-{
-	struct intake *intake = waiter->intake;
-
-	if (waiter->place != NULL)
-		free_place(intake, waiter->place);
-	waiter->place = NULL;
-	waiter->turn.request->activity->writes_waiting--;
-	intake->stats.waiting--;
-	intake->waiting_bytes -= waiter->turn.request->params.size;
-	if (is_served)
-		write_turns_take(&intake->turns, &waiter->turn);
-	else
-		write_turns_remove(&intake->turns, &waiter->turn);
-}
-
-/* Frees the waiter, and returns its reference to the request. */
-static struct request *end_wait(struct waiter *waiter)
-{
-	struct request *request = waiter->turn.request;
-
-	if (waiter->turn.line != NULL)
-		leave_line(waiter, false);
-	waiter->intake->staying -= waiter->may_stay;
-	if (request->session != NULL) {
-		session_requests(request->session)->read_ahead -= waiter->is_read_ahead;
-		session_requests(request->session)->queued--;
-	}
-	request->ended = request->left = NULL;
-	request->handler = NULL;
-	memory_free(waiter);
-	return request;
-}
-
-/* ---- late requests ---- */
+/* ---- what a client declares ---- */
 
 static int64_t timeout_ms_of(const struct request *request)
 {
 	return request->deadline.at_ms - request->begun_ns / 1000000;
 }
 
+static bool has_own_timeout(const struct request *request)
+{
+	return session_serves_node(request->session) ||
+	       (request->arguments.strict &&
+		arguments_has(&request->arguments, ARGUMENT_TIMEOUT_MS));
+}
+
+/* The libraries are strict, and give IDs to every append that they may retry. */
+static bool is_retried(const struct request *request)
+{
+	return request->arguments.strict &&
+	       (request->method->handle != method_append || forward_has_ids(&request->arguments));
+}
+
+/* A retry differs from the first attempt only in the arguments that all methods have. */
+static uint64_t fingerprint(const struct request *request)
+{
+	uint64_t hash =
+		hash_table_hash(span_of_string(request->method->name)) ^ request->activity->number;
+	struct span value;
+
+	for (uint32_t i = ARGUMENTS_COMMON; request->method->arguments[i] != NULL; i++) {
+		arguments_values(&request->arguments, i, 1, &value);
+		hash = hash * 31 + (value.size > 0 ? hash_table_hash(value) : 0);
+	}
+	return hash;
+}
+
+/* ---- waiters ---- */
+
+static void on_ended(struct request *request);
+
+static void attach(struct waiter *waiter, struct request *request)
+{
+	struct intake *intake = waiter->intake;
+	struct session_requests *requests = session_requests(request->session);
+	bool gives_up = has_own_timeout(request),
+	     is_of_node = session_serves_node(request->session);
+
+	ASSERT(request->ended == NULL && request->handler == NULL);
+	request->handler = waiter;
+	request->ended = request->left = on_ended;
+	request->activity->writes_waiting++;
+	waiter->turn.request = request;
+	waiter->turn.not_before_ms = 0;
+	waiter->may_stay = gives_up && intake->staying < LIMIT_WRITES_KEPT;
+	/* Clients that count their timeouts from the call must not have their requests grow old in the socket. */
+	waiter->is_read_ahead = waiter->may_stay && (is_of_node || requests->wants_read_ahead);
+	intake->staying += waiter->may_stay;
+	intake->waiting_bytes += request->params.size;
+	requests->read_ahead += waiter->is_read_ahead;
+	if (requests->queued++ == 0)
+		requests->grace_ends_ms =
+			is_of_node ? 0 : clock_monotonic_ms() + REQUEST_CLOSED_GRACE_MS;
+	if (!gives_up && requests->grace_ends_ms < request->deadline.at_ms)
+		requests->grace_ends_ms = request->deadline.at_ms;
+}
+
+/* Returns the waiter's reference to its request. */
+static struct request *detach(struct waiter *waiter)
+{
+	struct request *request = waiter->turn.request;
+
+	request->handler = NULL;
+	request->ended = request->left = NULL;
+	request->activity->writes_waiting--;
+	waiter->turn.request = NULL;
+	waiter->intake->staying -= waiter->may_stay;
+	waiter->intake->waiting_bytes -= request->params.size;
+	if (request->session != NULL) {
+		session_requests(request->session)->read_ahead -= waiter->is_read_ahead;
+		session_requests(request->session)->queued--;
+	}
+	return request;
+}
+
+static void leave_queue(struct waiter *waiter)
+{
+	if (waiter->turn.share == NULL)
+		return;
+	write_turns_remove(&waiter->turn);
+	waiter->intake->stats.waiting--;
+}
+
+static void drop_place(struct waiter *waiter)
+{
+	if (waiter->has_place)
+		hash_table_remove(&waiter->intake->places, &waiter->place);
+	waiter->has_place = false;
+}
+
+/* Frees the waiter, and returns its reference to the request. */
+static struct request *end_wait(struct waiter *waiter)
+{
+	struct request *request = detach(waiter);
+
+	leave_queue(waiter);
+	drop_place(waiter);
+	memory_free(waiter);
+	return request;
+}
+
+static void free_served(struct waiter *waiter)
+{
+	TAILQ_REMOVE(&waiter->intake->served, waiter, in_served);
+	drop_place(waiter);
+	memory_free(waiter);
+}
+
+static void forget_served(struct intake *intake, int64_t now_ms)
+{
+	for (struct waiter *waiter = TAILQ_FIRST(&intake->served), *next;
+	     waiter != NULL &&
+	     (waiter->given_up_ms < now_ms || intake->places.count > 2 * LIMIT_WRITES_KEPT);
+	     waiter = next) {
+		next = TAILQ_NEXT(waiter, in_served);
+		free_served(waiter);
+	}
+}
+
+/* ---- late requests ---- */
+
 /* Under lasting overload, every request reaches the front just before its deadline. Starting those would acknowledge nothing. */
 static bool is_late(const struct intake *intake, const struct request *request)
 {
 	int64_t left_ms = request_left_ms(request);
 
-	return 2 * left_ms <= timeout_ms_of(request) &&
-	       (double)left_ms < intake->budget.latency_ms * 1.5 + WRITE_WINDOW_MS;
+	return request->answered ||
+	       (2 * left_ms <= timeout_ms_of(request) &&
+		(double)left_ms < intake->budget.latency_ms * 1.5 + LIMIT_WRITE_WINDOW_MS);
 }
 
-/* Returns a hash of the account and the first ID. */
-static uint64_t place_of(const struct request *request)
+/* Returns whether a late request stays in the queue. No estimate can tell a brief slowdown from a lasting one, so none is used. */
+static bool keeps_place(struct waiter *waiter)
 {
-	return hash_table_hash(forward_first_id(&request->arguments)) ^ request->activity->number;
-}
-
-/* The libraries are strict, and retry an append whose events have IDs. */
-static bool is_retried(const struct request *request)
-{
-	return request->method->handle == method_append && request->arguments.strict &&
-	       forward_has_ids(&request->arguments);
-}
-
-/* Returns whether a late request stays in its line. No estimate can tell a brief slowdown from a lasting one, so none is used. */
-static bool keeps_order(struct waiter *waiter)
-{
-	const struct request *request = waiter->turn.request;
-	int64_t now_ms = clock_monotonic_ms(), timeout_ms = timeout_ms_of(request);
-	int64_t ends_ms = waiter->place != NULL ? waiter->place->ends_ms
-						: request->deadline.at_ms + timeout_ms;
+	struct request *request = waiter->turn.request;
+	int64_t now_ms = clock_monotonic_ms();
 	struct intake *intake = waiter->intake;
-	struct turn_line *line = waiter->turn.line;
+	struct write_share *share = waiter->turn.share;
 
 	if (!waiter->may_stay || !is_retried(request))
 		return false;
-	if (now_ms < line->sheds_until_ms || now_ms > ends_ms ||
-	    intake->waiting_bytes > LIMIT_PROPOSE_QUEUE_BYTES) {
-		line->sheds_until_ms = now_ms + SHEDS_MS;
+	if (now_ms < share->sheds_until_ms || now_ms > waiter->given_up_ms ||
+	    waiter->turn.not_before_ms != 0 || intake->waiting_bytes > LIMIT_PROPOSE_QUEUE_BYTES) {
+		share->sheds_until_ms = now_ms + LIMIT_OVERLOAD_MEMORY_MS;
 		return false;
 	}
-	if (waiter->place == NULL) {
-		waiter->place = memory_zeroed(1, sizeof *waiter->place);
-		hash_table_put(&intake->places, &waiter->place->link, place_of(request));
-		waiter->place->waiter = waiter;
-		waiter->place->ends_ms = ends_ms;
-		/* Retries on a new connection must not be split between two lines. */
-		session_requests(request->session)->grace_ends_ms = 0;
-	}
+	if (!waiter->has_place)
+		hash_table_put(&intake->places, &waiter->place, fingerprint(request));
+	waiter->has_place = true;
+	request->kept_until_ms = waiter->given_up_ms;
+	/* Retries on a new connection must not be split between two shares. */
+	session_requests(request->session)->grace_ends_ms = 0;
 	return true;
+}
+
+static bool starts_without_retry(const struct request *request)
+{
+	return request->method->handle == method_append;
 }
 
 /* The deadline has come, or the session has gone. */
@@ -167,13 +214,62 @@ static void on_ended(struct request *request)
 {
 	struct waiter *waiter = request->handler;
 
-	if (waiter->turn.line != NULL && !request->answered && keeps_order(waiter)) {
-		request_answer_unknown(request);
+	if (waiter->turn.share != NULL && !request->answered && keeps_place(waiter)) {
+		request->maybe_proposed |= starts_without_retry(request);
+		request_answer_timeout(request);
 		return;
 	}
 	waiter->intake->stats.expired += !request->answered;
 	(void)request_answer_if_unsure(request);
 	request_release(end_wait(waiter));
+}
+
+/* Returns whether a late request starts all the same. */
+static bool starts_late(struct waiter *waiter)
+{
+	struct request *request = waiter->turn.request;
+
+	if (!keeps_place(waiter)) {
+		waiter->intake->stats.expired += request->answered;
+		drop_place(waiter);
+		if (request->answered)
+			request_release(end_wait(waiter));
+		else /* a response before the deadline would only invite a retry */
+			leave_queue(waiter);
+		return false;
+	}
+	if (starts_without_retry(request))
+		return true;
+	int64_t until_ms = request->deadline.at_ms + LIMIT_RETRY_WAIT_MS;
+
+	waiter->turn.not_before_ms =
+		until_ms < waiter->given_up_ms ? until_ms : waiter->given_up_ms;
+	request_answer_timeout(request);
+	return false;
+}
+
+/* Takes the request if it is the retry of one that has kept its place. */
+static bool takes_place(struct intake *intake, struct request *request,
+			void (*here)(struct request *request))
+{
+	if (intake->places.count == 0 || !is_retried(request))
+		return false;
+	for (struct hash_table_link *link = hash_table_first(&intake->places, fingerprint(request));
+	     link != NULL; link = hash_table_next(link)) {
+		struct waiter *waiter = CONTAINER_OF(link, struct waiter, place);
+
+		if (waiter->turn.request == NULL) {
+			free_served(waiter);
+			here(request);
+			return true;
+		}
+		if (waiter->turn.request->answered) {
+			request_release(detach(waiter));
+			attach(waiter, request);
+			return true;
+		}
+	}
+	return false;
 }
 
 /* ---- turns ---- */
@@ -187,6 +283,7 @@ static void update_budget(struct intake *intake)
 	load.pace = pace_slower(store_pace(intake->node->store), intake->followers_pace);
 	intake->budget.may_be_cold = !store_is_cached(intake->node->store);
 	write_budget_update(&intake->budget, uv_now(intake->node->loop), &load);
+	intake->turns.now_ms = clock_monotonic_ms();
 }
 
 static void refresh_budget(struct intake *intake)
@@ -199,36 +296,36 @@ static void serve(struct intake *intake, struct waiter *waiter)
 {
 	struct request *request = waiter->turn.request;
 	void (*here)(struct request *) = waiter->here;
-	struct turn_line *line = waiter->turn.line;
+	struct write_share *share = waiter->turn.share;
 	int64_t now_ms = clock_monotonic_ms();
 
-	if (is_late(intake, request) && !keeps_order(waiter)) {
-		intake->stats.expired += request->answered;
-		if (request->answered)
-			request_release(end_wait(waiter));
-		else /* a response before the deadline would only invite a retry */
-			leave_line(waiter, false);
+	intake->charged_ns += LIMIT_WRITE_NS_MIN;
+	if (is_late(intake, request) && !starts_late(waiter))
+		return;
+	bool leaves_place = waiter->has_place && starts_without_retry(request);
+
+	if (leaves_place) {
+		request->maybe_proposed = true;
+		request->kept_until_ms = waiter->given_up_ms;
+	}
+	/* A client that keeps accepting responses has closed only its sending half. */
+	if (request->input_ended_ms != 0 &&
+	    (!has_own_timeout(request) || request->input_ended_ms < share->served_ms))
+		request->input_ended_ms = has_own_timeout(request) ? share->served_ms : now_ms;
+	if (request_answer_if_stale(request)) {
+		request_release(end_wait(waiter));
 		return;
 	}
-	if (now_ms >= request->deadline.at_ms && waiter->place != NULL)
-		request_answer_unknown(request); /* as on_ended is about to */
-	/* A client that keeps accepting responses has closed only its sending half. */
-	if (request->input_ended_ms != 0 && request->input_ended_ms < line->served_ms)
-		request->input_ended_ms = line->served_ms;
-	bool is_stale =
-		request->answered ? request->session == NULL : request_answer_if_stale(request);
-
-	if (!is_stale)
-		line->served_ms = now_ms;
-	if (!is_stale && waiter->place != NULL) {
-		TAILQ_INSERT_TAIL(&intake->served, waiter->place, in_served);
-		waiter->place->waiter = NULL;
-		waiter->place = NULL;
+	share->served_ms = now_ms;
+	write_turns_take(&waiter->turn);
+	intake->stats.waiting--;
+	if (leaves_place) {
+		detach(waiter);
+		TAILQ_INSERT_TAIL(&intake->served, waiter, in_served);
+	} else {
+		end_wait(waiter);
 	}
-	leave_line(waiter, true);
-	end_wait(waiter);
-	intake->charged_ns += WRITE_TURN_NS_MIN;
-	if (is_stale || (intake->node->access != NULL && access_refuses_again(request)))
+	if (intake->node->access != NULL && access_refuses_again(request))
 		request_release(request);
 	else
 		here(request);
@@ -254,10 +351,20 @@ static void check_leadership(struct intake *intake)
 	}
 }
 
+static void serve_up_to(struct intake *intake, uint64_t ns)
+{
+	struct write_turn *turn;
+
+	write_turns_weigh(&intake->turns);
+	intake->charged_ns = 0;
+	while (intake->charged_ns < (int64_t)ns &&
+	       (turn = write_turns_next(&intake->turns, &intake->budget)) != NULL)
+		serve(intake, (struct waiter *)turn);
+}
+
 static void on_tick(uv_timer_t *timer)
 {
 	struct intake *intake = timer->data;
-	struct write_turn *turn;
 
 	check_leadership(intake);
 	forget_served(intake, intake->stats.waiting == 0 ? INT64_MAX : clock_monotonic_ms());
@@ -266,14 +373,22 @@ static void on_tick(uv_timer_t *timer)
 		return;
 	}
 	update_budget(intake);
-	uint64_t most_ns = write_budget_window_ns(&intake->budget) / TICKS_PER_WINDOW +
-			   (intake->budget.now_ms - intake->ticked_ms) * 1000000;
+	uint64_t elapsed_ns = (intake->budget.now_ms - intake->ticked_ms) * 1000000;
 
 	intake->ticked_ms = intake->budget.now_ms;
-	intake->charged_ns = 0;
-	while (intake->charged_ns < most_ns &&
-	       (turn = write_turns_next(&intake->turns, &intake->budget)) != NULL)
-		serve(intake, (struct waiter *)turn);
+	/* One tick fills only a part of the window, so that one entry is replicated while another is applied. */
+	serve_up_to(intake, write_budget_window_ns(&intake->budget) / 4 + elapsed_ns);
+}
+
+void intake_flush(struct intake *intake)
+{
+	check_leadership(intake);
+	if (intake->stats.waiting == 0)
+		return;
+	update_budget(intake);
+	intake->budget.extra_ms = LIMIT_TRANSFER_WINDOW_MS;
+	serve_up_to(intake, write_budget_window_ns(&intake->budget));
+	intake->budget.extra_ms = 0;
 }
 
 /* ---- entering ---- */
@@ -292,77 +407,28 @@ static bool may_overtake(const struct request *request)
 	       method->needs == NEEDS_USERS || method->handle == method_claim;
 }
 
-/*
- * A timeout starts when the node reads the request. That suits a client that relies on TCP's back-pressure. Forwarding nodes, and
- * clients that say so, count from the call, so their requests must not grow old in the socket.
- */
-static bool counts_from_call(struct session *session)
-{
-	return session_serves_node(session) || session_requests(session)->wants_read_ahead;
-}
-
-static bool has_own_timeout(const struct request *request)
-{
-	return session_serves_node(request->session) ||
-	       (request->arguments.strict &&
-		arguments_has(&request->arguments, ARGUMENT_TIMEOUT_MS));
-}
-
-static void begin_wait(struct intake *intake, struct write_turn *before, struct request *request,
+static void begin_wait(struct intake *intake, struct request *request,
 		       void (*here)(struct request *request))
 {
 	struct waiter *waiter = memory_zeroed(1, sizeof *waiter);
-	struct session_requests *requests = session_requests(request->session);
+	int64_t begun_ms = request->begun_ns / 1000000, call_ms = timeout_ms_of(request);
 
-	*waiter = (struct waiter){.turn.request = request, .intake = intake, .here = here};
-	waiter->may_stay = intake->staying < INTAKE_READ_AHEAD && has_own_timeout(request);
-	waiter->is_read_ahead = waiter->may_stay && counts_from_call(request->session);
-	intake->staying += waiter->may_stay;
-	requests->read_ahead += waiter->is_read_ahead;
-	if (requests->queued++ == 0 && !session_serves_node(request->session))
-		requests->grace_ends_ms = clock_monotonic_ms() + REQUEST_CLOSED_GRACE_MS;
-	write_turns_add(&intake->turns, &waiter->turn, before, intake->budget.now_ms);
-	ASSERT(request->ended == NULL && request->handler == NULL);
-	request->handler = waiter;
-	request->ended = request->left = on_ended;
-	request->activity->writes_waiting++;
+	waiter->intake = intake;
+	waiter->here = here;
+	attach(waiter, request);
+	if (waiter->may_stay && is_retried(request))
+		call_ms *= 2;
+	waiter->given_up_ms = begun_ms + call_ms;
+	waiter->turn.at_risk_ms = begun_ms + call_ms / 10;
+	waiter->turn.overdue_ms = begun_ms + call_ms - call_ms / 8;
+	write_turns_add(&intake->turns, &waiter->turn);
 	intake->stats.waiting++;
 	intake->stats.delayed++;
-	intake->waiting_bytes += request->params.size;
 	intake->term = replica_term(intake->node->replica);
 	if (uv_is_active((uv_handle_t *)&intake->timer))
 		return;
 	intake->ticked_ms = intake->budget.now_ms;
 	uv_timer_start(&intake->timer, on_tick, 1, TICK_MS);
-}
-
-/* Takes the request if it is the retry of an append that has kept its place. */
-static bool takes_place(struct intake *intake, struct request *request,
-			void (*here)(struct request *request))
-{
-	struct place *place =
-		intake->places.count > 0 && is_retried(request)
-			? (struct place *)hash_table_first(&intake->places, place_of(request))
-			: NULL;
-
-	if (place == NULL)
-		return false;
-	struct waiter *earlier = place->waiter;
-
-	if (earlier == NULL) {
-		TAILQ_REMOVE(&intake->served, place, in_served);
-		free_place(intake, place);
-		here(request);
-		return true;
-	}
-	if (!earlier->turn.request->answered)
-		return false;
-	begin_wait(intake, &earlier->turn, request, here);
-	place->waiter = request->handler;
-	place->waiter->place = place;
-	earlier->place = NULL;
-	request_release(end_wait(earlier));
-	return true;
 }
 
 void intake_enter(struct intake *intake, struct request *request,
@@ -378,8 +444,8 @@ void intake_enter(struct intake *intake, struct request *request,
 	if (takes_place(intake, request, here))
 		return;
 	if ((request->write_kind != NULL && (request->method->flags & METHOD_RATE_LIMITED) != 0) ||
-	    write_turns_has_line(&intake->turns, request))
-		begin_wait(intake, NULL, request, here);
+	    !TAILQ_EMPTY(&write_turns_share(&intake->turns, request)->turns))
+		begin_wait(intake, request, here);
 	else
 		here(request);
 }
@@ -387,30 +453,34 @@ void intake_enter(struct intake *intake, struct request *request,
 void intake_charge(struct intake *intake, struct intake_ticket *ticket,
 		   const struct request *request, struct span item)
 {
-	struct write_share *share =
-		write_turns_share(&intake->turns, request, intake->budget.now_ms);
+	struct write_charge *charge = &ticket->in_budget;
+	struct write_share *share = NULL;
 
-	ticket->share = share;
-	ticket->charge = write_budget_charge(&intake->budget, &share->costs, item,
-					     request->params.size, store_head(intake->node->store));
-	share->in_flight++;
-	if (intake->stats.waiting == 0)
-		return;
-	uint64_t ns =
-		write_budget_bytes_ns(&intake->budget, item.size) + ticket->charge.condition_ns;
-
-	write_turns_charge(&intake->turns, share, ns);
-	intake->charged_ns += ns;
+	write_budget_classify(&intake->budget, charge, item, request->params.size,
+			      store_head(intake->node->store));
+	if (charge->kind != CONDITION_NONE || intake->stats.waiting > 0) {
+		share = write_turns_share(&intake->turns, request);
+		/* Clients that have not authenticated may be unrelated. */
+		charge->costs = share->key.account != 0 ? &share->parent->costs : &share->costs;
+	}
+	write_budget_charge(&intake->budget, charge);
+	intake->charged_ns += charge->ns;
+	ticket->in_turns = share != NULL
+				   ? write_turns_charge(share, charge, intake->stats.waiting > 0)
+				   : (struct turn_charge){0};
 }
 
 void intake_settle(struct intake *intake, struct intake_ticket *ticket,
 		   const struct request *request, uint64_t condition_ns)
 {
 	refresh_budget(intake);
-	write_budget_settle(&intake->budget, &ticket->share->costs, &ticket->charge, condition_ns);
-	request->activity->used.conditions += ticket->charge.kind != CONDITION_NONE;
+	int64_t ns = write_budget_settle(&intake->budget, &ticket->in_budget, condition_ns);
+
+	if (ticket->in_turns.share == NULL)
+		return;
+	request->activity->used.conditions += ticket->in_budget.kind != CONDITION_NONE;
 	request->activity->used.condition_ns += condition_ns;
-	ticket->share->in_flight--;
+	write_turns_settle(&ticket->in_turns, ns, condition_ns);
 }
 
 struct intake *intake_new(struct node *node)

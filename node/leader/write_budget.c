@@ -2,80 +2,63 @@
 
 #include "base/limits.h"
 
-#define FREE_BYTES (8 * KIB) /* may always be in flight, so that cold lookups can run in parallel */
-/* A scan is assumed to be as long as the limits allow, until its account has shown otherwise. */
-#define SCAN_ASSUMED_NS 5e6
-#define SCAN_NS_MIN     200000u
-#define TRUSTED_SCANS   4
-#define KEPT_SCANS      12    /* the weight of earlier bursts */
-#define SHORT_SCAN      1024u /* positions */
-#define PACE_MIN        (8 * KIB)
-#define PACE_BURST_MS   20
-/* A large write can use up seconds of the pace. Small and medium writes do not wait for that, but each get only a part of it. */
-#define SMALL_BYTES  (4 * KIB)
-#define MEDIUM_BYTES (128 * KIB)
-#define SMALL_PART   4
-/* Larger writes can be quick to apply, but slow to replicate. This much keeps the links busy, and more would delay small writes. */
-#define LARGE_BYTES_MAX (LIMIT_PEER_IN_FLIGHT_BYTES / 2)
-/* Cheap bytes say nothing about the cold lookups of the next records, so a window holds about 2,000 records, or a few batches. */
-#define RECORD_NS     25000u
-#define LOOKUP_NS_MAX 20000000u /* of one write */
-
-static double repay(double debt, double pace, uint64_t elapsed_ms)
+static int64_t cost_of(const struct write_budget *budget, uint64_t bytes, uint64_t condition_ns)
 {
-	double least = -pace * PACE_BURST_MS / 1000;
-
-	debt -= pace * (double)elapsed_ms / 1000;
-	return pace > 0 && debt > least ? debt : least;
+	return (int64_t)((double)bytes * budget->load.byte_ns) + (int64_t)condition_ns;
 }
 
+static double repay(double debt_ns, double repaid_ns, double least_ns)
+{
+	return debt_ns - repaid_ns > least_ns ? debt_ns - repaid_ns : least_ns;
+}
+
+/* A pace counts the bytes of all recent writes, however slow their conditions were. Their cost per byte converts it to time. */
 void write_budget_update(struct write_budget *budget, uint64_t now_ms,
 			 const struct apply_load *load)
 {
-	uint64_t elapsed_ms = now_ms - budget->now_ms;
-	uint64_t pace = load->pace > 0 && load->pace < PACE_MIN ? PACE_MIN : load->pace;
+	double elapsed_ms = (double)(now_ms - budget->now_ms);
 
 	budget->now_ms = now_ms;
 	budget->load = *load;
-	budget->load.pace = pace;
-	budget->debt_bytes = repay(budget->debt_bytes, (double)pace, elapsed_ms);
-	budget->small_debt_bytes =
-		repay(budget->small_debt_bytes, (double)pace / SMALL_PART, elapsed_ms);
-	budget->medium_debt_bytes =
-		repay(budget->medium_debt_bytes, (double)pace / SMALL_PART, elapsed_ms);
+	budget->load.byte_ns = load->byte_ns > 1 ? load->byte_ns : 1;
+	budget->speed =
+		(double)(load->pace > 0 && load->pace < LIMIT_PACE_BYTES_MIN ? LIMIT_PACE_BYTES_MIN
+									     : load->pace) /
+		1e9 *
+		(budget->load.byte_ns + recent_cost_expect(&budget->conditions, now_ms, 0, 1));
+	double ms_ns = budget->speed * 1e6; /* what the pace repays in a millisecond */
+
+	budget->debt_ns = load->pace > 0 ? repay(budget->debt_ns, elapsed_ms * ms_ns,
+						 -ms_ns * LIMIT_WRITE_WINDOW_MS / 2)
+					 : 0;
+	budget->reserve_ns = load->pace > 0
+				     ? repay(budget->reserve_ns,
+					     elapsed_ms * ms_ns / LIMIT_PACE_RESERVE_WINDOWS, 0)
+				     : 0;
 }
 
 uint64_t write_budget_window_ns(const struct write_budget *budget)
 {
-	return (WRITE_WINDOW_MS + 2 * budget->load.commit_ms) * 1000000;
-}
-
-uint64_t write_budget_bytes_ns(const struct write_budget *budget, uint64_t bytes)
-{
-	double paced_ns = budget->load.pace > 0 ? 1e9 / (double)budget->load.pace : 0;
-
-	return (uint64_t)((double)bytes *
-			  (paced_ns > budget->load.byte_ns ? paced_ns : budget->load.byte_ns));
+	return (LIMIT_WRITE_WINDOW_MS + 2 * budget->load.commit_ms + budget->extra_ms) * 1000000;
 }
 
 static bool keeps_pace(const struct write_budget *budget, size_t bytes)
 {
-	return budget->debt_bytes <= 0 ||
-	       (bytes <= MEDIUM_BYTES && budget->small_debt_bytes <= 0 &&
-		(bytes <= SMALL_BYTES || budget->medium_debt_bytes <= 0));
+	return budget->debt_ns <= 0 ||
+	       budget->reserve_ns + (double)cost_of(budget, bytes, 0) <=
+		       budget->speed * 1e6 * LIMIT_WRITE_WINDOW_MS * LIMIT_PACE_RESERVE_WINDOWS;
 }
 
 bool write_budget_admits(const struct write_budget *budget, size_t bytes)
 {
-	uint64_t ns = budget->condition_ns;
+	/* A few light writes may always be in flight, so that their cold lookups can run in parallel. */
+	uint64_t counted = budget->bytes > 2 * LIMIT_LIGHT_WRITE_BYTES ? budget->bytes : 0;
+	uint64_t ns = (uint64_t)cost_of(budget, counted, budget->condition_ns);
 
-	if (bytes > SMALL_BYTES && budget->large_bytes > LARGE_BYTES_MAX)
+	if (bytes > LIMIT_LIGHT_WRITE_BYTES && budget->large_bytes > LIMIT_PEER_IN_FLIGHT_BYTES / 2)
 		return false;
-	if (budget->bytes > FREE_BYTES)
-		ns += (uint64_t)((double)budget->bytes * budget->load.byte_ns);
-	if (ns < budget->lookup_ns)
-		ns = budget->lookup_ns;
-	return ns < write_budget_window_ns(budget) && keeps_pace(budget, bytes);
+	return (ns > budget->lookup_ns ? ns : budget->lookup_ns) < write_budget_window_ns(budget) &&
+	       keeps_pace(budget, bytes);
 }
 
 /* A prefix has no index, and several filters are intersected. */
@@ -86,8 +69,9 @@ static bool may_scan(struct span content, uint64_t head)
 	struct error ignored;
 	bool scans = false;
 
-	if (command_parse_condition(content, &condition, &ignored) != 0 || head <= SHORT_SCAN ||
-	    condition.after >= head - SHORT_SCAN)
+	if (command_parse_condition(content, &condition, &ignored) != 0 ||
+	    head <= LIMIT_SHORT_SCAN_POSITIONS ||
+	    condition.after >= head - LIMIT_SHORT_SCAN_POSITIONS)
 		return false;
 	bool is_valid = query_parse(condition.query, &query, &ignored) == 0;
 
@@ -104,91 +88,91 @@ static bool may_scan(struct span content, uint64_t head)
 	return scans;
 }
 
-static enum condition_kind classify(struct span item, uint64_t head)
-{
-	enum condition_kind kind = CONDITION_NONE;
-	struct command_section section;
-	struct span sections = {0};
-
-	(void)command_next_item(&item, &sections);
-	while (kind != CONDITION_MAY_SCAN && command_next_section(&sections, &section) &&
-	       section.tag != COMMAND_RECORD)
-		if (section.tag == COMMAND_CONDITION)
-			kind = may_scan(section.content, head) ? CONDITION_MAY_SCAN
-							       : CONDITION_LOOKS_UP;
-	return kind;
-}
-
-static uint64_t lookup_ns_of(struct span item)
+void write_budget_classify(const struct write_budget *budget, struct write_charge *charge,
+			   struct span item, size_t admitted_bytes, uint64_t head)
 {
 	struct command_section section;
 	struct span sections = {0};
-	uint64_t ns = 0;
 
+	*charge = (struct write_charge){.bytes = item.size,
+					.proposed_ms = budget->now_ms,
+					.kind = CONDITION_NONE,
+					.is_large = admitted_bytes > LIMIT_LIGHT_WRITE_BYTES};
 	(void)command_next_item(&item, &sections);
-	while (ns < LOOKUP_NS_MAX && command_next_section(&sections, &section))
-		ns += section.tag == COMMAND_RECORD ? RECORD_NS : 0;
-	return ns;
+	while (command_next_section(&sections, &section)) {
+		if (section.tag == COMMAND_CONDITION && charge->kind != CONDITION_MAY_SCAN)
+			charge->kind = may_scan(section.content, head) ? CONDITION_MAY_SCAN
+								       : CONDITION_LOOKS_UP;
+		if (section.tag != COMMAND_RECORD)
+			continue;
+		if (!budget->may_be_cold || charge->lookup_ns >= LIMIT_COLD_WRITE_NS)
+			break;
+		charge->lookup_ns += LIMIT_COLD_RECORD_NS;
+	}
 }
 
 /* A new burst may have other queries than the last one, so it starts slowly again. */
-static void begin_scan(const struct write_budget *budget, struct condition_costs *costs)
+static uint64_t expect_scan_ns(const struct write_budget *budget, struct condition_costs *costs)
 {
 	struct recent_cost *cost = &costs->of[CONDITION_MAY_SCAN];
 	uint64_t idle_ns = (budget->now_ms - costs->scanned_ms) * 1000000;
+	const double kept = 3 * LIMIT_SCANS_TRUSTED;
 
-	if (costs->scans++ > 0 || idle_ns < write_budget_window_ns(budget) / 4 ||
-	    cost->amount <= KEPT_SCANS)
-		return;
-	cost->ns *= KEPT_SCANS / cost->amount;
-	cost->amount = KEPT_SCANS;
+	if (costs->scans++ == 0 && idle_ns >= write_budget_window_ns(budget) / 4 &&
+	    cost->amount > kept) {
+		cost->ns *= kept / cost->amount;
+		cost->amount = kept;
+	}
+	double ns = recent_cost_expect(cost, budget->now_ms, LIMIT_SCAN_ASSUMED_NS,
+				       LIMIT_SCANS_TRUSTED);
+
+	return ns > LIMIT_SCAN_NS_MIN ? (uint64_t)ns : LIMIT_SCAN_NS_MIN;
 }
 
-struct write_charge write_budget_charge(struct write_budget *budget, struct condition_costs *costs,
-					struct span item, size_t admitted_bytes, uint64_t head)
+static void add_debt(struct write_budget *budget, const struct write_charge *charge, int64_t ns)
 {
-	struct write_charge charge = {.bytes = item.size,
-				      .proposed_ms = budget->now_ms,
-				      .kind = classify(item, head),
-				      .is_small = admitted_bytes <= SMALL_BYTES};
-	bool scans = charge.kind == CONDITION_MAY_SCAN;
-
-	if (scans)
-		begin_scan(budget, costs);
-	if (charge.kind != CONDITION_NONE)
-		charge.condition_ns =
-			(uint64_t)recent_cost_expect(&costs->of[charge.kind], budget->now_ms,
-						     scans ? SCAN_ASSUMED_NS : 0, TRUSTED_SCANS);
-	if (scans && charge.condition_ns < SCAN_NS_MIN)
-		charge.condition_ns = SCAN_NS_MIN;
-	charge.lookup_ns = budget->may_be_cold ? lookup_ns_of(item) : 0;
-	budget->lookup_ns += charge.lookup_ns;
-	budget->bytes += charge.bytes;
-	budget->large_bytes += charge.is_small ? 0 : charge.bytes;
-	budget->condition_ns += charge.condition_ns;
-	if (budget->debt_bytes > 0 && !charge.is_small)
-		budget->medium_debt_bytes += (double)charge.bytes;
-	else if (budget->debt_bytes > 0)
-		budget->small_debt_bytes += (double)charge.bytes;
-	if (budget->load.pace > 0)
-		budget->debt_bytes += (double)charge.bytes;
-	return charge;
+	budget->debt_ns += (double)ns;
+	budget->reserve_ns += charge->uses_reserve ? (double)ns : 0;
 }
 
-void write_budget_settle(struct write_budget *budget, struct condition_costs *costs,
-			 const struct write_charge *charge, uint64_t condition_ns)
+void write_budget_charge(struct write_budget *budget, struct write_charge *charge)
+{
+	if (charge->kind == CONDITION_MAY_SCAN)
+		charge->condition_ns = expect_scan_ns(budget, charge->costs);
+	else if (charge->kind == CONDITION_LOOKS_UP)
+		charge->condition_ns = (uint64_t)recent_cost_expect(
+			&charge->costs->of[charge->kind], budget->now_ms, 0, LIMIT_SCANS_TRUSTED);
+	charge->ns = cost_of(budget, charge->bytes, charge->condition_ns);
+	charge->is_paced = budget->load.pace > 0;
+	charge->uses_reserve = budget->debt_ns > 0;
+	if (charge->is_paced)
+		add_debt(budget, charge, charge->ns);
+	budget->lookup_ns += charge->lookup_ns;
+	budget->bytes += charge->bytes;
+	budget->large_bytes += charge->is_large ? charge->bytes : 0;
+	budget->condition_ns += charge->condition_ns;
+}
+
+int64_t write_budget_settle(struct write_budget *budget, const struct write_charge *charge,
+			    uint64_t condition_ns)
 {
 	double more_ms = (double)(budget->now_ms - charge->proposed_ms) - budget->latency_ms;
+	int64_t ns = cost_of(budget, charge->bytes, condition_ns);
 
 	budget->latency_ms += more_ms > 0 ? more_ms : more_ms / 256;
 	budget->lookup_ns -= charge->lookup_ns;
 	budget->bytes -= charge->bytes;
-	budget->large_bytes -= charge->is_small ? 0 : charge->bytes;
+	budget->large_bytes -= charge->is_large ? charge->bytes : 0;
 	budget->condition_ns -= charge->condition_ns;
+	budget->conditions.ns += (double)condition_ns;
+	budget->conditions.amount += (double)charge->bytes;
+	if (charge->is_paced && budget->load.pace > 0)
+		add_debt(budget, charge, ns - charge->ns);
 	if (charge->kind == CONDITION_MAY_SCAN) {
-		costs->scans--;
-		costs->scanned_ms = budget->now_ms;
+		charge->costs->scans--;
+		charge->costs->scanned_ms = budget->now_ms;
 	}
 	if (charge->kind != CONDITION_NONE && condition_ns > 0)
-		recent_cost_add(&costs->of[charge->kind], budget->now_ms, condition_ns, 1);
+		recent_cost_add(&charge->costs->of[charge->kind], budget->now_ms, condition_ns, 1);
+	return ns;
 }

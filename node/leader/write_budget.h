@@ -1,19 +1,21 @@
 /*
- * Estimates the time that the proposed writes will take to apply, and says whether the log has room for another one.
+ * Estimates what writes cost, and says whether the log has room for another one.
  *
- * A write costs its bytes at the apply thread's recent speed, plus what its account's conditions have recently taken. The writes
- * in flight may cost one window: WRITE_WINDOW_MS, plus two commits so that a long link stays full. If a flush or the followers set
- * a pace, the writes must keep that as well. Estimates influence only when a write is proposed, never its outcome.
+ * A write's cost is the leader's time to apply it: its bytes at the apply thread's recent speed, plus what its account's conditions
+ * have recently taken. The estimate is corrected when the write has been applied. Two limits use that unit:
  *
- * This module has no clock or I/O. Loop thread.
+ *   - The writes in flight may cost one window: LIMIT_WRITE_WINDOW_MS, plus two commits so that a long link stays full.
+ *   - If a flush or the followers set a pace, each write's cost is a debt that the pace repays. One large write can leave seconds of
+ *     debt, so cheap writes may pass it, up to a reserve.
+ *
+ * Estimates influence only when a write is proposed, never its outcome. This module has no clock or I/O. Loop thread.
  */
 #ifndef NODE_LEADER_WRITE_BUDGET_H
 #define NODE_LEADER_WRITE_BUDGET_H
 
+#include "base/limits.h"
 #include "base/recent_cost.h"
 #include "raft/replica.h"
-
-#define WRITE_WINDOW_MS 50u
 
 enum condition_kind { CONDITION_LOOKS_UP, CONDITION_MAY_SCAN, CONDITION_NONE };
 
@@ -27,37 +29,40 @@ struct condition_costs {
 /* What a write in flight has taken from the budget. */
 struct write_charge {
 	uint64_t bytes, condition_ns, lookup_ns, proposed_ms;
+	int64_t ns; /* its estimated cost */
 	enum condition_kind kind;
-	bool is_small;
+	bool is_large, is_paced, uses_reserve;
+	struct condition_costs *costs; /* NULL if it has no condition */
 };
 
 /* Starts zeroed. */
 struct write_budget {
 	struct apply_load load;
-	bool may_be_cold; /* the owner sets it */
+	bool may_be_cold;  /* the owner sets it */
+	uint64_t extra_ms; /* the owner may widen the window */
 	uint64_t now_ms;
-	uint64_t bytes, condition_ns; /* in flight */
-	uint64_t large_bytes;         /* the part of `bytes` that is not in small writes */
-	uint64_t lookup_ns;           /* the least that their records are assumed to take */
-	double latency_ms;            /* of the slower recent writes, from proposal to decision */
-	double debt_bytes;            /* written ahead of the pace */
-	double small_debt_bytes;      /* the part of it that small writes have added meanwhile */
-	double medium_debt_bytes;     /* the same for medium ones */
+	uint64_t bytes, large_bytes, condition_ns; /* in flight */
+	uint64_t lookup_ns;            /* the least that their records are assumed to take */
+	double latency_ms;             /* of the slower recent writes, from proposal to decision */
+	struct recent_cost conditions; /* per byte of all writes */
+	double speed;                  /* the pace, as cost per unit of time; 0: there is none */
+	double debt_ns,
+		reserve_ns; /* the cost beyond the pace, and the part of it that is from the reserve */
 };
 
 void write_budget_update(struct write_budget *budget, uint64_t now_ms,
 			 const struct apply_load *load);
 uint64_t write_budget_window_ns(const struct write_budget *budget);
-/* Returns the time that this many bytes use up. */
-uint64_t write_budget_bytes_ns(const struct write_budget *budget, uint64_t bytes);
 /* Returns whether a write of about this size may be proposed now. If one may, so may any smaller one. */
 bool write_budget_admits(const struct write_budget *budget, size_t bytes);
 
-/* Charges a command item that is proposed at this head position. `admitted_bytes` is the size that write_budget_admits() saw. */
-struct write_charge write_budget_charge(struct write_budget *budget, struct condition_costs *costs,
-					struct span item, size_t admitted_bytes, uint64_t head);
-/* Ends a charge. `condition_ns` is what the conditions really took, or 0 if they were not evaluated. */
-void write_budget_settle(struct write_budget *budget, struct condition_costs *costs,
-			 const struct write_charge *charge, uint64_t condition_ns);
+/* Begins the charge for a command item that is proposed at this head position. `admitted_bytes` is the size that write_budget_admits() saw. */
+void write_budget_classify(const struct write_budget *budget, struct write_charge *charge,
+			   struct span item, size_t admitted_bytes, uint64_t head);
+/* Completes the charge. If it has a condition, the caller must have set its `costs`. */
+void write_budget_charge(struct write_budget *budget, struct write_charge *charge);
+/* Ends a charge, and returns the real cost. `condition_ns` is what the conditions took, or 0 if they were not evaluated. */
+int64_t write_budget_settle(struct write_budget *budget, const struct write_charge *charge,
+			    uint64_t condition_ns);
 
 #endif

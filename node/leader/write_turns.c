@@ -6,231 +6,270 @@
 #include "node/net/session.h"
 #include "node/request/methods.h"
 
-#define SHARE_KEPT_MS 5000u
-/* The search for a write that may start covers this many shares, and this many lines of each. */
-#define SHARES_SEARCHED 64u
-#define LINES_SEARCHED  64u
-/* Writes that wait for a deletion are not charged yet, and enter the log together. */
-#define HELD_MAX 32u
+/* ---- shares ---- */
 
-static bool is_key(const struct write_source *source, struct write_key key)
+static void init_share(struct write_share *share)
 {
-	return source->key.account == key.account && source->key.session == key.session &&
-	       source->key.origin == key.origin;
+	share->weight = 1;
+	TAILQ_INIT(&share->turns);
+	TAILQ_INIT(&share->due);
 }
 
-static uint64_t hash_of(struct write_key key)
-{
-	return hash_table_hash_number(key.account << 48 ^ key.origin << 24 ^ key.session);
-}
-
-static void *find(const struct hash_table *table, struct write_key key)
-{
-	struct hash_table_link *link = hash_table_first(table, hash_of(key));
-
-	while (link != NULL && !is_key((struct write_source *)link, key))
-		link = hash_table_next(link);
-	return link;
-}
-
-static void *add(struct hash_table *table, struct write_key key, size_t bytes)
-{
-	struct write_source *source = memory_zeroed(1, bytes);
-
-	source->key = key;
-	hash_table_put(table, &source->link, hash_of(key));
-	return source;
-}
-
-static struct write_key connection_of(const struct request *request)
-{
-	struct write_key key = {0};
-
-	if (request->session == NULL)
-		return key;
-	key.session = session_requests(request->session)->number;
-	if (arguments_has(&request->arguments, ARGUMENT_FORWARD_BY) &&
-	    session_serves_node(request->session)) {
-		key.origin = forward_origin_of(request);
-		/* Nodes before release 1.1 name only the account. */
-		key.account = key.origin == 0 ? request->activity->number : 0;
-	}
-	return key;
-}
-
-static void forget_shares(struct write_turns *turns, uint64_t now_ms)
+static void forget_shares(struct write_turns *turns, int64_t before_ms)
 {
 	for (struct write_share *share = TAILQ_FIRST(&turns->all), *next;
-	     share != NULL && share->used_ms + SHARE_KEPT_MS < now_ms; share = next) {
+	     share != NULL && share->touched_ms < before_ms; share = next) {
 		next = TAILQ_NEXT(share, in_all);
-		if (share->waiting > 0 || share->in_flight > 0)
+		if (share->references > 0 || !TAILQ_EMPTY(&share->turns))
 			continue;
+		share->parent->references--;
 		TAILQ_REMOVE(&turns->all, share, in_all);
-		hash_table_remove(&turns->shares, &share->source.link);
+		hash_table_remove(&turns->shares, &share->link);
 		memory_free(share);
 	}
 }
 
-struct write_share *write_turns_share(struct write_turns *turns, const struct request *request,
-				      uint64_t now_ms)
+/* The key of an account has no connection. */
+static struct write_share *share_of(struct write_turns *turns, struct share_key key)
 {
-	uint64_t account = request->activity->number;
-	struct write_key key =
-		account != 0 ? (struct write_key){.account = account} : connection_of(request);
-	struct write_share *share = TAILQ_LAST(&turns->all, share_list);
+	uint64_t hash =
+		hash_table_hash_number(key.account << 48 ^ key.origin << 24 ^ key.connection);
+	struct hash_table_link *link = hash_table_first(&turns->shares, hash);
 
-	if (share == NULL || !is_key(&share->source, key)) {
-		share = find(&turns->shares, key);
-		if (share != NULL) {
-			TAILQ_REMOVE(&turns->all, share, in_all);
-		} else {
-			forget_shares(turns, now_ms);
-			share = add(&turns->shares, key, sizeof *share);
-			TAILQ_INIT(&share->lines);
-		}
-		TAILQ_INSERT_TAIL(&turns->all, share, in_all);
+	while (link != NULL && memcmp(&((struct write_share *)link)->key, &key, sizeof key) != 0)
+		link = hash_table_next(link);
+	struct write_share *share = (struct write_share *)link;
+
+	if (share != NULL) {
+		TAILQ_REMOVE(&turns->all, share, in_all);
+	} else {
+		forget_shares(turns, turns->now_ms - LIMIT_OVERLOAD_MEMORY_MS);
+		share = memory_zeroed(1, sizeof *share);
+		init_share(share);
+		share->key = key;
+		share->parent =
+			key.connection == 0
+				? &turns->root
+				: share_of(turns, (struct share_key){.account = key.account});
+		share->parent->references++;
+		hash_table_put(&turns->shares, &share->link, hash);
 	}
-	share->used_ms = now_ms;
+	TAILQ_INSERT_TAIL(&turns->all, share, in_all);
+	share->touched_ms = turns->now_ms;
 	return share;
 }
 
-/* Makes the share due `ns` later, and moves it to its place among those that wait. An idle share saves up no time. */
-static void reschedule(struct write_turns *turns, struct write_share *share, uint64_t ns)
+struct write_share *write_turns_share(struct write_turns *turns, const struct request *request)
 {
-	if (TAILQ_IS_LINKED(share, in_due)) {
-		TAILQ_UNLINK(&turns->due, share, in_due);
-		turns->due_count--;
-	} else if (share->due_ns < turns->virtual_ns) {
-		share->due_ns = turns->virtual_ns;
-	}
-	share->due_ns += ns;
-	if (share->waiting == 0)
-		return;
-	struct write_share *before = TAILQ_LAST(&turns->due, share_list);
+	struct share_key key = {.account = request->activity->number, .connection = UINT64_MAX};
 
-	while (before != NULL && before->due_ns > share->due_ns)
+	if (request->session != NULL) {
+		key.connection = session_requests(request->session)->number;
+		if (arguments_has(&request->arguments, ARGUMENT_FORWARD_BY) &&
+		    session_serves_node(request->session))
+			key.origin = forward_origin_of(request);
+	}
+	return share_of(turns, key);
+}
+
+static bool is_waiting(const struct write_share *share)
+{
+	return !TAILQ_EMPTY(&share->turns) || share->due_count > 0;
+}
+
+/* Counting the next write too lets a cheap one precede expensive ones whose shares have used the same time. */
+static int64_t due_ns(const struct write_share *share)
+{
+	return share->used_ns + share->last_ns;
+}
+
+/* Adds to the share's used time, and moves it to its place among those that wait. An idle share saves up no time. */
+static void reschedule(struct write_share *share, int64_t ns)
+{
+	struct write_share *parent = share->parent;
+
+	if (TAILQ_IS_LINKED(share, in_due)) {
+		TAILQ_UNLINK(&parent->due, share, in_due);
+		parent->due_count--;
+	} else if (share->used_ns < parent->clock_ns) {
+		share->used_ns = parent->clock_ns;
+	}
+	share->used_ns += ns;
+	if (!is_waiting(share))
+		return;
+	struct write_share *before = TAILQ_LAST(&parent->due, share_list);
+
+	while (before != NULL && due_ns(before) > due_ns(share))
 		before = TAILQ_PREV(before, share_list, in_due);
 	if (before == NULL)
-		TAILQ_INSERT_HEAD(&turns->due, share, in_due);
+		TAILQ_INSERT_HEAD(&parent->due, share, in_due);
 	else
-		TAILQ_INSERT_AFTER(&turns->due, before, share, in_due);
-	turns->due_count++;
+		TAILQ_INSERT_AFTER(&parent->due, before, share, in_due);
+	parent->due_count++;
 }
 
-bool write_turns_has_line(const struct write_turns *turns, const struct request *request)
-{
-	return find(&turns->lines, connection_of(request)) != NULL;
-}
+/* ---- turns ---- */
 
-void write_turns_add(struct write_turns *turns, struct write_turn *turn, struct write_turn *before,
-		     uint64_t now_ms)
+void write_turns_add(struct write_turns *turns, struct write_turn *turn)
 {
-	struct write_key key = connection_of(turn->request);
-	struct turn_line *line = before != NULL ? before->line : find(&turns->lines, key);
+	struct write_share *share = turn->share = write_turns_share(turns, turn->request);
 
-	if (line == NULL) {
-		line = add(&turns->lines, key, sizeof *line);
-		line->share = write_turns_share(turns, turn->request, now_ms);
-		TAILQ_INIT(&line->turns);
-		TAILQ_INSERT_TAIL(&line->share->lines, line, in_share);
+	TAILQ_INSERT_TAIL(&share->turns, turn, in_share);
+	for (; share->parent != NULL && !TAILQ_IS_LINKED(share, in_due); share = share->parent) {
+		share->weight = 1;
+		reschedule(share, 0);
 	}
-	turn->line = line;
-	if (before != NULL)
-		TAILQ_INSERT_BEFORE(before, turn, in_line);
-	else
-		TAILQ_INSERT_TAIL(&line->turns, turn, in_line);
-	if (line->share->waiting++ == 0)
-		reschedule(turns, line->share, 0);
 }
 
-void write_turns_remove(struct write_turns *turns, struct write_turn *turn)
+void write_turns_remove(struct write_turn *turn)
 {
-	struct turn_line *line = turn->line;
-	struct write_share *share = line->share;
+	struct write_share *share = turn->share;
 
-	turn->line = NULL;
-	TAILQ_REMOVE(&line->turns, turn, in_line);
-	if (TAILQ_EMPTY(&line->turns)) {
-		TAILQ_REMOVE(&share->lines, line, in_share);
-		hash_table_remove(&turns->lines, &line->source.link);
-		memory_free(line);
+	turn->share = NULL;
+	TAILQ_REMOVE(&share->turns, turn, in_share);
+	for (; share->parent != NULL && !is_waiting(share); share = share->parent)
+		reschedule(share, 0);
+}
+
+void write_turns_take(struct write_turn *turn)
+{
+	for (struct write_share *share = turn->share; share->parent != NULL;
+	     share = share->parent) {
+		struct write_share *parent = share->parent;
+
+		if (share == TAILQ_FIRST(&parent->due) && parent->clock_ns < share->used_ns)
+			parent->clock_ns = share->used_ns;
+		reschedule(share, LIMIT_WRITE_NS_MIN / share->weight + 1);
 	}
-	if (--share->waiting == 0)
-		reschedule(turns, share, 0);
+	write_turns_remove(turn);
 }
 
-static void move_to_end(struct turn_line *line)
+/* Sets the children's weights. Returns when the share's most urgent write at risk is overdue, or INT64_MAX if it has none. */
+static int64_t weigh(struct write_turns *turns, const struct write_share *share)
 {
-	TAILQ_REMOVE(&line->share->lines, line, in_share);
-	TAILQ_INSERT_TAIL(&line->share->lines, line, in_share);
+	const struct write_turn *turn = TAILQ_FIRST(&share->turns);
+	struct write_share *child, *urgent = NULL;
+	int64_t old_weight = 1;
+	int64_t overdue_ms =
+		turn != NULL && turns->now_ms >= turn->at_risk_ms ? turn->overdue_ms : INT64_MAX;
+
+	if (turns->now_ms >= overdue_ms)
+		turns->overloaded_until_ms = turns->now_ms + LIMIT_OVERLOAD_MEMORY_MS;
+	TAILQ_FOREACH (child, &share->due, in_due) {
+		int64_t of_child_ms = weigh(turns, child);
+
+		if (of_child_ms < overdue_ms) {
+			overdue_ms = of_child_ms;
+			urgent = child;
+			old_weight = child->weight;
+		}
+		child->weight = 1;
+	}
+	if (urgent == NULL || share->due_count == 1)
+		return overdue_ms;
+	urgent->weight = (int64_t)(share->due_count - 1) *
+			 (turns->now_ms < turns->overloaded_until_ms ? 1 : LIMIT_AT_RISK_WEIGHT);
+	/* The time by which it is ahead of the others counts for less too. */
+	int64_t ahead_ns =
+		urgent->used_ns > share->clock_ns ? urgent->used_ns - share->clock_ns : 0;
+
+	if (urgent->weight > old_weight) {
+		urgent->last_ns = urgent->last_ns * old_weight / urgent->weight;
+		reschedule(urgent, ahead_ns * old_weight / urgent->weight - ahead_ns);
+	}
+	return overdue_ms;
+}
+
+void write_turns_weigh(struct write_turns *turns)
+{
+	(void)weigh(turns, &turns->root);
 }
 
 bool write_turns_may_start(const struct write_budget *budget, const struct request *request)
 {
 	return write_budget_admits(budget, request->params.size) &&
-	       (request->session == NULL || session_requests(request->session)->held < HELD_MAX);
+	       (request->session == NULL ||
+		session_requests(request->session)->held < LIMIT_WRITES_HELD);
 }
 
-static struct write_turn *next_of(struct write_share *share, const struct write_budget *budget)
+static struct write_turn *next_of(const struct write_share *share,
+				  const struct write_budget *budget, int64_t now_ms)
 {
-	struct turn_line *line = TAILQ_FIRST(&share->lines);
+	struct write_turn *turn = TAILQ_FIRST(&share->turns);
 
-	for (uint32_t i = 0; line != NULL && i < LINES_SEARCHED; i++) {
-		struct write_turn *turn = TAILQ_FIRST(&line->turns);
-
-		if (budget == NULL || write_turns_may_start(budget, turn->request))
-			return turn;
-		line = TAILQ_NEXT(line, in_share);
-	}
-	/* The next search reaches one more line. */
-	if (line != NULL)
-		move_to_end(TAILQ_FIRST(&share->lines));
-	return NULL;
+	if (turn != NULL && budget == NULL)
+		return turn;
+	if (turn != NULL)
+		return turn->not_before_ms <= now_ms && write_turns_may_start(budget, turn->request)
+			       ? turn
+			       : NULL;
+	for (const struct write_share *child = TAILQ_FIRST(&share->due);
+	     child != NULL && turn == NULL; child = TAILQ_NEXT(child, in_due))
+		turn = next_of(child, budget, now_ms);
+	return turn;
 }
 
 struct write_turn *write_turns_next(struct write_turns *turns, const struct write_budget *budget)
 {
-	struct write_share *share = TAILQ_FIRST(&turns->due);
-	struct write_turn *turn = NULL;
-
-	if (share == NULL || (budget != NULL && !write_budget_admits(budget, 0)))
-		return NULL;
-	for (uint32_t i = 0; turn == NULL && share != NULL && i < SHARES_SEARCHED; i++) {
-		turn = next_of(share, budget);
-		share = TAILQ_NEXT(share, in_due);
-	}
-	return turn;
+	return budget == NULL || write_budget_admits(budget, 0)
+		       ? next_of(&turns->root, budget, turns->now_ms)
+		       : NULL;
 }
 
-void write_turns_take(struct write_turns *turns, struct write_turn *turn)
-{
-	struct write_share *share = turn->line->share;
+/* ---- costs ---- */
 
-	move_to_end(turn->line);
-	if (turns->virtual_ns < share->due_ns && share == TAILQ_FIRST(&turns->due))
-		turns->virtual_ns = share->due_ns;
-	write_turns_remove(turns, turn);
-	reschedule(turns, share, WRITE_TURN_NS_MIN);
-}
-
-void write_turns_charge(struct write_turns *turns, struct write_share *share, uint64_t ns)
+static void add_cost(struct write_share *share, int64_t ns)
 {
-	reschedule(turns, share, ns);
+	reschedule(share, ns);
 	/* Otherwise, a stream of new connections would always come before those that wait. */
-	if (share->waiting == 0)
-		turns->virtual_ns += ns / (turns->due_count + 1) / 2;
+	if (!is_waiting(share))
+		share->parent->clock_ns += ns / (share->parent->due_count + 1) / 2;
+}
+
+struct turn_charge write_turns_charge(struct write_share *share, const struct write_charge *write,
+				      bool others_wait)
+{
+	/* The account's average would overcharge a service beside a job, so the connection's last condition is the estimate. */
+	int64_t ns = write->ns - (int64_t)write->condition_ns +
+		     (write->kind != CONDITION_NONE ? share->condition_ns : 0);
+	struct turn_charge charge = {.share = share, .ns = ns};
+
+	share->references++;
+	for (size_t i = 0; others_wait && share->parent != NULL; i++, share = share->parent) {
+		charge.weights[i] = share->weight;
+		share->last_ns = ns / share->weight;
+		add_cost(share, share->last_ns);
+	}
+	return charge;
+}
+
+void write_turns_settle(const struct turn_charge *charge, int64_t ns, uint64_t condition_ns)
+{
+	struct write_share *share = charge->share;
+
+	share->references--;
+	if (condition_ns > 0)
+		share->condition_ns = (int64_t)condition_ns;
+	for (size_t i = 0; charge->weights[0] > 0 && share->parent != NULL;
+	     i++, share = share->parent) {
+		int64_t weight =
+			charge->weights[i] > share->weight ? charge->weights[i] : share->weight;
+
+		share->last_ns = ns / weight;
+		add_cost(share, (ns - charge->ns) / weight);
+	}
 }
 
 void write_turns_init(struct write_turns *turns)
 {
 	*turns = (struct write_turns){0};
-	TAILQ_INIT(&turns->due);
+	init_share(&turns->root);
 	TAILQ_INIT(&turns->all);
 }
 
 void write_turns_close(struct write_turns *turns)
 {
-	forget_shares(turns, UINT64_MAX);
+	forget_shares(turns, INT64_MAX); /* the connections release their accounts */
+	forget_shares(turns, INT64_MAX);
 	hash_table_close(&turns->shares);
-	hash_table_close(&turns->lines);
 }

@@ -24,7 +24,7 @@
 	  "", "Appends being proposed, forwarded or applied")                                      \
 	X((LIMIT_MEMBERS - 1) * 3 * LIMIT_PEER_IN_FLIGHT_BYTES, "",                                \
 	  "Messages to and from up to 8 peers")                                                    \
-	X(INTAKE_READ_AHEAD *UINT64_C(2304), "", "Writes waiting for their turn")                  \
+	X(LIMIT_WRITES_KEPT *UINT64_C(2304), "", "Writes waiting for their turn")                  \
 	X(LIMIT_STREAM_CACHE_BYTES, "", "The stream metadata cache")                               \
 	X(LIMIT_OLDEST_BYTES, "", "Positions of the oldest events in streams with a count limit")  \
 	X(LIMIT_NODE_INPUT_BYTES + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,               \

@@ -304,20 +304,32 @@ void request_answer_not_ready(struct request *request, uint64_t wanted, const ch
 
 static void answer_timeout(struct request *request)
 {
+	bool is_queued = request->kept_until_ms != 0;
+	struct buffer error = {0};
+
 	request->node->counters->timeouts++;
-	request_answer_error_about(
-		request, STATUS_TIMEOUT,
-		request->maybe_proposed ? "the request timed out: it may still happen; "
-					  "retrying with the same event IDs is safe"
-					: "the request timed out; nothing has happened",
-		"outcome", span_of_string(request->maybe_proposed ? "unknown" : "none"));
+	error_answer_begin(&error, 1u + is_queued, STATUS_TIMEOUT,
+			   request->maybe_proposed ? "the request timed out: it may still happen; "
+						     "retrying with the same event IDs is safe"
+						   : "the request timed out; nothing has happened");
+	mp_put_string(&error, "outcome", request->maybe_proposed ? "unknown" : "none");
+	if (is_queued)
+		mp_put_bool(&error, "queued", true);
+	request_answer_error_map(request, buffer_span(&error));
+	buffer_close(&error);
+}
+
+void request_answer_timeout(struct request *request)
+{
+	request->maybe_proposed |= request->unsure_term != 0;
+	if (!request->answered)
+		answer_timeout(request);
 }
 
 void request_answer_unknown(struct request *request)
 {
 	request->maybe_proposed = true;
-	if (!request->answered)
-		answer_timeout(request);
+	request_answer_timeout(request);
 }
 
 bool request_answer_if_unsure(struct request *request)
@@ -332,12 +344,11 @@ bool request_answer_if_stale(struct request *request)
 {
 	int64_t now_ms = clock_monotonic_ms();
 
-	if (now_ms <= request->deadline.at_ms &&
+	if ((now_ms <= request->deadline.at_ms || now_ms <= request->kept_until_ms) &&
 	    (request->input_ended_ms == 0 ||
 	     now_ms - request->input_ended_ms < REQUEST_CLOSED_GRACE_MS))
 		return false;
-	if (!request_answer_if_unsure(request) && !request->answered)
-		answer_timeout(request);
+	request_answer_timeout(request);
 	return true;
 }
 

@@ -48,6 +48,7 @@ struct request {
 	bool maybe_proposed;
 	bool decided_here; /* it was proposed and decided on this node */
 	int64_t begun_ns;
+	int64_t kept_until_ms; /* it keeps its place until then, also after a TIMEOUT (node/leader/intake.h) */
 	int64_t input_ended_ms; /* when the client closed its sending half; 0: it has not */
 	/* The request was sent to the leader of this term, and may have been proposed there; 0: it was not. */
 	uint64_t unsure_term;
@@ -132,6 +133,8 @@ void request_answer_error_about(struct request *request, enum status_code code, 
 void request_answer_not_found(struct request *request, const char *what, const char *message);
 /* NOT_READY {head, wanted}: this node has not applied the position `wanted`. */
 void request_answer_not_ready(struct request *request, uint64_t wanted, const char *message);
+/* Responds with TIMEOUT and the outcome that is known so far. */
+void request_answer_timeout(struct request *request);
 /* TIMEOUT {outcome: "unknown"}: the request was proposed, and what became of it is not known. */
 void request_answer_unknown(struct request *request);
 /*

@@ -71,6 +71,8 @@ static struct request *free_write(struct pending_write *write)
 	struct request *request = write->request;
 
 	write_check(write);
+	if (write->is_holding)
+		write_line_leave(write);
 	if (write->large != NULL)
 		large_write_end(write->large);
 	request->node->writes_in_flight--;
@@ -97,7 +99,7 @@ static void begin_here(struct request *request)
 	const struct write_kind *kind = request->write_kind;
 	struct pending_write *write = write_new(request, kind);
 
-	if (kind->begin != NULL)
+	if (kind->begin != NULL && kind->subject == NULL)
 		kind->begin(write);
 	else
 		write_line_enter(write);
@@ -160,7 +162,10 @@ void write_answer_refusal(struct request *request, enum propose_refusal refusal)
 
 bool write_is_abandoned(struct pending_write *write)
 {
-	return write->request->answered || request_answer_if_stale(write->request);
+	struct request *request = write->request;
+
+	return request->session == NULL || (request->answered && request->kept_until_ms == 0) ||
+	       request_answer_if_stale(request);
 }
 
 /* Returns true after responding with an error. */

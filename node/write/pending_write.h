@@ -30,6 +30,8 @@ struct write_kind {
 	size_t unset; /* of them, at the end, which are not zeroed */
 	/* Starts the write on the leader. NULL: make() builds the item, and write_line.h says when it is proposed. */
 	void (*begin)(struct pending_write *write);
+	/* Returns what the write changes. If it has begin(), its connection's later writes with that subject wait for its end. May be NULL. */
+	struct span (*subject)(const struct request *request);
 	/* Builds write->item. Returns false if it rejects the request; the error may be sent later. */
 	bool (*make)(struct pending_write *write);
 	/* Undoes make() when the item is held back, or the replica does not accept it. May be NULL. */
@@ -61,7 +63,7 @@ struct pending_write {
 	/* These belong to write_line.c. */
 	struct erased_retry retry;
 	struct large_write *large; /* its entry in large_writes.h, or NULL */
-	bool is_large_deletion;
+	bool is_large_deletion, is_holding;
 	struct write_line *line;
 	TAILQ_ENTRY(pending_write) in_line;
 	uint64_t term;

@@ -17,8 +17,9 @@ struct write_lines {
 /* Exists while it has a write, and may outlive its session. */
 struct write_line {
 	struct request *first; /* one reference; tells whether the session still exists */
-	TAILQ_HEAD(, pending_write) waiting, working;
+	TAILQ_HEAD(, pending_write) waiting, working, holding;
 	uint32_t working_count;
+	bool is_advancing;
 };
 
 struct write_lines *write_lines_new(struct node *node)
@@ -203,6 +204,7 @@ static void join(struct write_line *line, struct pending_write *write)
 		line->first = request_hold(write->request);
 		TAILQ_INIT(&line->waiting);
 		TAILQ_INIT(&line->working);
+		TAILQ_INIT(&line->holding);
 		session_requests(write->request->session)->line = line;
 	}
 	write->line = line;
@@ -246,11 +248,32 @@ static bool is_blocked(const struct write_line *line, const struct pending_write
 	       line->working_count == WORKING_MAX;
 }
 
+static bool is_subject_held(const struct write_line *line, const struct pending_write *write)
+{
+	const struct pending_write *other;
+
+	if (line == NULL || write->kind->subject == NULL)
+		return false;
+	struct span subject = write->kind->subject(write->request);
+
+	TAILQ_FOREACH (other, &line->holding, in_line)
+		if (span_equal(other->kind->subject(other->request), subject))
+			return true;
+	return false;
+}
+
 /* Takes the write unless it must wait. No earlier write of its connection waits. `line` may be NULL. */
 static bool start(struct write_line *line, struct pending_write *write)
 {
-	if (line != NULL && is_blocked(line, NULL))
+	if ((line != NULL && is_blocked(line, NULL)) || is_subject_held(line, write))
 		return false;
+	if (write->kind->begin != NULL) {
+		join(line, write);
+		TAILQ_INSERT_TAIL(&write->line->holding, write, in_line);
+		write->is_holding = true;
+		write->kind->begin(write);
+		return true;
+	}
 	if (!make(write))
 		return true;
 	if (line != NULL && is_blocked(line, write)) {
@@ -273,16 +296,20 @@ static void advance(struct write_line *line)
 {
 	struct pending_write *write;
 
+	if (line->is_advancing)
+		return;
+	line->is_advancing = true;
 	while ((write = TAILQ_FIRST(&line->waiting)) != NULL) {
 		TAILQ_REMOVE(&line->waiting, write, in_line);
 		if (!is_rejected(write) && !start(line, write)) {
 			TAILQ_INSERT_HEAD(&line->waiting, write, in_line);
-			return;
+			break;
 		}
 		if (line->first->session != NULL)
 			session_requests(line->first->session)->held--;
 	}
-	if (line->working_count > 0)
+	line->is_advancing = false;
+	if (line->working_count > 0 || !TAILQ_EMPTY(&line->holding))
 		return;
 	if (line->first->session != NULL)
 		session_requests(line->first->session)->line = NULL;
@@ -305,6 +332,12 @@ static void on_worked(struct node_post *post)
 	if (!is_rejected(write) && (write->kind->refused == NULL || make(write)))
 		propose(write);
 	advance(line);
+}
+
+void write_line_leave(struct pending_write *write)
+{
+	TAILQ_REMOVE(&write->line->holding, write, in_line);
+	advance(write->line);
 }
 
 void write_line_enter(struct pending_write *write)

@@ -5,6 +5,7 @@
  *     deletions, that is the append that applies a category's count limit to a long stream (overlong.h).
  *   - A possible retry of an erased event has its ID looked up (erased_ids.h), if the event is compressed.
  *   - The retry of a large write waits while the original is being replicated (large_writes.h).
+ *   - A snapshot waits for an earlier deletion of its stream's snapshots, which would otherwise remove it.
  *
  *   waiting ─► make() ─► working ─► proposed
  *      ▲          │ depends on a working write
@@ -28,7 +29,9 @@ void write_lines_free(struct write_lines *lines);
 struct erased_ids *write_lines_erased_ids(struct node *node);
 struct overlong *write_lines_overlong(struct node *node);
 
-/* Takes a new write whose kind has make(). Makes its item and proposes it, now or later. */
+/* Takes a new write whose kind has make() or subject(), and starts it, now or later. */
 void write_line_enter(struct pending_write *write);
+/* Lets the writes go on that have waited for the subject of this one. */
+void write_line_leave(struct pending_write *write);
 
 #endif

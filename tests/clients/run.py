@@ -30,6 +30,7 @@ from group_faults import GroupFaultsTest  # noqa: E402
 from own_writes import OwnWritesTest  # noqa: E402
 from pages import LANGUAGES, PagesTest  # noqa: E402
 from stores import One, Secure, Three  # noqa: E402
+from write_order import WriteOrderTest  # noqa: E402
 
 # isort: split
 import test_protocol  # noqa: E402 (from a directory that `cluster` adds to the path)
@@ -285,6 +286,7 @@ def jobs_of(client, seed):
         yield [OwnWritesTest(client, functools.partial(Client, client), way) for way in ways]
     if client in LANGUAGES:
         yield [PagesTest(client)]
+        yield [WriteOrderTest(client, functools.partial(Client, client))]
     if client == "python":
         yield from python_jobs()
     if client == "typescript":

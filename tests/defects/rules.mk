@@ -6,7 +6,7 @@ DEFECTS       ?=
 MUTANT_RUNS       ?= 200
 WHOLE_MUTANT_RUNS ?= 400
 # The first holds back garbage collection, which on real nodes can finish before a test sees the mutant. The second has virtual time.
-MUTANT_UNIT_TESTS := unit/storage/test_erasure_complete unit/node/test_intake
+MUTANT_UNIT_TESTS := unit/storage/test_erasure_complete unit/node/test_intake unit/node/test_write_turns
 
 ifneq ($(DEFECTS),)
 $(patsubst $(DEFECTS)/%.c,$(B)/%.o,$(shell find $(DEFECTS) -name '*.c')): $(B)/%.o: $(DEFECTS)/%.c | $(LIBRAFT_READY)

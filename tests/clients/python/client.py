@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """The Python client for the cases: a request a line on standard input, an answer a line. See ../README.md."""
 
+import concurrent.futures
 import json
 import logging
 import os
@@ -138,6 +139,7 @@ class Requests:
         self.batches = None
         self.pending = []
         self.consumers = {}
+        self.started = []
 
     def append(self, request):
         condition = request.get("condition")
@@ -345,6 +347,12 @@ class Requests:
             "missing": list(found.missing),
             "hidden": hidden,
         }
+
+    def start(self, request):
+        self.started.append(concurrent.futures.ThreadPoolExecutor(1).submit(answer, self, request["request"]))
+
+    def finish(self, _request):
+        return [call.result() for call in self.started]
 
     def call(self, request):
         options = {name: request[name] for name in ("write", "needs") if name in request}

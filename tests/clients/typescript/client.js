@@ -100,6 +100,8 @@ function camel(fields) {
 }
 
 /** One function for each `do`. */
+const started = [];
+
 const requests = {
   async append({ events = [], expect, condition, checkpoint, ack, timeout_ms: timeoutMs }) {
     const { if_position: ifPosition, ...stored } = checkpoint ?? {};
@@ -298,6 +300,13 @@ const requests = {
     const hidden = told === undefined ? null : told.nodes.every((node) => node.hidden);
     return { events: found.events, streams: found.streams, missing: found.missing, hidden };
   },
+
+  async start({ request }) {
+    started.push(answer(request));
+    return null;
+  },
+
+  finish: () => Promise.all(started),
 
   async call({ method, params, write, needs, timeout_ms: timeoutMs }) {
     return fromWire(await store.call(method, toWire(params), { write, needs, timeoutMs }));

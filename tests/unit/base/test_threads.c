@@ -208,7 +208,10 @@ static void lanes_take_turns(void **state)
 				       .runs = &runs,
 				       .order = order,
 				       .gate = i == 0 ? &gate : NULL};
-		workers_submit(workers, lanes[i], &jobs[i].work);
+		if (lanes[i] != NULL)
+			workers_submit(workers, lanes[i], &jobs[i].work);
+		else
+			workers_submit_shared(workers, &jobs[i].work);
 	}
 	sem_post(&gate);
 	workers_free(workers);

@@ -1,191 +1,10 @@
-/*
- * The leader's queue of writes, in virtual time. A model of the apply thread spends a fixed time on each append, and every run
- * checks the guarantees: each connection's order, and that an append with the outcome "none" is never stored.
- */
-#include "tests/unit/node/whole_node.h"
-#include "tests/unit/unit.h"
-#include "tests/unit/virtual_clock.h"
+/* The leader's queue of writes, in virtual time. */
+#include "tests/unit/node/intake_model.h"
 
 #include "node/net/connection.h"
 
 #include <signal.h>
 #include <sys/socket.h>
-
-#define APPENDS_MAX 30000u
-#define APPEND_US   2000 /* so 500 per second */
-#define CALL_MS     5000
-#define BACKOFF_MS  50
-#define ITEM_BYTES  100
-#define SCAN        ", condition: {fail_if: [{stream_prefix: 'x'}]}"
-#define UNIQUE      ", condition: {fail_if: [{tags: ['x']}]}"
-
-enum result { WAITS, STORED, NONE, UNKNOWN, NO_LEADER, RESULTS };
-
-struct writer {
-	struct fake_client client;
-	struct writer *through; /* the node that forwards its appends, or NULL */
-	const char *extra;
-	bool retries; /* like the libraries: each attempt gets half of what is left of CALL_MS */
-	bool may_reorder;
-	uint32_t last_stored, results[RESULTS];
-	int64_t slowest_ms;
-};
-
-static struct whole_node whole;
-static int64_t now_ms;
-static struct {
-	struct writer writers[8];
-	struct {
-		struct writer *writer;
-		int64_t sent_ms, retry_ms;
-		enum result result;
-		bool is_stored, was_unknown;
-	} appends[APPENDS_MAX];
-	uint32_t count, retries[APPENDS_MAX], retries_begun, retries_sent;
-	int64_t append_us, idle_us;
-} run;
-static struct writer *const heavy = &run.writers[0], *const light = &run.writers[1];
-
-static void send_attempt(uint32_t number, int timeout_ms)
-{
-	struct writer *writer = run.appends[number].writer;
-	char message[400];
-
-	if (writer->retries)
-		snprintf(message, sizeof message,
-			 "[0, %u, 'append', [{stream: 's', strict: true, timeout_ms: %d, events: "
-			 "[{type: 'T', data: '', id: '00000000-0000-7000-8000-%012u'}]%s}]]",
-			 number, timeout_ms, number, writer->extra);
-	else
-		snprintf(message, sizeof message,
-			 "[0, %u, 'append', [{stream: 's', strict: true, timeout_ms: %d, events: "
-			 "[{type: 'T', data: ''}]%s}]]",
-			 number, timeout_ms, writer->extra);
-	fake_client_send(&(writer->through != NULL ? writer->through : writer)->client, message);
-}
-
-static void send_appends(struct writer *writer, uint32_t count, int timeout_ms)
-{
-	while (count-- > 0) {
-		assert_true(++run.count < APPENDS_MAX);
-		run.appends[run.count].writer = writer;
-		run.appends[run.count].sent_ms = now_ms;
-		send_attempt(run.count, timeout_ms);
-	}
-}
-
-static void send_retries(void)
-{
-	for (; run.retries_sent < run.retries_begun; run.retries_sent++) {
-		uint32_t number = run.retries[run.retries_sent % APPENDS_MAX];
-
-		if (run.appends[number].retry_ms > now_ms)
-			return;
-		send_attempt(number, (int)(run.appends[number].sent_ms + CALL_MS - now_ms) / 2);
-	}
-}
-
-static void apply_for_a_millisecond(void)
-{
-	run.idle_us = whole.proposals == NULL ? 0 : run.idle_us + 1000;
-	for (; whole.proposals != NULL && run.idle_us >= run.append_us;
-	     run.idle_us -= run.append_us) {
-		struct proposal *proposal = whole.proposals;
-		uint32_t number = ((struct pending_write *)proposal)->request->msgid;
-		struct writer *writer = run.appends[number].writer;
-
-		whole.proposals = proposal->next;
-		if (whole.proposals == NULL)
-			whole.proposals_last = &whole.proposals;
-		if (run.appends[number].is_stored) {
-			run.idle_us += run.append_us; /* a duplicate is cheap */
-		} else {
-			assert_true(number > writer->last_stored || writer->may_reorder);
-			writer->last_stored = number;
-		}
-		run.appends[number].is_stored = true;
-		whole_node_apply(&whole, proposal);
-		proposal->condition_ns = (uint64_t)run.append_us * 1000;
-		proposal->done(proposal, PROPOSAL_DECIDED);
-	}
-}
-
-static void take_responses(struct fake_client *client)
-{
-	struct span raw;
-
-	session_flush(client->session);
-	for (struct mp_reader reader = mp_reader_of(buffer_span(&client->out));
-	     mp_read_raw(&reader, &raw);) {
-		MP_UNPACK(response, raw);
-		const msgpack_object *code = mp_get(mp_at(response, 2), "code");
-		uint64_t number = mp_at(response, 1)->via.u64;
-		struct writer *writer = run.appends[number].writer;
-		enum result result = code == NULL ? STORED : NO_LEADER;
-
-		if (mp_equals(code, "TIMEOUT"))
-			result = mp_equals(mp_get(mp_at(response, 2), "outcome"), "none") ? NONE
-											  : UNKNOWN;
-		assert_true(result != NO_LEADER || mp_equals(code, "NO_LEADER"));
-		run.appends[number].was_unknown |= result == UNKNOWN;
-		if (writer->retries && result != STORED &&
-		    now_ms + 2 * BACKOFF_MS < run.appends[number].sent_ms + CALL_MS) {
-			run.appends[number].retry_ms = now_ms + BACKOFF_MS;
-			run.retries[run.retries_begun++ % APPENDS_MAX] = (uint32_t)number;
-			continue;
-		}
-		run.appends[number].result = result;
-		writer->results[result]++;
-		if (now_ms - run.appends[number].sent_ms > writer->slowest_ms)
-			writer->slowest_ms = now_ms - run.appends[number].sent_ms;
-	}
-	buffer_clear(&client->out);
-}
-
-static void pass(int ms)
-{
-	while (ms-- > 0) {
-		now_ms = virtual_clock_advance(1000) / 1000;
-		uv_run(&whole.loop, UV_RUN_NOWAIT);
-		send_retries();
-		apply_for_a_millisecond();
-		deadlines_advance(whole.node.deadlines, now_ms);
-		for (size_t i = 0; i < COUNT_OF(run.writers); i++)
-			take_responses(&run.writers[i].client);
-	}
-}
-
-static int begin(void **state)
-{
-	(void)state;
-	memset(&run, 0, sizeof run);
-	now_ms = clock_monotonic_ms();
-	whole_node_init(&whole);
-	run.append_us = APPEND_US;
-	whole.load.byte_ns = APPEND_US * 1000.0 / ITEM_BYTES;
-	for (size_t i = 0; i < COUNT_OF(run.writers); i++) {
-		run.writers[i].extra = "";
-		fake_client_open(&run.writers[i].client, &whole);
-		session_requests(run.writers[i].client.session)->wants_read_ahead = true;
-	}
-	return 0;
-}
-
-static int end(void **state)
-{
-	(void)state;
-	for (size_t i = 0; i < COUNT_OF(run.writers); i++)
-		fake_client_close_session(&run.writers[i].client);
-	assert_int_equal(intake_stats(router_intake(whole.node.router))->waiting, 0);
-	while (whole.proposals != NULL)
-		apply_for_a_millisecond();
-	for (uint32_t i = 1; i <= run.count; i++)
-		if (run.appends[i].result != WAITS && !run.appends[i].was_unknown)
-			assert_int_equal(run.appends[i].is_stored, run.appends[i].result == STORED);
-	activities_release_accounts(&whole.node.activities);
-	whole_node_close(&whole);
-	return 0;
-}
 
 /* Offers a multiple of the capacity for eight seconds, beside a light service. */
 static void check_overload(uint32_t times)
@@ -242,7 +61,7 @@ static void a_fast_leader_keeps_the_pace_of_its_followers(void **state)
 static void an_account_gains_nothing_from_more_connections(void **state)
 {
 	(void)state;
-	for (size_t i = 2; i < COUNT_OF(run.writers); i++) {
+	for (size_t i = 2; i < 8; i++) {
 		session_set_activity(
 			run.writers[i].client.session,
 			activity_of_account(&whole.node.activities, span_of_string("batch")));
@@ -341,8 +160,10 @@ static void nothing_starts_for_a_client_that_has_gone(void **state)
 	assert_int_equal(whole.proposal_count, proposed);
 }
 
+#define OWN_TIMEOUT ", strict: true, timeout_ms: 5000"
+
 /* Sends a burst over a socket, closes it after `open_ms`, and returns how many appends start after that. */
-static uint32_t send_and_close(uint32_t count, int open_ms)
+static uint32_t send_and_close(uint32_t count, int open_ms, const char *extra)
 {
 	struct connections *connections = connections_new(&whole.node);
 	struct buffer burst = {0};
@@ -352,8 +173,8 @@ static uint32_t send_and_close(uint32_t count, int open_ms)
 	while (run.count < count) {
 		run.appends[++run.count].writer = heavy;
 		snprintf(message, sizeof message,
-			 "[0, %u, 'append', [{stream: 's', events: [{type: 'T', data: ''}]}]]",
-			 run.count);
+			 "[0, %u, 'append', [{stream: 's', events: [{type: 'T', data: ''}]%s}]]",
+			 run.count, extra);
 		notation_append(&burst, message);
 	}
 	(void)signal(SIGPIPE, SIG_IGN);
@@ -364,7 +185,7 @@ static uint32_t send_and_close(uint32_t count, int open_ms)
 	uint32_t proposed = whole.proposal_count;
 
 	close(ends[1]);
-	pass(REQUEST_CLOSED_GRACE_MS + CONNECTION_CHECK_MS);
+	pass((extra[0] != 0 ? REQUEST_CLOSED_GRACE_MS : CALL_MS) + CONNECTION_CHECK_MS);
 	assert_int_equal(connections_count(connections), 0);
 	connections_free(connections);
 	buffer_close(&burst);
@@ -374,20 +195,26 @@ static uint32_t send_and_close(uint32_t count, int open_ms)
 static void a_burst_is_stored_although_its_client_closes_at_once(void **state)
 {
 	(void)state;
-	assert_int_equal(send_and_close(400, 0), 400);
+	assert_int_equal(send_and_close(400, 0, OWN_TIMEOUT), 400);
 	assert_int_equal(heavy->last_stored, 400);
 }
 
-static void a_closed_connection_gets_one_second_of_turns(void **state)
+static void a_long_burst_is_stored_too_if_its_client_sets_no_timeout(void **state)
 {
 	(void)state;
-	assert_in_range(send_and_close(2000, 0), 500, 600);
+	assert_int_equal(send_and_close(2000, 0, ""), 2000);
+}
+
+static void a_closed_connection_with_own_timeouts_gets_one_second_of_turns(void **state)
+{
+	(void)state;
+	assert_in_range(send_and_close(1500, 0, OWN_TIMEOUT), 500, 600);
 }
 
 static void an_older_backlog_ends_with_its_connection(void **state)
 {
 	(void)state;
-	assert_in_range(send_and_close(2000, REQUEST_CLOSED_GRACE_MS), 0, 2);
+	assert_in_range(send_and_close(1500, REQUEST_CLOSED_GRACE_MS, OWN_TIMEOUT), 0, 2);
 }
 
 static void a_client_that_closes_its_sending_half_gets_every_result(void **state)
@@ -412,6 +239,17 @@ static void a_waiting_append_is_not_proposed_in_a_later_term(void **state)
 	assert_int_equal(light->results[STORED], 1);
 }
 
+static void a_planned_transfer_starts_the_waiting_writes_first(void **state)
+{
+	(void)state;
+	send_appends(heavy, 800, 5000);
+	intake_flush(router_intake(whole.node.router));
+	assert_int_equal(whole.proposal_count, 800);
+	send_appends(heavy, 2000, 60000);
+	intake_flush(router_intake(whole.node.router));
+	assert_in_range(whole.proposal_count, 1000, 1300);
+}
+
 static void a_checkpoint_does_not_overtake_the_appends_of_its_connection(void **state)
 {
 	(void)state;
@@ -421,6 +259,41 @@ static void a_checkpoint_does_not_overtake_the_appends_of_its_connection(void **
 			 "[0, 300, 'checkpoint_put', [{consumer: 'c', position: 0}]]");
 	pass(700);
 	assert_int_equal(heavy->results[STORED], 300);
+}
+
+/* Sends writes without IDs between the appends of a burst, of which the later ones outlast their first attempt. */
+static void writes_of_other_methods_keep_their_place_too(void **state)
+{
+	static char calls[200][80];
+
+	(void)state;
+	heavy->retries = true;
+	for (uint32_t i = 0; i < 200; i++) {
+		send_appends(heavy, 9, 2500);
+		snprintf(calls[i], sizeof calls[i],
+			 i % 2 == 0 ? "'checkpoint_put', [{consumer: 'c%u', position: 0"
+				    : "'snapshot_put', [{stream: 's', version: 1, data: '%u'",
+			 i);
+		run.appends[run.count + 1].call = calls[i];
+		send_appends(heavy, 1, 2500);
+	}
+	pass(CALL_MS);
+	assert_true(run.retries_begun > 500);
+	assert_int_equal(heavy->results[STORED], 2000);
+}
+
+static void a_write_whose_retry_never_comes_holds_its_connection_only_once(void **state)
+{
+	(void)state;
+	send_appends(heavy, 500, 60000);
+	for (int i = 0; i < 5; i++) {
+		run.appends[run.count + 1].call = "'checkpoint_put', [{consumer: 'c', position: 0";
+		send_appends(heavy, 1, 900);
+		send_appends(heavy, 1, 60000);
+	}
+	pass(2000);
+	assert_int_equal(heavy->results[STORED], 505);
+	assert_int_equal(heavy->results[NONE], 5);
 }
 
 static void a_pipeline_without_read_ahead_keeps_its_back_pressure(void **state)
@@ -466,12 +339,26 @@ static void a_leader_reads_all_that_a_follower_can_forward(void **state)
 	assert_int_equal(whole.proposal_count, 1);
 }
 
+static struct write_charge charge_for(struct write_budget *budget, size_t bytes,
+				      size_t admitted_bytes)
+{
+	static uint8_t item[10 * MIB];
+	struct write_charge charge;
+
+	write_budget_classify(budget, &charge, span_of(item, bytes), admitted_bytes, 0);
+	write_budget_charge(budget, &charge);
+	return charge;
+}
+
 static void a_small_write_does_not_wait_for_the_debt_of_a_large_one(void **state)
 {
-	struct write_budget budget = {.debt_bytes = 10 * MIB};
+	struct write_budget budget = {0};
 
 	(void)state;
 	write_budget_update(&budget, 1, &(struct apply_load){.pace = MIB});
+	struct write_charge charge = charge_for(&budget, 10 * MIB, 10 * MIB);
+
+	write_budget_settle(&budget, &charge, 0);
 	assert_true(write_budget_admits(&budget, 200));
 	assert_true(write_budget_admits(&budget, 6000));
 	assert_false(write_budget_admits(&budget, MIB));
@@ -481,43 +368,34 @@ static void a_small_write_does_not_wait_for_the_debt_of_a_large_one(void **state
 
 static void large_writes_leave_an_entry_for_a_small_one(void **state)
 {
-	static uint8_t item[4 * MIB];
 	struct write_budget budget = {0};
-	struct condition_costs costs = {0};
 	struct write_charge charge = {0};
 
 	(void)state;
-	for (uint32_t entries = 1; write_budget_admits(&budget, sizeof item); entries++) {
+	for (uint32_t entries = 1; write_budget_admits(&budget, 4 * MIB); entries++) {
 		assert_true(entries < LIMIT_ENTRIES_IN_FLIGHT);
-		charge = write_budget_charge(&budget, &costs, span_of(item, sizeof item),
-					     sizeof item, 0);
+		charge = charge_for(&budget, 4 * MIB, 4 * MIB);
 	}
-	assert_in_range(budget.bytes, 2 * sizeof item, LIMIT_PEER_IN_FLIGHT_BYTES);
+	assert_in_range(budget.bytes, 8 * MIB, LIMIT_PEER_IN_FLIGHT_BYTES);
 	assert_true(write_budget_admits(&budget, 200));
-	write_budget_settle(&budget, &costs, &charge, 0);
-	assert_true(write_budget_admits(&budget, sizeof item));
+	write_budget_settle(&budget, &charge, 0);
+	assert_true(write_budget_admits(&budget, 4 * MIB));
 }
 
 static void a_write_that_grows_in_the_log_keeps_the_pace(void **state)
 {
-	static uint8_t item[512 * KIB];
-
 	(void)state;
-	for (size_t bytes = 100; 2 * bytes <= sizeof item; bytes += bytes / 2) {
+	for (size_t bytes = 100; bytes <= 256 * KIB; bytes += bytes / 2) {
 		struct write_budget budget = {0};
-		struct condition_costs costs = {0};
 
 		for (uint64_t ms = 1; ms <= 5000; ms++) {
 			write_budget_update(&budget, ms, &(struct apply_load){.pace = MIB});
 			while (budget.bytes < 7 * MIB && write_budget_admits(&budget, bytes))
-				write_budget_charge(&budget, &costs, span_of(item, 2 * bytes),
-						    bytes, 0);
+				(void)charge_for(&budget, 2 * bytes, bytes);
 		}
 		assert_in_range(budget.bytes, 4 * MIB, 6 * MIB);
 	}
 }
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(void)
 {
@@ -534,11 +412,15 @@ int main(void)
 		TEST(cheap_scans_do_not_vouch_for_the_next_burst),
 		TEST(nothing_starts_for_a_client_that_has_gone),
 		TEST(a_burst_is_stored_although_its_client_closes_at_once),
-		TEST(a_closed_connection_gets_one_second_of_turns),
+		TEST(a_long_burst_is_stored_too_if_its_client_sets_no_timeout),
+		TEST(a_closed_connection_with_own_timeouts_gets_one_second_of_turns),
+		TEST(a_planned_transfer_starts_the_waiting_writes_first),
 		TEST(an_older_backlog_ends_with_its_connection),
 		TEST(a_client_that_closes_its_sending_half_gets_every_result),
 		TEST(a_waiting_append_is_not_proposed_in_a_later_term),
 		TEST(a_checkpoint_does_not_overtake_the_appends_of_its_connection),
+		TEST(writes_of_other_methods_keep_their_place_too),
+		TEST(a_write_whose_retry_never_comes_holds_its_connection_only_once),
 		TEST(a_pipeline_without_read_ahead_keeps_its_back_pressure),
 		TEST(cheap_bytes_do_not_vouch_for_the_lookups_of_a_burst),
 		TEST(writes_that_a_deletion_would_hold_wait_for_their_turn),

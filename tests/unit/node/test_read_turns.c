@@ -94,6 +94,31 @@ static void no_read_starts_for_a_caller_that_has_gone(void **state)
 	assert_int_equal(steps, 0);
 }
 
+/* HTTP/2 has a session for each request. */
+static void the_sessions_of_one_connection_share_its_limit(void **state)
+{
+	struct client streams[20];
+	struct read_queue_status status;
+
+	(void)state;
+	close_gate();
+	for (size_t i = 0; i < COUNT_OF(streams); i++) {
+		client_open(&streams[i], &harness);
+		session_requests(streams[i].session)->number =
+			session_requests(client.session)->number;
+		start_counted_reads(&streams[i], 1);
+	}
+	read_queue_get_status(harness.node.read_queue, &status);
+	assert_in_range(status.running, 1, LIMIT_SESSION_READ_BYTES / LIMIT_EVENT_BYTES);
+	client_close(&streams[status.running]); /* the first one that waits */
+	client_open(&streams[status.running], &harness);
+	sem_post(&gate);
+	harness_settle(&harness);
+	assert_int_equal(steps, COUNT_OF(streams) - 1);
+	for (size_t i = 0; i < COUNT_OF(streams); i++)
+		client_close(&streams[i]);
+}
+
 static void at_the_ceiling_pages_shrink_and_large_events_wait(void **state)
 {
 	struct answer answer;
@@ -128,6 +153,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(accounts_and_anonymous_connections_take_turns),
 		TEST(no_read_starts_for_a_caller_that_has_gone),
+		TEST(the_sessions_of_one_connection_share_its_limit),
 		TEST(at_the_ceiling_pages_shrink_and_large_events_wait),
 	};
 

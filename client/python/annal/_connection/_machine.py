@@ -410,7 +410,9 @@ class Machine:
             return
         if code == "TIMEOUT" and error.outcome_unknown and call.to_leader:
             call.maybe_happened = True
-        if code in ("NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY"):
+        # A detour through another node would let later calls overtake each other.
+        is_queued = error.fields.get("queued") is True
+        if code in ("NO_LEADER", "NOT_LEADER", "TIMEOUT", "SHUTTING_DOWN", "NOT_READY") and not is_queued:
             self.prefer_another(node)
             self.forget_leader(node)
         if code in ("NO_LEADER", "NOT_READY"):

@@ -404,7 +404,8 @@ export class Machine {
       return;
     }
     if (code === "TIMEOUT" && error.outcomeUnknown && call.toLeader) call.maybeHappened = true;
-    if (LEADER_IN_DOUBT.includes(code)) {
+    // If the write is queued, a detour through another node would let later calls overtake each other.
+    if (LEADER_IN_DOUBT.includes(code) && error.fields.queued !== true) {
       this.preferAnother(node);
       this.forgetLeader(node);
     }
