@@ -202,8 +202,10 @@ void audit_about_write(struct buffer *json, const struct request *request, struc
 {
 	struct about about = {.json = json, .start = json->size};
 	struct span raw;
+	bool is_strict;
 
-	if (request->method->handle == method_tag_keep && request_asks_for_strict(request))
+	if (request->method->handle == method_tag_keep &&
+	    request_get_own_strict(request, &is_strict) && is_strict)
 		write_member(
 			&about, "strict",
 			&(msgpack_object){.type = MSGPACK_OBJECT_BOOLEAN, .via.boolean = true});

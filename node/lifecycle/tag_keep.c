@@ -177,9 +177,12 @@ static bool get_keep(struct request *request, struct keep *keep, bool *is_dry_ru
 	const bool is_valid = tag_get_rules(request, &keep->rules, rules) &&
 			      request_arg_bool(request, "complete", &keep->is_complete) &&
 			      request_arg_u64(request, "until", 0, INT64_MAX, &keep->until) &&
-			      request_arg_bool(request, "dry_run", is_dry_run);
+			      request_arg_bool(request, "dry_run", is_dry_run) &&
+			      request_arg_check(request, "strict",
+						request_get_own_strict(request, &keep->is_strict)
+							? NULL
+							: "must be true or false");
 
-	keep->is_strict = request_asks_for_strict(request);
 	tag_rules_close(rules);
 	memory_free(rules);
 	return is_valid;

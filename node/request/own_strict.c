@@ -2,21 +2,19 @@
 
 #include "base/mp.h"
 
-bool request_asks_for_strict(const struct request *request)
+bool request_get_own_strict(const struct request *request, bool *is_strict)
 {
 	struct mp_reader reader = mp_reader_of(request->params);
-	struct span key, value;
+	struct span key, value, last = {0};
 	uint32_t pairs = 0;
-	bool is_strict = false;
 
 	for ((void)mp_read_map(&reader, &pairs);
 	     pairs > 0 && mp_read_bytes(&reader, &key) && !span_equal_string(key, "forward_turn") &&
 	     mp_read_raw(&reader, &value);
-	     pairs--) {
-		struct mp_reader flag = mp_reader_of(value);
-
-		if (span_equal_string(key, "strict") && !mp_read_bool(&flag, &is_strict))
-			is_strict = false;
-	}
-	return is_strict;
+	     pairs--)
+		if (span_equal_string(key, "strict"))
+			last = value;
+	*is_strict = false;
+	reader = mp_reader_of(last);
+	return last.size == 0 || mp_read_nil(&reader) || mp_read_bool(&reader, is_strict);
 }

@@ -7,7 +7,7 @@
 
 #include "node/request/request.h"
 
-/* Returns whether the client itself has passed `strict: true`. */
-bool request_asks_for_strict(const struct request *request);
+/* Reads the client's own `strict`, which defaults to false. Returns false if it is not a Boolean, without responding. */
+bool request_get_own_strict(const struct request *request, bool *is_strict);
 
 #endif

@@ -375,6 +375,7 @@ class ClusterTest(KeepCase):
             for params in {}, {"strict": True}, {"strict": False}:
                 (rule,) = connection.call("tag_keep", {"rules": json.dumps([RULE]), **params})["rules"]
                 self.assertEqual(rule["strict"], params.get("strict", False))
+            self.rejection("INVALID_ARGUMENT", connection.call, "tag_keep", {"rules": json.dumps([RULE]), "strict": 1})
 
     def test_concurrent_changes_are_all_kept(self):
         with self.node.connect() as connection:
