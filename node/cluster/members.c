@@ -18,6 +18,7 @@
 #include "base/container_of.h"
 #include "base/format/feature_level.h"
 #include "base/memory.h"
+#include "node/cluster/join_check.h"
 #include "node/cluster/level_watch.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
@@ -343,15 +344,18 @@ static void move_here(struct request *request)
 	replica_member_move(request->node->replica, id, peer, client, on_moved, request);
 }
 
-static void on_level_polled(const struct member_results *results)
+enum { POLLED_HELLO, POLLED_PING };
+
+static void on_new_node_polled(const struct member_results *results)
 {
 	struct request *request = results->request;
-	uint32_t reads = level_watch_parse_hello(buffer_span(&results->members[0].results[0]));
+	const struct buffer *polled = results->members[0].results;
+	uint32_t reads = level_watch_parse_hello(buffer_span(&polled[POLLED_HELLO]));
 	uint32_t level = node_replica_status(request->node)->level;
 	struct span address = {0};
 
 	if (reads >= level) {
-		add_here(request);
+		join_check_history(request, buffer_span(&polled[POLLED_PING]), add_here);
 		return;
 	}
 	(void)request_arg_str(request, "client_address", &address);
@@ -372,11 +376,13 @@ static void on_level_polled(const struct member_results *results)
 	request_release(request);
 }
 
-/* Checks first that the new node supports the cluster's feature level. Otherwise it would stop or diverge. */
+/* Checks first that the new node supports the cluster's feature level, and has its history. Otherwise it would stop or diverge. */
 static void admit_here(struct request *request)
 {
-	static const struct member_poll_kind hello = {
-		{"hello"}, LEVEL_POLL_TIMEOUT_MS, on_level_polled};
+	static const struct member_poll_kind kind = {
+		{[POLLED_HELLO] = "hello", [POLLED_PING] = "ping"},
+		LEVEL_POLL_TIMEOUT_MS,
+		on_new_node_polled};
 	char peer[ADDRESS_TEXT_BYTES], client[ADDRESS_TEXT_BYTES];
 	enum member_role role = MEMBER_VOTER;
 	uint64_t id;
@@ -390,7 +396,7 @@ static void admit_here(struct request *request)
 		 find_member(request, id) != NULL)
 		add_here(request);
 	else
-		member_monitor_poll_address(request->node->member_monitor, &hello, request, client);
+		member_monitor_poll_address(request->node->member_monitor, &kind, request, client);
 }
 
 static void assign_here(struct request *request);

@@ -172,6 +172,28 @@ class CloneHeadTest(CloneCase):
         self.assertGreater(clone.call("ping")["head"], leader.call("ping")["head"])
 
 
+class CloneTest(CloneCase):
+    nodes = 1
+
+    def test_a_copy_of_a_clone_is_rejected_whether_it_is_ahead_or_behind(self):
+        leader, node = self.cluster[1], self.start_clone(2)
+        member = {"id": 2, "peer_address": node.peer_address, "client_address": node.address, "timeout_ms": 30000}
+        # First the clone has more records, then only more Raft entries, and then fewer of both.
+        for appends, events, problem in ((1, 1, "is ahead"), (1, 50, "is ahead"), (30, 1, "has other records")):
+            for _ in range(appends):
+                self.append(self.connect(leader), "Order-1", events)
+            for role in ("voter", "standby", "spare"):
+                with self.assertRaisesRegex(RpcError, f"another history.*{problem}"):
+                    leader.call("cluster_add", {**member, "role": role})
+        self.assertEqual([one["id"] for one in leader.call("cluster_status")["nodes"]], [1])
+        with self.assertRaisesRegex(RpcError, "NOT_READY"):
+            node.call("count")
+
+
+class SecureCloneTest(CloneTest):
+    secure = True
+
+
 class RejectionTest(CopyCase):
     nodes = 1
 

@@ -1,0 +1,126 @@
+#include "node/cluster/join_check.h"
+
+#include "base/container_of.h"
+#include "base/memory.h"
+#include "base/mp_tree.h"
+#include "node/core/core.h"
+#include "node/request/request.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+/* A worker reads the leader's hash, because the record may not be in memory. */
+struct comparison {
+	struct work work;
+	struct node_post post;
+	struct request *request; /* one reference */
+	void (*passed)(struct request *request);
+	uint64_t position, hash, own_hash;
+	int status;
+	struct error error;
+};
+
+static void reject(struct request *request, uint64_t position, const char *problem)
+{
+	request_answer_invalid(
+		request, "id",
+		"cannot add the node: it has another history than this cluster. Its log ends at "
+		"position %" PRIu64 ", and %s. It may come from a clone of the cluster; empty its "
+		"data directory, or restore a copy of a current member",
+		position, problem);
+	request_release(request);
+}
+
+static void on_compared(struct node_post *post)
+{
+	struct comparison *done = CONTAINER_OF(post, struct comparison, post);
+	const struct comparison result = *done;
+	struct request *request = result.request;
+
+	memory_free(done);
+	if (request->answered) {
+		request_release(request);
+	} else if (request->node->stopping) {
+		request_answer_error(request, STATUS_SHUTTING_DOWN, "the node is stopping");
+		request_release(request);
+	} else if (result.status != 0 && result.status != -ENOENT) {
+		request_answer_error(request, STATUS_INTERNAL, "%s", result.error.message);
+		request_release(request);
+	} else if (result.status == 0 && result.hash != result.own_hash) {
+		reject(request, result.position, "has other records than the leader's");
+	} else {
+		result.passed(request);
+	}
+}
+
+static void read_own_hash(struct work *work)
+{
+	struct comparison *comparison = CONTAINER_OF(work, struct comparison, work);
+	struct node *node = comparison->request->node;
+
+	comparison->status = store_digest(node->store, &comparison->position, &comparison->own_hash,
+					  &comparison->error);
+	node_post(node, &comparison->post);
+}
+
+static void compare_hashes(struct request *request, uint64_t position, uint64_t hash,
+			   void (*passed)(struct request *request))
+{
+	struct comparison *comparison = memory_alloc(sizeof *comparison);
+
+	*comparison = (struct comparison){.work.run = read_own_hash,
+					  .post.run = on_compared,
+					  .request = request,
+					  .passed = passed,
+					  .position = position,
+					  .hash = hash};
+	workers_submit(request->node->workers, &request->activity->lanes[LANE_READS],
+		       &comparison->work);
+}
+
+static bool is_of_this_cluster(const struct node *node, const msgpack_object *pong)
+{
+	char id[CLUSTER_ID_TEXT_BYTES];
+	struct store_identity identity;
+	struct error error;
+
+	if (store_get_identity(node->store, &identity, &error) != 0)
+		return false;
+	cluster_id_format(identity.cluster_id, id);
+	return mp_equals(mp_get(pong, "cluster_id"), id);
+}
+
+void join_check_history(struct request *request, struct span pong,
+			void (*passed)(struct request *request))
+{
+	const struct replica_status *status = node_replica_status(request->node);
+	uint64_t head = 0, index = 0, hash = 0;
+	MP_UNPACK(fields, pong);
+
+	/* The handshake rejects a node of another cluster. */
+	if (status->role != REPLICA_LEADER || !is_of_this_cluster(request->node, fields) ||
+	    !mp_u64(mp_get(fields, "head"), &head)) {
+		passed(request);
+		return;
+	}
+	const bool is_described = mp_u64(mp_get(fields, "applied_index"), &index) &&
+				  mp_u64(mp_get(fields, "hash"), &hash);
+	const bool has_more = head > store_head(request->node->store);
+
+	if (!is_described && has_more)
+		index = status->last_index;
+	/* The leader has every committed entry, but may not have applied the last ones yet. */
+	if (index > status->applied_index && index <= status->last_index) {
+		request_answer_retry(
+			request, STATUS_OVERLOADED, "membership",
+			"the new node is ahead of what the leader has applied; if this "
+			"persists, the node has another history than this cluster");
+		request_release(request);
+	} else if (has_more || index > status->last_index) {
+		reject(request, head, "is ahead of the leader's");
+	} else if (is_described && head > 0) {
+		compare_hashes(request, head, hash, passed);
+	} else {
+		passed(request);
+	}
+}

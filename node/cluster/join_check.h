@@ -1,0 +1,23 @@
+/*
+ * Checks that a node which is about to be added has this cluster's history. A node that was made from a copy or a backup skips the
+ * Raft entries that its store has applied. A clone of the cluster has the same cluster ID, so only the records tell them apart.
+ *
+ * The new node's log must be a prefix of the leader's: its head and its applied index are not beyond the leader's, and the running
+ * hashes at its head are equal. Two differences escape this check, and are left to divergence.h: the leader has collected the record
+ * at that position, or the clone has applied more Raft entries without writing a record. Loop thread.
+ */
+#ifndef NODE_CLUSTER_JOIN_CHECK_H
+#define NODE_CLUSTER_JOIN_CHECK_H
+
+#include "base/span.h"
+
+struct request;
+
+/*
+ * Takes the reference to the request, and either responds with an error or hands it to passed(). `pong` is the new node's response
+ * to `ping`, and may be empty. Releases up to 1.1 report only their head.
+ */
+void join_check_history(struct request *request, struct span pong,
+			void (*passed)(struct request *request));
+
+#endif
