@@ -202,6 +202,7 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 	if (call->msgid >= CLIENT_MSGID_CALLS)
 		call->msgid = call->slot;
 	wire_request_patch(&call->request, call->msgid, attempt_timeout_ms(client, call), forward);
+	wire_request_join(&call->request, (server->features & FEATURE_JOINED) != 0);
 	TAILQ_REMOVE(&client->waiting, call, entry);
 	server_asked(client, server);
 	TAILQ_INSERT_TAIL(&server->in_flight, call, entry);

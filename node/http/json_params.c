@@ -24,7 +24,7 @@ enum role { ROLE_ANY, ROLE_EVENT };
 struct writer {
 	struct buffer *into;
 	const uint8_t *at, *end; /* JSON, as a scan has found */
-	uint32_t depth_left;
+	uint32_t depth_left, depth_max;
 	char *problem;
 };
 
@@ -271,6 +271,9 @@ static bool write_named(struct writer *writer, struct span key, struct members *
 
 	if (payload < PAYLOADS)
 		return write_payload(writer, payload, base64, members);
+	if (writer->depth_left + 1 == writer->depth_max && span_equal_string(key, "joined"))
+		return refuse(writer,
+			      "'joined' is only for the MessagePack protocol; leave it out");
 	members->count++;
 	mp_write_str(writer->into, key);
 	return write_value(writer, span_equal_string(key, "events") ? ROLE_EVENT : ROLE_ANY);
@@ -362,6 +365,7 @@ bool json_params_write(struct buffer *into, struct span json, uint32_t depth_max
 				.at = json.data,
 				.end = json.data + json.size,
 				.depth_left = depth_max,
+				.depth_max = depth_max,
 				.problem = problem};
 	struct scan_problem found;
 

@@ -121,7 +121,10 @@ static struct span split_page(struct span page, struct buffer *others)
 	mp_write_map(others, pairs - 1);
 	while (mp_read_bytes(&reader, &key) && mp_read_raw(&reader, &value)) {
 		if (span_equal_string(key, "events")) {
-			events = mp_elements(value);
+			struct mp_reader joined = mp_reader_of(value);
+
+			if (!mp_read_bin(&joined, &events))
+				events = mp_elements(value);
 		} else {
 			mp_write_str(others, key);
 			buffer_append_span(others, value);
@@ -323,10 +326,11 @@ void reader_fetch(struct grpc_call *call)
 	bool of_stream = reader_counts_versions(reader);
 	struct buffer params = {0};
 
-	reader_begin_params(reader, &params, 5);
+	reader_begin_params(reader, &params, of_stream ? 5 : 6);
 	if (of_stream) {
 		mp_put_str(&params, "stream", reader->source.name);
 	} else {
+		mp_put_bool(&params, "joined", true);
 		mp_write_string(&params, "query");
 		kurrent_source_write_query(&reader->source, &params);
 	}

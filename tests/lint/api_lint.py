@@ -15,8 +15,8 @@ import client_tables  # noqa: E402
 from api import BLOCK, DESCRIPTION_PATH, METHODS_H, Api  # noqa: E402
 
 PROTOCOL = "docs/reference/protocol.md"
-# Only a node that is catching up may send it.
-NODE_PARAMETERS = {"raw"}
+# The HTTP API has neither: only a node that is catching up may send `raw`, and `joined` is for MessagePack clients.
+NOT_OVER_HTTP = {"raw", "joined"}
 # They are rejected on a stopping node, like writes, but change nothing in the cluster.
 BEGIN_WITHOUT_WRITING = {"checkpoint_wait", "backup", "compact"}
 # Generated clients send every default. A write may declare one only if sending it never differs from leaving it out.
@@ -58,7 +58,7 @@ def check_methods(root, api):
     for name in sorted(table.keys() & api.methods.keys()):
         grant, flags, parameters = table[name]
         writes = "METHOD_BEGINS" in flags and "METHOD_READS" not in flags and name not in BEGIN_WITHOUT_WRITING
-        parameters = {*parameters, "timeout_ms", *["forward"] * writes} - NODE_PARAMETERS
+        parameters = {*parameters, "timeout_ms", *["forward"] * writes} - NOT_OVER_HTTP
         yield from differences(METHODS_H, f"{name}: parameter", parameters, api.parameters(name))
         for key, value in (("x-grant", grant), ("x-write", writes)):
             if api.methods[name][key] != value:

@@ -1,4 +1,4 @@
-"""A read of the whole log through libannal, which has two pages in flight, while the cluster and the log change."""
+"""A read of the whole log through libannal, which has several pages in flight, while the cluster and the log change."""
 
 import json
 import subprocess
@@ -7,7 +7,7 @@ from case import OwnCase
 from cluster import program
 
 STREAMS, EVENTS = 100, 250
-# The first page has 1,000 events. If the node responds slowly, the next three have up to 2,000, 4,000 and 4,000.
+# The first page has 1,000 events. If the node responds slowly, the second has 2,000, and 8,000 more are prefetched.
 PREFETCHED_STREAMS_MAX = 11_000 // EVENTS
 
 

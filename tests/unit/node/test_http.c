@@ -266,6 +266,7 @@ static void what_is_no_object_is_refused(void **state)
 		"{\"a\":\"\\ud800\"}",
 		"{\"data_base64\":\"A\"}",
 		"{\"data_base64\":7}",
+		"{\"joined\":true}",
 		"{\"data\":1,\"data_base64\":\"AAEC\"}",
 		"{\"metadata_base64\":\"AAEC\",\"metadata\":1}",
 		"{\"a\":\"\xff\"}",
