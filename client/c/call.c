@@ -329,6 +329,9 @@ static uint64_t learn_from_refusal(struct annal_client *client, struct server *s
 {
 	const struct annal_error *error = &client->answer_error.public;
 
+	/* A detour through another node would let later calls overtake each other. */
+	if (client->answer_error.is_queued)
+		return 0;
 	switch (error->code) {
 	case ANNAL_NOT_LEADER:
 		if (client->leader == server)
