@@ -35,7 +35,10 @@ WARNINGS := -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wstrict-proto
 NO_REP := -mmemset-strategy=unrolled_loop:128:noalign,libcall:-1:noalign \
           -mmemcpy-strategy=unrolled_loop:128:noalign,libcall:-1:noalign
 NO_REP := $(shell $(CC) $(NO_REP) -x c -E /dev/null >/dev/null 2>&1 && echo '$(NO_REP)')
-FLAGS_release := -O2 -g -fno-omit-frame-pointer $(NO_REP)
+# Intel's Skylake family decodes a jump again each time if it crosses a 32-byte boundary, so speed would depend on where code lies.
+JUMPS := -Wa,-mbranches-within-32B-boundaries
+JUMPS := $(shell $(CC) $(JUMPS) -x c -c /dev/null -o /dev/null >/dev/null 2>&1 && echo '$(JUMPS)')
+FLAGS_release := -O2 -g -fno-omit-frame-pointer $(NO_REP) $(JUMPS)
 FLAGS_asan    := -O1 -g -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=undefined
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
 FLAGS_fuzz    := -O1 -g -fno-omit-frame-pointer -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=undefined
@@ -393,7 +396,7 @@ docs: $(ANNALD) $(ANNAL)
 # For clangd and similar tools: every C file, with the flags of the chosen build.
 compile_commands.json: always | $(LIBRAFT_READY) $(KURRENT_SCHEMA)
 	@find $(MODULES) examples tests -name '*.c' | sort | awk -v dir='$(CURDIR)' \
-	    -v cc='$(filter-out $(NO_REP),$(COMPILE)) -Iclient/c -isystem $(GENERATED)' \
+	    -v cc='$(filter-out $(NO_REP) $(JUMPS),$(COMPILE)) -Iclient/c -isystem $(GENERATED)' \
 	    '{ printf "%s\n{\"directory\": \"%s\", \"file\": \"%s\", \"command\": \"%s -c %s\"}", \
 	       NR == 1 ? "[" : ",", dir, $$0, cc, $$0 } END { print "\n]" }' >$@
 .PHONY: docs
