@@ -58,9 +58,15 @@
 #define LIMIT_HANDSHAKE_MS    5000u
 #define LIMIT_OUT_QUEUE_BYTES (8 * MIB)
 /* Unsent bytes of all connections. Above it, each connection stops at the second number, and pages have the third. */
-#define LIMIT_NODE_UNSENT_BYTES  (256 * MIB)
-#define LIMIT_PRESSED_OUT_BYTES  (64 * KIB)
-#define LIMIT_PRESSED_PAGE_BYTES (256 * KIB) /* except for a large event */
+#define LIMIT_NODE_UNSENT_BYTES (256 * MIB)
+/*
+ * The ceiling on the output that all clients together have not read. Above it, only small output is produced, and connections
+ * that read nothing are closed if others wait. Its last part is reserved for accounts that hold little.
+ */
+#define LIMIT_NODE_OUTPUT_BYTES    (512 * MIB)
+#define LIMIT_OUTPUT_RESERVE_BYTES (64 * MIB)
+#define LIMIT_PRESSED_OUT_BYTES    (64 * KIB)
+#define LIMIT_PRESSED_PAGE_BYTES   (256 * KIB) /* except for a large event */
 /*
  * Bytes of requests that are not whole or not answered. Above it, connections that have more than the second number are
  * read in turns: so many at a time, each until its message is whole.

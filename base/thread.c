@@ -25,6 +25,11 @@ void thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg)
 	_exit(EX_SOFTWARE); /* 70, as thread.h promises */
 }
 
+bool thread_try_start(pthread_t *thread, void *(*run)(void *arg), void *arg)
+{
+	return pthread_create(thread, NULL, run, arg) == 0;
+}
+
 void thread_give_way(void)
 {
 	/* Whatever the thread does is right without this, too. */

@@ -6,9 +6,12 @@
 #define BASE_THREAD_H
 
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 void thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg);
+/* Starts a thread that the process can do without. Returns false if there is none left. */
+bool thread_try_start(pthread_t *thread, void *(*run)(void *arg), void *arg);
 
 /*
  * From now on this thread gets about a third of what others get of a busy processor. Not less: who waits for a lock that it

@@ -99,12 +99,13 @@ static void *run_worker(void *arg)
 	return NULL;
 }
 
-struct workers *workers_new(uint32_t threads, const char *thread_name)
+static struct workers *start(uint32_t threads, const char *thread_name, bool may_fail)
 {
 	ASSERT(threads > 0 && threads <= 1024);
 	struct workers *workers =
 		memory_zeroed(1, sizeof *workers + threads * sizeof workers->threads[0]);
 	sigset_t all, before;
+	uint32_t started = 0;
 
 	pthread_mutex_init(&workers->lock, NULL);
 	pthread_cond_init(&workers->changed, NULL);
@@ -119,12 +120,31 @@ struct workers *workers_new(uint32_t threads, const char *thread_name)
 	sigfillset(&all);
 	sigdelset(&all, SIGBUS);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
-	for (uint32_t i = 0; i < threads; i++) {
-		workers->threads[i].workers = workers;
-		thread_start(&workers->threads[i].thread, run_worker, &workers->threads[i]);
+	for (; started < threads; started++) {
+		struct worker *worker = &workers->threads[started];
+
+		worker->workers = workers;
+		if (!may_fail)
+			thread_start(&worker->thread, run_worker, worker);
+		else if (!thread_try_start(&worker->thread, run_worker, worker))
+			break;
 	}
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	return workers;
+	if (started == threads)
+		return workers;
+	workers->threads_count = started; /* the threads read it only while there is work */
+	workers_free(workers);
+	return NULL;
+}
+
+struct workers *workers_new(uint32_t threads, const char *thread_name)
+{
+	return start(threads, thread_name, false);
+}
+
+struct workers *workers_try_new(uint32_t threads, const char *thread_name)
+{
+	return start(threads, thread_name, true);
 }
 
 void work_lane_init(struct work_lane *lane)

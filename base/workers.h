@@ -30,6 +30,8 @@ struct work_lane {
 void work_lane_init(struct work_lane *lane);
 
 struct workers *workers_new(uint32_t threads, const char *thread_name);
+/* Returns NULL instead of ending the process if the threads cannot be started. */
+struct workers *workers_try_new(uint32_t threads, const char *thread_name);
 /* Submits work for a client, in that client's lane. Any thread. */
 void workers_submit(struct workers *workers, struct work_lane *lane, struct work *work);
 /* Submits work that no single client has caused. It waits for one piece of each lane. Any thread. */

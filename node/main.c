@@ -2,6 +2,7 @@
 #include "base/container_address.h"
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "base/service.h"
 #include "base/version.h"
 #include "node/cluster/namespace_check.h"
@@ -20,6 +21,7 @@
 #include "node/offline/verify.h"
 #include "raft/engine/libraft.h"
 
+#include <inttypes.h>
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
@@ -123,6 +125,8 @@ static void print_settings(struct buffer *into)
 	settings_print_markdown(&node_settings_table, into);
 	settings_set_defaults(&node_settings_table, settings);
 	buffer_append(into, "\n", 1);
+	settings->memory_bytes = MEMORY_FULL_BYTES;
+	node_settings_resolve_sizes(settings);
 	memory_bound_print_markdown(settings, into);
 	memory_free(settings);
 }
@@ -252,6 +256,8 @@ static void prepare_process(void)
 
 	file_fill_standard_streams();
 	prepare_signals();
+	memory_found_bytes = memory_limit_find("");
+	memory_budgets = memory_budgets_for(memory_found_bytes); /* until settings are read */
 	/* Pages and large messages go back to the system when they are freed: left alone, glibc raises
 	 * the bound up to 32 MiB and keeps what was freed in one arena for each thread. */
 	(void)mallopt(M_MMAP_THRESHOLD, MMAP_BYTES);
@@ -274,6 +280,20 @@ static int check_ready(const struct address *address)
 	struct error error;
 
 	return ready_check(address, &error) == 0 ? NODE_EXIT_OK : complain(NODE_EXIT_USAGE, &error);
+}
+
+static void fit_into_memory(const struct node_settings *settings)
+{
+	memory_budgets = memory_budgets_for(settings->memory_bytes);
+	log_info("settings", "sized the queues and caches",
+		 "memory_bytes=%" PRIu64 " tail_bytes=%" PRIu64, settings->memory_bytes,
+		 settings->tail_bytes);
+	/* A machine's kernel takes some of its nominal memory. */
+	if (settings->memory_bytes < MEMORY_TESTED_BYTES / 4 * 3)
+		log_warn("settings",
+			 "the node has less than the tested minimum of 512 MiB, so the kernel may "
+			 "kill it under load",
+			 "memory_bytes=%" PRIu64, settings->memory_bytes);
 }
 
 static int run_node(int argc, char **argv)
@@ -304,6 +324,7 @@ static int run_node(int argc, char **argv)
 	log_set_level(settings.level);
 	log_set_json(strcmp(settings.log_format, "json") == 0);
 	log_set_node(settings.node_id);
+	fit_into_memory(&settings);
 	if (container_check(&settings, &error) != 0)
 		return complain(NODE_EXIT_USAGE, &error);
 	/* Service files override a flag by repeating it, so a node must still start. */

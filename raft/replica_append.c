@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "raft/format/configuration.h"
 
 #define TURN_ROUNDS  8  /* rounds of one turn; what is left is done in the next one */
@@ -65,8 +66,10 @@ enum propose_refusal replica_refusal(struct replica *replica, size_t item_bytes,
 		return PROPOSE_OVERLOADED_QUEUE;
 	if (uses_reserve ? replica->disk.exhausted : replica->disk.low || replica->disk_shortage)
 		return PROPOSE_OVERLOADED_DISK;
-	return store_is_exhausted(replica->options.store) ? PROPOSE_OVERLOADED_STORE
-							  : PROPOSE_ACCEPTED;
+	/* A small tail fills in ordinary use, so the intake holds writes back instead (node/leader/intake.c). */
+	return !memory_budgets.is_small && store_is_exhausted(replica->options.store)
+		       ? PROPOSE_OVERLOADED_STORE
+		       : PROPOSE_ACCEPTED;
 }
 
 void replica_get_load(struct replica *replica, struct apply_load *load)

@@ -116,6 +116,11 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 	char min[SETTING_TEXT_BYTES], max[SETTING_TEXT_BYTES];
 	uint64_t value;
 
+	if (strcmp(text, "auto") == 0 && setting->default_value != NULL &&
+	    strcmp(setting->default_value, text) == 0) {
+		*into = 0;
+		return 0;
+	}
 	if (!(bytes ? parse_bytes(text, &value) : parse_u64(text, &value)))
 		return error_set(error, -EINVAL, "'%.200s' is not a %s", text,
 				 bytes ? "number of bytes like 4096, 512K, 64M or 64 MiB"

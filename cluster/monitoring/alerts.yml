@@ -46,6 +46,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the inodes are free"
+      - alert: AnnalMemoryLow
+        expr: annal_memory_used_bytes / annal_memory_limit_bytes > 0.8
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }}: the node uses {{ $value | humanizePercentage }} of its memory; the kernel kills it at the limit"
       - alert: AnnalSyncSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(annal_disk_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m

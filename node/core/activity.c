@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 
 #include <string.h>
 
@@ -73,13 +74,13 @@ void activity_release(struct activity *activity)
 static bool may_use_reserve(const struct activity *activity)
 {
 	return activity->number != 0 && activity->output_bytes < 2 * LIMIT_OUT_QUEUE_BYTES &&
-	       activity->activities->output_bytes < LIMIT_NODE_OUTPUT_BYTES;
+	       activity->activities->output_bytes < memory_budgets.output_bytes;
 }
 
 bool activity_has_room(const struct activity *activity)
 {
 	return activity->activities->output_bytes <
-		       LIMIT_NODE_OUTPUT_BYTES - LIMIT_OUTPUT_RESERVE_BYTES ||
+		       memory_budgets.output_bytes - memory_budgets.output_reserve_bytes ||
 	       may_use_reserve(activity);
 }
 

@@ -13,13 +13,7 @@
 #include "base/list.h"
 #include "base/workers.h"
 
-/*
- * The ceiling on the output that all clients together have not read. Above it, only small output is produced, and connections
- * that read nothing are closed if others wait. Its last part is reserved for accounts that hold little.
- */
-#define LIMIT_NODE_OUTPUT_BYTES    (512 * MIB)
-#define LIMIT_OUTPUT_RESERVE_BYTES (64 * MIB)
-#define LIMIT_SMALL_OUTPUT_BYTES   (LIMIT_PRESSED_OUT_BYTES / 2)
+#define LIMIT_SMALL_OUTPUT_BYTES (LIMIT_PRESSED_OUT_BYTES / 2)
 
 struct activity_counters {
 	uint64_t requests, request_bytes, response_bytes; /* of clients that are connected here */

@@ -4,6 +4,7 @@
 #include "base/format/feature_level.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "base/memory_limit.h"
 #include "base/settings/settings_value.h"
 #include "node/core/container.h"
 #include "node/core/data_dir.h"
@@ -140,21 +141,27 @@ static const struct setting rows[] = {
 	      "reading requests, and closes the connection after 5 seconds without progress."),
 	NUMBER("limits", "timeout-ms", timeout_ms, "5000", 1, LIMIT_TIMEOUT_MS_MAX, "MS",
 	       "The timeout in milliseconds for requests that do not set timeout_ms."),
-	BYTES("limits", "tail-bytes", tail_bytes, "64M", MIB, 16 * GIB,
+	BYTES("limits", "memory-bytes", memory_bytes, "auto", MEMORY_TESTED_BYTES / 2, 0,
+	      "The memory that the node may use. Below 6 GiB, its queues and caches shrink, and "
+	      "clients wait longer. "
+	      "`auto` is the machine's memory, or the limit of the node's control groups if that "
+	      "is lower."),
+	BYTES("limits", "tail-bytes", tail_bytes, "auto", MIB, 16 * GIB,
 	      "The size of the records in memory that are not yet flushed to the database. Above "
-	      "it, "
-	      "appends slow down until the flush catches up. At twice this size, they are "
-	      "rejected."),
+	      "it, appends slow down until the flush "
+	      "catches up. At twice this size, they are rejected, or wait if memory-bytes is below "
+	      "6 GiB. `auto` is 64 MiB, and shrinks with memory-bytes."),
 	BYTES("limits", "uncompressed-bytes", uncompressed_bytes, "4G", 0, MIB *GIB,
 	      "The size of the newest records that stay uncompressed in the database. Older "
 	      "records "
 	      "take less space, but more CPU time to read. Raising it decompresses nothing."),
-	BYTES("limits", "log-retained-bytes", log_retained_bytes, "48M", MIB, GIB,
+	BYTES("limits", "log-retained-bytes", log_retained_bytes, "auto", MIB, GIB,
 	      "The size at which the Raft log is compacted. The whole Raft log is read at "
-	      "startup."),
-	BYTES("limits", "log-trailing-bytes", log_trailing_bytes, "16M", 256 * KIB, GIB,
+	      "startup. `auto` is 48 MiB, and shrinks with memory-bytes."),
+	BYTES("limits", "log-trailing-bytes", log_trailing_bytes, "auto", 256 * KIB, GIB,
 	      "How much of the Raft log to keep after compaction, for followers that lag briefly. "
-	      "Must be less than log-retained-bytes."),
+	      "Must be less than log-retained-bytes. `auto` is 16 MiB, and shrinks with "
+	      "memory-bytes."),
 	BYTES("limits", "segment-bytes", segment_bytes, "16M", MIB, GIB,
 	      "The size of each Raft log file. Must be larger than max-append."),
 	BYTES("limits", "disk-free-bytes", disk_free_bytes, "512M", 0, 0,
@@ -208,6 +215,24 @@ static int prepare_advertised(const char *name, char *text, const struct address
 				 "at which other machines can reach this node",
 				 name, text, name);
 	return 0;
+}
+
+void node_settings_resolve_sizes(struct node_settings *settings)
+{
+	if (settings->memory_bytes == 0)
+		settings->memory_bytes = memory_found_bytes;
+	const struct memory_budgets budgets = memory_budgets_for(settings->memory_bytes);
+
+	if (settings->tail_bytes == 0)
+		settings->tail_bytes = budgets.tail_bytes;
+	if (settings->log_trailing_bytes == 0)
+		settings->log_trailing_bytes = budgets.log_trailing_bytes;
+	/* A log-trailing-bytes that is valid on a large machine stays valid. */
+	if (settings->log_retained_bytes == 0)
+		settings->log_retained_bytes =
+			settings->log_trailing_bytes < budgets.log_retained_bytes
+				? budgets.log_retained_bytes
+				: LIMIT_LOG_RETAINED_BYTES;
 }
 
 static int check_relations(const struct node_settings *settings, struct error *error)
@@ -473,6 +498,7 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 				    &settings->peer_address, error);
 	if (status != 0)
 		return status;
+	node_settings_resolve_sizes(settings);
 	return check_relations(settings, error);
 }
 

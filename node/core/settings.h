@@ -36,7 +36,7 @@ struct node_settings {
 	uint64_t out_queue_bytes;                    /* of one connection */
 	uint64_t timeout_ms;                         /* of a request that does not name its own */
 	uint64_t tail_bytes, log_retained_bytes, log_trailing_bytes, segment_bytes;
-	uint64_t uncompressed_bytes, disk_free_bytes;
+	uint64_t uncompressed_bytes, disk_free_bytes, memory_bytes;
 	uint64_t read_threads;
 	uint64_t undelete_seconds, audit_days;
 	char cluster_key_file[SETTING_TEXT_BYTES]; /* empty: nothing is encrypted */
@@ -72,6 +72,8 @@ static inline uint64_t node_settings_scrub_room(const struct node_settings *sett
 	return 2 * settings->disk_free_bytes;
 }
 
+/* Replaces each size that is `auto` with its value. node_settings_prepare() does that too. */
+void node_settings_resolve_sizes(struct node_settings *settings);
 struct store_packing node_settings_packing(const struct node_settings *settings);
 
 /*

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "node/core/core.h"
 #include <stdio.h>
 #include <uv.h>
@@ -33,7 +34,7 @@ void host_wake(struct host *host)
 
 bool host_is_backlogged(const struct host *host)
 {
-	bool pressed = host->node->unsent_bytes > LIMIT_NODE_UNSENT_BYTES;
+	bool pressed = host->node->unsent_bytes > memory_budgets.unsent_bytes;
 
 	return host->output_bytes > (pressed ? GRPC_CONGESTED_BYTES : GRPC_BACKLOG_BYTES);
 }

@@ -284,6 +284,8 @@ static void write_sample(struct buffer *into, struct node *node)
 	gauge(into, "process_resident_memory_bytes",
 	      "Resident memory, including file pages that the kernel can reclaim",
 	      (double)found->memory_bytes);
+	gauge(into, "annal_memory_used_bytes", "Resident memory that the kernel cannot reclaim",
+	      (double)found->private_bytes);
 	gauge(into, "process_virtual_memory_bytes", "Virtual memory, mostly the mapped database",
 	      (double)found->address_bytes);
 	gauge(into, "process_open_fds", "Open files and connections", (double)found->open_files);

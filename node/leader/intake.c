@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "node/access/access.h"
 #include "node/core/core.h"
 #include "node/leader/forward.h"
@@ -281,6 +282,8 @@ static void update_budget(struct intake *intake)
 	replica_get_load(intake->node->replica, &load);
 	/* The window bounds the leader's own backlog, so only its flush sets a pace. */
 	load.pace = pace_slower(store_pace(intake->node->store), intake->followers_pace);
+	intake->budget.is_closed =
+		memory_budgets.is_small && store_is_exhausted(intake->node->store);
 	intake->budget.may_be_cold = !store_is_cached(intake->node->store);
 	write_budget_update(&intake->budget, uv_now(intake->node->loop), &load);
 	intake->turns.now_ms = clock_monotonic_ms();

@@ -55,7 +55,8 @@ bool write_budget_admits(const struct write_budget *budget, size_t bytes)
 	uint64_t counted = budget->bytes > 2 * LIMIT_LIGHT_WRITE_BYTES ? budget->bytes : 0;
 	uint64_t ns = (uint64_t)cost_of(budget, counted, budget->condition_ns);
 
-	if (bytes > LIMIT_LIGHT_WRITE_BYTES && budget->large_bytes > LIMIT_PEER_IN_FLIGHT_BYTES / 2)
+	if (budget->is_closed || (bytes > LIMIT_LIGHT_WRITE_BYTES &&
+				  budget->large_bytes > LIMIT_PEER_IN_FLIGHT_BYTES / 2))
 		return false;
 	return (ns > budget->lookup_ns ? ns : budget->lookup_ns) < write_budget_window_ns(budget) &&
 	       keeps_pace(budget, bytes);

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/memory_limit.h"
 #include "node/core/activity.h"
 #include "node/leader/intake.h"
 #include "node/net/translator.h"
@@ -25,18 +26,19 @@
 	X((LIMIT_MEMBERS - 1) * 3 * LIMIT_PEER_IN_FLIGHT_BYTES, "",                                \
 	  "Messages to and from up to 8 peers")                                                    \
 	X(LIMIT_WRITES_KEPT *UINT64_C(2304), "", "Writes waiting for their turn")                  \
-	X(LIMIT_STREAM_CACHE_BYTES, "", "The stream metadata cache")                               \
+	X(memory_budgets.stream_cache_bytes, "", "The stream metadata cache")                      \
 	X(LIMIT_OLDEST_BYTES, "", "Positions of the oldest events in streams with a count limit")  \
-	X(LIMIT_NODE_INPUT_BYTES + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,               \
-	  "256 MiB + 8 × `max-message`", "Incomplete messages and unanswered requests")            \
+	X(memory_budgets.input_bytes + LIMIT_INPUT_ADMITTED * 2 * settings->max_message,           \
+	  "Up to 256 MiB + 8 × `max-message`", "Incomplete messages and unanswered requests")      \
 	X(LIMIT_GRPC_INPUT_BYTES, "", "Incomplete gRPC and HTTP/2 requests")                       \
 	X(2 * LIMIT_GRPC_INPUT_BYTES, "", "Two translated copies of each gRPC append")             \
 	X(LIMIT_GRPC_FILTERS *LIMIT_GRPC_FILTER_BYTES, "",                                         \
 	  "Filters of gRPC reads and subscriptions")                                               \
 	X((LIMIT_MEMBERS - 1) * LIMIT_FORWARDED_BYTES, "", "Appends forwarded by other nodes")     \
-	X(LIMIT_NODE_OUTPUT_BYTES, "", "Unsent responses and notifications")                       \
-	X(LIMIT_SUBSCRIPTION_PAGES *LIMIT_EVENT_BYTES, "", "Pages read for subscriptions")         \
-	X(LIMIT_NODE_READ_BYTES + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                      \
+	X(memory_budgets.output_bytes, "", "Unsent responses and notifications")                   \
+	X(memory_budgets.subscription_pages *LIMIT_EVENT_BYTES, "",                                \
+	  "Pages read for subscriptions")                                                          \
+	X(memory_budgets.read_bytes + LIMIT_PAGES_KEPT_BYTES, "", "Read buffers")                  \
 	X(LIMIT_AUDIT_LOGINS *UINT64_C(64), "", "Recently audited logins")                         \
 	X(LIMIT_FOLLOWED_BYTES, "", "Subscription queries")                                        \
 	X(LIMIT_GROUPS_BYTES + LIMIT_GROUPS * 4 * LIMIT_GROUP_PARKED_BYTES_PRESSED, "",            \
@@ -60,7 +62,10 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		into,
 		"## Memory\n\n"
 		"Under any load, a node's memory use is bounded by the sum of the following parts. "
-		"The `memory_bound_bytes` metric\nreports this sum.\n\n"
+		"The `memory_bound_bytes` metric\nreports this sum. The defaults are for a "
+		"`memory-bytes` of 6 GiB or more. With less, several parts shrink, and "
+		"ordinary work\nstays far below the bound; see "
+		"[Memory](../operations/deployment.md#memory).\n\n"
 		"| Part | Formula | Default (MiB) |\n|---|---|--:|\n");
 #define X(bytes, formula, what)                                                                    \
 	buffer_append_format(into, "| %s | %s | %llu |\n", what, formula,                          \
@@ -73,6 +78,8 @@ void memory_bound_print_markdown(const struct node_settings *settings, struct bu
 		into, "The bound does not include:\n\n"
 		      "- Up to 256 KiB of input and 64 KiB of output per connection, once the "
 		      "node-wide budgets are used up.\n"
+		      "- The kernel's socket buffers. A client that reads slowly can take 4 MiB, "
+		      "or 128 KiB and the data in flight if `memory-bytes` is below 6 GiB.\n"
 		      "- About 300 bytes, plus the stream name, per subscription.\n"
 		      "- About 2 KiB per open gRPC call or HTTP/2 request, and the state and "
 		      "unsent output of "

@@ -92,15 +92,16 @@ static uint64_t count_open_files(void)
 static void look_at_process(struct sample *found)
 {
 	FILE *file = fopen("/proc/self/statm", "re");
-	unsigned long long all = 0, resident = 0;
+	unsigned long long all = 0, resident = 0, shared = 0;
 
 	if (file != NULL) {
-		if (fscanf(file, "%llu %llu", &all, &resident) != 2)
-			all = resident = 0;
+		if (fscanf(file, "%llu %llu %llu", &all, &resident, &shared) != 3)
+			all = resident = shared = 0;
 		fclose(file);
 	}
 	found->address_bytes = all * (uint64_t)sysconf(_SC_PAGESIZE);
 	found->memory_bytes = resident * (uint64_t)sysconf(_SC_PAGESIZE);
+	found->private_bytes = (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE);
 	found->open_files = count_open_files();
 }
 

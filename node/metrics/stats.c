@@ -27,7 +27,8 @@
 struct stats_now {
 	int64_t log_ahead_ms, clock_dispute_ms;
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
-	uint64_t rss_max_bytes, cpu_ms, memory_bound, diverged_members, store_corrupt, level;
+	uint64_t rss_max_bytes, cpu_ms, memory_limit, memory_bound, diverged_members, store_corrupt,
+		level;
 	uint64_t checkpoint_wait_reads, stalled, major_faults;
 	const struct intake_stats *intake;
 	const struct node_settings *settings;
@@ -77,6 +78,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	now->stalled = stall_of(node) != STALL_NONE;
 	now->diverged_members = divergence_member_count(node->divergence);
 	take_usage(now);
+	now->memory_limit = node->settings.memory_bytes;
 	now->memory_bound = memory_bound(&node->settings);
 	store_get_status(node->store, &now->store);
 	now->log_ahead_ms = cluster_clock_log_ahead_ns(&node->clock, now->store.created) / 1000000;

@@ -20,6 +20,7 @@
 
 #include "base/limits.h"
 #include "base/list.h"
+#include "base/memory_limit.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -29,7 +30,7 @@
  * The rest of the budget is reserved for the tree that a parameter is unpacked into. The loop handles one at a time: code
  * that holds such a tree passes it down instead of unpacking a part of it again.
  */
-#define INPUT_HELD_BYTES_MAX (LIMIT_NODE_INPUT_BYTES - LIMIT_TREE_BYTES)
+#define INPUT_HELD_BYTES_MAX (memory_budgets.input_bytes - LIMIT_TREE_BYTES)
 
 enum input_state { INPUT_READ, INPUT_WAITING, INPUT_ADMITTED };
 

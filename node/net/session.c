@@ -13,6 +13,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "base/mp_packer.h"
 #include "base/text.h"
 #include "node/core/core.h"
@@ -376,7 +377,8 @@ size_t session_unsent(const struct session *session)
 
 bool session_is_pressed(const struct session *session)
 {
-	return session->node->unsent_bytes > LIMIT_NODE_UNSENT_BYTES || !session_has_room(session);
+	return session->node->unsent_bytes > memory_budgets.unsent_bytes ||
+	       !session_has_room(session);
 }
 
 bool session_has_room(const struct session *session)
@@ -384,7 +386,7 @@ bool session_has_room(const struct session *session)
 	/* Without accounts, the reserve is for reads, which slow subscribers must not block. */
 	return activity_has_room(session->activity) || session->input.of_node ||
 	       (session->activity->number == 0 && LIST_EMPTY(&session->subscriptions) &&
-		session->node->activities.output_bytes < LIMIT_NODE_OUTPUT_BYTES);
+		session->node->activities.output_bytes < memory_budgets.output_bytes);
 }
 
 size_t session_unsent_max(const struct session *session)

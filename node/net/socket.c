@@ -1,5 +1,7 @@
 #include "node/net/socket.h"
 
+#include "base/memory_limit.h"
+
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -31,6 +33,9 @@ void socket_prepare(uv_tcp_t *tcp)
 {
 	(void)uv_tcp_nodelay(tcp, 1);
 	(void)uv_tcp_keepalive(tcp, 1, KEEPALIVE_SECONDS);
+	/* The kernel queues up to 4 MiB for a slow reader, and charges them to the control group. */
+	if (memory_budgets.is_small)
+		socket_limit_unsent(tcp);
 }
 
 void socket_discard_on_close(uv_tcp_t *tcp)

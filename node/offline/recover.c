@@ -2,6 +2,7 @@
 #include "node/offline/recover.h"
 
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "node/cluster/member_file.h"
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"
@@ -41,7 +42,7 @@ static int open_store(struct recovery *recovery, bool write, const struct store_
 {
 	char path[SETTING_TEXT_BYTES + 16];
 	const struct kv_lmdb_options kv = {.path = path, .read_only = !write};
-	struct store_options options = {.tail_bytes_max = LIMIT_TAIL_BYTES};
+	struct store_options options = {.tail_bytes_max = memory_budgets.tail_bytes};
 
 	snprintf(path, sizeof path, "%s/store", recovery->data_dir);
 	int status = kv_lmdb_open(&options.kv, &kv, error);

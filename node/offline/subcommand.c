@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "node/core/container.h"
 #include <errno.h>
 #include <stdio.h>
@@ -129,7 +130,11 @@ int subcommand_read_settings(int argc, char **argv, const char *data_dir,
 		status = error_set(error, -EINVAL, "unexpected argument \"%.100s\"",
 				   all[first_operand]);
 	memory_free(all);
-	return status != 0 ? status : node_settings_prepare(settings, error);
+	if (status == 0)
+		status = node_settings_prepare(settings, error);
+	if (status == 0)
+		memory_budgets = memory_budgets_for(settings->memory_bytes);
+	return status;
 }
 
 bool subcommand_help(int argc, char **argv, const char *text)

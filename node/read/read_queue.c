@@ -12,6 +12,7 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "node/access/access.h"
 #include "node/core/core.h"
 #include "node/core/page_pool.h"
@@ -31,7 +32,7 @@
 #define GROUP_NS    500000
 
 /* Accounts that hold less than LIGHT_BYTES may use the reserve, so they need not wait for slow reads of others to finish. */
-#define RESERVE_BYTES (LIMIT_NODE_READ_BYTES / 4)
+#define RESERVE_BYTES (memory_budgets.read_bytes / 4)
 #define LIGHT_BYTES   (16 * MIB)
 
 /* The reads of one connection, which has a session for each request if it uses HTTP/2. Freed when there are none. */
@@ -69,7 +70,7 @@ static void session_reads_run(struct read_queue *queue, struct session_reads *re
 static void read_queue_check(const struct read_queue *queue)
 {
 	ASSERT((queue->status.running == 0) == (queue->running_bytes == 0));
-	ASSERT(queue->running_bytes <= LIMIT_NODE_READ_BYTES);
+	ASSERT(queue->running_bytes <= memory_budgets.read_bytes);
 	ASSERT((queue->group_first == NULL) == (queue->group_count == 0));
 	ASSERT(queue->group_count < GROUP_READS);
 }
@@ -335,7 +336,7 @@ static bool is_light(const struct read_job *job)
 static bool node_has_room(const struct read_queue *queue, const struct read_job *job)
 {
 	return queue->running_bytes + reservation_of(job) <=
-	       LIMIT_NODE_READ_BYTES - (is_light(job) ? 0 : RESERVE_BYTES);
+	       memory_budgets.read_bytes - (is_light(job) ? 0 : RESERVE_BYTES);
 }
 
 static bool session_reads_has_room(const struct session_reads *reads)

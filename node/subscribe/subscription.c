@@ -5,6 +5,7 @@
 #include "base/container_of.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "base/mp_packer.h"
 #include "node/access/access.h"
 #include "node/access/quota.h"
@@ -609,7 +610,7 @@ void subscriptions_start_pages(struct notifier *notifier)
 {
 	struct subscription *subscription;
 
-	while (notifier->pages < LIMIT_SUBSCRIPTION_PAGES &&
+	while (notifier->pages < memory_budgets.subscription_pages &&
 	       (subscription = fan_out_first(notifier->fan_out)) != NULL) {
 		if (!store_is_complete(notifier->node->store)) {
 			notifier->paused = notifier->node->awaited_by.subscriptions = true;

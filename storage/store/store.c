@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "base/text.h"
 #include "base/thread.h"
 #include "storage/flush/flush.h"
@@ -233,7 +234,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	counted_init(&store->contents.counted);
 	count_cache_init(&store->contents.count_cache);
 	notices_init(&store->contents.notices);
-	stream_cache_init(&store->cache, LIMIT_STREAM_CACHE_BYTES);
+	stream_cache_init(&store->cache, memory_budgets.stream_cache_bytes);
 	store->machine = machine_new(&view);
 	store->copied_until = durable->horizon;
 	if (atomic_load(&store->contents.erasures.last) > durable->scrubbed)

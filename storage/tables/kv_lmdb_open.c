@@ -7,11 +7,15 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define READERS_MAX    512
-#define MAP_BYTES_MIN  (64 * MIB)
+#define READERS_MAX   512
+#define MAP_BYTES_MIN (64 * MIB)
+/* The address space that must remain besides the map: for the map of in_memory.c, stacks and the heap. */
+#define OTHER_BYTES    (1792 * MIB)
 #define PATH_BYTES     4096
 #define LMDB_MAGIC     0xbeefc0deu
 #define FILE_MODE      0600
@@ -220,6 +224,29 @@ static int open_largest(struct lmdb_kv *kv, const struct kv_lmdb_options *option
 	return rc == 0 ? 0 : lmdb_failed(kv, rc, "open", error);
 }
 
+/* Under a limit on the address space, the largest map could leave no room for anything else. */
+static int open_within_limit(struct lmdb_kv *kv, const struct kv_lmdb_options *options,
+			     struct error *error)
+{
+	struct rlimit limit;
+
+	if (getrlimit(RLIMIT_AS, &limit) != 0 || limit.rlim_cur == RLIM_INFINITY)
+		return open_largest(kv, options, error);
+	void *other = mmap(NULL, OTHER_BYTES, PROT_NONE,
+			   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+	int rc = other != MAP_FAILED ? open_largest(kv, options, error) : -ENOMEM;
+
+	if (other != MAP_FAILED)
+		munmap(other, OTHER_BYTES);
+	if (rc != -ENOMEM)
+		return rc;
+	return error_set(error, rc,
+			 "cannot map %s/data.mdb: the address space is limited to %llu MiB; raise "
+			 "that limit (`ulimit -v`, or LimitAS= in systemd) to 4 GiB plus four "
+			 "times the file's size",
+			 kv->path, (unsigned long long)(limit.rlim_cur / MIB));
+}
+
 static int open_tables(struct lmdb_kv *kv, const struct kv_lmdb_options *options,
 		       struct error *error)
 {
@@ -262,7 +289,7 @@ int lmdb_open_files(struct lmdb_kv *kv, const struct kv_lmdb_options *options, s
 	if (rc == 0)
 		rc = check_file(options, error);
 	if (rc == 0)
-		rc = open_largest(kv, options, error);
+		rc = open_within_limit(kv, options, error);
 	if (rc == 0)
 		rc = check_length(kv, error);
 	if (rc == 0)

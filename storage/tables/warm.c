@@ -1,12 +1,14 @@
 #include "storage/tables/warm.h"
 
+#include "base/log.h"
 #include "base/workers.h"
 #include "storage/tables/block_reader.h"
 
 #include <semaphore.h>
 #include <stdatomic.h>
 
-#define THREADS 15u /* with the caller, enough for 16,000 reads per second at 1 ms each */
+#define THREADS       15u /* with the caller, enough for 16,000 reads per second at 1 ms each */
+#define SPARE_THREADS 4u  /* that must remain for backups */
 /* Each thread takes runs of consecutive keys, because sorted neighbors would wait for the same page. */
 #define RUNS          64u
 #define SAMPLE_KEYS   8u   /* between two checks for disk reads */
@@ -121,13 +123,32 @@ static void help(struct work *work)
 	sem_post(&round->done);
 }
 
+/* The threads only add speed, so they must not take the last ones that the process may have. */
+static void start_threads(struct warm *warm)
+{
+	struct workers *spare = workers_try_new(SPARE_THREADS, "annal-spare");
+
+	if (spare != NULL) {
+		warm->workers = workers_try_new(THREADS, "annal-warm");
+		workers_free(spare);
+	}
+	warm->lacks_threads = warm->workers == NULL;
+	if (warm->lacks_threads)
+		log_warn("store",
+			 "cannot start the read-ahead threads, so writes are slower while the "
+			 "indexes are not cached; raise the limit on threads, and restart",
+			 "threads=%u", THREADS);
+}
+
 static void look_up_in_parallel(struct warm *warm, struct round *round)
 {
 	size_t threads = round->count > THREADS ? THREADS : round->count - 1;
 	struct helper helpers[THREADS];
 
-	if (warm->workers == NULL && threads > 0)
-		warm->workers = workers_new(THREADS, "annal-warm");
+	if (warm->workers == NULL && threads > 0 && !warm->lacks_threads)
+		start_threads(warm);
+	if (warm->lacks_threads)
+		threads = 0;
 	sem_init(&round->done, 0, 0);
 	for (size_t i = 0; i < threads; i++) {
 		helpers[i] = (struct helper){.work.run = help, .round = round};

@@ -18,6 +18,7 @@ struct warm {
 	uint32_t offered;        /* calls of warm_picks */
 	uint32_t cold_keys;      /* how many more keys are all looked up; 0: only a sample is */
 	struct workers *workers; /* started when first needed */
+	bool lacks_threads;
 };
 
 enum warm_order {

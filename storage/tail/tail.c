@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "base/text.h"
 #include "base/thread.h"
 #include "storage/format/system_record.h"
@@ -100,6 +101,7 @@ static uint64_t generation_bytes(const struct tail_generation *generation)
 						     : sizeof names->lists[0];
 
 		bytes += map_bytes(&names->map) + (uint64_t)names->capacity * each;
+		bytes += names->map.count * memory_budgets.name_bytes;
 	}
 	return bytes;
 }

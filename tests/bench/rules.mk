@@ -80,6 +80,13 @@ bench-kept-rules: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -u tests/bench/kept_rules.py
 .PHONY: bench-tags bench-online-tags bench-kept-rules
 
+# ---- the peak memory of ordinary workloads ----
+TYPED_TESTS += tests/bench/memory/bench_memory.py
+
+bench-memory: all
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system $(PYTHON) tests/bench/memory/bench_memory.py $(ARGS)
+.PHONY: bench-memory
+
 # ---- a light service beside each heavy load ----
 TYPED_TESTS += tests/system/idle_subscribers.py $(wildcard tests/bench/neighbors/*.py)
 

@@ -34,6 +34,10 @@ tests:
       - {series: 'annal_disk_sync_duration_seconds_bucket{instance="b", le="0.1"}', values: "0+90x400"}
       - {series: 'annal_disk_sync_duration_seconds_bucket{instance="b", le="0.25"}', values: "0+100x400"}
       - {series: 'annal_disk_sync_duration_seconds_bucket{instance="b", le="+Inf"}', values: "0+100x400"}
+      - {series: 'annal_memory_used_bytes{instance="a"}', values: "79x400"}
+      - {series: 'annal_memory_limit_bytes{instance="a"}', values: "100x400"}
+      - {series: 'annal_memory_used_bytes{instance="b"}', values: "10x5 81x400"}
+      - {series: 'annal_memory_limit_bytes{instance="b"}', values: "100x400"}
       - {series: 'annal_connections_refused_total{instance="a"}', values: "7x400"}
       - {series: 'annal_connections_refused_total{instance="b"}', values: "0+1x400"}
       - {series: 'annal_append_overloads_total{instance="a"}', values: "7x400"}
@@ -72,6 +76,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: bad}
             exp_annotations: {summary: "bad: the event logs of two nodes differ; replace the node that has diverged"}
+      - alertname: AnnalMemoryLow
+        eval_time: 70s
+        exp_alerts:
+          - exp_labels: {severity: page, instance: b}
+            exp_annotations: {summary: "b: the node uses 81% of its memory; the kernel kills it at the limit"}
       - alertname: AnnalDiskLow
         eval_time: 3600s
         exp_alerts:

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import socket
 import subprocess
 import tempfile
 import unittest
@@ -103,6 +104,20 @@ class NodeTest(Case):
             podman("rm", "node")
             url = self.start(7001, *options)
             self.assertEqual(self.types(url), stored)
+
+    def test_a_node_finds_its_memory_limit_and_serves_slow_subscribers_within_it(self):
+        url = self.start(7001, "--memory", "512m", "--memory-swap", "512m")
+        events = self.work / "events.ndjson"
+        events.write_text((json.dumps({"stream": "Order-1", "type": "Placed", "data": "x" * 1_000_000}) + "\n") * 20)
+        self.annal(url, "import", events)
+        host, port = url.split(":")
+        for _ in range(150):
+            subscriber = self.enterContext(socket.create_connection((host, int(port)), timeout=120))
+            subscriber.sendall(b"GET /v1/subscribe?stream=Order-1&after=0 HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            self.assertIn(b" 200 ", subscriber.recv(100))
+        self.annal(url, "append", "Other-1", "--type", "Placed")
+        self.assertEqual(json.loads(self.annal(url, "stats", "--output", "json"))["memory_limit_bytes"], 512 << 20)
+        self.assertTrue(inspect("node")["State"]["Running"], self.logs())
 
     def test_a_mounted_configuration_sets_the_port_and_enables_tls(self):
         self.work.chmod(0o777)

@@ -20,6 +20,33 @@ static void set_all(struct node_settings *settings, const char *const *pairs)
 			0);
 }
 
+static void sizes_follow_the_memory_unless_they_are_set(void **state)
+{
+	static const char *const small[] = {"data-dir", "/d", "memory-bytes", "512M", "tail-bytes",
+					    "auto",     NULL};
+	static const char *const set[] = {"data-dir",   "/d",  "memory-bytes",       "2G",
+					  "tail-bytes", "64M", "log-trailing-bytes", "20M",
+					  NULL};
+	struct node_settings settings;
+	struct error error;
+
+	(void)state;
+	set_all(&settings, small);
+	assert_int_equal(node_settings_prepare(&settings, &error), 0);
+	assert_int_equal(settings.tail_bytes, 8 * MIB);
+	assert_int_equal(settings.log_retained_bytes, 16 * MIB);
+	assert_int_equal(settings.max_event, LIMIT_EVENT_BYTES);
+	set_all(&settings, set);
+	assert_int_equal(node_settings_prepare(&settings, &error), 0);
+	assert_int_equal(settings.tail_bytes, 64 * MIB);
+	assert_int_equal(settings.log_retained_bytes, LIMIT_LOG_RETAINED_BYTES);
+	assert_int_equal(
+		settings_set(&node_settings_table, &settings, "memory-bytes", "512", &error),
+		-EINVAL);
+	assert_int_equal(settings_set(&node_settings_table, &settings, "max-event", "auto", &error),
+			 -EINVAL);
+}
+
 static void defaults_are_those_of_limits(void **state)
 {
 	static const char *const pairs[] = {"data-dir", "/d", NULL};
@@ -185,6 +212,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(defaults_are_those_of_limits),
+		cmocka_unit_test(sizes_follow_the_memory_unless_they_are_set),
 		cmocka_unit_test(addresses_follow_from_each_other),
 		cmocka_unit_test(values_are_taken_as_people_write_them),
 		cmocka_unit_test(a_name_that_was_not_meant_is_refused_unless_it_is_in_use),

@@ -354,6 +354,7 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->async.data = whole;
 	mailbox_init(&whole->posts, whole_node_wake, &whole->async);
 	settings_set_defaults(&node_settings_table, &whole->node.settings);
+	node_settings_resolve_sizes(&whole->node.settings);
 	whole->status = (struct replica_status){.state = REPLICA_RUNNING,
 						.role = REPLICA_LEADER,
 						.ready = true,
