@@ -286,7 +286,7 @@ static void update_budget(struct intake *intake)
 		memory_budgets.is_small && store_is_exhausted(intake->node->store);
 	intake->budget.may_be_cold = !store_is_cached(intake->node->store);
 	write_budget_update(&intake->budget, uv_now(intake->node->loop), &load);
-	intake->turns.now_ms = clock_monotonic_ms();
+	intake->turns.now_ms = (int64_t)intake->budget.now_ms;
 }
 
 static void refresh_budget(struct intake *intake)

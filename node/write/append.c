@@ -53,6 +53,8 @@ struct append {
 	struct unseen unseen[UNSEEN_STREAMS];
 };
 
+static_assert(sizeof(struct append) <= PENDING_WRITE_KEPT_BYTES, "an append allocates nothing");
+
 struct append_service {
 	struct node *node;
 	struct append_decoder decoder;

@@ -13,8 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* Writes up to this size are kept for the next ones, with buffers that are no larger than most need. */
-#define SMALL_BYTES  768u
+/* Small writes are kept for the next ones, with buffers that are no larger than most need. */
 #define SMALL_KEPT   1024u
 #define BUFFER_BYTES 2048u
 
@@ -23,7 +22,7 @@
 /* Its buffers are empty, and may have memory. */
 static struct pending_write *take_small(struct node *node, const struct write_kind *kind)
 {
-	struct pending_write *write = free_list_take(&node->free_writes, SMALL_BYTES);
+	struct pending_write *write = free_list_take(&node->free_writes, PENDING_WRITE_KEPT_BYTES);
 	struct buffer item = write->item, answer = write->answer;
 
 	memset(write, 0, kind->bytes > 0 ? kind->bytes - kind->unset : sizeof *write);
@@ -34,8 +33,9 @@ static struct pending_write *take_small(struct node *node, const struct write_ki
 
 static struct pending_write *write_new(struct request *request, const struct write_kind *kind)
 {
-	struct pending_write *write = kind->bytes <= SMALL_BYTES ? take_small(request->node, kind)
-								 : memory_zeroed(1, kind->bytes);
+	struct pending_write *write = kind->bytes <= PENDING_WRITE_KEPT_BYTES
+					      ? take_small(request->node, kind)
+					      : memory_zeroed(1, kind->bytes);
 
 	ASSERT(kind->bytes == 0 || kind->bytes >= sizeof *write);
 	ASSERT(write->item.size == 0 && write->answer.size == 0);
@@ -78,7 +78,7 @@ static struct request *free_write(struct pending_write *write)
 	request->node->writes_in_flight--;
 	clear_buffer(&write->item);
 	clear_buffer(&write->answer);
-	if (write->kind->bytes > SMALL_BYTES ||
+	if (write->kind->bytes > PENDING_WRITE_KEPT_BYTES ||
 	    !free_list_give(&request->node->free_writes, write, SMALL_KEPT))
 		close_write(write);
 	return request;

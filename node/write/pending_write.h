@@ -23,6 +23,9 @@
 #include "node/request/request.h"
 #include "node/write/erased_ids.h"
 
+/* The memory of a write up to this size is reused. */
+#define PENDING_WRITE_KEPT_BYTES 832u
+
 struct pending_write;
 
 struct write_kind {
