@@ -212,6 +212,23 @@ class ComposeTest(Case):
         podman("start", first)
         self.wait_until_healthy(first, last)
         self.assertEqual(self.types(f"annal://127.0.0.1:700{leader}"), ["Before", "After"])
+        self.replace_from_a_copy(next(iter(names)), last, environment)
+
+    def replace_from_a_copy(self, number, source, environment):
+        """Follows the manual for the node that is down, with a copy of the frozen source's volume."""
+        page = (ROOT / "docs/operations/membership.md").read_text()
+        commands = page.split("### With auto-join")[1].split("```")[1].replace("annal-3", f"annal-{number}")
+        copy = Path(self.enterContext(tempfile.TemporaryDirectory()), "copy")
+        url = f"annal://127.0.0.1:700{number}"
+        podman("kill", "--signal", "STOP", source)
+        run("cp", "--archive", inspect(source)["Mounts"][0]["Source"], copy)
+        podman("kill", "--signal", "CONT", source)
+        commands = commands.replace("docker compose", "docker-compose").replace("docker volume", "podman volume")
+        run("sh", "-ec", commands, cwd=FILES, env={**environment, "COPY": str(copy)}, stdin=subprocess.DEVNULL)
+        name = podman("ps", "--quiet", "--filter", f"label=com.docker.compose.service=annal-{number}")
+        self.wait_until_healthy(name)
+        self.assertRegex(log_of(name), r'node=\d{9} msg="started".* head=[1-9]')
+        self.assertEqual(self.types(f"{url}?follow=off&read_from=any"), ["Before", "After"])
 
 
 class KubernetesTest(Case):
