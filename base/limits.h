@@ -132,7 +132,7 @@
 
 /* The leader's queue of writes (docs/internals/decisions/0015-admission.md). */
 #define LIMIT_WRITE_WINDOW_MS    50u   /* what the writes in the log may cost together */
-#define LIMIT_TRANSFER_WINDOW_MS 2000u /* ... and how much more before a planned change of leader */
+#define LIMIT_TRANSFER_WINDOW_MS 4000u /* ... and how much more before a planned change of leader */
 #define LIMIT_WRITE_NS_MIN       2000  /* about what the event loop spends on any request */
 #define LIMIT_LIGHT_WRITE_BYTES  (4 * KIB) /* larger writes may fill only half of the peers' links */
 #define LIMIT_WRITES_HELD        32u /* of a connection, behind a deletion; they enter the log together */

@@ -102,7 +102,7 @@ run_test() {
 	# A signal to the engine would reach only make, and not the processes that it waits for.
 	trap '"$engine" rm --force "$container" >/dev/null 2>&1; exit 130' HUP INT TERM
 	"$engine" run --name "$container" --env PYTHONUNBUFFERED=1 --env "ARGS=${ARGS-}" "$image" make --no-print-directory "$goal" &
-	wait $! || die "The logs are in the container. Copy them: $engine cp $container:PATH ." "Remove it: $engine rm $container"
+	wait $! || die "To copy a log that is named above from the container, run: $engine cp $container:PATH ." "Remove it: $engine rm $container"
 	"$engine" rm "$container" >/dev/null
 }
 

@@ -386,7 +386,8 @@ static void on_tick(uv_timer_t *timer)
 void intake_flush(struct intake *intake)
 {
 	check_leadership(intake);
-	if (intake->stats.waiting == 0)
+	/* If calls are failing anyway, the other clients should not have to wait for their backlog. */
+	if (intake->stats.waiting == 0 || intake->turns.now_ms < intake->turns.overloaded_until_ms)
 		return;
 	update_budget(intake);
 	intake->budget.extra_ms = LIMIT_TRANSFER_WINDOW_MS;

@@ -48,7 +48,7 @@ void intake_set_followers_pace(struct intake *intake, uint64_t pace);
 /* Takes the reference to a request on the leader, and passes it to here(), now or later. */
 void intake_enter(struct intake *intake, struct request *request,
 		  void (*here)(struct request *request));
-/* Starts up to LIMIT_TRANSFER_WINDOW_MS of waiting writes at once, because the leadership is about to end. */
+/* Starts up to LIMIT_TRANSFER_WINDOW_MS of waiting writes at once, because the leadership is about to end. Not under overload. */
 void intake_flush(struct intake *intake);
 /* Charges a proposed item to the request's connection and account. */
 void intake_charge(struct intake *intake, struct intake_ticket *ticket,

@@ -44,7 +44,7 @@ uint64_t write_budget_window_ns(const struct write_budget *budget)
 
 static bool keeps_pace(const struct write_budget *budget, size_t bytes)
 {
-	return budget->debt_ns <= 0 ||
+	return budget->debt_ns <= 0 || budget->extra_ms > 0 ||
 	       budget->reserve_ns + (double)cost_of(budget, bytes, 0) <=
 		       budget->speed * 1e6 * LIMIT_WRITE_WINDOW_MS * LIMIT_PACE_RESERVE_WINDOWS;
 }

@@ -245,9 +245,9 @@ static void a_planned_transfer_starts_the_waiting_writes_first(void **state)
 	send_appends(heavy, 800, 5000);
 	intake_flush(router_intake(whole.node.router));
 	assert_int_equal(whole.proposal_count, 800);
-	send_appends(heavy, 2000, 60000);
+	send_appends(heavy, 4000, 60000);
 	intake_flush(router_intake(whole.node.router));
-	assert_in_range(whole.proposal_count, 1000, 1300);
+	assert_in_range(whole.proposal_count, 2000, 2600);
 }
 
 static void a_checkpoint_does_not_overtake_the_appends_of_its_connection(void **state)
