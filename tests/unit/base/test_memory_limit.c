@@ -1,4 +1,5 @@
 /* How a process finds its memory limit, in a pretended /proc and /sys. */
+#include "base/file.h"
 #include "base/memory_limit.h"
 #include "tests/unit/unit.h"
 
@@ -18,6 +19,7 @@ static int remove_one(const char *path, const struct stat *status, int kind, str
 static uint64_t limit_with(const char *const *files)
 {
 	char root[] = "/tmp/annal-test-XXXXXX", path[200];
+	struct error error;
 
 	assert_non_null(mkdtemp(root));
 	for (; files[0] != NULL; files += 2) {
@@ -27,11 +29,7 @@ static uint64_t limit_with(const char *const *files)
 			*slash = '\0';
 			(void)mkdir(path, 0700);
 		}
-		FILE *file = fopen(path, "we");
-
-		assert_non_null(file);
-		fputs(files[1], file);
-		fclose(file);
+		assert_int_equal(file_replace(path, span_of_string(files[1]), &error), 0);
 	}
 	uint64_t bytes = memory_limit_find(root);
 
