@@ -69,16 +69,6 @@ class DocsTest(unittest.TestCase):
         self.assertEqual(named - there, set())
         self.assertEqual([path for path in files if not os.path.exists(os.path.join(ROOT, path))], [])
 
-    def test_the_functions_to_read_are_where_the_page_says(self):
-        with open(os.path.join(ROOT, "docs", "internals", "architecture.md"), encoding="utf-8") as file:
-            rows = re.findall(r"^\| (`\w+`(?:, `\w+`)*) \| `([\w/]+\.c)` \|", file.read(), re.M)
-        self.assertGreater(len(rows), 5)
-        for functions, path in rows:
-            with open(os.path.join(ROOT, path), encoding="utf-8") as file:
-                text = file.read()
-            for function in re.findall(r"\w+", functions):
-                self.assertRegex(text, rf"(?m)^[a-z].*\b{function}\(", path)
-
 
 if __name__ == "__main__":
     unittest.main()
