@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "base/recent_cost.h"
 #include "base/thread.h"
 
@@ -10,7 +11,8 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 
-#define HERE_BYTES 4096 /* a dozen events */
+#define ROOM_POLL_MS 20
+#define HERE_BYTES   4096 /* a dozen events */
 /* A slice ends at this many commands, or once they have this many bytes uncompressed. */
 #define SLICE_ITEMS 256u
 #define SLICE_BYTES (32 * KIB)
@@ -76,6 +78,18 @@ static bool apply_one(struct apply *apply, struct apply_item *item, size_t size,
 	return true;
 }
 
+/* A replay or a backlog could grow the tail until its flush does not fit into a small node's memory. */
+static void await_room(struct apply *apply)
+{
+	struct store_status status;
+
+	while (memory_budgets.is_small && store_is_exhausted(apply->store)) {
+		store_get_status(apply->store, &status);
+		if (flusher_wait(apply->flusher, status.applied_index, ROOM_POLL_MS) != -ETIMEDOUT)
+			return;
+	}
+}
+
 /* Applies the first few items. Returns the rest. */
 static struct mail *apply_slice(struct apply *apply, struct mail *first)
 {
@@ -83,6 +97,8 @@ static struct mail *apply_slice(struct apply *apply, struct mail *first)
 	struct mail *rest = first, *last = first;
 	uint32_t count = 0;
 	size_t bytes = 0;
+
+	await_room(apply);
 	int64_t begun_ns = clock_monotonic_ns();
 
 	for (; rest != NULL && count < SLICE_ITEMS && bytes < SLICE_BYTES; rest = rest->next) {

@@ -1,6 +1,7 @@
 """A node under tight limits. `make bench-memory` measures its peaks, and tests/packages runs it under a real limit."""
 
 import os
+import re
 import subprocess
 import unittest
 import uuid
@@ -28,6 +29,23 @@ class SmallNodeTest(OwnCase):
         self.assertEqual(stats["append_overloads"], 0)
         self.assertEqual(stats["memory_limit_bytes"], 512 * MIB)
         self.assertLess(stats["memory_bound_bytes"], 5 * GIB)
+
+    def test_a_log_that_a_larger_node_has_left_is_replayed_in_small_flushes(self):
+        node = self.cluster[1]
+        node.stop()
+        with node.launch("--memory-bytes", "8G", "--tail-bytes", "1G") as process:
+            try:
+                self.cluster.wait_writable(node)
+                batches = [[event(tags=[uuid.uuid4().hex for _ in range(8)]) for _ in range(2000)] for _ in range(12)]
+                with node.connect() as connection:
+                    head = [connection.append({"stream": "b", "events": one}) for one in batches][-1]["position"]
+            finally:
+                process.kill()
+        node.restart()
+        self.until(lambda: node.call("stats")["durable_position"] >= head)
+        replayed = head - int(re.findall(r'msg="started".* head=(\d+)', node.log_text())[-1])
+        # A flush has at most twice tail-bytes and one more append, which is three of these appends.
+        self.assertGreaterEqual(node.call("stats")["flushes"], replayed // 2000 // 3)
 
     def test_the_largest_append_is_stored_and_read(self):
         connection, data = self.connect(), os.urandom(4 * MIB - 100)
