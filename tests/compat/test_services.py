@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+import time
 from contextlib import closing
 from typing import Any
 
@@ -74,8 +75,7 @@ class ServicesTest(ReleasedCase):
     def check_node(self, about: dict[str, Any], node: Any) -> None:
         self.assertEqual(digest_at(node, about["last"]["position"]), about["last"]["hash"])
         for read in about["reads"]:
-            now = answer_of(node.call(read["method"], read["params"]))
-            self.assertTrue(holds(read["result"], now), f"{now}, not {read}")
+            self.check_read(read, node)
         self.assertEqual(node.call("read_stream", {"stream": "Customer-1"})["events"][0][annal_rpc.DATA], b"")
         self.assertEqual(options_of_groups(node), about["options"])
         self.finish_groups(about, node)
@@ -83,6 +83,17 @@ class ServicesTest(ReleasedCase):
         document = {"stream": "Described-1", "data": b"{}"}
         self.assert_error("WRONG_EXPECTED_VERSION", node.call, "metadata_put", {**document, "expected_version": 1})
         self.assertEqual(node.call("metadata_put", {**document, "expected_version": 2})["version"], 3)
+
+    def check_read(self, read: dict[str, Any], node: Any) -> None:
+        """The response is the recorded one, except that `undelete_until` disappears once that time has passed."""
+        expected = dict(read["result"])
+        asked = time.time_ns()
+        now = answer_of(node.call(read["method"], read["params"]))
+        if "undelete_until" in now:
+            self.assertGreaterEqual(now["undelete_until"], asked)
+        elif expected.get("undelete_until", 0) < time.time_ns():
+            expected.pop("undelete_until", None)
+        self.assertTrue(holds(expected, now), f"{now}, not {read}")
 
     def finish_groups(self, about: dict[str, Any], node: Any) -> None:
         """Each group delivers exactly the events that the release had left, once its parked events are retried."""
