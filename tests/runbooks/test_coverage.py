@@ -15,6 +15,8 @@ NOT_FOLLOWED = {
     "deployment.md#Run under systemd": "its commands are systemd's own; test_service checks the unit",
     "deployment.md#Run a local cluster for development": "starts a cluster of its own; test_local checks the script",
     "kubernetes.md": "needs a Kubernetes cluster; check-kubernetes follows it",
+    "membership.md#With auto-join": "needs a container runtime; check-containers follows it",
+    "tagging-by-restore.md#Procedure": "needs the guide's example service; test_changing follows it",
     "tls.md#Encrypt the data directory": "its commands are cryptsetup's own, and need a disk and the device mapper",
 }
 
