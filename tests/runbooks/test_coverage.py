@@ -18,6 +18,7 @@ NOT_FOLLOWED = {
     "membership.md#With auto-join": "needs a container runtime; check-containers follows it",
     "tagging-by-restore.md#Procedure": "needs the guide's example service; test_changing follows it",
     "tls.md#Encrypt the data directory": "its commands are cryptsetup's own, and need a disk and the device mapper",
+    "upgrades.md#Erasures during a catch-up, up to release 1.1": "needs data that a race in release 1.1 left behind",
 }
 
 
