@@ -1,16 +1,13 @@
-"""Reads the API description, node/http/openapi.json, and writes the reference pages' tables from it."""
+"""Looks up methods in the API description (api_description.py), and writes the reference pages' tables from it."""
 
 import json
 import re
 from collections import Counter
 from pathlib import Path
-from typing import Any, NamedTuple
 
-Schema = dict[str, Any]
+from api_description import Schema, build_description
+from method_table import read_additions, read_methods
 
-DESCRIPTION_PATH = "node/http/openapi.json"
-METHODS_H = "node/request/methods.h"
-LEVELS_H = "base/format/feature_level.h"
 BLOCK = re.compile(r"(<!-- Generated from openapi\.json: (\w+) -->\n).*?(<!-- End of generated text -->\n)", re.S)
 # The same markers, but around a table that belongs to no method. Its title has several words.
 SUMMARY = re.compile(
@@ -25,33 +22,14 @@ COMMON_PARAMETERS = ("timeout_ms", "forward")
 LARGEST_SHOWN = 2**53
 
 
-class Addition(NamedTuple):
-    """A method, or one of its parameters, that the method table marks with SINCE."""
-
-    method: str
-    parameter: str | None
-    feature: str
-    level: int
-
-
-def read_additions(root: Path) -> list[Addition]:
-    levels = dict(re.findall(r"#define (LEVEL_\w+)[\s\\]+UINT32_C\((\d+)\)", (root / LEVELS_H).read_text("utf-8")))
-    table = (root / METHODS_H).read_text("utf-8").replace("\\\n", " ")
-    return [
-        Addition(row.partition('"')[0], parameter, feature, int(levels[level]))
-        for row in table.split('X("')[1:]
-        for feature, level, parameters in re.findall(r'SINCE\("(\w+)",\s*(\w+),([^)]*)\)', row)
-        for parameter in re.findall(r'"(\w+)"', parameters) or [None]
-    ]
-
-
 class Api:
     def __init__(self, root: Path) -> None:
-        self.description: Schema = json.loads((root / DESCRIPTION_PATH).read_text(encoding="utf-8"))
+        self.description = build_description(root)
         posts = (item["post"] for item in self.description["paths"].values() if "post" in item)
         self.methods: dict[str, Schema] = {post["operationId"]: post for post in posts}
         self.methods.update(self.description["x-protocol-methods"])
         self.error_codes: list[str] = self.description["components"]["schemas"]["ErrorCode"]["enum"]
+        self.method_table = read_methods(root)
         self.additions = read_additions(root)
 
     def resolve(self, schema: Schema) -> Schema:

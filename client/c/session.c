@@ -3,25 +3,48 @@
 
 #include <string.h>
 
+/* clang-format off */
 /* The methods that take `consistency`. */
-static const char *const reads[] = {"read_stream",   "read_all",       "read_event",
-				    "load",          "stream_info",    "stream_list",
-				    "category_list", "type_list",      "count",
-				    "position_at",   "checkpoint_get", "checkpoint_list",
-				    "snapshot_get",  "retention_get",  "erasure_status",
-				    "erasure_list",  "user_list",      "token_list",
-				    "digest",        "tag_list",       NULL};
+/* Generated from methods.h by `make docs`. */
+static const char *const reads[] = {
+	"category_list",
+	"checkpoint_get",
+	"checkpoint_list",
+	"count",
+	"digest",
+	"erasure_list",
+	"erasure_status",
+	"load",
+	"position_at",
+	"read_all",
+	"read_event",
+	"read_stream",
+	"retention_get",
+	"snapshot_get",
+	"stream_info",
+	"stream_list",
+	"tag_digest",
+	"tag_list",
+	"token_list",
+	"type_list",
+	"user_list",
+	NULL,
+};
 
 /* These writes report their place in the log as `position`. Elsewhere, that key can be any number. */
-static const char *const position_writes[] = {"append",
-					      "stream_truncate",
-					      "stream_delete",
-					      "stream_undelete",
-					      "stream_tombstone",
-					      "retention_put",
-					      "metadata_put",
-					      "erase",
-					      NULL};
+/* Generated from methods.h by `make docs`. */
+static const char *const position_writes[] = {
+	"append",
+	"erase",
+	"metadata_put",
+	"retention_put",
+	"stream_delete",
+	"stream_tombstone",
+	"stream_truncate",
+	"stream_undelete",
+	NULL,
+};
+/* clang-format on */
 
 static bool is_listed(const char *const *names, const char *method)
 {

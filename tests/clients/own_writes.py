@@ -216,7 +216,7 @@ class OwnWritesTest(unittest.TestCase):
         self.leader.call("append", {"writes": writes})
         self.url = self.cluster.url() + "?read_from=follower&timeout_ms=50000"
         table = method_table()
-        self.reads = {name for name, row in table.items() if "METHOD_READS" in row} - {"subscribe"}
+        self.reads = {name for name, row in table.items() if '"consistency"' in row} - {"subscribe"}
         # Operators' methods change the cluster or one node, not the data.
         others = re.compile("METHOD_READS|METHOD_OBSERVES|NEEDS_OPERATE")
         self.assertCountEqual(

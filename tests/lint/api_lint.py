@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that node/http/openapi.json agrees with the node's tables, the clients' tables and the protocol reference.
+"""Checks that the API description agrees with the node and the clients, and that generated files are up to date.
 
 Prints each difference, and exits with 1 if there is any. It reads sources only; `make check-openapi` tests a real node.
 """
@@ -12,13 +12,21 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "docs"))
 
 import client_tables  # noqa: E402
-from api import BLOCK, DESCRIPTION_PATH, METHODS_H, Api  # noqa: E402
+from api import BLOCK, COMMON_PARAMETERS, Api  # noqa: E402
+from api_description import (  # noqa: E402
+    DESCRIPTION_PATH,
+    ERRORS_H,
+    REPLY_C,
+    SOURCE_PATH,
+    SourceError,
+    description_file,
+    read_statuses,
+)
+from method_table import METHODS_H  # noqa: E402
 
 PROTOCOL = "docs/reference/protocol.md"
 # The HTTP API has neither: only a node that is catching up may send `raw`, and `joined` is for MessagePack clients.
 NOT_OVER_HTTP = {"raw", "joined"}
-# They are rejected on a stopping node, like writes, but change nothing in the cluster.
-BEGIN_WITHOUT_WRITING = {"checkpoint_wait", "backup", "compact"}
 # Generated clients send every default. A write may declare one only if sending it never differs from leaving it out.
 DEFAULTS_OF_WRITES = {"checkpoint_put.epoch"} | {
     f"group_{name}" for name in ("fetch.limit", "fetch.max_bytes", "fetch.wait_ms", "get.limit", "list.limit")
@@ -33,36 +41,19 @@ def read(root, path):
 
 def differences(path, what, found, described):
     for name in sorted(set(found) - set(described)):
-        yield f"{path}: {what} {name} is not in {DESCRIPTION_PATH}"
+        yield f"{path}: {what} {name} is not in {SOURCE_PATH}"
     for name in sorted(set(described) - set(found)):
-        yield f"{path}: {what} {name} of {DESCRIPTION_PATH} is missing"
+        yield f"{path}: {what} {name} of {SOURCE_PATH} is missing"
 
 
-def method_table(root):
-    """Returns the grant, flags and parameters of each public method."""
-    text = read(root, METHODS_H).replace("\\\n", " ")
-    append_names = re.search(r"#define APPEND_ARGUMENT_NAMES(.*)", text)[1]
-    table = re.search(r"#define METHODS_AND_FEATURES(.*)", text)[1].replace("APPEND_ARGUMENT_NAMES", append_names)
-    return {
-        name: (None if needs == "NOTHING" else needs.lower(), flags, re.findall(r'"(\w+)"', parameters))
-        for name, needs, flags, parameters in re.findall(r'X\("(\w+)",\s*\w+,\s*NEEDS_(\w+),([^,]*),([^)]*)\)', table)
-    }
-
-
-def check_methods(root, api):
-    table = method_table(root)
-    yield from differences(METHODS_H, "method", table, api.methods)
+def check_parameters(root, api):
+    """The method table has only the names of parameters, so each one needs a schema with its type."""
     for method, parameter, feature, _ in api.additions:
-        if parameter is not None and parameter not in table[method][2]:
+        if parameter is not None and parameter not in api.method_table[method].parameters:
             yield f"{METHODS_H}: the feature {feature} names {parameter}, which is not a parameter of {method}"
-    for name in sorted(table.keys() & api.methods.keys()):
-        grant, flags, parameters = table[name]
-        writes = "METHOD_BEGINS" in flags and "METHOD_READS" not in flags and name not in BEGIN_WITHOUT_WRITING
-        parameters = {*parameters, "timeout_ms", *["forward"] * writes} - NOT_OVER_HTTP
-        yield from differences(METHODS_H, f"{name}: parameter", parameters, api.parameters(name))
-        for key, value in (("x-grant", grant), ("x-write", writes)):
-            if api.methods[name][key] != value:
-                yield f"{METHODS_H}: {name}: {key} in {DESCRIPTION_PATH} must be {value}"
+    for name, row in api.method_table.items():
+        described = api.parameters(name).keys() - COMMON_PARAMETERS
+        yield from differences(METHODS_H, f"{name}: parameter", set(row.parameters) - NOT_OVER_HTTP, described)
 
 
 def any_of_lists(value):
@@ -79,38 +70,30 @@ def check_generated_clients(root, api):
     for name, method in api.methods.items():
         for parameter, schema in api.parameters(name).items():
             if method["x-write"] and "default" in schema and f"{name}.{parameter}" not in DEFAULTS_OF_WRITES:
-                yield f"{DESCRIPTION_PATH}: {name}: generated clients would always send the default of {parameter}"
+                yield f"{SOURCE_PATH}: {name}: generated clients would always send the default of {parameter}"
             if "enum" in schema and "default" in schema:
-                yield f"{DESCRIPTION_PATH}: {name}: a generated Go client cannot compile the default of {parameter}"
+                yield f"{SOURCE_PATH}: {name}: a generated Go client cannot compile the default of {parameter}"
     for parts in any_of_lists(api.description):
         kinds = [api.resolve(part).get("type") for part in parts]
         if "string" in kinds and ("object" in kinds or "array" in kinds):
-            yield f"{DESCRIPTION_PATH}: use oneOf for {kinds}, because generated TypeScript clients merge an anyOf"
-    for name in sorted(set(re.findall(r'"format": "([^"]*)"', read(root, DESCRIPTION_PATH))) - FORMATS):
-        yield f"{DESCRIPTION_PATH}: generated clients do not know the format {name}"
+            yield f"{SOURCE_PATH}: use oneOf for {kinds}, because generated TypeScript clients merge an anyOf"
+    for name in sorted(set(re.findall(r'"format": "([^"]*)"', read(root, SOURCE_PATH))) - FORMATS):
+        yield f"{SOURCE_PATH}: generated clients do not know the format {name}"
 
 
 def check_errors(root, api):
-    codes = re.findall(r'\bX\(([A-Z_]+),[\s\\]*"', read(root, "base/format/status_code.h"))
-    yield from differences("base/format/status_code.h", "error", codes, api.error_codes)
-    given = re.findall(r"\[STATUS_(\w+)\] = (\d+)", read(root, "node/http/reply.c"))
-    statuses = dict.fromkeys(codes, "400") | dict(given)
+    statuses = {code: str(status) for code, status in read_statuses(root).items()}
+    yield from differences(ERRORS_H, "error", statuses, api.error_codes)
     described = api.statuses()
     for code in sorted(statuses.keys() | described.keys()):
         if statuses.get(code) != described.get(code):
-            yield f"node/http/reply.c: {code} has status {statuses.get(code)}, not {described.get(code)}"
-    for path, item in api.description["paths"].items():
-        if "post" in item:
-            expected = {"200", "400", "default", *(statuses.get(code, code) for code in item["post"]["x-errors"])}
-            yield from differences("node/http/reply.c", f"{path}: status", expected, item["post"]["responses"])
+            yield f"{REPLY_C}: {code} has status {statuses.get(code)}, not {described.get(code)}"
 
 
 def check_clients(root, api):
     writes = {name for name, method in api.methods.items() if method["x-write"]}
-    for path in client_tables.ROWS:
+    for path in client_tables.ERROR_ROWS:
         source = read(root, path)
-        if client_tables.with_table(api, path, source) != source:
-            yield f"{path}: the error table differs from {DESCRIPTION_PATH}: run `make docs`"
         for name in sorted(set(map(client_tables.class_name, api.error_codes))):
             if not re.search(rf"\bclass {name}\b", source):
                 yield f"{path}: the error class {name} is missing"
@@ -126,13 +109,24 @@ def check_reference(root, api):
     blocks = [block[2] for block in BLOCK.finditer(page)]
     yield from differences(PROTOCOL, "generated block for", blocks, api.methods)
     if set(blocks) <= api.methods.keys() and api.with_tables(page) != page:
-        yield f"{PROTOCOL}: the parameter tables differ from {DESCRIPTION_PATH}: run `make docs`"
+        yield f"{PROTOCOL}: the parameter tables differ from {SOURCE_PATH}: run `make docs`"
+
+
+def check_generated_files(root, api):
+    if read(root, DESCRIPTION_PATH) != description_file(api.description):
+        yield f"{DESCRIPTION_PATH}: out of date: make any change in {SOURCE_PATH} instead, and run `make docs`"
+    for path, text in client_tables.sources(api, root).items():
+        if read(root, path) != text:
+            yield f"{path.relative_to(root)}: a generated table is out of date: run `make docs`"
 
 
 def findings(root):
-    api = Api(root)
-    checks = (check_methods, check_generated_clients, check_errors, check_clients, check_reference)
-    return [finding for check in checks for finding in check(root, api)]
+    checks = (check_parameters, check_generated_clients, check_errors, check_clients, check_reference)
+    try:
+        api = Api(root)
+        return [finding for check in (*checks, check_generated_files) for finding in check(root, api)]
+    except SourceError as error:
+        return [str(error)]
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from case import OwnCase
 from cluster import ROOT, Node, program
 
 sys.path.insert(0, os.path.join(ROOT, "docs"))
-from api import read_additions  # noqa: E402
+from method_table import read_additions  # noqa: E402
 
 with open(os.path.join(ROOT, "base", "format", "feature_level.h"), encoding="utf-8") as header:
     LEVEL = max(map(int, re.findall(r"LEVEL_\w+[\s\\]+UINT32_C\((\d+)\)", header.read())))  # that this version reads

@@ -354,7 +354,7 @@ class RenegotiationTest(Case):
             self.openssl("SSL_ctrl", tls, set_max_version, tls_1_2, None)
             self.openssl("SSL_set_fd", tls, client.fileno())
             self.assertEqual(self.openssl("SSL_connect", tls).value & 0xFFFFFFFF, 1)
-            requests = b"GET /openapi.json HTTP/1.1\r\nHost: localhost\r\n\r\n" * 30
+            requests = b"GET /openapi.json HTTP/1.1\r\nHost: localhost\r\n\r\n" * 40
             self.openssl("SSL_write", tls, requests, len(requests))
             self.until(lambda: select.select([client], [], [], 0)[0])
             for _ in range(100):  # each takes a turn of the node's loop, in which it fills the socket

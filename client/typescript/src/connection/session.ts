@@ -1,16 +1,42 @@
 /** What the protocol's methods mean for a session, in which reads include the client's earlier writes. */
 
 /** The methods that take `consistency`. */
+// Generated from methods.h by `make docs`.
 export const READS = new Set([
-  ...["read_stream", "read_all", "read_event", "load", "stream_info", "stream_list", "category_list", "type_list"],
-  ...["count", "position_at", "checkpoint_get", "checkpoint_list", "snapshot_get", "retention_get"],
-  ...["erasure_status", "erasure_list", "user_list", "token_list", "digest", "tag_list"],
+  "category_list",
+  "checkpoint_get",
+  "checkpoint_list",
+  "count",
+  "digest",
+  "erasure_list",
+  "erasure_status",
+  "load",
+  "position_at",
+  "read_all",
+  "read_event",
+  "read_stream",
+  "retention_get",
+  "snapshot_get",
+  "stream_info",
+  "stream_list",
+  "tag_digest",
+  "tag_list",
+  "token_list",
+  "type_list",
+  "user_list",
 ]);
 
 /** These writes report their place in the log as `position`. Elsewhere, that key can be any number. */
+// Generated from methods.h by `make docs`.
 const POSITION_WRITES = new Set([
-  ...["append", "stream_truncate", "stream_delete", "stream_undelete", "stream_tombstone"],
-  ...["retention_put", "metadata_put", "erase"],
+  "append",
+  "erase",
+  "metadata_put",
+  "retention_put",
+  "stream_delete",
+  "stream_tombstone",
+  "stream_truncate",
+  "stream_undelete",
 ]);
 
 /** Returns the position that a node must have reached to include a write, if the result has one. */
