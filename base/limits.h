@@ -1,6 +1,7 @@
 /*
- * Every bound of the project, in one place. What a setting can change is here as its default; what a
- * format fixes is here as it is. Neighbours are tied together below, with the reason.
+ * The limits that several components share, or that users can observe. A limit that is internal to one component may
+ * be defined there instead. For a limit that a setting can change, this file has the default. The assertions below
+ * state how the limits depend on each other, and why.
  */
 #ifndef BASE_LIMITS_H
 #define BASE_LIMITS_H

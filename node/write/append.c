@@ -1,20 +1,22 @@
 /*
- * append: one request from its arguments to its answer, on the node that leads (steps 3 to 5 and 8 of the data path).
- * The file goes from top to bottom as an append does:
+ * Handles an append on the leader, from its arguments to its response. The functions are in the order in which an
+ * append reaches them. pending_write.h describes the steps that all writes share.
  *
- *   method_append ── another node leads ──► the request is sent on to it (node/leader/route.h)
+ *   method_append ── another node is the leader ──► forwarded (node/leader/route.h)
  *        │
- *   make_item        the arguments become a command ── one is wrong ──► answered
- *        │           it is proposed ── this node does not lead, is overloaded, stops ──► sent on, or answered
+ *   intake_enter     waits until the log has room (node/leader/intake.h) ── timeout, leadership lost ──► error
+ *        │
+ *   make_item        encodes the arguments as a command (called by write_line.h) ── invalid argument ──► error
+ *        │           the command is proposed ── not the leader, overloaded or stopping ──► forwarded, or error
  *        ▼
- *    PROPOSED        written to the log, and by a majority; then applied ── leadership lost ──► answered
+ *    PROPOSED        a majority writes it to the log, and it is applied ── leadership lost ──► error
  *        │
- *   on_decided       the answer is written while the outcome is there
+ *   on_decided       encodes the response while the outcome is valid
  *        │
- *   on_done ────────────────────────────────────────────────► ANSWERED
- *        │ refused, and the client asked for `on_conflict`        ▲
+ *   on_done ────────────────────────────────────────────────► RESPONSE SENT
+ *        │ rejected, and the client asked for `on_conflict`       ▲
  *        ▼                                                        │
- *   add_unseen       a worker adds the events that the client has not seen: those behind the versions expected, or
+ *   add_unseen       a worker adds the events that the client has not seen: those after the expected versions, or
  *                    those that match the condition
  */
 #include "node/write/append.h"

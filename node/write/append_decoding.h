@@ -6,7 +6,7 @@
 
 #define APPEND_PATH_BYTES 64u
 
-/* The arguments of an append, in the order of their names in append_decode.c. */
+/* The arguments of an append, in the order of APPEND_ARGUMENT_NAMES in node/request/methods.h. */
 enum append_argument {
 	APPEND_STREAM, /* these four are also those of each of `writes` and `checks` */
 	APPEND_EXPECTED_VERSION,

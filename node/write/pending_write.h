@@ -1,17 +1,22 @@
 /*
- * A write on the node that leads, from its request to its answer: what append, checkpoint_* and snapshot_* share.
- * (Steps 3 to 5 and 8 of the data path. append.c has the story of one.)
+ * The path that all writes share on the leader, from the request to the response. append.c is an example of its use.
  *
- *   write_route ─► write_propose ── refused ──► answered, or sent on to the node that leads
- *                     │
- *                  PROPOSED ── leadership lost ──► write_lost: answered
- *                     │ applied
- *                  decided(): writes the answer while the outcome is there
- *                     │
- *                  done() ─► write_answer
+ *   write_route ── another node is the leader ──► forwarded (node/leader/route.h)
+ *        │
+ *   intake_enter      waits until the log has room (node/leader/intake.h) ── timeout, leadership lost ──► error
+ *        │
+ *   begin() or make() builds the item, which may first wait for the connection's earlier writes (write_line.h)
+ *        │
+ *   write_propose ── rejected ──► error, or forwarded to the new leader
+ *        │
+ *    PROPOSED ── leadership lost ──► write_lost: error
+ *        │ applied
+ *   decided()         encodes the response while the outcome is valid
+ *        │
+ *   done() ─► write_answer
  *
- * A request whose deadline passes meanwhile is answered TIMEOUT {outcome: "unknown"}; the write lives on until it is
- * done. Loop thread, but for decided() (apply thread or loop) and what runs on a worker.
+ * If the deadline passes after the proposal, the response is TIMEOUT {outcome: "unknown"}, and the write continues to
+ * its end. Everything runs on the loop thread, except for decided() (apply thread or loop) and the jobs of workers.
  */
 #ifndef NODE_PENDING_WRITE_H
 #define NODE_PENDING_WRITE_H
