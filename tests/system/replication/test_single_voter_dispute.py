@@ -6,18 +6,24 @@ from test_wrong_clock import ClockCase
 class SingleVoterDisputeTest(ClockCase):
     def test_a_timer_of_the_single_voter_fires_during_a_later_dispute(self):
         move = self.give_own_clock(self.cluster[1], 0)
+        self.give_own_clock(self.cluster[2], 15000)
         leader = self.lead(self.cluster[1])
+        # With an older reading of that clock, the log would later prove it wrong, and there would be no dispute.
+        self.until(lambda: "peer=2 ahead_ms=1" in self.cluster[1].log_text())
         self.until(lambda: "cluster_time" in leader.call("ping"))
         self.append(leader, "Order-1")
-        for number in (3, 2):
+        for number in (2, 3):
             leader.call("cluster_assign", {"id": number, "role": "standby"})
         self.cluster[3].stop()
         move(7200)
         self.until(lambda: self.is_ahead(leader, 7000))
         self.append(leader, "Sale-1")
 
+        # If node 2 could ask the leader for the time, its next ping response would settle the dispute.
+        unused = f"127.0.0.1:{self.cluster.base_port + 9}"
+        leader.call("cluster_move", {"id": 1, "peer_address": self.cluster[1].peer_address, "client_address": unused})
+        self.until(lambda: "cluster_time" not in self.cluster[2].call("ping"))
         move(14400)
-        self.give_own_clock(self.cluster[2], 15000)
         self.until(lambda: self.is_ahead(leader, 14000))
         leader.call("cluster_assign", {"id": 2, "role": "voter"})
         self.until(lambda: self.is_ahead(leader, 14000) and "clocks disagree" in self.cluster[1].log_text())

@@ -668,8 +668,8 @@ class LoginTest(unittest.TestCase):
 class OwnPortTest(ClusterCase):
     def test_shows_health_and_figures_alone(self) -> None:
         node = self.cluster.leader()
-        host, port = host_and_port(node.address)
-        own = f"{host}:{port + 250}"
+        host, _ = host_and_port(node.address)
+        own = f"{host}:{self.cluster.base_port + 9}"
         node.stop()
         process = node.launch("--http-listen", own)
         try:
