@@ -7,7 +7,7 @@
  *            all of them are new too (raft/members/founding.h). Meanwhile it asks their client ports for the leader's status.
  * JOIN       The node asks the leader to remove the silent member at its own peer address, and then to add this node.
  *
- * `annald restore --join` draws the ID itself, so a node that was made from a copy or a backup begins at JOIN.
+ * `annald restore --join --replace` draws the ID itself, so a node that was made from a copy or a backup begins at JOIN.
  *
  * Both changes are ordinary requests that a majority of the old members must commit. Without a leader, the node waits and logs
  * why. The file DIR/joining exists from the decision until the node is a voter, so a restart continues the procedure, and a later

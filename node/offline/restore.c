@@ -396,6 +396,11 @@ void restore_print_done(const struct restore *restore)
 		       "cluster %s, at %s (peers: %s; cluster-name: %s)\n",
 		       settings->node_id, cluster, settings->client_advertise,
 		       settings->peer_advertise, settings->cluster_name);
+	if (restore->join && settings->auto_join && !auto_join_is_random_id(settings->node_id))
+		fprintf(stderr,
+			"annald: if node %" PRIu64 " is or was a member, its ID cannot be reused: "
+			"repeat the restore with --replace\n",
+			settings->node_id);
 }
 
 static void explain_range(const struct restore *restore, struct error *error)

@@ -16,7 +16,7 @@ struct restore {
 	struct backup_until until;
 	struct backup_plan plan;
 	bool join, is_dry_run;
-	bool joins_itself; /* with auto-join: settings.node_id is a random ID */
+	bool joins_itself; /* --replace: settings.node_id is a random ID */
 	struct backup_survey survey;
 	bool is_surveyed;
 	bool has_snapshots, lacks_records; /* among the surveyed items */

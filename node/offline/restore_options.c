@@ -39,8 +39,9 @@ static const char usage[] =
 	"  --dry-run         print what would be restored, and create nothing\n"
 	"  --join            prepare a new node to be added to the existing cluster. BACKUP can\n"
 	"                    also be a member's data directory or data.mdb, from a stopped node\n"
-	"                    or a volume snapshot; if it is DIR itself, it is converted in place.\n"
-	"                    With auto-join, the node gets a random ID and joins by itself";
+	"                    or a volume snapshot; if it is DIR itself, it is converted in place\n"
+	"  --replace         with --join and auto-join: give the node a random ID, so that it\n"
+	"                    replaces the member at its peer address by itself when it starts";
 
 /* `text` is the value of --until, or NULL. */
 static int take_until(struct restore *restore, const char *text, struct error *error)
@@ -89,6 +90,7 @@ static int check_tag_options(const struct restore *restore, bool has_until, stru
 static int take_options(struct restore *restore, int *argc, char **argv, struct error *error)
 {
 	restore->join = subcommand_take_flag(argc, argv, "--join");
+	restore->joins_itself = subcommand_take_flag(argc, argv, "--replace");
 	restore->is_dry_run = subcommand_take_flag(argc, argv, "--dry-run");
 	restore->undo.is_preview = restore->is_dry_run;
 	restore->survey.undo = restore->undo.count > 0 ? &restore->undo : NULL;
@@ -126,9 +128,10 @@ static int take_settings(struct restore *restore, int argc, char **argv, struct 
 		return error_set(error, -EINVAL,
 				 "--data is missing: pass --data DIR with the directory to create, "
 				 "even if the configuration sets data-dir");
-	/* As on an empty node, node-id then only names the member to replace. */
-	restore->joins_itself =
-		restore->join && settings->auto_join && !auto_join_is_random_id(settings->node_id);
+	if (status == 0 && restore->joins_itself && !(restore->join && settings->auto_join))
+		return error_set(error, -EINVAL,
+				 "--replace requires --join and the setting auto-join; otherwise, "
+				 "give the node an unused node-id, and add it after the restore");
 	if (restore->joins_itself)
 		settings->node_id = auto_join_draw_id();
 	return status;

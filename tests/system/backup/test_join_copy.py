@@ -117,7 +117,7 @@ class AutoJoinTest(CopyCase):
         for copy in (self.snapshot(source), self.path("backup")):
             node.kill()
             shutil.rmtree(node.data)
-            code, output = self.join(node, copy, "--auto-join", "yes")
+            code, output = self.join(node, copy, "--auto-join", "yes", "--replace")
             self.assertEqual(code, 0, output)
             new_id = int(re.search(r"joins by itself as node (\d{9})", output)[1])
             ids += self.fill(self.cluster.leader(), 1)
@@ -126,6 +126,24 @@ class AutoJoinTest(CopyCase):
             voters = {one["id"] for one in source.call("cluster_status")["nodes"] if one["role"] == "voter"}
             self.assertEqual(voters, {1, 2, 3, new_id} - {node.number})
             self.assert_same_everywhere(ids)
+
+
+class AutoJoinNewIdTest(CopyCase):
+    def test_without_replace_the_node_keeps_its_id_and_is_added(self):
+        ids = self.fill(self.cluster.leader(), 1)
+        copy, node = self.snapshot(self.cluster.followers()[0]), self.new_node(4)
+        members = ",".join(f"{one.number}={one.peer_address}/{one.address}" for one in self.cluster.nodes.values())
+        settings = ("--auto-join", "yes", "--initial-members", members)
+        self.assertEqual(self.join(node, copy, "--auto-join", "no", "--replace")[0], USAGE)
+        code, output = self.join(node, copy, *settings)
+        self.assertEqual(code, 0, output)
+        self.assertIn("annal cluster add 4 ", output)
+        with node.launch(*settings) as process:
+            try:
+                self.admit(self.cluster, node)
+                self.assert_same_everywhere(ids)
+            finally:
+                process.kill()
 
 
 class CloneCase(CopyCase):
