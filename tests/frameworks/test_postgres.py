@@ -268,6 +268,15 @@ class MovingIn(Case):
         self.sql.execute(ADD, ["0", "1", 6])  # but annal has a version 6
         self.assertIn("Cart-0 is at version 6 in annal", self.run_it("import", code=1))
 
+    def test_only_kept_rules_explain_additional_tags(self):
+        self.sql.execute(EVENTS)
+        self.sql.execute(MANY.format(count=10, streams=2))
+        self.store.call("tag_keep", {"rules": json.dumps([{"field": "data.sku", "prefix": "sku:"}])})
+        self.assertIn("the same", self.run_it("import"))
+        self.assertEqual(self.store.count(annal.query(tags="sku:3")), 1)
+        self.store.call("tag_stop", {"ids": [1]})
+        self.assertIn("do not match", self.run_it("import", code=1))
+
     def test_follows_until_the_switch(self):
         """Transactions that draw their numbers early and end late lose nothing."""
         self.sql.execute(EVENTS)

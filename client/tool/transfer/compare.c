@@ -16,14 +16,40 @@ static bool has_tag(const struct annal_event *event, const char *tag)
 	return false;
 }
 
-/* The stored event can have more tags, which tag rules have added. */
-static bool has_tags(const struct tool_line *line, const uint8_t *bytes,
-		     const struct annal_event *event)
+static bool line_has_tag(const struct tool_line *line, const uint8_t *bytes, struct span wanted)
+{
+	const char *tag = (const char *)bytes + line->tags_at;
+
+	for (size_t i = 0; i < line->tags_count; i++, tag += strlen(tag) + 1)
+		if (span_equal_string(wanted, tag))
+			return true;
+	return false;
+}
+
+static bool has_kept_prefix(struct span tag, const msgpack_object *rules)
+{
+	for (uint32_t i = 0; i < mp_count(rules); i++) {
+		struct span prefix = span_of_string("");
+
+		(void)mp_str(mp_get(mp_get(mp_at(rules, i), "rule"), "prefix"), &prefix);
+		if (span_begins_with(tag, prefix))
+			return true;
+	}
+	return false;
+}
+
+/* Checks that the event has the line's tags, and no others except those that kept rules can add. */
+static bool same_tags(const struct tool_line *line, const uint8_t *bytes,
+		      const struct annal_event *event, const msgpack_object *rules)
 {
 	const char *tag = (const char *)bytes + line->tags_at;
 
 	for (size_t i = 0; i < line->tags_count; i++, tag += strlen(tag) + 1)
 		if (!has_tag(event, tag))
+			return false;
+	for (size_t i = 0; i < event->tags_count; i++)
+		if (!line_has_tag(line, bytes, span_from(event->tags[i])) &&
+		    !has_kept_prefix(span_from(event->tags[i]), rules))
 			return false;
 	return true;
 }
@@ -55,10 +81,10 @@ static bool same_metadata(struct span wanted, const struct tool_line *line, stru
 }
 
 bool tool_compare_content(const struct tool_line *line, const uint8_t *bytes,
-			  const struct annal_event *event)
+			  const struct annal_event *event, const msgpack_object *kept_rules)
 {
 	return span_equal_string(span_from(event->type), (const char *)bytes + line->type_at) &&
-	       has_tags(line, bytes, event) &&
+	       same_tags(line, bytes, event, kept_rules) &&
 	       tool_compare_payload(span_of(bytes + line->data_at, line->data_size),
 				    span_from(event->data)) &&
 	       same_metadata(span_of(bytes + line->metadata_at, line->metadata_size), line,

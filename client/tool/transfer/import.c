@@ -255,6 +255,7 @@ static void free_import(struct import *import)
 	map_close(&import->ids);
 	tool_calls_free(import->calls, BATCH_EVENTS);
 	buffer_close(&import->marks);
+	buffer_close(&import->tag_list);
 	map_close(&import->mark_streams);
 	memory_free(import);
 }

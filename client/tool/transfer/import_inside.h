@@ -125,7 +125,8 @@ struct import {
 	int64_t clock_ns;        /* the cluster's time minus the monotonic clock; 0: unknown */
 	int64_t latest_ns;       /* the log's last timestamp, as far as it is known */
 	bool has_read_latest;
-	uint64_t max_event; /* the node's setting */
+	uint64_t max_event;     /* the node's setting */
+	struct buffer tag_list; /* that method's result, once a stored event has differed */
 
 	struct buffer marks;     /* the events to mark as erased */
 	struct map mark_streams; /* their stream names */

@@ -18,6 +18,7 @@ static void on_page(struct tool_call *call, const struct annal_page *page)
 	const struct import *import = call->arg;
 	struct batch *batch = import->sending;
 	size_t at = 0;
+	MP_UNPACK(tag_list, buffer_span(&import->tag_list));
 
 	for (uint32_t i = 0; i < call->read.limit; i++) {
 		struct batch_event *event = &batch->events[call->index + i];
@@ -40,7 +41,8 @@ static void on_page(struct tool_call *call, const struct annal_page *page)
 			line->has_created && line->created_ns / 1000 != stored->created_ns / 1000;
 		if (annal_page_is_erased(page, stored->position))
 			event->match = MATCH_ERASED;
-		else if (tool_compare_content(line, batch->bytes.data, stored))
+		else if (tool_compare_content(line, batch->bytes.data, stored,
+					      mp_get(tag_list, "rules")))
 			event->match = MATCH_SAME;
 		else
 			event->match = MATCH_DIFFERENT;
@@ -106,6 +108,38 @@ static void explain_absent(struct import *import)
 	}
 }
 
+/*
+ * If events differ, asks for the kept tag rules, which may explain their additional tags. Returns true if it got them;
+ * those events must then be read again. A cluster below feature level 20 has no rules.
+ */
+static bool refresh_rules(struct import *import)
+{
+	struct batch *batch = import->sending;
+	struct tool_call *call = &import->calls[0];
+	uint32_t first = batch->done;
+
+	while (first < batch->count && batch->events[first].match != MATCH_DIFFERENT)
+		first++;
+	if (first == batch->count)
+		return false;
+	mp_write_map(tool_call_leader(call, "tag_list"), 0);
+	import_call_all(import, 1);
+	if (call->is_due || call->error.code != ANNAL_OK)
+		return false;
+	buffer_close(&import->tag_list);
+	buffer_append(&import->tag_list, call->result.data, call->result.size);
+	for (uint32_t i = first; i < batch->count; i++)
+		if (batch->events[i].match == MATCH_DIFFERENT)
+			batch->events[i].match = MATCH_UNKNOWN;
+	return true;
+}
+
+static void read_all_runs(struct import *import)
+{
+	while (!import->stop && read_runs(import))
+		continue;
+}
+
 void import_stored_compare(struct import *import)
 {
 	struct batch *batch = import->sending;
@@ -116,8 +150,9 @@ void import_stored_compare(struct import *import)
 		if (event->position == 0 && event->original != NULL)
 			event->position = event->original->position;
 	}
-	while (!import->stop && read_runs(import))
-		continue;
+	read_all_runs(import);
+	if (refresh_rules(import))
+		read_all_runs(import);
 	explain_absent(import);
 }
 
@@ -145,7 +180,9 @@ void import_stored_settle(struct import *import, uint32_t index)
 			import, event->number,
 			"the event %s@%" PRIu64
 			" has the same id but different content. If \"id\" identifies an "
-			"entity and not the event, use --keep id to move it into the metadata",
+			"entity and not the event, use --keep id to move it into the metadata. "
+			"If tags were added to the stored events, import only the new lines "
+			"instead",
 			batch_stream(batch, index), event->version);
 		return;
 	}

@@ -257,6 +257,14 @@ class AppendTest(KeepCase):
         self.good("import", self.file("".join(lines), "all.ndjson"))
         self.assertEqual([one[TAGS] for one in read(self.node)], [["own", f"u:{n}"] for n in range(4)])
 
+    def test_a_repeated_import_accepts_only_additional_tags_of_kept_rules(self):
+        line = {"stream": "S-1", "type": "A", "data": {"u": 1}, "id": str(uuid.uuid4())}
+        self.good("import", self.file(json.dumps({**line, "tags": ["own"]}) + "\n", "tagged.ndjson"))
+        untagged = self.file(json.dumps(line) + "\n", "untagged.ndjson")
+        self.bad(1, "different content", "import", untagged)
+        keep(self.node, RULE)
+        self.bad(1, "different content", "import", untagged)
+
 
 class OtherWritersTest(Calls, KeepCase):
     def test_kurrentdb_clients_get_tags_and_can_reuse_ids_under_a_strict_rule(self):

@@ -6,6 +6,7 @@ and the derivation of IDs with the importer, and trusts neither its checkpoint n
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import itertools
 import json
@@ -228,6 +229,15 @@ class _Check:
         self.positions: list[int] = []
         """Each combines an event's positions in annal and in the table."""
 
+    @functools.cached_property
+    def kept_prefixes(self) -> tuple[str, ...]:
+        """The prefixes of the tags that the cluster's kept rules add."""
+        try:
+            rules = self.store.call("tag_list", {"consistency": "linearizable"}, timeout=CALL_SECONDS)["rules"]
+        except errors.Unsupported:
+            return ()
+        return tuple(kept["rule"].get("prefix", "") for kept in rules)
+
     def _load(self, streams: set[str]) -> None:
         self.stored.update({stream: {} for stream in streams})
         request = {
@@ -276,7 +286,7 @@ class _Check:
                 wanted = [wanted, row.kept]
         elif row.kept:
             wanted = [wanted, row.kept]
-        tags = [tag for tag in event.content.tags if tag in row.content.tags]  # tag rules can add others
+        tags = [tag for tag in event.content.tags if tag in row.content.tags or not tag.startswith(self.kept_prefixes)]
         stored = event.content._replace(metadata=found, tags=tags, timestamp=timestamp)
         return row.content._replace(metadata=wanted), stored
 
