@@ -3,7 +3,7 @@
 
 The build must be that of a clean commit. A round runs each step once, on a new cluster; the parts in ONCE run only in
 the first round. Each step saves its results in build/figures, so running the command again repeats only the steps that
-are missing or failed. After the last round, the results go into tests/bench/results and the two pages.
+are missing or failed. After the last round, the results go into tests/bench/results and the pages.
 """
 
 from __future__ import annotations
@@ -222,6 +222,7 @@ def publish(part: str, results: dict[str, Any]) -> None:
     save(f"tests/bench/results/{part}.json", results)
     if part == "peers":
         paste(MANUAL, "<!-- peers -->", table.published(Results(results)))
+        paste("tests/bench/peers/README.md", "<!-- factors -->", table.factors(Results(results)))
         print("", table.markdown(Results(results)), table.diagnostics(Results(results)), sep="\n\n")
     elif part == "headlines":
         for page in ("README.md", MANUAL):

@@ -30,6 +30,8 @@ SECONDS = {
 }
 # These have their own baseline, so their rates are not comparable with that of append-64.
 RATIO_ONLY = ("condition", "backup")
+# The comparison with other stores gives the rates of these, from longer runs.
+COMPARED = ("append-64", "batch-100", "read-all")
 EVENTS_IN_STREAM = 100
 
 
@@ -46,6 +48,8 @@ def line(name, text, runs):
     divisor, unit = (1000, " s") if name in SECONDS else (1, " ms")
     latencies = [summary(field, divisor).text(two_digits, unit) for field in ("p50_ms", "p99_ms")]
     latencies.append(two_digits(summary("max_ms", divisor).high) + unit)
+    if name in COMPARED:
+        rate = "[see above](#comparison-with-other-stores)"
     return [title, "" if name in SECONDS or name in RATIO_ONLY else rate, *(latencies if samples else [""] * 3)]
 
 
@@ -72,8 +76,7 @@ def written(results):
 
 def provenance(results):
     return (
-        f"Medians of {len(results['rounds'])} runs, with their range. "
-        "The maximum latency is the highest of all runs."
+        f"Medians of {len(results['rounds'])} runs, with their range. The maximum latency is the highest of all runs."
     )
 
 

@@ -121,19 +121,46 @@ def medians(results: Results) -> str:
     return markdown_table(["Workload", *names], [row for row in rows if set(row[1:]) != {"–"}])
 
 
+def is_headline(results: Results, line: Line, peer: str) -> bool:
+    """Returns whether the long runs measure this cell, or one with which it shares its result."""
+    if line.row not in HEADLINE_ROWS or line.field != "events_per_s":
+        return False
+    shared = (results.rows(name, line.row)[0].get("same_as") for name in HEADLINE_PEERS if name in results.stores)
+    return peer in HEADLINE_PEERS or peer in shared
+
+
 def factor_cell(results: Results, line: Line, peer: str) -> str:
+    if is_headline(results, line, peer):
+        return "long run"
     if factor := advantage(results, line, peer):
         return f"**{two_digits(factor.median)}**" if factor.median < 1 else two_digits(factor.median)
     rows = results.rows(peer, line.row) + results.rows("annal", own_row(line))
     return "failed" if any("problem" in row for row in rows) else "–"
 
 
-def factors(results: Results) -> str:
-    """Returns annal's advantage over each peer. Under load, the median latency only mirrors the throughput."""
+def compared_lines() -> list[Line]:
+    """Returns the lines that have a winner. Under load, the median latency only mirrors the throughput."""
     lines = [line for line in LINES if line.field != "p50_us" or line.row not in ("append-64", "append-256")]
-    lines = [line for line in lines if line.more_is_better is not None]
-    rows = [[line.title, *(factor_cell(results, line, peer) for peer in results.peers())] for line in lines]
+    return [line for line in lines if line.more_is_better is not None]
+
+
+def factors(results: Results) -> str:
+    """Returns annal's advantage over each peer."""
+    rows = [[line.title, *(factor_cell(results, line, peer) for peer in results.peers())] for line in compared_lines()]
     return markdown_table(["Workload", *results.peers()], [row for row in rows if set(row[1:]) != {"–"}])
+
+
+def losses(results: Results) -> str:
+    """Returns the workloads that another store wins, with each winner's factor."""
+    rows = []
+    for line in compared_lines():
+        found = {
+            peer: advantage(results, line, peer) for peer in results.peers() if not is_headline(results, line, peer)
+        }
+        winners = sorted((factor.median, peer) for peer, factor in found.items() if factor and factor.median < 1)
+        if winners:
+            rows.append([line.title, ", ".join(f"{peer} ({two_digits(factor)})" for factor, peer in winners)])
+    return markdown_table(["Workload", "Stores that win"], rows)
 
 
 def verdict(factor: Summary | None) -> str:
@@ -249,8 +276,8 @@ def layouts(results: Results) -> str:
 
 
 def published(results: Results) -> str:
-    """Returns the comparison for the manual, whose own table already has annal's absolute results."""
-    return "\n\n".join([factors(results), conditions(results) + layouts(results), "\n".join(promises(results))])
+    """Returns the manual's part of the comparison: where annal loses, and what each store promises."""
+    return "\n\n".join([losses(results), conditions(results) + layouts(results), "\n".join(promises(results))])
 
 
 def diagnostics(results: Results) -> str:
