@@ -40,8 +40,8 @@ void reject_no_leader(struct request *request)
 		reason = NODE_FORMING_REASON;
 	} else if (status->leader_id != 0 && status->role != REPLICA_LEADER) {
 		why = "this node could not forward the request to the leader, so it was not "
-		      "executed; if this persists, check that the nodes can reach each other's "
-		      "client addresses";
+		      "executed; if this persists, check whether the leader is overloaded, and "
+		      "that the nodes can reach each other's client addresses";
 	}
 	if (!request_answer_if_unsure(request))
 		request_answer_retry(request, STATUS_NO_LEADER, reason, why);
