@@ -108,7 +108,16 @@ int flush_ids_sort(struct flush_ids *ids, struct kv *kv, const struct waiting_id
 	return rc;
 }
 
-static int put_all(struct kv_txn *txn, const struct buffer *buffer, struct error *error)
+static struct span key_of(const struct placed_id *id, uint8_t key[UUID_BYTES])
+{
+	bytes_set_be64(key, id->high);
+	bytes_set_be64(key + 8, id->low);
+	return span_of(key, UUID_BYTES);
+}
+
+/* The IDs from index `first_appended` on are sorted, and follow every key in the table. */
+static int put_all(struct kv_txn *txn, const struct buffer *buffer, size_t first_appended,
+		   struct error *error)
 {
 	size_t count;
 	const struct placed_id *ids = all_of(buffer, &count);
@@ -116,13 +125,42 @@ static int put_all(struct kv_txn *txn, const struct buffer *buffer, struct error
 
 	for (size_t i = 0; rc == 0 && i < count; i++) {
 		uint8_t id[UUID_BYTES], position[8];
+		struct span key = key_of(&ids[i], id);
+		/* An ID that was forgotten and used again replaces its earlier row. */
+		bool repeats =
+			i > 0 && ids[i].high == ids[i - 1].high && ids[i].low == ids[i - 1].low;
 
-		bytes_set_be64(id, ids[i].high);
-		bytes_set_be64(id + 8, ids[i].low);
 		tables_id_encode(id, ids[i].position, position);
-		rc = kv_put(txn, KV_EVENT_ID, span_of(id, UUID_BYTES), span_of(position, 8), false,
-			    error);
+		rc = kv_put(txn, KV_EVENT_ID, key, span_of(position, 8),
+			    i >= first_appended && !repeats, error);
 	}
+	return rc;
+}
+
+/*
+ * Finds the first version 7 ID that can be appended, which spares LMDB from copying each page that it splits. Sets *first to
+ * SIZE_MAX if there is none, as is usual once the table has random IDs.
+ */
+static int find_first_appended(const struct flush_ids *ids, struct kv_txn *txn,
+			       const struct tables_state *state, size_t *first, struct error *error)
+{
+	size_t count, at = 0;
+	const struct placed_id *ordered = all_of(&ids->ordered, &count);
+	uint8_t id[UUID_BYTES];
+	struct kv_around around;
+
+	*first = SIZE_MAX;
+	if (ids->passed.size > 0) /* kv_find_around may miss the keys of this transaction */
+		return 0;
+	while (at < count &&
+	       memcmp(key_of(&ordered[at], id).data, state->greatest_v7, UUID_BYTES) <= 0)
+		at++;
+	if (at == count)
+		return 0;
+	int rc = kv_find_around(txn, KV_EVENT_ID, key_of(&ordered[at], id), &around, error);
+
+	if (rc == 0 && around.after.key.size == 0)
+		*first = at;
 	return rc;
 }
 
@@ -143,10 +181,13 @@ static void note_greatest(const struct flush_ids *ids, struct tables_state *stat
 int flush_ids_put(const struct flush_ids *ids, struct kv_txn *txn, struct tables_state *state,
 		  struct error *error)
 {
-	int rc = put_all(txn, &ids->passed, error);
+	size_t first_appended;
+	int rc = find_first_appended(ids, txn, state, &first_appended, error);
 
 	if (rc == 0)
-		rc = put_all(txn, &ids->ordered, error);
+		rc = put_all(txn, &ids->passed, SIZE_MAX, error);
+	if (rc == 0)
+		rc = put_all(txn, &ids->ordered, first_appended, error);
 	if (rc == 0)
 		rc = waiting_rows_delete(txn, buffer_span(&ids->passed_rows), error);
 	if (rc == 0)

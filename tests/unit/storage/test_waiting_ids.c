@@ -374,6 +374,73 @@ static void nothing_waits_below_its_level(void **state)
 	end(&orders);
 }
 
+/* Appends a run of version 7 IDs whose first bytes count up from `first` in steps of 4, and flushes. */
+static void flush_ordered(struct orders *orders, uint32_t first, uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++) {
+		uint8_t *id = orders->ids[++orders->count];
+		bool duplicate;
+
+		bytes_set_be64(id, (uint64_t)(first + 4 * i) << 16 | 0x7000);
+		bytes_set_be64(id + 8, 0);
+		assert_int_equal(append(orders, id, &duplicate), orders->count);
+	}
+	flush(orders);
+}
+
+static void version_7_ids_are_stored_wherever_they_sort(void **state)
+{
+	static struct orders orders;
+
+	(void)state;
+	for (int in_memory = 0; in_memory <= 1; in_memory++) {
+		begin(&orders, in_memory);
+		orders.level = LEVEL_ENDS - 1;     /* random IDs go straight into the table */
+		flush_ordered(&orders, 1000, 300); /* into an empty table */
+		flush_ordered(&orders, 2001, 300); /* across the last key */
+		flush_ordered(&orders, 2, 300);    /* before it */
+		add(&orders, 10);
+		flush_ordered(&orders, 4000, 300); /* before random IDs of the same flush */
+		flush_ordered(&orders, 6000, 300); /* before those of an earlier flush */
+		restart(&orders);
+		assert_int_equal(orders.count, 1510);
+		check_ids(&orders);
+		end(&orders);
+	}
+}
+
+static int put_ids(struct kv_txn *txn, void *arg, struct error *error)
+{
+	return flush_ids_put(arg, txn, &(struct tables_state){0}, error);
+}
+
+/* A forgotten ID can be used again before its first event is flushed. */
+static void an_id_that_repeats_in_a_flush_gets_the_later_position(void **state)
+{
+	const uint8_t id[UUID_BYTES] = {[6] = 0x70};
+	const struct placed_id placed[] = {placed_id_of(id, 1), placed_id_of(id, 2)};
+	struct feed_place place;
+	struct flush_ids ids;
+	struct kv_txn *txn;
+	struct error error;
+	uint64_t position;
+
+	(void)state;
+	feed_place_init(&place, false);
+	struct kv *kv = feed_kv(&place);
+
+	flush_ids_init(&ids, 1);
+	buffer_append(&ids.ordered, placed, sizeof placed);
+	assert_ok(kv_write(kv, put_ids, &ids, &error));
+	assert_ok(kv_begin(kv, KV_READ, &txn, &error));
+	assert_ok(tables_get_id(txn, id, &position, &error));
+	assert_int_equal(position, 2);
+	kv_abort(txn);
+	flush_ids_close(&ids);
+	kv_close(kv);
+	feed_place_close(&place);
+}
+
 static int damage(struct kv_txn *txn, void *arg, struct error *error)
 {
 	const struct buffer *key = arg;
@@ -585,6 +652,8 @@ int main(void)
 		cmocka_unit_test(ids_are_known_after_every_restart),
 		cmocka_unit_test(ids_are_known_while_they_move),
 		cmocka_unit_test(nothing_waits_below_its_level),
+		cmocka_unit_test(version_7_ids_are_stored_wherever_they_sort),
+		cmocka_unit_test(an_id_that_repeats_in_a_flush_gets_the_later_position),
 		cmocka_unit_test(a_row_that_is_damaged_or_lost_is_noticed),
 		cmocka_unit_test(the_filter_lacks_no_stored_id),
 		cmocka_unit_test(the_filter_grows),
