@@ -111,7 +111,7 @@ static bool take(struct reader *reader, size_t available, size_t header, size_t 
 	return true;
 }
 
-static bool take_str(struct reader *reader, size_t size_max, struct span *value)
+static inline bool take_str(struct reader *reader, size_t size_max, struct span *value)
 {
 	size_t available = left(reader), header = 1, size = 0;
 
@@ -133,7 +133,7 @@ static bool take_str(struct reader *reader, size_t size_max, struct span *value)
 	return size >= 1 && size <= size_max && take(reader, available, header, size, value);
 }
 
-static bool take_bin(struct reader *reader, size_t size_max, struct span *value)
+static inline bool take_bin(struct reader *reader, size_t size_max, struct span *value)
 {
 	size_t available = left(reader), header = 2, size = 0;
 

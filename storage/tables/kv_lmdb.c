@@ -49,13 +49,10 @@ static struct lmdb_kv *lmdb_of(struct kv *kv)
 	return (struct lmdb_kv *)kv;
 }
 
+/* LMDB's pointer lacks const even where it only reads. With memcpy instead of the cast, gcc goes through the stack and stalls. */
 static MDB_val to_val(struct span span)
 {
-	MDB_val val = {.mv_size = span.size};
-
-	/* LMDB takes keys and values to read by a pointer without const. */
-	memcpy(&val.mv_data, &span.data, sizeof val.mv_data);
-	return val;
+	return (MDB_val){.mv_size = span.size, .mv_data = (void *)(uintptr_t)span.data};
 }
 
 static struct span to_span(const MDB_val *val)

@@ -392,7 +392,8 @@ void tail_own(struct tail *tail, uint8_t *take_body, size_t size)
 }
 
 /* Returns the record's place. The caller adds it to the lists and to the IDs. */
-static uint32_t append_record(struct tail_generation *generation, const struct tail_record *record)
+static inline uint32_t append_record(struct tail_generation *generation,
+				     const struct tail_record *record)
 {
 	ASSERT(record_position(record->bytes) == generation->next_position);
 	if (generation->count == generation->capacity) {
