@@ -423,12 +423,13 @@ const struct tool_command tool_preload = {
 	.name = "preload",
 	.operands = "--data DIR -- COMMAND [ARGUMENT...]",
 	.summary = "Create a cluster's first node from an imported history.",
-	.details = "A running cluster cannot add tags to stored events, and a secure one cannot "
-		   "preserve old timestamps. This command starts a "
-		   "temporary local node, runs COMMAND with ANNAL_URL set to it, and turns the "
-		   "result into the data directory of a new cluster.\n\n"
-		   "Example:\n"
-		   "  annal preload --data data --config annald.conf -- annal import old.ndjson",
+	.details =
+		"A secure cluster cannot preserve old timestamps, and a running cluster adds tags "
+		"to stored events only slowly. This command starts a "
+		"temporary local node, runs COMMAND with ANNAL_URL set to it, and turns the "
+		"result into the data directory of a new cluster.\n\n"
+		"Example:\n"
+		"  annal preload --data data --config annald.conf -- annal import old.ndjson",
 	.option_table = options,
 	.check = check,
 	.arguments_size = sizeof(struct arguments),

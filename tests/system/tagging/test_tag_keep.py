@@ -169,6 +169,13 @@ class CommandTest(KeepCase):
         sell(self.node, "S-1", 2)
         self.assertEqual(len(ask(self.node, "group_fetch", group="mails", lease="worker", wait_ms=10000)["events"]), 2)
 
+    def test_misses_and_erased_events_do_not_make_a_group_an_obstacle(self):
+        append(self.node, b"{}", b"{}")
+        ask(self.node, "erase", stream="S-1", versions=[1])
+        ask(self.node, "group_put", group="mails", query=by("u:1"))
+        self.assert_exit(self.tag([RULE], "--keep", "--allow-missed", "--yes"), 0)
+        self.assertEqual([one["complete"] for one in kept(self.node)], [True])
+
 
 class AppendTest(KeepCase):
     def test_a_miss_is_stored_counted_and_logged(self):
