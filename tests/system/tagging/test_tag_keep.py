@@ -171,6 +171,7 @@ class CommandTest(KeepCase):
 
     def test_misses_and_erased_events_do_not_make_a_group_an_obstacle(self):
         append(self.node, b"{}", b"{}")
+        sell(self.node, "S-2", 1, user=2, tags=["u:2"])
         ask(self.node, "erase", stream="S-1", versions=[1])
         ask(self.node, "group_put", group="mails", query=by("u:1"))
         self.assert_exit(self.tag([RULE], "--keep", "--allow-missed", "--yes"), 0)
