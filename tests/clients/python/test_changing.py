@@ -270,6 +270,16 @@ class ErasureTest(GuideCase):
         self.assertTrue(service.hold("A2", "c2"))
 
 
+class NoRuleTest(GuideCase):
+    def test_the_limit_holds_on_a_cluster_without_the_tag_rule(self):
+        source = FIRST_RELEASE
+        for _, kind, diff in STEPS:
+            source = patched(source, diff) if kind == "diff" else source
+        service = load(self, source)
+        sales = [bool(service.buy(service.hold(seat, "ada"), seat, "ada")) for seat in ("B1", "B2", "B3", "B4", "B5")]
+        self.assertEqual(sales, [True] * 4 + [False])
+
+
 class SkippedStepTest(GuideCase):
     def test_an_old_instance_refuses_to_decide_if_the_new_name_is_written_too_early(self):
         source = FIRST_RELEASE
