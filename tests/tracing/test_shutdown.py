@@ -4,6 +4,7 @@ import http.server
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -57,7 +58,7 @@ class ShutdownTest(Case):
         threading.Thread(target=self.collector.serve_forever).start()
         self.addCleanup(self.collector.shutdown)
 
-    def start(self, program, commands):
+    def start(self, program, commands, **variables):
         """Returns a worker that is handling an event. The suite has installed the guide's packages."""
         directory = self.enterContext(tempfile.TemporaryDirectory(dir=sys.prefix))
         _install, settings, command = commands.splitlines()
@@ -72,6 +73,7 @@ class ShutdownTest(Case):
             "OTEL_METRICS_EXPORTER": "none",
             "OTEL_LOGS_EXPORTER": "none",
             "OTEL_NODE_RESOURCE_DETECTORS": "env",  # the others would contact the clouds' metadata services
+            **variables,
         }
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         shell = ["sh", "-c", f"{settings}\nexec {command}"]
@@ -107,6 +109,29 @@ class ShutdownTest(Case):
 
     def test_node_worker_with_its_own_handler(self):
         self.assert_stops(self.start(NODE.replace("await store.run", NODE_HANDLER + "await store.run"), NODE_START), 0)
+
+    def test_a_collector_that_never_responds_does_not_keep_a_worker_alive(self):
+        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        variables = {
+            "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{silent.getsockname()[1]}",
+            "OTEL_EXPORTER_OTLP_TIMEOUT": "3600000",
+            "OTEL_BSP_EXPORT_TIMEOUT": "3600000",
+        }
+        for program, commands in (PYTHON, PYTHON_START), (NODE, NODE_START):
+            worker = self.start(program, commands, **variables)
+            worker.terminate()
+            output, _ = worker.communicate("finish\n", timeout=120)
+            self.assertEqual(worker.returncode, -signal.SIGTERM, output)
+
+    def test_a_handler_that_replaces_another_finishes_its_work(self):
+        replaced = """const first = () => {};
+        process.on("SIGTERM", first);
+        const run = store.run();
+        process.prependOnceListener("SIGTERM", () => setImmediate(() => store.stop()));
+        process.off("SIGTERM", first);
+        await run"""
+        program = NODE.replace("await store.run()", 'process.removeAllListeners("SIGTERM");' + replaced)
+        self.assert_stops(self.start(program, NODE_START), 0)
 
     def test_a_handler_that_does_not_stop_keeps_control_and_is_warned_of(self):
         handler = 'process.on("SIGTERM", () => console.log("ignored"));'

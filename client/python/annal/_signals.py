@@ -2,7 +2,7 @@
 
 The first signal stops the consumers, so that they release their claims, and then ends the program. A second one ends it
 immediately. A handler that the program has installed is left in place. A signal skips the program's exit hooks, so
-whatever must not be lost is added to `before_end`.
+whatever must not be lost is added to `before_end`. Those hooks get a few seconds, because a server may be down.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Callable
 
+HOOK_SECONDS = 5  # shorter than the time after which container runtimes send SIGKILL
+
 before_end: set[Callable[[], object]] = set()
 _running: list[Callable[[], None]] = []  # by the main thread
 _came = False
@@ -26,6 +28,12 @@ def _end(number: int, _frame: FrameType | None) -> None:
     signal.signal(number, signal.SIG_DFL)
     for stop in list(_running):
         stop()
+
+
+def _run_hooks() -> None:
+    for hook in before_end:
+        with suppress(Exception):
+            hook()
 
 
 def _leave_parent() -> None:
@@ -57,9 +65,9 @@ def ended_by_signal(stop: Callable[[], None]) -> Iterator[None]:
         if not _running and signal.getsignal(signal.SIGTERM) is _end:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
         if not _running and _came:
-            for hook in before_end:
-                with suppress(Exception):
-                    hook()
+            hooks = threading.Thread(target=_run_hooks, daemon=True)
+            hooks.start()
+            hooks.join(HOOK_SECONDS)
             os.kill(os.getpid(), signal.SIGTERM)
 
 

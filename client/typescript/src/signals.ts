@@ -13,7 +13,7 @@ import { warn } from "./warnings.js";
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 const PATIENCE_MS = 5000; // shorter than the time after which container runtimes send SIGKILL
 
-/** What must run before a signal ends the program, which skips its exit hooks. */
+/** What must run before a signal ends the program, which skips its exit hooks. A server may be down, so they get only PATIENCE_MS. */
 export const beforeEnd = new Map<string, () => unknown>();
 
 const running = new Set<() => void>();
@@ -21,7 +21,7 @@ let heldBack: NodeJS.SignalsListener[] = [];
 let came: NodeJS.Signals | undefined;
 let reminder: NodeJS.Timeout | undefined;
 
-/** The SDK exports no handle to its listener. An unrecognized one counts as the program's, and watch() reports it. */
+/** The SDK exports no handle to its listener. An unrecognized one counts as the program's, and remind() reports it. */
 function isOpenTelemetrys(listener: NodeJS.SignalsListener): boolean {
   const atExit: unknown[] = process.listeners("beforeExit");
   return atExit.includes(listener) && /diag\.debug\(.OpenTelemetry SDK terminated/.test(String(listener));
@@ -39,14 +39,14 @@ function end(signal: NodeJS.Signals): void {
 }
 
 function remind(): void {
-  const message = `consumers are still running ${PATIENCE_MS / 1000} s after SIGTERM; the program has its own SIGTERM listener, which must call store.stop()`;
+  const message = `consumers are still running ${PATIENCE_MS / 1000} s after SIGTERM; once it has finished its work, the program's own SIGTERM listener must call store.stop()`;
   reminder ??= setTimeout(warn, PATIENCE_MS, message).unref();
 }
 
-/** Runs before the program's handler. If the program has removed that by now, the signal has its default effect. */
-function watch(signal: NodeJS.Signals): void {
-  if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
-  else remind();
+/** Without a handler of the program, the signal must have its default effect again. */
+function onListenerRemoved(event: string | symbol): void {
+  if (event === "SIGTERM" && process.listeners(event).every((listener) => listener === remind))
+    process.off(event, remind);
 }
 
 function listen(): void {
@@ -54,12 +54,13 @@ function listen(): void {
   if (others.every(isOpenTelemetrys)) heldBack = others;
   for (const listener of heldBack) process.off("SIGTERM", listener);
   for (const signal of SIGNALS) if (process.listenerCount(signal) === 0) process.on(signal, end);
-  if (others.length > heldBack.length) process.prependOnceListener("SIGTERM", watch);
+  if (others.length > heldBack.length)
+    process.prependOnceListener("SIGTERM", remind).on("removeListener", onListenerRemoved);
 }
 
 function forget(): void {
   for (const signal of SIGNALS) process.off(signal, end);
-  process.off("SIGTERM", watch);
+  process.off("removeListener", onListenerRemoved).off("SIGTERM", remind);
   clearTimeout(reminder);
   reminder = undefined;
 }
@@ -77,10 +78,12 @@ export function endBySignal(stop: () => void): () => Promise<void> {
       for (const listener of listeners) process.on("SIGTERM", listener);
       return;
     }
+    const timer = setTimeout(() => process.kill(process.pid, signal), PATIENCE_MS);
     for (const hook of [...beforeEnd.values(), ...listeners])
       await Promise.resolve(signal)
         .then(hook)
         .catch(() => {});
+    clearTimeout(timer);
     process.kill(process.pid, signal);
   };
 }
