@@ -2,18 +2,21 @@
  * tag_keep, tag_stop and tag_list: the tag rules that the cluster keeps (storage/tags/kept_rules.h).
  *
  * The leader changes a copy of the stored set, and proposes the result with the version that it copied. If another change comes
- * first, the request is rejected as OVERLOADED, which clients repeat. A request that changes nothing proposes only that version, so
- * a replaced leader cannot confirm it.
+ * first, the request is rejected as OVERLOADED, which clients repeat. A request that changes nothing, or that the set does not allow,
+ * proposes only that version, because the copy is outdated if the leader has been replaced or has not applied the last change yet.
  */
 #include "base/json/scan.h"
 #include "base/memory.h"
 #include "node/lifecycle/tag_add.h"
+#include "node/net/error_answer.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
 #include "node/request/own_strict.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include "storage/store/store_tag.h"
+
+#include <errno.h>
 
 /* A name grows by at most its header when it goes from JSON to MessagePack. */
 #define LIST_BYTES_MAX (KEPT_RULES_BYTES_MAX + LIMIT_TAG_RULES * 128u)
@@ -24,9 +27,11 @@ struct rules_write {
 	bool is_dry_run;
 	uint32_t id_count;
 	uint64_t ids[LIMIT_TAG_RULES]; /* of the request's rules */
+	const char *refused_argument;  /* NULL if the set allows the change */
+	struct error refusal;
 };
 
-/* Returns false if it has rejected the request. */
+/* Returns false if it has rejected a malformed request. */
 typedef bool rules_change(struct rules_write *write, struct kept_rules *set);
 
 static struct kept_rules *new_set(void)
@@ -100,6 +105,13 @@ static void put_result(struct rules_write *write, uint64_t position)
 	free_set(set);
 }
 
+static void put_refusal(struct rules_write *write)
+{
+	write->write.code = STATUS_INVALID_ARGUMENT;
+	error_answer_begin(&write->write.answer, 1, write->write.code, write->refusal.message);
+	mp_put_string(&write->write.answer, "argument", write->refused_argument);
+}
+
 static void decided(struct proposal *proposal, const struct outcome *outcome)
 {
 	static const struct outcome overtaken = {
@@ -110,10 +122,12 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 	if (outcome->code == STATUS_WRONG_EXPECTED_VERSION)
 		outcome = &overtaken;
 	write->write.code = outcome->code;
-	if (outcome->code == STATUS_OK)
-		put_result(write, outcome->position);
-	else
+	if (outcome->code != STATUS_OK)
 		append_answer_error(&write->write.answer, outcome, 0);
+	else if (write->refused_argument != NULL)
+		put_refusal(write);
+	else
+		put_result(write, outcome->position);
 }
 
 /* ---- the proposal ---- */
@@ -149,9 +163,12 @@ static bool make_change(struct rules_write *write, rules_change *change)
 	(void)store_get_tag_rules(request->node->store, set);
 	kept_rules_encode(set, &before);
 	write->id_count = 0;
+	write->refused_argument = NULL;
 	const bool is_valid = change(write, set);
 
-	if (is_valid) {
+	if (is_valid && write->refused_argument != NULL) {
+		write_item(write, set->version, false);
+	} else if (is_valid) {
 		kept_rules_encode(set, &after);
 		memory_free(request->kept);
 		write->data.data = request->kept = buffer_take(&after, &write->data.size);
@@ -192,7 +209,6 @@ static bool keep_rules(struct rules_write *write, struct kept_rules *set)
 {
 	struct request *request = write->write.request;
 	struct keep keep = {.until = INT64_MAX};
-	struct error error;
 	int rc = 0;
 
 	if (!get_keep(request, &keep, &write->is_dry_run))
@@ -200,27 +216,27 @@ static bool keep_rules(struct rules_write *write, struct kept_rules *set)
 	for (struct span json; scan_element(&keep.rules, &json);) {
 		struct kept_rule *rule;
 
-		rc = kept_rules_add(set, json, &rule, &error);
+		rc = kept_rules_add(set, json, &rule, &write->refusal);
 		if (rc != 0)
 			break;
 		/* Events may have been stored without the rule's tags since the caller's backfill began. */
 		if (keep.is_complete && (rule->since == 0 || rule->since > keep.until)) {
-			request_answer_invalid(
-				request, "complete",
-				"rule %u was stopped, or never kept; keep it, and tag the "
-				"earlier events again",
-				write->id_count + 1);
-			return false;
+			write->refused_argument = "complete";
+			(void)error_set(&write->refusal, -EINVAL,
+					"rule %u was stopped, or never kept; keep it, and tag the "
+					"earlier events again",
+					write->id_count + 1);
+			return true;
 		}
 		rule->is_strict = keep.is_strict;
 		rule->is_complete |= keep.is_complete;
 		write->ids[write->id_count++] = rule->id;
 	}
 	if (rc == 0)
-		rc = kept_rules_check(set, &error);
+		rc = kept_rules_check(set, &write->refusal);
 	if (rc != 0)
-		request_answer_invalid(request, "rules", "%s", error.message);
-	return rc == 0;
+		write->refused_argument = "rules";
+	return true;
 }
 
 static bool make_keep(struct pending_write *write)
@@ -251,11 +267,13 @@ static bool stop_rules(struct rules_write *write, struct kept_rules *set)
 		if (is_valid)
 			kept_rules_remove(set, write->ids[write->id_count++] = id);
 	}
-	if (!is_valid)
-		request_answer_invalid(request, "ids",
-				       "ids must be an array of 1 to %u IDs from `annal tag list`",
-				       LIMIT_TAG_RULES);
-	return is_valid;
+	if (!is_valid) {
+		write->refused_argument = "ids";
+		(void)error_set(&write->refusal, -EINVAL,
+				"ids must be an array of 1 to %u IDs from `annal tag list`",
+				LIMIT_TAG_RULES);
+	}
+	return true;
 }
 
 static bool make_stop(struct pending_write *write)
