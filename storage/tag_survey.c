@@ -77,6 +77,14 @@ static bool affords(const struct walk *walk, uint64_t later)
 	return later == 0 || survey->later_events == 0 || survey->later_events + later <= allowed;
 }
 
+static void note_adding_rules(struct tag_survey *survey, struct span tag)
+{
+	static_assert(LIMIT_TAG_RULES <= 64, "a bit for each rule");
+	for (uint32_t i = 0; i < survey->rules.count; i++)
+		if (span_begins_with(tag, buffer_span(&survey->rules.all[i].prefix)))
+			survey->adding_rules |= UINT64_C(1) << i;
+}
+
 /* Takes the event into the batch, or sets is_full. */
 static int try_event(struct walk *walk, const struct record *event, bool is_erased)
 {
@@ -95,6 +103,8 @@ static int try_event(struct walk *walk, const struct record *event, bool is_eras
 	if (survey->tags < BATCH_TAGS_USEFUL)
 		walk->early_later_events = survey->later_events;
 	survey->tags += tagged->tag_count - event->tag_count;
+	for (uint32_t i = event->tag_count; i < tagged->tag_count; i++)
+		note_adding_rules(survey, tagged->tags[i]);
 	if (gains)
 		tagging_note_had(&survey->had, survey->from, event);
 	tally_event(&survey->report, &walk->tagger);
@@ -157,7 +167,7 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 void tag_survey_clear(struct tag_survey *survey)
 {
 	survey->to = survey->from - 1;
-	survey->tags = survey->later_events = survey->crowded = 0;
+	survey->tags = survey->adding_rules = survey->later_events = survey->crowded = 0;
 	survey->lacks_events = false;
 	buffer_clear(&survey->had);
 	tag_report_close(&survey->report);

@@ -21,6 +21,7 @@ struct tag_survey {
 	/* Output. */
 	uint64_t to; /* the batch's last position */
 	uint64_t tags;
+	uint64_t adding_rules; /* bit i is set if a new tag has the prefix of rule i */
 	uint64_t later_events; /* that have one of the new tags, summed over the distinct tags */
 	uint64_t crowded;      /* an event whose new tag exceeds TAG_LATER_EVENTS_MAX, or 0 */
 	bool lacks_events;     /* which another node or a backup may still have */

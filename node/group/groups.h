@@ -49,10 +49,8 @@ const char *groups_check_retention(struct groups *groups, enum retention_kind ki
  */
 bool groups_allow_scrub(struct groups *groups, uint64_t erasure);
 
-struct tag_rules;
-
-/* Returns 0, -EAGAIN while some definition is unknown, or -EBUSY and a group that selects or orders by a tag of these rules. */
-int groups_check_tagging(struct groups *groups, const struct tag_rules *rules, struct span *name);
+/* Returns 0, -EAGAIN while some definition is unknown, or -EBUSY and a group that selects or orders by a tag with this prefix. */
+int groups_check_tagging(struct groups *groups, struct span prefix, struct span *name);
 /* No group is created or changed between these two calls. */
 void groups_begin_tagging(struct groups *groups);
 void groups_end_tagging(struct groups *groups);

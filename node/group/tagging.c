@@ -1,8 +1,6 @@
 /* A journal stores neither keys nor matches, so a tagging must change neither. */
 #include "node/group/group.h"
 
-#include "storage/tags/tag_rules.h"
-
 #include <errno.h>
 
 static bool uses_prefix(const struct group_definition *definition, struct span prefix)
@@ -40,7 +38,7 @@ static bool depends_on(const struct group *group, struct span prefix)
 	return depends;
 }
 
-int groups_check_tagging(struct groups *groups, const struct tag_rules *rules, struct span *name)
+int groups_check_tagging(struct groups *groups, struct span prefix, struct span *name)
 {
 	struct group *group;
 
@@ -51,9 +49,8 @@ int groups_check_tagging(struct groups *groups, const struct tag_rules *rules, s
 		    (group->state != GROUP_LOADED || group->journal.needs_snapshot))
 			return -EAGAIN;
 		*name = group->name;
-		for (uint32_t i = 0; i < rules->count; i++)
-			if (depends_on(group, buffer_span(&rules->all[i].prefix)))
-				return -EBUSY;
+		if (depends_on(group, prefix))
+			return -EBUSY;
 	}
 	return 0;
 }
