@@ -373,7 +373,7 @@ static int make(struct restore *restore, struct error *error)
 	return status;
 }
 
-void restore_print_done(const struct restore *restore)
+void restore_print_done(const struct restore *restore, bool is_in_place)
 {
 	const struct node_settings *settings = &restore->settings;
 	char cluster[CLUSTER_ID_TEXT_BYTES];
@@ -399,8 +399,8 @@ void restore_print_done(const struct restore *restore)
 	if (restore->join && settings->auto_join && !auto_join_is_random_id(settings->node_id))
 		fprintf(stderr,
 			"annald: if node %" PRIu64 " is or was a member, its ID cannot be reused: "
-			"repeat the restore with --replace\n",
-			settings->node_id);
+			"%srepeat the restore with --replace\n",
+			settings->node_id, is_in_place ? "" : "empty the data directory, and ");
 }
 
 static void explain_range(const struct restore *restore, struct error *error)
@@ -687,6 +687,6 @@ int restore_run(struct restore *restore)
 		error_prefix(&error, "%s is unusable: remove it", restore->settings.data_dir);
 		return subcommand_complain(subcommand_exit_of(status), error.message);
 	}
-	restore_print_done(restore);
+	restore_print_done(restore, false);
 	return NODE_EXIT_OK;
 }

@@ -372,6 +372,6 @@ int restore_copy_run(struct restore *restore)
 	if (restore->is_dry_run)
 		printf("dry run: the copy is intact, and nothing was created\n");
 	else
-		restore_print_done(restore);
+		restore_print_done(restore, adoption.is_in_place);
 	return NODE_EXIT_OK;
 }

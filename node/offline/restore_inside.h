@@ -44,7 +44,7 @@ int restore_run(struct restore *restore);
 /* Prints at most one line per second. */
 void restore_print_progress(struct restore *restore, const char *what, uint64_t done,
 			    uint64_t total);
-void restore_print_done(const struct restore *restore);
+void restore_print_done(const struct restore *restore, bool is_in_place);
 
 /* Returns true if the path names a node's database instead of a backup (restore_copy.c). */
 bool restore_is_copy(const char *path);
