@@ -276,6 +276,9 @@ class MovingIn(Case):
         self.assertEqual(self.store.count(annal.query(tags="sku:3")), 1)
         self.store.call("tag_stop", {"ids": [1]})
         self.assertIn("do not match", self.run_it("import", code=1))
+        others = [{"field": "annal.tags"}, {"types": ["Other"], "field": "data.sku", "prefix": "sku:"}]
+        self.store.call("tag_keep", {"rules": json.dumps(others)})
+        self.assertIn("do not match", self.run_it("import", code=1))
 
     def test_follows_until_the_switch(self):
         """Transactions that draw their numbers early and end late lose nothing."""

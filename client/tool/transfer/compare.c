@@ -26,15 +26,36 @@ static bool line_has_tag(const struct tool_line *line, const uint8_t *bytes, str
 	return false;
 }
 
-static bool has_kept_prefix(struct span tag, const msgpack_object *rules)
+static bool covers(const msgpack_object *rule, const struct annal_event *event)
 {
-	for (uint32_t i = 0; i < mp_count(rules); i++) {
-		struct span prefix = span_of_string("");
+	const msgpack_object *types = mp_get(rule, "types");
+	struct span type;
 
-		(void)mp_str(mp_get(mp_get(mp_at(rules, i), "rule"), "prefix"), &prefix);
-		if (span_begins_with(tag, prefix))
+	for (uint32_t i = 0; i < mp_count(types); i++)
+		if (mp_str(mp_at(types, i), &type) && span_equal(type, span_from(event->type)))
 			return true;
-	}
+	return mp_count(types) == 0;
+}
+
+/* A rule without a prefix copies the tags from the metadata key that its field names. */
+static bool can_add(const msgpack_object *rule, const struct annal_event *event, struct span tag)
+{
+	struct span prefix, field;
+
+	if (!covers(rule, event))
+		return false;
+	if (mp_str(mp_get(rule, "prefix"), &prefix))
+		return span_begins_with(tag, prefix);
+	return mp_str(mp_get(rule, "field"), &field) && event->metadata.size > 0 &&
+	       memmem(event->metadata.data, event->metadata.size, field.data, field.size) != NULL;
+}
+
+static bool is_from_kept_rule(const struct annal_event *event, struct span tag,
+			      const msgpack_object *rules)
+{
+	for (uint32_t i = 0; i < mp_count(rules); i++)
+		if (can_add(mp_get(mp_at(rules, i), "rule"), event, tag))
+			return true;
 	return false;
 }
 
@@ -49,7 +70,7 @@ static bool same_tags(const struct tool_line *line, const uint8_t *bytes,
 			return false;
 	for (size_t i = 0; i < event->tags_count; i++)
 		if (!line_has_tag(line, bytes, span_from(event->tags[i])) &&
-		    !has_kept_prefix(span_from(event->tags[i]), rules))
+		    !is_from_kept_rule(event, span_from(event->tags[i]), rules))
 			return false;
 	return true;
 }

@@ -7,7 +7,7 @@
 
 /*
  * Ignores whitespace in JSON, an `original_created` that the node added to the metadata, and additional tags with the prefix of a
- * kept rule. `kept_rules` is the array that tag_list returns, or NULL.
+ * rule that is kept for the event's type. `kept_rules` is the array that tag_list returns, or NULL.
  */
 bool tool_compare_content(const struct tool_line *line, const uint8_t *bytes,
 			  const struct annal_event *event, const msgpack_object *kept_rules);

@@ -169,6 +169,14 @@ class CommandTest(KeepCase):
         sell(self.node, "S-1", 2)
         self.assertEqual(len(ask(self.node, "group_fetch", group="mails", lease="worker", wait_ms=10000)["events"]), 2)
 
+    def test_a_group_is_no_obstacle_to_the_other_rules_of_a_file(self):
+        ask(self.node, "append", stream="S-1", events=[event("A", encode({"u": 2, "v": [1]}), tags=["u:2"])])
+        ask(self.node, "group_put", group="mails", query=by("u:2"))
+        self.assert_exit(self.tag([RULE, OTHER], "--yes"), 0)
+        self.assertEqual(read(self.node)[0][TAGS], ["u:2", "v:1"])
+        append(self.node, encode({"u": 2, "v": [1]}))
+        self.assert_exit(self.tag([OTHER, RULE], "--yes"), 2, "'mails'")
+
     def test_misses_and_erased_events_do_not_make_a_group_an_obstacle(self):
         append(self.node, b"{}", b"{}")
         sell(self.node, "S-2", 1, user=2, tags=["u:2"])
@@ -270,8 +278,12 @@ class AppendTest(KeepCase):
         self.good("import", self.file(json.dumps({**line, "tags": ["own"]}) + "\n", "tagged.ndjson"))
         untagged = self.file(json.dumps(line) + "\n", "untagged.ndjson")
         self.bad(1, "different content", "import", untagged)
-        keep(self.node, RULE)
+        keep(self.node, RULE, {"field": "annal.tags"}, {**RULE, "types": ["B"], "prefix": "o"})
         self.bad(1, "different content", "import", untagged)
+        listed = {**line, "id": str(uuid.uuid4()), "metadata": {"annal.tags": ["seat:1"]}}
+        for _ in range(2):
+            self.good("import", self.file(json.dumps(listed) + "\n", "listed.ndjson"))
+        self.assertEqual(len(read(self.node, query=by("seat:1"))), 1)
 
 
 class OtherWritersTest(Calls, KeepCase):
@@ -405,6 +417,26 @@ class ClusterTest(KeepCase):
                 except RpcError as error:
                     self.assertEqual(error.code, "OVERLOADED")
         self.assertEqual([rule["rule"]["types"][0] for rule in kept(self.node)], accepted)
+
+    def test_a_replaced_leader_rejects_nothing_because_of_its_outdated_rules(self):
+        former, other = self.cluster.leader(), self.cluster.followers()[0]
+        with former.connect() as stale:
+            stale.call("ping", {})
+            former.pause()
+            self.addCleanup(former.resume)
+            stale.begin("ping", {})  # so that the node reads this connection before it learns of the election
+            self.cluster.wait_writable(other)
+            ids = keep(other, RULE, OTHER)["ids"]
+            calls = [
+                stale.begin("tag_keep", {"rules": json.dumps([RULE]), "complete": True}),
+                stale.begin("tag_stop", {"ids": ids[1:]}),
+            ]
+            former.resume()
+            for call in calls:
+                try:
+                    self.assertEqual(len(call.wait(70)["ids"]), 1)
+                except RpcError as error:
+                    self.assertIn(error.code, ("NO_LEADER", "OVERLOADED", "TIMEOUT"))
 
     def test_nodes_that_restart_or_catch_up_apply_the_rules_beside_writers(self):
         late, restarted = self.cluster.followers()

@@ -230,13 +230,21 @@ class _Check:
         """Each combines an event's positions in annal and in the table."""
 
     @functools.cached_property
-    def kept_prefixes(self) -> tuple[str, ...]:
-        """The prefixes of the tags that the cluster's kept rules add."""
+    def kept_rules(self) -> list[dict[str, Any]]:
         try:
             rules = self.store.call("tag_list", {"consistency": "linearizable"}, timeout=CALL_SECONDS)["rules"]
         except errors.Unsupported:
-            return ()
-        return tuple(kept["rule"].get("prefix", "") for kept in rules)
+            return []
+        return [kept["rule"] for kept in rules]
+
+    def _is_from_kept_rule(self, tag: str, kind: str, metadata: Any) -> bool:
+        """A rule without a prefix copies the tags from the metadata key that its field names."""
+        keys = metadata if isinstance(metadata, dict) else {}
+        return any(
+            tag.startswith(rule["prefix"]) if "prefix" in rule else rule["field"] in keys
+            for rule in self.kept_rules
+            if kind in rule.get("types", [kind])
+        )
 
     def _load(self, streams: set[str]) -> None:
         self.stored.update({stream: {} for stream in streams})
@@ -286,7 +294,11 @@ class _Check:
                 wanted = [wanted, row.kept]
         elif row.kept:
             wanted = [wanted, row.kept]
-        tags = [tag for tag in event.content.tags if tag in row.content.tags or not tag.startswith(self.kept_prefixes)]
+        tags = [
+            tag
+            for tag in event.content.tags
+            if tag in row.content.tags or not self._is_from_kept_rule(tag, event.content.type, found)
+        ]
         stored = event.content._replace(metadata=found, tags=tags, timestamp=timestamp)
         return row.content._replace(metadata=wanted), stored
 
