@@ -39,7 +39,7 @@ function end(signal: NodeJS.Signals): void {
 }
 
 function remind(): void {
-  const message = `consumers are still running ${PATIENCE_MS / 1000} s after SIGTERM; once it has finished its work, the program's own SIGTERM listener must call store.stop()`;
+  const message = `consumers are still running ${PATIENCE_MS / 1000} s after SIGTERM; the program or one of its libraries listens for that signal, so a SIGTERM listener must call store.stop()`;
   reminder ??= setTimeout(warn, PATIENCE_MS, message).unref();
 }
 
