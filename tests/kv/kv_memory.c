@@ -36,6 +36,7 @@ struct memory_put {
 struct pending {
 	struct map index; /* key → number of the put */
 	struct buffer puts;
+	size_t highest_offset, highest_size; /* the highest key that was put or deleted */
 	bool *deleted; /* for each stored pair; NULL until the first deletion */
 };
 
@@ -317,6 +318,16 @@ static int memory_around(struct kv_txn *base, enum kv_table table, struct span k
 	return 0;
 }
 
+static bool is_above_changes(const struct memory_txn *txn, enum kv_table table, struct span key)
+{
+	const struct pending *pending = &txn->pending[table];
+
+	return pending->puts.size == 0 ||
+	       span_compare(
+		       span_of(txn->bytes.data + pending->highest_offset, pending->highest_size),
+		       key) < 0;
+}
+
 static bool is_above_all(struct memory_txn *txn, enum kv_table table, struct span key)
 {
 	const struct memory_table *stored = txn->tables[table];
@@ -328,6 +339,8 @@ static bool is_above_all(struct memory_txn *txn, enum kv_table table, struct spa
 		last--;
 	if (last > 0 && span_compare(memory_table_pair(stored, last - 1).key, key) >= 0)
 		return false;
+	if (is_above_changes(txn, table, key))
+		return true;
 	for (size_t i = 0; i < count; i++)
 		if (!puts[i].deleted &&
 		    span_compare(span_of(txn->bytes.data + puts[i].key_offset, puts[i].key_size),
@@ -343,6 +356,10 @@ static void remember_put(struct memory_txn *txn, enum kv_table table, struct spa
 		.key_size = key.size, .value_size = value.size, .deleted = deleted};
 
 	put.key_offset = txn->bytes.size;
+	if (is_above_changes(txn, table, key)) {
+		txn->pending[table].highest_offset = put.key_offset;
+		txn->pending[table].highest_size = key.size;
+	}
 	buffer_append_span(&txn->bytes, key);
 	put.value_offset = txn->bytes.size;
 	buffer_append_span(&txn->bytes, value);
