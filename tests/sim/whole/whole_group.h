@@ -131,6 +131,7 @@ struct whole_group {
 		uint8_t fate; /* in this epoch */
 		uint32_t receipt_lease;
 		uint32_t ended_lease; /* that held the event when a widening carried it */
+		uint64_t receipt_at;  /* the position of its last receipt, or 0 */
 	} * events;                   /* by position */
 	bool *skip_sent;              /* by position */
 	bool unpark_sent;

@@ -264,6 +264,8 @@ static void take_removal(struct change *change, const struct whole_entry *entry)
 	}
 	event->fate = (uint8_t)fate_of(change, entry);
 	event->receipt_lease = change->kind == WHOLE_RECEIPT ? entry->lease : 0;
+	if (change->kind == WHOLE_RECEIPT)
+		event->receipt_at = model.head;
 	if (group_owes(group, entry->position))
 		violate(group, entry->position, "is lost: no holder has acknowledged it");
 	/* An ack that was rejected may be followed by a deletion. */
@@ -573,6 +575,24 @@ static void trace_table(const struct whole_group *group, enum whole_journal_kind
 	}
 }
 
+/*
+ * After a widening, an event whose tag is erased can return although it is done. If its receipt is among the records from `keep`
+ * on, a load leaves it out.
+ */
+static uint64_t digest_after_load(const struct whole_group *group, uint64_t keep)
+{
+	struct whole_table table = group->table;
+
+	for (uint32_t i = 0; i < group->table.count; i++) {
+		uint64_t position = group->table.entries[i].position;
+		uint64_t receipt_at = group->events[position].receipt_at;
+
+		if (receipt_at != 0 && receipt_at >= keep)
+			table_remove(&table, position);
+	}
+	return table_digest(&table);
+}
+
 void group_take_record(const struct record *record)
 {
 	const struct whole_event *previous = model.records[model.head - 1].event;
@@ -596,7 +616,8 @@ void group_take_record(const struct record *record)
 		begin_epoch(&change, stored.epoch);
 	trace_table(group, change.kind);
 	check_change(&change);
-	const struct whole_journal_record taken = {model.head, table_digest(&group->table)};
+	const struct whole_journal_record taken = {model.head,
+						   digest_after_load(group, stored.keep)};
 
 	buffer_append(&group->records, &taken, sizeof taken);
 }
