@@ -66,8 +66,9 @@ def ended_by_signal(stop: Callable[[], None]) -> Iterator[None]:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
         if not _running and _came:
             hooks = threading.Thread(target=_run_hooks, daemon=True)
-            hooks.start()
-            hooks.join(HOOK_SECONDS)
+            with suppress(RuntimeError):  # the process may be at its limit of threads
+                hooks.start()
+                hooks.join(HOOK_SECONDS)
             os.kill(os.getpid(), signal.SIGTERM)
 
 

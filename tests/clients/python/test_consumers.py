@@ -28,6 +28,16 @@ def handle(event):
 store.run()
 """
 
+NO_THREADS = """
+import annal, signal, sys, threading
+store = annal.connect(sys.argv[1])
+@store.process(sys.argv[2], annal.query(streams="In-" + sys.argv[2]))
+def handle(event):
+    threading.stack_size(1 << 60)
+    signal.raise_signal(signal.SIGTERM)
+store.run()
+"""
+
 
 class ConsumerCase(NodeCase):
     def start(self, handler, store=None, **options):
@@ -191,6 +201,11 @@ class FailureTest(ConsumerCase):
         self.addCleanup(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.SIG_DFL))
         self.store.run()
         self.assertEqual(codes, [-signal.SIGTERM])
+
+    def test_sigterm_ends_a_program_that_can_start_no_more_threads(self):
+        self.append(1)
+        done = subprocess.run([sys.executable, "-c", NO_THREADS, self.url, self.name], timeout=PATIENCE)
+        self.assertEqual(done.returncode, -signal.SIGTERM)
 
     def test_invalid_options_are_rejected(self):
         for options in ({"on_error": "ignore"}, {"start": "now"}):
