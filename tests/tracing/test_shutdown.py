@@ -110,6 +110,12 @@ class ShutdownTest(Case):
     def test_node_worker_with_its_own_handler(self):
         self.assert_stops(self.start(NODE.replace("await store.run", NODE_HANDLER + "await store.run"), NODE_START), 0)
 
+    def test_node_worker_with_its_own_handler_and_signal_exit(self):
+        library = '(await import("signal-exit")).onExit(() => {});\n'
+        for setup in library + NODE_HANDLER, NODE_HANDLER + library:
+            self.collector.received = b""
+            self.assert_stops(self.start(NODE.replace("await store.run", setup + "await store.run"), NODE_START), 0)
+
     def test_a_collector_that_never_responds_does_not_keep_a_worker_alive(self):
         silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         variables = {
