@@ -70,12 +70,14 @@ class LongListTest(TagCase):
         self.stop_and_verify(self.node)
 
     def test_later_events_end_a_batch_and_too_many_are_rejected(self):
-        first = sell(self.node, "S-1", 5)
-        sell(self.node, "S-1", 5, user=2)
-        last = self.append_tagged(600, ["u:1", "u:2"])
+        # After its first 100 tags, a batch may take lists with another million later events.
+        sell(self.node, "S-1", 100)
+        first = sell(self.node, "S-1", 5, user=2)
+        sell(self.node, "S-1", 5, user=3)
+        last = self.append_tagged(600, ["u:1", "u:2", "u:3"])
         self.until(lambda: ask(self.node, "stats")["durable_position"] >= last)
         self.assertEqual(ask(self.node, "tag_add", rules=json.dumps([RULE]))["next"], first + 1)
-        last = self.append_tagged(4401, ["u:2"])
+        last = self.append_tagged(4401, ["u:3"])
         self.until(lambda: ask(self.node, "stats")["durable_position"] >= last)
         self.assert_exit(self.tag([RULE], "--dry-run"), 2, "restore --tags")
         self.assertRaises(RpcError, add_batches, self.node)
