@@ -98,7 +98,7 @@ bench-neighbors: all
 # ---- the published results ----
 bench-figures:
 	@$(PYTHON) tests/bench/figures.py --check $(FIGURES)
-	@$(MAKE) --no-print-directory deps-build build/frameworks/.complete
+	@$(MAKE) --no-print-directory deps-build build/frameworks/.complete $(TYPESCRIPT_PACKAGE)
 	@$(FETCH_PEERS)
 	@$(FETCH_GROUP_PEERS)
 	@cluster/install-packages.sh python3-msgpack
