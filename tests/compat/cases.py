@@ -200,6 +200,8 @@ TOOL: list[tuple[str, str]] = [
         "",
     ),
 ]
+# How much this command writes depends on the machine's speed, so it runs after all other cases.
+TIMED_COMMAND = "bench"
 # Of all commands; the tests give the URL by the environment.
 COMMON = {"--help", "--usage", "--version", "--output", "--timeout", "--url"}
 # They kill and restart nodes, or need their folders.

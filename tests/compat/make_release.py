@@ -131,17 +131,18 @@ def write_cases(release: Release, build: str, work: str) -> None:
     cluster = release.unpack_cluster(work)
     folder = os.path.join(work, "files")
     os.mkdir(folder)
+
+    def run_commands(*, timed: bool) -> list[dict[str, Any]]:
+        return [
+            {"annal": one, "stdin": stdin, **cases.ask_tool(build, cluster.url(), one, stdin, folder)}
+            for one, stdin in cases.TOOL
+            if one.startswith(cases.TIMED_COMMAND) == timed
+        ]
+
     try:
         cluster.start()
         cluster.add(5)
-        tool = [
-            {
-                "annal": one,
-                "stdin": stdin,
-                **cases.ask_tool(build, cluster.url(), one, stdin, folder),
-            }
-            for one, stdin in cases.TOOL
-        ]
+        tool = run_commands(timed=False)
         with cluster.leader().connect() as connection:
             methods = [
                 {
@@ -154,6 +155,7 @@ def write_cases(release: Release, build: str, work: str) -> None:
         leader = http_cases.prepare(cluster, folder)
         requests = [{"request": one, "response": http_cases.ask(leader, *one)} for one in http_cases.REQUESTS]
         metrics = http_cases.metrics_of(leader)
+        tool += run_commands(timed=True)
     finally:
         cluster.stop()
     release.write_lines("http.ndjson", requests)

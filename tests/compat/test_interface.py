@@ -45,6 +45,8 @@ class InterfaceTest(ReleasedCase):
                 self.check_http(release, http_cases.prepare(cluster, folder))
             self.check_programs(release, cluster, 6, os.path.join(BUILD, "libannal.so"))
             self.check_programs(release, cluster, 7, os.path.join(BUILD, "libannal.a"))
+            (timed,) = (case for case in release.lines("tool.ndjson") if case["annal"].startswith(cases.TIMED_COMMAND))
+            self.check_command(release, BUILD, cluster, folder, timed)
             cluster.stop()
 
     def test_released_clients_with_new_nodes(self) -> None:
@@ -59,7 +61,7 @@ class InterfaceTest(ReleasedCase):
         release = max(all_releases(), key=lambda one: int(one.read("about.json")["level"]))
         cluster, folder = self.start(release, BUILD, hold=release.read("about.json")["level"])
         # The status was recorded without a hold, and check_mixed compares it.
-        self.check_commands(release, build_of(release), cluster, folder, skipped=("bench", "status", "cluster status"))
+        self.check_commands(release, build_of(release), cluster, folder, skipped=("status", "cluster status"))
 
     def start(self, release: Release, nodes: str, hold: int | None = None) -> tuple[Any, str]:
         cluster = self.of_release(release)
@@ -74,7 +76,7 @@ class InterfaceTest(ReleasedCase):
         cluster, folder = self.start(release, nodes)
         # A CLI cannot read a backup of a feature level that it does not know.
         reads_backups = () if clients == BUILD else ("verify {dir}/tool.annal", "verify {dir} --current", "backup --to")
-        self.check_commands(release, clients, cluster, folder, skipped=("bench", *reads_backups))
+        self.check_commands(release, clients, cluster, folder, skipped=reads_backups)
         cluster.leader().call("cluster_remove", {"id": 5, "timeout_ms": 30000}, 40)
         self.check_programs(release, cluster, 6, os.path.join(clients, "libannal.a"))
         cluster.stop()
@@ -83,11 +85,14 @@ class InterfaceTest(ReleasedCase):
         self, release: Release, build: str, cluster: Any, folder: str, skipped: tuple[str, ...] = ()
     ) -> None:
         for case in release.lines("tool.ndjson"):
-            if not case["annal"].startswith(skipped):
-                with self.subTest(release.name, annal=case["annal"]):
-                    now = cases.ask_tool(build, cluster.url(), case["annal"], case["stdin"], folder)
-                    self.assertEqual(now["code"], case["code"])
-                    self.assertEqual(differences(case["prints"], now["prints"]), [])
+            if not case["annal"].startswith((cases.TIMED_COMMAND, *skipped)):
+                self.check_command(release, build, cluster, folder, case)
+
+    def check_command(self, release: Release, build: str, cluster: Any, folder: str, case: dict[str, Any]) -> None:
+        with self.subTest(release.name, annal=case["annal"]):
+            now = cases.ask_tool(build, cluster.url(), case["annal"], case["stdin"], folder)
+            self.assertEqual(now["code"], case["code"])
+            self.assertEqual(differences(case["prints"], now["prints"]), [])
 
     def check_http(self, release: Release, address: str) -> None:
         for case in release.lines("http.ndjson"):
