@@ -214,12 +214,18 @@ class ComposeTest(Case):
         self.assertEqual(self.types(f"annal://127.0.0.1:700{leader}"), ["Before", "After"])
         self.replace_from_a_copy(next(iter(names)), last, environment)
 
+    def has_flushed(self, name):
+        """A new node's database is empty until its first flush, and the restore rejects an empty copy."""
+        stats = json.loads(podman("exec", name, "annal", "stats", "--output", "json"))
+        return stats["durable_position"] == stats["head"] > 0
+
     def replace_from_a_copy(self, number, source, environment):
         """Follows the manual for the node that is down, with a copy of the frozen source's volume."""
         page = (ROOT / "docs/operations/membership.md").read_text()
         commands = page.split("### With auto-join")[1].split("```")[1].replace("annal-3", f"annal-{number}")
         copy = Path(self.enterContext(tempfile.TemporaryDirectory()), "copy")
         url = f"annal://127.0.0.1:700{number}"
+        until(lambda: self.has_flushed(source), self.logs)
         podman("kill", "--signal", "STOP", source)
         run("cp", "--archive", inspect(source)["Mounts"][0]["Source"], copy)
         podman("kill", "--signal", "CONT", source)
