@@ -26,6 +26,7 @@ BATCH = (
 )
 IMPORT = BATCH.replace("Tool-", "Imported-").replace('"expected_version":"no_stream",', "").replace("0123", "1123")
 TAG_RULES = '[{"types": ["Tagged"], "field": "data.shop", "prefix": "shop:"}]'
+KEPT_RULES = '[{"types": ["Kept"], "field": "data.till", "prefix": "till:"}]'
 # (arguments, standard input)
 TOOL: list[tuple[str, str]] = [
     (
@@ -179,6 +180,12 @@ TOOL: list[tuple[str, str]] = [
     ("tag add /dev/stdin --dry-run -o json", TAG_RULES),
     ("tag add /dev/stdin --yes -o json", TAG_RULES),
     ("tag add /dev/stdin --allow-missed --batch 10 --yes -o json", TAG_RULES),
+    ("tag add /dev/stdin --keep --dry-run -o json", KEPT_RULES),
+    ("tag add /dev/stdin --keep --strict --allow-unseen --yes -o json", KEPT_RULES),
+    ("append Kept-1 --type Kept --data '{\"till\":1}'", ""),
+    ("append Kept-1 --type Kept --data '{}'", ""),
+    ("tag list", ""),
+    ("tag stop 1 --yes -o json", ""),
     ("ready --node 1", ""),
     ("compact --node 1", ""),
     ("compact --cancel", ""),
@@ -325,6 +332,7 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
         {"query": QUERY, "from": 1, "direction": "forward", "limit": 1, "max_bytes": 1000},
     ),
     ("read_all", {"query": "all", "system": True, "limit": 3}),
+    ("read_all", {"query": "all", "limit": 3, "joined": True}),
     ("read_all", {"query": [{"type": "OrderPlaced"}]}),
     ("read_event", {"position": 1500}),
     ("read_event", {"position": 1}),
@@ -388,6 +396,12 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("tag_add", {"rules": TAG_RULES}),
     ("tag_add", {"rules": TAG_RULES, "from": 1, "limit": 10, "allow_missed": True}),
     ("tag_digest", {"from": 1, "until": 1500}),
+    ("tag_keep", {"rules": KEPT_RULES, "dry_run": True}),
+    ("tag_keep", {"rules": KEPT_RULES, "strict": True}),
+    ("append", {"stream": "Kept-2", "events": [{"type": "Kept", "data": b"{}"}]}),
+    ("tag_list", {}),
+    ("tag_stop", {"ids": [2]}),
+    ("tag_stop", {"ids": [99]}),
     ("erasure_status", {"erasure": 1}),
     ("erasure_status", {"limit": 1, "before": 3}),
     ("erasure_status", {"erasure": 99}),
@@ -443,6 +457,7 @@ SETTINGS: dict[str, tuple[str, str]] = {
     "max-event": ("1024K", "much"),
     "out-queue-bytes": ("1M", "much"),
     "timeout-ms": ("4000", "soon"),
+    "memory-bytes": ("1G", "much"),
     "tail-bytes": ("32M", "much"),
     "log-retained-bytes": ("24M", "much"),
     "log-trailing-bytes": ("8M", "much"),
