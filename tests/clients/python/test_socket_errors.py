@@ -39,6 +39,8 @@ class SelectTest(NodeCase):
         self.selector = WinsockSelector()
         with mock.patch("selectors.DefaultSelector", lambda: self.selector):
             super().setUp()
+            self.store.head()
+        self.enterContext(mock.patch("annal._connection._blocking.ON_WINDOWS", True))
 
     def follow(self, stream):
         batches = self.store.follow(stream)
@@ -100,6 +102,31 @@ class SelectTest(NodeCase):
                 return
             threading.Event().wait(0.05)
         self.fail(self.logged)
+
+
+class OtherSystemsTest(NodeCase):
+    """The workarounds for Windows change nothing elsewhere."""
+
+    def test_a_signal_handlers_error_with_an_errno_ends_the_wait(self):
+        def expire(*_):
+            raise TimeoutError(errno.ETIMEDOUT, "the program's own limit")
+
+        batches = self.store.follow(self.stream)
+        next(batches)
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, expire))
+        with mock.patch.object(selectors.DefaultSelector, "select", lambda *_: signal.raise_signal(signal.SIGALRM)):
+            with self.assertRaisesRegex(TimeoutError, "own limit"):
+                list(batches)
+        self.append(1)
+
+    def test_a_socket_pair_that_claims_to_be_tcp_gets_no_tcp_option(self):
+        with mock.patch("socket.socket.family", socket.AF_INET):  # as under eventlet
+            self.assertEqual(self.connect().count(self.query), 0)
+
+    def test_select_has_no_limit_of_connections(self):
+        self.enterContext(mock.patch("selectors.DefaultSelector", selectors.SelectSelector))
+        self.enterContext(mock.patch("annal._connection._blocking.SELECT_SOCKETS_MAX", 0))
+        self.assertEqual(self.connect().count(self.query), 0)
 
 
 class ReasonTest(unittest.TestCase):

@@ -15,6 +15,7 @@ from __future__ import annotations
 import os
 import selectors
 import socket
+import sys
 import threading
 import time
 from collections import deque
@@ -41,6 +42,7 @@ from ._subscription import Subscription
 RECEIVE_BYTES = 256 << 10
 # A signal does not end a wait if it arrives just before it or in another thread. Its handler runs when the wait ends.
 SIGNAL_SECONDS = 0.1
+ON_WINDOWS = sys.platform == "win32"
 # Windows has only select(), which raises ValueError for more than 512 sockets.
 SELECT_SOCKETS_MAX = 500
 FAILED_POLL_SECONDS = 0.01  # keeps a lasting failure from using a whole CPU
@@ -135,7 +137,7 @@ class BlockingIo(Io):
         self._alarm, self._bell = (_Socket(fileno=end.detach()) for end in socket.socketpair())
         for end in (self._alarm, self._bell):
             end.setblocking(False)
-        if self._bell.family in (socket.AF_INET, socket.AF_INET6):  # on Windows, the pair is a TCP connection
+        if ON_WINDOWS:  # there, the pair is a TCP connection
             self._bell.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._selector.register(self._alarm, selectors.EVENT_READ)
 
@@ -258,8 +260,7 @@ class BlockingIo(Io):
         known = self._selector.get_map().get(link.handle)
         if known is None:
             if events:
-                uses_select = isinstance(self._selector, selectors.SelectSelector)
-                if uses_select and len(self._selector.get_map()) > SELECT_SOCKETS_MAX:
+                if ON_WINDOWS and len(self._selector.get_map()) > SELECT_SOCKETS_MAX:
                     raise OSError(f"a Client has at most {SELECT_SOCKETS_MAX} connections here; use a second Client")
                 self._selector.register(link.handle, events, link)
         elif not events:
@@ -284,11 +285,14 @@ class BlockingIo(Io):
         self._lookups.pop(link, None)
         if link.handle is not None:
             self._watch(link, 0)
-            self._closing.append(link.handle)
+            if isinstance(self._selector, selectors.SelectSelector):
+                self._closing.append(link.handle)
+            else:
+                link.handle.close()
             link.handle = None
 
     def _close_sockets(self) -> None:
-        """Close the sockets of ended links, unless a thread is polling them, which would then fail on Windows."""
+        """Close the sockets of ended links, unless a thread is in select(), which fails on a closed socket."""
         if self._polling:
             self._ring()
             return
@@ -344,11 +348,11 @@ class BlockingIo(Io):
         self._take_ready(found, clears_alarm=True)
 
     def _poll(self, seconds: float | None) -> list[tuple[selectors.SelectorKey, int]] | OSError:
-        """Return the sockets that are ready, or the system's error. The caller need not hold the lock."""
+        """Return the sockets that are ready, or on Windows the system's error. The caller need not hold the lock."""
         try:
             return self._selector.select(seconds)
         except OSError as error:
-            if error.errno is None:  # from a signal handler, such as a TimeoutError
+            if not ON_WINDOWS or error.errno is None:  # from a signal handler, such as a TimeoutError
                 raise
             time.sleep(FAILED_POLL_SECONDS)
             return error
@@ -363,8 +367,11 @@ class BlockingIo(Io):
             if key.data is not None:
                 self._ready(key.data, events)
             elif clears_alarm:
-                with suppress(BlockingIOError, ConnectionError):
+                try:
                     self._alarm.recv(4096)
+                except (BlockingIOError, ConnectionError):
+                    if not ON_WINDOWS:
+                        raise
                 self.machine.changed.update({link: None for link, lookup in self._lookups.items() if lookup.done()})
 
     def _wait(self, what: Call | Subscription, ready: Callable[[], bool], until: float = float("inf")) -> None:
