@@ -546,6 +546,7 @@ class AsyncioPostgresTest(EventLoop, Case):
 
             def apply(self, tx, event):
                 tx.execute("INSERT INTO seen VALUES (%s)", [event.stream])
+                tx.execute(b"SELECT 1")  # OpenTelemetry's SQL commenter can handle only text
 
         self.enterContext(mock.patch("psycopg.connect", functools.partial(connect, cursor_factory=Instrumented)))
         with contextlib.closing(Seen(self.surroundings.direct)) as model:
@@ -556,6 +557,7 @@ class AsyncioPostgresTest(EventLoop, Case):
             self.store.stop()
             running.join()
         self.assertIn("INSERT INTO seen VALUES (%s)", statements)
+        self.assertIn("SELECT 1", statements)
 
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):

@@ -106,15 +106,22 @@ class _Postgres(Tables):
     def _recording(self, base: Any) -> type:
         """Return a cursor class that keeps the last statement and its rows of values, which psycopg's errors lack.
         `base` is the connection's own class, which instrumentation may have replaced."""
+        is_instrumented = base not in (self._psycopg.Cursor, self._psycopg.AsyncCursor)
+
+        def as_text(cursor: Any, query: Any) -> Any:
+            """OpenTelemetry's SQL commenter mangles a statement that is given as bytes."""
+            if is_instrumented and isinstance(query, bytes):
+                return query.decode(cursor.connection.info.encoding)
+            return query
 
         def execute(cursor: Any, query: Any, params: Any = None, **options: Any) -> Any:
             self.last_statement = query, [params]
-            return base.execute(cursor, query, params, **options)
+            return base.execute(cursor, as_text(cursor, query), params, **options)
 
         def executemany(cursor: Any, query: Any, params_seq: Any, **options: Any) -> Any:
             rows = list(params_seq)
             self.last_statement = query, rows
-            return base.executemany(cursor, query, rows, **options)
+            return base.executemany(cursor, as_text(cursor, query), rows, **options)
 
         methods: dict[str, Any] = {"execute": execute, "executemany": executemany}
         return type(base.__name__, (base,), methods)
