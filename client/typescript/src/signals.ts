@@ -21,10 +21,15 @@ let heldBack: NodeJS.SignalsListener[] = [];
 let came: NodeJS.Signals | undefined;
 let reminder: NodeJS.Timeout | undefined;
 
+/** Returns true for a listener that also runs when the program ends, as those that only flush a library's data do. */
+function isExitHook(listener: NodeJS.SignalsListener): boolean {
+  const atExit: unknown[] = process.listeners("beforeExit");
+  return atExit.includes(listener);
+}
+
 /** The SDK exports no handle to its listener. An unrecognized one counts as the program's, and remind() reports it. */
 function isOpenTelemetrys(listener: NodeJS.SignalsListener): boolean {
-  const atExit: unknown[] = process.listeners("beforeExit");
-  return atExit.includes(listener) && /diag\.debug\(.OpenTelemetry SDK terminated/.test(String(listener));
+  return isExitHook(listener) && /diag\.debug\(.OpenTelemetry SDK terminated/.test(String(listener));
 }
 
 function end(signal: NodeJS.Signals): void {
@@ -54,7 +59,8 @@ function listen(): void {
   if (others.every(isOpenTelemetrys)) heldBack = others;
   for (const listener of heldBack) process.off("SIGTERM", listener);
   for (const signal of SIGNALS) if (process.listenerCount(signal) === 0) process.on(signal, end);
-  if (others.length > heldBack.length)
+  // The program's own handler may drain requests for as long as it likes, so it alone is no reason for a warning.
+  if (others.length > heldBack.length && others.some(isExitHook))
     process.prependOnceListener("SIGTERM", remind).on("removeListener", onListenerRemoved);
 }
 

@@ -397,6 +397,17 @@ describe("a process", () => {
       await store.call("claim", { consumer, holder: "the next", ttl_ms: 1000 }, { write: true });
     }
   });
+
+  it("lets the program's SIGTERM handler drain for long without a warning", async () => {
+    await store.append(input(1));
+    const program = `
+      const store = require("@annal/client").connect();
+      process.on("SIGTERM", () => setTimeout(() => store.stop(), 5100));
+      store.process("${name}", { streams: "In-${name}" }, () => void process.kill(process.pid, "SIGTERM"));
+      store.run();`;
+    const { stderr } = await run(process.execPath, ["-e", program]);
+    assert.doesNotMatch(stderr, /SIGTERM/);
+  });
 });
 
 describe("programs", () => {
