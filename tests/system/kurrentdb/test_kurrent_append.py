@@ -472,6 +472,27 @@ class EventCountTest(StreamsCase):
         self.assertEqual(self.written(self.stream, [proposed() for _ in range(count - 1)], "no_stream")[0], count - 2)
 
 
+class ZeroIdTest(StreamsCase):
+    def test_every_append_call_rejects_the_zero_uuid(self):
+        zero = str(uuid.UUID(int=0))
+        for unset in ({"string": zero}, {"structured": {}}):
+            events = [proposed(), proposed() | {"id": unset}]
+            self.assertIn("EventID", str(self.assert_status("INVALID_ARGUMENT", self.write, self.stream, events)))
+            batch = self.grpc.call(STREAMS + "BatchAppend", "BatchAppendReq", "BatchAppendResp", PATIENT)
+            request = {"correlation_id": {"string": str(uuid.uuid4())}, "options": write_options(self.stream)}
+            batch.send({**request, "proposed_messages": events, "is_final": True})
+            self.assertIn("EventID", str(batch.receive().error))
+
+        records = [record(self.stream), record(self.stream, record_id=zero)]
+        for name, request in (("AppendSession", {"stream": self.stream}), ("AppendRecords", {})):
+            call = self.grpc.call(STREAMS_V2 + name, name + "Req", "AppendRecordsResp", PATIENT)
+            call.send({**request, "records": records}, last=True)
+            self.assertIn("EventID", str(self.assert_status("INVALID_ARGUMENT", call.result)))
+
+        self.append(self.client, self.stream, events=[event() | {"id": bytes(16)}])
+        self.assertEqual([each.id.string for each in events_of(self.fetch(self.stream))], [zero])
+
+
 class SizeTest(StreamsCase):
     def test_an_append_can_have_exactly_8_mib_of_data_and_metadata(self):
         def halves():
