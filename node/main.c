@@ -288,6 +288,12 @@ static void fit_into_memory(const struct node_settings *settings)
 	log_info("settings", "sized the queues and caches",
 		 "memory_bytes=%" PRIu64 " tail_bytes=%" PRIu64, settings->memory_bytes,
 		 settings->tail_bytes);
+	if (settings->memory_bytes > memory_found_bytes)
+		log_warn("settings",
+			 "memory-bytes exceeds the limit of this machine or container, so the "
+			 "kernel may kill the node under load; lower it, or set it to auto",
+			 "memory_bytes=%" PRIu64 " limit_bytes=%" PRIu64, settings->memory_bytes,
+			 memory_found_bytes);
 	/* A machine's kernel takes some of its nominal memory. */
 	if (settings->memory_bytes < MEMORY_TESTED_BYTES / 4 * 3)
 		log_warn("settings",

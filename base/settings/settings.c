@@ -23,6 +23,8 @@ static const void *field_in(const struct setting *setting, const void *from)
 
 /* ---- values ---- */
 
+#define FRACTION_DIGITS_MAX 7 /* times 2^40, such a fraction fits into 64 bits */
+
 /* Decimal digits at the front of the text; what follows them is at *rest. False without digits, or
  * beyond 64 bits. */
 static bool parse_digits(const char *text, uint64_t *value, const char **rest)
@@ -46,27 +48,38 @@ static bool parse_u64(const char *text, uint64_t *value)
 	return parse_digits(text, value, &rest) && *rest == '\0';
 }
 
+/* Accepts a count with a binary unit, as in 512M, 512Mi or 1.5 GiB. Rounds down to whole bytes. */
 static bool parse_bytes(const char *text, uint64_t *value)
 {
 	static const char units[] = "KMGT";
 	const char *rest;
-	uint64_t count;
+	uint64_t count, fraction = 0, denominator = 1;
 
 	if (!parse_digits(text, &count, &rest))
 		return false;
+	if (*rest == '.') {
+		const char *digits = rest + 1;
+
+		if (!parse_digits(digits, &fraction, &rest) || rest - digits > FRACTION_DIGITS_MAX)
+			return false;
+		for (; digits < rest; digits++)
+			denominator *= 10;
+	}
 	while (*rest == ' ')
 		rest++;
 	const char *unit = *rest == '\0' ? NULL : strchr(units, toupper((unsigned char)*rest));
-	unsigned int shift = unit == NULL ? 0 : 10u * (unsigned int)(unit - units + 1);
 
-	if (unit != NULL)
-		rest++;
-	bool suffix_fits = *rest == '\0' || (unit == NULL && strcmp(rest, "B") == 0) ||
-			   (unit != NULL && strcasecmp(rest, "iB") == 0);
+	if (unit == NULL) {
+		*value = count;
+		return denominator == 1 && (*rest == '\0' || strcmp(rest, "B") == 0);
+	}
+	unsigned int shift = 10u * (unsigned int)(unit - units + 1);
 
-	if (!suffix_fits || (shift > 0 && count >> (64 - shift) != 0))
+	rest++;
+	if ((*rest != '\0' && strcasecmp(rest, "i") != 0 && strcasecmp(rest, "iB") != 0) ||
+	    count >> (64 - shift) != 0)
 		return false;
-	*value = count << shift;
+	*value = (count << shift) + (fraction << shift) / denominator;
 	return true;
 }
 
@@ -116,8 +129,8 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 	char min[SETTING_TEXT_BYTES], max[SETTING_TEXT_BYTES];
 	uint64_t value;
 
-	if (strcmp(text, "auto") == 0 && setting->default_value != NULL &&
-	    strcmp(setting->default_value, text) == 0) {
+	if (strcasecmp(text, "auto") == 0 && setting->default_value != NULL &&
+	    strcmp(setting->default_value, "auto") == 0) {
 		*into = 0;
 		return 0;
 	}

@@ -5,6 +5,7 @@
 #include "base/container_of.h"
 #include "base/format/import_checkpoint.h"
 #include "base/memory.h"
+#include "base/memory_limit.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"
 #include "node/metrics/next_events.h"
@@ -102,6 +103,7 @@ static void look_at_process(struct sample *found)
 	found->address_bytes = all * (uint64_t)sysconf(_SC_PAGESIZE);
 	found->memory_bytes = resident * (uint64_t)sysconf(_SC_PAGESIZE);
 	found->private_bytes = (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE);
+	found->memory_limit_bytes = memory_limit_find("");
 	found->open_files = count_open_files();
 }
 

@@ -30,6 +30,7 @@ struct sample {
 	uint64_t table_bytes, log_bytes, reclaimable_bytes, id_bytes, stream_bytes, tag_bytes;
 	uint64_t inodes, free_inodes;
 	uint64_t memory_bytes, private_bytes, address_bytes, open_files; /* of this process */
+	uint64_t memory_limit_bytes; /* of its machine or container, which can change; 0: unknown */
 	struct buffer names, consumers; /* struct sample_consumer; only on the leader */
 	uint32_t count, left_out;       /* the consumers with the most lag, and the others */
 };

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/memory_limit.h"
 #include "node/accounts/certificates.h"
 #include "node/backup/backup.h"
 #include "node/catch_up/catch_up.h"
@@ -48,6 +49,13 @@ static uint64_t milliseconds(const struct timeval *time)
 	return (uint64_t)time->tv_sec * 1000 + (uint64_t)time->tv_usec / 1000;
 }
 
+static uint64_t memory_limit_of(const struct node_settings *settings, const struct sample *sample)
+{
+	uint64_t found = sample->known ? sample->memory_limit_bytes : memory_found_bytes;
+
+	return found < settings->memory_bytes ? found : settings->memory_bytes;
+}
+
 static void take_usage(struct stats_now *now)
 {
 	struct rusage usage;
@@ -78,7 +86,6 @@ static void take_now(struct node *node, struct stats_now *now)
 	now->stalled = stall_of(node) != STALL_NONE;
 	now->diverged_members = divergence_member_count(node->divergence);
 	take_usage(now);
-	now->memory_limit = node->settings.memory_bytes;
 	now->memory_bound = memory_bound(&node->settings);
 	store_get_status(node->store, &now->store);
 	now->log_ahead_ms = cluster_clock_log_ahead_ns(&node->clock, now->store.created) / 1000000;
@@ -90,6 +97,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	catch_up_get_status(node->catch_up, &now->catch_up);
 	backup_service_get_status(node->backup, &now->backup);
 	now->sampler = sampler_get(node->sampler);
+	now->memory_limit = memory_limit_of(&node->settings, now->sampler);
 	if (node->certificates != NULL)
 		certificates_get_status(node->certificates, &now->certificates);
 }

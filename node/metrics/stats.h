@@ -115,7 +115,8 @@ struct request;
 	  "Days until the first certificate expires; 0 if there is none or it has expired")        \
 	X(certificates_refused, now->certificates.refused,                                         \
 	  "Failures to load a changed key or certificate")                                         \
-	X(memory_limit_bytes, now->memory_limit, "The value of memory-bytes")                      \
+	X(memory_limit_bytes, now->memory_limit,                                                   \
+	  "The lower of memory-bytes and the limit of the machine or container")                   \
 	X(memory_bound_bytes, now->memory_bound,                                                   \
 	  "Upper bound on memory use under the current settings")                                  \
 	X(rss_max_bytes, now->rss_max_bytes, "Peak resident memory")                               \

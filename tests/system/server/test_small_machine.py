@@ -47,6 +47,19 @@ class SmallNodeTest(OwnCase):
         # A flush has at most twice tail-bytes and one more append, which is three of these appends.
         self.assertGreaterEqual(node.call("stats")["flushes"], replayed // 2000 // 3)
 
+    def test_a_setting_above_the_real_limit_is_reported(self):
+        node = self.cluster[1]
+        self.assertNotIn("memory-bytes exceeds", node.log_text())
+        node.stop()
+        with node.launch("--memory-bytes", "1000.5Ti") as process:
+            try:
+                self.cluster.wait_writable(node)
+                limit = node.call("stats")["memory_limit_bytes"]
+            finally:
+                process.terminate()
+            self.assertIn(f"memory_bytes={2001 << 39} limit_bytes={limit}", process.communicate()[0])
+        node.restart()
+
     def test_the_largest_append_is_stored_and_read(self):
         connection, data = self.connect(), os.urandom(4 * MIB - 100)
         connection.append({"stream": "large", "events": [event(data=data), event(data=data)]})

@@ -63,6 +63,18 @@ static void a_container_finds_its_limit_at_the_root(void **state)
 			 6000);
 }
 
+static void a_limit_above_the_container_counts(void **state)
+{
+	(void)state;
+	assert_int_equal(LIMIT_WITH("4:memory:/ecs/task/1\n", "sys/fs/cgroup/memory/memory.stat",
+				    "rss 10\nhierarchical_memory_limit 7000\n"
+				    "hierarchical_memsw_limit 9000\n"),
+			 7000);
+	assert_int_equal(
+		LIMIT_WITH("0::/\n", "proc/meminfo", "MemTotal:     8 kB\nMemFree: 1 kB\n"),
+		8 * KIB);
+}
+
 static void without_a_limit_the_machine_counts(void **state)
 {
 	uint64_t physical = memory_limit_find("/nowhere");
@@ -97,6 +109,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_lowest_limit_of_any_ancestor_counts),
 		cmocka_unit_test(a_container_finds_its_limit_at_the_root),
+		cmocka_unit_test(a_limit_above_the_container_counts),
 		cmocka_unit_test(without_a_limit_the_machine_counts),
 		cmocka_unit_test(
 			budgets_shrink_only_below_full_memory_and_hold_the_largest_message),
