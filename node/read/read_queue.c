@@ -35,10 +35,13 @@
 #define RESERVE_BYTES (memory_budgets.read_bytes / 4)
 #define LIGHT_BYTES   (16 * MIB)
 
-/* The reads of one connection, which has a session for each request if it uses HTTP/2. Freed when there are none. */
+/*
+ * The reads of one account on one connection. An HTTP/2 connection has a session for each request, and a proxy may put several
+ * accounts on it. Freed when there are no reads.
+ */
 struct session_reads {
-	struct hash_table_link link; /* by connection */
-	uint64_t connection;
+	struct hash_table_link link; /* by connection and account */
+	uint64_t connection, account;
 	struct read_job *first, *last; /* these wait in the queue */
 	uint32_t running;
 	size_t running_bytes; /* the most that their pages may come to */
@@ -212,21 +215,24 @@ static void read_job_answer(struct read_job *job)
 
 /* ---- what a session has under way ---- */
 
-static struct session_reads *session_reads_of(struct read_queue *queue, struct session *session)
+static struct session_reads *session_reads_of(struct read_queue *queue,
+					      const struct request *request)
 {
-	uint64_t connection = session_requests(session)->number;
-	uint64_t hash = hash_table_hash_number(connection);
+	uint64_t connection = session_requests(request->session)->number;
+	uint64_t account = request->activity->number;
+	uint64_t hash = hash_table_hash_number(account << 40 ^ connection);
 
 	for (struct hash_table_link *link = hash_table_first(&queue->sessions, hash); link != NULL;
 	     link = hash_table_next(link)) {
 		struct session_reads *reads = CONTAINER_OF(link, struct session_reads, link);
 
-		if (reads->connection == connection)
+		if (reads->connection == connection && reads->account == account)
 			return reads;
 	}
 	struct session_reads *reads = memory_zeroed(1, sizeof *reads);
 
 	reads->connection = connection;
+	reads->account = account;
 	hash_table_put(&queue->sessions, &reads->link, hash);
 	return reads;
 }
@@ -551,7 +557,7 @@ static void read_job_enqueue(struct read_job *job)
 	job->head_before = store_head(job->queue->node->store);
 	if (answer_at_once(job))
 		return;
-	struct session_reads *reads = session_reads_of(job->queue, job->request->session);
+	struct session_reads *reads = session_reads_of(job->queue, job->request);
 
 	session_reads_add(reads, job);
 	session_reads_run(job->queue, reads);

@@ -101,6 +101,29 @@ class Http2Test(GrpcCase):
         self.assertEqual(post(channel, "count", headers=reader)[0], 401)
         self.assertEqual(post(channel, "count")[0], 200)
 
+    def test_accounts_that_share_a_connection_take_turns(self):
+        channel, name = self.channel(), self.new_stream("reader").replace(".", "-")
+        token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]
+        stream, event = self.new_stream(), {"type": "T", "data": b"x" * 100}
+        for _ in range(8):
+            self.client.append({"stream": stream, "events": [event] * 5000})
+        search = json.dumps({"query": [{"streams": [stream]}], "text": "absent", "timeout_ms": 600_000}).encode()
+        ended, receive = [], channel.http2.receive_data
+
+        def note_order(data):
+            events = receive(data)
+            ended.extend(one.stream_id for one in events if isinstance(one, h2.events.StreamEnded))
+            return events
+
+        channel.http2.receive_data = note_order
+        searches = [begin(channel, "POST", "/v1/read_all", search) for _ in range(400)]
+        params = {"query": [{"streams": [stream]}], "limit": 1, "timeout_ms": 600_000}
+        self.assertEqual(post(channel, "read_all", params, {"authorization": "Bearer " + token})[0], 200)
+        # In one queue, the read would start only when the last few searches are running.
+        self.assertLess(ended.index(max(ended)), 380)
+        for call in searches:
+            self.assertEqual(response_of(call)[0], 200)
+
     def test_bad_requests_end_only_their_own_stream(self):
         channel = self.channel()
         self.assertEqual(get(channel, "/missing")[0], 404)
