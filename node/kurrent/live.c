@@ -140,6 +140,9 @@ bool reader_admit(struct grpc_call *call)
 
 static void leave_live(struct grpc_call *call)
 {
+	struct reader *reader = grpc_state(call);
+
+	reader->owes_caught_up = false;
 	grpc_unsubscribe(call);
 	reader_set_counted(call, true);
 }
@@ -155,12 +158,15 @@ static void fetch_when_drained(struct grpc_call *call)
 
 static void pass_notified(struct grpc_call *call)
 {
-	const struct reader *reader = grpc_state(call);
+	struct reader *reader = grpc_state(call);
 
 	reader_pass(call, reader->notified);
 	if (grpc_is_congested(call)) {
 		leave_live(call);
 		fetch_when_drained(call);
+	} else if (reader->owes_caught_up) {
+		reader->owes_caught_up = false;
+		send_caught_up(call);
 	}
 }
 
@@ -202,6 +208,11 @@ static void take_while_suspended(struct grpc_call *call, struct span name, struc
 
 	if (span_equal_string(name, "events") && reader_queue(reader, mp_elements(value))) {
 		reader->notified = position;
+	} else if (span_equal_string(name, "checkpoint") || span_equal_string(name, "caught_up")) {
+		reader->notified = position;
+		reader->owes_caught_up |= span_equal_string(name, "caught_up");
+	} else if (span_equal_string(name, "fell_behind")) {
+		reader->is_caught_up = reader->owes_caught_up = false;
 	} else if (!span_equal_string(name, "life") || is_tombstone(value)) {
 		reader->queues_events = false;
 		leave_live(call);

@@ -66,8 +66,9 @@ struct reader {
 	/* For subscriptions. */
 	uint64_t head; /* for a stream: all its events up to this position come before `from` */
 	uint64_t checkpoint, checkpoint_interval; /* the interval is 0 without a filter */
-	uint64_t notified;  /* the position of the last notification of events */
-	bool queues_events; /* it is live, and its delivery is suspended */
+	uint64_t notified;   /* the position to pass once the notified events are delivered */
+	bool queues_events;  /* it is live, and its delivery is suspended */
+	bool owes_caught_up; /* `caught_up` arrived meanwhile */
 	bool is_confirmed, is_caught_up;
 	bool is_counted; /* toward the account's limit, while the core has no subscription for it */
 };

@@ -43,6 +43,19 @@ class CountLimitTest(StreamsCase):
         for revision in range(800):
             self.assertEqual(next_event(call).link.stream_revision, revision)
 
+    def test_a_checkpoint_does_not_interrupt_a_subscriber_that_resolves_links(self):
+        call = self.follow(self.stream, resolve_links=True)
+        until_caught_up(call)
+        target = self.new_stream()
+        self.written(target, [proposed()])
+        link = {"stream": self.stream, "events": [{"type": "$>", "data": f"0@{target}".encode()}]}
+        # The core sends a `checkpoint` after so many other events, while the link is being resolved.
+        others = {"stream": target, "events": [{"type": "T", "data": b""}] * 1100}
+        for pending in [self.client.begin("append", {"writes": [link, others]}) for _ in range(30)]:
+            pending.wait()
+        for revision in range(30):
+            self.assertEqual(next_event(call).link.stream_revision, revision)
+
     def test_events_that_wait_for_a_member_keep_their_order_and_retry_count(self):
         member = Subscription(self.grpc, self.stream).put(resolve_links=True).join()
         self.native("group_put", group=f"kurrent/{self.stream}::g", lease_ms=3_600_000)
