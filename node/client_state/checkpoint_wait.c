@@ -224,6 +224,7 @@ static void on_looked(struct node_post *post)
 {
 	struct consumer *consumer = CONTAINER_OF(post, struct consumer, post);
 	const struct look *look = &consumer->look;
+	struct node *node = consumer->waits->node;
 	struct wait *wait;
 
 	if (look->status != 0)
@@ -240,6 +241,8 @@ static void on_looked(struct node_post *post)
 		look_again(consumer);
 	else if (look->found.stored && look->is_at_head)
 		await_head(consumer);
+	else if (look->found.stored)
+		node->hurry_consumer(node->notifier, look->found.position);
 }
 
 static struct consumer *find_consumer(const struct checkpoint_waits *waits, struct span name)

@@ -80,6 +80,8 @@ struct node {
 	struct read_points *read_points; /* reads that wait until this node may answer them */
 	struct read_queue *read_queue;
 	struct notifier *notifier;
+	/* Set with `notifier`. Says that a client waits for a consumer whose checkpoint is at this position. */
+	void (*hurry_consumer)(struct notifier *notifier, uint64_t position);
 	struct idle_log *idle_log;
 	struct catch_up *catch_up;
 	struct backup_service *backup;

@@ -147,12 +147,18 @@ static void pump(struct notifier *notifier)
 
 /* ---- public ---- */
 
+static void hurry_consumer(struct notifier *notifier, uint64_t position)
+{
+	progress_hurry(notifier->progress, position);
+}
+
 struct notifier *notifier_new(struct node *node)
 {
 	struct notifier *notifier = memory_zeroed(1, sizeof *notifier);
 
 	ASSERT(node->store != NULL);
 	notifier->node = node;
+	node->hurry_consumer = hurry_consumer;
 	notifier->seen = store_head(node->store);
 	notifier->target = notifier->seen;
 	hash_table_init(&notifier->numbers);

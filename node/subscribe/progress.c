@@ -169,6 +169,19 @@ void progress_moved(struct progress *progress)
 	uv_timer_start(&progress->timer, tick, TICK_MS, TICK_MS);
 }
 
+/* Looks only at the most recently notified subscriptions. The others get their `checkpoint` within a second anyway. */
+void progress_hurry(struct progress *progress, uint64_t position)
+{
+	struct subscription *subscription = TAILQ_LAST(&progress->row, subscription_list), *before;
+
+	for (uint32_t looked = 0; subscription != NULL && looked < CHECKPOINTS_MAX;
+	     looked++, subscription = before) {
+		before = TAILQ_PREV(subscription, subscription_list, in_row);
+		if (subscription->owes_end && subscription->last_reported == position)
+			subscription_repeat_end(subscription);
+	}
+}
+
 /* ---- beginning and end ---- */
 
 struct progress *progress_new(struct notifier *notifier,

@@ -192,6 +192,7 @@ static void notify_place(struct subscription *subscription, const char *method)
 	mp_write_u64(message, subscription->position);
 	session_notify(subscription->subscriber->session, method, buffer_span(message));
 	subscription->last_reported = subscription->position;
+	subscription->owes_end = false;
 	progress_reported(subscription);
 }
 
@@ -200,31 +201,35 @@ static void notify_liveness(struct subscription *subscription, bool is_live)
 	notify_place(subscription, is_live ? "caught_up" : "fell_behind");
 }
 
-/* The records lie in the message behind room for the header; `last` is the last one's position. */
+/*
+ * Sends the records that follow the room for the header in `message`. `last` is the position of the last record, and no
+ * other record up to `reached` is for this subscription.
+ */
 static void notify_events(struct subscription *subscription, struct buffer *message, uint32_t count,
-			  uint64_t last)
+			  uint64_t last, uint64_t reached)
 {
 	struct notifier *notifier = subscription->notifier;
 	struct span records =
 		span_of(message->data + EVENTS_HEADER_BYTES, message->size - EVENTS_HEADER_BYTES);
 	struct buffer erased;
 
-	ASSERT(count > 0 && last > subscription->position);
+	ASSERT(count > 0 && last > subscription->position && reached >= last);
 	buffer_init(&erased);
 	uint32_t marks = subscription->marks
 				 ? store_find_erased(notifier->node->store, records, &erased)
 				 : 0;
 
 	put_events_header(message->data, subscription->number, count, marks > 0);
-	mp_write_u64(message, last);
+	mp_write_u64(message, reached);
 	if (marks > 0) {
 		mp_write_array(message, marks);
 		buffer_append_span(message, buffer_span(&erased));
 		buffer_close(&erased);
 	}
 	session_notify(subscription->subscriber->session, "events", buffer_span(message));
-	subscription->position = last;
+	subscription->position = reached;
 	subscription->last_reported = last;
+	subscription->owes_end = reached > last;
 	progress_reported(subscription);
 	if (subscription->windowed) {
 		ASSERT(subscription->allowed >= count);
@@ -245,6 +250,7 @@ static void notify_life(struct subscription *subscription, struct span record)
 	session_notify(subscription->subscriber->session, "life", buffer_span(&notice));
 	subscription->position = record_position(record.data);
 	subscription->last_reported = subscription->position;
+	subscription->owes_end = false;
 	progress_reported(subscription);
 	buffer_close(&notice);
 }
@@ -271,6 +277,13 @@ bool subscription_checkpoint(struct subscription *subscription)
 	return true;
 }
 
+void subscription_repeat_end(struct subscription *subscription)
+{
+	ASSERT(subscription->state == SUBSCRIPTION_LIVE && subscription->owes_end);
+	if (!is_over_share(subscription))
+		notify_place(subscription, "checkpoint");
+}
+
 /* ---- what the feed has for one ---- */
 
 static uint32_t events_limit(const struct subscription *subscription)
@@ -283,10 +296,11 @@ static uint32_t events_limit(const struct subscription *subscription)
 /* Sends one notification from the place `at` on. Returns the next place with an entry that is wanted. */
 static uint32_t send_batch(struct subscription *subscription, uint32_t at)
 {
-	struct feed *feed = &subscription->notifier->feed;
+	const struct feed *feed = &subscription->notifier->feed;
 	struct buffer *message = &subscription->notifier->message;
 	uint32_t count = 0, limit = events_limit(subscription);
 	const uint8_t *last = NULL;
+	bool is_continued = false;
 	const struct feed_entry *first = entry_at(subscription, at);
 
 	if (has_expiry(subscription, first)) {
@@ -309,13 +323,17 @@ static uint32_t send_batch(struct subscription *subscription, uint32_t at)
 			break;
 		last = feed->records.data + entry->offset;
 		buffer_append(message, last, entry->size);
-		feed->ends_inside_append = entry->is_continued;
+		is_continued = entry->is_continued;
 		count++;
 		at = next_wanted(subscription, place_after(subscription, at));
 	}
 	if (subscription->live_stream != NULL)
 		subscription->version = record_version(last);
-	notify_events(subscription, message, count, record_position(last));
+	/* A writer may wait for this consumer to reach the end of its append. A `checkpoint` would cost the consumer a second batch. */
+	bool passes_rest = is_continued && at == 0 && subscription->live_stream == NULL;
+
+	notify_events(subscription, message, count, record_position(last),
+		      passes_rest ? feed->last : record_position(last));
 	return at;
 }
 
@@ -351,13 +369,8 @@ void subscription_feed(struct subscription *subscription)
 	ASSERT(subscription->state == SUBSCRIPTION_LIVE);
 	if (subscription->position < notifier->seen)
 		subscription->position = notifier->seen;
-	notifier->feed.ends_inside_append = false;
 	enum subscription_state next = send_feed(subscription);
 	if (next == SUBSCRIPTION_LIVE) {
-		/* The writer may be waiting for this consumer to reach the end of its append. */
-		if (notifier->feed.ends_inside_append && subscription->live_stream == NULL &&
-		    subscription->position > subscription->last_reported)
-			notify_place(subscription, "checkpoint");
 		notify_checkpoint_if_due(subscription);
 		return;
 	}
@@ -433,7 +446,7 @@ static void send_pieces(struct subscription *subscription, struct history_page *
 
 	if (page->piece_count == 1 && !page->pieces[0].is_notice) {
 		notify_events(subscription, &page->page.records, page->page.count,
-			      page->pieces[0].last);
+			      page->pieces[0].last, page->pieces[0].last);
 		return;
 	}
 	for (uint32_t i = 0; i < page->piece_count; i++) {
@@ -447,7 +460,7 @@ static void send_pieces(struct subscription *subscription, struct history_page *
 		}
 		message_begin(message);
 		buffer_append_span(message, records);
-		notify_events(subscription, message, piece->count, piece->last);
+		notify_events(subscription, message, piece->count, piece->last, piece->last);
 	}
 }
 

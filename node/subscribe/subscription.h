@@ -70,6 +70,7 @@ struct subscription {
 	bool is_deferred; /* it has left LIVE because the node was busy; see subscribe.h */
 	bool seems_live;  /* it is deferred, and its client has not got `fell_behind` */
 	bool needs_room;  /* its next event is large */
+	bool owes_end;    /* its last `events` passed the rest of an append; see progress_hurry() */
 };
 static_assert(sizeof(struct subscription) <= 200, "ten thousand of them are cheap");
 
@@ -107,7 +108,6 @@ struct feed {
 	struct subscribers *touched;
 	uint64_t last; /* everything that is wanted up to this position is in the feed */
 	bool busy;
-	bool ends_inside_append; /* the last event sent to the subscription at hand is_continued */
 };
 
 struct feed_page;
@@ -187,6 +187,11 @@ void progress_enter(struct subscription *subscription); /* LIVE */
 void progress_leave(struct subscription *subscription);
 void progress_reported(struct subscription *subscription); /* LIVE: just now */
 void progress_moved(struct progress *progress);            /* `seen` has changed */
+/*
+ * Sends a `checkpoint` now to the subscriptions whose last event is at this position and is followed by the rest of its append.
+ * Clients that expose only the positions of events, such as libannal and server-sent events, learn the append's end in no other way.
+ */
+void progress_hurry(struct progress *progress, uint64_t position);
 
 /* ---- subscription.c ---- */
 
@@ -221,6 +226,8 @@ void subscription_credit(struct subscription *subscription, uint64_t count);
 void subscription_feed(struct subscription *subscription);
 /* LIVE: tells its client by a `checkpoint` how far the log has gone. False: its session does not keep up. */
 bool subscription_checkpoint(struct subscription *subscription);
+/* LIVE: repeats the position of its last `events` in a `checkpoint`. Clients that have used that position ignore it. */
+void subscription_repeat_end(struct subscription *subscription);
 /* Sends a live subscription `fell_behind` or `caught_up` if `cut_off` has changed. */
 void subscription_cut_off(struct subscription *subscription, bool cut_off);
 /* Tells its client that it is over, and why; then it ends. */

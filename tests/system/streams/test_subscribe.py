@@ -42,28 +42,51 @@ class SubscribeTest(SharedCase):
                 self.assertEqual(self.ids(events), self.sent_ids(sent))
                 self.assertEqual(events[-1][POSITION], answer["position"])
 
-    def test_the_end_of_an_append_is_reported_with_its_matching_events(self):
-        client, other = self.connect(), self.new_stream("Other")
+    def follow_beside_an_idle_subscription(self):
+        """Returns a client, its subscription of the stream, and a function that counts the periodic checkpoints."""
+        client = self.connect(self.cluster.leader())
         matching, idle = (client.subscribe(query=[{"streams": [one]}], after="end") for one in (self.stream, "Idle-1"))
         matching.until_caught_up()
         _, start = idle.until_caught_up()
 
-        def append(*streams):
-            writes = [{"stream": one, "events": [event()]} for one in streams]
-            return client.call("append", {"writes": writes})["position"]
+        def periods_until(end):
+            position, count = start, 0
+            while position < end:
+                position, count = idle.next()[1][-1], count + 1
+            return count
 
-        # The periodic checkpoints alone would not follow each of these appends.
-        ends = [*(append(self.stream, other) for _ in range(20)), append(other, self.stream)]
-        told = []
-        while not told or told[-1][1] < ends[-1]:
+        return client, matching, periods_until
+
+    def append_with_another_stream(self, client):
+        writes = [{"stream": one, "events": [event()]} for one in (self.stream, "Other-1")]
+        return client.call("append", {"writes": writes})["position"]
+
+    def test_the_end_of_an_append_is_reported_with_its_matching_events(self):
+        client, matching, periods_until = self.follow_beside_an_idle_subscription()
+        ends = [self.append_with_another_stream(client) for _ in range(40)]
+        batches, checkpoints = [], []
+        while not checkpoints or checkpoints[-1] < ends[-1]:  # for clients that expose only the events' positions
             method, params = matching.next()
-            told.append((method, params[-1]))
-        expected = [one for end in ends[:-1] for one in (("events", end - 1), ("checkpoint", end))]
-        self.assertEqual(told[:-1], expected)
-        checkpoints = 0
-        while start < ends[-1]:
-            checkpoints, start = checkpoints + 1, idle.next()[1][-1]
-        self.assertLess(checkpoints, len(ends))
+            if method == "events":
+                batches.append((params[1][-1][POSITION], params[2]))
+            else:
+                checkpoints.append(params[1])
+        self.assertEqual([last + 1 for last, _ in batches], ends)
+        self.assertTrue(all(reached > last for last, reached in batches), batches)
+        self.assertLessEqual(len(checkpoints), 2 * periods_until(ends[-1]) + 1)
+
+    def test_a_wait_for_a_consumer_at_the_last_matching_event_gets_it_a_checkpoint(self):
+        client, matching, periods_until = self.follow_beside_an_idle_subscription()
+        waiter, consumer = self.connect(self.cluster.leader()), {"consumer": self.stream}
+        for _ in range(40):
+            end = self.append_with_another_stream(client)
+            client.call("checkpoint_put", {**consumer, "position": matching.events(1)[0][POSITION]})
+            wait = waiter.begin("checkpoint_wait", {**consumer, "position": end, "timeout_ms": 60_000})
+            method, params = matching.next()
+            self.assertEqual(method, "checkpoint")
+            client.call("checkpoint_put", {**consumer, "position": params[1]})
+            self.assertGreaterEqual(wait.wait()["position"], end)
+        self.assertLess(periods_until(end), 36, "the periodic checkpoints alone would take a period for each append")
 
     def test_falling_behind_after_an_undelete(self):
         client, stream = self.connect(self.cluster.leader()), {"stream": self.stream, "timeout_ms": 60_000}

@@ -36,6 +36,7 @@ class Process(SingleConsumer):
         super().__init__(store, name, query, on_error, start)
         self.batch = check_batch(batch)
         self._results: dict[int, tuple[Event, Handled | Exception]] = {}  # by position, until they are stored
+        self._batch_end = 0, 0  # the positions of the current batch's last event, and of the batch itself
 
     async def _prepare(self) -> None:
         """On older nodes, a claim creates the checkpoint at position 0, so the end of the log must be stored first."""
@@ -59,6 +60,7 @@ class Process(SingleConsumer):
 
     async def _take(self, batch: Batch) -> None:
         size = self.batch
+        self._batch_end = batch[-1].position if batch else 0, batch.position
         try:
             for index, event in enumerate(batch):
                 attempt = 0
@@ -132,6 +134,8 @@ class Process(SingleConsumer):
 
     async def _append(self, outputs: Sequence[Handled]) -> None:
         writes, position = writes_of(outputs), outputs[-1].cause.position
+        if position == self._batch_end[0]:  # saves a second write for the records after the last event
+            position = self._batch_end[1]
         timeout = AppendTimeout(self.io.machine.address.timeout, writes)
 
         def is_expected(error: Exception) -> bool:

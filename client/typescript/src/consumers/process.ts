@@ -63,6 +63,8 @@ export class Process extends Consumer {
   private readonly batch: number;
   /** By position, until they are stored. */
   private readonly results = new Map<number, Result>();
+  /** The positions of the current batch's last event, and of the batch itself. */
+  private batchEnd = { event: 0, batch: 0 };
 
   constructor(
     client: Client,
@@ -116,6 +118,7 @@ export class Process extends Consumer {
   protected async take({ events, position }: Batch): Promise<void> {
     let size = this.batch;
     this.results.clear();
+    this.batchEnd = { event: events.at(-1)?.position ?? 0, batch: position };
     for (const [index, event] of events.entries()) {
       while (event.position > this.done) {
         await this.checkIn();
@@ -187,7 +190,9 @@ export class Process extends Consumer {
 
   private async append(outputs: readonly Finished[]): Promise<void> {
     const encoded = join(outputs);
-    const { position } = (outputs.at(-1) as Finished).cause;
+    const { cause } = outputs.at(-1) as Finished;
+    // This saves a second write for the records after the last event.
+    const position = cause.position === this.batchEnd.event ? this.batchEnd.batch : cause.position;
     const expected = (error: unknown) =>
       outputs.length > 1 // they are tried again in smaller appends
         ? error instanceof Refused
