@@ -132,11 +132,11 @@
 #define LIMIT_MEMBERS              9u
 
 /* The leader's queue of writes (docs/internals/decisions/0015-admission.md). */
-#define LIMIT_WRITE_WINDOW_MS    50u   /* what the writes in the log may cost together */
-#define LIMIT_TRANSFER_WINDOW_MS 4000u /* ... and how much more before a planned change of leader */
-#define LIMIT_WRITE_NS_MIN       2000  /* about what the event loop spends on any request */
-#define LIMIT_LIGHT_WRITE_BYTES  (4 * KIB) /* larger writes may fill only half of the peers' links */
-#define LIMIT_WRITES_HELD        32u /* of a connection, behind a deletion; they enter the log together */
+#define LIMIT_WRITE_WINDOW_MS   50u  /* what the writes in the log may cost together */
+#define LIMIT_TRANSFER_DRAIN_MS 4000 /* how long a planned change of leader waits for the queue */
+#define LIMIT_WRITE_NS_MIN      2000 /* about what the event loop spends on any request */
+#define LIMIT_LIGHT_WRITE_BYTES (4 * KIB) /* larger writes may fill only half of the peers' links */
+#define LIMIT_WRITES_HELD       32u /* of a connection, behind a deletion; they enter the log together */
 #define LIMIT_WRITES_KEPT                                                                          \
 	65536u /* that outlast their deadline, or exceed LIMIT_REQUESTS_IN_FLIGHT */
 #define LIMIT_RETRY_WAIT_MS      2000 /* for which a write without IDs holds up its connection */

@@ -77,6 +77,7 @@ struct node_inside {
 	struct auto_join *auto_join;
 	struct signals *signals; /* NULL until signals are handled */
 	bool restarts;
+	bool is_asked_to_stop; /* a leader keeps SERVING until its waiting writes have started */
 	bool owes_leader_line; /* to a fixture for KurrentDB */
 	uv_loop_t loop;
 	uv_async_t posted;
@@ -570,14 +571,10 @@ static void on_replica_stopped(void *arg)
 	uv_timer_start(&inside->step, on_step, 0, STEP_MS);
 }
 
-void node_stop(struct node *node)
+static void on_intake_drained(void *arg)
 {
-	if (node->stopping)
-		return;
-	log_info("node", "stopping", "");
-	if (!node->inside->restarts)
-		service_tell("STOPPING=1");
-	intake_flush(router_intake(node->router));
+	struct node *node = arg;
+
 	audit_writer_flush(node->inside->audit);
 	node->stopping = true;
 	move_to(node, NODE_DRAINING);
@@ -586,6 +583,17 @@ void node_stop(struct node *node)
 	groups_role_changed(node->groups);
 	backup_service_stop(node->backup);
 	replica_stop(node->replica, NODE_GRACE_MS, on_replica_stopped, node);
+}
+
+void node_stop(struct node *node)
+{
+	if (node->inside->is_asked_to_stop)
+		return;
+	node->inside->is_asked_to_stop = true;
+	log_info("node", "stopping", "");
+	if (!node->inside->restarts)
+		service_tell("STOPPING=1");
+	intake_drain(router_intake(node->router), LIMIT_TRANSFER_DRAIN_MS, on_intake_drained, node);
 }
 
 void node_handle_signals(struct node *node, const struct signal_source *source,

@@ -23,7 +23,10 @@ bool node_run(struct node *node);
 /* Makes the node respond to signals (node/signals.h). Borrows `source` and `origin`. */
 void node_handle_signals(struct node *node, const struct signal_source *source,
 			 const struct reload_origin *origin);
-/* Finishes what is in flight, hands leadership over and flushes, in NODE_GRACE_MS at most. Loop thread. */
+/*
+ * Lets a leader's waiting writes start, for up to LIMIT_TRANSFER_DRAIN_MS. Then finishes what is in flight, transfers leadership and
+ * flushes, within NODE_GRACE_MS. Loop thread.
+ */
 #define NODE_GRACE_MS 5000
 void node_stop(struct node *node);
 

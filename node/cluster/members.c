@@ -448,17 +448,37 @@ static void on_transferred(void *arg, int status, const struct error *error)
 	change_done(arg, status, error, transfer_here);
 }
 
-static void transfer_here(struct request *request)
+static bool get_transferee(struct request *request, uint64_t *id)
 {
-	uint64_t id = 0;
+	*id = 0;
+	return request_arg_u64(request, "id", 1, INT64_MAX, id);
+}
 
-	if (!request_arg_u64(request, "id", 1, INT64_MAX, &id)) {
+static void on_drained(void *arg)
+{
+	struct request *request = arg;
+	uint64_t id;
+
+	if (request->answered || !get_transferee(request, &id)) {
 		request_release(request);
 		return;
 	}
 	request->maybe_proposed = true;
-	intake_flush(router_intake(request->node->router));
 	replica_transfer(request->node->replica, id, on_transferred, request);
+}
+
+static void transfer_here(struct request *request)
+{
+	int64_t longest_ms = request_left_ms(request) / 2; /* the rest is for the transfer itself */
+	uint64_t id;
+
+	if (!get_transferee(request, &id)) {
+		request_release(request);
+		return;
+	}
+	intake_drain(router_intake(request->node->router),
+		     longest_ms < LIMIT_TRANSFER_DRAIN_MS ? longest_ms : LIMIT_TRANSFER_DRAIN_MS,
+		     on_drained, request);
 }
 
 void method_cluster_add(struct request *request)

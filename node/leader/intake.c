@@ -21,11 +21,21 @@ struct waiter {
 	struct write_turn turn; /* first; holds a reference to its request, if it has one */
 	struct intake *intake;
 	void (*here)(struct request *request);
+	uint64_t number;     /* in the order of arrival */
 	int64_t given_up_ms; /* when the client stops retrying */
 	bool may_stay;       /* beyond its deadline; it counts toward LIMIT_WRITES_KEPT */
 	bool is_read_ahead, has_place;
 	struct hash_table_link place; /* by fingerprint() */
 	TAILQ_ENTRY(waiter) in_served;
+};
+
+/* A call of intake_drain(). */
+struct drain {
+	uint64_t last, left; /* the number of the last waiter that it awaits, and how many remain */
+	int64_t until_ms;
+	void (*done)(void *arg);
+	void *arg;
+	LIST_ENTRY(drain) in_drains;
 };
 
 struct intake {
@@ -35,8 +45,9 @@ struct intake {
 	struct intake_stats stats;
 	struct hash_table places;
 	TAILQ_HEAD(, waiter) served; /* those that are only places */
-	uint32_t staying;            /* waiters with may_stay */
-	int64_t charged_ns;          /* in this tick */
+	LIST_HEAD(, drain) drains;
+	uint32_t staying;   /* waiters with may_stay */
+	int64_t charged_ns; /* in this tick */
 	uint64_t waiting_bytes, followers_pace, ticked_ms;
 	uint64_t term; /* for which the requests wait */
 	uv_timer_t timer;
@@ -125,12 +136,21 @@ static struct request *detach(struct waiter *waiter)
 	return request;
 }
 
+static void count_departure(const struct waiter *waiter)
+{
+	struct drain *drain;
+
+	waiter->intake->stats.waiting--;
+	LIST_FOREACH (drain, &waiter->intake->drains, in_drains)
+		drain->left -= waiter->number <= drain->last;
+}
+
 static void leave_queue(struct waiter *waiter)
 {
 	if (waiter->turn.share == NULL)
 		return;
 	write_turns_remove(&waiter->turn);
-	waiter->intake->stats.waiting--;
+	count_departure(waiter);
 }
 
 static void drop_place(struct waiter *waiter)
@@ -321,7 +341,7 @@ static void serve(struct intake *intake, struct waiter *waiter)
 	}
 	share->served_ms = now_ms;
 	write_turns_take(&waiter->turn);
-	intake->stats.waiting--;
+	count_departure(waiter);
 	if (leaves_place) {
 		detach(waiter);
 		TAILQ_INSERT_TAIL(&intake->served, waiter, in_served);
@@ -365,11 +385,54 @@ static void serve_up_to(struct intake *intake, uint64_t ns)
 		serve(intake, (struct waiter *)turn);
 }
 
+/* ---- planned changes of leader ---- */
+
+static bool is_overloaded(const struct intake *intake)
+{
+	return clock_monotonic_ms() < intake->turns.overloaded_until_ms;
+}
+
+/* A callback can begin another drain, so the search starts again each time. */
+static void end_drains(struct intake *intake)
+{
+	for (struct drain *drain = LIST_FIRST(&intake->drains); drain != NULL;) {
+		if (drain->left > 0 && clock_monotonic_ms() < drain->until_ms &&
+		    !is_overloaded(intake)) {
+			drain = LIST_NEXT(drain, in_drains);
+			continue;
+		}
+		LIST_REMOVE(drain, in_drains);
+		drain->done(drain->arg);
+		memory_free(drain);
+		drain = LIST_FIRST(&intake->drains);
+	}
+}
+
+void intake_drain(struct intake *intake, int64_t longest_ms, void (*done)(void *arg), void *arg)
+{
+	check_leadership(intake);
+	if (intake->stats.waiting == 0 || longest_ms <= 0 || is_overloaded(intake)) {
+		done(arg);
+		return;
+	}
+	struct drain *drain = memory_alloc(sizeof *drain);
+
+	*drain = (struct drain){.last = intake->stats.delayed,
+				.left = intake->stats.waiting,
+				.until_ms = clock_monotonic_ms() + longest_ms,
+				.done = done,
+				.arg = arg};
+	LIST_INSERT_HEAD(&intake->drains, drain, in_drains);
+}
+
+/* ---- ticks ---- */
+
 static void on_tick(uv_timer_t *timer)
 {
 	struct intake *intake = timer->data;
 
 	check_leadership(intake);
+	end_drains(intake);
 	forget_served(intake, intake->stats.waiting == 0 ? INT64_MAX : clock_monotonic_ms());
 	if (intake->stats.waiting == 0) {
 		uv_timer_stop(timer);
@@ -381,18 +444,6 @@ static void on_tick(uv_timer_t *timer)
 	intake->ticked_ms = intake->budget.now_ms;
 	/* One tick fills only a part of the window, so that one entry is replicated while another is applied. */
 	serve_up_to(intake, write_budget_window_ns(&intake->budget) / 4 + elapsed_ns);
-}
-
-void intake_flush(struct intake *intake)
-{
-	check_leadership(intake);
-	/* If calls are failing anyway, the other clients should not have to wait for their backlog. */
-	if (intake->stats.waiting == 0 || intake->turns.now_ms < intake->turns.overloaded_until_ms)
-		return;
-	update_budget(intake);
-	intake->budget.extra_ms = LIMIT_TRANSFER_WINDOW_MS;
-	serve_up_to(intake, write_budget_window_ns(&intake->budget));
-	intake->budget.extra_ms = 0;
 }
 
 /* ---- entering ---- */
@@ -427,7 +478,7 @@ static void begin_wait(struct intake *intake, struct request *request,
 	waiter->turn.overdue_ms = begun_ms + call_ms - call_ms / 8;
 	write_turns_add(&intake->turns, &waiter->turn);
 	intake->stats.waiting++;
-	intake->stats.delayed++;
+	waiter->number = ++intake->stats.delayed;
 	intake->term = replica_term(intake->node->replica);
 	if (uv_is_active((uv_handle_t *)&intake->timer))
 		return;
@@ -501,6 +552,7 @@ struct intake *intake_new(struct node *node)
 
 void intake_free(struct intake *intake)
 {
+	end_drains(intake);
 	write_turns_close(&intake->turns);
 	forget_served(intake, INT64_MAX);
 	hash_table_close(&intake->places);

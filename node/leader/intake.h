@@ -48,8 +48,12 @@ void intake_set_followers_pace(struct intake *intake, uint64_t pace);
 /* Takes the reference to a request on the leader, and passes it to here(), now or later. */
 void intake_enter(struct intake *intake, struct request *request,
 		  void (*here)(struct request *request));
-/* Starts up to LIMIT_TRANSFER_WINDOW_MS of waiting writes at once, because the leadership is about to end. Not under overload. */
-void intake_flush(struct intake *intake);
+/*
+ * Calls done(arg) once the writes that are waiting now have had their turns, so that a planned change of leader does not reject
+ * them. Later writes take turns as usual meanwhile. Gives up after `longest_ms`, and if calls are failing anyway. Calls done()
+ * at once if nothing waits.
+ */
+void intake_drain(struct intake *intake, int64_t longest_ms, void (*done)(void *arg), void *arg);
 /* Charges a proposed item to the request's connection and account. */
 void intake_charge(struct intake *intake, struct intake_ticket *ticket,
 		   const struct request *request, struct span item);

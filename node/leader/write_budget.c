@@ -39,12 +39,12 @@ void write_budget_update(struct write_budget *budget, uint64_t now_ms,
 
 uint64_t write_budget_window_ns(const struct write_budget *budget)
 {
-	return (LIMIT_WRITE_WINDOW_MS + 2 * budget->load.commit_ms + budget->extra_ms) * 1000000;
+	return (LIMIT_WRITE_WINDOW_MS + 2 * budget->load.commit_ms) * 1000000;
 }
 
 static bool keeps_pace(const struct write_budget *budget, size_t bytes)
 {
-	return budget->debt_ns <= 0 || budget->extra_ms > 0 ||
+	return budget->debt_ns <= 0 ||
 	       budget->reserve_ns + (double)cost_of(budget, bytes, 0) <=
 		       budget->speed * 1e6 * LIMIT_WRITE_WINDOW_MS * LIMIT_PACE_RESERVE_WINDOWS;
 }

@@ -39,7 +39,6 @@ struct write_charge {
 struct write_budget {
 	struct apply_load load;
 	bool may_be_cold, is_closed; /* the owner sets them */
-	uint64_t extra_ms;           /* the owner may widen the window, which also lifts the pace */
 	uint64_t now_ms;
 	uint64_t bytes, large_bytes, condition_ns; /* in flight */
 	uint64_t lookup_ns;            /* the least that their records are assumed to take */

@@ -239,15 +239,42 @@ static void a_waiting_append_is_not_proposed_in_a_later_term(void **state)
 	assert_int_equal(light->results[STORED], 1);
 }
 
+static void note_time(void *arg)
+{
+	*(int64_t *)arg = now_ms;
+}
+
 static void a_planned_transfer_starts_the_waiting_writes_first(void **state)
 {
+	int64_t drained_ms = 0;
+
 	(void)state;
 	send_appends(heavy, 800, 5000);
-	intake_flush(router_intake(whole.node.router));
-	assert_int_equal(whole.proposal_count, 800);
+	intake_drain(router_intake(whole.node.router), 4000, note_time, &drained_ms);
 	send_appends(heavy, 4000, 60000);
-	intake_flush(router_intake(whole.node.router));
-	assert_in_range(whole.proposal_count, 2000, 2600);
+	while (drained_ms == 0)
+		pass(1);
+	assert_in_range(whole.proposal_count, 800, 830);
+}
+
+static void a_planned_transfer_delays_no_light_client_and_gives_up_in_time(void **state)
+{
+	int64_t drained_ms = 0;
+
+	(void)state;
+	send_appends(heavy, 4000, 60000);
+	pass(500);
+	int64_t begun_ms = now_ms;
+
+	intake_drain(router_intake(whole.node.router), 4000, note_time, &drained_ms);
+	for (int i = 0; i < 42; i++) {
+		send_appends(light, 1, 5000);
+		pass(100);
+	}
+	pass(250);
+	assert_int_equal(light->results[STORED], 42);
+	assert_true(light->slowest_ms < 250);
+	assert_in_range(drained_ms - begun_ms, 3990, 4010);
 }
 
 static void a_checkpoint_does_not_overtake_the_appends_of_its_connection(void **state)
@@ -415,6 +442,7 @@ int main(void)
 		TEST(a_long_burst_is_stored_too_if_its_client_sets_no_timeout),
 		TEST(a_closed_connection_with_own_timeouts_gets_one_second_of_turns),
 		TEST(a_planned_transfer_starts_the_waiting_writes_first),
+		TEST(a_planned_transfer_delays_no_light_client_and_gives_up_in_time),
 		TEST(an_older_backlog_ends_with_its_connection),
 		TEST(a_client_that_closes_its_sending_half_gets_every_result),
 		TEST(a_waiting_append_is_not_proposed_in_a_later_term),
