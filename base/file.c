@@ -90,6 +90,44 @@ uint64_t file_system_id(const char *path)
 	return is_known ? checksum64_seeded(boot_id, sizeof boot_id, found.st_dev) >> 11 : 0;
 }
 
+int file_exists(const char *path, struct error *error)
+{
+	if (access(path, F_OK) == 0)
+		return 1;
+	return errno == ENOENT || errno == ENOTDIR
+		       ? 0
+		       : error_set_errno(error, errno, "cannot check whether %s exists", path);
+}
+
+int file_read_text(const char *path, char *text, size_t size, struct error *error)
+{
+	FILE *file = fopen(path, "re");
+
+	text[0] = '\0';
+	if (file == NULL)
+		return error_set_errno(error, errno, "cannot open %s", path);
+	size_t used = fread(text, 1, size - 1, file);
+	int status = ferror(file) ? error_set_errno(error, errno, "cannot read %s", path) : 0;
+
+	fclose(file);
+	text[status == 0 ? used : 0] = '\0';
+	return status;
+}
+
+int file_close_written(int file, const char *path, int status, struct error *error)
+{
+	if (close(file) != 0 && status == 0)
+		return error_set_errno(error, errno, "cannot write %s", path);
+	return status;
+}
+
+bool file_close_duplicate(int file)
+{
+	int duplicate = fcntl(file, F_DUPFD_CLOEXEC, 0);
+
+	return duplicate >= 0 && close(duplicate) == 0;
+}
+
 int file_write_and_close(int file, const char *path, struct span bytes, struct error *error)
 {
 	int status = 0;
@@ -100,8 +138,7 @@ int file_write_and_close(int file, const char *path, struct span bytes, struct e
 					 path);
 	else if (fsync(file) != 0)
 		status = error_set_errno(error, errno, "cannot sync %s", path);
-	close(file);
-	return status;
+	return file_close_written(file, path, status, error);
 }
 
 int file_replace(const char *path, struct span bytes, struct error *error)

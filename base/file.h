@@ -27,6 +27,17 @@ int file_sync_name(const char *path, int file, struct error *error);
 int file_make_directory(const char *path, unsigned mode, struct error *error);
 /* Returns a number that identifies the path's file system among all machines until the next boot, or 0 if it is unknown. */
 uint64_t file_system_id(const char *path);
+/* Returns 1 if the path exists, 0 if it does not, or an error if the system cannot tell. */
+int file_exists(const char *path, struct error *error);
+/* Reads at most size - 1 bytes of a file, and terminates them. Returns 0, or an error such as -ENOENT, and `text` is then empty. */
+int file_read_text(const char *path, char *text, size_t size, struct error *error);
+/* Closes a file that was written. Some file systems report a failed write only then. Returns `status` unless that is 0. */
+int file_close_written(int file, const char *path, int status, struct error *error);
+/*
+ * Like file_close_written, but leaves the descriptor open, for a file that is still needed to publish or remove it. Closing a duplicate
+ * makes the file system report the same errors. Returns false with errno set.
+ */
+bool file_close_duplicate(int file);
 /* Writes and syncs an open file, and closes it in any case. */
 int file_write_and_close(int file, const char *path, struct span bytes, struct error *error);
 /*

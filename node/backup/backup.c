@@ -15,6 +15,7 @@
 #include "node/access/access.h"
 #include "node/access/audit.h"
 #include "node/core/page_pool.h"
+#include "node/leader/read_point.h"
 #include "node/net/session.h"
 #include "node/request/methods.h"
 #include <errno.h>
@@ -360,7 +361,7 @@ void method_backup(struct request *request)
 	struct backup_job *job = &request->node->backup->jobs[0];
 	char path[PATH_MAX];
 
-	if (!take_path(request, path)) {
+	if (read_points_refuse_outside(request) || !take_path(request, path)) {
 		request_release(request);
 		return;
 	}
@@ -588,7 +589,7 @@ static struct backup_job *find_job(struct request *request, const struct wanted 
 	       !(job->request != NULL && job->fetched && job->request->session == request->session))
 		job++;
 	if (job == end)
-		return find_idle_job(request, wanted);
+		return read_points_refuse_outside(request) ? NULL : find_idle_job(request, wanted);
 	uint64_t next = backup_pipe_offset(&job->pipe);
 	bool is_another =
 		wanted->confirms || (wanted->offset == 0 && next == 0 &&

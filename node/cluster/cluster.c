@@ -6,6 +6,7 @@
 #include "base/version.h"
 #include "node/access/access.h"
 #include "node/backup/backup.h"
+#include "node/cluster/join_check.h"
 #include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/leader/route.h"
@@ -379,10 +380,11 @@ static void answer_status_with(struct request *request, const struct member_resu
 {
 	struct node *node = request->node;
 	const struct replica_status *status = node_replica_status(node);
+	const struct rejection *rejection = join_check_rejection(node);
 	struct buffer result;
 
 	buffer_init(&result);
-	mp_write_map(&result, 9);
+	mp_write_map(&result, 9u + (rejection != NULL));
 	mp_put_string(&result, "cluster", node->settings.cluster_name);
 	write_cluster_id(&result, node);
 	/* A level that is only proposed does not apply to requests yet, and may never be committed. */
@@ -395,6 +397,12 @@ static void answer_status_with(struct request *request, const struct member_resu
 	mp_put_u64(&result, "head", store_head(node->store));
 	mp_put_u64(&result, "commit_index", status->commit_index);
 	mp_put_u64(&result, "applied_index", status->applied_index);
+	if (rejection != NULL) {
+		mp_write_string(&result, "rejected");
+		mp_write_map(&result, 2);
+		mp_put_u64(&result, "id", rejection->id);
+		mp_put_string(&result, "client_address", rejection->address);
+	}
 	answer(request, &result);
 }
 

@@ -1,13 +1,19 @@
 #include "node/cluster/join_check.h"
 
+#include "base/clock.h"
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
+#include "base/text.h"
+#include "node/cluster/auto_join.h"
+#include "node/cluster/member_monitor.h"
 #include "node/core/core.h"
 #include "node/request/request.h"
 
 #include <errno.h>
 #include <inttypes.h>
+
+#define REJECTION_SHOWN_MS 10000
 
 /* A worker reads the leader's hash, because the record may not be in memory. */
 struct comparison {
@@ -20,8 +26,38 @@ struct comparison {
 	struct error error;
 };
 
+/* A node that replaces a member adds itself, so no operator sees the response. */
+static void note_rejection(struct request *request)
+{
+	struct rejection *rejection = member_monitor_rejection(request->node->member_monitor);
+	struct span address = {0};
+	uint64_t id = 0;
+
+	if (!request_arg_u64(request, "id", 1, UINT64_MAX, &id) || !auto_join_is_random_id(id) ||
+	    !request_arg_str(request, "client_address", &address))
+		return;
+	rejection->id = id;
+	rejection->time_ms = clock_monotonic_ms();
+	text_copy_printable(address, rejection->address, sizeof rejection->address);
+}
+
+const struct rejection *join_check_rejection(struct node *node)
+{
+	const struct rejection *rejection = member_monitor_rejection(node->member_monitor);
+	const struct replica_status *status = node_replica_status(node);
+
+	if (rejection->id == 0 || clock_monotonic_ms() - rejection->time_ms >= REJECTION_SHOWN_MS)
+		return NULL;
+	/* A member at that address is a later replacement that has succeeded. */
+	for (uint32_t i = 0; i < status->member_count; i++)
+		if (strcmp(status->members[i].client_address, rejection->address) == 0)
+			return NULL;
+	return rejection;
+}
+
 static void reject(struct request *request, uint64_t position, const char *problem)
 {
+	note_rejection(request);
 	request_answer_invalid(
 		request, "id",
 		"cannot add the node: it has another history than this cluster. Its log ends at "

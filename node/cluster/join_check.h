@@ -3,14 +3,17 @@
  * Raft entries that its store has applied. A clone of the cluster has the same cluster ID, so only the records tell them apart.
  *
  * The new node's log must be a prefix of the leader's: its head and its applied index are not beyond the leader's, and the running
- * hashes at its head are equal. Two differences escape this check, and are left to divergence.h: the leader has collected the record
- * at that position, or the clone has applied more Raft entries without writing a record. Loop thread.
+ * hashes at its head are equal. Two differences escape this check. If the leader has collected the record at that position, the
+ * catch-up finds the difference (node/catch_up/uncompared.h). If the clone has applied more Raft entries without writing a record,
+ * divergence.h does. Loop thread.
  */
 #ifndef NODE_CLUSTER_JOIN_CHECK_H
 #define NODE_CLUSTER_JOIN_CHECK_H
 
 #include "base/span.h"
 
+struct node;
+struct rejection;
 struct request;
 
 /*
@@ -19,5 +22,8 @@ struct request;
  */
 void join_check_history(struct request *request, struct span pong,
 			void (*passed)(struct request *request));
+
+/* Returns the replacement that this leader has rejected within the last seconds, or NULL. A replacement keeps asking. */
+const struct rejection *join_check_rejection(struct node *node);
 
 #endif

@@ -56,6 +56,7 @@ struct member_poll {
 
 struct member_monitor {
 	struct node *node;
+	struct rejection rejection;
 	void (*on_round)(struct node *node);
 	uv_timer_t timer;
 	struct monitored members[LIMIT_MEMBERS];
@@ -546,4 +547,9 @@ void member_monitor_free(struct member_monitor *monitor)
 		disconnect(&monitor->members[slot]);
 	dispute_log_close(&monitor->disputes);
 	node_free_with_timer(monitor, &monitor->timer);
+}
+
+struct rejection *member_monitor_rejection(struct member_monitor *monitor)
+{
+	return &monitor->rejection;
 }

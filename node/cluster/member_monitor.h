@@ -90,4 +90,13 @@ void member_monitor_poll_address(struct member_monitor *monitor,
 				 const struct member_poll_kind *kind, struct request *request,
 				 const char *client_address);
 
+/* The latest replacement that join_check.h has rejected. */
+struct rejection {
+	uint64_t id; /* 0: there was none */
+	int64_t time_ms;
+	char address[ADDRESS_TEXT_BYTES];
+};
+
+struct rejection *member_monitor_rejection(struct member_monitor *monitor);
+
 #endif

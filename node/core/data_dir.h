@@ -8,6 +8,7 @@
  *   DIR/members   the members' client addresses, for --print-connection (node/cluster/member_file.h)
  *   DIR/joining   exists while the node replaces a member (node/cluster/auto_join.h)
  *   DIR/diverged  exists if the node's log differs from the majority's, and says how; no node starts on it
+ *   DIR/uncompared   exists during a catch-up that must check local records at its end (node/catch_up/uncompared.h)
  *   DIR/corrupt   exists if a node has found corruption in the store; a node starts on it, but is not ready
  *   DIR/unfinished   what is being done to it while no node runs: no node starts on it meanwhile, nor
  *                    after that was cut off

@@ -36,6 +36,7 @@ struct read_points {
 	size_t count, capacity;
 	struct queue arriving; /* these wait for the next question */
 	struct queue asking;   /* these wait for the question that is out */
+	struct queue early;    /* these wait for this node to join, and then for their position */
 	struct question *question;
 	bool asked_elsewhere;
 	int64_t asked_ms, checked_ms;
@@ -187,10 +188,12 @@ static void waiter_set_position(struct read_points *read_points, struct waiter *
 
 static void answer_not_reached(struct read_points *read_points, struct waiter *waiter)
 {
-	char message[160] = NODE_REMOVED_MESSAGE;
+	char message[240] = NODE_REMOVED_MESSAGE;
 	bool removed = node_replica_status(read_points->node)->removed;
 
-	if (!removed)
+	if (!removed && waiter->awaits_join)
+		snprintf(message, sizeof message, NODE_FORMING_MESSAGE);
+	else if (!removed)
 		snprintf(message, sizeof message,
 			 "this node has applied positions up to %llu and did not reach position "
 			 "%llu in time",
@@ -228,8 +231,11 @@ void read_points_give_up(struct read_points *read_points, struct waiter *waiter)
 {
 	bool asked = waiter->request != NULL && !waiter->request->answered;
 
-	if (waiter->position > 0) {
-		heap_remove(read_points, waiter);
+	if (waiter->awaits_join || waiter->position > 0) {
+		if (waiter->awaits_join)
+			TAILQ_REMOVE(&read_points->early, waiter, entry);
+		else
+			heap_remove(read_points, waiter);
 		if (asked)
 			answer_not_reached(read_points, waiter);
 		return;
@@ -440,9 +446,31 @@ static void ask(struct read_points *read_points)
 	}
 }
 
+/* Ends the wait for the join, if this node has joined or has been removed. */
+static void release_early(struct read_points *read_points)
+{
+	const struct replica_status *status = node_replica_status(read_points->node);
+	const bool is_removed = status->removed;
+	struct waiter *waiter;
+
+	if (status->joining && !is_removed)
+		return;
+	while ((waiter = queue_take(&read_points->early)) != NULL) {
+		waiter->awaits_join = false;
+		if (!is_removed) {
+			waiter_set_position(read_points, waiter, waiter->position);
+			continue;
+		}
+		if (waiter->request != NULL)
+			answer_not_reached(read_points, waiter);
+		waiter->done(waiter, false);
+	}
+}
+
 void read_points_role_changed(struct read_points *read_points)
 {
 	read_points_check(read_points);
+	release_early(read_points);
 	check_question(read_points, clock_monotonic_ms());
 	refuse_if_removed(read_points);
 	retry_if_due(read_points);
@@ -458,6 +486,7 @@ struct read_points *read_points_new(struct node *node)
 	read_points->node = node;
 	TAILQ_INIT(&read_points->arriving);
 	TAILQ_INIT(&read_points->asking);
+	TAILQ_INIT(&read_points->early);
 	return read_points;
 }
 
@@ -491,6 +520,7 @@ void read_points_free(struct read_points *read_points)
 		refuse(waiter);
 	}
 	while ((waiter = queue_take(&read_points->asking)) != NULL ||
+	       (waiter = queue_take(&read_points->early)) != NULL ||
 	       (waiter = queue_take(&read_points->arriving)) != NULL)
 		refuse(waiter);
 	if (read_points->leader != NULL)
@@ -507,6 +537,13 @@ bool read_points_add(struct read_points *read_points, struct waiter *waiter,
 	read_points_check(read_points);
 	waiter->accounts_only = consistency.kind == CONSISTENCY_ACCOUNTS;
 	consistency.position = position_needed(read_points, waiter, consistency.position);
+	waiter->awaits_join = consistency.kind == CONSISTENCY_AT_LEAST &&
+			      node_replica_status(read_points->node)->joining;
+	if (waiter->awaits_join) {
+		waiter->position = consistency.position;
+		TAILQ_INSERT_TAIL(&read_points->early, waiter, entry);
+		return false;
+	}
 	if (consistency.kind == CONSISTENCY_LOCAL ||
 	    (!barrier && store_head(read_points->node->store) >= consistency.position))
 		return true;

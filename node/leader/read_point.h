@@ -8,6 +8,8 @@
  *                       └────────────────┬────┘
  *                                     deadline ──► answered with an error
  *
+ * On a node that is joining, an at_least read first waits for the join: until then, the store may have another history.
+ *
  * Barrier: the leader asks its replica; any other node asks the leader ("$read_barrier"). One question is out at a time. It
  * serves the reads that had come before it was sent; later ones wait for the next question. A question that fails (no
  * leader, connection lost, leader changed) is asked again until the time of these reads is over.
@@ -26,6 +28,7 @@ struct read_points;
 enum consistency_kind {
 	CONSISTENCY_LOCAL,
 	CONSISTENCY_AT_LEAST,
+	CONSISTENCY_POSITION, /* like AT_LEAST without the wait for a join; must not show data */
 	CONSISTENCY_LINEARIZABLE,
 	CONSISTENCY_ACCOUNTS, /* linearizable for users and tokens only; events may lag */
 };
@@ -47,8 +50,8 @@ struct waiter {
 	/* private */
 	uint64_t position;         /* 0: waits for a barrier */
 	size_t place;              /* in the heap */
-	TAILQ_ENTRY(waiter) entry; /* among those that wait for a barrier */
-	bool asking, accounts_only;
+	TAILQ_ENTRY(waiter) entry; /* among those that wait for a barrier, or for the join */
+	bool awaits_join, asking, accounts_only;
 };
 
 /* Returns whether the waiter knows its position, and only waits for this node to reach it. */

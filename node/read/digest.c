@@ -126,7 +126,7 @@ void method_digest(struct request *request)
 
 	/* The hash at a given position never changes, so only that position has to be waited for. */
 	if (position > 0)
-		consistency = (struct consistency){CONSISTENCY_AT_LEAST, position};
+		consistency = (struct consistency){CONSISTENCY_POSITION, position};
 	digest->request = request;
 	digest->position = position;
 	digest->work.run = run_digest;

@@ -245,6 +245,13 @@ void store_ingest_target(struct store *store, uint64_t position);
  */
 void store_ingest_horizon(struct store *store, uint64_t horizon);
 /*
+ * Finds the first record from `first` to `last` that no member can have collected yet, because it is neither hidden nor a superseded
+ * checkpoint. *position is 0 if there is none. The records must have been flushed. Blocks on I/O, and keeps commands from being applied.
+ */
+int store_find_in_effect(struct store *store, uint64_t first, uint64_t last, uint64_t *position,
+			 struct error *error);
+
+/*
  * End ingesting: compare position, time and hash with the manifest, take over its raft index, and
  * flush. -EINVAL: the head is at another position than the manifest, or the manifest is older than
  * the horizon. Ingest the rest, or use a later manifest. -EBADMSG: these are not the records of the

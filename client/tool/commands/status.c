@@ -40,6 +40,8 @@ struct row {
 	char stalled[32];  /* why it makes no progress, or "" */
 	char problem[400]; /* why this command cannot ask it, or "" */
 	struct missing_connections missing;
+	uint64_t rejected_id; /* of a replacement that this leader rejects, or 0 */
+	char rejected_address[ANNAL_ADDRESS_BYTES];
 };
 
 /* Lists members by id, those that do not vote with their role: "1 2 3 4=standby". */
@@ -119,6 +121,18 @@ static void confirm_stall(struct annal_client *client, struct row *row)
 	json_decref(status);
 }
 
+static void ask_rejected(struct annal_client *client, struct row *row)
+{
+	json_t *status = tool_ask(client, "cluster_status");
+	const json_t *rejected = json_object_get(status, "rejected");
+	const char *address = json_string_value(json_object_get(rejected, "client_address"));
+
+	row->rejected_id = (uint64_t)json_integer_value(json_object_get(rejected, "id"));
+	if (address != NULL)
+		snprintf(row->rejected_address, sizeof row->rejected_address, "%s", address);
+	json_decref(status);
+}
+
 /* Takes from a node's answer what it knows best: its own state, and which members it counts. */
 static void take_own_view(struct row *row, const struct annal_cluster_status *status)
 {
@@ -165,6 +179,8 @@ static void *ask_node(void *arg)
 			confirm_stall(client, row);
 		if (annal_cluster_status(client, status) == ANNAL_OK)
 			take_own_view(row, status);
+		if (strcmp(row->role, "leader") == 0)
+			ask_rejected(client, row);
 		ask_figures(client, row);
 		missing_connections_ask(client, &row->missing);
 	} else if (client != NULL) {
@@ -191,7 +207,7 @@ static bool ask_nodes(struct row *rows, size_t count)
 	for (size_t i = 0; i < count; i++) {
 		pthread_join(rows[i].asking, NULL);
 		all_well = all_well && rows[i].answered && rows[i].stalled[0] == '\0' &&
-			   strcmp(rows[i].state, "disk-full") != 0 &&
+			   rows[i].rejected_id == 0 && strcmp(rows[i].state, "disk-full") != 0 &&
 			   strcmp(rows[i].state, "corrupt") != 0;
 	}
 	return all_well;
@@ -268,6 +284,11 @@ static void print_problems(const struct row *rows, size_t count)
 			printf("cannot ask node %" PRIu64
 			       " from here at its advertised address: %s\n",
 			       row->id, row->problem);
+		if (row->rejected_id != 0)
+			printf("node %" PRIu64 " at %s was rejected as a replacement, because it "
+			       "has another history than this cluster; empty its data directory, "
+			       "or restore a copy of a current member\n",
+			       row->rejected_id, row->rejected_address);
 		if (row->clock_dispute_ms > 0)
 			printf("warning: node %" PRIu64 " reports a clock dispute of %" PRId64
 			       " ms; new timers and age limits wait until the voters' clocks "
@@ -412,6 +433,18 @@ static bool members_differ(const struct row *rows, size_t count)
 	return false;
 }
 
+static json_t *rejected_as_json(const struct row *rows, size_t count)
+{
+	json_t *array = json_array();
+
+	for (const struct row *row = rows; row < rows + count; row++)
+		if (row->rejected_id != 0)
+			json_array_append_new(array, json_pack("{s:I, s:s}", "id",
+							       (json_int_t)row->rejected_id,
+							       "address", row->rejected_address));
+	return array;
+}
+
 static json_t *differing_as_json(const struct row *rows, size_t count)
 {
 	const struct row *reference = find_reference(rows, count);
@@ -492,17 +525,17 @@ static void print_status(const struct tool *tool, struct annal_client *client,
 	(void)annal_cluster_identity(client, &identity);
 	tool_copy_text(id, sizeof id, identity.id);
 	if (tool_format(tool) != TOOL_FORMAT_TABLE) {
-		tool_print_object(tool, json_pack("{s:s, s:s, s:I, s:I, s:I, s:o, s:o, s:o, s:O}",
-						  "cluster", cluster, "cluster_id", id, "level",
-						  (json_int_t)identity.level, "term",
-						  (json_int_t)status->term, "leader_id",
-						  (json_int_t)status->leader_id, "nodes",
-						  rows_as_json(rows, status->nodes_count),
-						  "members_differ",
-						  differing_as_json(rows, status->nodes_count),
-						  "missing_connections",
-						  list_missing(rows, status->nodes_count, false),
-						  "other_clusters", others));
+		tool_print_object(
+			tool,
+			json_pack("{s:s, s:s, s:I, s:I, s:I, s:o, s:o, s:o, s:O, s:o}", "cluster",
+				  cluster, "cluster_id", id, "level", (json_int_t)identity.level,
+				  "term", (json_int_t)status->term, "leader_id",
+				  (json_int_t)status->leader_id, "nodes",
+				  rows_as_json(rows, status->nodes_count), "members_differ",
+				  differing_as_json(rows, status->nodes_count),
+				  "missing_connections",
+				  list_missing(rows, status->nodes_count, false), "other_clusters",
+				  others, "rejected", rejected_as_json(rows, status->nodes_count)));
 		return;
 	}
 	printf("cluster %s, level %" PRIu64 ", term %" PRIu64 ", ", cluster, identity.level,
@@ -614,7 +647,8 @@ const struct tool_command tool_status = {
 	.details = "Exits with code 1 if a node does not respond, is stalled, has a full disk "
 		   "or a corrupt database, or cannot "
 		   "connect to another node's peer address, if there is no leader, if the nodes "
-		   "disagree about the membership, or if the URL leads to several clusters.\n\n"
+		   "disagree about the membership, if the leader rejects a replacement, or if the "
+		   "URL leads to several clusters.\n\n"
 		   "Example:\n"
 		   "  annal status --url annal://127.0.0.1:7001",
 	.timeout_ms = 2000,
