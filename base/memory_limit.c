@@ -9,9 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-/* LMDB writes out its changed pages at 512 MiB, which is a sixth of this. */
-#define UNWEIGHTED_BYTES (3 * GIB)
-#define NAME_BYTES       512u
+#define NAME_BYTES 512u
 
 uint64_t memory_found_bytes = MEMORY_FULL_BYTES;
 
@@ -125,12 +123,18 @@ static uint64_t share(uint64_t memory_bytes, uint64_t full, uint64_t from_bytes,
 
 struct memory_budgets memory_budgets_for(uint64_t memory_bytes)
 {
-	struct memory_budgets budgets = {.name_bytes =
-						 memory_bytes < UNWEIGHTED_BYTES ? NAME_BYTES : 0,
-					 .is_small = memory_bytes < MEMORY_FULL_BYTES};
+	struct memory_budgets budgets = {.is_small = memory_bytes < MEMORY_FULL_BYTES};
 
 #define X(name, ...) budgets.name = share(memory_bytes, __VA_ARGS__);
 	MEMORY_BUDGETS(X)
 #undef X
+	if (memory_bytes < MEMORY_FULL_TAIL_BYTES) {
+		budgets.name_bytes = NAME_BYTES;
+		return budgets;
+	}
+	/* The tail and the log absorb bursts, so they keep their size wherever the largest flush fits. */
+	budgets.tail_bytes = LIMIT_TAIL_BYTES;
+	budgets.log_retained_bytes = LIMIT_LOG_RETAINED_BYTES;
+	budgets.log_trailing_bytes = LIMIT_LOG_TRAILING_BYTES;
 	return budgets;
 }

@@ -11,8 +11,10 @@
 
 #include <stdbool.h>
 
-#define MEMORY_FULL_BYTES   (6 * GIB)
-#define MEMORY_TESTED_BYTES (512 * MIB)
+#define MEMORY_FULL_BYTES (6 * GIB)
+/* A flush holds up to 512 MiB of changed pages. This is 1 GiB, less what a machine's kernel takes. */
+#define MEMORY_FULL_TAIL_BYTES (900 * MIB)
+#define MEMORY_TESTED_BYTES    (512 * MIB)
 
 /* X(name, with full memory, the memory below which it shrinks, its least value) */
 #define MEMORY_BUDGETS(X)                                                                          \
@@ -24,7 +26,7 @@
 	X(read_bytes, LIMIT_NODE_READ_BYTES, MEMORY_FULL_BYTES, LIMIT_SESSION_READ_BYTES)          \
 	X(subscription_pages, LIMIT_SUBSCRIPTION_PAGES, MEMORY_FULL_BYTES, 4)                      \
 	X(stream_cache_bytes, LIMIT_STREAM_CACHE_BYTES, MEMORY_FULL_BYTES, 4 * MIB)                \
-	/* These are the defaults of settings. */                                                  \
+	/* These are the defaults of settings. They shrink only below MEMORY_FULL_TAIL_BYTES. */   \
 	X(tail_bytes, LIMIT_TAIL_BYTES, MEMORY_FULL_BYTES, 8 * MIB)                                \
 	X(log_retained_bytes, LIMIT_LOG_RETAINED_BYTES, MEMORY_FULL_BYTES, 16 * MIB)               \
 	X(log_trailing_bytes, LIMIT_LOG_TRAILING_BYTES, MEMORY_FULL_BYTES, 4 * MIB)

@@ -23,7 +23,7 @@ import idle_subscribers
 clusters = import_module("cluster")
 AIM_PERCENT = 78  # 400 of 512 MiB
 LONG = {"timeout_ms": 600_000}
-LEGEND = "peak_mib includes sockets_mib. wait_ms is the longest append of a light writer; the aim is 2,000.\n"
+LEGEND = "peak_mib includes sockets_mib. wait_ms is the longest append of a light writer; the aim is 2,000."
 
 
 def private_bytes(pid: int) -> int:
@@ -188,13 +188,10 @@ WORKLOADS: dict[str, Callable[[Bench], None]] = {
 }
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--memory-mib", type=int, default=512)
-    parser.add_argument("--tags", type=int, default=3_200_000, help="in the store before the import")
-    options, has_failed = parser.parse_args(), False
-    bench = Bench(options.memory_mib, options.tags)
-    print(f"{LEGEND}\n{'workload':20} peak_mib sockets_mib wait_ms failed seconds", flush=True)
+def exceeds_aim(memory_mib: int, tags: int) -> bool:
+    """Prints the table for one size of node."""
+    bench, has_failed = Bench(memory_mib, tags), False
+    print(f"\n{f'with {memory_mib} MiB':20} peak_mib sockets_mib wait_ms failed seconds", flush=True)
     try:
         for name, workload in WORKLOADS.items():
             row, begun = dict.fromkeys(["peak_mib", "sockets_mib", "wait_ms", "failed"], 0), time.monotonic()
@@ -202,10 +199,20 @@ def main() -> int:
                 workload(bench)
             row["seconds"] = int(time.monotonic() - begun)
             print(f"{name:20}", *(f"{value:{len(key)}}" for key, value in row.items()), flush=True)
-            has_failed |= row["failed"] > 0 or row["peak_mib"] * 100 > options.memory_mib * AIM_PERCENT
+            has_failed |= row["failed"] > 0 or row["peak_mib"] * 100 > memory_mib * AIM_PERCENT
     finally:
         bench.cluster.close()
-    return int(has_failed)
+    return has_failed
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--memory-mib", type=int, nargs="+", default=[512, 1024])
+    parser.add_argument("--tags", type=int, default=3_200_000, help="in the store before the import")
+    options = parser.parse_args()
+    print(LEGEND)
+    failures = [exceeds_aim(memory_mib, options.tags) for memory_mib in options.memory_mib]
+    return int(any(failures))
 
 
 if __name__ == "__main__":

@@ -98,6 +98,13 @@ static void budgets_shrink_only_below_full_memory_and_hold_the_largest_message(v
 #undef X
 	assert_false(full.is_small || full.name_bytes > 0);
 	assert_int_equal(memory_budgets_for(2 * GIB).output_bytes, LIMIT_NODE_OUTPUT_BYTES);
+	for (uint64_t gib = 1; gib <= 6; gib++) {
+		const struct memory_budgets some = memory_budgets_for(gib * GIB);
+
+		assert_true(some.tail_bytes == full.tail_bytes && some.name_bytes == 0);
+		assert_int_equal(some.log_retained_bytes, full.log_retained_bytes);
+	}
+	assert_int_equal(memory_budgets_for(MEMORY_TESTED_BYTES).tail_bytes, 8 * MIB);
 	assert_true(least.input_bytes - LIMIT_TREE_BYTES > LIMIT_MESSAGE_BYTES);
 	assert_true(least.read_bytes / 4 * 3 > LIMIT_READ_BYTES);
 	assert_true(least.output_bytes - least.output_reserve_bytes > least.unsent_bytes);
