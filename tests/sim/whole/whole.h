@@ -156,6 +156,8 @@ void whole_cold_wrap(const struct kv_operations *memory, struct kv_operations *o
 	X(COLD_LOOKUP, "lookups that waited for the disk")                                         \
 	X(WARMED, "of them by a warming thread")                                                   \
 	X(WRITE_HELD, "times that a write had to wait for its turn")                               \
+	X(SMALL_NODE_FULL, "of them because a small node's tail was full")                         \
+	X(SMALL_NODES, "runs with the budgets of 512 MiB")                                         \
 	X(SMALL_TAIL, "runs with the smallest tail")                                               \
 	X(SMALL_LOG, "runs with the smallest log")                                                 \
 	X(SMALL_QUEUE, "runs with the smallest output queue")                                      \
@@ -222,6 +224,7 @@ struct whole_node {
 	struct os_process *process;
 	struct node *node; /* NULL: not started, or ended */
 	bool is_cold;      /* whole_cold.c */
+	bool is_checked;   /* a checker is reading its store on its loop */
 	struct kv_memory_disk *tables;
 	uint64_t id;           /* its number, until auto-join draws another */
 	uint64_t head_to_join; /* a new node is not ready before it has this position; 0: it was */
@@ -244,7 +247,7 @@ struct whole_node {
 /* Settings and habits that a seed draws. */
 struct whole_limits {
 	uint64_t election_ms, tail_bytes, log_bytes, trailing_bytes, out_queue_bytes, read_threads;
-	uint64_t segment_bytes, append_bytes;
+	uint64_t segment_bytes, append_bytes, memory_bytes;
 	uint64_t window;                      /* of a subscription */
 	uint64_t pace_ns;                     /* of the slow subscriber, for an event at most */
 	uint64_t think_low_ns, think_high_ns; /* of a client, between two calls */

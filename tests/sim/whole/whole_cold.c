@@ -15,7 +15,8 @@ static bool is_cold(void)
 static int slow_around(struct kv_txn *txn, enum kv_table table, struct span key,
 		       struct kv_around *around, struct error *error)
 {
-	if (is_cold() && table != KV_META) {
+	/* A checker's lookups must not stall the loop, which the node itself never blocks for them. */
+	if (is_cold() && table != KV_META && !whole.nodes[os_current()->number - 1].is_checked) {
 		whole.outcome->seen[WHOLE_SEEN_COLD_LOOKUP]++;
 		whole.outcome->seen[WHOLE_SEEN_WARMED] += os_fiber_is_called("annal-warm");
 		os_sleep(os_between(OS_MS, LOOKUP_NS));
@@ -44,5 +45,6 @@ bool wrap_write_budget_admits(const struct write_budget *budget, size_t bytes)
 	bool admits = real_write_budget_admits(budget, bytes) && (!is_cold() || budget->bytes == 0);
 
 	whole.outcome->seen[WHOLE_SEEN_WRITE_HELD] += !admits;
+	whole.outcome->seen[WHOLE_SEEN_SMALL_NODE_FULL] += budget->is_closed;
 	return admits;
 }

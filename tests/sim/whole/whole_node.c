@@ -90,6 +90,7 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	set(settings, "max-append", "", limits->append_bytes, "");
 	set(settings, "max-event", "", limits->append_bytes / 2, "");
 	set(settings, "out-queue-bytes", "", limits->out_queue_bytes, "");
+	set(settings, "memory-bytes", "", limits->memory_bytes, "");
 	set(settings, "tail-bytes", "", limits->tail_bytes, "");
 	set(settings, "uncompressed-bytes", "", window_of(node), "");
 	set(settings, "log-retained-bytes", "",
@@ -140,6 +141,7 @@ static bool run_once(struct whole_node *node)
 	struct node_settings settings;
 	struct error error = {0};
 
+	node->is_checked = false; /* the process may have been killed during a check */
 	make_settings(node, &settings);
 	enum node_exit code = node_start(&node->node, &settings, &error);
 
@@ -291,6 +293,7 @@ static void look(struct node_post *post)
 	memory_free(looking);
 	if (!whole_node_serves(node))
 		return;
+	node->is_checked = true;
 	store_get_status(node->node->store, &status);
 	check_digest(node, &status);
 	check_time(&status);
@@ -305,6 +308,7 @@ static void look(struct node_post *post)
 	check_replayed(node, node_replica_status(node->node));
 	if (!node->pulling && whole.end_head == 0)
 		groups_check_node(node);
+	node->is_checked = false;
 }
 
 static void *post_look(void *arg)

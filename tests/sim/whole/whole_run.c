@@ -10,6 +10,7 @@
  */
 #include "base/format/feature_level.h"
 #include "base/log.h"
+#include "base/memory_limit.h"
 #include "tests/sim/whole/whole.h"
 
 #include <stdio.h>
@@ -55,6 +56,12 @@ static void draw_limits(struct whole_limits *limits)
 {
 	limits->election_ms = WHOLE_PICK(300, 500, 1000);
 	limits->tail_bytes = WHOLE_PICK(1, 2, 64) << 20;
+	/* The budgets belong to the process, so all nodes of a run have the same size. */
+	limits->memory_bytes =
+		whole.options.seed % 4 == 1 ? MEMORY_TESTED_BYTES : MEMORY_FULL_BYTES;
+	memory_budgets = memory_budgets_for(limits->memory_bytes);
+	/* The workload has few names, so each must weigh more to fill a small node's tail. */
+	memory_budgets.name_bytes *= 256;
 	limits->log_bytes = WHOLE_PICK(64, 64, 1024, 48 * 1024) * 1024;
 	limits->append_bytes = UINT64_C(64) * 1024;
 	limits->trailing_bytes = 256 * 1024;
@@ -94,6 +101,8 @@ static void draw_limits(struct whole_limits *limits)
 
 static void note_limits(const struct whole_limits *limits)
 {
+	if (memory_budgets.is_small)
+		whole_saw(WHOLE_SEEN_SMALL_NODES);
 	if (limits->tail_bytes == 1 << 20)
 		whole_saw(WHOLE_SEEN_SMALL_TAIL);
 	if (limits->log_bytes < 1 << 20)
