@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 
 import client_tables
+import go_tables
 from api import Api
 from api_description import DESCRIPTION_PATH, SourceError, description_file
 
@@ -90,7 +91,7 @@ def pages(programs: Path) -> dict[Path, str]:
             sys.exit(f"{page} lacks the line {MARK.strip()}")
         updated[page] = f"{introduction}{MARK}\n{text}"
     updated[ROOT / DESCRIPTION_PATH] = description_file(api.description)
-    return updated | client_tables.sources(api, ROOT)
+    return updated | client_tables.sources(api, ROOT) | go_tables.sources(api, ROOT)
 
 
 def main() -> None:

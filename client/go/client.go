@@ -1,0 +1,122 @@
+package annal
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"time"
+)
+
+// A Client is a handle for a cluster. It is safe for concurrent use, and a program needs only one.
+type Client struct {
+	pool   *pool
+	logger *slog.Logger
+	turns  turns
+}
+
+// An Option configures a [Client]. All other settings are part of the URL.
+type Option func(*Client)
+
+// WithLogger sets the logger for problems that no call returns, such as an outage that a subscription waits out, or a
+// handler's failure. The default is [slog.Default].
+func WithLogger(logger *slog.Logger) Option { return func(c *Client) { c.logger = logger } }
+
+// Open returns a client for a connection URL, such as
+//
+//	annal://127.0.0.1:7001
+//	annals://TOKEN@db1:7001,db2:7001,db3:7001?ca=sha256:FINGERPRINT
+//
+// An empty URL stands for the environment variable ANNAL_URL, or else for ports 7001 to 7003 on 127.0.0.1.
+//
+// Open only checks the URL. The client connects when it is first used, so a service can start before its cluster.
+// Call [Client.Ping] to check the connection and the credentials.
+func Open(url string, options ...Option) (*Client, error) {
+	var err error
+	if url == "" {
+		if url, err = urlFromEnvironment(); err != nil {
+			return nil, err
+		}
+	}
+	cfg, err := parseURL(url)
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{pool: newPool(cfg)}
+	for _, option := range options {
+		option(c)
+	}
+	if cfg.exposesSecret(cfg.addresses...) {
+		c.log().Warn("annal: credentials are sent without encryption; start the URL with annals://")
+	}
+	return c, nil
+}
+
+// Close closes all connections. Calls, subscriptions and consumers that are in progress fail with [ErrClosed]. To
+// stop a consumer cleanly, cancel its context and wait for it to return before you close the client.
+func (c *Client) Close() { c.pool.close() }
+
+// Ping checks that a node responds and accepts the client's credentials.
+func (c *Client) Ping(ctx context.Context) error { return c.Call(ctx, MethodPing, nil, nil) }
+
+// Params holds the parameters of a [Client.Call]. A value can be nil, a boolean, number, string, [ID], [Query] or
+// [time.Time], or a slice or map of those.
+type Params = map[string]any
+
+// Call sends any method of the protocol reference, except for subscribe.
+//
+// The result is stored in the value that result points to, unless result is nil. A struct is filled in as by
+// [json.Unmarshal], with []byte for the protocol's bytes. A map[string]any gets int64 for integers.
+//
+// Call fails over like other methods, and gives an ID to every write that takes one, such as a deletion or an erasure.
+// It does not repeat any other write whose outcome is unknown, but returns an error that matches [ErrOutcomeUnknown].
+func (c *Client) Call(ctx context.Context, method string, params Params, result any) error {
+	if method == MethodSubscribe || method == MethodUnsubscribe {
+		return invalid("Call cannot receive notifications; use Subscribe or SubscribeStream")
+	}
+	request := call{method: method, params: Params{}}
+	maps.Copy(request.params, params)
+	if methods[method]&byID != 0 && method != MethodAppend {
+		request.idempotent = true
+		if params["id"] == nil || params["id"] == (ID{}) {
+			request.params["id"] = NewID()
+		}
+	}
+	r, err := c.do(ctx, request)
+	if err != nil || result == nil {
+		return err
+	}
+	if fields, ok := result.(*map[string]any); ok {
+		*fields = r.fields
+		return nil
+	}
+	text, err := json.Marshal(r.fields)
+	if err == nil {
+		err = json.Unmarshal(text, result)
+	}
+	if err != nil {
+		failure := invalid("%s has succeeded, but its result does not fit into %T: %w", method, result, err)
+		failure.OutcomeUnknown = methods[method]&writes != 0 // any other error promises that nothing was stored
+		return failure
+	}
+	return nil
+}
+
+func (c *Client) log() *slog.Logger {
+	if c.logger != nil {
+		return c.logger
+	}
+	return slog.Default()
+}
+
+// sleep waits, and returns false as soon as the context ends or the client is closed.
+func (c *Client) sleep(ctx context.Context, duration time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-c.pool.ctx.Done():
+		return false
+	case <-time.After(duration):
+		return true
+	}
+}

@@ -1,0 +1,337 @@
+package annal_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"annal"
+	"annal/annaltest"
+)
+
+func TestInvalidURLsAreRejectedWithoutShowingSecrets(t *testing.T) {
+	for _, url := range []string{
+		"http://SECRET@db:1", "annal://", "annal://db", "annal://db:0", "annal://db:65536", "annals://SECRET",
+		"annal://SECRET@db:1", "annals://u:SE/CRET?SECRET@db:1", "annals://u:SECRET%@db:1", "annal://db:1?SECRET",
+		"annal://db:1?timeout_ms=0", "annal://db:1?read_from=token=SECRET", "annal://db:1?follow=no", "annal://db:1?ca=x",
+		"annals://db:1?ca=sha256:SECRET", "annals://db:1?ca=/missing/SECRET", "annals://SECRET@db:1?token_file=f",
+		"annal://db:1?token_file=f", "annal://127.0.0.1.example.com:1?token_file=f", "annals://db:1?token_file=eyJSECRET",
+	} {
+		if _, err := annal.Open(url); !errors.Is(err, annal.ErrInvalidArgument) || strings.Contains(err.Error(), "SECRET") {
+			t.Errorf("%s gives %v", url, err)
+		}
+	}
+	for _, url := range []string{"annal://t@[::1]:1,localhost:2/", `"annals://u:p%40@db:1?session=off&client=a"`} {
+		connect(t, url)
+	}
+}
+
+func TestAMisspelledVariableDoesNotSelectTheLocalCluster(t *testing.T) {
+	t.Setenv("ANNAL_URL", "")
+	t.Setenv("ANNAL_URI", "annal://db:1")
+	_, err := annal.Open("")
+	wantError(t, err, annal.ErrInvalidArgument)
+}
+
+func TestReadsAndSubscriptionsCrossPages(t *testing.T) {
+	client := connect(t, "")
+	const count = 20_000 // more than two windows of a subscription
+	for range 4 {
+		must(client.Append(ctx, slices.Repeat(one("Long-1", "A"), count/4)))
+	}
+	backward := must(annal.Collect(client.ReadStream(ctx, "Long-1", annal.Backward(), annal.After(10), annal.To(2510))))
+	wantEqual(t, fmt.Sprint(len(backward), backward[0].Version, backward[2499].Version), "2500 2510 11")
+	wantEqual(t, len(must(annal.Collect(client.Read(ctx, category("Long"), annal.Limit(1001))))), 1001)
+	var version uint64
+	for batch, err := range client.Subscribe(ctx, category("Long")) {
+		for _, event := range must(batch, err).Events {
+			version++
+			wantEqual(t, event.Version, version)
+		}
+		if batch.Live {
+			break
+		}
+	}
+	wantEqual(t, version, count)
+}
+
+func TestASubscriptionFromTheEndSkipsHistoryAndReportsItsCluster(t *testing.T) {
+	client := connect(t, "")
+	must(client.Append(ctx, one("End-1", "Old")))
+	appendNew := sync.OnceFunc(func() { must(client.Append(ctx, one("End-1", "New"))) })
+	for batch, err := range client.SubscribeStream(ctx, "End-1", annal.FromEnd()) {
+		appendNew()
+		if events := must(batch, err).Events; len(events) > 0 {
+			wantEqual(t, events[0].Type, "New")
+			must(annal.Collect(client.ReadStream(ctx, "End-1", annal.InCluster(batch.ClusterID))))
+			break
+		}
+	}
+	for _, err := range client.Subscribe(ctx, annal.All(), annal.InCluster("another")) {
+		wantError(t, err, annal.ErrOtherStore)
+	}
+}
+
+func TestAnEmptyQueryOrListDoesNotMatchEverything(t *testing.T) {
+	client := connect(t, "")
+	for _, query := range []annal.Query{nil, {}, {{Tags: []string{}}}} {
+		_, err := client.Count(ctx, query)
+		wantError(t, err, annal.ErrInvalidArgument)
+	}
+}
+
+func TestAppendingTheSameSliceTwiceStoresItTwice(t *testing.T) {
+	client, events := connect(t, ""), one("Twice-1", "A")
+	must(client.Append(ctx, events))
+	wantEqual(t, must(client.Append(ctx, events)).Versions["Twice-1"], 2)
+}
+
+func TestUnconfirmedEventsAreStoredOnce(t *testing.T) {
+	p := newProxy(t)
+	client := connect(t, p.url())
+	canceled, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p.setFilter(func(data []byte) []byte {
+		if bytes.Contains(data, []byte("first_position")) && canceled.Err() == nil {
+			cancel()
+			return nil
+		}
+		return data
+	})
+	_, err := client.Append(canceled, one("Unknown-1", "A"))
+	wantError(t, err, annal.ErrOutcomeUnknown, annal.ErrCanceled, context.Canceled)
+	var failure *annal.Error
+	errors.As(err, &failure)
+	result := must(client.Append(ctx, failure.Unconfirmed))
+	wantEqual(t, fmt.Sprint(result.Duplicate, result.Versions), "true map[Unknown-1:1]")
+
+	_, err = client.Append(canceled, one("Unknown-1", "A"))
+	wantEqual(t, errors.Is(err, annal.ErrOutcomeUnknown), false)
+}
+
+func TestCallDoesNotRepeatAWriteWithoutAnID(t *testing.T) {
+	p := newProxy(t)
+	p.setFilter(func(data []byte) []byte {
+		if bytes.Contains(data, []byte("first_position")) {
+			return nil
+		}
+		return data
+	})
+	client := connect(t, p.url())
+	params := annal.Params{"stream": "Raw-1", "events": []annal.Params{{"type": "A", "data": ""}}}
+	wantError(t, client.Call(ctx, annal.MethodAppend, params, nil), annal.ErrOutcomeUnknown)
+	wantEqual(t, must(client.Count(ctx, category("Raw"))), 1)
+}
+
+func TestTheClientRecoversFromAnOutage(t *testing.T) {
+	p := newProxy(t)
+	p.down.Store(true)
+	client := connect(t, p.url())
+	var handled atomic.Int32
+	count := func(context.Context, annal.Event, *annal.Output) error { handled.Add(1); return nil }
+	background(t, func(ctx context.Context) error {
+		return client.RunGroup(ctx, annal.Group{Name: "outage", Query: category("Outage")}, count)
+	})
+	background(t, func(ctx context.Context) error {
+		return client.RunConsumer(ctx, annal.Consumer{Name: "outage-2", Query: category("Outage")}, count)
+	})
+	for range 30 {
+		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		wantError(t, client.Ping(short), annal.ErrUnavailable, context.DeadlineExceeded)
+		cancel()
+	}
+	p.down.Store(false)
+	must(client.Append(ctx, one("Outage-1", "A")))
+	waitFor(t, "both consumers", func() bool { return handled.Load() >= 2 })
+}
+
+func TestCloseEndsEverythingInProgress(t *testing.T) {
+	client := connect(t, "")
+	must(client.Append(ctx, one("Close-1", "A")))
+	started, ended := make(chan bool, 100), make(chan error)
+	handle := func(context.Context, annal.Event, *annal.Output) error { started <- true; return nil }
+	go func() { ended <- client.RunGroup(ctx, annal.Group{Name: "close", Query: category("Close")}, handle) }()
+	go func() {
+		ended <- client.RunConsumer(ctx, annal.Consumer{Name: "close-2", Query: category("Close")}, handle)
+	}()
+	go func() { ended <- client.WaitCheckpoint(ctx, "nobody", 1) }()
+	go func() {
+		for batch, err := range client.SubscribeStream(ctx, "Close-1") {
+			if err != nil {
+				ended <- err
+			} else if len(batch.Events) > 0 {
+				started <- true
+			}
+		}
+	}()
+	for range 3 {
+		<-started
+	}
+	client.Close()
+	for range 4 {
+		wantError(t, <-ended, annal.ErrClosed)
+	}
+}
+
+func TestContendingDecisionsAllSucceedOnTheCurrentState(t *testing.T) {
+	clients := []*annal.Client{connect(t, ""), connect(t, "")}
+	var all sync.WaitGroup
+	for i := range 40 {
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			decide := func(history []annal.Event) ([]annal.NewEvent, error) {
+				return []annal.NewEvent{{Stream: "Counter-1", Type: "A", Data: len(history) + 1}}, nil
+			}
+			if i%4 < 2 {
+				must(clients[i%2].Update(ctx, "Counter-1", decide))
+			} else {
+				must(clients[i%2].Decide(ctx, category("Counter"), decide))
+			}
+		}()
+	}
+	all.Wait()
+	events := must(annal.Collect(clients[0].ReadStream(ctx, "Counter-1", annal.Linearizable())))
+	wantEqual(t, len(events), 40)
+	for _, event := range events {
+		wantEqual(t, string(event.Data), fmt.Sprint(event.Version))
+	}
+}
+
+func TestADecisionThatOutlastsItsContextIsNotSent(t *testing.T) {
+	client := connect(t, "")
+	ending, cancel := context.WithCancel(ctx)
+	_, err := client.Update(ending, "Late-1", func([]annal.Event) ([]annal.NewEvent, error) {
+		cancel()
+		return one("Late-1", "A"), nil
+	})
+	wantError(t, err, context.Canceled)
+	wantEqual(t, errors.Is(err, annal.ErrOutcomeUnknown), false)
+	wantEqual(t, must(client.Count(ctx, category("Late"))), 0)
+}
+
+type shade int
+
+func (shade) MarshalText() ([]byte, error) { return []byte("R&D <ü>"), nil }
+
+func TestTagOfAgreesWithTheNodesRules(t *testing.T) {
+	client := connect(t, annaltest.NewNode(t).URL+"?timeout_ms=120000")
+	wantEqual(t, client.Call(ctx, annal.MethodTagKeep, annal.Params{"rules": `[{"field": "data.v", "prefix": "v:"}]`}, nil), nil)
+	for _, value := range []any{"a\"b", -7, uint64(1 << 63), true, 2.0, 2.5, shade(1), annal.NewID(), time.Now(), "", nil,
+		[]int{1}, strings.Repeat("x", 254), "\x00"} {
+		result := must(client.Append(ctx, []annal.NewEvent{{Stream: "Tag-1", Type: "A", Data: annal.Params{"v": value}}}))
+		stored := must(annal.Collect(client.Read(ctx, annal.All(), annal.After(result.Position-1))))[0]
+		tag, err := annal.TagOf("v:", value)
+		wantEqual(t, tag, strings.Join(stored.Tags, ""))
+		wantEqual(t, err == nil, tag != "")
+	}
+}
+
+func TestATokenFileIsReadAgainAfterARevocation(t *testing.T) {
+	directory := t.TempDir()
+	key, file := filepath.Join(directory, "key"), filepath.Join(directory, "token")
+	annald := "annald"
+	if bin := os.Getenv("ANNAL_BIN_DIR"); bin != "" {
+		annald = filepath.Join(bin, annald)
+	}
+	must(exec.Command(annald, "--make-cluster-key", key).Output())
+	url := annaltest.NewNode(t, "--cluster-key-file", key).URL + "&timeout_ms=120000"
+	admin := connect(t, url)
+	renew := func(name string) {
+		var made struct{ Token string }
+		wantEqual(t, admin.Call(ctx, annal.MethodTokenMake, annal.Params{"token": name, "grants": []string{"writer:*"}}, &made), nil)
+		wantEqual(t, os.WriteFile(file, []byte(made.Token+"\n"), 0o600), nil)
+	}
+	revoke := func(name string) {
+		wantEqual(t, admin.Call(ctx, annal.MethodTokenRevoke, annal.Params{"token": name}, nil), nil)
+	}
+	renew("first")
+	client := connect(t, "annals://"+url[strings.Index(url, "@")+1:]+"&token_file="+file)
+	must(client.Append(ctx, one("Token-1", "A")))
+	for batch, err := range client.SubscribeStream(ctx, "Token-1") {
+		if batch.Position == 2 && len(batch.Events) > 0 {
+			revoke("second")
+		} else if len(batch.Events) > 0 {
+			renew("second")
+			revoke("first")
+			must(client.Append(ctx, one("Token-1", "B")))
+		} else if err != nil {
+			wantError(t, err, annal.ErrUnauthenticated)
+		}
+	}
+	_, err := client.Append(ctx, one("Token-1", "C"))
+	wantError(t, err, annal.ErrUnauthenticated)
+	wantEqual(t, must(admin.Count(ctx, category("Token"))), 2)
+}
+
+// Each required field of a result loses its name, and then each response gets a byte that MessagePack never uses.
+func TestACorruptResponseGivesAnError(t *testing.T) {
+	must(connect(t, "").Append(ctx, one("Corrupt-1", "A")))
+	nothing := func([]annal.Event) ([]annal.NewEvent, error) { return nil, nil }
+	for _, test := range []struct {
+		marker string // occurs only in the call's response
+		fields []string
+		call   func(*annal.Client) error
+	}{
+		{"versions", []string{"first_position", "position", "versions", "duplicate"}, func(c *annal.Client) error {
+			_, err := c.Append(ctx, one("Corrupt-2", "A"))
+			wantError(t, err, annal.ErrOutcomeUnknown)
+			return err
+		}},
+		{"Corrupt-1", []string{"events", "end"}, func(c *annal.Client) error {
+			_, err := annal.Collect(c.ReadStream(ctx, "Corrupt-1"))
+			return err
+		}},
+		{"Corrupt-1", []string{"version", "state"}, func(c *annal.Client) error {
+			_, err := c.Update(ctx, "Corrupt-1", nothing)
+			return err
+		}},
+		{"Corrupt-1", []string{"head"}, func(c *annal.Client) error {
+			_, err := c.Decide(ctx, category("Corrupt"), nothing)
+			return err
+		}},
+		{"\xa5count", []string{"count"}, func(c *annal.Client) error {
+			_, err := c.Count(ctx, annal.All())
+			return err
+		}},
+		{"Corrupt-1", []string{"Corrupt-1"}, func(c *annal.Client) error {
+			for batch, err := range c.SubscribeStream(ctx, "Corrupt-1") {
+				if err != nil || len(batch.Events) > 0 {
+					return err
+				}
+			}
+			return nil
+		}},
+	} {
+		for _, field := range test.fields {
+			name := append([]byte{0xa0 | byte(len(field))}, field...)
+			for _, replacement := range [][]byte{{0xc1}, {0xc0}, []byte("\xa1?")} {
+				if field == "Corrupt-1" && len(replacement) > 1 {
+					continue // another name is a valid stream
+				}
+				p := newProxy(t)
+				p.setFilter(func(data []byte) []byte {
+					if bytes.Contains(data, []byte(test.marker)) {
+						return bytes.Replace(data, name, replacement, 1)
+					}
+					return data
+				})
+				client := connect(t, p.url())
+				if err := test.call(client); !errors.Is(err, annal.ErrProtocol) {
+					t.Errorf("%q in place of %s gives %v", replacement, field, err)
+				}
+				client.Close()
+			}
+		}
+	}
+}

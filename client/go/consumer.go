@@ -1,0 +1,311 @@
+package annal
+
+// A consumer runs in sessions. A session waits for the claim, subscribes after the checkpoint, and handles events. An
+// output is appended together with the checkpoint, on the condition that the checkpoint has not moved. The claim only
+// prevents wasted work: safety comes from that condition and from the claim's epoch.
+//
+// A session ends, and the next one starts from the stored checkpoint, when the claim is lost, the checkpoint is moved,
+// the store is restored, or a failed event is retried.
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+)
+
+const (
+	claimDuration = 10 * time.Second
+	storeInterval = time.Second // between checkpoints while a consumer catches up
+)
+
+var errRestart = errors.New("the consumer has lost its claim, or its checkpoint was moved")
+
+// A Consumer configures [Client.RunConsumer].
+type Consumer struct {
+	// Name identifies the consumer's checkpoint in the store.
+	Name  string
+	Query Query
+	// FromEnd makes a consumer without a checkpoint skip the events that exist when it first runs.
+	FromEnd bool
+	// Retry repeats a failed event until it succeeds, while later events wait. By default, a failure stops the consumer.
+	// To skip an event, return nil from the handler.
+	Retry bool
+	// OnLifecycle, if set, is called for deletions and erasures, in log order among the events. It can be called again
+	// for the same notification, and its errors count as the handler's.
+	OnLifecycle func(ctx context.Context, change Lifecycle) error
+}
+
+// RunConsumer calls handle for each event that matches the consumer's query, in log order, and stores the progress as a
+// checkpoint. Any number of processes can run the same consumer: one works, and another takes over if it stops or dies.
+//
+// RunConsumer waits out failovers and outages, also if the handler returns an error that matches [ErrUnavailable]. When
+// ctx ends, it stores its progress and returns nil. Otherwise, it returns a [*HandlerError], or a permanent error such
+// as [ErrAccessDenied].
+func (c *Client) RunConsumer(ctx context.Context, consumer Consumer, handle Handler) error {
+	if handle == nil {
+		return invalid("the handler is nil")
+	}
+	r := &consumerRun{Consumer: consumer, client: c, handle: handle,
+		log: c.log().With("consumer", consumer.Name), holder: processName() + ":" + NewID().String()}
+	err := r.run(ctx)
+	if r.epoch != 0 {
+		r.store(context.Background(), farewellWait)
+		if err != nil {
+			r.report(err) // after the last checkpoint, which would discard the report
+		}
+	}
+	if r.mayHold {
+		c.tell(MethodRelease, Params{"consumer": r.Name, "holder": r.holder})
+	}
+	return err
+}
+
+type consumerRun struct {
+	Consumer
+	client *Client
+	handle Handler
+	log    *slog.Logger
+	holder string
+
+	mayHold   bool // the claim may be this run's
+	clusterID string
+	epoch     uint64
+	stored    uint64 // the checkpoint
+	done      uint64 // the handled position, which can be ahead of the checkpoint
+	storeAt   time.Time
+	verifyAt  time.Time
+	failedAt  uint64 // the position of the latest failure
+	failures  int    // at that position
+}
+
+func (r *consumerRun) run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		err := r.session(ctx)
+		var failure *HandlerError
+		switch {
+		case errors.As(err, &failure):
+			if !r.Retry && !errors.Is(err, ErrUnavailable) {
+				return err
+			}
+			if failure.Position != r.failedAt {
+				r.failedAt, r.failures = failure.Position, 0
+			}
+			delay := min(100*time.Millisecond<<min(r.failures, 6), claimDuration/2)
+			r.failures++
+			r.log.Warn("annal: the handler failed; retrying", "position", failure.Position, "attempt", r.failures, "error", failure.Err)
+			r.store(ctx, farewellWait)
+			r.report(err)
+			r.client.sleep(ctx, delay) // the next session delivers the event as it is then, in case it is erased
+		case ctx.Err() != nil:
+		case errors.Is(err, ErrClaimHeld):
+			r.client.sleep(ctx, claimDuration/10)
+		case errors.Is(err, errRestart) || errors.Is(err, ErrOtherStore):
+			r.log.Warn("annal: resuming from the stored checkpoint", "cause", err)
+		case errors.Is(err, ErrUnavailable):
+			r.client.waitOut(ctx, r.log, err)
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+// report tells operators why the consumer is stuck.
+func (r *consumerRun) report(err error) {
+	params := Params{"consumer": r.Name, "holder": r.holder, "reason": reasonOf(err)}
+	if failure := (*HandlerError)(nil); errors.As(err, &failure) && failure.Position > 0 {
+		params["position"] = failure.Position
+	}
+	r.client.tell(MethodClaimFail, params)
+}
+
+// claim acquires or renews the claim, and returns the stored checkpoint and the cluster's ID.
+func (r *consumerRun) claim(ctx context.Context, clusterID string) (Checkpoint, string, error) {
+	params := Params{"consumer": r.Name, "holder": r.holder, "ttl_ms": claimDuration.Milliseconds()}
+	if r.FromEnd {
+		params["at_end"] = true
+	}
+	request := call{method: MethodClaim, params: params, idempotent: true, clusterID: clusterID, timeout: r.client.pool.config.timeout}
+	result, err := r.client.do(ctx, request)
+	if err != nil {
+		return Checkpoint{}, "", err
+	}
+	checkpoint := Checkpoint{result.uint("position"), result.uint("epoch")}
+	return checkpoint, result.clusterID, result.check()
+}
+
+// session returns why it has ended.
+func (r *consumerRun) session(ctx context.Context) error {
+	checkpoint, clusterID, err := r.claim(ctx, "")
+	if err != nil {
+		r.mayHold = (r.mayHold || errors.Is(err, ErrOutcomeUnknown)) && !errors.Is(err, ErrClaimHeld)
+		return err
+	}
+	// Progress that is not stored yet survives, unless somebody has moved the checkpoint.
+	if clusterID != r.clusterID || checkpoint.Position < r.stored || checkpoint.Position > r.done {
+		r.done = checkpoint.Position
+	}
+	r.mayHold, r.clusterID, r.epoch, r.stored = true, clusterID, checkpoint.Epoch, checkpoint.Position
+	r.storeAt, r.verifyAt = time.Now().Add(storeInterval), time.Now().Add(claimDuration/3)
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	renewing := make(chan struct{})
+	go func() {
+		defer close(renewing)
+		cancel(r.renew(ctx, clusterID, checkpoint.Epoch))
+	}()
+	defer func() {
+		cancel(nil)
+		<-renewing
+	}()
+	if err = r.follow(ctx); ctx.Err() != nil && !errors.As(err, new(*HandlerError)) {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// renew keeps the claim while a slow handler runs. It returns when ctx ends, or the claim is lost or may have expired.
+func (r *consumerRun) renew(ctx context.Context, clusterID string, epoch uint64) error {
+	heldUntil := time.Now().Add(claimDuration)
+	for delay := claimDuration / 3; r.client.sleep(ctx, delay); {
+		askedAt := time.Now()
+		checkpoint, _, err := r.claim(ctx, clusterID)
+		switch {
+		case err == nil && checkpoint.Epoch == epoch:
+			heldUntil, delay = askedAt.Add(claimDuration), claimDuration/3
+		case errors.Is(err, ErrUnavailable) && time.Now().Before(heldUntil):
+			delay = claimDuration / 10
+		default:
+			return errRestart // the next session meets any lasting error
+		}
+	}
+	return closed()
+}
+
+func (r *consumerRun) follow(ctx context.Context) error {
+	s := r.client.newSubscription("query", r.Query, readOptions{after: r.done, clusterID: r.clusterID})
+	s.needsAll = true
+	defer s.disconnect()
+	for {
+		batch, err := s.next(ctx, time.After(storeInterval))
+		if err != nil {
+			return err
+		}
+		for _, event := range batch.Events {
+			if err := r.tend(ctx, false); err != nil {
+				return err
+			}
+			if err := r.handleEvent(ctx, event); err != nil {
+				return err
+			}
+			r.done = event.Position
+		}
+		if batch.Lifecycle != nil && r.OnLifecycle != nil {
+			if err := r.OnLifecycle(ctx, *batch.Lifecycle); err != nil {
+				return handlerFailure(ctx, batch.Position, err)
+			}
+		}
+		r.done = max(r.done, batch.Position)
+		if err := r.tend(ctx, batch.Live); err != nil {
+			return err
+		}
+	}
+}
+
+func handlerFailure(ctx context.Context, position uint64, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return &HandlerError{position, err}
+}
+
+func (r *consumerRun) handleEvent(ctx context.Context, event Event) error {
+	if event.Attempt = 1; event.Position == r.failedAt {
+		event.Attempt += r.failures
+	}
+	var out Output
+	if err := r.handle(ctx, event, &out); err != nil {
+		return handlerFailure(ctx, event.Position, err)
+	}
+	if len(out.events) == 0 {
+		return nil
+	}
+	request, err := out.encode(r.Name, event, collect(out.options))
+	for request.clusterID = r.clusterID; err == nil; {
+		before := r.stored
+		request.params["checkpoint"] = r.checkpointAt(event.Position)
+		var result response
+		if result, err = r.client.persist(ctx, r.log, request); err == nil {
+			// A duplicate stores no checkpoint, and returns the one that is there.
+			stored := record{fields: field[map[string]any](result.record, "checkpoint")}
+			checkpoint := Checkpoint{stored.uint("position"), stored.uint("epoch")}
+			if err := stored.check(); err != nil {
+				return err
+			}
+			r.done = event.Position
+			return r.learn(checkpoint)
+		}
+		if conflict := asError(err); conflict.Code == ErrCheckpointConflict {
+			if err = r.learn(checkpointOf(conflict)); err != nil || r.stored == before {
+				return errRestart
+			}
+		}
+	}
+	if out.wasHandledBefore(err) {
+		return nil
+	} else if blamesWorker(err) {
+		return err
+	}
+	return &HandlerError{event.Position, err}
+}
+
+func checkpointOf(conflict *Error) Checkpoint {
+	return Checkpoint{conflict.number("position"), conflict.number("epoch")}
+}
+
+func (r *consumerRun) checkpointAt(position uint64) Params {
+	return Params{"consumer": r.Name, "position": position, "epoch": r.epoch, "if_position": r.stored}
+}
+
+// learn takes note of the stored checkpoint. A write of this run whose response was lost can have advanced it.
+func (r *consumerRun) learn(checkpoint Checkpoint) error {
+	if checkpoint.Epoch > r.epoch || checkpoint.Position < r.stored || checkpoint.Position > r.done {
+		return errRestart
+	}
+	r.stored = checkpoint.Position
+	return nil
+}
+
+// tend runs between events. It stores the progress when that is due, and notices a checkpoint that was moved.
+func (r *consumerRun) tend(ctx context.Context, storeNow bool) error {
+	err := ctx.Err()
+	if err == nil && (storeNow || time.Now().After(r.storeAt)) {
+		err = r.store(ctx, r.client.pool.config.timeout)
+		r.storeAt = time.Now().Add(storeInterval)
+	}
+	if err == nil && time.Now().After(r.verifyAt) {
+		var checkpoint Checkpoint
+		if checkpoint, _, err = r.claim(ctx, r.clusterID); err == nil {
+			err = r.learn(checkpoint)
+		}
+		r.verifyAt = time.Now().Add(claimDuration / 3)
+	}
+	return err
+}
+
+func (r *consumerRun) store(ctx context.Context, timeout time.Duration) error {
+	for r.stored != r.done {
+		before := r.stored
+		_, err := r.client.do(ctx, call{method: MethodCheckpointPut, params: r.checkpointAt(r.done),
+			idempotent: true, clusterID: r.clusterID, timeout: timeout})
+		if conflict := asError(err); err == nil {
+			r.stored = r.done
+		} else if conflict.Code != ErrCheckpointConflict {
+			return err
+		} else if r.learn(checkpointOf(conflict)) != nil || r.stored == before {
+			return errRestart
+		}
+	}
+	return nil
+}

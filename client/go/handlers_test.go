@@ -1,0 +1,142 @@
+package annal_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"annal"
+)
+
+func waitUntilIdle(t *testing.T, client *annal.Client, group string, position uint64) {
+	t.Helper()
+	waitFor(t, "the group "+group, func() bool {
+		var status struct{ Floor uint64 }
+		return client.Call(ctx, annal.MethodGroupGet, annal.Params{"group": group}, &status) == nil && status.Floor >= position
+	})
+}
+
+func TestALostFetchCountsNoAttempt(t *testing.T) {
+	p := newProxy(t)
+	var hasLost atomic.Bool
+	p.setFilter(func(data []byte) []byte {
+		if bytes.Contains(data, []byte("Fetch-1")) && !hasLost.Swap(true) {
+			return nil
+		}
+		return data
+	})
+	must(connect(t, "").Append(ctx, one("Fetch-1", "A")))
+	client, attempts := connect(t, p.url()), make(chan int, 10)
+	background(t, func(ctx context.Context) error {
+		group := annal.Group{Name: "fetch", Query: category("Fetch"), Lease: time.Hour}
+		return client.RunGroup(ctx, group, func(_ context.Context, e annal.Event, _ *annal.Output) error {
+			attempts <- e.Attempt
+			return nil
+		})
+	})
+	wantEqual(t, <-attempts, 1)
+	wantEqual(t, hasLost.Load(), true)
+}
+
+func TestAHandlerThatIsInterruptedHasNotFailed(t *testing.T) {
+	client := connect(t, "")
+	must(client.Append(ctx, one("Stop-1", "A")))
+	for range 2 {
+		attempts := make(chan int, 2)
+		handle := func(ctx context.Context, e annal.Event, out *annal.Output) error {
+			out.Append(one("StopOut-1", "A"))
+			attempts <- e.Attempt
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		stopGroup := background(t, func(ctx context.Context) error {
+			return client.RunGroup(ctx, annal.Group{Name: "stop", Query: category("Stop"), Lease: time.Hour}, handle)
+		})
+		stopConsumer := background(t, func(ctx context.Context) error {
+			return client.RunConsumer(ctx, annal.Consumer{Name: "stop-2", Query: category("Stop")}, handle)
+		})
+		wantEqual(t, [2]int{<-attempts, <-attempts}, [2]int{1, 1})
+		stopGroup()
+		stopConsumer()
+	}
+	wantEqual(t, must(client.Count(ctx, category("StopOut"))), 0)
+}
+
+func TestOutputsInheritTheCorrelationAndConsumersSeeErasures(t *testing.T) {
+	client := connect(t, "")
+	cause := annal.NewEvent{Stream: "Cause-1", Type: "A", ID: annal.NewID(), Metadata: annal.Params{"correlation_id": "request-7"}}
+	position := must(client.Append(ctx, []annal.NewEvent{cause})).Position
+	var erased atomic.Uint64
+	consumer := annal.Consumer{Name: "cause", Query: category("Cause"), OnLifecycle: func(_ context.Context, l annal.Lifecycle) error {
+		if l.Kind == annal.Erased {
+			erased.Store(l.Positions[0])
+		}
+		return nil
+	}}
+	background(t, func(ctx context.Context) error {
+		return client.RunConsumer(ctx, consumer, func(_ context.Context, _ annal.Event, out *annal.Output) error {
+			out.Append([]annal.NewEvent{{Stream: "Effect-1", Type: "B", Metadata: json.RawMessage(`{"own": 12345678901234567890}`)}})
+			return nil
+		})
+	})
+	wantEqual(t, client.WaitCheckpoint(ctx, "cause", position), nil)
+	effect := must(annal.Collect(client.ReadStream(ctx, "Effect-1")))[0]
+	wantEqual(t, string(effect.Metadata), fmt.Sprintf(`{"causation_id":"%s","correlation_id":"request-7","own":12345678901234567890}`, cause.ID))
+
+	wantEqual(t, client.Call(ctx, annal.MethodErase, annal.Params{"ids": []annal.ID{cause.ID}}, nil), nil)
+	waitFor(t, "the erasure", func() bool { return erased.Load() == position })
+	event := must(annal.Collect(client.ReadStream(ctx, "Cause-1")))[0]
+	wantEqual(t, event.Erased && event.Decode(new(any)) != nil, true)
+}
+
+func TestSetTimerSpellsTheDueTimeAsSchedulersRequire(t *testing.T) {
+	at := time.Date(2100, 3, 1, 13, 0, 0, 0, time.FixedZone("", 3600))
+	wantEqual(t, annal.SetTimer("T-1", at).Tags[0], "annal.due:2100-03-01T12:00:00Z")
+	wantEqual(t, annal.SetTimer("T-1", at.Add(1)).Tags[0], "annal.due:2100-03-01T12:00:01Z")
+	for _, event := range []annal.NewEvent{annal.SetTimer("T-1", time.Time{}), annal.SetTimer("", at), annal.CancelTimer("")} {
+		_, err := connect(t, "").Append(ctx, []annal.NewEvent{event})
+		wantError(t, err, annal.ErrInvalidArgument)
+	}
+}
+
+// The test appends annal.TimerDue itself, so that it decides when each timer fires.
+func TestOnlyATimerThatIsStillDueStoresItsOutput(t *testing.T) {
+	client := connect(t, "")
+	var last uint64
+	for _, name := range []string{"plain", "canceledBefore", "canceledDuring", "movedDuring", "deletedDuring", "renewed"} {
+		last = must(client.Append(ctx, []annal.NewEvent{
+			annal.SetTimer("Alarm-"+name, time.Now()),
+			{Stream: "Alarm-" + name, Type: "annal.TimerDue", Data: annal.Params{"due": "2020-01-01T00:00:00Z"}},
+		})).Position
+	}
+	must(client.Append(ctx, []annal.NewEvent{annal.CancelTimer("Alarm-canceledBefore")}))
+	var calls atomic.Int32
+	background(t, func(ctx context.Context) error {
+		return client.HandleTimers(ctx, annal.Timers{Category: "Alarm", Lease: time.Hour}, func(ctx context.Context, due annal.Event, out *annal.Output) (err error) {
+			calls.Add(1)
+			out.Append(one("Rang-1", due.Stream))
+			again := []annal.NewEvent{annal.SetTimer(due.Stream, time.Now().Add(time.Hour))}
+			switch due.Stream {
+			case "Alarm-canceledDuring":
+				_, err = client.Append(ctx, []annal.NewEvent{annal.CancelTimer(due.Stream)})
+			case "Alarm-movedDuring":
+				_, err = client.Append(ctx, again)
+			case "Alarm-deletedDuring":
+				err = client.Call(ctx, annal.MethodStreamDelete, annal.Params{"stream": due.Stream}, nil)
+			case "Alarm-renewed":
+				out.Append(again)
+			}
+			return err
+		})
+	})
+	waitUntilIdle(t, client, "Alarm-handler", last)
+	var rang []string
+	for event, err := range client.ReadStream(ctx, "Rang-1") {
+		rang = append(rang, must(event, err).Type)
+	}
+	wantEqual(t, fmt.Sprint(rang, calls.Load()), "[Alarm-plain Alarm-renewed] 5")
+}

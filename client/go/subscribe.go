@@ -1,0 +1,327 @@
+package annal
+
+// A subscription has its own connection, so that a slow subscriber delays nothing else. When the connection fails or
+// its node stalls, the subscription resumes on another node, after the last position that it has returned.
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"math"
+	"time"
+)
+
+const (
+	windowEvents     = 8192 // in flight to a subscriber
+	subscribeTimeout = 3 * time.Second
+	firstWarning     = 2 * time.Second // a failover that ends sooner is not worth a warning
+	laterWarnings    = 30 * time.Second
+)
+
+// A Batch is one step of a subscription. It has events, or a lifecycle notification, or only reports progress.
+type Batch struct {
+	Events    []Event
+	Lifecycle *Lifecycle
+	// Position is where to resume with [After] once the batch is handled. For a stream, it is a version.
+	Position uint64
+	// ClusterID identifies the store that the position belongs to. See [InCluster].
+	ClusterID string
+	// Live is true once the subscription has caught up.
+	Live bool
+}
+
+// A Lifecycle notification reports a change to events that a subscriber may have received before.
+type Lifecycle struct {
+	Kind LifecycleKind
+	// Stream is the stream that has changed. It is empty for [Erased].
+	Stream string
+	// Version is the first version that remains for [Truncated], and otherwise the stream's version.
+	Version uint64
+	// Positions are those of the [Erased] events, which can include events outside of the query.
+	Positions []uint64
+}
+
+// A LifecycleKind says what has happened to stored events.
+type LifecycleKind string
+
+// The kinds of lifecycle notifications.
+const (
+	Truncated  LifecycleKind = "truncated"  // the stream's events before Version are gone, by request or by retention
+	Deleted    LifecycleKind = "deleted"    // the stream's events up to Version are gone, unless it is undeleted
+	Undeleted  LifecycleKind = "undeleted"  // those events are back; read them, because they are not delivered again
+	Tombstoned LifecycleKind = "tombstoned" // the stream is permanently deleted
+	Erased     LifecycleKind = "erased"     // read these events again, or discard what you have derived from them
+)
+
+// Subscribe returns the events that match a query, first the stored ones and then each new one, in order and without
+// gaps or repeats. Deletions and erasures arrive among them as [Batch.Lifecycle].
+//
+// The subscription starts when you range over it, and ends when you leave the loop. It survives failovers and outages.
+// It yields an error, as its last value, only if the context ends or the problem is permanent, such as a missing grant.
+func (c *Client) Subscribe(ctx context.Context, query Query, options ...ReadOption) iter.Seq2[Batch, error] {
+	return c.subscribe(ctx, "query", query, options)
+}
+
+// SubscribeStream is like [Client.Subscribe] for one stream, which does not have to exist yet. It counts in versions,
+// and has no lifecycle notifications. To get those, subscribe to a query for the stream.
+func (c *Client) SubscribeStream(ctx context.Context, stream string, options ...ReadOption) iter.Seq2[Batch, error] {
+	return c.subscribe(ctx, "stream", stream, options)
+}
+
+func (c *Client) subscribe(ctx context.Context, key string, target any, options []ReadOption) iter.Seq2[Batch, error] {
+	return func(yield func(Batch, error) bool) {
+		o := newReadOptions(options)
+		if o.backward || o.to != math.MaxUint64 || o.limit != math.MaxInt || (o.fromEnd && o.after > 0) {
+			yield(Batch{}, invalid("a subscription takes neither Backward, To nor Limit, and only one of After and FromEnd"))
+			return
+		}
+		s := c.newSubscription(key, target, o)
+		defer s.disconnect()
+		for {
+			batch, err := s.next(ctx, nil)
+			if !yield(batch, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+type subscription struct {
+	client       *Client
+	params       Params
+	ofStream     bool
+	needsAll     bool // a query that the account's grants narrow is an error
+	fromEnd      bool // until a node has said where the end is
+	after        uint64
+	clusterID    string
+	hasStarted   bool
+	isRetrying   bool // a denial has been answered with a new token
+	avoid        map[*node]time.Time
+	failures     int       // in a row
+	warnAt       time.Time // zero while the subscription works
+	node         *node
+	conn         *conn
+	id           uint64
+	live         bool
+	unconfirmed  uint64 // events that were returned, and not yet given back as credit
+	stopOnClosed func() bool
+}
+
+func (c *Client) newSubscription(key string, target any, o readOptions) *subscription {
+	s := &subscription{client: c, params: o.params(key, target), ofStream: key == "stream",
+		fromEnd: o.fromEnd, after: o.after, clusterID: o.clusterID, avoid: map[*node]time.Time{}}
+	s.params["window"], s.params["batch"] = windowEvents, pageEvents
+	s.params["timeout_ms"] = subscribeTimeout.Milliseconds()
+	if !s.ofStream {
+		s.params["life"] = true
+	}
+	return s
+}
+
+// next returns the next batch. If idle fires first, it returns a batch without progress.
+func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, error) {
+	for {
+		var err *Error
+		if ctx.Err() != nil {
+			return Batch{}, contextError(ctx)
+		} else if s.conn == nil {
+			err = s.connect(ctx)
+		} else {
+			select {
+			case <-ctx.Done():
+			case <-idle:
+				return s.batch(), nil
+			case <-s.conn.done:
+				err = s.conn.shutdown()
+			case n := <-s.conn.notifications:
+				var batch *Batch
+				if batch, err = s.receive(n); batch != nil {
+					return *batch, nil
+				}
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			if !s.recover(ctx, err) {
+				return Batch{}, err.clone()
+			}
+		}
+	}
+}
+
+func (s *subscription) batch() Batch {
+	return Batch{Position: s.after, ClusterID: s.clusterID, Live: s.live}
+}
+
+// recover prepares the next attempt. It returns false if the error is permanent.
+func (s *subscription) recover(ctx context.Context, err *Error) bool {
+	s.disconnect()
+	isDenial := (err.Code == ErrAccessDenied || err.Code == ErrUnauthenticated) && err.Fields != nil
+	if isDenial && s.client.pool.config.tokenFile != "" && (!s.isRetrying || err.text("reason") == "expired") {
+		s.isRetrying = true
+	} else if !err.isTransient() && err.Code != ErrInternal {
+		return false
+	}
+	now := time.Now()
+	maps.DeleteFunc(s.avoid, func(_ *node, at time.Time) bool { return now.Sub(at) > laterWarnings })
+	if s.node != nil {
+		s.avoid[s.node], s.node = now, nil
+	}
+	if s.warnAt.IsZero() {
+		s.warnAt = now.Add(firstWarning)
+	} else if now.After(s.warnAt) {
+		s.warnAt = now.Add(laterWarnings)
+		s.client.log().Warn("annal: cannot subscribe, and will keep trying", "error", err)
+	}
+	s.client.sleep(ctx, 20*time.Millisecond<<min(s.failures, 5))
+	s.failures++
+	return true
+}
+
+func (s *subscription) disconnect() {
+	if s.conn != nil {
+		s.stopOnClosed()
+		s.conn.shutdown()
+		s.conn, s.live, s.unconfirmed = nil, false, 0
+	}
+}
+
+// connect subscribes at the node that the pool would choose for a read.
+func (s *subscription) connect(ctx context.Context) *Error {
+	p := s.client.pool
+	n, shared, err := p.pick(ctx, time.After(firstWarning), route{avoid: s.avoid})
+	if err != nil {
+		return err
+	} else if shared == nil {
+		return newError(ErrUnreachable, "no node responded: %s", p.describe())
+	}
+	s.node = n
+	c, err := s.dialBeside(ctx, shared)
+	if err != nil {
+		return err
+	}
+	s.conn = c
+	s.stopOnClosed = context.AfterFunc(p.ctx, func() { c.close(reply{err: closed()}) })
+	c.monitor(func() {
+		if c.status.Load().stalled && p.hasWorking() {
+			c.close(lost(errors.New("the node is stalled")))
+		}
+	})
+	clusterID := c.status.Load().clusterID
+	if clusterID == "" || clusterID != shared.status.Load().clusterID {
+		return newError(ErrNotReady, "%s is not a member of the cluster", c.address)
+	} else if s.clusterID != "" && clusterID != s.clusterID {
+		return otherStore()
+	}
+	params := maps.Clone(s.params)
+	if params["after"] = s.after; s.fromEnd {
+		params["after"] = "end"
+	}
+	if position := p.sessionPosition(); position > 0 && params["consistency"] == nil {
+		params["consistency"] = Params{"at_least": position}
+	}
+	r, err := c.ask(ctx, MethodSubscribe, params)
+	if err != nil {
+		return err
+	}
+	if s.id = r.uint("subscription"); s.fromEnd {
+		s.after = r.uint("after")
+	}
+	if r.err != nil {
+		return corrupt(r.err)
+	}
+	// Grants can change between connections, and positions pass over the events that the account may not read.
+	if r.fields["narrowed"] != true {
+		s.needsAll = true
+	} else if s.needsAll {
+		return narrowed()
+	} else if !s.hasStarted {
+		s.client.log().Warn("annal: the subscription skips the streams that this account may not read; " +
+			"resuming from a stored position will not deliver their events later")
+	}
+	s.clusterID, s.fromEnd, s.hasStarted, s.isRetrying = clusterID, false, true, false
+	s.failures, s.warnAt = 0, time.Time{}
+	return nil
+}
+
+// dialBeside makes a second connection to a node, and gives up as soon as the pool's connection to it fails.
+func (s *subscription) dialBeside(ctx context.Context, shared *conn) (*conn, *Error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-shared.done:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return dial(ctx, s.client.pool.config, shared.address, false, make(chan notification, 2))
+}
+
+// receive decodes a notification. It returns neither a batch nor an error if there is nothing new.
+func (s *subscription) receive(n notification) (*Batch, *Error) {
+	d := decoder{rest: n.params}
+	length := d.array(0)
+	var batch Batch
+	var position uint64
+	switch n.method {
+	case "events":
+		d.uint()
+		batch.Events, position = d.events(), d.uint()
+		if length > 3 {
+			r := record{fields: Params{"erased": d.value()}}
+			markErased(batch.Events, r.uints("erased"))
+			d.err = errors.Join(d.err, r.err)
+		}
+	case "life":
+		d.uint()
+		r := decodeRecord(d.raw(), false)
+		batch.Lifecycle, position = lifecycleOf(r), d.uint()
+		d.err = errors.Join(d.err, r.err)
+	case "caught_up", "fell_behind", "checkpoint":
+		d.uint()
+		position = d.uint()
+	case "dropped":
+		d.uint()
+		return nil, decodeError(d.raw())
+	default:
+		return nil, nil
+	}
+	if d.err != nil {
+		return nil, corrupt(d.err)
+	}
+	// A read that follows a notification must not go back to an earlier state, such as the one before an erasure.
+	if !s.ofStream {
+		s.client.pool.advance(s.clusterID, position)
+	} else if position = s.after; len(batch.Events) > 0 {
+		last := batch.Events[len(batch.Events)-1]
+		position = last.Version
+		s.client.pool.advance(s.clusterID, last.Position)
+	}
+	if s.unconfirmed += uint64(len(batch.Events)); s.unconfirmed >= windowEvents/2 {
+		s.conn.notify("credit", s.id, s.unconfirmed)
+		s.unconfirmed = 0
+	}
+	wasLive := s.live
+	s.live = n.method == "caught_up" || (s.live && n.method != "fell_behind")
+	if len(batch.Events) == 0 && batch.Lifecycle == nil && position <= s.after && s.live == wasLive {
+		return nil, nil
+	}
+	s.after = max(s.after, position)
+	batch.Position, batch.ClusterID, batch.Live = s.after, s.clusterID, s.live
+	return &batch, nil
+}
+
+func lifecycleOf(r *record) *Lifecycle {
+	l := &Lifecycle{Kind: LifecycleKind(r.text("what"))}
+	switch l.Kind {
+	case Erased:
+		l.Positions = r.uints("positions")
+	case Truncated:
+		l.Stream, l.Version = r.text("stream"), r.uint("before")
+	default:
+		l.Stream, _ = r.fields["stream"].(string)
+		l.Version, _ = toUint(r.fields["version"])
+	}
+	return l
+}
