@@ -72,7 +72,7 @@ class GroupFaultsTest(unittest.TestCase):
     def start_worker(self):
         request = {"do": "group", "name": GROUP, "query": [{"categories": ["In"]}], "category": "Out", "type": "Done"}
         request |= {"lease_ms": 1500, "retry_ms": 10, "max_attempts": 4, "faults": self.faults}
-        request |= {"concurrency": 3, "batch": self.batch} if self.client in ("python", "typescript") else {}
+        request |= {"concurrency": 3, "batch": self.batch} if self.client in ("go", "python", "typescript") else {}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL, "stderr": self.log}
         worker = subprocess.Popen([*self.command, self.store.url()], env=os.environ | self.environment, **pipes)
         worker.stdin.write(json.dumps(request).encode() + b"\n")

@@ -46,13 +46,14 @@ BIN_DIR = {"ANNAL_BIN_DIR": os.path.dirname(program("annal"))}
 # How each client is started, with the address behind it.
 CLIENTS = {
     "c": ([os.path.join(os.path.dirname(program("annal")), "client-c")], {}),
+    "go": ([os.path.join(ROOT, "build", "go", "driver")], {"GORACE": "halt_on_error=1"}),
     "http": ([sys.executable, os.path.join(HERE, "http", "client.py")], {**SYSTEM_PATH, "HTTP_VERSION": "1"}),
     "http2": ([sys.executable, os.path.join(HERE, "http", "client.py")], {**SYSTEM_PATH, "HTTP_VERSION": "2"}),
     "python": ([sys.executable, os.path.join(HERE, "python", "client.py")], PYTHON_PATH),
     "tool": ([sys.executable, os.path.join(HERE, "tool", "client.py")], BIN_DIR),
     "typescript": (["node", os.path.join(HERE, "typescript", "client.js")], NODE_PATH),
 }
-LIBRARIES = {"c", "python", "typescript"}  # the others have only cases that name them
+LIBRARIES = {"c", "go", "python", "typescript"}  # the others have only cases that name them
 
 
 class Client:
@@ -267,11 +268,11 @@ def each(suite):
 
 
 def installed():
-    """All clients but those that could not be built."""
+    """All clients but those that could not be built. Go needs a toolchain, so it runs only by name."""
     if os.path.isdir(NODE_PATH["NODE_PATH"]):
-        return sorted(CLIENTS)
+        return sorted(set(CLIENTS) - {"go"})
     print("typescript: skipped, it was not built: is there npm?", file=sys.stderr)
-    return sorted(set(CLIENTS) - {"typescript"})
+    return sorted(set(CLIENTS) - {"go", "typescript"})
 
 
 def jobs_of(client, seed):
