@@ -6,12 +6,15 @@ OS_RELEASE ?= /etc/os-release
 # A system that cannot build annal runs these goals in a container. It skips the rest of this file, which needs GNU make 4.3.
 CONTAINER_GOALS := demo failover test image
 IN_CONTAINER    :=
-ifeq ($(MAKELEVEL)$(ANY_SYSTEM),0)
+# ANNAL_CHECKED tells this file's own recursion from a call by another Makefile.
+ifneq ($(if $(ANY_SYSTEM),$(CURDIR) $(OS_RELEASE),$(ANNAL_CHECKED)),$(CURDIR) $(OS_RELEASE))
+export ANNAL_CHECKED := $(CURDIR) $(OS_RELEASE)
 ifeq ($(filter-out $(CONTAINER_GOALS),$(or $(MAKECMDGOALS),all)),)
-IN_CONTAINER := $(shell cluster/check-system.sh $(OS_RELEASE) 2>/dev/null || echo yes)
+IN_CONTAINER := $(shell sh cluster/check-system.sh $(OS_RELEASE) 2>/dev/null || echo yes)
 endif
-ifneq ($(if $(IN_CONTAINER),,$(filter-out help clean,$(or $(MAKECMDGOALS),all))),)
-$(if $(shell cluster/check-system.sh $(OS_RELEASE) || echo failed),$(error unsupported system))
+# Another Makefile may have installed the dependencies in its own way, so it may try the other goals on any system.
+ifneq ($(if $(IN_CONTAINER)$(filter-out 0,$(MAKELEVEL)),,$(filter-out help clean,$(or $(MAKECMDGOALS),all))),)
+$(if $(shell sh cluster/check-system.sh $(OS_RELEASE) || echo failed),$(error unsupported system))
 endif
 endif
 ifdef IN_CONTAINER
@@ -233,14 +236,7 @@ $(EXAMPLES): $(B)/%: $(B)/examples/%.o $(LIB_A)
 all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 
 # ---- packages: what is missing is installed, with sudo when not root ----
-# Debian 13 is the first to have llhttp, and it renamed msgpack-c's package. On other systems than Debian, debootstrap
-# supplies the address of the Debian mirror from which libraft is fetched.
-DEBIAN_13      := $(shell . $(OS_RELEASE) 2>/dev/null && [ "$$ID" = debian ] && [ "$${VERSION_ID:-13}" -ge 13 ] && echo yes)
-PACKAGES_BUILD := gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape node-preact libc6-dev libuv1-dev liblmdb-dev libxxhash-dev \
-                  libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring xz-utils \
-                  libnghttp2-dev libpcre2-dev libnanopb-dev nanopb \
-                  $(if $(DEBIAN_13),libllhttp-dev libmsgpack-c-dev,libhttp-parser-dev libmsgpack-dev) \
-                  $(shell grep -qsx 'ID=debian' $(OS_RELEASE) || echo debootstrap)
+PACKAGES_BUILD  = $(shell sh cluster/build-packages.sh $(OS_RELEASE))
 PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev libinih-dev pkg-config cmake procps python3 python3-msgpack python3-venv clang libclang-rt-dev shellcheck curl \
                   systemd libseccomp2 python3-h2 python3-jwt python3-cryptography iproute2 nodejs
 deps-build:
@@ -286,6 +282,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MODEL) --seeds 4 --steps 40
 	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures unverified_restore
 	@$(POINT_IN_TIME) --points 150
+	@$(MAKE) --no-print-directory sweep
 	@$(MAKE) --no-print-directory system TESTS='--jobs 2 long_tagging'
 	@$(MAKE) --no-print-directory check-timers ARGS='--seeds 3'
 	@$(MAKE) --no-print-directory timer-mutants

@@ -29,6 +29,11 @@ from ._timers import BEFORE_ALL, SET, Timers, check_category, second_of
 
 START_SECONDS = 60.0
 POLL_SECONDS = 0.01
+NOT_STARTED = "annald did not start"
+UNREACHABLE = (
+    "annald's container runs, but its port is unreachable from here. The engine must publish ports on this machine; "
+    "if the test itself runs in a container, install annald in that image instead of setting ANNAL_IMAGE"
+)
 
 
 def _installed_program(name: str) -> str | None:
@@ -69,6 +74,13 @@ def _free_addresses(count: int) -> list[str]:
     return [f"127.0.0.1:{_reserve_port()}" for _ in range(count)]
 
 
+def _unbound_address() -> str:
+    """Return a free address that is not in TIME_WAIT, for a container engine that binds it without SO_REUSEADDR."""
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return f"127.0.0.1:{probe.getsockname()[1]}"
+
+
 def _has_final_level(client: Client, timeout: float) -> bool:
     """Some methods need the feature level that a new node raises after its first election."""
     hello = client.call("hello", timeout=timeout)
@@ -77,12 +89,12 @@ def _has_final_level(client: Client, timeout: float) -> bool:
     return level >= min(supported, hello.get("level_hold", supported))
 
 
-def _not_started(reason: object, log: str) -> AnnalError:
-    return AnnalError(f"annald did not start: {reason}\n{Path(log).read_text('utf-8', 'replace')[-2000:]}")
+def _not_started(reason: object, log: str, problem: str = NOT_STARTED) -> AnnalError:
+    return AnnalError(f"{problem}: {reason}\n{Path(log).read_text('utf-8', 'replace')[-2000:]}")
 
 
-def _wait(url: str, process: subprocess.Popen[bytes], log: str) -> None:
-    """Wait until the node accepts writes of every kind."""
+def _wait(url: str, process: subprocess.Popen[bytes], log: str, silence: str = NOT_STARTED) -> None:
+    """Wait until the node accepts writes of every kind. `silence` explains a process that runs but does not respond."""
     deadline = time.monotonic() + START_SECONDS
     with Client(url) as client:
         while True:
@@ -96,7 +108,7 @@ def _wait(url: str, process: subprocess.Popen[bytes], log: str) -> None:
             except Unavailable as error:
                 if process.poll() is None and time.monotonic() < deadline:
                     continue
-                raise _not_started(error, log) from None
+                raise _not_started(error, log, silence if process.poll() is None else NOT_STARTED) from None
 
 
 # Reads the end of its input when the program that wanted the node is gone, however it ended: then the node goes, too.
@@ -147,7 +159,7 @@ def _local_node(program: str, settings: Mapping[str, str], folder: str) -> Itera
 
 @contextmanager
 def _container_node(image: str, settings: Mapping[str, str], folder: str) -> Iterator[str]:
-    (address,) = _free_addresses(1)
+    address = _unbound_address()
     output, log = os.path.join(folder, "url"), os.path.join(folder, "annald.log")
     with _test_container.running(image, address, settings, output, log) as process:
         url = f"annal://{address}"
@@ -158,7 +170,7 @@ def _container_node(image: str, settings: Mapping[str, str], folder: str) -> Ite
                     raise _not_started("it printed no URL", log)
                 time.sleep(POLL_SECONDS)
             url = printed.strip()
-        _wait(url, process, log)
+        _wait(url, process, log, UNREACHABLE)
         yield url
 
 

@@ -19,6 +19,10 @@ export { type Given, given } from "./given.js";
 
 const START_MS = 60_000;
 const POLL_MS = 10;
+const NOT_STARTED = "annald did not start";
+const UNREACHABLE =
+  "annald's container runs, but its port is unreachable from here. The engine must publish ports on this machine; " +
+  "if the test itself runs in a container, install annald in that image instead of setting ANNAL_IMAGE";
 
 /** Looks in ANNAL_BIN_DIR, or else in the PATH. */
 function findProgram(name: string): string | undefined {
@@ -50,6 +54,15 @@ export async function reserveAddress(): Promise<string> {
   }
 }
 
+/** Returns a free address that is not in TIME_WAIT, for a container engine that binds it without SO_REUSEADDR. */
+async function unboundAddress(): Promise<string> {
+  const server = createServer();
+  await once(server.listen({ host: "127.0.0.1", port: 0, exclusive: true }), "listening");
+  const { port } = server.address() as AddressInfo;
+  await new Promise((resolve) => server.close(resolve));
+  return `127.0.0.1:${port}`;
+}
+
 // Reads the end of its input when the program that wanted the node is gone, however it ended: then the node goes, too.
 const GUARD = 'read -r _ && exit; kill -KILL "$1"; sleep 0.1; rm -rf -- "$2"';
 
@@ -64,8 +77,8 @@ function detach(child: ChildProcess): void {
   (child.stdin as { unref?(): void } | null)?.unref?.(); // Bun's pipes have no unref()
 }
 
-async function notStarted(reason: string, log: string): Promise<AnnalError> {
-  return new AnnalError(`annald did not start: ${reason}\n${(await readFile(log, "utf8")).slice(-2000)}`);
+async function notStarted(reason: string, log: string, problem = NOT_STARTED): Promise<AnnalError> {
+  return new AnnalError(`${problem}: ${reason}\n${(await readFile(log, "utf8")).slice(-2000)}`);
 }
 
 /** An empty single-node store. It does not keep the process alive. */
@@ -92,7 +105,8 @@ export class TestNode {
   }
 }
 
-async function waitForWrites(node: TestNode, process: ChildProcess, log: string): Promise<void> {
+/** `silence` explains a process that runs but does not respond. */
+async function waitForWrites(node: TestNode, process: ChildProcess, log: string, silence = NOT_STARTED): Promise<void> {
   const deadline = Date.now() + START_MS;
   const client = connect(node.url);
   try {
@@ -110,7 +124,8 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string)
         return;
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
-        if (hasEnded(process) || Date.now() > deadline) throw await notStarted(error.message, log);
+        if (hasEnded(process)) throw await notStarted(error.message, log);
+        if (Date.now() > deadline) throw await notStarted(error.message, log, silence);
       }
     }
   } finally {
@@ -171,7 +186,7 @@ async function readUrl(engine: ChildProcess, output: string, log: string): Promi
 }
 
 async function startContainerNode(image: string, settings: Readonly<Record<string, string>>): Promise<TestNode> {
-  const address = await reserveAddress();
+  const address = await unboundAddress();
   const folder = await mkdtemp(join(tmpdir(), "annal-testing-"));
   const [output, log] = [join(folder, "url"), join(folder, "annald.log")];
   let stop = () => rm(folder, { recursive: true, force: true });
@@ -182,7 +197,7 @@ async function startContainerNode(image: string, settings: Readonly<Record<strin
     let node = nodeAt(`annal://${address}`);
     stop = () => node.stop();
     if (settings["cluster-key-file"]) node = nodeAt(await readUrl(engine, output, log));
-    await waitForWrites(node, engine, log);
+    await waitForWrites(node, engine, log, UNREACHABLE);
     return node;
   } catch (error) {
     await stop();

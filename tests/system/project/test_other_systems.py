@@ -58,6 +58,17 @@ class OtherSystemTest(unittest.TestCase):
         for goal in ("demo", "failover", "test", "image"):
             self.assertIn("Install Docker or Podman", self.make(goal, fails=True)[0])
 
+    def test_another_makefile_gets_the_container_too_even_without_execute_bits(self):
+        self.install("docker")
+        for name in HOST_FILES:
+            (self.clone / name).chmod(0o666)
+        (self.work / "Makefile").write_text("it:\n\t$(MAKE) -C clone image\n")
+        self.assertIn("docker build", self.make("-C", self.work)[1])
+
+    def test_the_image_has_its_compiler_before_the_sources(self):
+        recipe = Path(ROOT, "cluster/packaging/containers/Containerfile").read_text()
+        self.assertRegex(recipe.partition("COPY . ")[0], r"RUN .*install-packages.sh .*build-packages.sh")
+
     def test_a_stopped_engine_is_reported_or_passed_over(self):
         self.install("docker", "echo the daemon is stopped >&2; exit 1")
         self.assertIn("the daemon is stopped", self.make("demo", fails=True)[0])
