@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/text.h"
+#include <errno.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -87,6 +88,19 @@ int error_set_errno(struct error *error, int errno_value, const char *format, ..
 	error->code = 0;
 	append(error, ": ", strerror_r(errno_value, text, sizeof text));
 	return -errno_value;
+}
+
+bool error_may_pass(int status)
+{
+	static const int passing[] = {EIO,          EMFILE,     ENFILE,      ENOMEM,    ENOBUFS,
+				      ENOSPC,       EDQUOT,     EAGAIN,      EINTR,     ENOLCK,
+				      ESTALE,       EREMOTEIO,  ENOTCONN,    ETIMEDOUT, EHOSTDOWN,
+				      EHOSTUNREACH, ECONNRESET, ECONNABORTED};
+
+	for (size_t i = 0; i < sizeof passing / sizeof passing[0]; i++)
+		if (status == -passing[i])
+			return true;
+	return false;
 }
 
 void error_prefix(struct error *error, const char *format, ...)

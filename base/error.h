@@ -8,6 +8,8 @@
 #ifndef BASE_ERROR_H
 #define BASE_ERROR_H
 
+#include <stdbool.h>
+
 #define ERROR_MESSAGE_BYTES 512
 
 struct error {
@@ -23,6 +25,12 @@ int error_set(struct error *error, int code, const char *format, ...)
 /* The same, with ": " and the text of `errno_value` behind the message; returns -errno_value. */
 int error_set_errno(struct error *error, int errno_value, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
+
+/*
+ * Returns whether a negative errno may pass by itself, as after a fault of a disk or a shortage of a resource. A wrong path, a lack
+ * of permission and bad contents last.
+ */
+bool error_may_pass(int status);
 
 /* Put "<prefix>: " before the message that is there. */
 void error_prefix(struct error *error, const char *format, ...)

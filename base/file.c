@@ -17,6 +17,32 @@ void file_fill_standard_streams(void)
 			(void)open("/dev/null", stream == STDIN_FILENO ? O_WRONLY : O_RDONLY);
 }
 
+static int stdout_problem; /* the first errno, or 0 */
+static bool stdout_is_closed;
+
+void file_flush_stdout(void)
+{
+	if (fflush(stdout) != 0 && stdout_problem == 0)
+		stdout_problem = errno;
+}
+
+bool file_close_stdout(void)
+{
+	const int earlier = errno != 0 ? errno : EIO;
+
+	file_flush_stdout();
+	if (ferror(stdout) && stdout_problem == 0)
+		stdout_problem = earlier;
+	if (!stdout_is_closed && close(STDOUT_FILENO) != 0 && stdout_problem == 0)
+		stdout_problem = errno;
+	stdout_is_closed = true;
+	file_fill_standard_streams();
+	clearerr(stdout);
+	errno = stdout_problem;
+	stdout_problem = 0;
+	return errno == 0;
+}
+
 int file_sync_directory(const char *directory, struct error *error)
 {
 	int file = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -119,13 +145,6 @@ int file_close_written(int file, const char *path, int status, struct error *err
 	if (close(file) != 0 && status == 0)
 		return error_set_errno(error, errno, "cannot write %s", path);
 	return status;
-}
-
-bool file_close_duplicate(int file)
-{
-	int duplicate = fcntl(file, F_DUPFD_CLOEXEC, 0);
-
-	return duplicate >= 0 && close(duplicate) == 0;
 }
 
 int file_write_and_close(int file, const char *path, struct span bytes, struct error *error)

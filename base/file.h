@@ -15,6 +15,13 @@
  * losing text in silence.
  */
 void file_fill_standard_streams(void);
+/* Flushes standard output, and keeps the reason of a failure for file_close_stdout. Main thread. */
+void file_flush_stdout(void);
+/*
+ * Flushes and closes standard output, and puts /dev/null in its place. Returns false, with errno set, if anything that was printed
+ * has not been written. May be called again. Main thread.
+ */
+bool file_close_stdout(void);
 int file_sync_directory(const char *directory, struct error *error);
 /* Syncs the directory that holds the name of `path`. */
 int file_sync_parent(const char *path, struct error *error);
@@ -33,11 +40,6 @@ int file_exists(const char *path, struct error *error);
 int file_read_text(const char *path, char *text, size_t size, struct error *error);
 /* Closes a file that was written. Some file systems report a failed write only then. Returns `status` unless that is 0. */
 int file_close_written(int file, const char *path, int status, struct error *error);
-/*
- * Like file_close_written, but leaves the descriptor open, for a file that is still needed to publish or remove it. Closing a duplicate
- * makes the file system report the same errors. Returns false with errno set.
- */
-bool file_close_duplicate(int file);
 /* Writes and syncs an open file, and closes it in any case. */
 int file_write_and_close(int file, const char *path, struct span bytes, struct error *error);
 /*

@@ -21,6 +21,7 @@
 #include "node/offline/verify.h"
 #include "raft/engine/libraft.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <malloc.h>
 #include <signal.h>
@@ -75,10 +76,22 @@ static const char exit_codes[] =
 static int print(struct buffer *text)
 {
 	bool written =
-		fwrite(text->data, 1, text->size, stdout) == text->size && fflush(stdout) == 0;
+		fwrite(text->data, 1, text->size, stdout) == text->size && file_close_stdout();
 
+	if (!written && errno != EPIPE)
+		fprintf(stderr, "annald: cannot write to standard output: %s\n", strerror(errno));
 	buffer_close(text);
 	return written ? NODE_EXIT_OK : NODE_EXIT_USAGE;
+}
+
+/* Returns the exit code of a command. A closed pipe or descriptor only means that nobody wants its report. */
+static int close_report(int code)
+{
+	if (file_close_stdout() || errno == EPIPE || errno == EBADF)
+		return code;
+	fprintf(stderr, "annald: cannot write to standard output: %s%s\n", strerror(errno),
+		code == NODE_EXIT_OK ? "; the command has done its work" : "");
+	return code == NODE_EXIT_OK ? NODE_EXIT_USAGE : code;
 }
 
 static int print_help(void)
@@ -111,7 +124,7 @@ static bool handle_command(int argc, char **argv, int *code)
 	for (size_t i = 0; argc >= 2 && i < sizeof commands / sizeof commands[0]; i++) {
 		if (strcmp(argv[1], commands[i].name) != 0)
 			continue;
-		*code = commands[i].run(argc - 2, argv + 2);
+		*code = close_report(commands[i].run(argc - 2, argv + 2));
 		return true;
 	}
 	return false;
@@ -320,8 +333,11 @@ static int run_node(int argc, char **argv)
 	log_never_wait();
 	if (read_settings(argc, argv, &settings, &error) != 0)
 		return complain(NODE_EXIT_USAGE, &error);
-	if (namespace_check(&settings, &error) != 0)
-		return complain(NODE_EXIT_OTHER, &error);
+	int status = namespace_check(&settings, &error);
+
+	if (status != 0)
+		return complain(error_may_pass(status) ? NODE_EXIT_DIRECTORY : NODE_EXIT_OTHER,
+				&error);
 	if (wants_connection || wants_kurrent)
 		return print_connection(&settings, wants_kurrent);
 	if (checks_ready)

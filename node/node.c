@@ -231,9 +231,10 @@ static enum node_exit open_store(struct node *node, struct error *error)
 					.packing = node_settings_packing(&node->settings)};
 
 	snprintf(path, sizeof path, "%s/store", node->settings.data_dir);
-	int status = kv_lmdb_open(&options.kv, &kv_options, error);
+	int is_corrupt = data_dir_is_corrupt(node->settings.data_dir, error);
+	int status = is_corrupt < 0 ? is_corrupt : kv_lmdb_open(&options.kv, &kv_options, error);
 
-	if (status == 0 && data_dir_is_corrupt(node->settings.data_dir))
+	if (status == 0 && is_corrupt)
 		options.kv->is_corrupt = true;
 	if (status == 0)
 		status = store_open(&node->store, &options, error);
@@ -353,6 +354,10 @@ static int start_access(struct node *node, struct error *error)
 static int start_replica(struct node *node, struct error *error)
 {
 	const struct node_settings *settings = &node->settings;
+	const int is_joining = auto_join_is_unfinished(settings, error);
+
+	if (is_joining < 0)
+		return is_joining;
 	struct replica_options options = {
 		.loop = node->loop,
 		.store = node->store,
@@ -364,7 +369,7 @@ static int start_replica(struct node *node, struct error *error)
 		.peer_listen = settings->peer_address,
 		.identity = node->identity,
 		.auto_join = settings->auto_join,
-		.joins_as_voter = auto_join_is_unfinished(settings),
+		.joins_as_voter = is_joining > 0,
 		.election_timeout_ms = settings->election_timeout_ms,
 		.heartbeat_ms = settings->heartbeat_ms,
 		.pack_log = settings->pack_log,
@@ -618,7 +623,11 @@ bool node_run(struct node *node)
 	if (status != 0)
 		log_debug("node", "a libuv handle was still open at shutdown", "reason=\"%s\"",
 			  uv_strerror(status));
-	data_dir_give_to_owner(node->settings.data_dir, &inside->owner);
+	struct error error;
+
+	if (data_dir_give_to_owner(node->settings.data_dir, &inside->owner, &error) != 0)
+		log_warn("node", "root may still own files in the data directory", "reason=\"%s\"",
+			 error.message);
 	close(inside->lock_fd);
 	requests_free_kept(node);
 	pending_writes_free_kept(node);

@@ -19,7 +19,6 @@
 #include "base/random.h"
 #include "raft/format/configuration.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>

@@ -1,12 +1,11 @@
 /* The files of a backup directory: their names, their headers, and the state file. */
 #include "base/format/backup_dir.h"
 
-#include "base/buffer.h"
+#include "base/directory.h"
 #include "base/file.h"
 #include "base/hex.h"
 #include "base/memory.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -131,21 +130,18 @@ static int load_state(const char *dir, struct backup_dir_state *state, bool *exi
 	char path[PATH_MAX], text[STATE_BYTES] = "", expected[STATE_BYTES];
 
 	snprintf(path, sizeof path, "%s/" STATE_NAME, dir);
-	FILE *file = fopen(path, "re");
+	int rc = file_read_text(path, text, sizeof text, error);
 
 	*state = (struct backup_dir_state){0};
-	*exists = file != NULL;
-	if (file == NULL)
-		return errno == ENOENT ? 0 : error_set_errno(error, errno, "cannot open %s", path);
-	size_t size = fread(text, 1, sizeof text - 1, file);
-
-	fclose(file);
+	*exists = rc == 0;
+	if (rc != 0)
+		return rc == -ENOENT ? 0 : rc;
 	state->first = number_after(text, "\nfirst ");
 	state->last = number_after(text, "\nlast ");
 	state->erasures = number_after(text, "\nerasures ");
 	(void)hex_parse(text + strlen("cluster_id "), state->cluster_id, sizeof state->cluster_id);
 	format_state(state, expected);
-	if (size == strlen(expected) && strcmp(text, expected) == 0)
+	if (strcmp(text, expected) == 0)
 		return 0;
 	return error_set(error, -EBADMSG,
 			 "%s is truncated or corrupt; it holds no events, so you can delete it",
@@ -269,7 +265,7 @@ void backup_dir_inspect(const struct backup_dir *dir, struct backup_entry *entry
 
 	take_header(entry, &header);
 	entry->state = BACKUP_ENTRY_GOOD;
-	if (rc != 0 && header.level == 0 && !ends_with(path, SUFFIX)) {
+	if (rc != 0 && !error_may_pass(rc) && header.level == 0 && !ends_with(path, SUFFIX)) {
 		(void)error_set(&error, rc,
 				"%s is foreign: it is not a backup file, and is ignored", path);
 		backup_entry_reject(entry, BACKUP_ENTRY_UNRELATED, error.message);
@@ -326,29 +322,27 @@ int backup_dir_compare_entries(const void *a, const void *b)
 	return (left->after > right->after) - (left->after < right->after);
 }
 
-static int read_names(struct backup_dir *dir, DIR *stream, struct error *error)
+static int read_names(struct backup_dir *dir, struct error *error)
 {
-	struct buffer entries = {0};
-	const struct dirent *found;
+	struct directory listed;
+	int rc = directory_list(&listed, dir->path, error);
 
-	for (errno = 0; (found = readdir(stream)) != NULL; errno = 0) {
-		struct backup_entry entry = {0};
-
-		if (is_ignored(found->d_name))
+	if (rc != 0)
+		return rc;
+	dir->entries = memory_zeroed(listed.count + 1, sizeof *dir->entries);
+	for (size_t i = 0; i < listed.count; i++) {
+		if (is_ignored(listed.names[i]))
 			continue;
-		if (!parse_name(found->d_name, &entry)) {
-			entry.name = memory_copy_string(found->d_name);
-			backup_dir_inspect(dir, &entry);
-		}
-		buffer_append(&entries, &entry, sizeof entry);
-	}
-	int failed = errno;
+		struct backup_entry *entry = &dir->entries[dir->count++];
 
-	dir->count = entries.size / sizeof dir->entries[0];
-	dir->entries = (struct backup_entry *)(void *)entries.data;
-	if (dir->count > 1)
-		qsort(dir->entries, dir->count, sizeof dir->entries[0], backup_dir_compare_entries);
-	return failed == 0 ? 0 : error_set_errno(error, failed, "cannot list %s", dir->path);
+		if (!parse_name(listed.names[i], entry)) {
+			entry->name = memory_copy_string(listed.names[i]);
+			backup_dir_inspect(dir, entry);
+		}
+	}
+	directory_close(&listed);
+	qsort(dir->entries, dir->count, sizeof *dir->entries, backup_dir_compare_entries);
+	return 0;
 }
 
 static void drop_last(struct backup_dir *dir)
@@ -366,15 +360,11 @@ int backup_dir_list(struct backup_dir *dir, const char *path, struct error *erro
 	*dir = (struct backup_dir){.path = path};
 	if (strlen(path) > BACKUP_DIR_PATH_BYTES_MAX)
 		return error_set(error, -EINVAL, "the path of the backup directory is too long");
-	DIR *stream = opendir(path);
-
-	if (stream == NULL)
-		return error_set_errno(error, errno, "cannot open %s", path);
 	int rc = load_state(path, &dir->state, &dir->has_state, error);
 
-	if (rc == 0)
-		rc = read_names(dir, stream, error);
-	closedir(stream);
+	/* The listing says better that the path is not a directory. */
+	if (rc == 0 || rc == -ENOTDIR)
+		rc = read_names(dir, error);
 	if (rc == 0)
 		rc = load_state(path, &later, &exists, error);
 	if (rc != 0 || !dir->has_state)

@@ -46,6 +46,7 @@ struct backup_entry {
 	char *problem;            /* a message, in the last three states */
 	enum backup_entry_state state;
 	bool is_increment;
+	bool is_reported; /* for callers that warn of `problem` once */
 	/* From the header. All its records were written before time_ns. */
 	int64_t time_ns;
 	int64_t made_ns; /* by the clock of the node that made it; at most time_ns */

@@ -169,21 +169,27 @@ void backup_reader_close(struct backup_reader *reader)
 	memory_free(reader);
 }
 
-static bool ends_with_trailer(const struct backup_reader *reader)
+static int check_trailer(const struct backup_reader *reader, struct error *error)
 {
 	const struct backup_report *report = &reader->report;
 	uint8_t bytes[BACKUP_TRAILER_BYTES];
 	struct backup_trailer trailer;
+	ssize_t size = 0;
 
-	if (report->file_bytes < BACKUP_HEADER_BYTES + sizeof bytes ||
-	    pread(reader->file, bytes, sizeof bytes, (off_t)(report->file_bytes - sizeof bytes)) !=
-		    (ssize_t)sizeof bytes)
-		return false;
+	if (report->file_bytes >= BACKUP_HEADER_BYTES + sizeof bytes)
+		size = pread(reader->file, bytes, sizeof bytes,
+			     (off_t)(report->file_bytes - sizeof bytes));
+	if (size < 0)
+		return error_set_errno(error, errno, "cannot read %s", reader->path);
+	if (size != (ssize_t)sizeof bytes)
+		return cut_off(reader, error, "without a trailer");
 	/* The checksum is chained through all frames, so only the fields are compared. */
 	(void)backup_trailer_decode(bytes, 0, &trailer);
-	return memcmp(bytes, BACKUP_TRAILER_MAGIC, BACKUP_MAGIC_BYTES) == 0 &&
-	       trailer.file_bytes == report->file_bytes &&
-	       trailer.position == report->header.position && trailer.hash == report->header.hash;
+	if (memcmp(bytes, BACKUP_TRAILER_MAGIC, BACKUP_MAGIC_BYTES) != 0 ||
+	    trailer.file_bytes != report->file_bytes ||
+	    trailer.position != report->header.position || trailer.hash != report->header.hash)
+		return cut_off(reader, error, "without a trailer");
+	return 0;
 }
 
 int backup_file_peek(const char *path, struct backup_header *header, struct error *error)
@@ -194,8 +200,7 @@ int backup_file_peek(const char *path, struct backup_header *header, struct erro
 	if (rc != 0)
 		return rc;
 	*header = reader->report.header;
-	if (!ends_with_trailer(reader))
-		rc = cut_off(reader, error, "without a trailer");
+	rc = check_trailer(reader, error);
 	backup_reader_close(reader);
 	return rc;
 }
@@ -425,7 +430,7 @@ int backup_reader_next(struct backup_reader *reader, struct span *items, struct 
 int backup_file_cluster_name(const char *path, char *name, size_t size, struct error *error)
 {
 	struct backup_reader *reader;
-	struct span items;
+	struct span items = {0};
 	int rc = backup_reader_open(&reader, path, error);
 
 	name[0] = '\0';

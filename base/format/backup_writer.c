@@ -383,7 +383,7 @@ int backup_writer_publish(struct backup_writer *writer, struct error *error)
 			 ? file_sync_parent(writer->path, error)
 			 : error_set_errno(error, errno, "cannot sync %s", writer->path);
 
-	close(writer->file);
+	rc = file_close_written(writer->file, writer->path, rc, error);
 	writer->file = -1;
 	/* The caller reports that there is no backup, so none may be left. */
 	if (rc != 0)

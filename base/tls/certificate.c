@@ -84,10 +84,11 @@ static int write_new_file(const char *path, mode_t mode, struct span text, const
 	int file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
 
 	if (file < 0 && errno == EEXIST)
-		return error_set(error, -EEXIST,
-				 "cannot create %s: %s already exists and was not overwritten; "
-				 "choose another path",
-				 what, path);
+		return error_set(
+			error, -EEXIST,
+			"cannot create %s: %s already exists and was not overwritten; "
+			"choose another path, or delete it if an interrupted run has left it",
+			what, path);
 	if (file < 0)
 		return error_set_errno(error, errno, "cannot create %s", path);
 	int status = file_write_and_close(file, path, text, error);

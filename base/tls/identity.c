@@ -186,21 +186,23 @@ bool tls_identity_has_left(const struct tls_identity *identity, const struct tls
 	return tls_is_peer(tls) && !tls_has_shown(tls, &identity->pins);
 }
 
-void tls_files_hash(const struct tls_files *files, uint8_t hash[SECRET_BYTES])
+bool tls_files_hash(const struct tls_files *files, uint8_t hash[SECRET_BYTES])
 {
 	const char *const paths[] = {files->cluster_key, files->certificate, files->key};
 	uint8_t hashes[sizeof paths / sizeof paths[0]][SECRET_BYTES] = {0};
 	struct buffer text;
 	struct error error;
+	bool has_all = true;
 
 	buffer_init(&text);
 	for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
 		if (paths[i][0] == '\0')
 			continue;
-		if (pem_load(paths[i], &text, &error) == 0)
-			(void)secret_hash(buffer_span(&text), hashes[i]);
-		else
-			(void)secret_hash(span_of_string(error.message), hashes[i]);
+		bool is_read = pem_load(paths[i], &text, &error) == 0;
+
+		(void)secret_hash(is_read ? buffer_span(&text) : span_of_string(error.message),
+				  hashes[i]);
+		has_all = has_all && is_read;
 		if (text.size > 0)
 			openssl.OPENSSL_cleanse(text.data, text.size);
 	}
@@ -208,6 +210,7 @@ void tls_files_hash(const struct tls_files *files, uint8_t hash[SECRET_BYTES])
 	/* The hash only detects changed files. Without SHA-256 no new key could be loaded anyway. */
 	if (!secret_hash(span_of(hashes, sizeof hashes), hash))
 		memset(hash, 0, SECRET_BYTES);
+	return has_all;
 }
 
 const struct cluster_key *tls_identity_key(const struct tls_identity *identity)

@@ -33,8 +33,8 @@ struct tls_files {
 int tls_identity_new(struct tls_identity **identity, const struct tls_files *files,
 		     struct error *error);
 void tls_identity_free(struct tls_identity *identity); /* NULL is allowed */
-/* Tells one content of the files from another. Of a file that cannot be read, the reason counts. After openssl_load. */
-void tls_files_hash(const struct tls_files *files, uint8_t hash[SECRET_BYTES]);
+/* Hashes the files' contents. Returns false if a file was unreadable, whose error then counts instead. After openssl_load. */
+bool tls_files_hash(const struct tls_files *files, uint8_t hash[SECRET_BYTES]);
 /*
  * From now on `identity` is what `fresh` was, which is freed. Connections go on with what they began with; whoever has them
  * ends those of tls_identity_has_left.

@@ -5,6 +5,7 @@
 #include "base/file.h"
 #include "base/log.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
 
@@ -62,23 +63,38 @@ void audit_spool_save(struct audit_spool *kept, struct span entries)
 	workers_submit_shared(kept->worker, &kept->work);
 }
 
+static int read_file(const char *path, struct buffer *into, struct error *error)
+{
+	FILE *file = fopen(path, "re");
+
+	if (file == NULL)
+		return errno == ENOENT ? 0 : error_set_errno(error, errno, "cannot open %s", path);
+	while (!feof(file) && !ferror(file))
+		into->size += fread(buffer_reserve(into, READ_BYTES), 1, READ_BYTES, file);
+	int status = ferror(file) ? error_set_errno(error, errno, "cannot read %s", path) : 0;
+
+	fclose(file);
+	return status;
+}
+
 void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer *into)
 {
 	char path[PATH_MAX];
-	struct buffer read;
+	struct buffer read = {0};
+	struct error error;
 
 	*kept = (struct audit_spool){
 		.node = node, .work.run = save, .post.run = on_saved, .is_empty = true};
 	kept->worker = workers_new(1, "annal-audit");
 	write_path(node, path);
-	FILE *file = fopen(path, "re");
+	int status = read_file(path, &read, &error);
 
-	if (file == NULL)
-		return;
-	buffer_init(&read);
-	for (size_t count = 1; count > 0; read.size += count)
-		count = fread(buffer_reserve(&read, READ_BYTES), 1, READ_BYTES, file);
-	fclose(file);
+	/* The next save would replace entries that another start may be able to read. */
+	if (error_may_pass(status))
+		node_fail(node, &error);
+	if (status != 0)
+		log_warn("audit", "cannot load the pending audit entries", "reason=\"%s\"",
+			 error.message);
 	kept->is_empty = read.size == 0;
 	if (read.size > SUM_BYTES &&
 	    bytes_le64(read.data) == checksum64(read.data + SUM_BYTES, read.size - SUM_BYTES))

@@ -30,6 +30,7 @@ struct certificates {
 	uint8_t hash[SECRET_BYTES]; /* of the files that were looked at last */
 	/* what a look has found, between the threads */
 	uint8_t found[SECRET_BYTES];
+	bool was_readable;
 	struct tls_identity *fresh;
 	struct error problem;
 	int status;
@@ -148,7 +149,7 @@ static void look(uv_work_t *work)
 	struct certificates *certificates = work->data;
 	const struct tls_files files = files_of(&certificates->node->settings);
 
-	tls_files_hash(&files, certificates->found);
+	certificates->was_readable = tls_files_hash(&files, certificates->found);
 	certificates->status = 0;
 	if (memcmp(certificates->found, certificates->hash, sizeof certificates->hash) != 0)
 		certificates->status =
@@ -178,6 +179,10 @@ static void take(struct certificates *certificates)
 			  "loaded version",
 			  "reason=\"%s\"", certificates->problem.message);
 	}
+	/* If the system has failed between the hash and the load, the next look must load the same contents again. */
+	if (certificates->status != 0 && certificates->was_readable &&
+	    (certificates->problem.code == 0 || error_may_pass(certificates->status)))
+		return;
 	memcpy(certificates->hash, certificates->found, sizeof certificates->hash);
 }
 
@@ -232,7 +237,7 @@ struct certificates *certificates_new(struct node *node)
 	certificates->node = node;
 	certificates->work.data = certificates;
 	if (node->identity != NULL)
-		tls_files_hash(&files, certificates->hash);
+		(void)tls_files_hash(&files, certificates->hash);
 	uv_timer_init(node->loop, &certificates->timer);
 	certificates->timer.data = certificates;
 	uv_timer_start(&certificates->timer, on_timer, LOOK_MS, LOOK_MS);

@@ -646,7 +646,15 @@ struct backup_service *backup_service_new(struct node *node)
 	pthread_mutex_init(&service->save_lock, NULL);
 	service->file_system_id = file_system_id(node->settings.data_dir);
 	service->save.run = save_confirmations;
-	backup_history_load(&service->history, node->settings.data_dir);
+	struct error error;
+	int status = backup_history_load(&service->history, node->settings.data_dir, &error);
+
+	/* The next backup would replace a history that another start may be able to read. */
+	if (error_may_pass(status))
+		node_fail(node, &error);
+	if (status != 0)
+		log_warn("backup", "cannot load the list of earlier backups", "reason=\"%s\"",
+			 error.message);
 	return service;
 }
 

@@ -4,6 +4,7 @@
 #include "base/file.h"
 #include "base/hex.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -48,7 +49,7 @@ static bool load_name(struct backup_history *history, const char *line)
 	return true;
 }
 
-void backup_history_load(struct backup_history *history, const char *data_dir)
+int backup_history_load(struct backup_history *history, const char *data_dir, struct error *error)
 {
 	char path[PATH_MAX], line[LINE_BYTES];
 
@@ -57,7 +58,7 @@ void backup_history_load(struct backup_history *history, const char *data_dir)
 	FILE *file = fopen(path, "re");
 
 	if (file == NULL)
-		return;
+		return errno == ENOENT ? 0 : error_set_errno(error, errno, "cannot open %s", path);
 	while (fgets(line, sizeof line, file) != NULL) {
 		if (load_name(history, line) || history->count == BACKUPS_KNOWN)
 			continue;
@@ -71,7 +72,10 @@ void backup_history_load(struct backup_history *history, const char *data_dir)
 		made->is_chain = fields == 3;
 		history->count++;
 	}
+	int status = ferror(file) ? error_set_errno(error, errno, "cannot read %s", path) : 0;
+
 	fclose(file);
+	return status;
 }
 
 const struct backup_made *backup_history_chain(const struct backup_history *history)

@@ -40,7 +40,7 @@ struct backup_history {
 };
 
 /* Without the file, or with one that cannot be read, there is none. */
-void backup_history_load(struct backup_history *history, const char *data_dir);
+int backup_history_load(struct backup_history *history, const char *data_dir, struct error *error);
 /* A chain replaces the chain that is listed, but keeps its first position. */
 void backup_history_add(struct backup_history *history, const struct backup_made *made);
 /* Records a confirmation by a named backup. Returns true if the name is new. */

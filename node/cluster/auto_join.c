@@ -51,12 +51,13 @@ static void marker_path(const struct node_settings *settings, char path[PATH_BYT
 	snprintf(path, PATH_BYTES, "%s/joining", settings->data_dir);
 }
 
-static bool has_marker(const struct node_settings *settings)
+/* Returns 1, 0 or an error. */
+static int has_marker(const struct node_settings *settings, struct error *error)
 {
 	char path[PATH_BYTES];
 
 	marker_path(settings, path);
-	return access(path, F_OK) == 0;
+	return file_exists(path, error);
 }
 
 bool auto_join_is_random_id(uint64_t id)
@@ -77,10 +78,11 @@ int auto_join_mark(const struct node_settings *settings, struct error *error)
 	return file_replace(path, span_of_string("\n"), error);
 }
 
-bool auto_join_is_unfinished(const struct node_settings *settings)
+int auto_join_is_unfinished(const struct node_settings *settings, struct error *error)
 {
-	return settings->auto_join && auto_join_is_random_id(settings->node_id) &&
-	       has_marker(settings);
+	return settings->auto_join && auto_join_is_random_id(settings->node_id)
+		       ? has_marker(settings, error)
+		       : 0;
 }
 
 /* A node that the list omits could hold the only data while all listed nodes bootstrap a second cluster. */
@@ -115,7 +117,9 @@ int auto_join_choose_id(struct node_settings *settings, struct error *error)
 		return 0;
 	int status = offline_node_id(settings->data_dir, &id, error);
 
-	if (status == 0 && !auto_join_is_random_id(id) && has_marker(settings)) {
+	if (status == 0 && !auto_join_is_random_id(id))
+		status = has_marker(settings, error);
+	if (status > 0) {
 		id = auto_join_draw_id();
 		status = offline_change_node_id(settings->data_dir, id, error);
 	}
@@ -217,10 +221,17 @@ static void finish(struct auto_join *join)
 	char path[PATH_BYTES];
 	struct error error;
 
+	marker_path(&join->node->settings, path);
+	bool is_removed = unlink(path) == 0;
+
+	if (!is_removed && errno != ENOENT) {
+		log_warn("auto_join", "cannot remove the marker of the join, and will try again",
+			 "path=%s reason=\"%s\"", path, strerror(errno));
+		return;
+	}
 	uv_timer_stop(&join->timer);
 	disconnect(join);
-	marker_path(&join->node->settings, path);
-	if (unlink(path) == 0 && file_sync_parent(path, &error) != 0)
+	if (is_removed && file_sync_parent(path, &error) != 0)
 		node_fail(join->node, &error);
 }
 
@@ -355,9 +366,11 @@ struct auto_join *auto_join_new(struct node *node, void (*restart)(struct node *
 {
 	const struct node_settings *settings = &node->settings;
 	struct error error;
+	const int is_joining = auto_join_is_unfinished(settings, &error);
 
-	if (!settings->auto_join ||
-	    (auto_join_is_random_id(settings->node_id) && !has_marker(settings)))
+	if (is_joining < 0)
+		node_fail(node, &error);
+	if (!settings->auto_join || (auto_join_is_random_id(settings->node_id) && !is_joining))
 		return NULL;
 	struct auto_join *join = memory_zeroed(1, sizeof *join);
 	int status = roster_parse(settings->initial_members, &join->roster, &error);

@@ -34,8 +34,8 @@ bool auto_join_is_random_id(uint64_t id);
 /* Durably notes in the data directory that the node must join by itself. Blocks on file I/O. */
 int auto_join_mark(const struct node_settings *settings, struct error *error);
 
-/* Returns whether the node has taken a random ID and is not known to be a voter yet. Blocks on file I/O. */
-bool auto_join_is_unfinished(const struct node_settings *settings);
+/* Returns 1 if the node has taken a random ID and is not known to be a voter yet, 0 if not, or an error. Blocks on file I/O. */
+int auto_join_is_unfinished(const struct node_settings *settings, struct error *error);
 
 /* Returns NULL if there is nothing to do. restart() must stop the node and start it again. */
 struct auto_join *auto_join_new(struct node *node, void (*restart)(struct node *node));

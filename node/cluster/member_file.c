@@ -35,25 +35,20 @@ void member_file_update(struct node *node)
 						 status->members[i].client_address);
 	if (size == 0 || node->member_file_hash == XXH3_64bits(text, size))
 		return;
-	node->member_file_hash = XXH3_64bits(text, size);
-	if (member_file_write(node->settings.data_dir, span_of(text, size), &error) != 0)
+	if (member_file_write(node->settings.data_dir, span_of(text, size), &error) == 0)
+		node->member_file_hash = XXH3_64bits(text, size);
+	else /* the replica's next change repeats it */
 		log_warn("cluster", "--print-connection may list outdated members", "error=\"%s\"",
 			 error.message);
 }
 
-bool member_file_read(const char *data_dir, struct buffer *into)
+int member_file_read(const char *data_dir, struct buffer *into, struct error *error)
 {
-	char text[TEXT_BYTES], path[PATH_MAX];
+	char text[TEXT_BYTES + 1], path[PATH_MAX];
 
 	snprintf(path, sizeof path, NAME, data_dir);
-	int file = open(path, O_RDONLY | O_CLOEXEC);
+	int status = file_read_text(path, text, sizeof text, error);
 
-	if (file < 0)
-		return false;
-	ssize_t size = read(file, text, sizeof text);
-
-	close(file);
-	if (size > 0)
-		buffer_append(into, text, (size_t)size);
-	return size > 0;
+	buffer_append_string(into, text);
+	return error_may_pass(status) ? status : text[0] != '\0';
 }

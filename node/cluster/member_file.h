@@ -14,7 +14,7 @@ struct node;
 int member_file_write(const char *data_dir, struct span text, struct error *error);
 /* Rewrites the file if the members have changed. A failure is only logged. Loop thread. */
 void member_file_update(struct node *node);
-/* Appends the file's content. Returns false if there is none that this user can read. */
-bool member_file_read(const char *data_dir, struct buffer *into);
+/* Appends the file's content. Returns 1, 0 if there is none that this user may read, or an error. */
+int member_file_read(const char *data_dir, struct buffer *into, struct error *error);
 
 #endif

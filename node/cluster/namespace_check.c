@@ -42,9 +42,12 @@ int namespace_check(const struct node_settings *settings, struct error *error)
 	struct buffer members = {0};
 	bool is_copy = true;
 	int status = 0;
+	const int has_members = has_chart_addresses(settings)
+					? member_file_read(settings->data_dir, &members, error)
+					: 0;
 
-	if (!has_chart_addresses(settings) || !member_file_read(settings->data_dir, &members))
-		return 0;
+	if (has_members <= 0)
+		return has_members;
 	buffer_append(&members, "", 1);
 	for (char *rest = (char *)members.data; rest != NULL && is_copy;)
 		is_copy = is_foreign(settings, strsep(&rest, ","));

@@ -2,13 +2,13 @@
 #include "node/core/data_dir.h"
 
 #include "base/assert.h"
+#include "base/directory.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/settings/settings.h"
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
+#include <limits.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
 #include <stdio.h>
@@ -34,28 +34,37 @@ static bool is_of_volume(const char *name)
 	return name[0] == '.' || strcmp(name, "lost+found") == 0;
 }
 
-/* Gets the name of an entry that a new volume would not have, or "". Returns true if the directory has a node's data. */
-static bool scan_entries(DIR *opened, char other[NAME_MAX + 1])
+/* Gets the name of an entry that a new volume would not have, or "", and whether the directory has a node's data. */
+static int scan_entries(const char *dir, char other[NAME_MAX + 1], bool *is_ours,
+			struct error *error)
 {
-	bool is_ours = false;
+	struct directory listed;
+	int status = directory_list(&listed, dir, error);
 
 	other[0] = '\0';
-	for (const struct dirent *entry; (entry = readdir(opened)) != NULL;) {
-		if (!is_of_volume(entry->d_name))
-			snprintf(other, NAME_MAX + 1, "%s", entry->d_name);
-		is_ours |=
-			strcmp(entry->d_name, "lock") == 0 || strcmp(entry->d_name, "store") == 0;
+	*is_ours = false;
+	for (size_t i = 0; i < listed.count; i++) {
+		const char *name = listed.names[i];
+
+		if (!is_of_volume(name))
+			snprintf(other, NAME_MAX + 1, "%s", name);
+		*is_ours |= strcmp(name, "lock") == 0 || strcmp(name, "store") == 0;
 	}
-	return is_ours;
+	directory_close(&listed);
+	return status == 0
+		       ? 0
+		       : error_set_errno(error, -status, "cannot read the data directory %s", dir);
 }
 
 /* Returns 0 if the directory is empty or holds the data of a node. */
-static int check_entries(const char *dir, DIR *opened, struct error *error)
+static int check_entries(const char *dir, struct error *error)
 {
 	char other[NAME_MAX + 1];
+	bool is_ours;
+	int status = scan_entries(dir, other, &is_ours, error);
 
-	if (scan_entries(opened, other) || other[0] == '\0')
-		return 0;
+	if (status != 0 || is_ours || other[0] == '\0')
+		return status;
 	return error_set(error, -EEXIST,
 			 "%s is not empty and is not an annald data directory: it contains '%s'; "
 			 "use an empty directory",
@@ -88,21 +97,10 @@ static int lock_file(const char *path, int flags, int *lock_fd, struct error *er
 /* The first line of a file; empty when there is no file. */
 static int read_line(const char *path, char *line, size_t room, struct error *error)
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	int status = file_read_text(path, line, room, error);
 
-	line[0] = '\0';
-	if (fd < 0 && errno == ENOENT)
-		return 0;
-	if (fd < 0)
-		return error_set_errno(error, errno, "cannot open %s", path);
-	ssize_t size = read(fd, line, room - 1);
-
-	close(fd);
-	if (size < 0)
-		return error_set_errno(error, EIO, "cannot read %s", path);
-	line[size] = '\0';
 	line[strcspn(line, "\n")] = '\0';
-	return 0;
+	return status == -ENOENT ? 0 : status;
 }
 
 int data_dir_cluster(const char *path, char *name, size_t size, struct error *error)
@@ -136,11 +134,6 @@ static int check_mark(const char *path, const char *mark, struct error *error)
 	char mark_path[PATH_BYTES], found[32];
 
 	path_in(path, "unfinished", mark_path);
-	if (access(mark_path, F_OK) != 0)
-		return errno == ENOENT
-			       ? 0
-			       : error_set_errno(error, errno, "cannot check whether %s exists",
-						 mark_path);
 	int status = read_line(mark_path, found, sizeof found, error);
 
 	/* The mark is empty when it was cut off before anything was done to the folder. */
@@ -157,22 +150,20 @@ static int check_mark(const char *path, const char *mark, struct error *error)
 			 path);
 }
 
+int data_dir_check_finished(const char *path, struct error *error)
+{
+	return check_mark(path, NULL, error);
+}
+
 int data_dir_check_marked(const char *path, const char *cluster_name, const char *mark,
 			  int *lock_fd, struct error *error)
 {
 	char lock_path[PATH_BYTES];
-	DIR *opened = opendir(path);
+	int status = check_entries(path, error);
 
 	*lock_fd = -1;
-	if (opened == NULL && errno == ENOENT)
-		return 0;
-	if (opened == NULL)
-		return error_set_errno(error, errno, "cannot read the data directory %s", path);
-	int status = check_entries(path, opened, error);
-
-	closedir(opened);
 	if (status != 0)
-		return status;
+		return status == -ENOENT ? 0 : status;
 	status = check_name(path, cluster_name, error);
 	if (status == 0)
 		status = check_mark(path, mark, error);
@@ -183,9 +174,8 @@ int data_dir_check_marked(const char *path, const char *cluster_name, const char
 				       "user ID %u cannot write to the data directory %s",
 				       (unsigned)getuid(), path);
 	path_in(path, "lock", lock_path);
-	if (access(lock_path, F_OK) != 0)
-		return 0;
-	return lock_file(lock_path, 0, lock_fd, error);
+	status = lock_file(lock_path, 0, lock_fd, error);
+	return status == -ENOENT ? 0 : status;
 }
 
 static int check_not_diverged(const char *path, struct error *error)
@@ -193,10 +183,11 @@ static int check_not_diverged(const char *path, struct error *error)
 	char mark_path[PATH_BYTES], evidence[160];
 
 	path_in(path, "diverged", mark_path);
-	if (access(mark_path, F_OK) != 0)
-		return 0;
-	int status = read_line(mark_path, evidence, sizeof evidence, error);
+	int status = file_exists(mark_path, error);
 
+	if (status <= 0)
+		return status;
+	status = read_line(mark_path, evidence, sizeof evidence, error);
 	if (status != 0)
 		return status;
 	return error_set(error, -EUCLEAN, "%s: " DATA_DIR_DIVERGED_FORMAT, mark_path, evidence);
@@ -207,6 +198,8 @@ int data_dir_check(const char *path, const char *cluster_name, int *lock_fd, str
 	int status = check_not_diverged(path, error);
 
 	*lock_fd = -1;
+	if (status == -EACCES) /* the directory itself may be the cause */
+		error_prefix(error, "cannot read the data directory %s", path);
 	return status != 0 ? status
 			   : data_dir_check_marked(path, cluster_name, NULL, lock_fd, error);
 }
@@ -219,12 +212,12 @@ int data_dir_mark_diverged(const char *path, const char *evidence, struct error 
 	return file_replace(mark_path, span_of_string(evidence), error);
 }
 
-bool data_dir_is_corrupt(const char *path)
+int data_dir_is_corrupt(const char *path, struct error *error)
 {
 	char mark_path[PATH_BYTES];
 
 	path_in(path, "corrupt", mark_path);
-	return access(mark_path, F_OK) == 0;
+	return file_exists(mark_path, error);
 }
 
 int data_dir_mark_corrupt(const char *path, struct error *error)
@@ -232,7 +225,9 @@ int data_dir_mark_corrupt(const char *path, struct error *error)
 	char mark_path[PATH_BYTES];
 
 	path_in(path, "corrupt", mark_path);
-	return data_dir_is_corrupt(path) ? 0 : file_replace(mark_path, span_of_string(""), error);
+	return data_dir_is_corrupt(path, error) > 0
+		       ? 0
+		       : file_replace(mark_path, span_of_string(""), error);
 }
 
 int data_dir_lock_to_read(const char *path, int *lock_fd, struct error *error)
@@ -243,22 +238,17 @@ int data_dir_lock_to_read(const char *path, int *lock_fd, struct error *error)
 	path_in(path, "lock", lock_path);
 	int status = lock_file(lock_path, 0, lock_fd, error);
 
-	return status == -EBUSY ? status : 0;
+	return status == -EBUSY || (error_may_pass(status) && status != -ENOLCK) ? status : 0;
 }
 
 int data_dir_check_empty(const char *path, struct error *error)
 {
-	DIR *opened = opendir(path);
 	char other[NAME_MAX + 1];
+	bool is_ours;
+	int status = scan_entries(path, other, &is_ours, error);
 
-	if (opened == NULL && errno == ENOENT)
-		return 0;
-	if (opened == NULL)
-		return error_set_errno(error, errno, "cannot read the data directory %s", path);
-	(void)scan_entries(opened, other);
-	closedir(opened);
 	if (other[0] == '\0')
-		return 0;
+		return status == -ENOENT ? 0 : status;
 	return error_set(error, -ENOTEMPTY,
 			 "%s is not empty: it contains '%s'; use a directory that is empty or does "
 			 "not exist yet",
@@ -325,11 +315,12 @@ static int write_name(const char *path, const char *cluster_name, struct error *
 	char name_path[PATH_BYTES], line[SETTING_TEXT_BYTES + 1];
 
 	path_in(path, "cluster", name_path);
-	if (access(name_path, F_OK) == 0)
-		return 0;
-	/* The lock file identifies a data directory, so it must be durable before any other file. */
-	int status = file_sync_directory(path, error);
+	int status = file_exists(name_path, error);
 
+	if (status != 0)
+		return status < 0 ? status : 0;
+	/* The lock file identifies a data directory, so it must be durable before any other file. */
+	status = file_sync_directory(path, error);
 	snprintf(line, sizeof line, "%s\n", cluster_name);
 	return status != 0 ? status : file_replace(name_path, span_of_string(line), error);
 }
@@ -381,7 +372,7 @@ int data_dir_mark(const char *path, const char *mark, struct error *error)
 	/* The descriptor that wrote syncs: another one might not learn that the write failed. */
 	if (status == 0 && fsync(fd) != 0)
 		status = error_set_errno(error, errno, "cannot sync %s", mark_path);
-	close(fd);
+	status = file_close_written(fd, mark_path, status, error);
 	return status != 0 ? status : file_sync_directory(path, error);
 }
 
@@ -408,6 +399,8 @@ void data_dir_find_owner(const char *path, struct data_dir_owner *owner)
 	while (stat(above, &found) != 0) {
 		char *slash = strrchr(above, '/');
 
+		if (errno != ENOENT)
+			owner->problem = errno;
 		if (errno != ENOENT || strcmp(above, ".") == 0 || slash == above)
 			return;
 		if (slash != NULL)
@@ -418,22 +411,32 @@ void data_dir_find_owner(const char *path, struct data_dir_owner *owner)
 	*owner = (struct data_dir_owner){.user = found.st_uid, .group = found.st_gid};
 }
 
-/* nftw cannot hand an argument to its function. */
-static struct data_dir_owner new_owner;
-
-static int give_one(const char *path, const struct stat *found, int kind, struct FTW *place)
+static int give_one(void *arg, const char *path, const struct stat *found, struct error *error)
 {
-	(void)kind, (void)place;
-	if (found->st_uid == 0 && lchown(path, new_owner.user, new_owner.group) != 0)
-		fprintf(stderr, "annald: cannot change the owner of %s from root: %s\n", path,
-			strerror(errno));
+	const struct data_dir_owner *owner = arg;
+
+	if (found->st_uid != 0 || lchown(path, owner->user, owner->group) == 0)
+		return 0;
+	int status = error_set_errno(error, errno, "cannot change the owner of %s from root", path);
+
+	if (status != -EPERM && status != -EINVAL && status != -EROFS)
+		return status;
+	fprintf(stderr, "annald: %s\n", error->message);
 	return 0;
 }
 
-void data_dir_give_to_owner(const char *path, const struct data_dir_owner *owner)
+int data_dir_give_to_owner(const char *path, const struct data_dir_owner *owner,
+			   struct error *error)
 {
-	if (geteuid() != 0 || owner->user == 0)
-		return;
-	new_owner = *owner;
-	(void)nftw(path, give_one, 8, FTW_PHYS | FTW_MOUNT);
+	struct data_dir_owner wanted = *owner;
+
+	if (geteuid() != 0)
+		return 0;
+	if (owner->problem != 0)
+		return error_set_errno(error, owner->problem, "cannot find the owner of %s", path);
+	int status = owner->user == 0
+			     ? 0
+			     : directory_walk(path, DIRECTORY_ONE_DEVICE, give_one, &wanted, error);
+
+	return status == -ENOENT ? 0 : status;
 }

@@ -39,21 +39,24 @@ int data_dir_make(const char *path, const char *cluster_name, int *lock_fd, stru
 int data_dir_mark_diverged(const char *path, const char *evidence, struct error *error);
 /* Durably records that the store is corrupt. Only an operator removes the marker. */
 int data_dir_mark_corrupt(const char *path, struct error *error);
-bool data_dir_is_corrupt(const char *path);
+/* Returns 1, 0, or an error if it cannot tell. */
+int data_dir_is_corrupt(const char *path, struct error *error);
 
 /* To whom the files of a data folder belong. */
 struct data_dir_owner {
-	uid_t user; /* 0: root, or it cannot be told */
+	uid_t user;
 	gid_t group;
+	int problem; /* an errno if the owner is unknown */
 };
 
 /* The owner of the folder, or of the nearest one above it while it is not there. */
 void data_dir_find_owner(const char *path, struct data_dir_owner *owner);
 /*
- * Gives files that root has made in the folder of another user to that user: a service could not open them any
- * more.
+ * Gives the files that root has made in another user's directory to that user, whose service could not open them otherwise. Only
+ * warns if root lacks the privilege, as in a container whose node runs as root too.
  */
-void data_dir_give_to_owner(const char *path, const struct data_dir_owner *owner);
+int data_dir_give_to_owner(const char *path, const struct data_dir_owner *owner,
+			   struct error *error);
 
 /* ---- for what is done to it while no node runs ---- */
 
@@ -62,10 +65,12 @@ void data_dir_give_to_owner(const char *path, const struct data_dir_owner *owner
 
 /* 0 when it does not exist or has nothing in it; -ENOTEMPTY. */
 int data_dir_check_empty(const char *path, struct error *error);
+/* Returns -EUCLEAN if a restore or a recovery was interrupted. */
+int data_dir_check_finished(const char *path, struct error *error);
 /* Like data_dir_check, for a folder that is there and may have this mark. */
 int data_dir_check_marked(const char *path, const char *cluster_name, const char *mark,
 			  int *lock_fd, struct error *error);
-/* Locks the folder for reading. *lock_fd is -1 when no node has run on it, or its lock cannot be opened. -EBUSY. */
+/* Locks the folder for reading. *lock_fd is -1 when no node has run on it, or this user or file system cannot lock it. -EBUSY. */
 int data_dir_lock_to_read(const char *path, int *lock_fd, struct error *error);
 /* The name of the cluster; empty when there is none. */
 int data_dir_cluster(const char *path, char *name, size_t size, struct error *error);

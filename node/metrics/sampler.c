@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
+#include "base/directory.h"
 #include "base/format/import_checkpoint.h"
 #include "base/memory.h"
 #include "base/memory_limit.h"
@@ -13,10 +14,10 @@
 #include "storage/format/erasure.h"
 #include "storage/format/record.h"
 #include "storage/format/system_record.h"
-#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -51,43 +52,48 @@ static void count_inodes(const char *data_dir, struct sample *found)
 	found->free_inodes = is_known ? disk.f_favail : 0;
 }
 
-static uint64_t folder_bytes(const char *data_dir, const char *name)
+/* Sums the regular files directly in DATA_DIR/NAME. */
+static uint64_t folder_bytes(const char *data_dir, const char *name, bool *has_failed)
 {
 	char path[SETTING_TEXT_BYTES + 300];
-	const struct dirent *entry;
+	struct directory listed;
+	struct error error;
 	struct stat found;
 	uint64_t bytes = 0;
 
 	snprintf(path, sizeof path, "%s/%s", data_dir, name);
-	DIR *folder = opendir(path);
-
-	while (folder != NULL && (entry = readdir(folder)) != NULL)
-		if (fstatat(dirfd(folder), entry->d_name, &found, 0) == 0 && S_ISREG(found.st_mode))
+	*has_failed |= error_may_pass(directory_list(&listed, path, &error));
+	for (size_t i = 0; i < listed.count; i++) {
+		snprintf(path, sizeof path, "%s/%s/%s", data_dir, name, listed.names[i]);
+		if (stat(path, &found) != 0)
+			*has_failed |= errno != ENOENT;
+		else if (S_ISREG(found.st_mode))
 			bytes += (uint64_t)found.st_blocks * 512;
-	if (folder != NULL)
-		closedir(folder);
+	}
+	directory_close(&listed);
 	return bytes;
 }
 
 static void look_at_disk(const struct node_settings *settings, struct sample *found)
 {
 	count_inodes(settings->data_dir, found);
-	found->table_bytes = folder_bytes(settings->data_dir, "store");
-	found->log_bytes = folder_bytes(settings->data_dir, "raft");
+	found->table_bytes = folder_bytes(settings->data_dir, "store", &found->has_failed);
+	found->log_bytes = folder_bytes(settings->data_dir, "raft", &found->has_failed);
 }
 
 static uint64_t count_open_files(void)
 {
-	DIR *folder = opendir("/proc/self/fd");
-	const struct dirent *entry;
-	uint64_t count = 0;
+	struct directory listed;
+	struct rlimit limit;
+	struct error error;
 
-	while (folder != NULL && (entry = readdir(folder)) != NULL)
-		count += entry->d_name[0] != '.';
-	if (folder == NULL)
-		return 0;
-	closedir(folder);
-	return count - 1; /* without the folder itself */
+	if (directory_list(&listed, "/proc/self/fd", &error) == -EMFILE &&
+	    getrlimit(RLIMIT_NOFILE, &limit) == 0)
+		return limit.rlim_cur;
+	uint64_t count = listed.count > 0 ? listed.count - 1 : 0; /* without the listing's own */
+
+	directory_close(&listed);
+	return count;
 }
 
 static void look_at_process(struct sample *found)

@@ -24,7 +24,7 @@ struct sample_consumer {
 
 struct sample {
 	bool known;            /* false: nobody has looked yet */
-	bool has_failed;       /* a read of the store has failed, so something is missing */
+	bool has_failed;       /* a read of the disk has failed, so something is missing */
 	int64_t unscrubbed_ns; /* the time of the oldest erasure that is not scrubbed, or 0 */
 	int64_t begun_ms;      /* of this sample, by the monotonic clock */
 	uint64_t table_bytes, log_bytes, reclaimable_bytes, id_bytes, stream_bytes, tag_bytes;

@@ -1,5 +1,6 @@
 #include "node/offline/accept_loss.h"
 
+#include "base/file.h"
 #include "node/core/data_dir.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
@@ -56,7 +57,7 @@ static int ask(struct error *error)
 	char answer[8] = "";
 
 	printf("Accept the loss? Type yes to continue: ");
-	fflush(stdout);
+	file_flush_stdout();
 	if (fgets(answer, sizeof answer, stdin) == NULL)
 		putchar('\n');
 	answer[strcspn(answer, "\n")] = '\0';
@@ -86,7 +87,7 @@ static int tell_node(const char *data_dir, const struct offline_discarded *shown
 
 	if (file < 0)
 		return error_set_errno(error, errno, "cannot create %s", path);
-	close(file);
+	status = file_close_written(file, path, status, error);
 	for (int waited_ms = 0; status == 0 && now.last_index != 0; waited_ms += POLL_MS) {
 		usleep(POLL_MS * 1000);
 		status = waited_ms < WAIT_MS
@@ -121,7 +122,7 @@ static int run(const char *data_dir, bool is_confirmed, struct error *error)
 	status = check_running(data_dir, error);
 	if (status == 0 && !is_confirmed)
 		status = ask(error);
-	fflush(stdout);
+	file_flush_stdout();
 	if (status == 0)
 		status = tell_node(data_dir, &discarded, error);
 	if (status == 0)
@@ -141,7 +142,7 @@ int accept_loss_command(int argc, char **argv)
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
 	int status = run(argv[0], is_confirmed, &error);
 
-	fflush(stdout);
+	file_flush_stdout();
 	return status == 0 ? NODE_EXIT_OK
 			   : subcommand_complain(subcommand_exit_of(status), error.message);
 }

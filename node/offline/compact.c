@@ -46,7 +46,7 @@ static void print_progress(void *arg, uint64_t bytes)
 	compacting->printed_ms = now;
 	printf("%" PRIu64 " MiB copied of at most %" PRIu64 "\n", bytes / MIB,
 	       compacting->wanted / MIB);
-	fflush(stdout);
+	file_flush_stdout();
 }
 
 static bool file_bytes(const char *folder, uint64_t *bytes)
@@ -62,16 +62,18 @@ static bool file_bytes(const char *folder, uint64_t *bytes)
 }
 
 /* What an earlier try has left, or this one. */
-static void remove_copy(const struct compacting *compacting)
+static int remove_copy(const struct compacting *compacting, struct error *error)
 {
 	static const char *const names[] = {"data.mdb", "lock.mdb", "old.mdb"};
 	char path[PATH_BYTES + 16];
 
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
 		snprintf(path, sizeof path, "%s/%s", compacting->copy, names[i]);
-		unlink(path);
+		if (unlink(path) != 0 && errno != ENOENT && errno != ENOTDIR)
+			return error_set_errno(error, errno, "cannot remove %s", path);
 	}
-	rmdir(compacting->copy);
+	rmdir(compacting->copy); /* an empty directory does no harm */
+	return 0;
 }
 
 /* A newer feature level may have tables that this version does not know, and would not copy. */
@@ -122,14 +124,15 @@ static int put_in_place(const struct compacting *compacting, struct error *error
 static int compact(const char *data_dir, struct compacting *compacting)
 {
 	uint64_t left = 0;
-	struct error error;
-
-	remove_copy(compacting);
-	int rc = copy_tables(compacting, &error);
+	struct error error, cleanup;
+	int rc = remove_copy(compacting, &error);
 
 	if (rc == 0)
+		rc = copy_tables(compacting, &error);
+	if (rc == 0)
 		rc = put_in_place(compacting, &error);
-	remove_copy(compacting);
+	if (remove_copy(compacting, &cleanup) != 0)
+		fprintf(stderr, "annald: warning: %s\n", cleanup.message);
 	if (rc != 0)
 		return subcommand_complain(subcommand_exit_of(rc), error.message);
 	(void)file_bytes(compacting->store, &left);
@@ -154,9 +157,13 @@ int compact_command(int argc, char **argv)
 	snprintf(compacting.store, sizeof compacting.store, "%s/store", argv[0]);
 	snprintf(compacting.copy, sizeof compacting.copy, "%s/store/compact", argv[0]);
 	if (!file_bytes(compacting.store, &compacting.wanted)) {
-		error_set(&error, -ENOENT,
-			  "%s is not a node's data directory: `store/data.mdb` is missing",
-			  argv[0]);
+		if (errno == ENOENT || errno == ENOTDIR)
+			error_set(&error, -ENOENT,
+				  "%s is not a node's data directory: `store/data.mdb` is missing",
+				  argv[0]);
+		else
+			error_set_errno(&error, errno, "cannot access %s/data.mdb",
+					compacting.store);
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	}
 	/* A node does not start while the folder is locked, though it is locked for reading only. */
@@ -169,7 +176,7 @@ int compact_command(int argc, char **argv)
 	data_dir_find_owner(argv[0], &owner);
 	int code = compact(argv[0], &compacting);
 
-	data_dir_give_to_owner(argv[0], &owner);
+	code = subcommand_give_to_owner(argv[0], &owner, code);
 	close(lock_fd);
 	return code;
 }

@@ -39,7 +39,8 @@ int make_cluster_key_command(int argc, char **argv)
 	       "cluster.\n",
 	       argv[0], cluster_key_fingerprint(key, 0));
 	cluster_key_free(key);
-	return fflush(stdout) == 0 ? NODE_EXIT_OK : NODE_EXIT_USAGE;
+	file_flush_stdout();
+	return ferror(stdout) ? NODE_EXIT_USAGE : NODE_EXIT_OK;
 }
 
 int make_certificate_command(int argc, char **argv)
@@ -59,7 +60,8 @@ int make_certificate_command(int argc, char **argv)
 	       "the user that runs annald, and set tls-cert-file to its path.\n"
 	       "Created %s. Give it to clients as the certificate authority to trust.\n",
 	       node, AUTHORITY_DAYS, authority);
-	return fflush(stdout) == 0 ? NODE_EXIT_OK : NODE_EXIT_USAGE;
+	file_flush_stdout();
+	return ferror(stdout) ? NODE_EXIT_USAGE : NODE_EXIT_OK;
 }
 
 /* `known` is the text of addresses so far, each with a ',' behind it. */
@@ -91,12 +93,16 @@ static void add_members(struct buffer *known, const char *members)
 }
 
 /* Lists the members that the node knows, or those of its settings if it has not joined a cluster yet. */
-static void write_addresses(const struct node_settings *settings, struct buffer *into)
+static int write_addresses(const struct node_settings *settings, struct buffer *into,
+			   struct error *error)
 {
 	struct buffer known;
+	int status = settings->initial_members[0] != '\0'
+			     ? member_file_read(settings->data_dir, into, error)
+			     : 0;
 
-	if (settings->initial_members[0] != '\0' && member_file_read(settings->data_dir, into))
-		return;
+	if (status != 0)
+		return status < 0 ? status : 0;
 	buffer_init(&known);
 	buffer_append(&known, ",", 1);
 	add_members(&known, settings->initial_members);
@@ -104,15 +110,17 @@ static void write_addresses(const struct node_settings *settings, struct buffer 
 		add_address(&known, span_of_string(settings->client_advertise));
 	buffer_append(into, known.data + 1, known.size - 2);
 	buffer_close(&known);
+	return 0;
 }
 
-static void write_text(const struct node_settings *settings, const struct cluster_key *key,
-		       struct buffer *into)
+static int write_text(const struct node_settings *settings, const struct cluster_key *key,
+		      struct buffer *into, struct error *error)
 {
 	buffer_append_string(into, "annals://");
 	buffer_append_string(into, cluster_key_token(key));
 	buffer_append(into, "@", 1);
-	write_addresses(settings, into);
+	int status = write_addresses(settings, into, error);
+
 	buffer_append_string(into, "?ca=");
 	for (uint32_t i = 0; i < cluster_key_count(key); i++) {
 		if (i > 0)
@@ -120,6 +128,7 @@ static void write_text(const struct node_settings *settings, const struct cluste
 		buffer_append_string(into, cluster_key_fingerprint(key, i));
 	}
 	buffer_append(into, "\n", 1);
+	return status;
 }
 
 int connection_text(const struct node_settings *settings, struct buffer *into, struct error *error)
@@ -135,9 +144,9 @@ int connection_text(const struct node_settings *settings, struct buffer *into, s
 
 	if (status != 0)
 		return error_prefix(error, "cluster-key-file"), status;
-	write_text(settings, key, into);
+	status = write_text(settings, key, into, error);
 	cluster_key_free(key);
-	return 0;
+	return status;
 }
 
 /* Names the authority that --make-certificate has put beside the certificate, if it is there. */
@@ -163,9 +172,10 @@ int connection_text_for_kurrent(const struct node_settings *settings, struct buf
 
 	buffer_append_string(into, "kurrentdb://");
 	if (settings->cluster_key_file[0] == '\0') {
-		write_addresses(settings, into);
+		int status = write_addresses(settings, into, error);
+
 		buffer_append_string(into, "?tls=false" KEEPALIVE "\n");
-		return 0;
+		return status;
 	}
 	if (settings->tls_cert_file[0] == '\0')
 		return error_set(error, -EINVAL,
@@ -178,9 +188,9 @@ int connection_text_for_kurrent(const struct node_settings *settings, struct buf
 		return error_prefix(error, "cluster-key-file"), status;
 	buffer_append_format(into, "bootstrap:%s@", cluster_key_token(key));
 	cluster_key_free(key);
-	write_addresses(settings, into);
+	status = write_addresses(settings, into, error);
 	buffer_append_string(into, "?tls=true" KEEPALIVE);
 	write_authority(settings->tls_cert_file, into);
 	buffer_append(into, "\n", 1);
-	return 0;
+	return status;
 }

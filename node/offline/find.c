@@ -1,14 +1,13 @@
 #include "node/offline/find.h"
 
 #include "base/clock.h"
-#include "base/memory.h"
+#include "base/directory.h"
 #include "raft/format/payload.h"
 #include "storage/format/frame.h"
 #include "storage/format/pack.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <fts.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -75,64 +74,40 @@ static bool contains(const char *path, struct span content, struct span text)
 	return search.found;
 }
 
-static int search_file(const FTSENT *file, struct span text, uint64_t *files, struct error *error)
+struct tree_search {
+	struct span text;
+	uint64_t files; /* that contain it */
+};
+
+static int search_file(void *arg, const char *path, const struct stat *found, struct error *error)
 {
-	size_t size = (size_t)file->fts_statp->st_size;
-	int fd = open(file->fts_path, O_RDONLY | O_CLOEXEC);
+	struct tree_search *search = arg;
+	size_t size = (size_t)found->st_size;
+
+	if (!S_ISREG(found->st_mode) || size == 0)
+		return 0;
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
 	void *map = fd >= 0 ? mmap(NULL, size, PROT_READ, MAP_SHARED, fd, 0) : MAP_FAILED;
-	int rc = map != MAP_FAILED
-			 ? 0
-			 : error_set_errno(error, errno, "cannot search %s", file->fts_path);
+	int rc = map != MAP_FAILED ? 0 : error_set_errno(error, errno, "cannot search %s", path);
 
 	if (fd >= 0)
 		close(fd);
 	if (rc != 0)
 		return rc;
-	if (contains(file->fts_path, span_of(map, size), text)) {
-		printf("found in %s\n", file->fts_path);
-		++*files;
+	if (contains(path, span_of(map, size), search->text)) {
+		printf("found in %s\n", path);
+		search->files++;
 	}
 	munmap(map, size);
 	return 0;
 }
 
-static int search_tree(FTS *tree, struct span text, uint64_t *files, struct error *error)
-{
-	int rc = 0;
-
-	while (rc == 0) {
-		errno = 0;
-		const FTSENT *entry = fts_read(tree);
-
-		if (entry == NULL)
-			return errno == 0 ? 0
-					  : error_set_errno(error, errno,
-							    "cannot list the data directory");
-		/* At the root of a volume, only the superuser may read this directory. */
-		if (entry->fts_info == FTS_DNR && strcmp(entry->fts_name, "lost+found") == 0)
-			continue;
-		if (entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR ||
-		    entry->fts_info == FTS_NS)
-			rc = error_set_errno(error, entry->fts_errno, "cannot search %s",
-					     entry->fts_path);
-		else if (entry->fts_info == FTS_F && entry->fts_statp->st_size > 0)
-			rc = search_file(entry, text, files, error);
-	}
-	return rc;
-}
-
 int find_text(const char *directory, struct span text, uint64_t *files, struct error *error)
 {
-	char *roots[] = {memory_copy_string(directory), NULL};
+	struct tree_search search = {.text = text};
 	/* Symbolic links are followed, because the Raft log may be on another disk. */
-	FTS *tree = fts_open(roots, FTS_LOGICAL, NULL);
+	int rc = directory_walk(directory, DIRECTORY_FOLLOW_LINKS, search_file, &search, error);
 
-	*files = 0;
-	int rc = tree != NULL ? search_tree(tree, text, files, error)
-			      : error_set_errno(error, errno, "cannot search %s", directory);
-
-	if (tree != NULL)
-		fts_close(tree);
-	memory_free(roots[0]);
+	*files = search.files;
 	return rc;
 }

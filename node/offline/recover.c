@@ -1,6 +1,7 @@
 /* Looks how far a data folder goes, says what would be lost, and makes a new cluster of it when that is accepted. */
 #include "node/offline/recover.h"
 
+#include "base/file.h"
 #include "base/memory.h"
 #include "base/memory_limit.h"
 #include "node/cluster/member_file.h"
@@ -283,7 +284,12 @@ static void print_done(const struct recovery *recovery)
 	       ", check its data, then add other nodes with empty directories. Never restart a "
 	       "node of the old cluster: remove their data\n",
 	       recovery->status.head, recovery->status.hash, recovery->node_id);
-	if (data_dir_is_corrupt(recovery->settings.data_dir))
+	struct error error;
+	int is_corrupt = data_dir_is_corrupt(recovery->settings.data_dir, &error);
+
+	if (is_corrupt < 0)
+		printf("warning: %s\n", error.message);
+	if (is_corrupt > 0)
 		printf("warning: this node has found corruption, so it will not be ready; run "
 		       "`annald verify %s` first\n",
 		       recovery->settings.data_dir);
@@ -331,7 +337,7 @@ static int run(struct recovery *recovery, int argc, char **argv, struct error *e
 	if (status != 0)
 		return status;
 	print_plan(recovery);
-	fflush(stdout);
+	file_flush_stdout();
 	if (!recovery->accepted)
 		return error_set(error, -EINVAL,
 				 "recovery requires confirmation, so no changes were made; pass "
@@ -369,9 +375,11 @@ int recover_command(int argc, char **argv)
 		status = run(&recovery, argc, argv, &error);
 	if (recovery.offline != NULL)
 		offline_close(recovery.offline);
-	data_dir_give_to_owner(recovery.data_dir, &owner);
+	int code = status == 0 ? NODE_EXIT_OK
+			       : subcommand_complain(subcommand_exit_of(status), error.message);
+
+	code = subcommand_give_to_owner(recovery.data_dir, &owner, code);
 	if (lock_fd >= 0)
 		close(lock_fd);
-	return status == 0 ? NODE_EXIT_OK
-			   : subcommand_complain(subcommand_exit_of(status), error.message);
+	return code;
 }

@@ -2,6 +2,7 @@
 #include "node/offline/restore_inside.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/format/feature_level.h"
 #include "base/format/seal.h"
 #include "base/mp_tree.h"
@@ -36,7 +37,7 @@ static void print_header(const struct restore *restore)
 	printf("%s: made %s by node %" PRIu64 " of cluster %s, position %" PRIu64
 	       ", hash %016" PRIx64 "\n",
 	       restore->file, made, header->node_id, cluster, header->position, header->hash);
-	fflush(stdout);
+	file_flush_stdout();
 }
 
 static void print_plan(const struct restore *restore)
@@ -51,7 +52,7 @@ static void print_plan(const struct restore *restore)
 	printf("%s: using the full backup at position %" PRIu64 " and %" PRIu64 " %s\n",
 	       restore->file, plan->full->position, plan->increments,
 	       plan->increments == 1 ? "increment" : "increments");
-	fflush(stdout);
+	file_flush_stdout();
 	/* A date without dashes, or a Unix time, would otherwise restore the very mistake that it should precede. */
 	if (restore->until.position != UINT64_MAX &&
 	    restore->until.position > backup_dir_last_position(&restore->dir))
@@ -108,7 +109,7 @@ static void print_erasures(const struct restore *restore)
 	printf("%s: erasures made after the %s: %" PRIu32 "\n",
 	       restore->dir.is_file ? newer->path : restore->file,
 	       restore->dir.is_file ? "backup" : "restore point", restore->survey.missed);
-	fflush(stdout);
+	file_flush_stdout();
 	if (is_older)
 		fprintf(stderr,
 			"annald: warning: %s is older than the backup. If anything was erased "
@@ -148,7 +149,7 @@ static void print_unverified(const struct restore *restore)
 		return;
 	while (mp_next_bin(&left, &stream))
 		printf("unverified snapshots: %.*s\n", (int)stream.size, (const char *)stream.data);
-	fflush(stdout);
+	file_flush_stdout();
 	fprintf(stderr,
 		"annald: warning: a snapshot of events that the backup lacks can contain erased "
 		"data. If there are such snapshots, the restore lists their streams as unverified, "
@@ -181,13 +182,13 @@ static void report_contents(const struct restore *restore)
 {
 	const struct buffer *accounts = &restore->survey.accounts.report;
 
-	fflush(stdout);
+	file_flush_stdout();
 	warn_of_tags(restore);
 	print_unverified(restore);
 	warn_of_age_limits(restore);
 	if (accounts->size > 0)
 		printf("%.*s", (int)accounts->size, (const char *)accounts->data);
-	fflush(stdout);
+	file_flush_stdout();
 	if (restore->survey.has_accounts && !restore->survey.knows_accounts)
 		fprintf(stderr,
 			"annald: warning: later changes to users and tokens are missing from the "
@@ -214,7 +215,7 @@ void restore_print_progress(struct restore *restore, const char *what, uint64_t 
 	restore->printed_ms = now;
 	printf("%s %" PRIu64 " of %" PRIu64 " (%" PRIu64 " %%)\n", what, done, total,
 	       total == 0 ? 100 : done * 100 / total);
-	fflush(stdout);
+	file_flush_stdout();
 }
 
 static void count_progress(struct restore *restore, const char *what,
@@ -353,10 +354,7 @@ static int fill(struct restore *restore, struct error *error)
 static int make(struct restore *restore, struct error *error)
 {
 	const char *data_dir = restore->settings.data_dir;
-	struct data_dir_owner owner;
 	int lock_fd = -1;
-
-	data_dir_find_owner(data_dir, &owner);
 	int status = data_dir_make(data_dir, restore->settings.cluster_name, &lock_fd, error);
 
 	if (status == 0)
@@ -367,7 +365,6 @@ static int make(struct restore *restore, struct error *error)
 		status = auto_join_mark(&restore->settings, error);
 	if (status == 0)
 		status = data_dir_unmark(data_dir, error);
-	data_dir_give_to_owner(data_dir, &owner);
 	if (lock_fd >= 0)
 		close(lock_fd);
 	return status;
@@ -426,6 +423,7 @@ static bool falls_back(struct backup_survey *survey, struct backup_dir *dir,
 	fprintf(stderr, "annald: warning: %s; trying an older full backup\n", error->message);
 	backup_entry_reject(&dir->entries[plan->full - dir->entries], BACKUP_ENTRY_BAD,
 			    error->message);
+	dir->entries[plan->full - dir->entries].is_reported = true;
 	return true;
 }
 
@@ -441,6 +439,33 @@ static int read_header(const char *path, struct backup_header *header, struct er
 	return 0;
 }
 
+static void warn_of_files(struct backup_dir *dir)
+{
+	for (size_t i = 0; i < dir->count; i++) {
+		struct backup_entry *entry = &dir->entries[i];
+
+		if (entry->problem == NULL || entry->is_reported)
+			continue;
+		fprintf(stderr, "annald: warning: %s\n", entry->problem);
+		entry->is_reported = true;
+	}
+}
+
+/* Without a state file, only a backup's header tells its position, so one without a readable header may be the newest. */
+static int check_headers(const struct backup_dir *dir, struct error *error)
+{
+	for (size_t i = 0; !dir->has_state && i < dir->count; i++) {
+		const struct backup_entry *entry = &dir->entries[i];
+
+		if (entry->state == BACKUP_ENTRY_BAD && entry->name != NULL && entry->position == 0)
+			return error_set(error, -EBADMSG,
+					 "%s; it may be the newest backup. To restore an older "
+					 "one, pass that file instead of the directory",
+					 entry->problem);
+	}
+	return 0;
+}
+
 /* Lists a directory, and warns of its unusable files. */
 static int inspect_directory(struct backup_dir *dir, const char *path, struct error *error)
 {
@@ -449,9 +474,7 @@ static int inspect_directory(struct backup_dir *dir, const char *path, struct er
 	if (status != 0)
 		return status;
 	backup_dir_inspect_all(dir);
-	for (size_t i = 0; i < dir->count; i++)
-		if (dir->entries[i].problem != NULL)
-			fprintf(stderr, "annald: warning: %s\n", dir->entries[i].problem);
+	warn_of_files(dir);
 	if (dir->mismatch != NULL)
 		fprintf(stderr, "annald: warning: %s\n", dir->mismatch);
 	return 0;
@@ -617,20 +640,23 @@ static int try_tags(struct restore *restore, struct error *error)
 	return status != 0 ? status : restore_tags_report(restore->tags, error);
 }
 
-/* A setting overrides the backup's name. An unreadable name is no error here, because the restore reads the same frame. */
-static void choose_cluster_name(struct restore *restore)
+/* A setting overrides the backup's name. Corruption is no error here, because the restore reads the same frame. */
+static int choose_cluster_name(struct restore *restore, struct error *error)
 {
 	char *setting = restore->settings.cluster_name;
 	char path[PATH_MAX], name[SETTING_TEXT_BYTES];
-	struct error error;
 
 	backup_dir_path(&restore->dir, restore->plan.full, path);
-	(void)backup_file_cluster_name(path, name, sizeof name, &error);
+	int status = backup_file_cluster_name(path, name, sizeof name, error);
+
+	if (status != 0 && error->code == 0)
+		return status;
 	if (strcmp(setting, UNNAMED) == 0)
 		snprintf(setting, SETTING_TEXT_BYTES, "%s",
 			 name[0] != '\0' ? name : NODE_CLUSTER_NAME);
 	else if (name[0] != '\0' && strcmp(name, setting) != 0)
 		printf("%s: cluster-name changes from %s to %s\n", restore->file, name, setting);
+	return 0;
 }
 
 static int reject(const struct restore *restore, int status, const struct error *error)
@@ -664,8 +690,13 @@ int restore_run(struct restore *restore)
 						     : list_file(restore, &error);
 	if (status == 0)
 		status = make_plan(restore, &error);
+	/* No other file can be closer to a position that the plan reaches. */
+	if (status == 0 && restore->plan.target->position != restore->until.position)
+		status = check_headers(&restore->dir, &error);
 	if (status == 0)
 		status = survey(restore, &error);
+	if (status == 0)
+		warn_of_files(&restore->dir);
 	if (status == 0 && restore->survey.erased != NULL)
 		print_erasures(restore);
 	if (status == 0 && restore->undo.count > 0)
@@ -675,18 +706,25 @@ int restore_run(struct restore *restore)
 	if (status != 0)
 		return reject(restore, status, &error);
 	restore_consumers_report(&restore->consumers, &restore->undo);
-	choose_cluster_name(restore);
+	status = choose_cluster_name(restore, &error);
+	if (status != 0)
+		return reject(restore, status, &error);
 	if (restore->is_dry_run) {
 		if (!restore->join)
 			report_contents(restore);
 		printf("dry run: nothing was created\n");
 		return NODE_EXIT_OK;
 	}
+	struct data_dir_owner owner;
+
+	data_dir_find_owner(restore->settings.data_dir, &owner);
 	status = make(restore, &error);
+	int code = subcommand_give_to_owner(restore->settings.data_dir, &owner, NODE_EXIT_OK);
+
 	if (status != 0) {
 		error_prefix(&error, "%s is unusable: remove it", restore->settings.data_dir);
 		return subcommand_complain(subcommand_exit_of(status), error.message);
 	}
 	restore_print_done(restore, false);
-	return NODE_EXIT_OK;
+	return code;
 }

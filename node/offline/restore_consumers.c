@@ -1,5 +1,6 @@
 #include "node/offline/restore_consumers.h"
 
+#include "base/file.h"
 #include "base/visible.h"
 #include "node/offline/stored_journal.h"
 #include "storage/format/system_record.h"
@@ -165,7 +166,7 @@ static void print_warning(struct span stream, uint64_t handled)
 void restore_consumers_report(const struct restore_consumers *consumers,
 			      const struct backup_undo *undo)
 {
-	fflush(stdout);
+	file_flush_stdout();
 	for (uint32_t i = 0; i < consumers->names.count; i++) {
 		const struct consumer *consumer = consumer_at(consumers, i);
 

@@ -10,6 +10,7 @@
 #include "node/offline/restore_inside.h"
 
 #include "base/clock.h"
+#include "base/directory.h"
 #include "base/file.h"
 #include "node/cluster/auto_join.h"
 #include "node/core/data_dir.h"
@@ -19,7 +20,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,6 +37,7 @@ struct adoption {
 	bool is_in_place;
 	int source_lock, lock;
 	struct copy_summary summary;
+	struct data_dir_owner owner; /* root until the target directory is changed */
 };
 
 static bool ends_with(const char *text, const char *suffix)
@@ -101,8 +102,11 @@ static int locate(struct adoption *adoption, struct error *error)
 	if (!find_database(copy, adoption->source) || stat(adoption->source, &file) != 0)
 		return error_set_errno(error, errno, "cannot read %s", copy);
 	snprintf(path, sizeof path, "%s" DATABASE, copy);
-	const char *inside = access(path, F_OK) == 0 ? path : adoption->source;
+	const int is_in_copy = file_exists(path, error);
+	const char *inside = is_in_copy > 0 ? path : adoption->source;
 
+	if (is_in_copy < 0)
+		return is_in_copy;
 	if (strlen(inside) >= sizeof adoption->source_dir)
 		return error_set(error, -EINVAL, "the path of the copy is too long");
 	if (ends_with(inside, DATABASE))
@@ -127,19 +131,21 @@ static int check_source_dir(struct adoption *adoption, char name[SETTING_TEXT_BY
 	static const char *const marks[] = {"diverged", "corrupt", "unfinished"};
 	const char *dir = adoption->source_dir;
 	char path[PATH_BYTES];
+	int status = data_dir_lock_to_read(dir, &adoption->source_lock, error);
 
-	if (data_dir_lock_to_read(dir, &adoption->source_lock, error) != 0)
+	if (status == -EBUSY)
 		return error_set(error, -EBUSY,
 				 "%s is in use; stop its node, or use a snapshot of its volume",
 				 dir);
-	for (size_t i = 0; i < sizeof marks / sizeof *marks; i++) {
+	for (size_t i = 0; status == 0 && i < sizeof marks / sizeof *marks; i++) {
 		snprintf(path, sizeof path, "%s/%s", dir, marks[i]);
-		if (access(path, F_OK) == 0)
+		status = file_exists(path, error);
+		if (status > 0)
 			return error_set(error, -EUCLEAN,
 					 "%s is marked as %s; use a new copy of a healthy member",
 					 dir, marks[i]);
 	}
-	return data_dir_cluster(dir, name, SETTING_TEXT_BYTES, error);
+	return status != 0 ? status : data_dir_cluster(dir, name, SETTING_TEXT_BYTES, error);
 }
 
 static int check_summary(const struct adoption *adoption, struct error *error)
@@ -187,7 +193,7 @@ static int inspect(struct adoption *adoption, struct error *error)
 	       ", hash %016" PRIx64 "\n",
 	       adoption->restore->file, summary->identity.node_id, cluster, summary->state.position,
 	       summary->state.hash);
-	fflush(stdout);
+	file_flush_stdout();
 	return check_summary(adoption, error);
 }
 
@@ -206,23 +212,17 @@ static int verify(struct adoption *adoption, const char *path, struct error *err
 
 /* ---- files ---- */
 
-static int remove_entry(const char *path, const struct stat *file, int kind, struct FTW *place)
-{
-	(void)file, (void)kind, (void)place;
-	return remove(path);
-}
-
 /* `names` ends with NULL. */
 static int remove_all(const char *dir, const char *const *names, struct error *error)
 {
 	char path[PATH_BYTES];
+	int status = 0;
 
-	for (; *names != NULL; names++) {
+	for (; status == 0 && *names != NULL; names++) {
 		snprintf(path, sizeof path, "%s/%s", dir, *names);
-		if (nftw(path, remove_entry, 8, FTW_DEPTH | FTW_PHYS) != 0 && errno != ENOENT)
-			return error_set_errno(error, errno, "cannot remove %s", path);
+		status = directory_remove(path, error);
 	}
-	return 0;
+	return status;
 }
 
 /* Returns false with errno set. */
@@ -259,9 +259,7 @@ static int copy_database(struct adoption *adoption, const char *store, struct er
 					 store);
 	if (from >= 0)
 		close(from);
-	if (to >= 0)
-		close(to);
-	return status;
+	return to >= 0 ? file_close_written(to, adoption->target, status, error) : status;
 }
 
 /* The commit syncs the whole file, which matters if another program has just written it. */
@@ -325,7 +323,6 @@ static int adopt(struct adoption *adoption, struct error *error)
 static int run(struct adoption *adoption, struct error *error)
 {
 	const struct restore *restore = adoption->restore;
-	struct data_dir_owner owner;
 
 	if (!restore->join)
 		return error_set(
@@ -339,10 +336,8 @@ static int run(struct adoption *adoption, struct error *error)
 		status = verify(adoption, adoption->source, error);
 	if (status != 0 || restore->is_dry_run)
 		return status;
-	data_dir_find_owner(restore->settings.data_dir, &owner);
-	status = adopt(adoption, error);
-	data_dir_give_to_owner(restore->settings.data_dir, &owner);
-	return status;
+	data_dir_find_owner(restore->settings.data_dir, &adoption->owner);
+	return adopt(adoption, error);
 }
 
 int restore_copy_run(struct restore *restore)
@@ -352,6 +347,8 @@ int restore_copy_run(struct restore *restore)
 
 	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	int status = run(&adoption, &error);
+	int code =
+		subcommand_give_to_owner(restore->settings.data_dir, &adoption.owner, NODE_EXIT_OK);
 
 	if (adoption.source_lock >= 0)
 		close(adoption.source_lock);
@@ -373,5 +370,5 @@ int restore_copy_run(struct restore *restore)
 		printf("dry run: the copy is intact, and nothing was created\n");
 	else
 		restore_print_done(restore, adoption.is_in_place);
-	return NODE_EXIT_OK;
+	return code;
 }

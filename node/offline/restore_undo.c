@@ -1,6 +1,7 @@
 #include "node/offline/restore_undo.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/time_text.h"
 #include "base/visible.h"
 #include "node/offline/subcommand.h"
@@ -134,7 +135,7 @@ static const struct {
 static void print_effect(enum backup_undo_effect effect, struct span name, uint64_t first,
 			 uint64_t last)
 {
-	fflush(stdout);
+	file_flush_stdout();
 	fputs("annald: warning: ", stderr);
 	if (last != 0)
 		fprintf(stderr, "versions %" PRIu64 " to %" PRIu64 " of ", first, last);
@@ -145,7 +146,7 @@ static void print_effect(enum backup_undo_effect effect, struct span name, uint6
 
 static void print_reused(uint64_t earlier, uint64_t later)
 {
-	fflush(stdout);
+	file_flush_stdout();
 	fprintf(stderr,
 		"annald: warning: the restored event at position %" PRIu64
 		" was appended again at position %" PRIu64
@@ -182,7 +183,7 @@ int restore_undo_report(struct backup_undo *undo, const struct backup_plan *plan
 {
 	int rc = backup_undo_end(undo, error);
 
-	fflush(stdout);
+	file_flush_stdout();
 	for (uint32_t i = 0; rc == 0 && i < undo->count; i++)
 		if (!undo->mistakes[i].is_found)
 			rc = error_set(

@@ -5,6 +5,7 @@
 #include "base/memory.h"
 #include "base/memory_limit.h"
 #include "node/core/container.h"
+#include "node/core/data_dir.h"
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -159,4 +160,17 @@ enum node_exit subcommand_exit_of(int status)
 	if (status == -EINVAL)
 		return NODE_EXIT_USAGE;
 	return status == -EXDEV ? NODE_EXIT_OTHER : node_exit_of_data(status);
+}
+
+int subcommand_give_to_owner(const char *data_dir, const struct data_dir_owner *owner, int code)
+{
+	struct error error;
+
+	if (data_dir_give_to_owner(data_dir, owner, &error) == 0)
+		return code;
+	fprintf(stderr,
+		"annald: %s; before you start the node, give its files to its user with `chown "
+		"-R`\n",
+		error.message);
+	return code != NODE_EXIT_OK ? code : NODE_EXIT_DIRECTORY;
 }

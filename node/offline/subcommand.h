@@ -32,4 +32,9 @@ int subcommand_complain(enum node_exit code, const char *message);
 /* The exit code for what an operating error is about. */
 enum node_exit subcommand_exit_of(int status);
 
+struct data_dir_owner;
+
+/* Calls data_dir_give_to_owner at the end of a command whose exit code is `code` so far. Returns the final exit code. */
+int subcommand_give_to_owner(const char *data_dir, const struct data_dir_owner *owner, int code);
+
 #endif

@@ -94,6 +94,24 @@ static int verify_tables(const char *data_dir, const char *store)
 	return whole ? NODE_EXIT_OK : NODE_EXIT_DAMAGE;
 }
 
+static int verify_directory(const char *data_dir, const char *store)
+{
+	struct error error;
+	int status = data_dir_check_finished(data_dir, &error);
+
+	if (status != 0)
+		return subcommand_complain(
+			status == -EUCLEAN ? NODE_EXIT_DAMAGE : NODE_EXIT_DIRECTORY, error.message);
+	int code = verify_tables(data_dir, store);
+
+	status = code == NODE_EXIT_OK ? data_dir_is_corrupt(data_dir, &error) : 0;
+	if (status > 0)
+		printf("the node found corruption earlier, and is not ready until you delete "
+		       "%s/corrupt\n",
+		       data_dir);
+	return status < 0 ? subcommand_complain(NODE_EXIT_DIRECTORY, error.message) : code;
+}
+
 static int search(const char *data_dir, const char *text)
 {
 	struct error error;
@@ -129,16 +147,11 @@ int verify_command(int argc, char **argv)
 	if (data_dir_lock_to_read(argv[0], &lock_fd, &error) != 0)
 		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	data_dir_find_owner(argv[0], &owner);
-	int code = verify_tables(argv[0], path);
-
-	if (code == NODE_EXIT_OK && data_dir_is_corrupt(argv[0]))
-		printf("the node found corruption earlier, and is not ready until you delete "
-		       "%s/corrupt\n",
-		       argv[0]);
+	int code = verify_directory(argv[0], path);
 	int searched = text != NULL ? search(argv[0], text) : NODE_EXIT_OK;
 
-	data_dir_give_to_owner(argv[0], &owner);
+	code = subcommand_give_to_owner(argv[0], &owner, code != NODE_EXIT_OK ? code : searched);
 	if (lock_fd >= 0)
 		close(lock_fd);
-	return code != NODE_EXIT_OK ? code : searched;
+	return code;
 }

@@ -2,6 +2,7 @@
 #include "raft/log/wal_inside.h"
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/memory.h"
 #include "raft/log/wal_snapshot.h"
@@ -313,6 +314,8 @@ uint64_t wal_bytes(struct wal *wal, uint64_t index)
 	return wal_files_bytes(&wal->files, index);
 }
 
+#define SEGMENT_RETRY_MS 2000
+
 void wal_renew(struct wal *wal)
 {
 	struct wal_job *job;
@@ -327,6 +330,13 @@ void wal_renew(struct wal *wal)
 
 uint64_t wal_old_index(struct wal *wal)
 {
+	int64_t now_ms = clock_monotonic_ms();
+
+	/* The writer leaves an old segment only for one that is ready, so it would not ask until the old one is full. */
+	if (now_ms >= wal->retry_due_ms) {
+		wal->retry_due_ms = now_ms + SEGMENT_RETRY_MS;
+		wal_retry_segment(wal);
+	}
 	if (!atomic_load(&wal->renewing) && atomic_exchange(&wal->renewal_failed, false))
 		wal_renew(wal);
 	return atomic_load(&wal->renewing) ? UINT64_MAX : wal_files_old_index(&wal->files);

@@ -1,11 +1,12 @@
 #include "raft/log/wal_files.h"
 
 #include "base/assert.h"
+#include "base/directory.h"
 #include "base/file.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "raft/log/wal_format.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -99,19 +100,14 @@ static int by_number(const void *left, const void *right)
 
 int wal_list(const char *directory, struct wal_listing *listing, struct error *error)
 {
-	DIR *opened = opendir(directory);
-	struct dirent *entry;
-	int status = 0;
+	struct directory listed;
+	int status = directory_list(&listed, directory, error);
 
 	*listing = (struct wal_listing){0};
-	if (opened == NULL)
-		return error_set_errno(error, errno, "cannot open %s", directory);
-	while (status == 0 && (errno = 0, entry = readdir(opened)) != NULL)
-		if (entry->d_name[0] != '.')
-			status = take_name(entry->d_name, listing, error);
-	if (status == 0 && errno != 0)
-		status = error_set_errno(error, errno, "cannot list %s", directory);
-	closedir(opened);
+	for (size_t i = 0; status == 0 && i < listed.count; i++)
+		if (listed.names[i][0] != '.')
+			status = take_name(listed.names[i], listing, error);
+	directory_close(&listed);
 	if (listing->segment_count > 1)
 		qsort(listing->segments, listing->segment_count, sizeof *listing->segments,
 		      by_number);
@@ -285,6 +281,9 @@ void wal_files_prepare(struct wal_files *files)
 		return;
 	int file = make_or_use(files, files->next_number, &error);
 
+	if (file < 0)
+		log_warn("raft", "cannot prepare the next raft log segment, and will try again",
+			 "reason=\"%s\"", error.message);
 	pthread_mutex_lock(&files->lock);
 	files->ready = file >= 0 ? file : -1;
 	files->status = file >= 0 ? 0 : file;

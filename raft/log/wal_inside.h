@@ -97,6 +97,7 @@ struct wal {
 	struct buffer snapshot;               /* the last one, encoded */
 	bool saving;                          /* the next one */
 	atomic_bool renewing, renewal_failed; /* WAL_RENEW is under way; it is to be tried again */
+	int64_t retry_due_ms;                 /* loop thread; see wal_old_index */
 	bool failure_told;
 	bool ending; /* both threads were told to */
 	void (*closed)(void *arg);
@@ -115,6 +116,8 @@ void wal_end_jobs(struct wal *wal, struct mail *jobs);
 
 /* wal_writer.c */
 void wal_writer_open(struct wal *wal, uint64_t previous);
+/* Asks for the next segment again if it could not be made before, perhaps because the disk was full. Any thread. */
+void wal_retry_segment(struct wal *wal);
 void wal_writer_put(struct wal *wal, struct wal_job *job); /* loop */
 void wal_writer_close(struct wal *wal);                    /* its thread has ended */
 

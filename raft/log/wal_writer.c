@@ -267,17 +267,18 @@ static void ask_for_segment(struct wal *wal)
 	wal_keeper_put(wal, prepare);
 }
 
+void wal_retry_segment(struct wal *wal)
+{
+	if (wal_files_forget_failure(&wal->files))
+		ask_for_segment(wal);
+}
+
 static int next_segment(struct wal *wal, struct error *error)
 {
 	struct wal_writer *writer = &wal->writer;
 	int file;
 
-	/*
-	 * The segment could not be made before, perhaps because the disk was full, and it may not be full any
-	 * more.
-	 */
-	if (wal_files_forget_failure(&wal->files))
-		ask_for_segment(wal);
+	wal_retry_segment(wal);
 	if (writer->file >= 0)
 		wal_files_note_end(&wal->files, writer->last_index, writer->at);
 	int64_t number = wal_files_take(&wal->files, &file, error);

@@ -37,7 +37,7 @@ static int decode_chunk(struct text *text, struct error *error)
 	size_t size = fread(buffer_reserve(&text->raw, CHUNK_BYTES), 1, CHUNK_BYTES, text->file);
 
 	if (ferror(text->file))
-		return error_set(error, -EIO, "the file is unreadable");
+		return error_set(error, -EIO, "the file is unreadable: %s", strerror(errno));
 	if (size == 0)
 		return 0;
 	text->raw.size += size;

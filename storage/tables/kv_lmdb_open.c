@@ -198,8 +198,15 @@ static int explain_invalid(struct lmdb_kv *kv, struct error *error)
 	(void)mdb_version(&major, &minor, &patch);
 	const struct lmdb_format *other = &formats[major == 0 ? 1 : 0];
 
-	if (!has_format(kv, other))
-		return lmdb_failed(kv, MDB_INVALID, "open", error);
+	if (!has_format(kv, other)) {
+		int rc = lmdb_failed(kv, MDB_INVALID, "open", error);
+		const struct error cause = *error;
+
+		return error_set(error, rc,
+				 "%s. If this node has never started, its disk may have been full: "
+				 "empty its data directory",
+				 cause.message);
+	}
 	return error_set(
 		error, -ELIBBAD,
 		"%s/data.mdb is in the file format of LMDB %s, but this annald uses LMDB %d.%d.%d "

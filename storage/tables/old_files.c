@@ -132,8 +132,11 @@ static uint64_t file_bytes(const char *directory, const char *name)
 	struct error ignored;
 	struct stat found;
 
-	if (path_of(directory, name, path, &ignored) != 0 || stat(path, &found) != 0)
+	if (path_of(directory, name, path, &ignored) != 0)
 		return 0;
+	/* A file that cannot be examined may exist, so its size is not 0. */
+	if (stat(path, &found) != 0)
+		return errno == ENOENT || errno == ENOTDIR ? 0 : 1;
 	return (uint64_t)found.st_size;
 }
 

@@ -40,6 +40,10 @@ DOORS = {
 # Header of a library -> (who may include it, in words; the test of a path).
 CONFINED: dict[str, tuple[str, Callable[[str], bool]]] = {
     "lz4.h": ("storage/format/pack.c", lambda path: path == "storage/format/pack.c"),
+    **{
+        header: ("base/directory.c and tests/", lambda path: path.startswith(("base/directory.c", "tests/")))
+        for header in ("dirent.h", "ftw.h", "fts.h", "glob.h")
+    },
     "lmdb.h": (
         "storage/tables/kv_lmdb* and its test",
         lambda path: path.startswith("storage/tables/kv_lmdb") or path == "tests/unit/storage/test_kv_lmdb_calls.c",

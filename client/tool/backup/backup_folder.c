@@ -1,9 +1,9 @@
 #include "client/tool/backup/backup_folder.h"
 
+#include "base/directory.h"
 #include "base/format/backup_file.h"
 #include "base/memory.h"
 #include "client/tool/shared/tool.h"
-#include <dirent.h>
 #include <errno.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -53,10 +53,10 @@ int backup_folder_verify(const char *path, struct error *error)
 	return status;
 }
 
-static int is_backup(const struct dirent *entry)
+static bool is_backup(const char *name)
 {
 	struct tm utc = {0};
-	const char *end = strptime(entry->d_name, NAME_FORMAT, &utc);
+	const char *end = strptime(name, NAME_FORMAT, &utc);
 
 	return end != NULL && *end == '\0';
 }
@@ -84,7 +84,9 @@ static bool is_superseded(const char *path, const struct backup_header *newest,
 	struct error error;
 	struct stat file;
 
-	if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode))
+	if (lstat(path, &file) != 0)
+		tool_complain("backup: not pruning %s: %s", path, strerror(errno));
+	else if (!S_ISREG(file.st_mode))
 		tool_complain("backup: not pruning %s: it is not a regular file", path);
 	else if (backup_file_peek(path, header, &error) != 0)
 		tool_complain("backup: not pruning a file because it is not a readable backup: %s",
@@ -102,8 +104,8 @@ static bool is_superseded(const char *path, const struct backup_header *newest,
 	return false;
 }
 
-static int trim_entries(const char *folder, struct dirent **entries, size_t count,
-			const char *new_path, uint64_t keep, uint64_t *removed, struct error *error)
+static int trim_entries(const char *folder, char *const *names, size_t count, const char *new_path,
+			uint64_t keep, uint64_t *removed, struct error *error)
 {
 	struct backup_header newest;
 	char path[PATH_MAX + NAME_MAX + 2];
@@ -115,9 +117,9 @@ static int trim_entries(const char *folder, struct dirent **entries, size_t coun
 	struct superseded *older = memory_zeroed(count + 1, sizeof *older);
 
 	for (size_t i = 0; i < count; i++) {
-		older[found].name = entries[i]->d_name;
-		snprintf(path, sizeof path, "%s/%s", folder, entries[i]->d_name);
-		if (strcmp(entries[i]->d_name, basename(new_path)) != 0 &&
+		older[found].name = names[i];
+		snprintf(path, sizeof path, "%s/%s", folder, names[i]);
+		if (is_backup(names[i]) && strcmp(names[i], basename(new_path)) != 0 &&
 		    is_superseded(path, &newest, &older[found].header))
 			found++;
 	}
@@ -136,16 +138,13 @@ static int trim_entries(const char *folder, struct dirent **entries, size_t coun
 int backup_folder_trim(const char *folder, const char *path, uint64_t keep, uint64_t *removed,
 		       struct error *error)
 {
-	struct dirent **entries;
-	int count = scandir(folder, &entries, is_backup, alphasort);
+	struct directory listed;
+	int status = directory_list(&listed, folder, error);
 
 	*removed = 0;
-	if (count < 0)
-		return error_set_errno(error, errno, "%s", folder);
-	int status = trim_entries(folder, entries, (size_t)count, path, keep, removed, error);
-
-	for (int i = 0; i < count; i++)
-		free(entries[i]);
-	free(entries);
+	if (status == 0)
+		status = trim_entries(folder, listed.names, listed.count, path, keep, removed,
+				      error);
+	directory_close(&listed);
 	return status;
 }

@@ -432,7 +432,9 @@ enum tool_exit backup_follow(const struct tool *tool, const struct backup_follow
 		outcome = run(follower);
 	} else {
 		tool_complain("backup: %s", error.message);
-		outcome = rc == -EBUSY || rc == -EBADMSG ? TOOL_REFUSED : TOOL_USAGE;
+		/* A service manager does not restart after a usage error. */
+		outcome = rc == -EBUSY || rc == -EBADMSG || error_may_pass(rc) ? TOOL_REFUSED
+									       : TOOL_USAGE;
 	}
 	close_archive(follower);
 	if (follower->full_runs) { /* the thread may be waiting for a node, and every step is safe to abandon */

@@ -1,6 +1,7 @@
 #include "client/tool/backup/backup_output.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/limits.h"
 #include "client/tool/shared/progress.h"
 #include "client/tool/shared/replace.h"
@@ -97,7 +98,7 @@ enum tool_exit backup_output_write(struct tool *tool, uint64_t *position)
 			show_ms = clock_monotonic_ms() + tool_progress_ms();
 		}
 	}
-	if (!tool_sync_output(STDOUT_FILENO))
+	if (!tool_sync_output(STDOUT_FILENO) || !file_close_stdout())
 		return output_failed();
 	tool_progress_clear();
 	tool_complain("backup: complete; wrote %" PRIu64

@@ -179,16 +179,12 @@ static int drop_marks(const struct backup_remote *remote, const char *dir, const
 	return remote->count > 0 ? file_sync_parent(path, error) : 0;
 }
 
-/* Reads the file `target`, if there is one. Returns whether the marks are known to belong to this program. */
-static bool read_target(struct backup_remote *remote, const char *path, uint64_t program_hash)
+/* Takes the text of the file `target`. Returns whether the marks are known to belong to this program. */
+static bool take_target(struct backup_remote *remote, const char *line, uint64_t program_hash)
 {
-	FILE *file = fopen(path, "re");
-	char line[64], *rest;
-	bool has_line = file != NULL && fgets(line, sizeof line, file) != NULL;
+	char *rest;
 
-	if (file != NULL)
-		fclose(file);
-	if (!has_line)
+	if (line[0] == '\0')
 		return false;
 	remote->id = (uint32_t)strtoul(line, &rest, 16);
 	remote->has_new_program = strtoull(rest, &rest, 16) != program_hash;
@@ -203,8 +199,12 @@ static int bind_program(struct backup_remote *remote, const char *dir, uint64_t 
 	bool has_uploads = false;
 
 	snprintf(path, sizeof path, "%s" RECORD "/target", dir);
+	int status = file_read_text(path, line, sizeof line, error);
+
+	if (status != 0 && status != -ENOENT)
+		return status;
 	remote->id = (uint32_t)random_u64();
-	if (read_target(remote, path, program_hash))
+	if (take_target(remote, line, program_hash))
 		return 0;
 	for (size_t i = 0; i < remote->count; i++) {
 		if (remote->files[i].mark != BACKUP_MARK_DONE)

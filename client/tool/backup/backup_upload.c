@@ -35,6 +35,7 @@
 #define PAUSE_MS_FIRST   250
 #define PAUSE_MS_MAX     30000
 #define REPEAT_MS        60000 /* between two reports of a lasting failure or backlog */
+#define READ_TRIES       4     /* then an unreadable file no longer holds up the later ones */
 #define DOUBLINGS_MAX    6     /* of a time limit */
 
 /* A lane's step returns one of these, or a negative errno value. */
@@ -48,7 +49,7 @@ struct lane {
 	int64_t pause_ms, due_ms;
 	/* Only the lane's thread uses the rest. */
 	int64_t reported_ms;
-	uint32_t timeouts;
+	uint32_t timeouts, failed_reads;
 	uint64_t checked_full; /* 1 + the position of the full backup that it has read; 0: none */
 	struct error error;
 };
@@ -158,38 +159,53 @@ static int run_command(struct lane *lane, const char *program, char *argument, u
 	return rc;
 }
 
-/* Returns false if the file is missing or unusable, and otherwise its size. A full backup is not read again before a retry. */
-static bool check_file(struct lane *lane, const struct backup_remote_file *file, const char *path,
-		       const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], uint64_t *bytes)
+/* Reads the whole file, unless the upload is stopping. */
+static int read_file(struct lane *lane, const struct backup_remote_file *file, const char *path,
+		     const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES])
 {
 	struct backup_reader *reader = NULL;
 	struct span items = span_of_string("unread");
-	struct stat status;
-
-	if (stat(path, &status) != 0)
-		return false;
-	*bytes = (uint64_t)status.st_size;
-	if (!file->is_increment && lane->checked_full == file->position + 1)
-		return true;
 	int rc = backup_reader_open(&reader, path, &lane->error);
 
-	if (rc == 0) {
-		const struct backup_header *header = backup_reader_header(reader);
-
-		if (header->is_increment != file->is_increment || header->after != file->after ||
-		    header->position != file->position ||
-		    memcmp(header->cluster_id, cluster_id, sizeof header->cluster_id) != 0)
-			rc = error_set(&lane->error, -EBADMSG,
-				       "%s does not match its name or the cluster", path);
-		while (rc == 0 && items.size > 0 && !atomic_load(&lane->upload->is_stopping))
-			rc = backup_reader_next(reader, &items, &lane->error);
-		backup_reader_close(reader);
-	}
 	if (rc != 0)
+		return rc;
+	const struct backup_header *header = backup_reader_header(reader);
+
+	if (header->is_increment != file->is_increment || header->after != file->after ||
+	    header->position != file->position ||
+	    memcmp(header->cluster_id, cluster_id, sizeof header->cluster_id) != 0)
+		rc = error_set(&lane->error, -EBADMSG, "%s does not match its name or the cluster",
+			       path);
+	while (rc == 0 && items.size > 0 && !atomic_load(&lane->upload->is_stopping))
+		rc = backup_reader_next(reader, &items, &lane->error);
+	backup_reader_close(reader);
+	return rc == 0 && items.size > 0 ? -ECANCELED : rc;
+}
+
+/*
+ * Gets the file's size, and clears is_local if the file is missing or unusable. Returns an error if the check is to be repeated. A
+ * full backup is not read again before a retry.
+ */
+static int check_file(struct lane *lane, struct backup_remote_file *file, const char *path,
+		      const uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES], uint64_t *bytes)
+{
+	struct stat status = {0};
+	int rc = stat(path, &status) == 0
+			 ? 0
+			 : error_set_errno(&lane->error, errno, "cannot read %s", path);
+
+	*bytes = (uint64_t)status.st_size;
+	if (rc == 0 && (file->is_increment || lane->checked_full != file->position + 1))
+		rc = read_file(lane, file, path, cluster_id);
+	if (error_may_pass(rc) && ++lane->failed_reads < READ_TRIES)
+		return rc;
+	lane->failed_reads = 0;
+	if (rc != 0 && rc != -ENOENT && rc != -ECANCELED)
 		tool_complain("backup: warning: %s; it is not uploaded", lane->error.message);
-	else if (!file->is_increment)
+	if (rc == 0 && !file->is_increment)
 		lane->checked_full = file->position + 1;
-	return rc == 0 && items.size == 0;
+	file->is_local = rc == 0;
+	return 0;
 }
 
 static int set_mark(struct lane *lane, struct backup_remote_file *file, enum backup_mark mark)
@@ -206,12 +222,11 @@ static int upload_file(struct lane *lane, struct backup_remote_file *file, char 
 {
 	bool is_retry = !file->is_increment && lane->checked_full == file->position + 1;
 	uint64_t bytes = 0;
+	int rc = check_file(lane, file, path, cluster_id, &bytes);
 
-	file->is_local = check_file(lane, file, path, cluster_id, &bytes);
-	if (!file->is_local)
-		return 0;
-	int rc = set_mark(lane, file, BACKUP_MARK_STARTED);
-
+	if (rc != 0 || !file->is_local)
+		return rc;
+	rc = set_mark(lane, file, BACKUP_MARK_STARTED);
 	if (rc == 0)
 		rc = run_command(lane, lane->upload->options->upload, path, bytes, cluster_id);
 	/* A command may succeed with nothing to read if the file was pruned meanwhile. */
@@ -219,9 +234,9 @@ static int upload_file(struct lane *lane, struct backup_remote_file *file, char 
 		return rc;
 	/* The file may have become corrupt during the outage. */
 	lane->checked_full = 0;
-	file->is_local = !is_retry || check_file(lane, file, path, cluster_id, &bytes);
-	if (!file->is_local)
-		return 0;
+	rc = is_retry ? check_file(lane, file, path, cluster_id, &bytes) : 0;
+	if (rc != 0 || !file->is_local)
+		return rc;
 	if (!file->is_increment)
 		tool_complain("backup: uploaded %s (%" PRIu64 " bytes)", path, bytes);
 	return set_mark(lane, file, BACKUP_MARK_DONE);
@@ -401,20 +416,26 @@ static void *run_lane(void *arg)
 
 /* ---- the interface ---- */
 
-/* Returns a hash of the program's content, which names the destination, or of its path if it cannot be read. */
-static uint64_t hash_program(const char *path)
+/* Hashes the program's content, which names the destination, or its path if it may only be executed. */
+static int hash_program(const char *path, uint64_t *hash, struct error *error)
 {
 	FILE *file = fopen(path, "re");
-	uint64_t hash = 0;
 	char block[4096];
 
-	if (file == NULL)
-		return XXH3_64bits(path, strlen(path));
+	if (file == NULL) {
+		int rc = error_set_errno(error, errno, "cannot open %s", path);
+
+		*hash = XXH3_64bits(path, strlen(path));
+		return error_may_pass(rc) ? rc : 0;
+	}
+	*hash = 0;
 	for (size_t size;
 	     !feof(file) && !ferror(file) && (size = fread(block, 1, sizeof block, file)) > 0;)
-		hash = XXH3_64bits_withSeed(block, size, hash);
+		*hash = XXH3_64bits_withSeed(block, size, *hash);
+	int rc = ferror(file) ? error_set_errno(error, errno, "cannot read %s", path) : 0;
+
 	fclose(file);
-	return hash;
+	return rc;
 }
 
 int backup_upload_start(struct backup_upload **started, const struct backup_upload_options *options,
@@ -424,6 +445,8 @@ int backup_upload_start(struct backup_upload **started, const struct backup_uplo
 	pthread_condattr_t attributes;
 	int rc = backup_remote_open(&upload->remote, archive->path, keep, error);
 
+	if (rc == 0)
+		rc = hash_program(options->upload, &upload->program_hash, error);
 	if (rc != 0) {
 		backup_remote_close(&upload->remote);
 		memory_free(upload);
@@ -431,7 +454,6 @@ int backup_upload_start(struct backup_upload **started, const struct backup_uplo
 	}
 	upload->options = options;
 	upload->archive = archive;
-	upload->program_hash = hash_program(options->upload);
 	upload->local = archive->state;
 	upload->local.last = archive->end.position;
 	upload->batch = upload->local;

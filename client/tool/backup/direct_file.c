@@ -18,6 +18,7 @@ bool direct_file_create(struct direct_file *file, const char *path)
 		.descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600)};
 	if (file->descriptor < 0)
 		return false;
+	file->reader = open(path, O_RDONLY | O_CLOEXEC);
 	(void)fcntl(file->descriptor, F_SETFL, O_DIRECT);
 	file->memory = memory_alloc(BLOCK_BYTES + ALIGNMENT);
 	file->block = file->memory + (ALIGNMENT - (uintptr_t)file->memory % ALIGNMENT);
@@ -59,13 +60,22 @@ bool direct_file_write(struct direct_file *file, struct span bytes)
 
 bool direct_file_finish(struct direct_file *file)
 {
-	return write_block(file) && fsync(file->descriptor) == 0;
+	int descriptor = file->descriptor;
+
+	if (!write_block(file) || fsync(descriptor) != 0)
+		return false;
+	file->descriptor = -1;
+	return close(descriptor) == 0;
 }
 
 void direct_file_close(struct direct_file *file)
 {
 	/* Verification may have read the file into the page cache, which a node on this machine needs more. */
-	(void)posix_fadvise(file->descriptor, 0, 0, POSIX_FADV_DONTNEED);
-	close(file->descriptor);
+	if (file->reader >= 0) {
+		(void)posix_fadvise(file->reader, 0, 0, POSIX_FADV_DONTNEED);
+		close(file->reader);
+	}
+	if (file->descriptor >= 0)
+		close(file->descriptor);
 	memory_free(file->memory);
 }

@@ -5,6 +5,8 @@
 #include "base/memory.h"
 #include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
+#include "client/tool/shared/replace.h"
+#include <errno.h>
 #include <inttypes.h>
 #include <unistd.h>
 
@@ -276,12 +278,16 @@ static bool run_row(struct bench *bench, size_t number, json_t *results)
 static bool write_json(const char *path, json_t *results)
 {
 	json_t *object = json_pack("{s:O}", "rows", results);
-	int status = json_dump_file(object, path, JSON_INDENT(1));
+	struct tool_replacement replacement;
+	FILE *file = tool_replace_open(&replacement, path);
+	bool is_written =
+		file != NULL && tool_replace_close(&replacement, file,
+						   json_dumpf(object, file, JSON_INDENT(1)) == 0);
 
-	if (status != 0)
-		tool_complain("bench: cannot write the results to %s", path);
+	if (!is_written)
+		tool_complain("bench: cannot write the results to %s: %s", path, strerror(errno));
 	json_decref(object);
-	return status == 0;
+	return is_written;
 }
 
 /* Returns true also if the events cannot be counted. */

@@ -8,14 +8,13 @@
  */
 #include "client/tool/commands/commands.h"
 
+#include "base/directory.h"
 #include "base/mp_tree.h"
 #include "client/tool/shared/child.h"
 
 #include <arpa/inet.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <libgen.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -208,14 +207,18 @@ static bool can_write(const char *path)
 static bool check_destination(const struct preload *preload)
 {
 	const char *path = preload->arguments->data;
-	DIR *directory = opendir(path);
-	bool is_usable = directory != NULL || errno == ENOENT;
+	struct directory listed;
+	struct error error;
+	int status = directory_list(&listed, path, &error);
+	bool is_usable = status != -ENOTDIR;
 
-	for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;)
-		is_usable &= entry->d_name[0] == '.' || strcmp(entry->d_name, "lost+found") == 0;
-	if (directory != NULL)
-		closedir(directory);
-	if (!is_usable)
+	for (size_t i = 0; i < listed.count; i++)
+		is_usable &=
+			listed.names[i][0] == '.' || strcmp(listed.names[i], "lost+found") == 0;
+	directory_close(&listed);
+	if (is_usable && status != 0 && status != -ENOENT)
+		tool_complain("preload: %s", error.message);
+	else if (!is_usable)
 		tool_complain("preload: %s is not an empty directory; this command only creates a "
 			      "new cluster",
 			      path);
@@ -342,17 +345,12 @@ static bool import_and_back_up(const struct tool *tool, struct preload *preload)
 	return good;
 }
 
-static int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *place)
-{
-	(void)status, (void)kind, (void)place;
-	if (remove(path) != 0)
-		tool_complain("preload: cannot remove %s: %s", path, strerror(errno));
-	return 0;
-}
-
 static void remove_tree(const char *path)
 {
-	(void)nftw(path, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
+	struct error error;
+
+	if (directory_remove(path, &error) != 0)
+		tool_complain("preload: %s", error.message);
 }
 
 static bool make_work_directory(struct preload *preload)

@@ -17,7 +17,10 @@ struct tool_replacement {
 
 /* Returns the stream to write to, or NULL with errno set. */
 FILE *tool_replace_open(struct tool_replacement *replacement, const char *path);
-/* Closes the stream, and publishes the contents if they are complete. Returns false if it has not; errno says why. */
+/*
+ * Closes the stream, and publishes the contents if they are complete. Returns false if it has not; errno says why. If a file cannot
+ * be replaced by a rename, it is overwritten. If that fails halfway, the complete contents are kept, and a message names their file.
+ */
 bool tool_replace_close(const struct tool_replacement *replacement, FILE *file, bool is_complete);
 /* Syncs a descriptor, unless it is a pipe or device that cannot be synced. Returns false with errno set. */
 bool tool_sync_output(int file);

@@ -4,6 +4,7 @@
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/replace.h"
 
+#include "base/file.h"
 #include "base/limits.h"
 #include "base/memory.h"
 #include "client/tool/shared/marked.h"
@@ -177,8 +178,8 @@ static enum tool_exit close_sink(struct sink *sink, enum tool_exit outcome)
 	if (sink->path != NULL) {
 		outcome = close_file(sink, outcome);
 	} else if (outcome == TOOL_DONE && fflush(stdout) == 0 &&
-		   !tool_sync_output(STDOUT_FILENO)) {
-		tool_complain("export: cannot sync standard output: %s", strerror(errno));
+		   (!tool_sync_output(STDOUT_FILENO) || !file_close_stdout())) {
+		tool_complain("export: cannot write to standard output: %s", strerror(errno));
 		outcome = TOOL_REFUSED;
 	}
 	ZSTD_freeCStream(sink->zstd);

@@ -2,6 +2,7 @@
  * The raft log at work, on a real disk, in every mix of what libraft asks of it: what is read back is what a model in the
  * test says. The same on kernels and file systems that lack what makes it quick.
  */
+#include "raft/log/wal_inside.h"
 #include "tests/unit/raft/wal_driver.h"
 
 #include "raft/engine/libraft.h"
@@ -240,6 +241,35 @@ static void what_was_there_before_a_renewal_leaves_the_disk(void **state)
 		assert_false(has_entry(&driver, index));
 	driver_close(&driver);
 	driver_reopen(&driver);
+	driver_close(&driver);
+	model_remove_directory(driver.directory);
+}
+
+static void a_renewal_ends_although_the_next_segment_could_not_be_made_at_first(void **state)
+{
+	char path[WAL_PATH_BYTES];
+
+	(void)state;
+	driver_init(&driver, SEGMENT_BYTES);
+	driver_reopen(&driver);
+	wal_segment_path(driver.directory, 2, path);
+	assert_int_equal(mkdir(path, 0700), 0); /* the file cannot be created */
+	driver_append(&driver, 1, 10);
+	driver_wait(&driver);
+	while (!wal_files_is_prepared(&driver.wal->files))
+		usleep(1000);
+	assert_int_equal(rmdir(path), 0);
+	wal_renew(driver.wal);
+	/* Nothing is appended meanwhile, because a full segment would repeat the preparation too. */
+	while (!wal_files_has_next(&driver.wal->files)) {
+		assert_true(wal_old_index(driver.wal) == UINT64_MAX);
+		usleep(1000);
+	}
+	while (wal_old_index(driver.wal) == UINT64_MAX) {
+		driver_append(&driver, 1, 10);
+		driver_wait(&driver);
+	}
+	assert_true(wal_old_index(driver.wal) > 0);
 	driver_close(&driver);
 	model_remove_directory(driver.directory);
 }
@@ -613,6 +643,8 @@ int main(void)
 		cmocka_unit_test(a_start_takes_no_segment_for_good),
 		cmocka_unit_test(the_loop_does_not_wait_for_the_end),
 		cmocka_unit_test(a_start_leaves_nothing_in_memory_that_is_written_past),
+		cmocka_unit_test(
+			a_renewal_ends_although_the_next_segment_could_not_be_made_at_first),
 		cmocka_unit_test(what_is_read_back_is_what_was_written),
 		cmocka_unit_test(what_was_acknowledged_survives_a_kill),
 	};
