@@ -46,6 +46,7 @@ suite simulator tests/fast-malloc.sh nice -n 19 "${run[@]}" -j"$(nproc)" sim-che
 		# The suite's watchdog replaces the time limit of each program.
 		suite unit "${run[@]}" -k -j3 --output-sync unit-rest UNIT_SECONDS=0
 		suite fail-loops "${run[@]}" fail-loops SAMPLE=60
+		suite sweep "${in_memory[@]}" "${run[@]}" sweep SAMPLE=300
 	} &
 	wait
 )

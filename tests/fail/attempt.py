@@ -42,6 +42,9 @@ KINDS = {
     "pipe": ["EMFILE"],
     "thread": ["EAGAIN"],
 }
+# The remaining kinds of fail.h, which only the sweep fails.
+REPORTED_KINDS = [*KINDS, "close", "stream", "copy", "attribute"]
+KILL = "KILL"  # in place of an error: the process is killed at that call
 # Where libuv says it in other words than the C library.
 OTHER_WORDS = {
     "EIO": ["i/o error"],
@@ -70,7 +73,7 @@ class Strike(collections.namedtuple("Strike", "kind error nth")):
         return f"{self.kind}:{self.error}:{self.nth}"
 
     def number(self):
-        if self.kind == COUNT:
+        if self.kind == COUNT or self.error == KILL:
             return 0
         return getattr(errnos, self.error.rstrip("+"))
 
@@ -97,11 +100,11 @@ class Report:
                 data = file.read()
         except FileNotFoundError:
             return
-        head = 8 * (1 + len(KINDS))
+        head = 8 * (1 + len(REPORTED_KINDS))
         if len(data) < head:
             return
-        self.struck, *counts = struct.unpack_from(f"<{1 + len(KINDS)}Q", data)
-        self.counts = dict(zip(KINDS, counts))
+        self.struck, *counts = struct.unpack_from(f"<{1 + len(REPORTED_KINDS)}Q", data)
+        self.counts = dict(zip(REPORTED_KINDS, counts))
         lines = data[head : head + TEXT_BYTES].split(b"\0")[0].decode(errors="replace").split("\n")
         self.call, _, self.about = lines[0].partition("\t")
         for line in lines[1:]:

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <execinfo.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -75,6 +76,7 @@ __attribute__((constructor)) static void begin(void)
 		for (int i = 0; report != NULL && i < FAIL_KIND_COUNT; i++)
 			if (strcmp(kind, names[i]) == 0)
 				chosen = i;
+		unsetenv("FAIL_REPORT");
 	}
 	inside--;
 }
@@ -126,6 +128,8 @@ bool fail_call(enum fail_kind kind, const char *name, const char *path, int fd)
 		describe(name, path != NULL ? path : fd >= 0 ? of_fd : "");
 	}
 	inside--;
+	if (error == 0)
+		raise(SIGKILL);
 	errno = error;
 	return true;
 }
@@ -143,7 +147,7 @@ bool fail_transfer(enum fail_kind of_file, enum fail_kind of_socket, const char 
 	inside--;
 	errno = saved;
 	if (strncmp(path, "socket:", 7) == 0)
-		return fail_call(of_socket, name, path, fd);
+		return of_socket != FAIL_KIND_COUNT && fail_call(of_socket, name, path, fd);
 	/* Pipes and eventfds wake a loop up: they are there, and have room, or the process is broken. */
 	return path[0] == '/' && fail_call(of_file, name, path, fd);
 }

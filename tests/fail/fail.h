@@ -5,11 +5,11 @@
  *   FAIL_KIND     the name of a kind, see FAIL_KINDS; "count": the calls of all kinds are counted, none fails
  *   FAIL_NTH      the first call of it to fail, from 1
  *   FAIL_LAST     the last one (default: FAIL_NTH)
- *   FAIL_ERRNO    what they fail with, as a number
+ *   FAIL_ERRNO    what they fail with, as a number; 0 kills the process instead
  *   FAIL_REPORT   a file of struct fail_report, which is made, mapped and written while the process runs:
  *                 it survives whatever end the process comes to
  *
- * Calls are counted from the start of main on, over all threads. Output
+ * Child processes are left alone. Calls are counted from the start of main on, over all threads. Output
  * to file descriptor 2 always goes through: the message is what the process is judged by. Calls inside the C
  * library (of fopen to open, of getaddrinfo to socket) cannot be seen from here; fopen and opendir count as
  * open, getaddrinfo is of a kind of its own.
@@ -49,7 +49,11 @@
 	X(EPOLL_CTL, "epoll-ctl")       /* */                                                      \
 	X(WAIT, "wait")                 /* epoll_wait, poll, io_getevents */                       \
 	X(PIPE, "pipe")                 /* pipe, eventfd */                                        \
-	X(THREAD, "thread")             /* pthread_create */
+	X(THREAD, "thread")             /* pthread_create */                                       \
+	X(CLOSE, "close")               /* of a file that is open for writing */                   \
+	X(STREAM, "stream")             /* fread, fgets */                                         \
+	X(COPY, "copy")                 /* sendfile, fallocate */                                  \
+	X(ATTRIBUTE, "attribute")       /* lstat, readlink, owners, modes, extended attributes */
 
 enum fail_kind {
 #define X(name, text) FAIL_##name,
@@ -71,7 +75,7 @@ struct fail_report {
 
 /* Whether this call is to fail; errno is set then. `name` is the function, `path` or fd what it is about. */
 bool fail_call(enum fail_kind kind, const char *name, const char *path, int fd);
-/* The same for a call that is told about sockets and files alike: of the kind that fd is of. */
+/* The same for a call that is told about sockets and files alike: of the kind that fd is of. FAIL_KIND_COUNT: sockets never fail. */
 bool fail_transfer(enum fail_kind of_file, enum fail_kind of_socket, const char *name, int fd);
 /* The function of the C library with this name. */
 void *fail_next(const char *name);

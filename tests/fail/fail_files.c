@@ -11,11 +11,13 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mman.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #define ERROR_SEEN 0x20 /* glibc's _IO_ERR_SEEN */
@@ -85,6 +87,17 @@ OF_FD(FAIL_STAT, int, -1, fstatfs64, (int fd, struct statfs64 *found), (fd, foun
 OF_PATH(FAIL_STAT, char *, NULL, realpath, (const char *path, char *found), (path, found), path)
 OF_FD(FAIL_LOCK, int, -1, flock, (int fd, int operation), (fd, operation), fd)
 
+OF_FD(FAIL_COPY, ssize_t, -1, sendfile, (int to, int from, off_t *at, size_t size), (to, from, at, size), to)
+OF_FD(FAIL_COPY, int, -1, fallocate, (int fd, int mode, off_t at, off_t size), (fd, mode, at, size), fd)
+OF_PATH(FAIL_ATTRIBUTE, int, -1, lstat, (const char *path, struct stat *found), (path, found), path)
+OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, readlink, (const char *path, char *text, size_t size), (path, text, size), path)
+OF_PATH(FAIL_ATTRIBUTE, int, -1, lchown, (const char *path, uid_t user, gid_t group), (path, user, group), path)
+OF_FD(FAIL_ATTRIBUTE, int, -1, fchown, (int fd, uid_t user, gid_t group), (fd, user, group), fd)
+OF_FD(FAIL_ATTRIBUTE, int, -1, fchmod, (int fd, mode_t mode), (fd, mode), fd)
+OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, listxattr, (const char *path, char *names, size_t size), (path, names, size), path)
+OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, getxattr, (const char *path, const char *name, void *value, size_t size), (path, name, value, size), path)
+OF_FD(FAIL_ATTRIBUTE, int, -1, fsetxattr, (int fd, const char *name, const void *value, size_t size, int flags), (fd, name, value, size, flags), fd)
+
 /* ---- streams and folders of the C library ---- */
 
 OF_PATH(FAIL_OPEN, FILE *, NULL, fopen, (const char *path, const char *mode), (path, mode), path)
@@ -112,6 +125,41 @@ int fclose(FILE *file)
 static void mark_failed(FILE *file)
 {
 	file->_flags |= ERROR_SEEN;
+}
+
+size_t fread(void *data, size_t size, size_t count, FILE *file)
+{
+	FAIL_NEXT(fread)
+	if (!fail_call(FAIL_STREAM, "fread", NULL, fileno(file)))
+		return next(data, size, count, file);
+	mark_failed(file);
+	return 0;
+}
+
+char *fgets(char *line, int size, FILE *file)
+{
+	FAIL_NEXT(fgets)
+	if (!fail_call(FAIL_STREAM, "fgets", NULL, fileno(file)))
+		return next(line, size, file);
+	mark_failed(file);
+	return NULL;
+}
+
+/* The descriptor is closed in any case. */
+int close(int fd)
+{
+	FAIL_NEXT(close)
+	int saved = errno, flags = fcntl(fd, F_GETFL);
+	bool is_written = flags >= 0 && (flags & O_ACCMODE) != O_RDONLY;
+
+	errno = saved;
+	bool fails = is_written && fail_transfer(FAIL_CLOSE, FAIL_KIND_COUNT, "close", fd);
+	int error = errno, status = next(fd);
+
+	if (!fails)
+		return status;
+	errno = error;
+	return -1;
 }
 
 size_t fwrite(const void *data, size_t size, size_t count, FILE *file)

@@ -21,4 +21,10 @@ fail-loops: all $(FAIL_LIBRARY) $(B)/store_work
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/fail/run --library $(abspath $(FAIL_LIBRARY)) \
 	    $(if $(SAMPLE),--work $(FAIL_CHECK) --sample $(SAMPLE) --seed 1) $(ARGS)
 
-.PHONY: fail-loops
+# sweep: fails or interrupts each file operation of each operator procedure. SAMPLE=300 runs a sample from a fixed seed.
+#        ARGS='--procedures restore', ARGS='--only export:close:EDQUOT:1'
+sweep: all $(FAIL_LIBRARY)
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/fail/sweep.py --library $(abspath $(FAIL_LIBRARY)) \
+	    $(if $(SAMPLE),--sample $(SAMPLE) --seed 1) $(ARGS)
+
+.PHONY: fail-loops sweep

@@ -62,6 +62,7 @@ SUITES = [
     Suite("http", 2, "system TESTS=test_http_connection.ConcurrentTest HTTP_SEED={seed}"),
     Suite("failover", 2, "failover ARGS='--seed {seed}'"),
     Suite("point-in-time", 2, "point-in-time ARGS='--seed {seed}'"),
+    Suite("sweep", 2, "sweep SAMPLE=300 ARGS='--seed {seed}'"),
     Suite("fail-loops", 2, "fail-loops SAMPLE=60 ARGS='--seed {seed}'"),
     Suite("openapi", 2, "check-openapi SEED={seed}"),
 ]
