@@ -15,4 +15,4 @@ cd client/typescript
 exec ../../build/typescript/package/node_modules/.bin/biome "$@" --error-on-warnings --log-level=error \
 	src examples ./*.js ./*.json ../../tests/clients/typescript ../../tests/read_models ../../tests/frameworks/emmett \
 	../../examples/courses.ts ../../examples/cinema.ts ../../tests/faults/applications ../../tests/tokens ../../tests/timers \
-	../../tests/compat/moved ../../tests/tracing ../../tests/declared_tags
+	../../tests/compat/moved ../../tests/tracing ../../tests/declared_tags ../../tests/hosts
