@@ -1,5 +1,6 @@
 /** The Client class and its options. */
 
+import { types } from "node:util";
 import { Appender, type AppendOptions, eventList, type MetadataHook } from "./append.js";
 import type { Codec, EventsOf } from "./codecs.js";
 import { parseAddress, urlOfEnvironment } from "./connection/address.js";
@@ -251,7 +252,7 @@ export class Client<Events = AnyEvents> {
   /** Return the first position at or after a time, given as a Date or in nanoseconds since the Unix epoch. */
   async positionAt(time: Date | bigint, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "positionAt()");
-    if (typeof time !== "bigint" && !(time instanceof Date)) {
+    if (typeof time !== "bigint" && !types.isDate(time)) {
       throw new TypeError(`invalid time ${time}: expected a Date, or nanoseconds since 1970 as a bigint`);
     }
     const ns = typeof time === "bigint" ? time : BigInt(time.getTime()) * 1_000_000n;

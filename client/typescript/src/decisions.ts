@@ -6,7 +6,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { isDeepStrictEqual } from "node:util";
+import { types } from "node:util";
 import { type Appender, type AppendOptions, eventList } from "./append.js";
 import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
 import { type Answer, type Options, type Params, type Requests, unlessMissing } from "./connection/requests.js";
@@ -22,6 +22,7 @@ import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
 import { matches, type Query, queryToWire } from "./query.js";
+import { inThisRealm, isSameData } from "./realms.js";
 import type { Registry } from "./registry.js";
 import { Turn } from "./turns.js";
 import { reasonOf, warn } from "./warnings.js";
@@ -186,18 +187,19 @@ export async function initialState({ initial, snapshotCodec: codec }: AnyFold): 
   if (codec) {
     try {
       const copy = await decodeBytes(codec, encode(codec, initial), "the initial state");
-      if (isDeepStrictEqual(copy, initial)) return copy;
+      if (isSameData(copy, initial)) return copy;
     } catch {
       // The initial state is never stored, so the codec does not have to accept it.
     }
   }
-  return structuredClone(initial);
+  const copy = structuredClone(initial);
+  return copy instanceof Object ? copy : inThisRealm(copy);
 }
 
 /** Returns a snapshot's state. Throws if the codec drops or adds data, as it can for the state of another fold. */
 async function decodeSnapshot(stored: Uint8Array, codec: Codec | undefined): Promise<unknown> {
   const state = await decodeBytes(codec, stored, "the snapshot");
-  if (!codec || isDeepStrictEqual(fromBytes(encode(codec, state), "the snapshot"), fromBytes(stored, "the snapshot")))
+  if (!codec || isSameData(fromBytes(encode(codec, state), "the snapshot"), fromBytes(stored, "the snapshot")))
     return state;
   throw new TypeError("the snapshot does not match the expected state; use a separate snapshotType for each fold");
 }
@@ -344,7 +346,7 @@ function sharedReferences(value: unknown, seen = new Set<object>()): number {
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return 0;
   if (seen.has(value)) return Object.isFrozen(value) ? 0 : 1;
   seen.add(value);
-  const parts = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);
+  const parts = types.isMap(value) || types.isSet(value) ? [...value.values()] : Object.values(value);
   return parts.reduce((sum: number, part) => sum + sharedReferences(part, seen), 0);
 }
 
@@ -354,13 +356,13 @@ async function encodeSnapshot(stream: string, state: unknown, codec: Codec | und
   try {
     const bytes = encode(codec, state);
     const decoded = await decodeBytes(codec, bytes, "the encoded state");
-    if (isDeepStrictEqual(decoded, state)) {
+    if (isSameData(decoded, state)) {
       // A fold that modifies a shared object would change only one of its copies after the snapshot is loaded.
       if (sharedReferences(state) <= sharedReferences(decoded)) return bytes;
       warn(`not storing a snapshot of '${stream}': its state contains the same object twice; copy or freeze it`);
       return null;
     }
-    if (isDeepStrictEqual(decoded, normalized(state))) {
+    if (isSameData(decoded, normalized(inThisRealm(state)))) {
       // Such states are common and rarely affect a decision, so they do not fail the call.
       warn(`not storing a snapshot of '${stream}': its state has an undefined property or -0; use null or 0 instead`);
       return null;

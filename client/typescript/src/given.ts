@@ -1,7 +1,7 @@
 /** Tests of decisions without a server: given these events, expect those. */
 
 import { AssertionError } from "node:assert";
-import { inspect, isDeepStrictEqual } from "node:util";
+import { inspect } from "node:util";
 import { type Appender, eventList, type ReadyEvent } from "./append.js";
 import type { Client } from "./client.js";
 import { type Fold, initialState, knownEvents } from "./decisions.js";
@@ -9,6 +9,7 @@ import { EventIdConflict } from "./errors.js";
 import type { AnyEvents, Appended, Made, NewEvent, NewEvents, RawEvent, StoredEvent } from "./events.js";
 import { NOT_JSON, parseJson, serializable } from "./payload.js";
 import { matches, type Query, queryToWire } from "./query.js";
+import { isSameData } from "./realms.js";
 
 /** Stands in for a client in code that calls decide() or update(). Timeouts and snapshots have no effect. */
 export interface Given<Events = AnyEvents> extends Pick<Client<Events>, "decide" | "update"> {
@@ -62,7 +63,7 @@ class History {
     if (stored.length > 0) {
       const wanted = ready.map(({ wire, stream }, index) => [(stored[0] as RawEvent)[0] + index, wire.id, stream]);
       const found = stored.map((raw) => [raw[0], raw[3], raw[4]]);
-      if (isDeepStrictEqual(found, wanted)) return resultOf(stored, true);
+      if (isSameData(found, wanted)) return resultOf(stored, true);
       throw new EventIdConflict("only some of the event IDs are already stored, or in another order or stream");
     }
     this.unchecked.push(...ready);
@@ -95,7 +96,7 @@ class History {
     });
     const [actual, expected] = [this.unchecked.map(compared), this.appender.encode(wanted).map(compared)];
     this.unchecked = [];
-    if (isDeepStrictEqual(actual, expected)) return;
+    if (isSameData(actual, expected)) return;
     const shown = (list: object[]) => (list.length > 0 ? inspect(list, { depth: null }) : "no events");
     const message = `expected ${shown(expected)}\nbut the decision appended ${shown(actual)}`;
     throw new AssertionError({ message, actual, expected, operator: "deepStrictEqual" });

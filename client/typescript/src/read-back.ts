@@ -5,10 +5,10 @@
  * schema's result for the appended value itself, must not depend on the time or on chance, and must not ignore a key.
  */
 
-import { setTimeout as sleep } from "node:timers/promises";
-import { isDeepStrictEqual } from "node:util";
+import { sleep } from "./clock.js";
 import { type Codec, decode, isSchema } from "./codecs.js";
 import { fromBytes, isBytes } from "./payload.js";
+import { isSameData } from "./realms.js";
 
 type Path = readonly (string | number)[];
 type Tree = Record<string | number, unknown>;
@@ -44,7 +44,7 @@ function compare(a: unknown, b: unknown, path: Path = [], found?: Differences): 
     Array.isArray(a) !== Array.isArray(b) ||
     (Array.isArray(a) && a.length !== b.length)
   ) {
-    if (a !== b && !isDeepStrictEqual(a, b)) note("changed", path);
+    if (a !== b && !isSameData(a, b)) note("changed", path);
     return found;
   }
   for (const key of Object.keys(a)) {

@@ -8,6 +8,7 @@
  * the program has a handler too, that listener is held back until the consumers have ended their last spans.
  */
 
+import { clearTimeout, setTimeout } from "./clock.js";
 import { warn } from "./warnings.js";
 
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;

@@ -18,6 +18,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { clearTimeout, setTimeout } from "./clock.js";
 import type { Requests } from "./connection/requests.js";
 
 // How long a queue may stand still. Both limits are twice those of the pause between two attempts.

@@ -21,7 +21,7 @@ export function warn(message: string, stack?: string): void {
 
 /** Describes anything that can be thrown. */
 export function reasonOf(error: unknown): string {
-  return error instanceof Error ? `${error.name}: ${error.message}` : inspect(error);
+  return isError(error) ? `${error.name}: ${error.message}` : inspect(error);
 }
 
 export function isError(value: unknown): value is Error {

@@ -235,9 +235,9 @@ class World {
 
 /** Moves the clock that the library reads ahead, for the rest of the process. */
 function skipTime(ms) {
-  const earlier = performance.now.bind(performance);
-  // Node.js 18 ignores an assignment to this property.
-  if (ms > 0) Object.defineProperty(performance, "now", { value: () => earlier() + ms, configurable: true });
+  const clock = inside("clock.js");
+  const earlier = clock.now;
+  if (ms > 0) clock.now = () => earlier() + ms;
 }
 
 module.exports = { skipTime, Dice, inside, Node, World };

@@ -2,6 +2,7 @@
 
 import { type LookupAddress, type LookupOptions, lookup } from "node:dns";
 import type { LookupFunction } from "node:net";
+import { now } from "../clock.js";
 import type { Link } from "./link.js";
 
 const LOOKUP_MS = 30_000; // how long an unused result waits for a connection
@@ -16,11 +17,11 @@ export class Lookups {
 
   private start(address: string, host: string, options: LookupOptions): Lookup {
     const known = this.unused.get(address);
-    if (known !== undefined && performance.now() < known.expires) return known;
+    if (known !== undefined && now() < known.expires) return known;
     const found: Lookup["found"] = new Promise((resolve) => {
       lookup(host, { ...options, all: true }, (error, addresses) => resolve(error ?? addresses));
     });
-    const started = { found, expires: performance.now() + LOOKUP_MS };
+    const started = { found, expires: now() + LOOKUP_MS };
     this.unused.set(address, started);
     return started;
   }
@@ -33,7 +34,7 @@ export class Lookups {
         if (link.closed) return;
         this.unused.delete(link.address);
         link.resolving = false;
-        link.heard = performance.now();
+        link.heard = now();
         if (!Array.isArray(found)) return done(found, "", 0);
         const rotated = found.map((_, index) => found[(first + index) % found.length] as LookupAddress);
         const { address, family } = rotated[0] as LookupAddress;

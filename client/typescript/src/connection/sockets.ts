@@ -1,6 +1,7 @@
 /** Moves the bytes of a machine through sockets, and has promises wait for it. */
 
 import { connect, type Socket } from "node:net";
+import { clearTimeout, now, setImmediate, setTimeout, sleep } from "../clock.js";
 import { Closed } from "../errors.js";
 import type { Batch } from "../events.js";
 import { checkEncodable } from "../options.js";
@@ -26,7 +27,7 @@ export class Sockets {
   constructor(readonly machine: Machine) {}
 
   now(): number {
-    return performance.now();
+    return now();
   }
 
   // ---- the loop ----
@@ -184,7 +185,7 @@ export class Sockets {
   }
 
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => setTimeout(resolve, ms));
+    return sleep(ms);
   }
 
   async close(): Promise<void> {

@@ -6,6 +6,7 @@
  */
 
 import { hostname } from "node:os";
+import { clearTimeout, setTimeout } from "../clock.js";
 import type { Answer, Requests } from "../connection/requests.js";
 import { ClaimHeld, InvalidArgument, Unsupported } from "../errors.js";
 import { REASON_BYTES_MAX, shorten } from "../groups.js";

@@ -9,13 +9,14 @@
  * the checkpoint requires that it is still there.
  */
 
-import { inspect, isDeepStrictEqual } from "node:util";
+import { inspect } from "node:util";
 import type { Client } from "../client.js";
 import type { Subscription } from "../connection/subscription.js";
 import { CheckpointConflict, Closed, OtherStore, Unavailable, UnknownEventType } from "../errors.js";
 import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "../events.js";
 import { checkEncodable } from "../options.js";
 import { type Query, queryToWire } from "../query.js";
+import { isSameData } from "../realms.js";
 import { reasonOf } from "../warnings.js";
 import { Claim, type ReportedFailure } from "./claim.js";
 import { causeOf, describeEvent, Interrupted, Runner, UNAVAILABLE_MS } from "./runner.js";
@@ -335,6 +336,6 @@ export abstract class Consumer extends Runner {
   private async isOutdated(event: StoredEvent): Promise<boolean> {
     const [found] = await this.readRange(this.query, event.position - 1, event.position);
     const content = (one: StoredEvent) => [Buffer.from(one.dataBytes), Buffer.from(one.metadataBytes), one.tags];
-    return !found || (found.erased === true && !isDeepStrictEqual(content(found), content(event)));
+    return !found || (found.erased === true && !isSameData(content(found), content(event)));
   }
 }

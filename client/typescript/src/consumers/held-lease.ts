@@ -10,6 +10,7 @@
  * further event of the batch is handled in either case.
  */
 
+import { clearTimeout, setTimeout } from "../clock.js";
 import type { Options, Requests } from "../connection/requests.js";
 import { InvalidArgument, NotFound } from "../errors.js";
 import { ackEvents, type Delivered, type Failure, type GroupAckOptions, type Lease } from "../groups.js";

@@ -2,6 +2,7 @@
 
 import { inspect } from "node:util";
 import type { Client } from "../client.js";
+import { clearTimeout, setTimeout } from "../clock.js";
 import type { Requests } from "../connection/requests.js";
 import { AccessDenied, OtherStore, Unavailable } from "../errors.js";
 import type { StoredEvent } from "../events.js";

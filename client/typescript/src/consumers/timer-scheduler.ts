@@ -11,6 +11,7 @@
  */
 
 import type { Client } from "../client.js";
+import { clearTimeout, setTimeout } from "../clock.js";
 import type { CheckpointConflict } from "../errors.js";
 import type { Batch, StoredEvent } from "../events.js";
 import { BEFORE_ALL, CANCELED, checkCategory, DUE, dueOf, SECOND_MAX, SET, TAG, Timers, textOf } from "../timers.js";

@@ -1,6 +1,6 @@
 /** The read model for PostgreSQL. It keeps no session state, so it works behind a pooler in transaction mode. */
 
-import { setTimeout } from "node:timers/promises";
+import { now, sleep } from "../clock.js";
 import type { StoredEvent } from "../events.js";
 import { reasonOf } from "../warnings.js";
 import { databaseCode, isConflict } from "./database-errors.js";
@@ -128,7 +128,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
   }
 
   private async setUpWhenUnlocked(): Promise<void> {
-    const since = performance.now();
+    const since = now();
     for (let isAlone = false; !this.isSetUp; ) {
       try {
         await this.transact(async (connection) => {
@@ -142,8 +142,8 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
         const code = databaseCode(error);
         if (code !== LOCK_NOT_AVAILABLE && (isAlone || !COLLISIONS.includes(code))) throw error;
         isAlone = code !== LOCK_NOT_AVAILABLE;
-        this.whileLocked(performance.now() - since);
-        if (!isAlone) await setTimeout(LOCKED_PAUSE_MS);
+        this.whileLocked(now() - since);
+        if (!isAlone) await sleep(LOCKED_PAUSE_MS);
       }
     }
   }

@@ -14,13 +14,14 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { isDeepStrictEqual, types } from "node:util";
+import { types } from "node:util";
 import type { Client } from "../client.js";
 import { Consumer, type ConsumerOptions, type FailureAction, Fatal } from "../consumers/consumer.js";
 import { describeEvent, Interrupted } from "../consumers/runner.js";
 import { AnnalError, CheckpointConflict, OtherStore, Timeout } from "../errors.js";
 import type { Batch, Life, StoredEvent } from "../events.js";
 import { matches, type Query, queryFromWire, queryToWire } from "../query.js";
+import { isSameData } from "../realms.js";
 import { REPEAT_MS, reasonOf } from "../warnings.js";
 import { type Bookmark, formatBookmark, isReset, parseBookmark, type Scope } from "./bookmark.js";
 import {
@@ -380,7 +381,7 @@ export class ReadModelConsumer extends Consumer {
       await this.claim.release(); // another instance has taken over meanwhile
       this.startOver();
     }
-    if (isReset(this.bookmark) && scope && !isDeepStrictEqual(scope, this.scope)) {
+    if (isReset(this.bookmark) && scope && !isSameData(scope, this.scope)) {
       const problem = `read model '${this.name}' is to be rebuilt with another query or other tables`;
       this.giveUp(new TypeError(`${problem}; run the release that asked for that, or ${fix} in this one`));
     }
@@ -430,8 +431,8 @@ export class ReadModelConsumer extends Consumer {
   private async findGap({ scope, position }: Bookmark, checkEnd: () => void): Promise<string | undefined> {
     if (!scope) return undefined;
     const { covered } = this;
-    const after = covered && isDeepStrictEqual(covered.scope, scope) ? covered.position : 0;
-    if (position <= after || isDeepStrictEqual(scope.items, this.scope.items)) return undefined;
+    const after = covered && isSameData(covered.scope, scope) ? covered.position : 0;
+    if (position <= after || isSameData(scope.items, this.scope.items)) return undefined;
     const old = queryFromWire(scope.items.length > 0 ? scope.items : "all");
     for await (const event of this.client.read(this.query, { after, to: position, consistency: position })) {
       const missed = () =>

@@ -6,6 +6,7 @@
  */
 
 import type { Client } from "../client.js";
+import { now } from "../clock.js";
 import { Interrupted } from "../consumers/runner.js";
 import type { Life, StoredEvent } from "../events.js";
 import { type Query, type QueryItem, queryToWire, withinStream } from "../query.js";
@@ -241,7 +242,7 @@ export class Removals {
   private async refill(transaction: unknown, apply: Apply): Promise<number> {
     const { client, owner, sql } = this;
     const [head, before] = [await client.head(), await sql.streamsToReset(transaction)];
-    let reportAt = performance.now() + REPEAT_MS;
+    let reportAt = now() + REPEAT_MS;
     // The default reset() makes these checks itself.
     if (sql.options.reset && !sql.options.onRemoval)
       for (const check of ["checkUnshared", "checkCascades", "checkSeesAllRows"] as const)
@@ -250,8 +251,8 @@ export class Removals {
     for await (const event of client.read(this.query, { to: head, consistency: head })) {
       owner.checkStop();
       await apply(event);
-      if (performance.now() < reportAt) continue;
-      reportAt = performance.now() + REPEAT_MS;
+      if (now() < reportAt) continue;
+      reportAt = now() + REPEAT_MS;
       warn(`read model '${owner.name}' is refilling its tables: at position ${event.position} of ${head}`);
     }
     const after = await sql.streamsToReset(transaction);

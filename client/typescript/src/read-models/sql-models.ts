@@ -1,9 +1,10 @@
 /** What the read models for SQLite and PostgreSQL share. They need only apply(). The application brings the driver. */
 
-import { debuglog, isDeepStrictEqual } from "node:util";
+import { debuglog } from "node:util";
 import { shareClasses } from "../copies.js";
 import type { Life, StoredEvent } from "../events.js";
 import { refuseUnknown } from "../options.js";
+import { isSameData } from "../realms.js";
 import { warn } from "../warnings.js";
 import { isReset, mayShareStreams, parseBookmark, type Scope } from "./bookmark.js";
 import { databaseCode, InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
@@ -331,7 +332,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
           `table ${table} of read model '${this.name}' also belongs to read model '${name}', whose rows it cannot ` +
           `write again; give each model its own tables, or define forget() and reset(); if '${name}' is retired, ` +
           `delete its row in ${this.bookmarks}, and call rebuild("${this.name}")`;
-        found.push([problem, isDeepStrictEqual(scope.items, this.query)]);
+        found.push([problem, isSameData(scope.items, this.query)]);
       }
     }
     return found;

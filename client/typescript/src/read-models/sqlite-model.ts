@@ -3,7 +3,7 @@
  * after a pause instead.
  */
 
-import { setImmediate, setTimeout } from "node:timers/promises";
+import { now, setImmediate, sleep } from "../clock.js";
 import type { StoredEvent } from "../events.js";
 import { databaseCode, LostTables, violatedKey } from "./database-errors.js";
 import type { ReadModel } from "./read-model.js";
@@ -129,14 +129,14 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
   }
 
   private async whenUnlocked(step: () => unknown, limitMs = Infinity): Promise<void> {
-    for (const since = performance.now(); ; await setTimeout(LOCKED_MS)) {
+    for (const since = now(); ; await sleep(LOCKED_MS)) {
       try {
         await step();
         return;
       } catch (error) {
-        if (!isLocked(error) || performance.now() - since > limitMs) throw error;
+        if (!isLocked(error) || now() - since > limitMs) throw error;
       }
-      this.whileLocked(performance.now() - since);
+      this.whileLocked(now() - since);
     }
   }
 
@@ -152,7 +152,7 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
 
   /** Waits briefly for the active readers. New readers queue up meanwhile, so it pauses after a failure. */
   private async switchToWal(): Promise<void> {
-    const [{ database }, begun] = [this, performance.now()];
+    const [{ database }, begun] = [this, now()];
     if (begun < this.nextSwitch.at) throw this.nextSwitch.error;
     database.exec("BEGIN IMMEDIATE");
     try {
@@ -163,7 +163,7 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
     } catch (error) {
       this.rollBack();
       const ms = Math.min(2 * this.nextSwitch.ms, SWITCH_MS_MAX);
-      if (isLocked(error)) this.nextSwitch = { at: begun + 3 * (performance.now() - begun), ms, error };
+      if (isLocked(error)) this.nextSwitch = { at: begun + 3 * (now() - begun), ms, error };
       throw error;
     }
   }
@@ -198,9 +198,9 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
   }
 
   override async apply(database: Database, event: Event): Promise<void> {
-    if (performance.now() > this.yieldAt) {
-      await setImmediate();
-      this.yieldAt = performance.now() + TURN_MS;
+    if (now() > this.yieldAt) {
+      await new Promise((resolve) => setImmediate(resolve));
+      this.yieldAt = now() + TURN_MS;
     }
     await super.apply(database, event);
     if (isOpen(database)) return;

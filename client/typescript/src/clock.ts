@@ -1,0 +1,23 @@
+/**
+ * The clock and the timers for all of the client's deadlines. Test runners replace the globals with fakes, which would
+ * stop every call. Other modules therefore import these functions instead.
+ */
+
+import { performance } from "node:perf_hooks";
+import * as timers from "node:timers";
+
+/** Returns Node.js's own function, even if Vitest has installed its fakes in `node:timers` before this module loads. */
+function real<Timer extends object>(found: Timer, name: string): Timer {
+  return (found as { clock?: Record<string, Timer> }).clock?.[`_${name}`] ?? found;
+}
+
+export const setTimeout = real(timers.setTimeout, "setTimeout");
+export const clearTimeout = real(timers.clearTimeout, "clearTimeout");
+export const setImmediate = real(timers.setImmediate, "setImmediate");
+
+/** Returns monotonic milliseconds. */
+export const now: () => number = performance.now.bind(performance);
+
+export function sleep(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}

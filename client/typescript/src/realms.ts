@@ -1,0 +1,49 @@
+/**
+ * Data from another JavaScript realm. Jest runs the program and this package in a sandbox with its own Object, Array and
+ * so on, but Node.js's functions, such as structuredClone(), return objects of the outer realm.
+ */
+
+import { isDeepStrictEqual, types } from "node:util";
+import { kindOf } from "./options.js";
+
+/** Returns true for an instance of a class of the language itself, in any realm, and false for one of a subclass. */
+function isBuiltIn(value: object): boolean {
+  const kind: unknown = Object.getPrototypeOf(value)?.constructor;
+  if (typeof kind !== "function" || kind.name !== kindOf(value)) return false;
+  return Function.prototype.toString.call(kind).includes("[native code]");
+}
+
+/** Returns a container for a copy of the value, or undefined if the value has no parts that can be copied. */
+function emptyLike(value: object): object | undefined {
+  if (!isBuiltIn(value)) return kindOf(value) === "Object" ? Object.create(Object.getPrototypeOf(value)) : undefined;
+  if (Array.isArray(value)) return new Array(value.length);
+  if (types.isMap(value)) return new Map();
+  if (types.isSet(value)) return new Set();
+  if (types.isDate(value)) return new Date(value.getTime());
+  if (types.isRegExp(value)) return new RegExp(value);
+  return kindOf(value) === "Object" ? {} : undefined;
+}
+
+/** Returns a deep copy whose objects, arrays, maps, sets, dates and regular expressions belong to this realm. */
+export function inThisRealm(value: unknown, copies = new Map<object, object>()): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  const known = copies.get(value);
+  if (known) return known;
+  const copy = emptyLike(value);
+  if (!copy) return value;
+  copies.set(value, copy);
+  const local = (part: unknown) => inThisRealm(part, copies);
+  if (types.isMap(value) && copy instanceof Map) for (const [key, part] of value) copy.set(local(key), local(part));
+  if (types.isSet(value) && copy instanceof Set) for (const part of value) copy.add(local(part));
+  for (const key of Reflect.ownKeys(value)) {
+    if (!Object.prototype.propertyIsEnumerable.call(value, key)) continue;
+    const part = local(Reflect.get(value, key));
+    Object.defineProperty(copy, key, { value: part, enumerable: true, writable: true, configurable: true });
+  }
+  return copy;
+}
+
+/** Like isDeepStrictEqual(), but it does not matter which realm has created an object. */
+export function isSameData(a: unknown, b: unknown): boolean {
+  return isDeepStrictEqual(a, b) || isDeepStrictEqual(inThisRealm(a), inThisRealm(b));
+}
