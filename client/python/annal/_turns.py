@@ -27,6 +27,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import TypeVar
 
+from . import _clock
 from ._connection._io import Io
 
 # How long a queue may stand still. Both limits are twice those of the pause between two attempts.
@@ -140,9 +141,11 @@ class Turn:
             return
         # Before Python 3.12, wait_for() can swallow a cancellation.
         waiter = asyncio.ensure_future(admitted.wait())
+        timer = _clock.Timer(asyncio.get_running_loop(), seconds, waiter.cancel)
         try:
-            await asyncio.wait([waiter], timeout=seconds)
+            await asyncio.wait([waiter])
         finally:
+            timer.cancel()
             waiter.cancel()
 
     def _admit(self, queue: Queue) -> None:

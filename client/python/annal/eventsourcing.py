@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from threading import Event as Interrupt
-from time import monotonic, sleep
+from time import sleep
 from typing import Any, Generic, Self, TypeVar
 from uuid import UUID
 
@@ -34,6 +34,7 @@ from eventsourcing.dcb.api import (
 from eventsourcing.dcb.persistence import DCBInfrastructureFactory
 from eventsourcing.utils import Environment, EnvType, resolve_topic
 
+from . import _clock
 from . import _errors as errors
 from ._client_blocking import Client
 from ._connection._blocking import run
@@ -171,14 +172,14 @@ def _send(store: Client, writes: list[dict[str, Any]], checkpoint: Checkpoint | 
     request = {"writes": writes or None, "checkpoint": checkpoint and checkpoint.to_wire()}
     needs = "first_version" if writes else ""
     seconds, _ = client._left(None)
-    until = monotonic() + seconds
+    until = _clock.now() + seconds
     while True:
         try:
             return run(client._call("append", request, None, writes=True, has_ids=has_ids, needs=needs))
         except errors.InvalidArgument as error:
             if error.argument != LEVEL_ARGUMENT:
                 raise
-            if monotonic() > until:
+            if _clock.now() > until:
                 raise errors.Unsupported(str(error)) from error
         sleep(0.05)
 
@@ -203,9 +204,9 @@ class AnnalTrackingRecorder(AnnalRecorder, es.TrackingRecorder):
         interrupt: Interrupt | None = None,
     ) -> None:
         """Return as soon as the store reports that the notification is tracked."""
-        deadline = monotonic() + timeout
+        deadline = _clock.now() + timeout
         while notification_id is not None:
-            left = max(deadline - monotonic(), 0.001)
+            left = max(deadline - _clock.now(), 0.001)
             patience = left if interrupt is None else min(left, INTERRUPT_SECONDS)
             try:
                 self.store.checkpoint_wait(self._consumer(application_name), notification_id, timeout=patience)
@@ -213,7 +214,7 @@ class AnnalTrackingRecorder(AnnalRecorder, es.TrackingRecorder):
             except errors.Timeout:
                 if interrupt is not None and interrupt.is_set():
                     raise es.WaitInterruptedError from None
-                if monotonic() >= deadline:
+                if _clock.now() >= deadline:
                     text = f"{application_name} was not processed up to {notification_id} within {timeout:g} s"
                     raise TimeoutError(text) from None
 

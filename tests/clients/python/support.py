@@ -68,8 +68,8 @@ def assert_claim_is_released(store, name):
 
 def skip_time(case, seconds):
     """Move the clock that the library reads ahead, until the test ends."""
-    earlier = time.monotonic
-    case.enterContext(mock.patch("time.monotonic", lambda: earlier() + seconds))
+    earlier = annal._clock.now
+    case.enterContext(mock.patch("annal._clock.now", lambda: earlier() + seconds))
 
 
 class Collector(logging.Handler):

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-import threading
-import time
 from collections.abc import Awaitable, Coroutine, Sequence
 from typing import Any, Callable, cast
 
+from .. import _clock
 from .. import _errors as errors
 from .._events import Batch
 from .._signals import deferred_interrupt, ended_by_signal
 from ._blocking import repeat_in_thread
+from ._descriptors import Socket, process_lock
 from ._io import Io
 from ._link import Link
 from ._machine import Machine
@@ -44,7 +44,7 @@ class Connection(asyncio.Protocol):
             except socket.gaierror:
                 found = await self.resolve()
             family, kind, protocol, _, where = self.io.machine.places.choose(self.link, found)
-            connection = socket.socket(family, kind, protocol)
+            connection = Socket(family, kind, protocol)
             try:
                 connection.setblocking(False)
                 await self.loop.sock_connect(connection, where)
@@ -66,7 +66,7 @@ class Connection(asyncio.Protocol):
     def tell(self, what: Callable[[Machine], object]) -> None:
         if self.loop is self.io.loop and not self.link.closed:
             self.io.tell(what)
-        elif self.transport is not None:
+        elif self.transport is not None and not self.loop.is_closed():
             self.transport.abort()
 
     def lost(self, why: str) -> None:
@@ -100,18 +100,29 @@ class Connection(asyncio.Protocol):
             self.reading = not link.paused
             (transport.resume_reading if self.reading else transport.pause_reading)()
 
+    def abandon(self, is_inherited: bool) -> None:
+        """Close the socket after the client has left this connection's loop."""
+        transport = self.transport
+        if transport is None:
+            return
+        if self.loop.is_closed():
+            # abort() would leave this step to the loop. Without it, the transport's finalizer raises a ResourceWarning.
+            if getattr(transport, "_sock", None) is not None:
+                transport._call_connection_lost(None)  # type: ignore[attr-defined]
+        elif not is_inherited:  # an inherited loop shares its selector with the parent
+            transport.abort()
+
 
 class AsyncioIo(Io):
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.loop: asyncio.AbstractEventLoop | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: _clock.Timer | None = None
         self._planned = False
         self._process = os.getpid()
-        self._moving = threading.Lock()
 
     def now(self) -> float:
-        return time.monotonic()
+        return _clock.now()
 
     # ---- the loop ----
 
@@ -129,14 +140,14 @@ class AsyncioIo(Io):
     def _enter(self) -> asyncio.AbstractEventLoop:
         """Return the running loop, moving the client to it. Raises RuntimeError if another running loop has it."""
         running = asyncio.get_running_loop()
-        if self.loop is not running:
-            with self._moving:
+        if self.loop is not running or self._process != os.getpid():
+            with process_lock():
                 self._move(running)
         return running
 
     def _move(self, running: asyncio.AbstractEventLoop) -> None:
-        old = self.loop
-        if old is not None and self._process == os.getpid() and not old.is_closed():
+        old, is_inherited = self.loop, self._process != os.getpid()
+        if old is not None and not is_inherited and not old.is_closed():
             if old.is_running():
                 raise RuntimeError(OTHER_LOOP)
             for call in self.machine.calls():  # their tasks must not hang if the old loop runs again
@@ -145,7 +156,12 @@ class AsyncioIo(Io):
             for subscription in self.machine.subscriptions:
                 subscription.tell()
         self.machine.disown()
-        self.machine.changed.clear()
+        while self.machine.changed:
+            link, _ = self.machine.changed.popitem()
+            if link.handle is not None:
+                link.handle.abandon(is_inherited)
+        if self._timer is not None:
+            self._timer.cancel()
         self.loop, self._process, self._planned, self._timer = running, os.getpid(), False, None
         self._plan()
 
@@ -162,7 +178,7 @@ class AsyncioIo(Io):
             self._timer.cancel()
             self._timer = None
         if due != float("inf"):
-            self._timer = loop.call_later(max(0.0, due - self.now()), self._work, loop)
+            self._timer = _clock.Timer(loop, max(0.0, due - self.now()), lambda: self._work(loop))
 
     def _apply(self, link: Link) -> None:
         if link.handle is not None:
@@ -229,7 +245,7 @@ class AsyncioIo(Io):
             news = asyncio.Event()
             subscription.wake = news.set
             # Before Python 3.12, wait_for() can swallow a cancellation.
-            timer = None if until is None else loop.call_later(until - self.now(), news.set)
+            timer = None if until is None else _clock.Timer(loop, until - self.now(), news.set)
             try:
                 await news.wait()
             finally:
@@ -238,7 +254,7 @@ class AsyncioIo(Io):
                     timer.cancel()
 
     async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
+        await _clock.sleep(seconds)
 
     async def finish(self, steps: Coroutine[Any, Any, None]) -> None:
         task = asyncio.ensure_future(steps)

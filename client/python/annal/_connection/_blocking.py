@@ -12,6 +12,7 @@ A socket error never reaches the caller directly. It ends the connection, and th
 
 from __future__ import annotations
 
+import errno
 import os
 import selectors
 import socket
@@ -28,8 +29,11 @@ from typing import (
     TypeVar,
 )
 
+from .. import _clock
+from .._errors import Unavailable
 from .._events import Batch
 from .._signals import deferred_interrupt, ended_by_signal
+from ._descriptors import Socket, new_selector, process_lock
 from ._io import Io
 from ._link import Link
 from ._machine import ABSENT_SECONDS, Machine
@@ -47,8 +51,6 @@ ON_WINDOWS = sys.platform == "win32"
 SELECT_SOCKETS_MAX = 500
 FAILED_POLL_SECONDS = 0.01  # keeps a lasting failure from using a whole CPU
 T = TypeVar("T")
-
-_fork_locks: dict[int, threading.RLock] = {}  # by process ID: an inherited lock may be held by a thread that is gone
 
 
 def run(steps: Awaitable[T]) -> T:
@@ -76,7 +78,7 @@ def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
 def connect(place: Place) -> socket.socket:
     """A socket that is on its way there."""
     family, kind, protocol, _, where = place
-    connection = _Socket(family, kind, protocol)
+    connection = Socket(family, kind, protocol)
     connection.setblocking(False)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     try:
@@ -109,52 +111,56 @@ def repeat_in_thread(
     return stop
 
 
-class _Socket(socket.socket):
-    def __del__(self) -> None:
-        """Close without a ResourceWarning. An abandoned client and its sockets are finalized in any order."""
-        self.close()
-
-
 class BlockingIo(Io):
     suspends = False
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self._begin()
-        self._process = os.getpid()
+        self._process = 0  # that owns the descriptors; there are none before the first call
+        self._deferred: deque[Callable[[], None]] = deque()
 
     def _begin(self) -> None:
         self._lookups: dict[Link, Future[list[Place]]] = {}
         self._polled = 0.0  # when the sockets were last polled
         self._inside: set[int] = set()  # the threads that are in _locked()
-        self._deferred: deque[Callable[[], None]] = deque()
         self._lock = threading.RLock()  # of everything here, and of the machine
         self._sleepers: dict[threading.Condition, Call | Subscription] = {}  # threads that wait while another polls
-        self._selector = selectors.DefaultSelector()
+        self._selector = new_selector()
         self._polling = False  # a thread waits for the sockets
         self._closing: list[socket.socket] = []  # sockets to close when that wait ends
         self._news = False  # a thread has what it waited for
-        self._alarm, self._bell = (_Socket(fileno=end.detach()) for end in socket.socketpair())
+        self._alarm, self._bell = (Socket(fileno=end.detach()) for end in socket.socketpair())
         for end in (self._alarm, self._bell):
             end.setblocking(False)
         if ON_WINDOWS:  # there, the pair is a TCP connection
             self._bell.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._selector.register(self._alarm, selectors.EVENT_READ)
 
-    def _leave_parent(self) -> None:
-        """Give a forked child its own connections. Several of its threads can get here at once."""
-        process = os.getpid()
-        with _fork_locks.setdefault(process, threading.RLock()):
-            if self._process != process:
+    def _enter_process(self) -> None:
+        """Open the descriptors, and drop those of a parent process. Several threads can get here at once."""
+        with process_lock():
+            if self._process == os.getpid():
+                return
+            if self._process:
                 for inherited in (self._selector, self._alarm, self._bell):
                     inherited.close()
-                self._begin()
+                self._deferred.clear()
+                for subscription in list(self.machine.subscriptions):
+                    subscription.wake = None  # the thread that waited for it is gone
+                    if subscription.reader:  # a consumer, which stays in the parent
+                        subscription.end(None)
                 self.machine.disown()
-                self._process = process
+            try:
+                self._begin()
+            except OSError as error:
+                if error.errno not in (errno.EMFILE, errno.ENFILE):
+                    raise
+                raise Unavailable(f"cannot open a socket: {reason_of(error)}") from error
+            self._process = os.getpid()
 
     def _is_reentered(self) -> bool:
         if self._process != os.getpid():
-            self._leave_parent()
+            self._enter_process()
         return threading.get_ident() in self._inside
 
     def _locked(self, work: Callable[[], T]) -> T:
@@ -193,7 +199,7 @@ class BlockingIo(Io):
                 self._ring()
 
     def now(self) -> float:
-        return time.monotonic()
+        return _clock.now()
 
     # ---- sockets; under the lock ----
 
@@ -410,6 +416,8 @@ class BlockingIo(Io):
 
     def _ring(self) -> None:
         """End the wait for sockets."""
+        if self._process != os.getpid():
+            return
         try:
             self._bell.send(b"!")
         except OSError:
@@ -515,4 +523,7 @@ class BlockingIo(Io):
         return repeat_in_thread(self.machine, step, delay)
 
     async def close(self) -> None:
+        with process_lock():
+            if not self._process:  # there is nothing to close, so open nothing either
+                return self.machine.shut()
         self._end(self.machine.shut)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import socket
 import threading
-import time
 from concurrent.futures import Future
 from typing import Any
 
+from .. import _clock
 from ._address import split_node
 from ._link import Link
 
@@ -36,7 +36,7 @@ class Places:
         """Resolve a name in a thread. A lookup outlasts a link that gives up on it, and serves the next one."""
         link.resolving = True
         known, began = self._lookups.get(link.address, (None, 0.0))
-        if known is not None and (not known.done() or time.monotonic() - began < LOOKUP_SECONDS):
+        if known is not None and (not known.done() or _clock.now() - began < LOOKUP_SECONDS):
             return known
         lookup: Future[list[Place]] = Future()
         lookup.set_running_or_notify_cancel()  # so that no link can cancel it
@@ -48,7 +48,7 @@ class Places:
                 lookup.set_exception(error)
 
         threading.Thread(target=work, name="annal lookup", daemon=True).start()
-        self._lookups[link.address] = (lookup, time.monotonic())
+        self._lookups[link.address] = (lookup, _clock.now())
         return lookup
 
     def end_lookup(self, link: Link, now: float) -> None:

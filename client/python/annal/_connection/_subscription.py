@@ -84,6 +84,11 @@ class Subscription(Owner):
 
     # ---- what its user does ----
 
+    @property
+    def is_live(self) -> bool:
+        """Whether it is connected, and has caught up."""
+        return self._live
+
     def take(self) -> Batch | None:
         """The next batch, if there is one."""
         if not self._queue:

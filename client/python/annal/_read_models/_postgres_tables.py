@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import inspect
 import os
-import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
+from .. import _clock
 from .._log import log
 from .._query import Query
 from ._database_errors import Locked, blames_database, is_conflict, is_type_mismatch, sqlstate
-from ._sql_tables import Script, Statement, Tables, bare, full_name
+from ._sql_tables import Script, Statement, Tables, bare, full_name, inherited_connections
 
 # An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
 BEGIN = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
@@ -97,7 +97,17 @@ class _Postgres(Tables):
             raise ImportError(f"{type(model).__name__} requires psycopg: pip install 'annal[postgres]'") from error
         self._psycopg: Any = psycopg
         self._tuple_row = self._psycopg.rows.tuple_row
-        self.connection: Any = None
+        self._connection: Any = None
+
+    @property
+    def connection(self) -> Any:
+        """This process's connection, or None."""
+        self.enter_process()
+        return self._connection
+
+    def _leave_connection(self, *, was_in_use: bool) -> None:
+        inherited_connections.append(self._connection)
+        self._connection = None
 
     def prepare(self, *, may_wait: bool) -> None:
         if self.inherits("transaction") and not hasattr(self, "url"):
@@ -169,7 +179,7 @@ class _Postgres(Tables):
             yield from super()._set_up()
         except self._psycopg.Error as error:
             if sqlstate(error) == LOCK_NOT_AVAILABLE:
-                self._set_up_at = time.monotonic() + LOCKED_PAUSE_SECONDS
+                self._set_up_at = _clock.now() + LOCKED_PAUSE_SECONDS
             elif is_alone or not (sqlstate(error) or "").startswith(COLLISIONS):
                 raise
             else:
@@ -187,7 +197,7 @@ class _Postgres(Tables):
         return bool(blames_database(error, if_aborted=False)) and not (sqlstate(error) or "").startswith(("40", "42"))
 
     def _check_pause(self) -> None:
-        if time.monotonic() < self._set_up_at:
+        if _clock.now() < self._set_up_at:
             raise Locked(SCHEMA_LOCKED)
 
     def inspect(self) -> Script[None]:
@@ -304,7 +314,7 @@ class PostgresTables(_Postgres):
     def transaction(self) -> Iterator[Any]:
         self._check_pause()
         if self.connection is None or self.connection.closed:
-            self.connection = self._psycopg.connect(self.url, **self._options())
+            self._connection = self._psycopg.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
         try:
@@ -340,7 +350,7 @@ class AsyncPostgresTables(_Postgres):
     async def transaction(self) -> AsyncIterator[Any]:
         self._check_pause()
         if self.connection is None or self.connection.closed:
-            self.connection = await self._psycopg.AsyncConnection.connect(self.url, **self._options())
+            self._connection = await self._psycopg.AsyncConnection.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
         try:

@@ -17,7 +17,6 @@ from __future__ import annotations
 import inspect
 import math
 import sys
-from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import ContextVar
@@ -113,7 +112,6 @@ class Projection(SingleConsumer):
         self.at_fault: Event | None = None  # the event that made the last transaction fail
         self._suspect: tuple[Event, Any] | None = None  # the event and statement of a type mismatch
         self._checks_each_event = False  # against deferred constraints, because one of them has failed
-        self._turns: deque[object] = deque()  # a fair lock that works for both threads and tasks
         self._has_applied = False  # events, in the current transaction
         self._has_worked = False  # the model has applied events, so a problem of its database is likely to pass
         self._removals = Removals(self, self._sql, 0)
@@ -137,18 +135,18 @@ class Projection(SingleConsumer):
 
     @asynccontextmanager
     async def _turn(self, deadline: float) -> AsyncIterator[None]:
-        turn = object()
-        self._turns.append(turn)
+        turn, turns = object(), self._sql.queue()
+        turns.append(turn)
         outer = _own_turn.get()
         _own_turn.set(turn)
         try:
-            while self._turns[0] is not turn:
+            while turns[0] is not turn:
                 if self.io.now() >= deadline:
                     raise TimeoutError("another transaction is using the model")
                 await self.io.sleep(TURN_SECONDS)
             yield
         finally:
-            self._turns.remove(turn)
+            turns.remove(turn)
             _own_turn.set(outer)
 
     @asynccontextmanager
@@ -486,7 +484,7 @@ class Projection(SingleConsumer):
             await self.io.sleep(POLL_SECONDS)
 
     async def rebuild(self) -> None:
-        if _own_turn.get() in tuple(self._turns):
+        if _own_turn.get() in tuple(self._sql.queue()):
             raise RuntimeError(f"rebuild({self.name!r}) cannot be called from a method of that read model")
 
         async def reset(tx: Any) -> str:

@@ -6,13 +6,14 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 from functools import cached_property
 from os import PathLike
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._events import Life
 from ._postgres_tables import AsyncPostgresTables, PostgresTables
 from ._sqlite_tables import SqliteTables
 
-BUSY_SECONDS = 60  # how long a commit waits for readers, if an SQLite file is not in WAL mode
+if TYPE_CHECKING:
+    import sqlite3
 
 
 class SqlModel:
@@ -48,12 +49,7 @@ class SqliteModel(SqlModel):
     is the sqlite3 connection. That connection, `database`, is for the model alone: open another one for queries."""
 
     def __init__(self, path: str | PathLike[str]) -> None:
-        import sqlite3  # some builds of Python lack it
-
-        # With an isolation level, a statement that follows a rollback by SQLite does not commit by itself.
-        self.database = sqlite3.connect(
-            path, timeout=BUSY_SECONDS, isolation_level="IMMEDIATE", check_same_thread=False
-        )
+        self.database: sqlite3.Connection = self._annal.connect(path)
 
     @cached_property
     def _annal(self) -> SqliteTables:  # a subclass may open `database` without calling __init__()

@@ -6,10 +6,13 @@ rows or its error. Blocking and asynchronous drivers run the same scripts.
 
 from __future__ import annotations
 
+import os
 import re
+from collections import deque
 from collections.abc import Collection, Generator, Sequence
 from typing import Any, NamedTuple, TypeVar
 
+from .._connection._descriptors import process_lock
 from .._events import Life
 from .._log import log
 from .._query import Query
@@ -38,6 +41,9 @@ CREATED_TABLE = re.compile(
     r"(?!\s+USING\s+fts[^;]*\bcontent\s*=|\s+PARTITION\s+OF\b)",
     re.IGNORECASE,
 )
+
+# A forked child keeps its parent's connections open, because closing one could end the parent's transaction.
+inherited_connections: list[object] = []
 
 
 def bare(table: str) -> str:
@@ -86,6 +92,26 @@ class Tables:
     def __init__(self, model: Any, base: type) -> None:
         self.model, self._base = model, base
         self._warnings: set[str] = set()
+        self._process = os.getpid()
+        self._queue: deque[object] = deque()
+
+    # ---- fork() ----
+
+    def queue(self) -> deque[object]:
+        """Return this process's users of the model: a fair lock that works for both threads and tasks."""
+        self.enter_process()
+        return self._queue
+
+    def enter_process(self) -> None:
+        """In a forked child, let go of the parent's lock and connection. Call this before using either."""
+        if self._process != os.getpid():
+            with process_lock():
+                if self._process != os.getpid():
+                    self._leave_connection(was_in_use=bool(self._queue))
+                    self._queue, self._process = deque(), os.getpid()
+
+    def _leave_connection(self, *, was_in_use: bool) -> None:
+        """Move the connection to `inherited_connections`."""
 
     # ---- for each database ----
 

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import re
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from os import PathLike
 from typing import Any
 
+from .. import _clock
 from ._database_errors import Locked, LostTables, has_sqlite_code, violated_key
-from ._sql_tables import COMMENT, Script, Statement, Tables, bare, quoted
+from ._sql_tables import COMMENT, Script, Statement, Tables, bare, inherited_connections, quoted
 
 WAL_MARK = "annal_temporary_wal"  # a view, which records that a model has turned on WAL mode, and not the application
+BUSY_SECONDS = 60  # how long a commit waits for readers, if the file is not in WAL mode
 BUSY = 5  # SQLite's error code
 SWITCH_MS_MAX = 4000  # readers usually give up after five seconds
 ATTACH = re.compile(r"(?:^|;)\s*(ATTACH\s[^;]*\sAS\s+([^\s;]+))", re.IGNORECASE)
@@ -49,6 +52,41 @@ class SqliteTables(Tables):
     _wants_wal = False
     _switch_at, _switch_ms = 0.0, 250  # when to try switching to WAL mode again, and for how long
     _must_scrub = True  # erased data may remain in the write-ahead log, also from an earlier instance
+    _opened: tuple[Any, str] = (None, "")  # the connection that connect() has opened, and its file
+    _is_running = False
+    _only_reads = False  # in a forked child, until that runs or rebuilds the model
+    _has_stale_locks = False  # SQLite believes that this process holds the locks of its parent's transaction
+
+    # ---- the connection ----
+
+    def connect(self, path: str | PathLike[str]) -> Any:
+        import sqlite3  # some builds of Python lack it
+
+        # With an isolation level, a statement that follows a rollback by SQLite does not commit by itself.
+        database = sqlite3.connect(path, timeout=BUSY_SECONDS, isolation_level="IMMEDIATE", check_same_thread=False)
+        name = os.fsdecode(path)
+        is_file = name not in ("", ":memory:") and not name.startswith("file:")
+        self._opened = database, os.path.abspath(name) if is_file else ""
+        return database
+
+    def _leave_connection(self, *, was_in_use: bool) -> None:
+        """Replace the connection if the parent uses it. Otherwise it passes to the child, with the functions and
+        settings that the application has given it."""
+        database, path = self._opened
+        if (self._is_running or was_in_use) and path and self.model.database is database:
+            inherited_connections.append(database)
+            self.model.database = self.connect(path)
+            self._only_reads = True
+            self._has_stale_locks |= was_in_use
+            self._is_running = self._wants_wal = self.is_rebuilding = False
+
+    def _allow_writes(self) -> None:
+        if self._has_stale_locks:
+            raise RuntimeError(
+                f"read model '{self.name}' cannot write, because this process was forked during one of its"
+                " transactions; create and run the model after the fork"
+            )
+        self._only_reads = self._is_set_up = False  # `schema` can contain settings of the connection
 
     # ---- transactions ----
 
@@ -83,7 +121,7 @@ class SqliteTables(Tables):
                 self.run(self.model.database, self._set_up())
             self._is_set_up = True
         if self._wants_wal:  # in WAL mode, readers and the model do not wait for each other
-            if time.monotonic() < self._switch_at:
+            if _clock.now() < self._switch_at:
                 raise Locked("another connection's transaction delays PRAGMA journal_mode = WAL")
             with self._unless_locked():
                 if self._pragma_value("journal_mode") == "delete":
@@ -95,17 +133,23 @@ class SqliteTables(Tables):
         """Wait briefly for the active readers. New readers queue up meanwhile, so pause after a failure."""
         self.model.database.executescript("BEGIN IMMEDIATE; ROLLBACK")  # fails at once beside a writer
         self.model.database.execute(f"PRAGMA busy_timeout = {self._switch_ms}")
-        begun = time.monotonic()
+        begun = _clock.now()
         try:
             self.model.database.execute(f"CREATE VIEW IF NOT EXISTS {WAL_MARK} AS SELECT 1")
             self._pragma_value("journal_mode = WAL")
         except self.model.database.OperationalError:
-            self._switch_at = begun + 3 * (time.monotonic() - begun)
+            self._switch_at = begun + 3 * (_clock.now() - begun)
             self._switch_ms = min(2 * self._switch_ms, SWITCH_MS_MAX)
             raise
 
     def set_running(self, is_running: bool) -> None:
         """Leave a single file at the end. If other connections prevent that, the main file still gets all rows."""
+        self.enter_process()
+        if self._only_reads:
+            if not is_running:
+                return
+            self._allow_writes()
+        self._is_running = is_running
         self._wants_wal = is_running and "journal_mode" not in self.model.schema.lower()
         with suppress(Locked, LostTables, self.model.database.Error), self._unless_locked():
             if is_running:
@@ -124,15 +168,19 @@ class SqliteTables(Tables):
 
     @contextmanager
     def transaction(self) -> Iterator[Any]:
-        self._ensure_set_up(may_wait=False)
+        self.enter_process()
+        if self._only_reads and self.is_rebuilding:
+            self._allow_writes()
+        if not self._only_reads:
+            self._ensure_set_up(may_wait=False)
         with self._unless_locked():
-            self.model.database.execute("BEGIN IMMEDIATE")
+            self.model.database.execute("BEGIN" if self._only_reads else "BEGIN IMMEDIATE")
         try:
             yield self.model.database
             self.model.database.commit()
         finally:
             self.model.database.rollback()
-        if self._must_scrub:
+        if self._must_scrub and not self._only_reads:
             # If a reader or an unfinished query still uses the log, the next transaction tries again.
             with suppress(Locked, self.model.database.OperationalError), self._unless_locked():
                 self._must_scrub = bool(self._pragma_value("wal_checkpoint(TRUNCATE)"))
