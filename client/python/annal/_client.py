@@ -72,6 +72,7 @@ HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
 
 PAGE_EVENTS = (1000, 10000)  # in the first page of a read, and at most
 PAGE_BYTES = (256 << 10, 4 << 20)  # likewise
+HEARTBEAT_SECONDS = (0.001, 86400)  # at least, and at most
 
 
 def _target(what: None | str | Query, registry: Registry) -> dict[str, Any]:
@@ -488,7 +489,13 @@ class AsyncClient(GroupCalls, LifecycleCalls):
     # ---- follow ----
 
     async def follow(
-        self, what: None | str | Query = None, *, after: int = 0, life: bool = False, skip_erased: bool = False
+        self,
+        what: None | str | Query = None,
+        *,
+        after: int = 0,
+        life: bool = False,
+        skip_erased: bool = False,
+        heartbeat: float | None = None,
     ) -> AsyncIterator[Batch]:
         """Subscribe to the events after `after`, and yield them in batches: first history, then new events.
 
@@ -497,8 +504,16 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         while nothing matches. OtherStore is raised if the store is restored or recreated.
 
         With `life`, batches also report lifecycle changes in `batch.life`, in order among the events. `skip_erased`
-        omits erased events. With either option, `after` is a position even for a stream."""
+        omits erased events. With either option, `after` is a position even for a stream.
+
+        With `heartbeat`, an empty batch that repeats the last position is yielded after that many seconds without a
+        batch, even if no node is reachable. A view for server-sent events can then write, and notice a closed tab."""
         whole_number(after, "after")
+        if heartbeat is not None:
+            if isinstance(heartbeat, bool) or not isinstance(heartbeat, (int, float)):
+                raise TypeError(f"invalid heartbeat {heartbeat!r}: expected a number of seconds")
+            if not HEARTBEAT_SECONDS[0] <= heartbeat <= HEARTBEAT_SECONDS[1]:
+                raise ValueError(f"invalid heartbeat {heartbeat!r}: expected 0.001 to 86400 seconds")
         if (life or skip_erased) and isinstance(what, str):
             what = Query(({"streams": [what]},))
         target = _target(what, self._registry)
@@ -507,11 +522,17 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         if skip_erased:
             target["erased"] = "skip"
         subscription = self._io.follow(target, after)
+        position, live = after, False
         try:
             while True:
-                batch = await self._io.next(subscription)
+                batch = await self._io.next(subscription, None if heartbeat is None else self._io.now() + heartbeat)
                 if batch is None:
-                    return
+                    if subscription.error is not None:  # another thread has received it since the wait ended
+                        continue
+                    if subscription.ended or subscription.cancelled:
+                        return
+                    batch = Batch((), position, live and subscription.is_live)
+                position, live = batch.position, batch.live
                 yield batch
         finally:
             self._io.unfollow(subscription)

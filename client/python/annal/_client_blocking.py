@@ -275,7 +275,13 @@ class Client:
         return iterate(self._client.types(prefix))
 
     def follow(
-        self, what: None | str | Query = None, *, after: int = 0, life: bool = False, skip_erased: bool = False
+        self,
+        what: None | str | Query = None,
+        *,
+        after: int = 0,
+        life: bool = False,
+        skip_erased: bool = False,
+        heartbeat: float | None = None,
     ) -> Iterator[Batch]:
         """Subscribe to the events after `after`, and yield them in batches: first history, then new events.
 
@@ -284,8 +290,11 @@ class Client:
         while nothing matches. OtherStore is raised if the store is restored or recreated.
 
         With `life`, batches also report lifecycle changes in `batch.life`, in order among the events. `skip_erased`
-        omits erased events. With either option, `after` is a position even for a stream."""
-        return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased))
+        omits erased events. With either option, `after` is a position even for a stream.
+
+        With `heartbeat`, an empty batch that repeats the last position is yielded after that many seconds without a
+        batch, even if no node is reachable. A view for server-sent events can then write, and notice a closed tab."""
+        return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased, heartbeat=heartbeat))
 
     def process(
         self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning", batch: int = 1

@@ -20,7 +20,7 @@ import warnings
 from datetime import date, datetime
 from uuid import UUID, uuid4
 
-from support import PATIENCE, assert_claim_is_released, diagnosis, example, skip_time
+from support import PATIENCE, NodeCase, assert_claim_is_released, diagnosis, example, skip_time
 
 import annal
 import annal.testing
@@ -535,11 +535,46 @@ class SameNamesTest(unittest.TestCase):
         self.assertEqual(methods(annal.Client), methods(AsyncClient))
 
 
+class HeartbeatTest(NodeCase):
+    def test_a_silence_yields_empty_batches_and_loses_no_event(self):
+        self.append(1)
+        batches = self.store.follow(self.stream, heartbeat=0.01)
+        self.assertEqual(next(event.data for batch in batches for event in batch), 1)
+        next(batch for batch in batches if batch.live)
+        self.assertEqual([(list(batch), batch.position) for _, batch in zip(range(3), batches)], [([], 1)] * 3)
+        self.append(2)
+        self.assertEqual(next(event.data for batch in batches for event in batch), 2)
+        self.store.close()
+        self.assertEqual([event for batch in batches for event in batch], [])
+
+    def test_an_outage_yields_batches_that_are_not_live(self):
+        with annal.testing.node() as url:
+            batches = self.connect(url).follow(self.stream, after=0, heartbeat=0.01)
+            next(batch for batch in batches if batch.live)
+        self.assertEqual(next(batch.position for batch in batches if not batch.live), 0)
+
+    def test_the_async_client_has_it_too(self):
+        async def count():
+            async with AsyncClient(self.url) as store:
+                batches = store.follow(self.stream, heartbeat=0.01)
+                sizes = [len(await batches.__anext__()) for _ in range(5)]
+                await batches.aclose()
+                return sizes
+
+        self.assertEqual(asyncio.run(count()), [0] * 5)
+
+    def test_a_bad_value_is_rejected(self):
+        for value in (0, -1, float("nan"), float("inf"), True, "1"):
+            with self.subTest(value), self.assertRaisesRegex((TypeError, ValueError), "heartbeat"):
+                next(self.store.follow(self.stream, heartbeat=value))
+
+
 class PageTest(unittest.TestCase):
     def test_the_readme_runs(self):
         with open(os.path.join(PACKAGE, "README.md"), encoding="utf-8") as file:
             blocks = re.findall(r"^```python\n(.*?)^```$", file.read(), re.M | re.S)
-        blocks = [block for block in blocks if "fastapi" not in block]  # tests/frameworks runs that one
+        # tests/frameworks and tests/hosts run the web services.
+        blocks = [block for block in blocks if not re.search("fastapi|start_consumers", block)]
         with annal.testing.node() as url, contextlib.redirect_stdout(io.StringIO()) as printed:
             os.environ["ANNAL_URL"], before = url + WAIT, os.environ["ANNAL_URL"]
             self.addCleanup(os.environ.__setitem__, "ANNAL_URL", before)
