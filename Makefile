@@ -274,6 +274,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
 	@$(MAKE) --no-print-directory check-bundlers check-template-strings check-tracing-guide
+	@$(MAKE) --no-print-directory check-hosts PART=servers
 	@$(MAKE) --no-print-directory check-laptop
 	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-windows
 	@$(MAKE) --no-print-directory check-read-models WITH_RELEASES=yes
