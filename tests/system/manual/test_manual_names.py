@@ -21,6 +21,8 @@ NOT_OURS |= {"PERMISSION_DENIED", "--insecure", "--node-port", "auto-initialize"
 # Names of nginx, message-db, Marten, Linux and libraft.
 NOT_OURS |= {"client_body_timeout", "grpc_pass", "get_category_messages", "get_last_stream_message"}
 NOT_OURS |= {"mt_event_tag_student", "io_submit", "io_uring", "raft_recover"}
+# Names of gunicorn, Celery and uWSGI.
+NOT_OURS |= {"post_worker_init", "worker_process_init", "worker_process_shutdown", "--enable-threads", "--lazy-apps"}
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*")
 
 
