@@ -46,6 +46,9 @@ func (c *Client) RunConsumer(ctx context.Context, consumer Consumer, handle Hand
 	if handle == nil {
 		return invalid("the handler is nil")
 	}
+	if err := consumer.Query.check(); err != nil {
+		return err // before the claim creates a checkpoint
+	}
 	r := &consumerRun{Consumer: consumer, client: c, handle: handle,
 		log: c.log().With("consumer", consumer.Name), holder: processName() + ":" + NewID().String()}
 	err := r.run(ctx)

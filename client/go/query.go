@@ -25,6 +25,13 @@ type Filter struct {
 // All returns the query that matches every event.
 func All() Query { return Query{{}} }
 
+func (q Query) check() error {
+	if len(q) == 0 {
+		return invalid("the query has no filter; use annal.All() to match every event")
+	}
+	return nil
+}
+
 func (q Query) wire() any {
 	items := make([]any, len(q))
 	for i, f := range q {

@@ -45,7 +45,7 @@ func Backward() ReadOption { return func(o *readOptions) { o.backward = true } }
 // FromEnd starts a subscription with the events that are appended after its first [Batch].
 func FromEnd() ReadOption { return func(o *readOptions) { o.fromEnd = true } }
 
-// SkipErased leaves out the events of a query that have been erased.
+// SkipErased leaves out the events that have been erased. It applies only to queries.
 func SkipErased() ReadOption { return func(o *readOptions) { o.skipErased = true } }
 
 // Linearizable includes every write that was acknowledged to any client before the read. By default, a read includes

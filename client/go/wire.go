@@ -251,6 +251,9 @@ type entries struct {
 
 func (e *entries) add(params Params) error {
 	for name, value := range params {
+		if query, ok := value.(Query); ok && len(query) == 0 {
+			return query.check()
+		}
 		var err error
 		if e.data, err = msgp.AppendIntf(msgp.AppendString(e.data, name), plain(value)); err != nil {
 			return invalid("cannot encode the parameter %q: %w", name, err)
