@@ -32,9 +32,10 @@ UNAVAILABLE = (OSError, ConnectionLost, NoAnswer, RpcError)
 PROGRAMS = Path(__file__).with_name("applications")
 ROLES = ("writer", "reader", "follower-reader", "subscriber", "follower-subscriber", "consumer")
 KURRENT = "KurrentDB"
-CLIENT_ROLES = {"C": ROLES, "Python": ROLES, "TypeScript": ROLES, KURRENT: ("writer", "reader", "subscriber")}
+CLIENT_ROLES = dict.fromkeys(("C", "Go", "Python", "TypeScript"), ROLES) | {KURRENT: ("writer", "reader", "subscriber")}
 COMMANDS = {
     "C": [program("faults/application")],
+    "Go": [ROOT / "build/go/application"],
     "Python": [sys.executable, "-B", PROGRAMS / "application.py"],
     "TypeScript": [os.environ.get("NODE", "node"), PROGRAMS / "application.cjs"],
     KURRENT: [ROOT / "build/kurrent/python/bin/python", "-B", PROGRAMS / "kurrent.py"],
@@ -42,6 +43,7 @@ COMMANDS = {
 ENVIRONMENT = {
     "PATH": os.environ["PATH"],
     "OPENSSL_CONF": os.devnull,  # the defaults, because another key exchange can cost several times as much
+    "GORACE": "halt_on_error=1",
     "PYTHONPATH": str(ROOT / "client/python"),
     "NODE_PATH": str(ROOT / "build/typescript/user/node_modules"),
 }

@@ -38,7 +38,8 @@ $(NETWORK_APPLICATION): $(B)/tests/faults/applications/application.o $(LIB_A)
 
 network-programs:
 	@cluster/install-packages.sh $(PACKAGES_BUILD) iproute2 python3-msgpack python3-venv
-	@$(MAKE) --no-print-directory -s -j$(CORES) all $(NETWORK_APPLICATION) $(TYPESCRIPT_PACKAGE) build/kurrent/python/.complete
+	@$(MAKE) --no-print-directory -s -j$(CORES) all $(NETWORK_APPLICATION) $(TYPESCRIPT_PACKAGE) \
+	    build/go/application build/kurrent/python/.complete
 
 IN_NAMESPACES = $(AS_ROOT) env ANNAL_BIN_DIR=$(abspath $(B)) NODE="$$(command -v node)" \
                 unshare --pid --fork --kill-child --mount-proc $(PYTHON) -B
