@@ -66,7 +66,7 @@ bench-groups: deps-build
 .PHONY: bench-groups
 
 # ---- the clients' CPU time per event, beside PostgreSQL's drivers ----
-bench-clients: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) build/typescript/drivers/.complete
+bench-clients: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) build/typescript/drivers/.complete build/go/bench
 	@tests/integration/unpack-server.sh postgresql
 	@ANNAL_BIN_DIR=$(abspath $(B)) build/frameworks/bin/python tests/bench/clients/main.py $(ARGS)
 .PHONY: bench-clients

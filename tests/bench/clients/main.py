@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import json
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -26,6 +27,7 @@ from server import Server  # noqa: E402
 import annal.testing  # noqa: E402
 
 PYTHON, NODE = [sys.executable, HERE / "worker.py"], ["node", ROOT / "tests/clients/typescript/bench-cpu.js"]
+GO = [ROOT / "build/go/bench"]
 CLIENTS = {
     "Python, dicts": [*PYTHON, "dicts"],
     "Python, dataclasses": [*PYTHON, "dataclasses"],
@@ -33,6 +35,8 @@ CLIENTS = {
     "psycopg, dicts": [*PYTHON, "postgres"],
     "TypeScript": [*NODE, "annal"],
     "node-postgres": [*NODE, "postgres"],
+    "Go": [*GO, "annal"],
+    "pgx": [*GO, "postgres"],
 }
 TABLE = """CREATE TABLE events (position bigserial PRIMARY KEY, version bigint, created timestamptz DEFAULT now(),
            id uuid, stream text, type text, data jsonb, metadata jsonb, tags text[])"""
@@ -104,6 +108,9 @@ def main():
     node = subprocess.check_output(["node", "--version"], text=True).strip("v\n")
     versions = [f"Python {sys.version.split()[0]}", *(f"{name} {version(name)}" for name in ("pydantic", "psycopg"))]
     results = {"runs": given.rounds, "events": given.events, "versions": [*versions, f"Node.js {node}"]}
+    built = GO[0].read_bytes()  # a Go program contains the versions that it was built with
+    go, pgx = (re.search(pattern, built)[1].decode() for pattern in (rb"go(1\.\d+\.\d+)", rb"/pgx/v5\tv(\S+)"))
+    results["versions"] += [f"Go {go}", f"pgx {pgx}"]
     results["clients"] = measure(given.events, given.rounds, given.before)
     print(features.clients(results))
     if given.json:
