@@ -3,8 +3,10 @@
 #include "base/checksum.h"
 #include "base/clock.h"
 #include "base/format/seal.h"
+#include "base/memory.h"
 #include "base/mp.h"
 #include "storage/backup/backup_items.h"
+#include "storage/erased_fields.h"
 #include "storage/store/store_inside.h"
 #include "storage/tags/tally.h"
 
@@ -23,6 +25,7 @@
 
 struct walk {
 	struct tag_survey *survey;
+	struct store *store;
 	struct error *error;
 	uint64_t last;
 	int64_t end_ms;
@@ -31,6 +34,7 @@ struct walk {
 	struct list_tables tables;
 	struct map tags;             /* whose later events are counted */
 	uint64_t early_later_events; /* those of the batch's first BATCH_TAGS_USEFUL tags */
+	uint64_t *erased_fields;     /* see erased_fields_find; NULL until an event needs them */
 };
 
 static int read_page(struct store *store, uint64_t from, struct page *page, struct error *error)
@@ -85,12 +89,56 @@ static void note_adding_rules(struct tag_survey *survey, struct span tag)
 			survey->adding_rules |= UINT64_C(1) << i;
 }
 
+/* Tells the user that include_masked would tag the event. */
+static void blame_mask(struct walk *walk)
+{
+	for (uint32_t i = 0; i < walk->survey->rules.count; i++)
+		if (walk->tagger.results[i].outcome == TAG_MISSED) {
+			walk->tagger.results[i].problem =
+				"a masked event gets no tag, but this one still has the field";
+			walk->survey->report.rules[i].masked++;
+		}
+}
+
+/* Separates the effects of an included event's masks from its own contents: a masked field is no miss, and may give a placeholder. */
+static int explain_masks(struct walk *walk, uint64_t position)
+{
+	struct tag_survey *survey = walk->survey;
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < survey->rules.count; i++) {
+		struct tag_result *result = &walk->tagger.results[i];
+		const bool lacks_value = result->outcome != TAG_NOT_COVERED && !result->has_value;
+		const bool may_gain = result->has_value && result->outcome >= TAG_ADDED;
+
+		if (!lacks_value && !(may_gain && survey->is_dry_run))
+			continue;
+		if (walk->erased_fields == NULL) {
+			walk->erased_fields =
+				memory_zeroed(walk->last - survey->from + 1, sizeof(uint64_t));
+			rc = erased_fields_find(walk->store, &survey->rules, survey->from,
+						walk->last, walk->erased_fields, walk->error);
+		}
+		if ((walk->erased_fields[position - survey->from] >> i & 1) == 0)
+			continue;
+		if (lacks_value)
+			result->outcome = TAG_ERASED;
+		else
+			survey->report.rules[i].placeholders++;
+	}
+	return rc;
+}
+
 /* Takes the event into the batch, or sets is_full. */
 static int try_event(struct walk *walk, const struct record *event, bool is_erased)
 {
 	struct tag_survey *survey = walk->survey;
 	const struct record *tagged = &walk->tagger.tagged;
-	const bool gains = tagger_apply(&walk->tagger, &survey->rules, event, is_erased);
+	const bool is_masked =
+		is_erased && erasures_is_masked(&walk->store->contents.erasures, event->position);
+	const bool is_included = is_masked && survey->includes_masked;
+	const bool gains =
+		tagger_apply(&walk->tagger, &survey->rules, event, is_erased && !is_included);
 	uint64_t later = 0;
 	int rc = 0;
 
@@ -107,8 +155,14 @@ static int try_event(struct walk *walk, const struct record *event, bool is_eras
 		note_adding_rules(survey, tagged->tags[i]);
 	if (gains)
 		tagging_note_had(&survey->had, survey->from, event);
+	if (gains && is_included)
+		tagging_note_had(&survey->masked, survey->from, event);
+	if (is_included)
+		rc = explain_masks(walk, event->position);
+	else if (is_masked)
+		blame_mask(walk);
 	tally_event(&survey->report, &walk->tagger);
-	return 0;
+	return rc;
 }
 
 static int try_items(struct walk *walk, struct span items)
@@ -132,11 +186,23 @@ static int try_items(struct walk *walk, struct span items)
 	return 0;
 }
 
+static int read_version(struct store *store, const char *stream, uint64_t *version,
+			struct error *error)
+{
+	struct stream_status status = {0};
+	const int rc = store_stream_status(store, span_of_string(stream), &status, error);
+
+	*version = status.version;
+	return rc;
+}
+
 int tag_survey_run(struct tag_survey *survey, struct store *store, struct error *error)
 {
 	const size_t bytes_max = survey->is_dry_run ? READ_BYTES : BATCH_BYTES;
 	struct walk walk = {.survey = survey,
+			    .store = store,
 			    .error = error,
+			    .tagger.has_priorities = survey->is_revised,
 			    .last = MIN(survey->until, survey->from + TAGGING_POSITIONS_MAX - 1),
 			    .end_ms = clock_monotonic_ms() + READ_MS,
 			    .is_full = survey->from > survey->until};
@@ -144,6 +210,10 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 	int rc = 0;
 
 	tag_survey_clear(survey);
+	if (survey->includes_masked)
+		rc = read_version(store, ERASURE_STREAM, &survey->erasures, error);
+	if (rc == 0 && survey->includes_masked)
+		rc = read_version(store, TAGGING_STREAM, &survey->taggings, error);
 	for (size_t bytes = 0; rc == 0 && !walk.is_full && bytes < bytes_max;
 	     bytes += page.records.size) {
 		struct kv_txn *txn = NULL;
@@ -161,6 +231,7 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 	buffer_close(&page.records);
 	tagger_close(&walk.tagger);
 	map_close(&walk.tags);
+	memory_free(walk.erased_fields);
 	return rc;
 }
 
@@ -170,6 +241,7 @@ void tag_survey_clear(struct tag_survey *survey)
 	survey->tags = survey->adding_rules = survey->later_events = survey->crowded = 0;
 	survey->lacks_events = false;
 	buffer_clear(&survey->had);
+	buffer_clear(&survey->masked);
 	tag_report_close(&survey->report);
 	survey->report = (struct tag_report){0};
 	tally_begin(&survey->report, &survey->rules);
@@ -179,6 +251,7 @@ void tag_survey_close(struct tag_survey *survey)
 {
 	tag_rules_close(&survey->rules);
 	buffer_close(&survey->had);
+	buffer_close(&survey->masked);
 	tag_report_close(&survey->report);
 }
 

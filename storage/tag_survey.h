@@ -17,6 +17,8 @@ struct tag_survey {
 	uint64_t from, until; /* `until` is not after the head */
 	uint64_t tags_max;
 	bool is_dry_run; /* it ignores tags_max, and covers more events */
+	bool is_revised; /* the cluster is at LEVEL_REVISED_TAGS */
+	bool includes_masked;
 
 	/* Output. */
 	uint64_t to; /* the batch's last position */
@@ -25,7 +27,9 @@ struct tag_survey {
 	uint64_t later_events; /* that have one of the new tags, summed over the distinct tags */
 	uint64_t crowded;      /* an event whose new tag exceeds TAG_LATER_EVENTS_MAX, or 0 */
 	bool lacks_events;     /* which another node or a backup may still have */
-	struct buffer had;     /* see struct tagging */
+	struct buffer had, masked; /* see struct tagging */
+	/* With includes_masked: the versions of `$erasures` and `$taggings` before the first event was read. */
+	uint64_t erasures, taggings;
 	struct tag_report report;
 };
 

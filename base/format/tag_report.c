@@ -8,10 +8,12 @@
 #include <stdio.h>
 
 #define MISSES_SHOWN 10u
+#define REASONS_MAX  64u /* more than the tagger has */
 #define SHOWN_BYTES  260 /* of a name */
 
 struct miss {
 	uint64_t position;
+	uint64_t count; /* of the misses with this reason; only in `reasons` */
 	char type[SHOWN_BYTES], reason[SHOWN_BYTES];
 };
 
@@ -24,9 +26,9 @@ static const char *const name_states[] = {[TAG_NAME_UNSEEN] = "unseen",
 					  [TAG_NAME_SEEN] = "seen",
 					  [TAG_NAME_WITH_VALUE] = "has_value"};
 
-static uint32_t miss_count(const struct tag_tally *tally)
+static uint32_t count_of(const struct buffer *misses)
 {
-	return (uint32_t)(tally->misses.size / sizeof(struct miss));
+	return (uint32_t)(misses->size / sizeof(struct miss));
 }
 
 void tag_report_close(struct tag_report *report)
@@ -39,19 +41,40 @@ void tag_report_close(struct tag_report *report)
 		map_close(&tally->types);
 		map_close(&tally->categories);
 		buffer_close(&tally->misses);
+		buffer_close(&tally->reasons);
 	}
+}
+
+static void add_example(struct buffer *misses, uint32_t most, uint64_t position, struct span type,
+			struct span reason, uint64_t count)
+{
+	if (count_of(misses) == most)
+		return;
+	struct miss miss = {.position = position, .count = count};
+
+	text_copy_name(type, miss.type, sizeof miss.type);
+	text_copy_name(reason, miss.reason, sizeof miss.reason);
+	buffer_append(misses, &miss, sizeof miss);
+}
+
+static void add_reason(struct tag_tally *tally, uint64_t position, struct span type,
+		       struct span reason, uint64_t count)
+{
+	struct miss *reasons = (void *)tally->reasons.data;
+
+	for (uint32_t i = 0; i < count_of(&tally->reasons); i++)
+		if (span_equal_string(reason, reasons[i].reason)) {
+			reasons[i].count += count;
+			return;
+		}
+	add_example(&tally->reasons, REASONS_MAX, position, type, reason, count);
 }
 
 void tag_tally_add_miss(struct tag_tally *tally, uint64_t position, struct span type,
 			struct span reason)
 {
-	if (miss_count(tally) == MISSES_SHOWN)
-		return;
-	struct miss miss = {.position = position};
-
-	text_copy_name(type, miss.type, sizeof miss.type);
-	text_copy_name(reason, miss.reason, sizeof miss.reason);
-	buffer_append(&tally->misses, &miss, sizeof miss);
+	add_example(&tally->misses, MISSES_SHOWN, position, type, reason, 0);
+	add_reason(tally, position, type, reason, 1);
 }
 
 uint64_t tag_report_total(const struct tag_report *report, enum tag_outcome outcome)
@@ -75,14 +98,28 @@ static void put_names(struct buffer *into, const char *key, const struct map *na
 	}
 }
 
+static void put_misses(struct buffer *into, const char *key, const struct buffer *list)
+{
+	const struct miss *misses = (const void *)list->data;
+
+	mp_put_array(into, key, count_of(list));
+	for (uint32_t i = 0; i < count_of(list); i++) {
+		mp_write_map(into, 3U + (misses[i].count > 0));
+		mp_put_u64(into, "position", misses[i].position);
+		mp_put_string(into, "type", misses[i].type);
+		mp_put_string(into, "reason", misses[i].reason);
+		if (misses[i].count > 0)
+			mp_put_u64(into, "count", misses[i].count);
+	}
+}
+
 void tag_report_encode(const struct tag_report *report, struct buffer *into)
 {
 	mp_write_array(into, report->count);
 	for (uint32_t i = 0; i < report->count; i++) {
 		const struct tag_tally *tally = &report->rules[i];
-		const struct miss *misses = (const void *)tally->misses.data;
 
-		mp_write_map(into, 6 + TAG_OUTCOMES - TAG_ERASED);
+		mp_write_map(into, (report->lacks_reasons ? 6 : 9) + TAG_OUTCOMES - TAG_ERASED);
 		mp_put_str(into, "field", buffer_span(&tally->field));
 		mp_put_str(into, "prefix", buffer_span(&tally->prefix));
 		for (int outcome = TAG_ERASED; outcome < TAG_OUTCOMES; outcome++)
@@ -90,13 +127,12 @@ void tag_report_encode(const struct tag_report *report, struct buffer *into)
 		mp_put_bool(into, "has_value", tally->has_value);
 		put_names(into, "types", &tally->types);
 		put_names(into, "categories", &tally->categories);
-		mp_put_array(into, "misses", miss_count(tally));
-		for (uint32_t k = 0; k < miss_count(tally); k++) {
-			mp_write_map(into, 3);
-			mp_put_u64(into, "position", misses[k].position);
-			mp_put_string(into, "type", misses[k].type);
-			mp_put_string(into, "reason", misses[k].reason);
-		}
+		put_misses(into, "misses", &tally->misses);
+		if (report->lacks_reasons)
+			continue;
+		put_misses(into, "reasons", &tally->reasons);
+		mp_put_u64(into, "masked", tally->masked);
+		mp_put_u64(into, "placeholders", tally->placeholders);
 	}
 }
 
@@ -128,6 +164,7 @@ static void merge_names(struct map *names, const msgpack_object *list)
 static void merge_rule(struct tag_tally *tally, const msgpack_object *rule)
 {
 	const msgpack_object *misses = mp_get(rule, "misses");
+	const msgpack_object *reasons = mp_get(rule, "reasons");
 	bool has_value;
 
 	if (tally->field.size == 0) {
@@ -142,9 +179,17 @@ static void merge_rule(struct tag_tally *tally, const msgpack_object *rule)
 	for (uint32_t i = 0; i < mp_count(misses); i++) {
 		const msgpack_object *miss = mp_at(misses, i);
 
-		tag_tally_add_miss(tally, number_of(miss, "position"), text_of(miss, "type"),
-				   text_of(miss, "reason"));
+		add_example(&tally->misses, MISSES_SHOWN, number_of(miss, "position"),
+			    text_of(miss, "type"), text_of(miss, "reason"), 0);
 	}
+	for (uint32_t i = 0; i < mp_count(reasons); i++) {
+		const msgpack_object *miss = mp_at(reasons, i);
+
+		add_reason(tally, number_of(miss, "position"), text_of(miss, "type"),
+			   text_of(miss, "reason"), number_of(miss, "count"));
+	}
+	tally->masked += number_of(rule, "masked");
+	tally->placeholders += number_of(rule, "placeholders");
 }
 
 bool tag_report_merge(struct tag_report *report, struct span response)
@@ -156,6 +201,7 @@ bool tag_report_merge(struct tag_report *report, struct span response)
 	if (count == 0 || count > LIMIT_TAG_RULES || (report->count > 0 && report->count != count))
 		return false;
 	report->count = count;
+	report->lacks_reasons |= mp_get(mp_at(rules, 0), "reasons") == NULL;
 	for (uint32_t i = 0; i < count; i++)
 		merge_rule(&report->rules[i], mp_at(rules, i));
 	return true;
@@ -170,6 +216,7 @@ void tag_report_print(const struct tag_report *report)
 	for (uint32_t i = 0; i < report->count; i++) {
 		const struct tag_tally *tally = &report->rules[i];
 		const struct miss *misses = (const void *)tally->misses.data;
+		const struct miss *reasons = (const void *)tally->reasons.data;
 		const uint64_t *events = tally->events;
 
 		text_copy_name(buffer_span(&tally->field), field, sizeof field);
@@ -178,9 +225,13 @@ void tag_report_print(const struct tag_report *report)
 		       " missed\n",
 		       i + 1, field, events[TAG_ADDED], events[TAG_PRESENT], events[TAG_ERASED],
 		       events[TAG_NO_VALUE], events[TAG_MISSED]);
-		for (uint32_t k = 0; k < miss_count(tally); k++)
+		for (uint32_t k = 0; k < count_of(&tally->misses); k++)
 			printf("  position %" PRIu64 " (%s): %s\n", misses[k].position,
 			       misses[k].type, misses[k].reason);
+		for (uint32_t k = 0; !report->lacks_reasons && k < count_of(&tally->reasons); k++)
+			printf("  in total, %" PRIu64 " like position %" PRIu64 " (%s): %s\n",
+			       reasons[k].count, reasons[k].position, reasons[k].type,
+			       reasons[k].reason);
 	}
 	fflush(stdout);
 }

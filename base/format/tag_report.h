@@ -25,15 +25,20 @@ struct tag_tally {
 	bool has_value;
 	struct map types, categories; /* name → enum tag_name_state */
 	struct buffer misses;         /* the first ten */
+	struct buffer reasons;        /* the first miss of each reason, with their number */
+	uint64_t masked;              /* misses that include_masked avoids */
+	uint64_t placeholders; /* of a dry run: events that would get a placeholder as a tag */
 };
 
 /* Starts zeroed. */
 struct tag_report {
 	uint32_t count;
+	bool lacks_reasons; /* a node of a release before 1.3 has contributed */
 	struct tag_tally rules[LIMIT_TAG_RULES];
 };
 
 void tag_report_close(struct tag_report *report);
+/* Counts one miss under its reason, and keeps it as an example if there is room. */
 void tag_tally_add_miss(struct tag_tally *tally, uint64_t position, struct span type,
 			struct span reason);
 /* Returns the sum over all rules. */

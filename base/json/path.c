@@ -59,3 +59,17 @@ void json_path_close(struct json_path *path)
 	for (uint32_t i = 0; i < path->key_count; i++)
 		buffer_close(&path->keys[i]);
 }
+
+bool json_path_overlap(const struct json_path *a, const struct json_path *b)
+{
+	for (uint32_t step = 0; step < json_path_step_count(a) && step < json_path_step_count(b);
+	     step++) {
+		const bool is_array = json_path_is_array_step(a, step);
+
+		if (is_array != json_path_is_array_step(b, step) ||
+		    (!is_array &&
+		     !span_equal(json_path_key_at(a, step), json_path_key_at(b, step))))
+			return false;
+	}
+	return a->in_metadata == b->in_metadata;
+}

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/format/feature_level.h"
 #include "base/mp_tree.h"
+#include "node/lifecycle/listed_tags.h"
 #include "node/lifecycle/state_loss.h"
 #include "node/request/arguments.h"
 #include "storage/format/life.h"
@@ -338,6 +339,7 @@ static int add_event(struct erasure_plan *plan, struct store *store, const struc
 	}
 	buffer_append(&plan->positions, &record->position, sizeof record->position);
 	(void)map_put(&plan->types, record->type, 1);
+	plan->tags_in_metadata += listed_tags_stay(record, plan->fields, &plan->trial.mask);
 	if (first != NULL && *first <= record->version)
 		return 0;
 	*map_put(&plan->streams, record->stream, 0) = record->version;

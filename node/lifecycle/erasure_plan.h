@@ -52,6 +52,7 @@ struct erasure_plan {
 		missing; /* msgpack: values of `wanted` that are no event, or one that is gone */
 	uint32_t missing_count;
 	struct mask_trial trial;
+	uint32_t tags_in_metadata; /* events that lose their tags, but keep them in `annal.tags` */
 	uint64_t
 		misfit; /* the position of an event that the mask does not fit, which fails the step */
 	struct map streams, types; /* of the events; streams with the first version that goes */

@@ -49,13 +49,17 @@ static void write_remains(struct buffer *into, const struct erasure_plan *plan)
 	bool is_mask = (plan->fields & ERASE_MASK) != 0;
 	bool loses_state = plan->losing_state.count > 0;
 
-	mp_put_map(into, "remains", 4U + 2U * has_unverified + 2U * is_mask + loses_state);
+	mp_put_map(into, "remains",
+		   4U + 2U * has_unverified + 2U * is_mask + loses_state +
+			   (plan->tags_in_metadata > 0));
 	write_names(into, "streams", &plan->streams, ERASURE_NAMES_TOLD);
 	mp_put_u64(into, "stream_count", plan->streams.count);
 	write_names(into, "types", &plan->types, ERASURE_NAMES_TOLD);
 	mp_put_u64(into, "type_count", plan->types.count);
 	if (is_mask)
 		mask_trial_write_remains(&plan->trial, into);
+	if (plan->tags_in_metadata > 0)
+		mp_put_u64(into, "tags_in_metadata", plan->tags_in_metadata);
 	if (loses_state)
 		write_names(into, "streams_losing_state", &plan->losing_state, UINT32_MAX);
 	if (!has_unverified)

@@ -47,6 +47,7 @@ int restore_tags_new(struct restore_tags **tags, int *argc, char **argv, struct 
 	const int rc = read_rules(&made->rules, path, error);
 
 	made->allows_missed = allows_missed;
+	made->tagger.has_priorities = true;
 	tally_begin(&made->report, &made->rules);
 	if (rc == 0)
 		*tags = made;

@@ -26,12 +26,15 @@
 #include "base/format/seal.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/net/error_answer.h"
+#include "node/net/session.h"
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
 #include "node/write/append_history.h"
 #include "node/write/write_line.h"
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -51,6 +54,7 @@ struct append {
 	bool refused_by_condition;
 	uint32_t condition_index;
 	uint64_t condition_position;
+	uint64_t tag_rule; /* the strict rule that has rejected it, or 0 */
 	uint32_t unseen_count;
 	struct unseen unseen[UNSEEN_STREAMS];
 };
@@ -237,6 +241,7 @@ static void on_decided(struct proposal *proposal, const struct outcome *outcome)
 		append_answer_result(answer, outcome, append->form.one_stream);
 		return;
 	}
+	append->tag_rule = outcome->tag_rule;
 	append->refused_by_condition = outcome->code == STATUS_CONDITION_FAILED;
 	append->form.with_events =
 		append->form.with_events &&
@@ -247,6 +252,23 @@ static void on_decided(struct proposal *proposal, const struct outcome *outcome)
 }
 
 /* ---- the answer: loop ---- */
+
+/* Each rule has its own rate limit, so that frequent rejections cannot hide rare ones. */
+static void log_strict_rejection(const struct append *append)
+{
+	static struct log_place places[LIMIT_TAG_RULES];
+	const struct request *request = append->write.request;
+	MP_UNPACK(error, buffer_span(&append->write.answer));
+	struct span message;
+
+	if (log_enabled(LOG_LEVEL_WARN) && mp_str(mp_get(error, "message"), &message))
+		log_write(&places[append->tag_rule % LIMIT_TAG_RULES], LOG_LEVEL_WARN, "tags",
+			  "a strict rule rejected an append",
+			  " rule=%" PRIu64 " who=\"%s\" from=\"%s\" reason=\"%.*s\"",
+			  append->tag_rule, request->activity != NULL ? request->activity->who : "",
+			  request->session != NULL ? session_peer_name(request->session) : "",
+			  (int)message.size, (const char *)message.data);
+}
 
 static void on_done(struct proposal *proposal, enum proposal_result result)
 {
@@ -260,6 +282,8 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 		write_lost(write, result);
 		return;
 	}
+	if (write->code == STATUS_INVALID_ARGUMENT && append->tag_rule != 0)
+		log_strict_rejection(append);
 	counters->appends++;
 	counters->append_events += append->form.event_count;
 	counters->append_bytes += append->form.bytes;

@@ -102,8 +102,11 @@ void append_answer_error(struct buffer *into, const struct outcome *outcome, uin
 				    outcome->consumer);
 		break;
 	case STATUS_INVALID_ARGUMENT: /* the message names the event or the condition */
-		error_answer_begin(into, extra + 1, outcome->code, outcome->message);
+		error_answer_begin(into, extra + 1 + (outcome->tag_rule != 0), outcome->code,
+				   outcome->message);
 		mp_put_string(into, "argument", outcome->is_about_events ? "events" : "condition");
+		if (outcome->tag_rule != 0)
+			mp_put_u64(into, "index", outcome->event_index);
 		break;
 	case STATUS_TOO_LARGE:
 		error_answer_begin(into, extra + 2, outcome->code, outcome->message);

@@ -20,7 +20,7 @@ void backup_erased_free(struct backup_erased *erased); /* accepts NULL */
 /* Copies an erasure. A foreign one was made by another cluster than the one that is restored. */
 void backup_erased_add(struct backup_erased *erased, const struct record *record,
 		       const struct erasure_record *erasure, bool is_foreign);
-/* Copies a tagging of the restored increments. An erased event keeps the tags that it got before its first erasure. */
+/* Copies a tagging of the restored increments. An erased event keeps its earlier tags, and gains more only if it is listed as masked. */
 void backup_erased_add_tagging(struct backup_erased *erased, const struct record *record);
 /*
  * Prepares one pass over the records up to `end`, and drops the erasures up to `applied`, which the full backup has. Returns how

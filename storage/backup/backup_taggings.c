@@ -101,30 +101,44 @@ static void move_to(struct backup_taggings *taggings, uint64_t position)
 			make_current(taggings, taggings->next);
 }
 
+static bool apply_current(struct backup_taggings *taggings, struct record *event, uint64_t end,
+			  bool is_masked)
+{
+	const size_t *current = (const void *)taggings->current.data;
+	size_t step = 0;
+
+	for (size_t i = 0; i < taggings->current.size / sizeof *current; i++) {
+		const struct noted *noted = noted_at(taggings, current[i]);
+
+		if (noted->position >= end ||
+		    (is_masked && !tagging_takes_masked(&noted->tagging, event)) ||
+		    !tagging_apply(&noted->tagging, noted->rules, &taggings->tagger, event))
+			continue;
+		struct buffer *next = &taggings->steps[step++ % 2];
+
+		tagging_write_event(&taggings->tagger, next);
+		int rc = record_parse(buffer_span(next), event);
+
+		ASSERT(rc == 0);
+	}
+	return step > 0;
+}
+
 struct record backup_taggings_apply(struct backup_taggings *taggings,
 				    const struct backup_item *item, uint64_t end)
 {
 	struct record event = item->record;
 
 	move_to(taggings, event.position);
-	if (seal_is_emptied(seal_size(item->bytes)) || !tagger_is_event(&event))
-		return event;
-	const size_t *current = (const void *)taggings->current.data;
-
-	for (size_t i = 0, step = 0; i < taggings->current.size / sizeof *current; i++) {
-		const struct noted *noted = noted_at(taggings, current[i]);
-
-		if (noted->position >= end ||
-		    !tagger_apply(&taggings->tagger, noted->rules, &event, false))
-			continue;
-		struct buffer *next = &taggings->steps[step++ % 2];
-
-		tagging_write_event(&taggings->tagger, next);
-		int rc = record_parse(buffer_span(next), &event);
-
-		ASSERT(rc == 0);
-	}
+	if (!seal_is_emptied(seal_size(item->bytes)) && tagger_is_event(&event))
+		(void)apply_current(taggings, &event, end, false);
 	return event;
+}
+
+bool backup_taggings_apply_masked(struct backup_taggings *taggings, struct record *event,
+				  uint64_t end)
+{
+	return apply_current(taggings, event, end, true);
 }
 
 struct record backup_taggings_undo(const struct backup_taggings *taggings, struct record event,

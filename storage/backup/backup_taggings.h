@@ -25,6 +25,9 @@ void backup_taggings_add(struct backup_taggings *taggings, const struct record *
 /* Returns the item's record after the taggings before position `end`, valid until the next call. A lower position starts a new pass. */
 struct record backup_taggings_apply(struct backup_taggings *taggings,
 				    const struct backup_item *item, uint64_t end);
+/* Applies the taggings before position `end` that list that event as masked. Returns whether *event, valid as above, has changed. */
+bool backup_taggings_apply_masked(struct backup_taggings *taggings, struct record *event,
+				  uint64_t end);
 /* An increment can show that event with the tags of later taggings. Returns it without those after position `end`. */
 struct record backup_taggings_undo(const struct backup_taggings *taggings, struct record event,
 				   uint64_t end);

@@ -38,6 +38,7 @@ void machine_free(struct machine *machine)
 	buffer_close(&machine->rewritten);
 	buffer_close(&machine->life_name);
 	buffer_close(&machine->tagged);
+	buffer_close(&machine->misses);
 	tagger_close(&machine->tagger);
 	for (uint32_t i = 0; i < COUNT(machine->queries, struct query); i++)
 		query_close(&ARRAY(machine->queries, struct query)[i]);

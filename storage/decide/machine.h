@@ -127,12 +127,21 @@ struct machine_target {
 	bool written, begins; /* begins: its first record ever is in this append */
 };
 
+/* The events of an append that one kept rule missed, and that either all have or all lack another tag with its prefix. */
+struct machine_miss {
+	uint32_t index; /* of the rule in the set */
+	uint32_t count;
+	bool has_prefix;
+	/* Of the first event. */
+	uint64_t position;
+	const char *problem;
+};
+
 /* The events that are stored although a kept rule missed them. */
 struct machine_misses {
 	uint32_t count;
-	/* Of the first miss. */
-	uint64_t position, rule;
-	const char *problem;
+	uint32_t by_rule_count;
+	const struct machine_miss *by_rule;
 };
 
 /* Valid until the next decision. */

@@ -56,6 +56,7 @@ struct machine {
 	struct map names;     /* stream → target, once there are more than FEW */
 	struct map ids;
 	struct buffer tagged; /* the events that gained tags, with their seals */
+	struct buffer misses; /* struct machine_miss */
 	struct tagger tagger;
 };
 

@@ -6,6 +6,7 @@
  */
 #include "storage/decide/machine_inside.h"
 
+#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "storage/tags/tagging.h"
@@ -31,15 +32,43 @@ static void reject_missed(const struct machine *machine, uint32_t event, uint32_
 
 	text_copy_name(machine->tagger.tagged.type, type, sizeof type);
 	text_copy_name(buffer_span(&set->rules.all[rule].field), field, sizeof field);
-	*outcome = (struct outcome){.code = STATUS_INVALID_ARGUMENT, .is_about_events = true};
+	*outcome = (struct outcome){.code = STATUS_INVALID_ARGUMENT,
+				    .is_about_events = true,
+				    .tag_rule = set->kept[rule].id,
+				    .event_index = event};
 	snprintf(outcome->message, sizeof outcome->message,
 		 "event %u (%s) gets no tag from %s, which strict tag rule %" PRIu64
 		 " requires: %s",
 		 event, type, field, set->kept[rule].id, machine->tagger.results[rule].problem);
 }
 
+/* Returns whether the writer, or another rule in place of this one, has given the event a tag with the rule's prefix. */
+static bool has_prefix(const struct machine *machine, const struct record *sent, uint32_t rule)
+{
+	const struct span prefix = buffer_span(&machine->view.tag_rules->rules.all[rule].prefix);
+	const struct tagger *tagger = &machine->tagger;
+	const struct record *event = tagger->results[rule].has_value ? sent : &tagger->tagged;
+
+	for (uint32_t i = 0; prefix.size > 0 && i < event->tag_count; i++)
+		if (span_begins_with(event->tags[i], prefix))
+			return true;
+	return false;
+}
+
+static void add_miss(struct machine *machine, const struct machine_miss *miss)
+{
+	struct machine_miss *misses = ARRAY(machine->misses, struct machine_miss);
+
+	for (uint32_t i = 0; i < COUNT(machine->misses, struct machine_miss); i++)
+		if (misses[i].index == miss->index && misses[i].has_prefix == miss->has_prefix) {
+			misses[i].count++;
+			return;
+		}
+	buffer_append(&machine->misses, miss, sizeof *miss);
+}
+
 /* Counts the event that the tagger has just processed if a rule missed it. Returns false if a strict rule did. */
-static bool note_misses(const struct machine *machine, uint32_t event,
+static bool note_misses(struct machine *machine, const struct record *sent, uint32_t event,
 			struct machine_decision *made)
 {
 	const struct kept_rules *set = machine->view.tag_rules;
@@ -52,11 +81,12 @@ static bool note_misses(const struct machine *machine, uint32_t event,
 			reject_missed(machine, event, i, &made->outcome);
 			return false;
 		}
-		if (made->misses.count == 0 && !is_missed)
-			made->misses = (struct machine_misses){
-				.position = machine->head + 1 + event,
-				.rule = set->kept[i].id,
-				.problem = machine->tagger.results[i].problem};
+		add_miss(machine,
+			 &(struct machine_miss){.index = i,
+						.count = 1,
+						.has_prefix = has_prefix(machine, sent, i),
+						.position = machine->head + 1 + event,
+						.problem = machine->tagger.results[i].problem});
 		is_missed = true;
 	}
 	made->misses.count += is_missed;
@@ -78,9 +108,14 @@ static void encode_tagged(struct machine *machine, struct machine_write *write)
 static bool tag_events(struct machine *machine, struct machine_decision *made)
 {
 	struct machine_write *writes = ARRAY(machine->writes, struct machine_write);
+	const struct kept_rules *set = machine->view.tag_rules;
 	struct tagger *tagger = &machine->tagger;
 	uint64_t bytes = 0;
 
+	tagger->has_priorities = machine->level >= LEVEL_REVISED_TAGS;
+	tagger->strict_rules = 0;
+	for (uint32_t i = 0; i < set->rules.count; i++)
+		tagger->strict_rules |= (uint64_t)set->kept[i].is_strict << i;
 	tagger->work = 0;
 	tagger->work_max = LIMIT_TAG_WORK_BYTES;
 	for (uint32_t i = 0; i < COUNT(machine->writes, struct machine_write); i++) {
@@ -90,8 +125,7 @@ static bool tag_events(struct machine *machine, struct machine_decision *made)
 		ASSERT(rc == 0);
 		if (!tagger_is_event(&event))
 			continue;
-		const bool gains =
-			tagger_apply(tagger, &machine->view.tag_rules->rules, &event, false);
+		const bool gains = tagger_apply(tagger, &set->rules, &event, false);
 
 		if (tagger->work > tagger->work_max) {
 			reject_too_large(&made->outcome, LIMIT_TAG_WORK_BYTES, tagger->work,
@@ -99,7 +133,7 @@ static bool tag_events(struct machine *machine, struct machine_decision *made)
 					 "send fewer events, or shorter arrays");
 			return false;
 		}
-		if (!note_misses(machine, i, made))
+		if (!note_misses(machine, &event, i, made))
 			return false;
 		if (gains)
 			encode_tagged(machine, &writes[i]);
@@ -146,11 +180,14 @@ static void place_events(struct machine *machine)
 bool machine_add_tags(struct machine *machine, struct machine_decision *made)
 {
 	buffer_clear(&machine->tagged);
+	buffer_clear(&machine->misses);
 	if (!tag_events(machine, made)) {
 		buffer_close(&machine->tagged);
 		made->misses.count = 0;
 		return false;
 	}
+	made->misses.by_rule = ARRAY(machine->misses, struct machine_miss);
+	made->misses.by_rule_count = COUNT(machine->misses, struct machine_miss);
 	if (machine->tagged.size > 0) {
 		place_events(machine);
 		made->tagged = &machine->tagged;

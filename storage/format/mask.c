@@ -11,33 +11,6 @@
 
 static_assert(MASK_PATHS_MAX <= 64, "a set of paths is a uint64_t");
 
-/* ---- the steps of a path: its keys and its [] ---- */
-
-static uint32_t step_count(const struct json_path *path)
-{
-	return path->key_count + path->has_array;
-}
-
-static bool is_array_step(const struct json_path *path, uint32_t step)
-{
-	return path->has_array && step == path->outer_count;
-}
-
-static struct span key_at(const struct json_path *path, uint32_t step)
-{
-	return buffer_span(&path->keys[step - (step > path->outer_count)]);
-}
-
-/* Returns whether one path equals the other, or lies within it. */
-static bool overlap(const struct json_path *a, const struct json_path *b)
-{
-	for (uint32_t step = 0; step < step_count(a) && step < step_count(b); step++)
-		if (is_array_step(a, step) != is_array_step(b, step) ||
-		    (!is_array_step(a, step) && !span_equal(key_at(a, step), key_at(b, step))))
-			return false;
-	return a->in_metadata == b->in_metadata;
-}
-
 /* ---- parsing ---- */
 
 /* Parses a JSON object. Returns NULL, or the problem of the last path in `mask`. */
@@ -67,12 +40,12 @@ static const char *conflict_of(const struct mask *mask, uint32_t index, unsigned
 {
 	const struct json_path *path = &mask->paths[index].path;
 
-	if (step_count(path) == 0)
+	if (json_path_step_count(path) == 0)
 		return "names a complete field; add a key, as in data.name, or erase the field";
 	if (path->in_metadata && (fields & ERASE_METADATA) != 0)
 		return "lies within the metadata, which is erased completely; remove one of them";
 	for (uint32_t i = 0; i < index; i++)
-		if (overlap(path, &mask->paths[i].path))
+		if (json_path_overlap(path, &mask->paths[i].path))
 			return "repeats, contains or lies within an earlier path; remove one of "
 			       "them";
 	return NULL;
@@ -174,7 +147,7 @@ static uint64_t paths_into(struct walk *walk, uint64_t paths, uint32_t step, uin
 
 	for (; paths != 0 && first != 'n'; paths &= paths - 1) {
 		const uint32_t i = first_of(paths);
-		const bool needs_array = is_array_step(&walk->mask->paths[i].path, step);
+		const bool needs_array = json_path_is_array_step(&walk->mask->paths[i].path, step);
 
 		if (first == (needs_array ? '[' : '{'))
 			fitting |= UINT64_C(1) << i;
@@ -195,7 +168,8 @@ static uint64_t paths_with_key(struct walk *walk, uint64_t paths, uint32_t step,
 	uint64_t matching = 0;
 
 	for (; paths != 0; paths &= paths - 1)
-		if (scan_is_key(key, key_at(&walk->mask->paths[first_of(paths)].path, step),
+		if (scan_is_key(key,
+				json_path_key_at(&walk->mask->paths[first_of(paths)].path, step),
 				&walk->scratch))
 			matching |= UINT64_C(1) << first_of(paths);
 	return matching;
@@ -213,7 +187,7 @@ static void follow(struct walk *walk, struct span json, uint64_t paths, uint32_t
 	if (paths == 0)
 		return;
 	/* Paths do not overlap, so one that ends here is alone. */
-	if (step == step_count(&walk->mask->paths[first_of(paths)].path)) {
+	if (step == json_path_step_count(&walk->mask->paths[first_of(paths)].path)) {
 		overwrite(walk, json, first_of(paths));
 		return;
 	}

@@ -48,6 +48,8 @@ struct outcome {
 	uint32_t condition_index;    /* CONDITION_FAILED, and INVALID_ARGUMENT: which one */
 	uint64_t condition_position; /* the first one that matches */
 	bool is_about_events; /* INVALID_ARGUMENT: not a condition, but an event is at fault */
+	uint64_t tag_rule;    /* INVALID_ARGUMENT: the ID of the strict rule that missed it, or 0 */
+	uint32_t event_index; /* with tag_rule: which event of the append */
 	uint32_t limit, size; /* TOO_LARGE */
 	struct span consumer; /* CHECKPOINT_CONFLICT and NOT_FOUND: whose */
 	bool has_checkpoint;  /* OK: the append came with one */

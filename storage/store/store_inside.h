@@ -59,6 +59,7 @@ struct store {
 	struct matcher matcher;    /* of conditions */
 	struct buffer counts;      /* of conditions, see condition.c */
 	uint64_t tagged_through;   /* an ingest's events have the tags of the taggings up to here */
+	bool has_masked_tags;      /* an ingest's masked events have the tags of all taggings */
 	bool failed;               /* an error left a command half applied: the store is stopped */
 
 	uint64_t applied_index, applied_position; /* apply */

@@ -60,10 +60,23 @@ void store_note_tag_rules(struct store *store, struct span record)
 
 void store_note_misses(struct store *store, const struct machine_misses *misses)
 {
+	/* Each rule has its own rate limit, so that frequent misses cannot hide rare ones. */
+	static struct log_place places[LIMIT_TAG_RULES][2];
+
 	atomic_fetch_add(&store->tag_misses, misses->count);
-	log_warn("tags", "a kept rule missed an event, which no condition will find by that tag",
-		 "position=%" PRIu64 " rule=%" PRIu64 " events=%u reason=\"%s\"", misses->position,
-		 misses->rule, misses->count, misses->problem);
+	for (uint32_t i = 0; i < misses->by_rule_count && log_enabled(LOG_LEVEL_WARN); i++) {
+		const struct machine_miss *miss = &misses->by_rule[i];
+
+		log_write(
+			&places[miss->index][miss->has_prefix], LOG_LEVEL_WARN, "tags",
+			miss->has_prefix
+				? "a kept rule missed an event that has another tag with its prefix"
+				: "a kept rule missed an event, which no condition will find by "
+				  "that tag",
+			" position=%" PRIu64 " rule=%" PRIu64 " events=%u reason=\"%s\"",
+			miss->position, store->tag_rules.kept[miss->index].id, miss->count,
+			miss->problem);
+	}
 }
 
 uint64_t store_get_tag_rules(struct store *store, struct kept_rules *set)

@@ -97,6 +97,8 @@ void erasures_close(struct erasures *erasures)
 	hidden_close(&erasures->pending);
 	hidden_close(&erasures->untagged);
 	hidden_close(&erasures->erased);
+	hidden_close(&erasures->masked);
+	hidden_close(&erasures->dataless);
 	hidden_close(&erasures->lacking);
 	pthread_rwlock_destroy(&erasures->lock);
 }
@@ -110,6 +112,10 @@ static void note_events(struct erasures *erasures, const struct erasure_record *
 		hidden_set(&erasures->erased, position);
 		if ((record->fields & ERASE_TAGS) != 0)
 			hidden_set(&erasures->untagged, position);
+		else if ((record->fields & ERASE_DATA) != 0)
+			hidden_set(&erasures->dataless, position);
+		else if ((record->fields & ERASE_MASK) != 0)
+			hidden_set(&erasures->masked, position);
 	}
 }
 
@@ -300,6 +306,13 @@ bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t
 			earliest = at->erasure->record;
 	pthread_rwlock_unlock(&erasures->lock);
 	return earliest == UINT64_MAX || earliest <= head;
+}
+
+bool erasures_is_masked(const struct erasures *erasures, uint64_t position)
+{
+	return is_hidden(&erasures->masked, position) &&
+	       !is_hidden(&erasures->dataless, position) &&
+	       !is_hidden(&erasures->untagged, position);
 }
 
 /* ---- batches ---- */

@@ -48,6 +48,8 @@ struct erasures {
 	struct hidden pending;  /* the keys of `by_position` */
 	struct hidden untagged; /* events whose tags were erased */
 	struct hidden erased;   /* events that lost any field */
+	struct hidden masked;   /* events with a mask */
+	struct hidden dataless; /* events whose data was erased or replaced, but not their tags */
 	struct hidden
 		lacking; /* events in copied holes that have a failure reason (store_erase.c) */
 	const struct hidden *deleted;       /* the store's hidden positions */
@@ -91,6 +93,9 @@ bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t
  * that were garbage-collected, so it covers the earlier reasons of all deleted events.
  */
 bool erasures_cover_reason(const struct erasures *erasures, uint64_t event, uint64_t stored);
+
+/* Returns whether the event has a mask, and has lost neither its tags nor its data as a whole. */
+bool erasures_is_masked(const struct erasures *erasures, uint64_t position);
 
 /* Returns the position of the oldest erasure that is not done, or UINT64_MAX. */
 uint64_t erasures_next_position(struct erasures *erasures);

@@ -16,6 +16,7 @@ from follower import Follower
 from tags import RULES, compare_restores, generate, measure
 
 LOAD_SECONDS = 5
+TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
 def append_for_a_while(cluster, rate):
@@ -31,8 +32,15 @@ def print_latencies(when, latencies):
     print(f"appends {when}: p99 {p99:.0f} ms, longest {times[-1]:.0f} ms, {failed} of {len(latencies)} failed")
 
 
+def cpu_seconds(cluster):
+    """Returns the user and system time that the nodes have used, in total."""
+    lines = [Path(f"/proc/{node.pid()}/stat").read_text(encoding="utf-8") for node in cluster.nodes.values()]
+    return sum(int(ticks) for line in lines for ticks in line.rpartition(")")[2].split()[11:13]) / TICKS_PER_SECOND
+
+
 def tag_beside_appends(cluster, command, rate):
     print_latencies("before the run", append_for_a_while(cluster, rate))
+    cpu_before = cpu_seconds(cluster)
     before = {node: node.memory_bytes() for node in cluster.nodes.values()}
     start, latencies, growth = time.monotonic(), [], 0
     with subprocess.Popen(command) as process:
@@ -42,6 +50,8 @@ def tag_beside_appends(cluster, command, rate):
     if process.returncode != 0:
         sys.exit("annal tag add has failed")
     print(f"the run: at most {time.monotonic() - start:.0f} s, {growth >> 20} MiB more memory")
+    print(f"the nodes' CPU time, with the appends: {cpu_seconds(cluster) - cpu_before:.0f} s")
+    print("load average over 1, 5 and 15 minutes: {:.1f}, {:.1f}, {:.1f}".format(*os.getloadavg()))
     print_latencies("during the run", latencies)
 
 

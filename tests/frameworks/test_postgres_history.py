@@ -96,6 +96,20 @@ class ColumnTypes(HistoryCase):
         self.reject("the first has global_position 7")
 
 
+class KeptRules(HistoryCase):
+    def test_a_strict_rule_names_the_row_and_the_timestamps_get_a_warning(self):
+        rules = '[{"types": ["Sold"], "field": "data.u", "prefix": "u:"}]'
+        self.store.call("tag_keep", {"rules": rules, "strict": True})
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD data jsonb, ADD created timestamptz DEFAULT '2020-01-01'")
+        self.insert((5, "A-1", "Sold", '{"u": 1}'), (6, "B-1", "Sold", '{"u": 1}'), (7, "C-1", "Sold", "{}"))
+        said = self.run_it("import", code=1)
+        self.assertIn("will lose their timestamps", said)
+        self.assertIn("global_position 7, of stream C-1", said)
+        self.sql.execute("""UPDATE events SET data = '{"u": 2}' WHERE global_position = 7""")
+        self.run_it("import")
+        self.assertEqual(len(self.stored()), 3)
+
+
 class Source(HistoryCase):
     def start_pooler(self):
         """Returns a URL for PgBouncer in transaction mode, whose clients all share one server session."""

@@ -108,16 +108,28 @@ def apply_rule(rule, stored, tags, tally):
     return "tagged" if new else "already tagged" if wanted else "without a value"
 
 
+def covers(rule, record):
+    return all(name in rule.get(key, [name]) for key, name in names_of(record).items())
+
+
+def all_fit(rules, record):
+    wanted = {rule.get("prefix", "") + one for rule in rules for one in values_of(rule, record) if isinstance(one, str)}
+    return len({*record[TAGS], *filter(is_valid, wanted)}) <= 32
+
+
 class Prediction:
     def __init__(self, rules, backup):
         self.tags = {position: list(stored.record[TAGS]) for position, stored in backup.items()}
         self.tallies = [Tally() for _ in rules]
         self.is_misspelled = False
         events = {position: stored for position, stored in backup.items() if is_event(stored.record)}
+        for position, stored in events.items():
+            covering = [(rule, tally) for rule, tally in zip(rules, self.tallies) if covers(rule, stored.record)]
+            if not all_fit([rule for rule, _ in covering], stored.record):
+                covering.sort(key=lambda pair: ("[]" in pair[0]["field"], pair[0]["field"] == "annal.tags"))
+            for rule, tally in covering:
+                tally.positions[apply_rule(rule, stored, self.tags[position], tally)].append(position)
         for rule, tally in zip(rules, self.tallies):
-            for position, stored in events.items():
-                if all(name in rule.get(key, [name]) for key, name in names_of(stored.record).items()):
-                    tally.positions[apply_rule(rule, stored, self.tags[position], tally)].append(position)
             named = {(key, name) for key in ("types", "categories") for name in rule.get(key, [])}
             self.is_misspelled |= not (tally.names_with_value and named <= tally.names_with_value)
         self.has_misses = any(tally.positions["missed"] for tally in self.tallies)

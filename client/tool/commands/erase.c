@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "client/c/erase.h"
 #include "client/tool/commands/erase_mask.h"
+#include "client/tool/commands/erase_tags.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/confirm.h"
@@ -154,7 +155,8 @@ struct sum {
 	bool more_unverified;
 	json_t *missing;
 	json_t *masked; /* an object from paths to counts */
-	uint64_t unmatched;
+	uint64_t unmatched, tags_in_metadata;
+	bool lacks_types;     /* a response has listed only some */
 	bool lacks_unmatched; /* it is no mask, or the leader is too old to count */
 	json_t *losing_state; /* an object whose keys are stream names */
 };
@@ -182,6 +184,10 @@ static void add(struct sum *sum, const struct annal_erasure *erasure)
 
 	sum->events += erasure->events;
 	sum->unmatched += (uint64_t)json_integer_value(json_object_get(remains, "unmatched"));
+	sum->tags_in_metadata +=
+		(uint64_t)json_integer_value(json_object_get(remains, "tags_in_metadata"));
+	sum->lacks_types |= (size_t)json_integer_value(json_object_get(remains, "type_count")) >
+			    json_array_size(json_object_get(remains, "types"));
 	sum->lacks_unmatched |= json_object_get(remains, "unmatched") == NULL;
 	add_names(sum->losing_state, json_object_get(remains, "streams_losing_state"));
 	sum->snapshots += erasure->snapshots;
@@ -421,7 +427,7 @@ static bool names_metadata_stream(const struct annal_query *query)
 	return false;
 }
 
-static void print_notes(const struct annal_erase *erase, const struct sum *sum)
+static void print_notes(struct tool *tool, const struct annal_erase *erase, const struct sum *sum)
 {
 	if (erase->replacement.size > 0)
 		tool_complain("erase: note: %s is permanent, so it must not contain personal data",
@@ -438,6 +444,10 @@ static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 		tool_complain("erase: note: no stored event matches the selection; check it for "
 			      "typos. The erasure still applies to matching events that were "
 			      "deleted but remain in backups or on disk");
+	if (sum->events > 0)
+		tool_erase_warn_of_rules(tool, erase->fields, sum->masked,
+					 sum->lacks_types ? NULL : sum->types);
+	tool_erase_warn_of_listed_tags(sum->tags_in_metadata);
 	warn_of_state_loss(sum);
 }
 
@@ -487,7 +497,7 @@ static enum tool_exit run(struct tool *tool)
 				  tool_mask_warn_absent(sum.masked, sum.events, sum.unmatched);
 
 	if (code == ANNAL_OK)
-		print_notes(erase, &sum);
+		print_notes(tool, erase, &sum);
 	if (code != ANNAL_OK) {
 		status = tool_failed(tool->client, "erase");
 		if (code == ANNAL_INVALID_ARGUMENT && names_metadata_stream(erase->query))

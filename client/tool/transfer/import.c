@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
@@ -19,8 +20,8 @@
 #define PAUSE_MS                20
 
 #define OTHER_CAUSES                                                                               \
-	"the store had later events, erasures or audit entries, or the file has future "           \
-	"timestamps, skips versions or counts them from 0"
+	"the store had later events, erasures, kept tag rules or audit entries, or the file has "  \
+	"future timestamps, skips versions or counts them from 0"
 
 static void take_map(struct argp_state *state, struct arguments *arguments, char *text)
 {
@@ -179,6 +180,44 @@ static void warn_of_order(const struct import *import, bool has_more)
 		      import->check.first_unsorted_line);
 }
 
+/* Returns when the kept tag rules last changed, or 0 if they never did or that cannot be read. */
+static int64_t read_rules_changed_ns(struct annal_client *client)
+{
+	struct buffer params = {0};
+	struct annal_bytes result;
+	int64_t changed_ns = 0;
+
+	mp_write_map(&params, 2);
+	mp_put_string(&params, "stream", "$tag-rules");
+	mp_put_string(&params, "consistency", "linearizable");
+	if (annal_call(client, ANNAL_TARGET_READ, "stream_info",
+		       (struct annal_bytes){params.data, params.size}, &result) == ANNAL_OK) {
+		MP_UNPACK(info, span_of(result.data, result.size));
+
+		(void)mp_i64(mp_get(info, "updated"), &changed_ns);
+	}
+	buffer_close(&params);
+	return changed_ns;
+}
+
+/* A store that has only kept rules looks empty, but no event can be older than their record. */
+static void warn_of_kept_rules(const struct import *import)
+{
+	const struct annal_read last = {.backward = true, .limit = 1};
+	struct annal_client *client = import->tool->client;
+	struct annal_page *page = NULL;
+
+	if (import->check.is_store_empty || import->check.first_ns == 0 ||
+	    import->check.first_ns >= read_rules_changed_ns(client))
+		return;
+	if (annal_read(client, &last, &page) == ANNAL_OK && page->count == 0)
+		tool_complain(
+			"import: warning: this store has kept tag rules, and no event can be "
+			"older than they are, so earlier events will lose their timestamps. To "
+			"preserve them, import into a new cluster, and keep the rules afterward");
+	annal_page_free(page);
+}
+
 static void import_parts(struct import *import)
 {
 	for (bool has_more = true; has_more && !import->stop; import->check.part++) {
@@ -192,6 +231,7 @@ static void import_parts(struct import *import)
 		if (was_sorted && import->check.unsorted > 0)
 			warn_of_order(import, has_more);
 		if (import->check.part == 0) {
+			warn_of_kept_rules(import);
 			import->longest_gap_ns = 0;
 			import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
 		}

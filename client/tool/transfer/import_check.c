@@ -404,6 +404,8 @@ static void check_time_order(struct import *import, const struct batch_event *ev
 	if (!import->fields.keeps_times || line->is_document || !line->has_created ||
 	    line->created_ns == 0)
 		return;
+	if (check->first_ns == 0)
+		check->first_ns = line->created_ns;
 	if (line->created_ns >= check->newest_ns)
 		check->newest_ns = line->created_ns;
 	else if (check->unsorted++ == 0)

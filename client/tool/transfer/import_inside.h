@@ -100,7 +100,7 @@ struct import_check {
 	int64_t progress_ms; /* when progress is shown next */
 	/* Events that are older than one before them, and so cannot keep their timestamps. */
 	uint64_t unsorted, first_unsorted_line;
-	int64_t newest_ns;
+	int64_t first_ns, newest_ns; /* of the events that have a timestamp; 0: none has */
 };
 
 struct import {

@@ -19,7 +19,7 @@ class SeedsTest(test_tag_random.RandomCase):
 
 
 for seed in map(int, os.environ.get("TAG_SEEDS", "").split() or random.sample(range(10**6), 5)):
-    setattr(SeedsTest, f"test_seed_{seed}", lambda self, seed=seed: self.check(seed, 3, 300, is_long=True))
+    setattr(SeedsTest, f"test_seed_{seed}", lambda self, seed=seed: self.check(seed, 3, 300, True, seed % 2))
 
 
 class CommonTagsTest(TagCase):

@@ -27,14 +27,24 @@ def derive(rule, event):
     return [rule["prefix"] + (value if isinstance(value, str) else json.dumps(value)) for value in usable]
 
 
+def by_priority(rules):
+    return sorted(rules, key=lambda rule: "[]" in rule["field"])
+
+
+def masked(event):
+    return {**event, "data": json.dumps({**json.loads(event["data"]), "u": "gone"}).encode()}
+
+
 def derive_all(rules, event):
     return list(dict.fromkeys(tag for rule in rules for tag in derive(rule, event)))
 
 
 class Model:
-    def __init__(self, sent, lives, log):
-        """`sent` maps positions to events. `lives` has (position, stream, is_live) for deletions and undeletes."""
-        self.sent = sent
+    def __init__(self, sent, lives, log, including_masked):
+        """`sent` maps positions to events. `lives` has (position, stream, is_live) for deletions and undeletes.
+
+        `including_masked` lists the rules files that were applied with --include-masked."""
+        self.sent, self.including_masked = sent, including_masked
         self.since = {position: dict.fromkeys(event["tags"], position) for position, event in sent.items()}
         self.erasures, self.lives, self.index = (collections.defaultdict(list) for _ in range(3))
         for at, stream, is_live in sorted(lives):
@@ -53,10 +63,23 @@ class Model:
     def take_batch(self, at, batch):
         rules = json.loads(batch["rules"])
         for position in range(batch["from"], batch["to"] + 1):
-            if position in self.sent and not self.erasures[position]:
-                for tag in derive_all(rules, self.sent[position]):
-                    if len(self.since[position]) < TAGS_MAX:
-                        self.since[position].setdefault(tag, at)
+            if event := self.taggable(rules, position, at):
+                tags, new = self.since[position], derive_all(rules, event)
+                if len({*tags, *new}) > TAGS_MAX:
+                    new = derive_all(by_priority(rules), event)
+                for tag in new:
+                    if len(tags) < TAGS_MAX:
+                        tags.setdefault(tag, at)
+
+    def taggable(self, rules, position, at):
+        """Returns the event as these rules see it at head `at`, or None if it can gain no tag."""
+        if position not in self.sent or not self.has_lost(position, ANY_FIELD, at):
+            return self.sent.get(position)
+        is_masked = self.has_lost(position, MASK, at) and not self.has_lost(position, DATA | TAGS, at)
+        if not is_masked or rules not in self.including_masked:
+            return None
+        event = masked(self.sent[position])
+        return {**event, "metadata": b"{}"} if self.has_lost(position, METADATA, at) else event
 
     def is_visible(self, position, at):
         states = [is_live for when, is_live in self.lives[self.sent[position]["stream"]] if when <= at]
@@ -82,7 +105,7 @@ class Model:
         event = self.sent[position]
         data, tags = event["data"], [tag for tag, since in self.since[position].items() if since <= at]
         if self.has_lost(position, MASK, erased):
-            data = json.dumps({**json.loads(data), "u": "gone"}).encode()
+            data = masked(event)["data"]
         return [
             event["id"],
             event["stream"],

@@ -8,8 +8,8 @@ from tag_case import ask, by, encode, head
 from tag_model import derive_all
 
 FIELDS = ["data.u", "data.kind", "data.who.id", "data.items[].sku", "metadata.m"]
-ERASURES = [{}, {"fields": ["metadata"]}, {"fields": ["tags"]}, {"fields": ["data"]},
-            {"fields": ["mask"], "replacement": b'{"data.u":"gone"}'}]  # fmt: skip
+MASK = {"fields": ["mask"], "replacement": b'{"data.u":"gone"}'}
+ERASURES = [{}, {"fields": ["metadata"]}, {"fields": ["tags"]}, {"fields": ["data"]}, MASK]
 
 
 def rules_of(run):
@@ -94,6 +94,9 @@ class Traffic:
         positions = sorted({self.any_position() for _ in range(3)})
         with contextlib.suppress(RpcError):  # the events can be gone, or unfit for the mask
             self.call("erase", positions=positions, id=new_id(), **self.random.choice(ERASURES))
+
+    def mask(self, count):
+        self.call("erase", positions=sorted(self.random.sample(list(self.sent), count)), id=new_id(), **MASK)
 
     def flip(self, stream=None):
         stream = stream or self.random.choice(list(self.is_live))

@@ -20,11 +20,13 @@ class RandomCase(TagCase):
     nodes = 3
     settings = SHORT_LOG
 
-    def check(self, seed, runs, events_per_stream, is_long):
+    def check(self, seed, runs, events_per_stream, is_long, first_masked_run=1):
         traffic = self.traffic = Traffic(list(self.cluster.nodes.values()), seed)
         self.backups, self.finished, self.is_long = [], [], is_long
+        self.including_masked = [rules_of(run) for run in range(first_masked_run, runs, 2)]
         for stream in ["S-0", "D-0", "S-1", "D-1", "Old-1", "S-2", "D-2", "S-3"]:
             traffic.append(stream, events_per_stream)
+        traffic.mask(events_per_stream)
         traffic.change_life("stream_tombstone", "Old-1")
         traffic.flip()
         follower, first = self.follow(), traffic.head()
@@ -33,7 +35,7 @@ class RandomCase(TagCase):
         for stream in [stream for stream, is_live in traffic.is_live.items() if not is_live]:
             traffic.flip(stream)
         end, log = traffic.head(), read(self.node, system=True)
-        self.model = tag_model.Model(traffic.sent, traffic.lives, log)
+        self.model = tag_model.Model(traffic.sent, traffic.lives, log, self.including_masked)
         self.assertFalse([record for record in log if record[STREAM] == "$taggings" and b"Zq" in record[DATA]])
         self.check_conditions({record[ID]: record[POSITION] for record in log})
         self.check_reads()
@@ -71,6 +73,7 @@ class RandomCase(TagCase):
                 for traffic.run in range(runs):
                     before, killer = traffic.head(), pool.submit(self.kill_leaders)
                     options = ["--yes", "--allow-missed", "--timeout", "120s", "--batch", 200 if self.is_long else 60]
+                    options += ["--include-masked"] * (rules_of(traffic.run) in self.including_masked)
                     self.assert_exit(self.tag(rules_of(traffic.run), *options), 0)
                     self.finished.append((rules_of(traffic.run), before, traffic.head()))
                     killer.result()
@@ -134,12 +137,13 @@ class RandomCase(TagCase):
 
     def check_finished_runs(self):
         for rules, before, later in self.finished:
-            for position, event in self.traffic.sent.items():
+            for position in self.traffic.sent:
                 since = self.model.since[position]
-                is_exempt = (
-                    self.model.has_lost(position, tag_model.ANY_FIELD, later) or len(since) == tag_model.TAGS_MAX
-                )
-                for tag in tag_model.derive_all(rules, event) if position <= before and not is_exempt else []:
+                # An erasure during the run may come before or after the event's batch.
+                views = [self.model.taggable(rules, position, at) for at in (before, later)]
+                if position > before or None in views or len(since) == tag_model.TAGS_MAX:
+                    continue
+                for tag in set.intersection(*({*tag_model.derive_all(rules, view)} for view in views)):
                     self.assertLessEqual(since.get(tag, later + 1), later, f"the run left out position {position}")
 
     def compare(self, node, at, erased):
@@ -176,3 +180,6 @@ class RandomCase(TagCase):
 class RandomTest(RandomCase):
     def test_one_run_with_a_failover(self):
         self.check(seed=1, runs=1, events_per_stream=60, is_long=False)
+
+    def test_one_run_that_includes_masked_events(self):
+        self.check(seed=2, runs=1, events_per_stream=60, is_long=False, first_masked_run=0)

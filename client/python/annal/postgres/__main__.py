@@ -124,6 +124,7 @@ def run_import(connection: psycopg.Connection[Any], options: argparse.Namespace)
             return 0
     with connect_to(options.url) as store:
         importer = _in.Importer(table, store)
+        importer.warn_of_kept_rules()
 
         def stop(_signal: int, _frame: FrameType | None) -> None:
             signal.signal(signal.SIGINT, signal.default_int_handler)  # a second Ctrl-C exits immediately

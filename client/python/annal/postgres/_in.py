@@ -12,6 +12,7 @@ A contradiction that remains after reconciling stops the import."""
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import time
@@ -48,6 +49,8 @@ class Batch:
     def __init__(self) -> None:
         self.writes: list[dict[str, Any]] = []
         self.created: list[int] = []
+        self.rows: list[tuple[int, str]] = []
+        """Each event's position in the table, and its stream."""
         self.versions: dict[str, int] = {}
         """The version that each stream will have afterwards."""
         self.size = 0
@@ -69,6 +72,7 @@ class Batch:
         event = {"type": row.type, "data": row.data, "id": id, "metadata": row.metadata, "tags": row.tags}
         self.writes[-1]["events"].append(event)
         self.created.append(row.created)
+        self.rows.append((row.position, row.stream))
         self.versions[row.stream] = version
         self.size += size
         self.position = max(self.position, row.turn)
@@ -98,6 +102,19 @@ class Importer:
     def _read_checkpoint(self) -> int | None:
         stored = self.store.checkpoint_get(self.consumer, consistency="linearizable")
         return stored.position if stored else None
+
+    def warn_of_kept_rules(self) -> None:
+        """A store that has only kept rules looks empty, but no event can be older than their record."""
+        if "created" not in self.layout.columns or self._checkpoint is not None:
+            return
+        with contextlib.suppress(errors.StreamNotFound, errors.AccessDenied):
+            self.store.call("stream_info", {"stream": "$tag-rules", "consistency": "linearizable"})
+            if not self.store.call("read_all", {"direction": "backward", "limit": 1})["events"]:
+                say(
+                    "warning: this store has kept tag rules, and no event can be older than they are, so earlier"
+                    " events will lose their timestamps. To preserve them, import into a new cluster, and keep the"
+                    " rules afterward"
+                )
 
     # ---- one append ----
 
@@ -148,6 +165,14 @@ class Importer:
                 f"an event ID of the table is already used in stream {error.fields.get('stream', '(not readable)')}."
                 " If the table was imported before, use the same options. Otherwise, derive new IDs with --name NAME"
                 + (f" --map {self.layout.columns['id']}=" if "id" in self.layout.columns else "")
+            ) from None
+        except errors.InvalidArgument as error:
+            if "index" not in error.fields:
+                raise
+            position, stream = batch.rows[error.fields["index"]]
+            raise Failure(
+                f"the row with {self.layout.columns['position']} {position}, of stream {stream}, was rejected: {error}."
+                " Correct the row, or end the rule with `annal tag stop`, and run the import again"
             ) from None
         except errors.CheckpointConflict:
             raise Failure(f"another process is importing {self.layout.name}; stopping this import") from None
