@@ -125,6 +125,15 @@ int file_exists(const char *path, struct error *error)
 		       : error_set_errno(error, errno, "cannot check whether %s exists", path);
 }
 
+int file_is_directory(const char *path, struct error *error)
+{
+	struct stat found;
+
+	if (stat(path, &found) == 0)
+		return S_ISDIR(found.st_mode);
+	return error_may_pass(-errno) ? error_set_errno(error, errno, "cannot access %s", path) : 0;
+}
+
 int file_read_text(const char *path, char *text, size_t size, struct error *error)
 {
 	FILE *file = fopen(path, "re");

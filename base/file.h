@@ -36,6 +36,8 @@ int file_make_directory(const char *path, unsigned mode, struct error *error);
 uint64_t file_system_id(const char *path);
 /* Returns 1 if the path exists, 0 if it does not, or an error if the system cannot tell. */
 int file_exists(const char *path, struct error *error);
+/* Returns 1 for a directory, an error that may pass, or else 0. Opening the path then reports a lasting error. */
+int file_is_directory(const char *path, struct error *error);
 /* Reads at most size - 1 bytes of a file, and terminates them. Returns 0, or an error such as -ENOENT, and `text` is then empty. */
 int file_read_text(const char *path, char *text, size_t size, struct error *error);
 /* Closes a file that was written. Some file systems report a failed write only then. Returns `status` unless that is 0. */

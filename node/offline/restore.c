@@ -591,12 +591,15 @@ static int survey(struct restore *restore, struct error *error)
 	struct backup_survey *survey = &restore->survey;
 	const uint64_t hold = restore->settings.max_feature_level;
 	const char *newer = survey->newer.path;
+	const int is_directory = newer != NULL ? file_is_directory(newer, error) : 0;
 	int status = 0;
 
+	if (is_directory < 0)
+		return is_directory;
 	/* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
 	if (!restore->join && (newer != NULL || !restore->dir.is_file))
 		survey->erased = backup_erased_new();
-	if (newer != NULL && is_directory(newer))
+	if (is_directory)
 		status = survey_newer_directory(survey, error) == 0 ? 0 : -EINVAL;
 	else if (newer != NULL)
 		status = backup_survey_newer(survey, NULL, error);
@@ -686,8 +689,8 @@ int restore_run(struct restore *restore)
 	restore->survey.visit = on_surveyed;
 	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	if (status == 0)
-		status = is_directory(restore->file) ? list_directory(restore, &error)
-						     : list_file(restore, &error);
+		status = restore->is_directory ? list_directory(restore, &error)
+					       : list_file(restore, &error);
 	if (status == 0)
 		status = make_plan(restore, &error);
 	/* No other file can be closer to a position that the plan reaches. */

@@ -46,8 +46,8 @@ static bool ends_with(const char *text, const char *suffix)
 	       strcmp(text + strlen(text) - strlen(suffix), suffix) == 0;
 }
 
-/* Accepts a data directory, its `store` directory, or the database file. */
-static bool find_database(const char *path, char found[PATH_MAX])
+/* Accepts a data directory, its `store` directory, or the database file. Returns -ENOENT if the path is none of them. */
+static int find_database(const char *path, char found[PATH_MAX], struct error *error)
 {
 	static const char *const suffixes[] = {DATABASE, "/data.mdb", ""};
 	char candidate[PATH_BYTES];
@@ -55,10 +55,14 @@ static bool find_database(const char *path, char found[PATH_MAX])
 
 	for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
 		snprintf(candidate, sizeof candidate, "%s%s", path, suffixes[i]);
-		if (stat(candidate, &file) == 0 && S_ISREG(file.st_mode))
-			return realpath(candidate, found) != NULL;
+		const bool exists = stat(candidate, &file) == 0;
+
+		if (exists && S_ISREG(file.st_mode) && realpath(candidate, found) != NULL)
+			return 0;
+		if (exists ? S_ISREG(file.st_mode) : error_may_pass(-errno))
+			return error_set_errno(error, errno, "cannot read %s", candidate);
 	}
-	return false;
+	return error_set_errno(error, ENOENT, "cannot read %s", path);
 }
 
 static bool has_backup(const char *path)
@@ -79,15 +83,16 @@ static bool has_backup(const char *path)
 	return has_point;
 }
 
-bool restore_is_copy(const char *path)
+int restore_is_copy(const char *path, struct error *error)
 {
 	struct copy_summary summary;
 	char database[PATH_MAX];
-	struct error error;
+	int status = find_database(path, database, error);
 
-	return find_database(path, database) && !has_backup(path) &&
-	       (ends_with(database, ".mdb") ||
-		verify_summarize_copy(database, &summary, &error) == 0);
+	if (status != 0)
+		return error_may_pass(status) ? status : 0;
+	return !has_backup(path) && (ends_with(database, ".mdb") ||
+				     verify_summarize_copy(database, &summary, error) == 0);
 }
 
 /* ---- checks ---- */
@@ -98,8 +103,11 @@ static int locate(struct adoption *adoption, struct error *error)
 		   *data_dir = adoption->restore->settings.data_dir;
 	char resolved[PATH_MAX], path[PATH_BYTES];
 	struct stat file;
+	int status = find_database(copy, adoption->source, error);
 
-	if (!find_database(copy, adoption->source) || stat(adoption->source, &file) != 0)
+	if (status != 0)
+		return status;
+	if (stat(adoption->source, &file) != 0)
 		return error_set_errno(error, errno, "cannot read %s", copy);
 	snprintf(path, sizeof path, "%s" DATABASE, copy);
 	const int is_in_copy = file_exists(path, error);

@@ -12,6 +12,7 @@
 
 struct restore {
 	const char *file;
+	bool is_directory;     /* `file` is one */
 	struct backup_dir dir; /* a single file is its only entry */
 	struct backup_until until;
 	struct backup_plan plan;
@@ -32,13 +33,6 @@ struct restore {
 	size_t surveyed_bytes; /* since the clock was last read */
 };
 
-static inline bool is_directory(const char *path)
-{
-	struct stat file;
-
-	return stat(path, &file) == 0 && S_ISDIR(file.st_mode);
-}
-
 /* Returns the exit code. */
 int restore_run(struct restore *restore);
 /* Prints at most one line per second. */
@@ -46,8 +40,8 @@ void restore_print_progress(struct restore *restore, const char *what, uint64_t 
 			    uint64_t total);
 void restore_print_done(const struct restore *restore, bool is_in_place);
 
-/* Returns true if the path names a node's database instead of a backup (restore_copy.c). */
-bool restore_is_copy(const char *path);
+/* Returns 1 if the path names a node's database instead of a backup, 0 if not, or an error (restore_copy.c). */
+int restore_is_copy(const char *path, struct error *error);
 /* Returns the exit code. */
 int restore_copy_run(struct restore *restore);
 

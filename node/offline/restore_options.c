@@ -2,6 +2,7 @@
 #include "node/offline/restore.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "node/cluster/auto_join.h"
 #include "node/offline/restore_inside.h"
 #include "node/offline/restore_undo.h"
@@ -46,7 +47,7 @@ static const char usage[] =
 /* `text` is the value of --until, or NULL. */
 static int take_until(struct restore *restore, const char *text, struct error *error)
 {
-	const bool is_file = access(restore->file, F_OK) == 0 && !is_directory(restore->file);
+	const bool is_file = access(restore->file, F_OK) == 0 && !restore->is_directory;
 
 	restore->until = (struct backup_until){
 		.position = UINT64_MAX, .time_ns = INT64_MAX, .now_ns = clock_realtime_ns()};
@@ -78,7 +79,7 @@ static int check_tag_options(const struct restore *restore, bool has_until, stru
 				 "--tags is only for a new cluster: with --join, the node's events "
 				 "would differ from those of the other members");
 	if (has_until || restore->undo.count > 0 || restore->survey.newer.path != NULL ||
-	    (restore->file != NULL && is_directory(restore->file)))
+	    restore->is_directory)
 		return error_set(
 			error, -EINVAL,
 			"--tags requires one file from `annal backup`, without --until, "
@@ -148,15 +149,22 @@ static int parse_and_run(struct restore *restore, int argc, char **argv)
 		restore->file = *argv++;
 		argc--;
 	}
+	int status = restore->file != NULL ? file_is_directory(restore->file, &error) : 0;
+
+	if (status < 0)
+		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
+	restore->is_directory = status > 0;
 	if (take_options(restore, &argc, argv, &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
 	if (restore->file == NULL && (restore->tags == NULL || !restore->is_dry_run))
 		return subcommand_complain(NODE_EXIT_USAGE, usage);
 	if (take_settings(restore, argc, argv, &error) != 0)
 		return subcommand_complain(NODE_EXIT_USAGE, error.message);
+	status = restore->file != NULL ? restore_is_copy(restore->file, &error) : 0;
+	if (status < 0)
+		return subcommand_complain(NODE_EXIT_DIRECTORY, error.message);
 	if (restore->file != NULL)
-		return restore_is_copy(restore->file) ? restore_copy_run(restore)
-						      : restore_run(restore);
+		return status > 0 ? restore_copy_run(restore) : restore_run(restore);
 	printf("the syntax of the rules is valid; pass a backup to try them on its events\n");
 	return NODE_EXIT_OK;
 }

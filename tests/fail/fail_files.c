@@ -87,17 +87,6 @@ OF_FD(FAIL_STAT, int, -1, fstatfs64, (int fd, struct statfs64 *found), (fd, foun
 OF_PATH(FAIL_STAT, char *, NULL, realpath, (const char *path, char *found), (path, found), path)
 OF_FD(FAIL_LOCK, int, -1, flock, (int fd, int operation), (fd, operation), fd)
 
-OF_FD(FAIL_COPY, ssize_t, -1, sendfile, (int to, int from, off_t *at, size_t size), (to, from, at, size), to)
-OF_FD(FAIL_COPY, int, -1, fallocate, (int fd, int mode, off_t at, off_t size), (fd, mode, at, size), fd)
-OF_PATH(FAIL_ATTRIBUTE, int, -1, lstat, (const char *path, struct stat *found), (path, found), path)
-OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, readlink, (const char *path, char *text, size_t size), (path, text, size), path)
-OF_PATH(FAIL_ATTRIBUTE, int, -1, lchown, (const char *path, uid_t user, gid_t group), (path, user, group), path)
-OF_FD(FAIL_ATTRIBUTE, int, -1, fchown, (int fd, uid_t user, gid_t group), (fd, user, group), fd)
-OF_FD(FAIL_ATTRIBUTE, int, -1, fchmod, (int fd, mode_t mode), (fd, mode), fd)
-OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, listxattr, (const char *path, char *names, size_t size), (path, names, size), path)
-OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, getxattr, (const char *path, const char *name, void *value, size_t size), (path, name, value, size), path)
-OF_FD(FAIL_ATTRIBUTE, int, -1, fsetxattr, (int fd, const char *name, const void *value, size_t size, int flags), (fd, name, value, size, flags), fd)
-
 /* ---- streams and folders of the C library ---- */
 
 OF_PATH(FAIL_OPEN, FILE *, NULL, fopen, (const char *path, const char *mode), (path, mode), path)
@@ -179,6 +168,21 @@ int fflush(FILE *file)
 	mark_failed(file);
 	return EOF;
 }
+
+/* ---- copies and attributes ---- */
+
+/* clang-format off */
+OF_FD(FAIL_COPY, ssize_t, -1, sendfile, (int to, int from, off_t *at, size_t size), (to, from, at, size), to)
+OF_FD(FAIL_COPY, int, -1, fallocate, (int fd, int mode, off_t at, off_t size), (fd, mode, at, size), fd)
+OF_PATH(FAIL_ATTRIBUTE, int, -1, lstat, (const char *path, struct stat *found), (path, found), path)
+OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, readlink, (const char *path, char *text, size_t size), (path, text, size), path)
+OF_PATH(FAIL_ATTRIBUTE, int, -1, lchown, (const char *path, uid_t user, gid_t group), (path, user, group), path)
+OF_FD(FAIL_ATTRIBUTE, int, -1, fchown, (int fd, uid_t user, gid_t group), (fd, user, group), fd)
+OF_FD(FAIL_ATTRIBUTE, int, -1, fchmod, (int fd, mode_t mode), (fd, mode), fd)
+OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, listxattr, (const char *path, char *names, size_t size), (path, names, size), path)
+OF_PATH(FAIL_ATTRIBUTE, ssize_t, -1, getxattr, (const char *path, const char *name, void *value, size_t size), (path, name, value, size), path)
+OF_FD(FAIL_ATTRIBUTE, int, -1, fsetxattr, (int fd, const char *name, const void *value, size_t size, int flags), (fd, name, value, size, flags), fd)
+/* clang-format on */
 
 /* ---- with a variable number of arguments ---- */
 

@@ -251,8 +251,8 @@ def export_procedures(fixtures):
             (here / file).write_bytes(OLD_EXPORT)
             (here / file).chmod(0o640)
             if has_attribute:  # an ACL that gives user 1 read access
-                entries = "0100 0600 ffffffff 0200 0400 01000000 0400 0400 ffffffff 1000 0400 ffffffff 2000 0000 ffffffff"
-                os.setxattr(here / file, "system.posix_acl_access", bytes.fromhex("02000000" + entries))
+                acl = "02000000 01000600ffffffff 0200040001000000 04000400ffffffff 10000400ffffffff 20000000ffffffff"
+                os.setxattr(here / file, "system.posix_acl_access", bytes.fromhex(acl))
 
         def result(here):
             data = (here / file).read_bytes()

@@ -2,6 +2,7 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/format/backup_file.h"
 #include "base/time_text.h"
 #include "base/uuid.h"
@@ -63,14 +64,15 @@ static enum tool_exit run_verify(struct tool *tool)
 	int64_t next_ms = clock_monotonic_ms() + tool_progress_ms();
 	struct backup_report report;
 	struct error error;
-	struct stat file;
 
 	if (((const struct arguments *)tool->arguments)->is_current)
 		return verify_current(tool, tool->words[0]);
-	if (stat(tool->words[0], &file) == 0 && S_ISDIR(file.st_mode))
-		return verify_directory(tool, tool->words[0]);
-	int status = backup_file_verify(tool->words[0], show, &next_ms, &report, &error);
+	int status = file_is_directory(tool->words[0], &error);
 
+	if (status > 0)
+		return verify_directory(tool, tool->words[0]);
+	if (status == 0)
+		status = backup_file_verify(tool->words[0], show, &next_ms, &report, &error);
 	tool_progress_clear();
 	if (status != 0) {
 		tool_complain("verify: %s", error.message);
