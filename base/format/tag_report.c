@@ -1,5 +1,6 @@
 #include "base/format/tag_report.h"
 
+#include "base/file.h"
 #include "base/mp.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
@@ -233,7 +234,7 @@ void tag_report_print(const struct tag_report *report)
 			       reasons[k].count, reasons[k].position, reasons[k].type,
 			       reasons[k].reason);
 	}
-	fflush(stdout);
+	file_flush_stdout();
 }
 
 static bool check_names(const char *program, uint32_t number, const char *kind,
