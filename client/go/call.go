@@ -27,7 +27,7 @@ type call struct {
 	params     Params
 	encoded    entries       // further parameters
 	idempotent bool          // a write that is safe to repeat
-	hasEvents  bool          // the result's events are decoded into record.events
+	events     []Event       // if not nil, the empty slice that the result's events are decoded into
 	clusterID  string        // if set, the call fails with ErrOtherStore in any other cluster
 	timeout    time.Duration // replaces the URL's timeout, and also applies if the context has a later deadline
 }
@@ -107,6 +107,7 @@ func (a *attempts) run(ctx context.Context) (response, *Error) {
 			return response{}, a.expired(ctx)
 		}
 		if got.err == nil {
+			defer got.buffer.release()
 			return a.accept(got.result, c)
 		}
 		delay, retry := a.examine(got, n, c)
@@ -170,8 +171,8 @@ func (a *attempts) exchange(ctx context.Context, c *conn) (reply, bool) {
 }
 
 func (a *attempts) accept(result []byte, c *conn) (response, *Error) {
-	r := response{decodeRecord(result, a.hasEvents), c.status.Load().clusterID}
-	r.require(!a.hasEvents || r.events != nil, "events")
+	r := response{decodeRecord(result, a.events), c.status.Load().clusterID}
+	r.require(a.events == nil || r.events != nil, "events")
 	if r.err != nil {
 		a.uncertain = a.traits&writes != 0
 		return response{}, corrupt(r.err)

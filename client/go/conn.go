@@ -4,7 +4,6 @@ package annal
 // Whichever notices a failure closes the connection, which ends all three and fails every pending request.
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -49,6 +48,7 @@ type status struct {
 // A reply is the outcome of one request.
 type reply struct {
 	result []byte
+	buffer *buffer // holds the result
 	err    *Error
 	lost   bool // the node has not responded, and may have executed the request
 }
@@ -61,6 +61,7 @@ type waiter struct {
 type notification struct {
 	method string
 	params []byte
+	buffer *buffer // holds the parameters
 }
 
 type conn struct {
@@ -295,7 +296,7 @@ func (c *conn) ask(ctx context.Context, method string, params Params) (*record, 
 		if got.err != nil {
 			return nil, got.err
 		}
-		r := decodeRecord(got.result, false)
+		r := decodeRecord(got.result, nil)
 		if r.err != nil {
 			return nil, corrupt(r.err)
 		}
@@ -346,7 +347,7 @@ func (c *conn) read(stream io.Reader) reply {
 				return reply{err: corrupt(err), lost: true}
 			} else if size == 0 {
 				break
-			} else if failure := c.dispatch(bytes.Clone(rest[:size])); failure != nil {
+			} else if failure := c.dispatch(rest[:size]); failure != nil {
 				return *failure
 			}
 			rest, begun = rest[size:], time.Time{}
@@ -373,7 +374,7 @@ func (c *conn) read(stream io.Reader) reply {
 	}
 }
 
-// dispatch handles one message. It returns a failure if the connection must end.
+// dispatch handles one message, and copies what it passes on. It returns a failure if the connection must end.
 func (c *conn) dispatch(message []byte) *reply {
 	d := decoder{rest: message}
 	length, kind := d.array(3), d.uint()
@@ -383,7 +384,8 @@ func (c *conn) dispatch(message []byte) *reply {
 		if d.err != nil {
 			break
 		}
-		got := reply{result: d.rest}
+		copied := newBuffer(d.rest)
+		got := reply{result: copied.data, buffer: copied}
 		if !msgp.IsNil(rawError) {
 			got.err = decodeError(rawError)
 			got.lost = got.err.Code == ErrProtocol
@@ -406,7 +408,8 @@ func (c *conn) dispatch(message []byte) *reply {
 			break
 		}
 		if c.notifications != nil && method != "progress" {
-			c.deliver(notification{method, d.rest})
+			copied := newBuffer(d.rest)
+			c.deliver(notification{method, copied.data, copied})
 		}
 		return nil
 	case d.err == nil:
@@ -445,7 +448,7 @@ func (c *conn) monitor(changed func()) {
 				return
 			case got := <-pong:
 				pong = nil
-				if r := decodeRecord(got.result, false); got.err == nil && r.err == nil {
+				if r := decodeRecord(got.result, nil); got.err == nil && r.err == nil {
 					s := statusOf(r)
 					if leaderless++; s.leads || s.leader != "" {
 						leaderless = 0

@@ -147,7 +147,7 @@ func asError(err error) *Error {
 
 // decodeError decodes the error of a response, or of a notification that ends a subscription or connection.
 func decodeError(raw []byte) *Error {
-	r := decodeRecord(raw, true)
+	r := decodeRecord(raw, []Event{})
 	e := &Error{Code: Code(r.text("code")), Fields: r.fields, Conflicts: r.events}
 	e.Message = e.text("message")
 	e.OutcomeUnknown = e.Code == ErrTimeout && e.text("outcome") != "none"

@@ -35,7 +35,7 @@ func (l *lease) fetch(ctx context.Context, limit, timeouts int) error {
 	params := Params{"group": g.Name, "lease": l.name, "member": g.member, "limit": limit, "wait_ms": fetchWait.Milliseconds()}
 	timeout := min((fetchWait+max(fetchWait, g.client.pool.config.timeout))<<min(timeouts, 6), maxTimeout)
 	l.renewedAt = time.Now()
-	r, err := g.client.do(ctx, call{method: MethodGroupFetch, params: params, hasEvents: true, clusterID: l.clusterID, timeout: timeout})
+	r, err := g.client.do(ctx, call{method: MethodGroupFetch, params: params, events: []Event{}, clusterID: l.clusterID, timeout: timeout})
 	if l.mayHold = errors.Is(err, ErrOutcomeUnknown) || (err == nil && len(r.events) > 0); err != nil || !l.mayHold {
 		return err
 	}

@@ -154,11 +154,12 @@ func (o readOptions) params(key string, target any) Params {
 	return params
 }
 
-// pages returns the pages of a read, which all come from one cluster. It updates params["from"] for each page.
+// pages returns the pages of a read, which all come from one cluster. It updates params["from"] for each page, and
+// reuses the slice of events.
 func (c *Client) pages(ctx context.Context, method string, params Params, clusterID string) iter.Seq2[response, error] {
 	return func(yield func(response, error) bool) {
-		for {
-			page, err := c.do(ctx, call{method: method, params: params, hasEvents: true, clusterID: clusterID})
+		for events := []Event{}; ; {
+			page, err := c.do(ctx, call{method: method, params: params, events: events[:0], clusterID: clusterID})
 			var isLast bool
 			var next uint64
 			if err == nil {
@@ -171,7 +172,7 @@ func (c *Client) pages(ctx context.Context, method string, params Params, cluste
 			if !yield(page, err) || err != nil || isLast {
 				return
 			}
-			params["from"], clusterID = next, page.clusterID
+			params["from"], clusterID, events = next, page.clusterID, page.events
 		}
 	}
 }

@@ -136,7 +136,8 @@ func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, 
 				err = s.conn.shutdown()
 			case n := <-s.conn.notifications:
 				var batch *Batch
-				if batch, err = s.receive(n); batch != nil {
+				batch, err = s.receive(n)
+				if n.buffer.release(); batch != nil {
 					return *batch, nil
 				}
 			}
@@ -267,7 +268,7 @@ func (s *subscription) receive(n notification) (*Batch, *Error) {
 	switch n.method {
 	case "events":
 		d.uint()
-		batch.Events, position = d.events(), d.uint()
+		batch.Events, position = d.events(nil), d.uint()
 		if length > 3 {
 			r := record{fields: Params{"erased": d.value()}}
 			markErased(batch.Events, r.uints("erased"))
@@ -275,7 +276,7 @@ func (s *subscription) receive(n notification) (*Batch, *Error) {
 		}
 	case "life":
 		d.uint()
-		r := decodeRecord(d.raw(), false)
+		r := decodeRecord(d.raw(), nil)
 		batch.Lifecycle, position = lifecycleOf(r), d.uint()
 		d.err = errors.Join(d.err, r.err)
 	case "caught_up", "fell_behind", "checkpoint":

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -19,6 +21,19 @@ const (
 
 // maxMessage is well above what a node sends. It bounds the memory that a corrupt length can claim.
 const maxMessage = 64 << 20
+
+// A buffer holds one message. Releasing it is optional, and spares the garbage collector most of a read's work.
+type buffer struct{ data []byte }
+
+var buffers = sync.Pool{New: func() any { return new(buffer) }}
+
+func newBuffer(content []byte) *buffer {
+	b := buffers.Get().(*buffer)
+	b.data = append(b.data[:0], content...)
+	return b
+}
+
+func (b *buffer) release() { buffers.Put(b) }
 
 // A framer finds the ends of the messages in a byte stream. It examines each value once, however the bytes arrive.
 type framer struct {
@@ -127,9 +142,10 @@ func normalize(value any) any {
 	return value
 }
 
-func (d *decoder) events() []Event {
+// events decodes an array of events, and appends them to events. The result is nil only after an error.
+func (d *decoder) events(events []Event) []Event {
 	count := d.array(0)
-	events := make([]Event, 0, min(count, 10_000))
+	events = slices.Grow(events, max(1, min(count, 10_000)))
 	var e Event
 	for range count {
 		fields := d.array(9)
@@ -168,13 +184,14 @@ type record struct {
 	err    error
 }
 
-// decodeRecord decodes a map. With hasEvents, the field "events" goes to record.events, with the erasure flags set.
-func decodeRecord(raw []byte, hasEvents bool) *record {
-	d := decoder{rest: raw}
+// decodeRecord decodes a map, and keeps no reference to raw. Unless events is nil, the field "events" is appended to
+// it and becomes record.events, with the erasure flags set.
+func decodeRecord(raw []byte, events []Event) *record {
+	d, hasEvents := decoder{rest: raw}, events != nil
 	r := &record{fields: map[string]any{}}
 	for count := decodeNext(&d, msgp.ReadMapHeaderBytes); count > 0 && d.err == nil; count-- {
 		if key := string(d.string()); key == "events" && hasEvents {
-			r.events = d.events()
+			r.events = d.events(events)
 		} else {
 			r.fields[key] = d.value()
 		}

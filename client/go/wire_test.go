@@ -49,8 +49,8 @@ func decodeAll(input []byte) {
 	c.dispatch(input[:size])
 	select {
 	case got := <-replies:
-		statusOf(decodeRecord(got.result, false))
-		appendResult(response{record: decodeRecord(got.result, true)})
+		statusOf(decodeRecord(got.result, nil))
+		appendResult(response{record: decodeRecord(got.result, []Event{})})
 	case n := <-c.notifications:
 		(&subscription{client: &Client{pool: &pool{}}, conn: c}).receive(n)
 	default:
