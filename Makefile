@@ -6,9 +6,9 @@ OS_RELEASE ?= /etc/os-release
 # A system that cannot build annal runs these goals in a container. It skips the rest of this file, which needs GNU make 4.3.
 CONTAINER_GOALS := demo failover test image
 IN_CONTAINER    :=
-# ANNAL_CHECKED tells this file's own recursion from a call by another Makefile.
-ifneq ($(if $(ANY_SYSTEM),$(CURDIR) $(OS_RELEASE),$(ANNAL_CHECKED)),$(CURDIR) $(OS_RELEASE))
-export ANNAL_CHECKED := $(CURDIR) $(OS_RELEASE)
+# CHECKED_TREE tells this file's own recursion from a call by another Makefile. annald would warn of a name with ANNAL_.
+ifneq ($(if $(ANY_SYSTEM),$(CURDIR) $(OS_RELEASE),$(CHECKED_TREE)),$(CURDIR) $(OS_RELEASE))
+export CHECKED_TREE := $(CURDIR) $(OS_RELEASE)
 ifeq ($(filter-out $(CONTAINER_GOALS),$(or $(MAKECMDGOALS),all)),)
 IN_CONTAINER := $(shell sh cluster/check-system.sh $(OS_RELEASE) 2>/dev/null || echo yes)
 endif

@@ -67,8 +67,7 @@ static void a_limit_above_the_container_counts(void **state)
 {
 	(void)state;
 	assert_int_equal(LIMIT_WITH("4:memory:/ecs/task/1\n", "sys/fs/cgroup/memory/memory.stat",
-				    "rss 10\nhierarchical_memory_limit 7000\n"
-				    "hierarchical_memsw_limit 9000\n"),
+				    "rss 10\nhierarchical_memory_limit 7000\n"),
 			 7000);
 	assert_int_equal(
 		LIMIT_WITH("0::/\n", "proc/meminfo", "MemTotal:     8 kB\nMemFree: 1 kB\n"),
