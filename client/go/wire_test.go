@@ -8,7 +8,7 @@ import (
 )
 
 func sampleMessages() (messages [][]byte) {
-	event := []any{7, 1, 1 << 60, make([]byte, 16), "Order-1", "Placed", bytes.Repeat([]byte("x"), 300), []byte{}, []string{"a:1"}}
+	event := []any{7, 1, 1 << 60, make([]byte, 16), "Order-1", "Placed", []byte("{}"), []byte{}, []string{"a:1"}}
 	failure := Params{"code": "WRONG_EXPECTED_VERSION", "events": []any{event}, "violations": []any{Params{"expected": 1, "actual": 2}}}
 	for _, message := range [][]any{
 		{kindResponse, 1, nil, Params{"events": []any{event, event}, "erased": []int{7}, "end": true, "ratio": 0.5}},
