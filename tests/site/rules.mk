@@ -8,6 +8,6 @@ check-site: site
 	@PYTHONPATH=docs/site $(SITE_TOOLS)/bin/python tests/site/test_site.py
 
 check-first-service: all $(TYPESCRIPT_PACKAGE) build/typescript/drivers/.complete
-	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system $(PYTHON) tests/site/test_first_service.py $(TESTS)
+	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system $(WITH_GO) $(PYTHON) tests/site/test_first_service.py $(TESTS)
 
 .PHONY: check-site check-first-service

@@ -15,6 +15,7 @@ from contextlib import closing
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 # These modules have no type annotations. The first one adds the second one's directory to the path.
 cluster = import_module("cluster")
@@ -22,6 +23,7 @@ tutorial = import_module("test_tutorial")
 
 ROOT = Path(__file__).resolve().parents[2]
 STEP = re.compile(r"(?:Save this as `([\w.-]+)`:\n\n```\w+|^```console)\n(.*?)^```$", re.M | re.S)
+SCHEDULER = 'import annal; store = annal.connect(); store.timer_scheduler("Expiry"); store.run()'
 NODE_MODULES = {"@annal": "user", ".bin": "user", "@types": "package", "libsql": "drivers"}
 SALES = 40
 # Each transaction updates the bookmark twice: first to mark it as unfinished.
@@ -57,6 +59,7 @@ class FirstServiceTest(unittest.TestCase):
         base_port = cluster.free_base_port()
         ports = {"7200": base_port, "7280": base_port + 201}
         text = re.sub(r"\b72[08]0\b", lambda port: str(ports[port[0]]), (ROOT / page).read_text("utf-8"))
+        text = text.replace("$ annal timers run Expiry", f"$ python3 -c '{SCHEDULER}'")
         steps = STEP.findall(text)
         self.assertEqual(len(steps), text.count("\n```\n") - 1, "every block but the setup is a step")
 
@@ -90,6 +93,11 @@ class FirstServiceTest(unittest.TestCase):
         counts["transactions"] = database.execute("SELECT count(*) / 2 FROM transactions").fetchone()[0]
         most = SALES + 2 * (time.monotonic() - begun) + 2
         self.assertTrue(all(SALES <= count <= most for count in counts.values()), counts)
+
+    def test_go(self) -> None:
+        # Go prints nothing while it compiles SQLite for the first time.
+        with mock.patch.object(tutorial, "SILENCE_SECONDS", 900):
+            self.follow("docs/first-service-go.md")
 
     def test_python(self) -> None:
         self.follow("docs/first-service-python.md")
