@@ -49,12 +49,24 @@ int wrap_store_tag(struct store *store, const struct record *record, struct erro
 	return real_store_tag(store, record, error);
 }
 
+/* Returns the last masked event that can gain the tag, or 0. Random ranges would seldom have one. */
+static uint64_t find_masked(void)
+{
+	for (uint64_t at = model.floor; at > 0; at--)
+		if (model.records[at].masked_at != 0 && can_gain_tag(&model.records[at], true) &&
+		    !model_is_collectable(at, model.head))
+			return at;
+	return 0;
+}
+
 void client_add_tags(struct whole_client *client)
 {
-	const uint64_t until = os_chance(500) ? model.floor : os_between(0, model.floor);
+	const bool includes_masked = model.level >= LEVEL_REVISED_TAGS && os_chance(500);
+	const uint64_t masked = includes_masked ? find_masked() : 0;
+	const uint64_t any = os_chance(500) ? model.floor : os_between(0, model.floor);
+	const uint64_t until = masked != 0 ? masked : any;
 	const uint64_t length = os_between(1, RANGE_MAX),
 		       from = until > length ? until - length : 1;
-	const bool includes_masked = model.level >= LEVEL_REVISED_TAGS && os_chance(500);
 	struct call call;
 
 	call_init(&call, client, "tag_add");
