@@ -371,8 +371,14 @@ static enum tool_exit finish(struct follower *follower)
 	enum backup_outcome outcome = BACKUP_CANNOT_WRITE;
 
 	tool_interrupted = 0;
-	(void)error_set(&source->error, -ENOENT, "it has no complete chain");
-	if (backup_archive_is_locked(archive) && backup_archive_end(archive).exists) {
+	errno = 0;
+	const bool is_locked = backup_archive_is_locked(archive);
+
+	if (!is_locked && error_may_pass(-errno))
+		(void)error_set_errno(&source->error, errno, "cannot check its lock file");
+	else
+		(void)error_set(&source->error, -ENOENT, "it has no complete chain");
+	if (is_locked && backup_archive_end(archive).exists) {
 		source->has_cluster_id = true;
 		memcpy(source->cluster_id, archive->state.cluster_id, sizeof source->cluster_id);
 		backup_patrol_step(&follower->patrol, archive, 0, true);

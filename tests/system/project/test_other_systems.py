@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -68,6 +69,20 @@ class OtherSystemTest(unittest.TestCase):
     def test_the_image_has_its_compiler_before_the_sources(self):
         recipe = Path(ROOT, "cluster/packaging/containers/Containerfile").read_text()
         self.assertRegex(recipe.partition("COPY . ")[0], r"RUN .*install-packages.sh .*build-packages.sh")
+
+    def test_a_test_node_gets_a_port_that_is_really_free_and_says_if_it_is_unreachable(self):
+        engine = (
+            "import socket, sys",
+            "for word in sys.argv:",
+            "    if word.startswith('--publish='):",
+            "        socket.socket().bind(('127.0.0.1', int(word.split(':')[1])))",
+            "        sys.stdin.readline()",
+        )
+        self.install("docker", f'exec {sys.executable} -c "' + "\n".join(engine) + '" "$@"')
+        program = "import annal.testing as t; t.START_SECONDS = 3; t._container_node('image', {}, '.').__enter__()"
+        environment = {"PATH": str(self.bin), "PYTHONPATH": str(Path(ROOT, "client/python"))}
+        done = subprocess.run([sys.executable, "-c", program], cwd=self.work, env=environment, capture_output=True)
+        self.assertIn(b"its port is unreachable", done.stderr.rpartition(b"AnnalError")[2])
 
     def test_a_stopped_engine_is_reported_or_passed_over(self):
         self.install("docker", "echo the daemon is stopped >&2; exit 1")
