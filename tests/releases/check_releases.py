@@ -54,12 +54,16 @@ def cluster_of(build, is_secure):
             cluster.close()
 
 
+def invoice():
+    return {**event(data=b"x" * 120), "type": "Issued"}
+
+
 def prepare(cluster):
     """Stores 30,000 invoices, and returns the tokens of two accounts."""
     with cluster.leader().connect() as admin:
         for first in range(0, 1500, 250):
             streams = (f"tenant{number % 100}/Invoice-{number}" for number in range(first, first + 250))
-            writes = [{"stream": name, "events": [event(data=b"x" * 120) for _ in range(20)]} for name in streams]
+            writes = [{"stream": name, "events": [invoice() for _ in range(20)]} for name in streams]
             admin.append({"writes": writes})
         time.sleep(3)  # for the flush, after which conditions have their usual speed
         grants = {"grants": ["writer:*", "erase:*", "delete:*"], "timeout_ms": 60_000}
@@ -99,7 +103,7 @@ def faults_on(build, pair):
         token = tokens[pair.account == "another"]
         url = cluster.url().replace(cluster.token(), token) if token else cluster.url()
         login = f"token:{token}@{leader.address}?tlsCaFile={authority}" if token else f"{leader.address}?tls=false"
-        scan_seconds = release_jobs.seconds_per_call(leader, token, "conditional")
+        scan_seconds = release_jobs.seconds_per_call(leader, token, release_jobs.BURST) / pair.followers
         target = Target(leader, token, url, "kurrentdb://" + login, scan_seconds)
         is_running, faults = PROCESSES.Event(), PROCESSES.Value("i", -1)
         job = PROCESSES.Process(target=release_jobs.run, args=(leader, tokens[0], pair, is_running), daemon=True)

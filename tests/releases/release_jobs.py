@@ -6,7 +6,7 @@ import threading
 import time
 import uuid
 
-from annal_rpc import Connection, RpcError, event
+from annal_rpc import Connection, ConnectionLost, RpcError, event
 
 TIMEOUT_MS = 60_000
 CALLS_MAX, BYTES_MAX, CONNECTIONS_MAX = 2000, 48_000_000, 40
@@ -20,6 +20,13 @@ def fresh():
 def conditional():
     tenant = fresh()
     return {"stream": tenant + "Account-1", "events": [event()], "condition": {"fail_if": [{"stream_prefix": tenant}]}}
+
+
+def burst_append():
+    """Its condition scans only the prepared invoices, so it costs the same however much the job appends."""
+    tenant = fresh()
+    condition = {"fail_if": [{"types": ["Issued"], "stream_prefix": tenant}]}
+    return {"stream": tenant + "Account-1", "events": [event()], "condition": condition}
 
 
 def batched():
@@ -40,6 +47,8 @@ JOBS = {
     "erasures": ("erase", lambda: {"query": [{"stream_prefix": fresh()}], "until": 30_000}),
     "reads": ("read_all", lambda: {"query": [{"stream_prefix": fresh()}]}),
 }
+BURST = "append", burst_append
+RESTART_BACKLOGS = 4  # a restart is only slow beside a backlog of several seconds
 
 
 def connect(node, token):
@@ -49,7 +58,7 @@ def connect(node, token):
 
 
 def begin(connection, kind):
-    method, params = JOBS[kind]
+    method, params = kind
     return connection.begin(method, {**params(), "timeout_ms": TIMEOUT_MS})
 
 
@@ -69,15 +78,17 @@ def seconds_per_call(node, token, kind):
 
 
 def run(node, token, pair, is_running):
-    calls = int(pair.backlog / seconds_per_call(node, token, pair.job))
-    calls = max(2, min(calls, BYTES_MAX // len(LARGE) if pair.job == "large" else CALLS_MAX))
+    kind, times = JOBS[pair.job], RESTART_BACKLOGS if pair.service == "restart" else 1
+    calls = int(times * pair.backlog / seconds_per_call(node, token, kind))
+    calls = max(2, min(calls, BYTES_MAX // len(LARGE) if pair.job == "large" else times * CALLS_MAX))
     connections = [connect(node, token) for _ in range(min(calls, CONNECTIONS_MAX) if pair.shape == "workers" else 1)]
 
     def work(connection):
-        pending = [begin(connection, pair.job) for _ in range(calls // len(connections))]
-        while True:
-            finish(pending.pop(0))
-            pending.append(begin(connection, pair.job))
+        pending = [begin(connection, kind) for _ in range(calls // len(connections))]
+        with contextlib.suppress(*[ConnectionLost] * (pair.service == "restart")):
+            while True:
+                finish(pending.pop(0))
+                pending.append(begin(connection, kind))
 
     threads = [threading.Thread(target=work, args=(connection,)) for connection in connections]
     for thread in threads:

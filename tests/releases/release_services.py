@@ -22,7 +22,7 @@ class Target(NamedTuple):
     token: str | None
     url: str
     kurrent_url: str
-    scan_seconds: float  # of a condition that scans, without the job
+    scan_seconds: float  # of one of the bursts' appends, at the followers' speed and without the job
 
 
 async def failed(calls):
@@ -64,16 +64,31 @@ async def multiplexed(target):
 
 async def bursts(target):
     def open_tenant(tenant):
-        return store.append(annal.new(tenant + "Account-1", "Opened"), condition=annal.query(stream_prefix=tenant))
+        condition = annal.query(types="Issued", stream_prefix=tenant)
+        return store.append(annal.new(tenant + "Account-1", "Opened"), condition=condition)
 
     faults = 0
     async with annal.AsyncClient(target.url) as store:
-        for seconds in 0.5, 1.5, 2.5:
+        for seconds in 0.5, 1.0, 1.5:
             streams = await old_streams(store, 5)
             calls = [asyncio.create_task(open_tenant(fresh())) for _ in range(int(seconds / target.scan_seconds))]
             faults += sum(await asyncio.gather(*(replace_contents(store, stream) for stream in streams)))
             faults += await failed(calls)
     return faults
+
+
+async def restart(target):
+    """Makes ten appends per second, with a short timeout, while the leader is restarted."""
+    async with annal.AsyncClient(target.url) as store:
+        await store.head(timeout=60)
+        calls, begun = [], time.monotonic()
+        for number in range(10 * SECONDS):
+            await asyncio.sleep(begun + number / 10 - time.monotonic())
+            if number == 20:
+                restarting = asyncio.create_task(asyncio.to_thread(target.leader.restart))
+            calls.append(asyncio.create_task(store.append(annal.new(f"Order-{number}", "Placed"), timeout=2)))
+        await restarting
+        return await failed(calls)
 
 
 def send(connection, stream, count):
@@ -122,6 +137,7 @@ def kurrent(target):
 SERVICES = {
     "multiplexed": lambda target: asyncio.run(multiplexed(target)),
     "bursts": lambda target: asyncio.run(bursts(target)),
+    "restart": lambda target: asyncio.run(restart(target)),
     "send-and-close": send_and_close,
     "half-close": half_close,
     "kurrent": kurrent,

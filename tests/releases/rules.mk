@@ -1,6 +1,6 @@
 # check-releases: seeded pairs of a service and a job, on this build and on the releases. A part of check-long.
 #         SEEDS=1-50 selects the pairs. ARGS='--only service=bursts' runs those with that trait; see README.md.
-COMPARED_RELEASES := c763087 861a56e
+COMPARED_RELEASES := c763087 861a56e 934beb7
 
 # Unlike those of tests/compat, these builds are optimized, because their speed matters.
 build/releases/%/build/release/annald: | $(PINNED_LIBRAFT)
