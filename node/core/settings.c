@@ -150,18 +150,18 @@ static const struct setting rows[] = {
 	      "The size of the records in memory that are not yet flushed to the database. Above "
 	      "it, appends slow down until the flush "
 	      "catches up. At twice this size, they are rejected, or wait if memory-bytes is below "
-	      "6 GiB. `auto` is 64 MiB, and shrinks with memory-bytes."),
+	      "6 GiB. `auto` is 64 MiB, or about 8 MiB if memory-bytes is below 900 MiB."),
 	BYTES("limits", "uncompressed-bytes", uncompressed_bytes, "4G", 0, MIB *GIB,
 	      "The size of the newest records that stay uncompressed in the database. Older "
 	      "records "
 	      "take less space, but more CPU time to read. Raising it decompresses nothing."),
 	BYTES("limits", "log-retained-bytes", log_retained_bytes, "auto", MIB, GIB,
 	      "The size at which the Raft log is compacted. The whole Raft log is read at "
-	      "startup. `auto` is 48 MiB, and shrinks with memory-bytes."),
+	      "startup. `auto` is 48 MiB, or 16 MiB if memory-bytes is below 900 MiB."),
 	BYTES("limits", "log-trailing-bytes", log_trailing_bytes, "auto", 256 * KIB, GIB,
 	      "How much of the Raft log to keep after compaction, for followers that lag briefly. "
-	      "Must be less than log-retained-bytes. `auto` is 16 MiB, and shrinks with "
-	      "memory-bytes."),
+	      "Must be less than log-retained-bytes. `auto` is 16 MiB, or 4 MiB if "
+	      "memory-bytes is below 900 MiB."),
 	BYTES("limits", "segment-bytes", segment_bytes, "16M", MIB, GIB,
 	      "The size of each Raft log file. Must be larger than max-append."),
 	BYTES("limits", "disk-free-bytes", disk_free_bytes, "512M", 0, 0,
