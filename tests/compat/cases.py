@@ -187,6 +187,7 @@ TOOL: list[tuple[str, str]] = [
     ("append Kept-1 --type Kept --data '{}'", ""),
     ("tag list", ""),
     ("tag stop 1 --yes -o json", ""),
+    ("timers run Reminder-7", ""),  # with a valid category, it runs until it is stopped
     ("ready --node 1", ""),
     ("compact --node 1", ""),
     ("compact --cancel", ""),

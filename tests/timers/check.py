@@ -1,4 +1,4 @@
-"""Sets, moves and cancels timers under faults, with Python and TypeScript workers together. history.py is the judge."""
+"""Sets, moves and cancels timers under faults, with all kinds of scheduler together. history.py is the judge."""
 
 import argparse
 import os
@@ -16,7 +16,7 @@ from world import LIBRARIES, World
 
 import annal
 
-KINDS = ["python", "typescript", "asyncio"]
+KINDS = ["python", "cli", "typescript", "asyncio"]
 
 
 def set_many(world, rng, earliest, latest):
@@ -182,11 +182,13 @@ def check(names, seed, kinds, libraries=LIBRARIES):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--seeds", type=int, default=1, help="three give each kind of worker each role")
+    parser.add_argument("--seeds", type=int, default=1, help="four give each kind of worker each role")
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
+    parser.add_argument("--kinds", nargs="+", choices=KINDS, help="the workers; by default all")
     options = parser.parse_args()
     for seed in range(options.seed, options.seed + options.seeds):
-        check(options.only, seed, KINDS[seed % 3 :] + KINDS[: seed % 3])
+        first = seed % len(KINDS)
+        check(options.only, seed, options.kinds or KINDS[first:] + KINDS[:first])
     print(f"checked {options.seeds * len(options.only)} scenarios")
 
 

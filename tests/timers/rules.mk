@@ -1,5 +1,5 @@
-# check-timers: timers with a due time under faults, with Python and TypeScript workers together. By default it runs a
-#         few scenarios.     ARGS='--seeds 3' runs all.     ARGS='--seed 7 --only freeze outage'
+# check-timers: timers with a due time under faults, with the schedulers of Python, TypeScript and the CLI together. By default it runs a
+#         few scenarios.     ARGS='--seeds 4' runs all.     ARGS='--seed 7 --only freeze outage'
 # timer-mutants: bugs that check-timers must find.     ARGS='python no-guard'
 # bench-timers: what pending timers cost, and how fast due ones are handled.     ARGS='--help'
 INTEGRATION_SUITES    += check-timers
@@ -12,7 +12,8 @@ check-timers:
 	@$(TIMERS_PYTHON) tests/timers/check.py $(or $(ARGS),--only races leader_kill outage undelete restore)
 
 timer-mutants:
-	@$(TIMERS_PYTHON) tests/timers/mutants.py $(ARGS)
+	@CLI_COMPILE='$(COMPILE)' CLI_LINK='$(B)/client/tool/main.o $(B)/version.o $(WITH_client) $(LIBS_client) -lm' \
+	    $(TIMERS_PYTHON) tests/timers/mutants.py $(ARGS)
 
 bench-timers:
 	@$(TIMERS_PYTHON) tests/timers/bench.py $(ARGS)

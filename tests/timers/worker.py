@@ -1,4 +1,7 @@
-"""worker.py python|asyncio: handles the timers of the category T for check.py, like worker.js."""
+"""worker.py python|asyncio|handler: handles the timers of the category T for check.py, like worker.js.
+
+A `handler` has no scheduler of its own.
+"""
 
 import asyncio
 import random
@@ -30,6 +33,8 @@ def run_blocking():
             store.append(annal.cancel_timer(due.stream))
         return output(due)
 
+    if sys.argv[1] == "handler":
+        del store._client._consumers["T-scheduler"]
     store.run()
 
 

@@ -9,14 +9,18 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cluster import ROOT, Cluster
+from cluster import ROOT, Cluster, program
 from history import Violation, judge
 
 import annal
 
 HERE = Path(__file__).resolve().parent
 MODULES = Path(ROOT, "build/typescript/user/node_modules")
-LIBRARIES = {"python": Path(ROOT, "client/python/annal"), "typescript": MODULES / "@annal/client/dist"}
+LIBRARIES = {
+    "python": Path(ROOT, "client/python/annal"),
+    "typescript": MODULES / "@annal/client/dist",
+    "cli": Path(program("annal")),
+}
 PATIENCE_S = 180
 
 
@@ -77,6 +81,8 @@ class World:
         command = [sys.executable, HERE / "worker.py", kind]
         if kind == "typescript":
             command = ["node", HERE / "worker.js", self.libraries[kind]]
+        elif kind == "cli":
+            command = [self.libraries[kind], "timers", "run", "T", "Unused"]
         paths = {"PYTHONPATH": self.libraries["python"].parent, "NODE_PATH": MODULES}
         environment = {**os.environ, **paths, "ANNAL_URL": self.cluster.url() + options}
         with open(os.path.join(self.cluster.parent, f"{kind}.log"), "ab") as log:
@@ -94,14 +100,15 @@ class World:
         epoch = self.checkpoint().epoch
         self.start_worker(first)
         self.until("a scheduler has the claim", lambda: self.checkpoint().epoch > epoch)
-        for kind in others:
+        for kind in others or ["handler"] * (first == "cli"):  # the CLI only fires timers
             self.start_worker(kind)
 
     def stop_workers(self):
         for worker in self.workers.values():
             worker.terminate()
-        for worker in self.workers.values():
-            worker.wait(PATIENCE_S)
+        for kind, worker in self.workers.items():
+            if worker.wait(PATIENCE_S) != 0 and kind == "cli":
+                raise Violation("unclean stop", kind)
         self.workers.clear()
 
     # ---- timers ----

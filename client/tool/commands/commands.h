@@ -13,6 +13,6 @@ extern const struct tool_command tool_append, tool_read, tool_tail, tool_load, t
 	tool_checkpoint, tool_group, tool_snapshot, tool_backup, tool_verify, tool_status,
 	tool_cluster, tool_compact, tool_digest, tool_stats, tool_ping, tool_ready, tool_user,
 	tool_token, tool_limit, tool_audit, tool_retention, tool_erase, tool_erasures, tool_preload,
-	tool_tag;
+	tool_tag, tool_timers;
 
 #endif

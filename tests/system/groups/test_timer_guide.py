@@ -3,7 +3,6 @@
 import os
 import re
 import subprocess
-import sys
 import time
 import unittest
 from pathlib import Path
@@ -11,7 +10,6 @@ from pathlib import Path
 from cluster import ROOT, Cluster, program
 from test_tutorial import BLOCK, Shell, check_steps
 
-SCHEDULER = "import annal; store = annal.connect(); store.timer_scheduler('Reminder'); store.run()"
 DUE = [{"types": ["annal.TimerDue"]}]
 
 
@@ -30,10 +28,9 @@ class TimerGuideTest(unittest.TestCase):
         environment = {
             **os.environ,
             "PATH": os.path.dirname(program("annal")) + os.pathsep + os.environ["PATH"],
-            "PYTHONPATH": os.path.join(ROOT, "client", "python"),
             "ANNAL_URL": f"annal://{node.address}?timeout_ms=30000",
         }
-        scheduler = self.enterContext(subprocess.Popen([sys.executable, "-c", SCHEDULER], env=environment))
+        scheduler = self.enterContext(subprocess.Popen([program("annal"), "timers", "run", "Reminder"], env=environment))
         self.addCleanup(scheduler.kill)
         shell = Shell(environment)
         self.addCleanup(shell.close)
@@ -45,7 +42,7 @@ class TimerGuideTest(unittest.TestCase):
         ((position, *_),) = self.until(lambda: node.call("read_all", {"query": DUE})["events"])
         self.assertIn(f":{scheduler.pid}", shell.run("annal consumers"))
         scheduler.terminate()
-        scheduler.wait()
+        self.assertEqual(scheduler.wait(), 0)
         check_steps(self, shell, re.sub(r"\b4(?=[],])", str(position), handling))  # checkpoints have positions too
 
         lag = re.compile(r'annal_consumer_lag_seconds\{consumer="Reminder-scheduler"\} [1-9]')
