@@ -74,6 +74,9 @@ struct node {
 	struct append_service *appends;
 	const struct append_acks *append_acks;
 	struct groups *groups;
+	/* Appends a struct group_subscriber (node/group/groups.h) for each persistent subscriber of a group. NULL until there is one. */
+	void (*list_subscribers)(const struct node *node, struct span group, uint64_t position,
+				 struct buffer *into);
 	struct claims *claims;
 	struct checkpoint_waits *checkpoint_waits;
 	struct router *router;

@@ -1,4 +1,4 @@
-/* Reports a group's lag, and explains it for `details` in group_get and group_list. Nothing here is replicated. */
+/* Reports a group's lag and workers, and explains the lag for `details` in group_get and group_list. Nothing here is replicated. */
 #include "node/group/group.h"
 
 #include "base/clock.h"
@@ -26,6 +26,73 @@ int64_t group_lag_ms(const struct group *group, const struct group_progress *pro
 
 	return since_ns != 0 && lag_ns > 0 ? lag_ns / 1000000 : 0;
 }
+
+/* ---- workers ---- */
+
+static bool is_dealer(struct span member)
+{
+	return span_equal_string(member, GROUP_DEALER_NAME);
+}
+
+/* Returns the group's persistent subscribers, which `list` holds until the caller closes it. */
+static const struct group_subscriber *list_subscribers(const struct group *group, uint64_t position,
+						       struct buffer *list, size_t *count)
+{
+	const struct node *node = group->groups->node;
+
+	if (node->list_subscribers != NULL)
+		node->list_subscribers(node, group->name, position, list);
+	*count = list->size / sizeof(struct group_subscriber);
+	return (const struct group_subscriber *)(const void *)list->data;
+}
+
+void group_write_members(const struct group *group, struct buffer *into)
+{
+	const struct group_lease *lease;
+	struct map members = {0};
+	struct buffer list = {0};
+	uint64_t undealt = 0;
+	size_t count;
+	const struct group_subscriber *subscribers = list_subscribers(group, 0, &list, &count);
+
+	TAILQ_FOREACH (lease, &group->table->leases, in_table)
+		if (count > 0 && is_dealer(lease->member))
+			undealt += lease->held;
+		else
+			*map_put(&members, lease->member, 0) += lease->held;
+	for (size_t i = 0; i < count; i++) {
+		*map_put(&members, span_of_string(subscribers[i].name), 0) += subscribers[i].held;
+		undealt -= subscribers[i].held < undealt ? subscribers[i].held : undealt;
+	}
+	if (undealt > 0)
+		*map_put(&members, span_of_string(GROUP_DEALER_NAME), 0) += undealt;
+	mp_put_array(into, "members", members.count);
+	for (uint32_t i = 0; i < members.count; i++) {
+		mp_write_map(into, 2);
+		mp_put_str(into, "member", map_key(&members, &members.entries[i]));
+		mp_put_u64(into, "leased", members.entries[i].value);
+	}
+	map_close(&members);
+	buffer_close(&list);
+}
+
+/* Returns the name of the worker or persistent subscriber that holds the key's first event. */
+static struct span holder_of(const struct group *group, const struct group_key *key)
+{
+	struct span holder = key->lease->member;
+	struct buffer list = {0};
+	size_t count;
+	const struct group_subscriber *subscribers =
+		list_subscribers(group, key->first->position, &list, &count);
+
+	for (size_t i = 0; i < count; i++)
+		if (subscribers[i].has_event && is_dealer(key->lease->member))
+			holder = span_of_string(subscribers[i].name);
+	buffer_close(&list);
+	return holder;
+}
+
+/* ---- details ---- */
 
 struct survey {
 	uint32_t retrying;
@@ -66,7 +133,7 @@ static void write_event(const struct group *group, struct buffer *into, const ch
 	mp_put_u64(into, "attempts", key->failures);
 	mp_put_str(into, "reason", group_visible_reason(group, key));
 	if (key->lease != NULL) {
-		mp_put_str(into, "member", key->lease->member);
+		mp_put_str(into, "member", holder_of(group, key));
 		mp_put_i64(into, "leased_ms", now_ms - key->lease->begun_ms);
 	}
 }
@@ -75,9 +142,20 @@ static void write_fetching(const struct group *group, struct buffer *into)
 {
 	const struct group_demand *demand;
 	struct map members = {0};
+	struct buffer list = {0};
+	size_t count;
+	const struct group_subscriber *subscribers = list_subscribers(group, 0, &list, &count);
 
-	TAILQ_FOREACH (demand, &group->demands, in_queue)
-		(void)map_put(&members, demand->member, 0);
+	TAILQ_FOREACH (demand, &group->demands, in_queue) {
+		if (count == 0 || !is_dealer(demand->member)) {
+			(void)map_put(&members, demand->member, 0);
+			continue;
+		}
+		for (size_t i = 0; i < count; i++)
+			if (subscribers[i].has_room)
+				(void)map_put(&members, span_of_string(subscribers[i].name), 0);
+	}
+	buffer_close(&list);
 	mp_put_array(into, "fetching", members.count);
 	for (uint32_t i = 0; i < members.count; i++)
 		mp_write_str(into, map_key(&members, &members.entries[i]));

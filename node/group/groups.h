@@ -22,6 +22,16 @@ struct group_metrics {
 	struct group_counters counters;
 };
 
+/* The one worker that leases a group's events for all of its persistent subscribers. The group's status shows those instead. */
+#define GROUP_DEALER_NAME "gRPC"
+
+struct group_subscriber {
+	const char *name; /* its address; valid until the loop continues */
+	uint32_t held;    /* events */
+	bool has_room;    /* for another event */
+	bool has_event;   /* it holds the event at the position that was asked for */
+};
+
 /* Reads the cluster's clock. Returns false while it is unconfirmed. */
 typedef bool groups_clock(void *node, int64_t *time_ns);
 

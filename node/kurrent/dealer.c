@@ -6,6 +6,7 @@
 #include "base/memory.h"
 #include "base/random.h"
 #include "node/core/core.h"
+#include "node/group/groups.h"
 
 #define TICK_MS          1000u
 #define FETCH_WAIT_MS    10000u
@@ -22,15 +23,41 @@ static void on_tick(struct grpc_call *worker);
 
 /* ---- beginning and end ---- */
 
-struct dealer *dealer_find(const struct node *node, const struct kurrent_group *group)
+static struct dealer *find_by_name(const struct node *node, struct span name)
 {
 	struct dealer *dealer;
 
 	LIST_FOREACH (dealer, &dealers, in_all)
-		if (dealer->node == node &&
-		    span_equal(buffer_span(&dealer->group.name), buffer_span(&group->name)))
+		if (dealer->node == node && span_equal(buffer_span(&dealer->group.name), name))
 			return dealer;
 	return NULL;
+}
+
+struct dealer *dealer_find(const struct node *node, const struct kurrent_group *group)
+{
+	return find_by_name(node, buffer_span(&group->name));
+}
+
+static void list_subscribers(const struct node *node, struct span group, uint64_t position,
+			     struct buffer *into)
+{
+	const struct dealer *dealer = find_by_name(node, group);
+	const struct dealer_member *member;
+
+	if (dealer == NULL)
+		return;
+	const struct held_event *event = holdings_find(&dealer->holdings, position);
+	const struct dealer_member *holder = event != NULL ? delivery_member(event) : NULL;
+
+	TAILQ_FOREACH (member, &dealer->members, in_dealer) {
+		const struct group_subscriber subscriber = {
+			.name = grpc_peer_name(member->call),
+			.held = member->sent.count + member->waiting.count + member->deferred.count,
+			.has_room = member_free_places(member) > 0,
+			.has_event = member == holder};
+
+		buffer_append(into, &subscriber, sizeof subscriber);
+	}
 }
 
 /* Ends the current fetch. Those events of its batch that have not been dealt return to the group. */
@@ -148,6 +175,7 @@ static struct dealer *new_dealer(struct dealer_member *member)
 	TAILQ_INIT(&dealer->unassigned.events);
 	TAILQ_INIT(&dealer->overdue.deliveries);
 	LIST_INSERT_HEAD(&dealers, dealer, in_all);
+	dealer->node->list_subscribers = list_subscribers;
 	return dealer;
 }
 
@@ -438,7 +466,7 @@ static void fetch(struct dealer *dealer)
 	dealer->state = DEALER_FETCHING;
 	mp_write_map(&params, 7);
 	holdings_put_names(&dealer->holdings, dealer->lease, &params);
-	mp_put_string(&params, "member", "gRPC");
+	mp_put_string(&params, "member", GROUP_DEALER_NAME);
 	mp_put_u64(&params, "limit",
 		   limit < LIMIT_GROUP_FETCH_EVENTS ? limit : LIMIT_GROUP_FETCH_EVENTS);
 	mp_put_u64(&params, "max_bytes", FETCH_BYTES);

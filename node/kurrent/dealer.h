@@ -129,6 +129,8 @@ enum delivery_verdict delivery_check(struct dealer_member *member, const struct 
 /* Notes that the member has been sent an event under this ID. */
 void delivery_add(struct dealer_member *member, struct held_event *event,
 		  const uint8_t id[UUID_BYTES]);
+/* Returns the member that is handling the event, or NULL. */
+const struct dealer_member *delivery_member(const struct held_event *event);
 /* Applies the member's response. An unknown ID is ignored. */
 void deliveries_settle(struct dealer_member *member, const uint8_t id[UUID_BYTES],
 		       enum delivery_outcome outcome, const char *reason);

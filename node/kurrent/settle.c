@@ -180,6 +180,11 @@ static void settle_late(struct dealer *dealer, struct delivery *delivery,
 		apply(dealer, withdraw(dealer, event->delivery), outcome, reason);
 }
 
+const struct dealer_member *delivery_member(const struct held_event *event)
+{
+	return event->delivery != NULL ? event->delivery->member : NULL;
+}
+
 void deliveries_settle(struct dealer_member *member, const uint8_t id[UUID_BYTES],
 		       enum delivery_outcome outcome, const char *reason)
 {

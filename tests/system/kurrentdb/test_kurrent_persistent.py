@@ -116,6 +116,18 @@ class ManagementTest(PersistentCase):
             self.assert_exception("persistent-subscription-failed", "INTERNAL", subscription.put, "Update", **wrong)
         self.assert_status("INVALID_ARGUMENT", Subscription(self.channel(), "$bc-1").put)
 
+    def test_the_group_shows_each_subscriber(self):
+        subscription, group = self.create(), {"group": f"kurrent/{self.stream}::g", "details": True}
+        hung = subscription.join(1, self.channel())
+        self.write(self.stream)
+        hung.take()
+        subscription.join(1, self.channel())
+        hung_name, idle_name = (getattr(one, "from") for one in subscription.info().connections)
+        self.until(lambda: self.client.call("group_get", group)["details"]["fetching"] == [idle_name])
+        status = self.client.call("group_get", group)
+        self.assertEqual({one["member"]: one["leased"] for one in status["members"]}, {hung_name: 1, idle_name: 0})
+        self.assertEqual(status["details"]["oldest"]["member"], hung_name)
+
     def test_a_missing_subscription_is_reported_by_every_call(self):
         self.create(self.stream + "::a", "b")  # its consumer group has the same name
         for group in ("missing", "a::b"):

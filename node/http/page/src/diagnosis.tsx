@@ -77,10 +77,11 @@ function withoutWorker(group: Group): Finding | undefined {
 function retrying(group: Group): Finding | undefined {
   const { failing, retrying } = group.details;
   if (failing === undefined) return undefined;
+  const unlimited = group.group.startsWith("kurrent/")
+    ? "The persistent subscription's maxRetryCount decides when the event is parked."
+    : "The event will never be parked, because max_attempts is 0.";
   const end =
-    group.max_attempts === 0
-      ? "The event will never be parked, because max_attempts is 0."
-      : `The event will be parked after ${counted(group.max_attempts, "attempt")}.`;
+    group.max_attempts === 0 ? unlimited : `The event will be parked after ${counted(group.max_attempts, "attempt")}.`;
   return stuck(
     "Retrying",
     `${counted(failing.attempts, "attempt")} to handle `,
