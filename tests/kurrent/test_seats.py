@@ -130,6 +130,17 @@ class Seats(ClusterCase):
         sales = [(one[STREAM], one[TAGS]) for one in self.cluster.read_all(self.cluster.leader())]
         self.assertEqual(sales, [(f"Sale-{owner}", ["show:hamlet", f"seat:{seat}"]) for seat, owner in owners.items()])
 
+    def test_the_go_example_survives_an_outage(self):
+        seller = self.start("KurrentGo", self.commands()["KurrentGo"])
+        self.offer("before", [seller])
+        self.cluster.stop()
+
+        def end_outage():
+            time.sleep(3)  # longer than the client's default discovery
+            self.cluster.start()
+
+        self.assertEqual(self.offer("during", [seller], end_outage), "KurrentGo")
+
 
 class Guide(unittest.TestCase):
     def test_its_code_is_that_of_the_example(self):

@@ -86,6 +86,8 @@ func main() {
 		log.Fatal(err)
 	}
 	settings.Logger = kurrentdb.NoopLogging()
+	// By default, the client closes permanently after about a second without a leader.
+	settings.MaxDiscoverAttempts = math.MaxInt32
 	client, err := kurrentdb.NewClient(settings)
 	if err != nil {
 		log.Fatal(err)
