@@ -147,6 +147,11 @@ func (a *attempts) exchange(ctx context.Context, c *conn) (reply, bool) {
 			extra.count++
 		}
 	}
+	// A node without a leader would hold the request for seconds, while another node may be able to serve it.
+	if s := c.status.Load(); a.traits&toLeader != 0 && a.params["forward"] == nil && (s.leads || s.leader == "") {
+		extra.data = msgp.AppendBool(msgp.AppendString(extra.data, "forward"), false)
+		extra.count++
+	}
 	a.count++
 	id, replies := c.send(a.method, a.traits&writes == 0 || (a.idempotent && a.uncertain), a.encoded, extra)
 	for {
@@ -201,6 +206,9 @@ func (a *attempts) examine(got reply, n *node, c *conn) (time.Duration, bool) {
 		return 0, false
 	case err.Code == ErrUnreachable:
 		a.last = newError(ErrUnreachable, "%s: %s", c.address, err.Message)
+	case err.Code == ErrNotLeader:
+		a.pool.redirect(n, c, err.text("leader"))
+		a.last = newError(ErrNoLeader, "no leader was found; %s does not lead", c.address)
 	case err.Code != ErrOverloaded && err.Fields["queued"] != true: // a queued write keeps its place at this node
 		a.pool.failed(n)
 	}

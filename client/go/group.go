@@ -167,7 +167,9 @@ func (g *groupRun) work(ctx context.Context, clusterID string) error {
 			if errors.Is(err, ErrTimeout) { // the events may be too large for the link
 				timeouts++
 			}
-			g.client.waitOut(ctx, g.log, err)
+			if !errors.Is(err, ErrOutcomeUnknown) { // otherwise, the release has already waited for a working node
+				g.client.waitOut(ctx, g.log, err)
+			}
 		case err != nil:
 			return err
 		}

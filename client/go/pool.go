@@ -371,6 +371,17 @@ func (p *pool) failed(n *node) {
 	n.failedAt = time.Now()
 }
 
+// redirect takes note that a node does not lead. It names the leader, if it knows one.
+func (p *pool) redirect(n *node, c *conn, leader string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := *c.status.Load()
+	s.leads, s.leader = false, leader
+	c.status.Store(&s)
+	n.failedAt = time.Now()
+	p.observe(n, c)
+}
+
 // reauthenticate replaces a connection whose session has ended, so that the token file is read again.
 func (p *pool) reauthenticate(c *conn, cause *Error) {
 	p.mu.Lock()
