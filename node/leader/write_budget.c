@@ -1,6 +1,10 @@
 #include "node/leader/write_budget.h"
 
+#include "base/assert.h"
 #include "base/limits.h"
+
+/* The latency rises at once, but falls over about this many writes, so a few quick ones do not hide that others are slow. */
+#define LATENCY_DECAY_WRITES 256
 
 static int64_t cost_of(const struct write_budget *budget, uint64_t bytes, uint64_t condition_ns)
 {
@@ -160,7 +164,8 @@ int64_t write_budget_settle(struct write_budget *budget, const struct write_char
 	double more_ms = (double)(budget->now_ms - charge->proposed_ms) - budget->latency_ms;
 	int64_t ns = cost_of(budget, charge->bytes, condition_ns);
 
-	budget->latency_ms += more_ms > 0 ? more_ms : more_ms / 256;
+	ASSERT(budget->bytes >= charge->bytes && budget->condition_ns >= charge->condition_ns);
+	budget->latency_ms += more_ms > 0 ? more_ms : more_ms / LATENCY_DECAY_WRITES;
 	budget->lookup_ns -= charge->lookup_ns;
 	budget->bytes -= charge->bytes;
 	budget->large_bytes -= charge->is_large ? charge->bytes : 0;

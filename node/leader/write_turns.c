@@ -1,5 +1,6 @@
 #include "node/leader/write_turns.h"
 
+#include "base/assert.h"
 #include "base/memory.h"
 #include "node/core/activity.h"
 #include "node/leader/forward.h"
@@ -125,6 +126,7 @@ void write_turns_remove(struct write_turn *turn)
 {
 	struct write_share *share = turn->share;
 
+	ASSERT(share != NULL && is_waiting(share));
 	turn->share = NULL;
 	TAILQ_REMOVE(&share->turns, turn, in_share);
 	for (; share->parent != NULL && !is_waiting(share); share = share->parent)
@@ -169,7 +171,7 @@ static int64_t weigh(struct write_turns *turns, const struct write_share *share)
 		return overdue_ms;
 	urgent->weight = (int64_t)(share->due_count - 1) *
 			 (turns->now_ms < turns->overloaded_until_ms ? 1 : LIMIT_AT_RISK_WEIGHT);
-	/* The time by which it is ahead of the others counts for less too. */
+	/* When the weight rises, the urgent share's lead in virtual time is rescaled too, or the new weight would take effect late. */
 	int64_t ahead_ns =
 		urgent->used_ns > share->clock_ns ? urgent->used_ns - share->clock_ns : 0;
 
@@ -221,7 +223,10 @@ struct write_turn *write_turns_next(struct write_turns *turns, const struct writ
 static void add_cost(struct write_share *share, int64_t ns)
 {
 	reschedule(share, ns);
-	/* Otherwise, a stream of new connections would always come before those that wait. */
+	/*
+	 * A share that leaves advances the virtual time, or a stream of new connections would always come before those that wait.
+	 * A full fair part would be ns / (due_count + 1). Half of it keeps newcomers, which are usually light, ahead of the backlog.
+	 */
 	if (!is_waiting(share))
 		share->parent->clock_ns += ns / (share->parent->due_count + 1) / 2;
 }
@@ -247,6 +252,7 @@ void write_turns_settle(const struct turn_charge *charge, int64_t ns, uint64_t c
 {
 	struct write_share *share = charge->share;
 
+	ASSERT(share->references > 0);
 	share->references--;
 	if (condition_ns > 0)
 		share->condition_ns = (int64_t)condition_ns;

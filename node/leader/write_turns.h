@@ -1,5 +1,6 @@
 /*
- * The order in which waiting writes start.
+ * The order in which waiting writes start: hierarchical weighted fair queueing. A share is a flow, `used_ns` is its virtual start
+ * time, and its parent's `clock_ns` is the virtual time. The share with the earliest virtual finish time is next.
  *
  * Shares form a tree: the leader's time is divided among the accounts, and an account's time among its connections. Clients that have
  * not authenticated form one account. The same rule holds at both levels:
@@ -41,10 +42,11 @@ struct write_share {
 	due; /* the children that have turns; the next comes first */
 	TAILQ_ENTRY(write_share) in_due, in_all;
 	uint32_t due_count, references; /* from children, and from writes in flight */
-	int64_t clock_ns;         /* the time that a child has used if it has always been waiting */
-	int64_t used_ns, last_ns; /* in all, on the parent's clock, and for the last write */
-	int64_t weight;           /* by which its costs are divided */
-	int64_t condition_ns;     /* what its last condition took */
+	int64_t clock_ns; /* virtual time: what a child has used if it has always been waiting */
+	int64_t used_ns;  /* the sum of its weighted costs, in the parent's virtual time */
+	int64_t last_ns;  /* the weighted cost of its last write, which is assumed for the next */
+	int64_t weight;   /* by which its costs are divided */
+	int64_t condition_ns; /* what its last condition took */
 	int64_t touched_ms;
 	int64_t served_ms, sheds_until_ms; /* for the intake */
 	struct condition_costs costs;
@@ -53,7 +55,9 @@ struct write_share {
 /* What a write in flight was charged. */
 struct turn_charge {
 	struct write_share *share; /* one reference; may be NULL */
-	int64_t ns, weights[2];    /* of the connection and the account; 0: the time was free */
+	int64_t ns;                /* the estimated cost */
+	/* The weights of the connection and of the account when it was charged. They are 0 if nobody waited, so nothing was charged. */
+	int64_t weights[2];
 };
 
 struct write_turns {
