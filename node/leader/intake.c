@@ -16,15 +16,51 @@
 
 #define TICK_MS 2u
 
-/* It waits for its turn. Afterward, it may remain as the place of an append, so that the retry fetches the result at once. */
+/* A write can take longer than the recent ones did, so it is started only with this multiple of their latency left. */
+#define LATENCY_MARGIN 1.5
+
+/*
+ * A waiter is a request that could not start at once. It has a place if a retry can find it by its fingerprint.
+ *
+ *   QUEUED ──late──► KEPT ──an append's turn──► SERVED
+ *     │              │  ▲
+ *     │  another write's turn, if late
+ *     │              ▼  │ its retry
+ *     │             BLOCKING
+ *     └──too late to keep its place, also from KEPT──► SKIPPED
+ *
+ * Every state can move to ENDED, which frees the waiter.
+ */
+enum waiter_state {
+	WAITER_QUEUED, /* waits for its turn */
+	WAITER_KEPT,   /* the same, with a place; its request may have timed out, or be the retry */
+	WAITER_BLOCKING, /* has timed out, and holds up its connection until its retry comes */
+	WAITER_SKIPPED,  /* has left the queue, and gets TIMEOUT at its deadline */
+	WAITER_SERVED, /* has started; only the place remains, so that the retry gets the result at once */
+	WAITER_ENDED,
+};
+
+#define IN(state) (1u << WAITER_##state)
+#define IN_QUEUE  (IN(QUEUED) | IN(KEPT) | IN(BLOCKING))
+#define HAS_PLACE (IN(KEPT) | IN(BLOCKING) | IN(SERVED))
+
+static const uint32_t moves[WAITER_ENDED] = {
+	[WAITER_QUEUED] = IN(KEPT) | IN(SKIPPED) | IN(ENDED),
+	[WAITER_KEPT] = IN(BLOCKING) | IN(SKIPPED) | IN(SERVED) | IN(ENDED),
+	[WAITER_BLOCKING] = IN(KEPT) | IN(ENDED),
+	[WAITER_SKIPPED] = IN(ENDED),
+	[WAITER_SERVED] = IN(ENDED),
+};
+
 struct waiter {
 	struct write_turn turn; /* first; holds a reference to its request, if it has one */
+	enum waiter_state state;
 	struct intake *intake;
 	void (*here)(struct request *request);
 	uint64_t number;     /* in the order of arrival */
 	int64_t given_up_ms; /* when the client stops retrying */
 	bool may_stay;       /* beyond its deadline; it counts toward LIMIT_WRITES_KEPT */
-	bool is_read_ahead, has_place;
+	bool is_read_ahead;
 	struct hash_table_link place; /* by fingerprint() */
 	TAILQ_ENTRY(waiter) in_served;
 };
@@ -44,7 +80,7 @@ struct intake {
 	struct write_turns turns;
 	struct intake_stats stats;
 	struct hash_table places;
-	TAILQ_HEAD(, waiter) served; /* those that are only places */
+	TAILQ_HEAD(, waiter) served; /* the SERVED waiters */
 	LIST_HEAD(, drain) drains;
 	uint32_t staying;   /* waiters with may_stay */
 	int64_t charged_ns; /* in this tick */
@@ -74,6 +110,15 @@ static bool is_retried(const struct request *request)
 	       (request->method->handle != method_append || forward_has_ids(&request->arguments));
 }
 
+/*
+ * The libraries give an attempt half of the call's remaining time, and then retry. No argument says so, and released clients
+ * cannot send one, so a strict client with its own timeout counts as a library.
+ */
+static bool retries_at_half_time(const struct waiter *waiter)
+{
+	return waiter->may_stay && is_retried(waiter->turn.request);
+}
+
 /* A retry differs from the first attempt only in the arguments that all methods have. */
 static uint64_t fingerprint(const struct request *request)
 {
@@ -91,6 +136,18 @@ static uint64_t fingerprint(const struct request *request)
 /* ---- waiters ---- */
 
 static void on_ended(struct request *request);
+
+static bool is_in(const struct waiter *waiter, uint32_t states)
+{
+	return (states & 1u << waiter->state) != 0;
+}
+
+static void waiter_check(const struct waiter *waiter)
+{
+	ASSERT((waiter->turn.request == NULL) == is_in(waiter, IN(SERVED)));
+	ASSERT((waiter->turn.share != NULL) == is_in(waiter, IN_QUEUE));
+	ASSERT((waiter->turn.not_before_ms != 0) == is_in(waiter, IN(BLOCKING)));
+}
 
 static void attach(struct waiter *waiter, struct request *request)
 {
@@ -145,19 +202,31 @@ static void count_departure(const struct waiter *waiter)
 		drain->left -= waiter->number <= drain->last;
 }
 
-static void leave_queue(struct waiter *waiter)
+/* Makes every transition. A waiter whose turn has been taken has no share any more. */
+static void move(struct waiter *waiter, enum waiter_state to)
 {
-	if (waiter->turn.share == NULL)
-		return;
-	write_turns_remove(&waiter->turn);
-	count_departure(waiter);
-}
+	struct intake *intake = waiter->intake;
+	bool was_queued = is_in(waiter, IN_QUEUE), had_place = is_in(waiter, HAS_PLACE);
 
-static void drop_place(struct waiter *waiter)
-{
-	if (waiter->has_place)
-		hash_table_remove(&waiter->intake->places, &waiter->place);
-	waiter->has_place = false;
+	ASSERT(moves[waiter->state] & 1u << to);
+	if (waiter->state == WAITER_SERVED)
+		TAILQ_REMOVE(&intake->served, waiter, in_served);
+	waiter->state = to;
+	if (was_queued && !is_in(waiter, IN_QUEUE)) {
+		if (waiter->turn.share != NULL)
+			write_turns_remove(&waiter->turn);
+		count_departure(waiter);
+	}
+	if (had_place && !is_in(waiter, HAS_PLACE))
+		hash_table_remove(&intake->places, &waiter->place);
+	else if (!had_place && is_in(waiter, HAS_PLACE))
+		hash_table_put(&intake->places, &waiter->place, fingerprint(waiter->turn.request));
+	if (to == WAITER_SERVED)
+		TAILQ_INSERT_TAIL(&intake->served, waiter, in_served);
+	if (to == WAITER_ENDED)
+		memory_free(waiter);
+	else
+		waiter_check(waiter);
 }
 
 /* Frees the waiter, and returns its reference to the request. */
@@ -165,17 +234,8 @@ static struct request *end_wait(struct waiter *waiter)
 {
 	struct request *request = detach(waiter);
 
-	leave_queue(waiter);
-	drop_place(waiter);
-	memory_free(waiter);
+	move(waiter, WAITER_ENDED);
 	return request;
-}
-
-static void free_served(struct waiter *waiter)
-{
-	TAILQ_REMOVE(&waiter->intake->served, waiter, in_served);
-	drop_place(waiter);
-	memory_free(waiter);
 }
 
 static void forget_served(struct intake *intake, int64_t now_ms)
@@ -185,7 +245,7 @@ static void forget_served(struct intake *intake, int64_t now_ms)
 	     (waiter->given_up_ms < now_ms || intake->places.count > 2 * LIMIT_WRITES_KEPT);
 	     waiter = next) {
 		next = TAILQ_NEXT(waiter, in_served);
-		free_served(waiter);
+		move(waiter, WAITER_ENDED);
 	}
 }
 
@@ -196,29 +256,31 @@ static bool is_late(const struct intake *intake, const struct request *request)
 {
 	int64_t left_ms = request_left_ms(request);
 
-	return request->answered ||
-	       (2 * left_ms <= timeout_ms_of(request) &&
-		(double)left_ms < intake->budget.latency_ms * 1.5 + LIMIT_WRITE_WINDOW_MS);
+	return request->answered || (2 * left_ms <= timeout_ms_of(request) &&
+				     (double)left_ms < intake->budget.latency_ms * LATENCY_MARGIN +
+							       LIMIT_WRITE_WINDOW_MS);
 }
 
-/* Returns whether a late request stays in the queue. No estimate can tell a brief slowdown from a lasting one, so none is used. */
-static bool keeps_place(struct waiter *waiter)
+/*
+ * Gives a late request a place and returns true, or notes that its connection is overloaded. No estimate can tell a brief
+ * slowdown from a lasting one, so none is used.
+ */
+static bool try_keep_place(struct waiter *waiter)
 {
 	struct request *request = waiter->turn.request;
 	int64_t now_ms = clock_monotonic_ms();
 	struct intake *intake = waiter->intake;
 	struct write_share *share = waiter->turn.share;
 
-	if (!waiter->may_stay || !is_retried(request))
+	if (!retries_at_half_time(waiter))
 		return false;
 	if (now_ms < share->sheds_until_ms || now_ms > waiter->given_up_ms ||
-	    waiter->turn.not_before_ms != 0 || intake->waiting_bytes > LIMIT_PROPOSE_QUEUE_BYTES) {
+	    waiter->state == WAITER_BLOCKING || intake->waiting_bytes > LIMIT_PROPOSE_QUEUE_BYTES) {
 		share->sheds_until_ms = now_ms + LIMIT_OVERLOAD_MEMORY_MS;
 		return false;
 	}
-	if (!waiter->has_place)
-		hash_table_put(&intake->places, &waiter->place, fingerprint(request));
-	waiter->has_place = true;
+	if (waiter->state == WAITER_QUEUED)
+		move(waiter, WAITER_KEPT);
 	request->kept_until_ms = waiter->given_up_ms;
 	/* Retries on a new connection must not be split between two shares. */
 	session_requests(request->session)->grace_ends_ms = 0;
@@ -235,7 +297,8 @@ static void on_ended(struct request *request)
 {
 	struct waiter *waiter = request->handler;
 
-	if (waiter->turn.share != NULL && !request->answered && keeps_place(waiter)) {
+	waiter_check(waiter);
+	if (is_in(waiter, IN_QUEUE) && !request->answered && try_keep_place(waiter)) {
 		request->maybe_proposed |= starts_without_retry(request);
 		request_answer_timeout(request);
 		return;
@@ -245,18 +308,17 @@ static void on_ended(struct request *request)
 	request_release(end_wait(waiter));
 }
 
-/* Returns whether a late request starts all the same. */
-static bool starts_late(struct waiter *waiter)
+/* Handles the turn of a late request. Returns true if it is to start; otherwise it is now BLOCKING, SKIPPED or freed. */
+static bool handle_late_turn(struct waiter *waiter)
 {
 	struct request *request = waiter->turn.request;
 
-	if (!keeps_place(waiter)) {
+	if (!try_keep_place(waiter)) {
 		waiter->intake->stats.expired += request->answered;
-		drop_place(waiter);
 		if (request->answered)
 			request_release(end_wait(waiter));
 		else /* a response before the deadline would only invite a retry */
-			leave_queue(waiter);
+			move(waiter, WAITER_SKIPPED);
 		return false;
 	}
 	if (starts_without_retry(request))
@@ -265,13 +327,14 @@ static bool starts_late(struct waiter *waiter)
 
 	waiter->turn.not_before_ms =
 		until_ms < waiter->given_up_ms ? until_ms : waiter->given_up_ms;
+	move(waiter, WAITER_BLOCKING);
 	request_answer_timeout(request);
 	return false;
 }
 
-/* Takes the request if it is the retry of one that has kept its place. */
-static bool takes_place(struct intake *intake, struct request *request,
-			void (*here)(struct request *request))
+/* Takes the request and returns true if it is the retry of one that has a place. */
+static bool try_take_place(struct intake *intake, struct request *request,
+			   void (*here)(struct request *request))
 {
 	if (intake->places.count == 0 || !is_retried(request))
 		return false;
@@ -279,14 +342,16 @@ static bool takes_place(struct intake *intake, struct request *request,
 	     link != NULL; link = hash_table_next(link)) {
 		struct waiter *waiter = CONTAINER_OF(link, struct waiter, place);
 
-		if (waiter->turn.request == NULL) {
-			free_served(waiter);
+		if (waiter->state == WAITER_SERVED) {
+			move(waiter, WAITER_ENDED);
 			here(request);
 			return true;
 		}
 		if (waiter->turn.request->answered) {
 			request_release(detach(waiter));
 			attach(waiter, request);
+			if (waiter->state == WAITER_BLOCKING)
+				move(waiter, WAITER_KEPT);
 			return true;
 		}
 	}
@@ -322,10 +387,11 @@ static void serve(struct intake *intake, struct waiter *waiter)
 	struct write_share *share = waiter->turn.share;
 	int64_t now_ms = clock_monotonic_ms();
 
+	waiter_check(waiter);
 	intake->charged_ns += LIMIT_WRITE_NS_MIN;
-	if (is_late(intake, request) && !starts_late(waiter))
+	if (is_late(intake, request) && !handle_late_turn(waiter))
 		return;
-	bool leaves_place = waiter->has_place && starts_without_retry(request);
+	bool leaves_place = waiter->state == WAITER_KEPT && starts_without_retry(request);
 
 	if (leaves_place) {
 		request->maybe_proposed = true;
@@ -341,13 +407,8 @@ static void serve(struct intake *intake, struct waiter *waiter)
 	}
 	share->served_ms = now_ms;
 	write_turns_take(&waiter->turn);
-	count_departure(waiter);
-	if (leaves_place) {
-		detach(waiter);
-		TAILQ_INSERT_TAIL(&intake->served, waiter, in_served);
-	} else {
-		end_wait(waiter);
-	}
+	detach(waiter);
+	move(waiter, leaves_place ? WAITER_SERVED : WAITER_ENDED);
 	if (intake->node->access != NULL && access_refuses_again(request))
 		request_release(request);
 	else
@@ -478,7 +539,7 @@ static void begin_wait(struct intake *intake, struct request *request,
 	waiter->intake = intake;
 	waiter->here = here;
 	attach(waiter, request);
-	if (waiter->may_stay && is_retried(request))
+	if (retries_at_half_time(waiter))
 		call_ms *= 2;
 	waiter->given_up_ms = begun_ms + call_ms;
 	waiter->turn.at_risk_ms = begun_ms + at_risk_after_ms(call_ms);
@@ -503,7 +564,7 @@ void intake_enter(struct intake *intake, struct request *request,
 		return;
 	}
 	check_leadership(intake);
-	if (takes_place(intake, request, here))
+	if (try_take_place(intake, request, here))
 		return;
 	if ((request->write_kind != NULL && (request->method->flags & METHOD_RATE_LIMITED) != 0) ||
 	    !TAILQ_EMPTY(&write_turns_share(&intake->turns, request)->turns))

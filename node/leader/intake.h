@@ -1,10 +1,11 @@
 /*
  * The leader's one queue before the log. Committed work cannot be canceled or overtaken, so the log gets only what it can apply
- * soon (write_budget.h). Other writes wait here for their turn (write_turns.h), whether the cause is a cold disk, a long flush, slow
+ * soon (write_budget.h). Other writes wait here, in a weighted fair queue (write_turns.h), whether the cause is a cold disk, a long flush, slow
  * followers or conditions.
  *
  *   intake_enter ─┬─ nobody waits, and the budget has room ──► here(request)
  *                 └─► waiting ──┬─ its turn ─────────────────► here(request)
+ *                               ├─ late, but it is retried ──► TIMEOUT, and it keeps its place (see below)
  *                               ├─ the leadership ends ──────► NO_LEADER or SHUTTING_DOWN
  *                               └─ too late to finish in time ► TIMEOUT
  *

@@ -184,16 +184,18 @@ static enum annal_code append(struct annal_client *client, const struct timer *t
 		timer_format_tag(timer->due_s, tag);
 		snprintf(firing->data[n], sizeof firing->data[n], "{\"due\":\"%s\"}",
 			 tag + strlen(TIMER_TAG_PREFIX));
-		firing->events[n] = (struct annal_new_event){.type = TIMER_DUE,
-							     .data = annal_text(firing->data[n]),
-							     .metadata = annal_text(timer->metadata)};
-		firing->writes[n] = (struct annal_write){.stream = timer->stream,
-							 .expect = {ANNAL_EXPECT_VERSION, timer->version},
-							 .events = &firing->events[n],
-							 .events_count = 1};
+		firing->events[n] =
+			(struct annal_new_event){.type = TIMER_DUE,
+						 .data = annal_text(firing->data[n]),
+						 .metadata = annal_text(timer->metadata)};
+		firing->writes[n] =
+			(struct annal_write){.stream = timer->stream,
+					     .expect = {ANNAL_EXPECT_VERSION, timer->version},
+					     .events = &firing->events[n],
+					     .events_count = 1};
 		/* The expected version alone also matches a deleted stream. */
-		firing->checks[n++] = (struct annal_check){.stream = timer->stream,
-							   .expect.kind = ANNAL_EXPECT_STREAM_EXISTS};
+		firing->checks[n++] = (struct annal_check){
+			.stream = timer->stream, .expect.kind = ANNAL_EXPECT_STREAM_EXISTS};
 	}
 	const struct annal_append request = {.writes = firing->writes,
 					     .writes_count = n,

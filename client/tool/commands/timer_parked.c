@@ -125,11 +125,13 @@ void timer_parked_skip_obsolete(struct timer_parked *parked, struct annal_client
 	enum annal_code code = survey_group(&survey, parked, client, group);
 
 	if (code == ANNAL_OK && survey.obsolete_count > 0) {
-		code = annal_group_skip(client, group, survey.obsolete, survey.obsolete_count, NULL);
+		code = annal_group_skip(client, group, survey.obsolete, survey.obsolete_count,
+					NULL);
 		if (code == ANNAL_OK)
-			tool_complain("group '%s' skipped %zu parked timer(s) that were canceled or "
-				      "set again",
-				      group, survey.obsolete_count);
+			tool_complain(
+				"group '%s' skipped %zu parked timer(s) that were canceled or "
+				"set again",
+				group, survey.obsolete_count);
 	}
 	parked->is_settled =
 		code == ANNAL_OK ? survey.is_complete : tool_exit_for(code) != TOOL_UNREACHABLE;

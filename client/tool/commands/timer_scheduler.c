@@ -17,8 +17,9 @@
 #define RELEASE_MS 1000u
 #define REST_MS    500u /* after a failure */
 #define POLL_MS    100  /* how soon a request to stop is noticed */
-#define LONG_GAP_S 3600 /* beyond this, reading all timers can be cheaper than looking up each second */
-#define QUERY_S    64   /* the nodes' limit of items per query */
+#define LONG_GAP_S                                                                                 \
+	3600       /* beyond this, reading all timers can be cheaper than looking up each second */
+#define QUERY_S 64 /* the nodes' limit of items per query */
 
 struct scheduler {
 	const struct tool *tool;
@@ -63,8 +64,8 @@ static enum annal_code acquire(struct scheduler *scheduler)
 		struct annal_bytes other = annal_client_error(scheduler->client)->what;
 
 		if (!scheduler->is_standing_by || scheduler->has_reported_outage)
-			tool_complain("%s: standing by while %.*s fires the timers", scheduler->name,
-				      (int)other.size, (const char *)other.data);
+			tool_complain("%s: standing by while %.*s fires the timers",
+				      scheduler->name, (int)other.size, (const char *)other.data);
 		scheduler->is_standing_by = true;
 		scheduler->has_reported_outage = false;
 		rest(scheduler, STANDBY_MS);
@@ -91,8 +92,8 @@ static enum annal_code keep_claim(struct scheduler *scheduler)
 	if (clock_monotonic_ms() < scheduler->renew_ms)
 		return ANNAL_OK;
 	scheduler->renew_ms = clock_monotonic_ms() + CLAIM_MS / 3;
-	enum annal_code code =
-		annal_claim(scheduler->client, scheduler->name, scheduler->holder, CLAIM_MS, &claim);
+	enum annal_code code = annal_claim(scheduler->client, scheduler->name, scheduler->holder,
+					   CLAIM_MS, &claim);
 
 	if (code == ANNAL_OK &&
 	    (claim.epoch != scheduler->epoch || claim.position != scheduler->stored))
@@ -121,8 +122,9 @@ static void tell_leader(const struct scheduler *scheduler, const char *reason)
 
 static enum annal_code store_checkpoint(struct scheduler *scheduler)
 {
-	const struct annal_checkpoint checkpoint = {
-		.consumer = scheduler->name, .position = scheduler->seen, .epoch = scheduler->epoch};
+	const struct annal_checkpoint checkpoint = {.consumer = scheduler->name,
+						    .position = scheduler->seen,
+						    .epoch = scheduler->epoch};
 	enum annal_code code = ANNAL_OK;
 
 	if (scheduler->seen != scheduler->stored)
@@ -158,7 +160,8 @@ static enum annal_code limit_to_timestamp(const struct scheduler *scheduler, int
 	MP_UNPACK(appended, decode_span(result));
 
 	if (!mp_i64(mp_get(appended, "created"), &created_ns))
-		return client_fail(scheduler->client, ANNAL_BAD_ANSWER, "the node sent no timestamp");
+		return client_fail(scheduler->client, ANNAL_BAD_ANSWER,
+				   "the node sent no timestamp");
 	if (created_ns < *now_ns)
 		*now_ns = created_ns;
 	return ANNAL_OK;
@@ -301,12 +304,13 @@ static void take_event(struct scheduler *scheduler, const struct annal_event *ev
 
 	if (span_equal_string(type, TIMER_SET)) {
 		if (!is_erased && !timer_get_due(event, &due_s))
-			tool_complain("%s: the timer at position %" PRIu64 " (stream %.*s) has no valid "
-				      "due time, and will never fire; set it again with exactly one "
-				      "tag like " TIMER_TAG_PREFIX "2027-03-01T09:00:00Z",
-				      scheduler->name, event->position, stream_size, stream);
-	} else if (!span_equal_string(type, TIMER_CANCELED) && !span_equal_string(type, TIMER_DUE) &&
-		   !scheduler->has_warned_of_types) {
+			tool_complain(
+				"%s: the timer at position %" PRIu64 " (stream %.*s) has no valid "
+				"due time, and will never fire; set it again with exactly one "
+				"tag like " TIMER_TAG_PREFIX "2027-03-01T09:00:00Z",
+				scheduler->name, event->position, stream_size, stream);
+	} else if (!span_equal_string(type, TIMER_CANCELED) &&
+		   !span_equal_string(type, TIMER_DUE) && !scheduler->has_warned_of_types) {
 		scheduler->has_warned_of_types = true;
 		tool_complain("%s: the event at position %" PRIu64 " (stream %.*s) is not a timer "
 			      "event, and cancels its stream's timer; give timers a category of "
@@ -398,14 +402,16 @@ static enum annal_code warn_of_retention(struct scheduler *scheduler)
 		return code;
 	scheduler->has_warned_of_retention = true;
 	if (policy.max_age_s > 0)
-		tool_complain("%s: the category's retention policy deletes timers that wait for more "
-			      "than %" PRIu64 " s; remove it",
-			      scheduler->name, policy.max_age_s);
+		tool_complain(
+			"%s: the category's retention policy deletes timers that wait for more "
+			"than %" PRIu64 " s; remove it",
+			scheduler->name, policy.max_age_s);
 	if (policy.max_count > 0)
-		tool_complain("%s: with the category's count limit, replaying a consumer that sets "
-			      "timers revives canceled and fired ones; run `annal retention remove %s "
-			      "--category`, and see the timers guide",
-			      scheduler->name, scheduler->category);
+		tool_complain(
+			"%s: with the category's count limit, replaying a consumer that sets "
+			"timers revives canceled and fired ones; run `annal retention remove %s "
+			"--category`, and see the timers guide",
+			scheduler->name, scheduler->category);
 	return ANNAL_OK;
 }
 
@@ -498,7 +504,8 @@ static void name_holder(struct scheduler *scheduler)
 	text_copy_printable(span_of_string(host), shown, sizeof shown);
 	annal_new_id(id);
 	annal_id_format(id, text);
-	snprintf(scheduler->holder, sizeof scheduler->holder, "%s:%d:%s", shown, (int)getpid(), text);
+	snprintf(scheduler->holder, sizeof scheduler->holder, "%s:%d:%s", shown, (int)getpid(),
+		 text);
 }
 
 enum tool_exit timer_scheduler_run(const struct tool *tool, const char *category,

@@ -37,10 +37,11 @@ static void check(struct argp_state *state, struct arguments *arguments)
 
 		if (category[0] == '\0' || strchr(category, '-') != NULL ||
 		    strlen(category) > LIMIT_STREAM_NAME_BYTES - strlen("-scheduler"))
-			argp_error(state,
-				   "'%s' is not a valid category: expected a name without '-', such "
-				   "as Reminder for the timer Reminder-7",
-				   category);
+			argp_error(
+				state,
+				"'%s' is not a valid category: expected a name without '-', such "
+				"as Reminder for the timer Reminder-7",
+				category);
 		for (size_t earlier = 1; earlier < i; earlier++)
 			if (strcmp(tool->words[earlier], category) == 0)
 				argp_error(state, "the category '%s' is given twice", category);
@@ -86,13 +87,15 @@ const struct tool_command tool_timers = {
 	.name = "timers",
 	.operands = "run CATEGORY...",
 	.summary = "Fire timers when they are due.",
-	.details = "`run` is the scheduler for handlers in any language: it appends annal.TimerDue to "
-		   "each due timer of these categories. Start several for fault tolerance. One works "
-		   "while the others stand by, also beside the schedulers of the Python and TypeScript "
-		   "libraries. It waits out an outage, and exits with code 0 on SIGINT or SIGTERM. It "
-		   "requires the grant writer:CATEGORY-*.\n\n"
-		   "Example:\n"
-		   "  annal timers run Reminder Renewal",
+	.details =
+		"`run` is the scheduler for handlers in any language: it appends annal.TimerDue to "
+		"each due timer of these categories. Start several for fault tolerance. One works "
+		"while the others stand by, also beside the schedulers of the Python and "
+		"TypeScript "
+		"libraries. It waits out an outage, and exits with code 0 on SIGINT or SIGTERM. It "
+		"requires the grant writer:CATEGORY-*.\n\n"
+		"Example:\n"
+		"  annal timers run Reminder Renewal",
 	.verbs = verbs,
 	.check = check,
 	.arguments_size = sizeof(struct arguments),
