@@ -217,7 +217,12 @@ int data_dir_is_corrupt(const char *path, struct error *error)
 	char mark_path[PATH_BYTES];
 
 	path_in(path, "corrupt", mark_path);
-	return file_exists(mark_path, error);
+	int status = file_exists(mark_path, error);
+
+	/* The marker's name would suggest that corruption was found. */
+	return status >= 0 ? status
+			   : error_set_errno(error, -status, "cannot check the marker files in %s",
+					     path);
 }
 
 int data_dir_mark_corrupt(const char *path, struct error *error)
