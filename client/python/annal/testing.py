@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, overload
 
-from . import _test_container
+from . import _clock, _test_container
 from ._client import AsyncClient
 from ._client_blocking import Client
 from ._connection._blocking import run
@@ -95,18 +95,18 @@ def _not_started(reason: object, log: str, problem: str = NOT_STARTED) -> AnnalE
 
 def _wait(url: str, process: subprocess.Popen[bytes], log: str, silence: str = NOT_STARTED) -> None:
     """Wait until the node accepts writes of every kind. `silence` explains a process that runs but does not respond."""
-    deadline = time.monotonic() + START_SECONDS
+    deadline = _clock.now() + START_SECONDS
     with Client(url) as client:
         while True:
             try:
                 client.head(timeout=0.5)
                 while not _has_final_level(client, timeout=5):
-                    if time.monotonic() > deadline:
+                    if _clock.now() > deadline:
                         raise AnnalError("annald did not raise its feature level")
                     time.sleep(0.01)
                 return
             except Unavailable as error:
-                if process.poll() is None and time.monotonic() < deadline:
+                if process.poll() is None and _clock.now() < deadline:
                     continue
                 raise _not_started(error, log, silence if process.poll() is None else NOT_STARTED) from None
 
@@ -164,9 +164,9 @@ def _container_node(image: str, settings: Mapping[str, str], folder: str) -> Ite
     with _test_container.running(image, address, settings, output, log) as process:
         url = f"annal://{address}"
         if settings.get("cluster-key-file"):
-            deadline = time.monotonic() + START_SECONDS
+            deadline = _clock.now() + START_SECONDS
             while not (printed := Path(output).read_text("utf-8")).endswith("\n"):
-                if process.poll() is not None or time.monotonic() > deadline:
+                if process.poll() is not None or _clock.now() > deadline:
                     raise _not_started("it printed no URL", log)
                 time.sleep(POLL_SECONDS)
             url = printed.strip()
@@ -211,7 +211,7 @@ def fire_timers(store: Client | AsyncClient, group: str, *, timeout: float = 30.
 
 
 async def _fire_timers(store: AsyncClient, group: str, timeout: float) -> None:
-    deadline, head, has_fired = time.monotonic() + timeout, await store.head(), False
+    deadline, head, has_fired = _clock.now() + timeout, await store.head(), False
     while True:
         try:
             status = await store.group_get(group, limit=1)
@@ -226,7 +226,7 @@ async def _fire_timers(store: AsyncClient, group: str, timeout: float) -> None:
                 await store.call("group_put", {"group": group, "fire": True}, write=True)
                 has_fired = True
             problem = f"{status.waiting} events are waiting and {status.leased} are leased; check its worker"
-        if time.monotonic() > deadline:
+        if _clock.now() > deadline:
             raise AnnalError(f"the timers of group {group!r} did not fire within {timeout} s: {problem}")
         await store._io.sleep(POLL_SECONDS)
 

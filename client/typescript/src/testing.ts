@@ -7,8 +7,8 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { type AddressInfo, createConnection, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, connect } from "./client.js";
+import { now, sleep } from "./clock.js";
 import { parseAddress } from "./connection/address.js";
 import { ParkedTimers } from "./consumers/parked-timers.js";
 import { AnnalError, NotFound, Unavailable } from "./errors.js";
@@ -107,7 +107,7 @@ export class TestNode {
 
 /** `silence` explains a process that runs but does not respond. */
 async function waitForWrites(node: TestNode, process: ChildProcess, log: string, silence = NOT_STARTED): Promise<void> {
-  const deadline = Date.now() + START_MS;
+  const deadline = now() + START_MS;
   const client = connect(node.url);
   try {
     for (let attempt = 1; ; attempt++) {
@@ -118,14 +118,14 @@ async function waitForWrites(node: TestNode, process: ChildProcess, log: string,
         const hello = await client.call("hello", parseAddress(node.url).greeting, options);
         const level = Math.min(hello.max_level ?? 1, hello.level_hold ?? Number.POSITIVE_INFINITY);
         while ((await client.call("cluster_status", {}, options)).level < level) {
-          if (Date.now() > deadline) throw new AnnalError("annald did not raise its feature level");
+          if (now() > deadline) throw new AnnalError("annald did not raise its feature level");
           await sleep(10);
         }
         return;
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
         if (hasEnded(process)) throw await notStarted(error.message, log);
-        if (Date.now() > deadline) throw await notStarted(error.message, log, silence);
+        if (now() > deadline) throw await notStarted(error.message, log, silence);
       }
     }
   } finally {
@@ -177,11 +177,11 @@ async function startLocalNode(program: string, settings: Readonly<Record<string,
 
 /** Waits for the URL that a secure node's container writes to the file `output`. */
 async function readUrl(engine: ChildProcess, output: string, log: string): Promise<string> {
-  const deadline = Date.now() + START_MS;
+  const deadline = now() + START_MS;
   for (; ; await sleep(POLL_MS)) {
     const printed = await readFile(output, "utf8");
     if (printed.endsWith("\n")) return printed.trim();
-    if (hasEnded(engine) || Date.now() > deadline) throw await notStarted("it printed no URL", log);
+    if (hasEnded(engine) || now() > deadline) throw await notStarted("it printed no URL", log);
   }
 }
 
@@ -231,7 +231,7 @@ export async function fireTimers(
   group: string,
   { timeoutMs = 30_000 }: { timeoutMs?: number } = {},
 ): Promise<void> {
-  const deadline = performance.now() + timeoutMs;
+  const deadline = now() + timeoutMs;
   const head = await store.head();
   for (let hasFired = false; ; await sleep(POLL_MS)) {
     const status = await store.groupGet(group, { limit: 1 }).catch((error) => {
@@ -244,7 +244,7 @@ export async function fireTimers(
       await store.call("group_put", { group, fire: true }, { write: true });
       hasFired = true;
     }
-    if (performance.now() < deadline) continue;
+    if (now() < deadline) continue;
     const problem = status
       ? `${status.waiting} events are waiting and ${status.leased} are leased; check its worker`
       : "it does not exist; start its worker";
