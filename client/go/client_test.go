@@ -82,6 +82,15 @@ func TestASubscriptionFromTheEndSkipsHistoryAndReportsItsCluster(t *testing.T) {
 	}
 }
 
+func TestLeavingTheLoopClosesASubscriptionsConnection(t *testing.T) {
+	client := connect(t, "")
+	for batch, err := range client.Subscribe(ctx, annal.All()) {
+		must(batch, err)
+		break
+	}
+	waitFor(t, "only the client's own connection", func() bool { return strings.Count(stacks(), "annal.(*conn).read(") == 1 })
+}
+
 func TestAnEmptyQueryOrListDoesNotMatchEverything(t *testing.T) {
 	client := connect(t, "")
 	for _, query := range []annal.Query{nil, {}, {{Tags: []string{}}}} {

@@ -1,7 +1,6 @@
 package annal_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -35,13 +34,18 @@ func TestMain(m *testing.M) {
 	slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, nil)))
 	log.SetOutput(os.Stderr)
 	status := m.Run()
-	node.Close()
-	stacks := make([]byte, 1<<20)
-	if !eventually(func() bool { return !bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("\nannal.")) }) {
-		fmt.Printf("FAIL: goroutines have leaked:\n%s\n", bytes.TrimRight(stacks, "\x00"))
+	// The node must still run, because its end would also end leaked connections.
+	if !eventually(func() bool { return !strings.Contains(stacks(), "\nannal.") }) {
+		fmt.Printf("FAIL: goroutines have leaked:\n%s\n", stacks())
 		status = 1
 	}
+	node.Close()
 	os.Exit(status)
+}
+
+func stacks() string {
+	buf := make([]byte, 1<<20)
+	return string(buf[:runtime.Stack(buf, true)])
 }
 
 func eventually(condition func() bool) bool {
