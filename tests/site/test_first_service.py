@@ -23,7 +23,6 @@ tutorial = import_module("test_tutorial")
 
 ROOT = Path(__file__).resolve().parents[2]
 STEP = re.compile(r"(?:Save this as `([\w.-]+)`:\n\n```\w+|^```console)\n(.*?)^```$", re.M | re.S)
-SCHEDULER = 'import annal; store = annal.connect(); store.timer_scheduler("Expiry"); store.run()'
 NODE_MODULES = {"@annal": "user", ".bin": "user", "@types": "package", "libsql": "drivers"}
 SALES = 40
 # Each transaction updates the bookmark twice: first to mark it as unfinished.
@@ -59,7 +58,6 @@ class FirstServiceTest(unittest.TestCase):
         base_port = cluster.free_base_port()
         ports = {"7200": base_port, "7280": base_port + 201}
         text = re.sub(r"\b72[08]0\b", lambda port: str(ports[port[0]]), (ROOT / page).read_text("utf-8"))
-        text = text.replace("$ annal timers run Expiry", f"$ python3 -c '{SCHEDULER}'")
         steps = STEP.findall(text)
         self.assertEqual(len(steps), text.count("\n```\n") - 1, "every block but the setup is a step")
 
