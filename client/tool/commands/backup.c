@@ -11,7 +11,9 @@
 #include "client/tool/shared/place.h"
 #include "client/tool/shared/progress.h"
 
+#include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 
 #define DAY_MS      (UINT64_C(24) * 3600 * 1000)
 #define CATCH_UP_MS 10000u
@@ -29,11 +31,17 @@ struct arguments {
 static void find_program(struct argp_state *state, const char *option, const char *name,
 			 char path[PATH_MAX])
 {
-	if (!tool_child_find(name, path))
-		argp_error(state,
-			   "%s: '%s' is not an executable file; no shell is used, so put a command "
-			   "with arguments into a script",
-			   option, name);
+	if (tool_child_find(name, path))
+		return;
+	/* A service manager does not restart after a usage error. */
+	if (error_may_pass(-errno)) {
+		tool_complain("backup: cannot access %s: %s", name, strerror(errno));
+		exit(TOOL_REFUSED);
+	}
+	argp_error(state,
+		   "%s: '%s' is not an executable file; no shell is used, so put a command "
+		   "with arguments into a script",
+		   option, name);
 }
 
 static void check_arguments(struct argp_state *state, struct arguments *arguments)

@@ -1,5 +1,6 @@
 #include "client/tool/shared/child.h"
 
+#include "base/error.h"
 #include "base/memory.h"
 
 #include <errno.h>
@@ -17,13 +18,16 @@ static bool is_executable(const char *path)
 {
 	struct stat status;
 
+	errno = EACCES; /* if it is no regular file */
 	return stat(path, &status) == 0 && S_ISREG(status.st_mode) && access(path, X_OK) == 0;
 }
 
 bool tool_child_find(const char *name, char path[PATH_MAX])
 {
 	const char *at = getenv("PATH");
+	int problem = ENOENT;
 
+	errno = ENAMETOOLONG;
 	if (strchr(name, '/') != NULL)
 		return snprintf(path, PATH_MAX, "%s", name) < PATH_MAX && is_executable(path);
 	for (at = at != NULL ? at : "/bin:/usr/bin";; at++) {
@@ -32,6 +36,8 @@ bool tool_child_find(const char *name, char path[PATH_MAX])
 		snprintf(path, PATH_MAX, "%.*s%s%s", size, at, size > 0 ? "/" : "", name);
 		if (is_executable(path))
 			return true;
+		problem = error_may_pass(-errno) ? errno : problem;
+		errno = problem;
 		at += size;
 		if (*at == '\0')
 			return false;

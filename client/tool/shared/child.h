@@ -17,7 +17,7 @@ struct tool_child {
 	const int *lifeline;
 };
 
-/* Searches as execvp() does. Returns false if there is no such executable file. */
+/* Searches as execvp() does. Returns false if there is no such executable file. Sets errno on failure. */
 bool tool_child_find(const char *name, char path[PATH_MAX]);
 /*
  * Returns a copy of the environment in which `count` variables, each NAME=VALUE, are added or replaced. The array borrows the
