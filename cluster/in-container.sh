@@ -38,7 +38,7 @@ find_engine() {
 		"  macOS, Windows   Docker Desktop or Podman Desktop" \
 		"  Fedora, RHEL     sudo dnf install podman" \
 		"  other Linux      the package podman or docker" \
-		"To build without a container, see \"Build on another distribution\" in docs/operations/deployment.md."
+		"To build without a container, see \"Build on another distribution\" in docs/reference/deployment.md."
 }
 
 # Prints a checksum of what goes into an image. Git's own files are left out, because even `git status` changes them.

@@ -250,7 +250,7 @@ static int print_connection(const struct node_settings *settings, bool for_kurre
 	return complain(NODE_EXIT_USAGE, &error);
 }
 
-/* Signals that would end the process without a word, and mean nothing here: docs/operations/upgrades.md has a table. */
+/* Signals that would end the process without a word, and mean nothing here: docs/reference/deployment.md has a table. */
 static void prepare_signals(void)
 {
 	static const int harmless[] = {SIGPIPE, SIGUSR1,   SIGUSR2, SIGXFSZ, SIGXCPU, SIGALRM,

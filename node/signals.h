@@ -1,5 +1,5 @@
 /*
- * Handles the signals that stop or reload a node. docs/operations/upgrades.md lists them.
+ * Handles the signals that stop or reload a node. docs/reference/deployment.md lists them.
  *
  * SIGHUP is blocked in every thread and read from a signalfd. A SIGHUP that arrives while the node starts, or restarts within
  * the process, therefore stays pending until the node is serving. From the first start on, SIGTERM and SIGINT set a flag

@@ -13,6 +13,7 @@ PROJECT_PAGES: list[Entry] = ["CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md"]
 def sections(root: Path) -> dict[str, list[Entry]]:
     """Returns the pages of each section. A page that the index omits comes last in its directory's section."""
     found: dict[str, list[Entry]] = {}
+    of_directory: dict[str, str] = {}
     listed = {"docs/README.md"}
     for section in (root / "docs/README.md").read_text("utf-8").split("\n## ")[1:]:
         heading, _, table = section.partition("\n")
@@ -20,11 +21,11 @@ def sections(root: Path) -> dict[str, list[Entry]]:
             path = posixpath.normpath(f"docs/{link}")
             if path not in listed:
                 listed.add(path)
+                of_directory.setdefault(posixpath.dirname(path), heading)
                 found.setdefault(heading, []).append({title: path})
     for page in sorted([*root.glob("docs/*.md"), *root.glob("docs/*/*.md")]):
         if (path := str(page.relative_to(root))) not in listed:
-            heading = next(iter(found)) if page.parent == root / "docs" else page.parent.name.capitalize()
-            found.setdefault(heading, []).append(path)
+            found.setdefault(of_directory.get(posixpath.dirname(path), "Other"), []).append(path)
     return found
 
 

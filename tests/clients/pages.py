@@ -18,7 +18,7 @@ from cluster import ROOT, Cluster, program
 
 PAGES = (
     "exactly-once", "read-models", "conditional-appends", "migrating", "consumer-groups", "timers", "changing",
-    "erasure", "../reference/read-models",
+    "erasure", "../reference/read-models", "../reference/timers", "../reference/upcasting",
 )  # fmt: skip
 # By client: the column of its code in a table, and how a block of it begins.
 LANGUAGES = {"python": (1, "python"), "typescript": (2, "ts")}

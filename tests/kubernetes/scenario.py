@@ -21,8 +21,8 @@ WAIT_SECONDS = 600
 
 
 def manual(heading: str, index: int = 0) -> str:
-    """Returns a command block from a section of the Kubernetes page."""
-    page = (ROOT / "docs/operations/kubernetes.md").read_text()
+    """Returns a command block from a section of the Kubernetes pages."""
+    page = "".join((ROOT / "docs" / part / "kubernetes.md").read_text() for part in ("operations", "reference"))
     section = page.split(f"# {heading}\n")[1].split("\n#")[0]
     return section.split("```")[1::2][index].strip()
 

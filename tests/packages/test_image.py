@@ -221,7 +221,7 @@ class ComposeTest(Case):
 
     def replace_from_a_copy(self, number, source, environment):
         """Follows the manual for the node that is down, with a copy of the frozen source's volume."""
-        page = (ROOT / "docs/operations/membership.md").read_text()
+        page = (ROOT / "docs/reference/membership.md").read_text()
         commands = page.split("### With auto-join")[1].split("```")[1].replace("annal-3", f"annal-{number}")
         copy = Path(self.enterContext(tempfile.TemporaryDirectory()), "copy")
         url = f"annal://127.0.0.1:700{number}"

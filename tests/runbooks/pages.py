@@ -1,4 +1,4 @@
-"""Finds the commands in docs/operations.
+"""Finds the commands in docs/operations, and in the reference pages that belong to it.
 
 A command is a code block without a language, or inline code outside a table that starts with a program's name and
 either is part of a numbered step or follows "run" or "use".
@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+REFERENCE = "authentication", "backups", "deployment", "kubernetes", "membership", "older-upgrades", "scaling"
 PARTS = re.compile(
     r"^ *```(?P<language>\w*)\n(?P<block>.*?)^ *```$|^#+ (?P<heading>[^\n]+)|^\|[^\n]*|`(?P<inline>[^`]+)`",
     re.DOTALL | re.MULTILINE,
@@ -38,12 +39,14 @@ def hosts_named_in(text):
 def read_sections():
     """Returns the commands of each section that has any, by a name such as "tls.md#Connect clients"."""
     sections = {}
-    for page in sorted((ROOT / "docs" / "operations").glob("*.md")):
+    pages = {page.name: page for page in sorted((ROOT / "docs" / "operations").glob("*.md"))}
+    pages |= {f"reference/{name}.md": ROOT / "docs" / "reference" / f"{name}.md" for name in REFERENCE}
+    for name, page in pages.items():
         text, section, start = page.read_text("utf-8"), None, 0
         for part in PARTS.finditer(text):
             script = None
             if part["heading"]:
-                section = f"{page.name}#{part['heading']}"
+                section = f"{name}#{part['heading']}"
             elif part["block"] and part["language"] in ("", "sh", "bash", "shell", "console"):
                 script = textwrap.dedent(part["block"])
             elif part["inline"] and PROGRAM.match(part["inline"]) and is_instruction(text[: part.start()]):

@@ -4,10 +4,19 @@ import datetime
 import subprocess
 import time
 
-from runbook_case import DATA, PLACES, PRIMARY, WAIT_SECONDS, RunbookCase, follows
+from runbook_case import DATA, PASSWORD, PLACES, PRIMARY, WAIT_SECONDS, RunbookCase, follows
 
 CONTINUOUS = "backup-restore.md#Continuous backup"
+RESTORE = "backup-restore.md#Restore a cluster"
+RESTORE_COMMAND = 2  # its index among that section's commands
 UNDO = "backup-restore.md#Undo a mistaken deletion"
+
+
+def insert_restore(undo, restore):
+    """Puts the commands of "Restore a cluster" around the undo's own restore command."""
+    steps, restore.remaining = restore.remaining, []
+    steps[RESTORE_COMMAND] = undo.remaining[2]
+    undo.remaining[2:3] = steps
 
 
 class BackupsCase(RunbookCase):
@@ -26,7 +35,7 @@ class BackupsCase(RunbookCase):
         self.shell("db1", f"rm -r {DATA}")
 
     def start_restored_cluster(self):
-        """Performs steps 2 and 3 of "Restore a cluster", and returns the restored orders."""
+        """Starts the restored node and two empty ones, and returns the restored orders."""
         self.shell("db1", "systemctl start annald")
         for node_id in (2, 3):
             self.prepare_new_node(f"db{node_id}", node_id)
@@ -42,7 +51,7 @@ class BackupsTest(BackupsCase):
         "backup-restore.md#Verify a backup",
         "backup-restore.md#Scheduled backups",
         "backup-restore.md#Seed a new node",
-        "backup-restore.md#Restore a cluster",
+        RESTORE,
     )
     def test_back_up_seed_and_restore(self, take, verify, schedule, seed, restore):
         self.start_all()
@@ -70,9 +79,9 @@ class BackupsTest(BackupsCase):
         self.shell("db4", "systemctl stop annald")
         verify.finish(PLACES, on=["db4"])
 
-        self.lose_the_cluster()
-        restore.finish(PLACES | {"FILE": "/var/backups/annal/orders.annal"})
-        self.assertGreaterEqual(len(self.start_restored_cluster()), before)
+        self.kill_application()
+        restore.finish({"FILE": "/var/backups/annal/orders.annal"})
+        self.assertGreaterEqual(len(self.amounts("Order")), before)
         self.start_application("--rebuild --resend")
         self.check_totals()
 
@@ -106,9 +115,10 @@ class BackupsTest(BackupsCase):
         self.await_backup("/var/backups/annal-follow")
         self.check_totals()
 
-    @follows(CONTINUOUS, UNDO, "backup-restore.md#Repeat an intended deletion")
-    def test_undo_a_deletion(self, continuous, undo, repeat):
+    @follows(CONTINUOUS, UNDO, RESTORE, "backup-restore.md#Repeat an intended deletion")
+    def test_undo_a_deletion(self, continuous, undo, restore, repeat):
         self.start_all()
+        insert_restore(undo, restore)
         self.undo_mistakes(continuous, undo)
         for amount in (1, 2, 3):
             self.annal(f"""append Cart-8 --type Added --data '{{"amount":{amount}}}'""")
@@ -123,8 +133,9 @@ class BackupsTest(BackupsCase):
         self.until(lambda: "waiting for the other initial members" in self.logs().partition("\n--- db2")[0])
         self.annal(f"ready --url '{self.url(hosts=['db1'])}&follow=off' --timeout 1s", code=1)
 
-    @follows(CONTINUOUS, UNDO)
-    def test_undo_a_deletion_with_auto_join(self, continuous, undo):
+    @follows(CONTINUOUS, UNDO, RESTORE)
+    def test_undo_a_deletion_with_auto_join(self, continuous, undo, restore):
+        insert_restore(undo, restore)
         self.start_all(lambda host: self.configure(host, "peer", {"auto-join": "yes"}))
         undo.remaining = [one for one in undo.remaining if not one.script.startswith(("sed", "annal cluster add"))]
         self.undo_mistakes(continuous, undo)
@@ -133,6 +144,32 @@ class BackupsTest(BackupsCase):
         voters = sorted(member["id"] for member in self.status()["nodes"])
         self.assertEqual(len(voters), 3)
         self.check_totals(voters=voters)
+
+    @follows("backup-restore.md#Restore into a staging cluster")
+    def test_productions_accounts_work_in_staging_until_they_are_removed(self, staging):
+        self.start_all()
+        checkout = self.token("checkout", "'read:*'")
+        self.shell("db1", "annal backup - >orders.annal; scp orders.annal db4:")
+        key, settings = "/etc/annal/staging.key", "--cluster-name staging --client-listen 127.0.0.1:7001"
+        settings += f" --cluster-key-file {key} --data-dir /tmp/staging"
+        self.shell("db4", f"annald --make-cluster-key {key}; annald restore orders.annal {settings}")
+        node = self.spawn("db4", f"exec annald {settings}", stderr=subprocess.DEVNULL)
+        self.addCleanup(node.kill)
+        place = self.shell("db4", f"annald --print-connection {settings}").strip().partition("@")[2]
+        production = self.variables["ANNAL_URL"]
+
+        def as_account(login, command, code=0):
+            return self.shell("db4", f"annal {command} --url 'annals://{login}@{place}'", code=code)
+
+        as_account(checkout, "ready --timeout 2m")
+        self.variables["ANNAL_URL"] = f"{production.partition('@')[0]}@{place}"
+        self.shell("db4", staging.take()[1], typing=PASSWORD)
+        self.variables["ANNAL_URL"] = f"annals://staging:{PASSWORD}@{place}"
+        staging.finish(on=["db4"])
+        as_account(checkout, "count", code=1)
+        as_account(f"anna:{PASSWORD}", "count", code=1)
+        self.variables["ANNAL_URL"] = production
+        self.annal(f"count --url '{self.url(checkout)}'")
 
     def undo_mistakes(self, continuous, undo):
         leaked, self.variables["URL"] = self.token("leaked", "'read:*'"), self.backup_url()

@@ -10,15 +10,16 @@ from runbook_case import FOLLOWED
 NOT_FOLLOWED = {
     "authentication.md#Identity providers": "needs an identity provider; check-tokens follows it",
     "containers.md": "needs a container runtime; check-entry-points runs the files' commands in namespaces",
-    "deployment.md#Build on another distribution": "needs another system; test_build_system checks its variables",
     "deployment.md#Install with pip": "involves no cluster; check-packages installs the wheel",
     "deployment.md#Run under systemd": "its commands are systemd's own; test_service checks the unit",
     "deployment.md#Run a local cluster for development": "starts a cluster of its own; test_local checks the script",
     "kubernetes.md": "needs a Kubernetes cluster; check-kubernetes follows it",
-    "membership.md#With auto-join": "needs a container runtime; check-containers follows it",
+    "reference/deployment.md#Build on another distribution": "needs another system; test_build_system checks it",
+    "reference/kubernetes.md": "needs a Kubernetes cluster; check-kubernetes follows it",
+    "reference/membership.md#With auto-join": "needs a container runtime; check-containers follows it",
     "tagging-by-restore.md#Procedure": "needs the guide's example service; test_changing follows it",
     "tls.md#Encrypt the data directory": "its commands are cryptsetup's own, and need a disk and the device mapper",
-    "upgrades.md#Erasures during a catch-up, up to release 1.1": "needs data that a race in release 1.1 left behind",
+    "reference/older-upgrades.md#Erasures during a catch-up, up to release 1.1": "needs data that a race left behind",
 }
 
 

@@ -56,7 +56,7 @@ class FullDiskTest(RunbookCase):
             self.assertIn("free space", self.errors)
         return not has_failed
 
-    @follows("deployment.md#Recover from a full disk")
+    @follows("troubleshooting.md#Recover from a full disk")
     def test_deleting_data_lets_appends_resume(self, recover: Runbook) -> None:
         self.start_all()
         self.stop_application()

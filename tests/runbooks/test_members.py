@@ -47,14 +47,16 @@ class MembersTest(RunbookCase):
         self.replace_node("db4", 4, 5)
         self.check_totals(voters=(1, 2, 5))
 
-    @follows("membership.md#Replace a node", "membership.md#Replace a large node from a copy")
-    def test_replace_with_an_empty_node_and_from_a_copy(self, empty, from_copy):
+    @follows(*["membership.md#Replace a node"] * 2, "membership.md#Replace a large node from a copy")
+    def test_replace_with_an_empty_node_and_from_a_copy(self, empty, again, from_copy):
         self.start_all()
-        empty.finish()
+        empty.finish(on=["db3"])
         self.shell("db2", f"systemctl stop annald; scp {DATA}/store/data.mdb db3:/etc/annal/; systemctl start annald")
         self.annal("ready --node 2")
         self.await_orders()
-        self.assertIn("database of node 2", from_copy.finish({"4": 5, "3": 4, "COPY": "/etc/annal/data.mdb"}))
+        again.remaining.insert(2, from_copy.remaining.pop())
+        output = again.finish({"4": 5, "3": 4, "COPY": "/etc/annal/data.mdb"}, on=["db3"])
+        self.assertIn("database of node 2", output)
         self.check_totals(voters=(1, 2, 5))
 
     @follows(

@@ -41,6 +41,13 @@ def steps_from(heading, until=None, page=GUIDE):
 (_, _, FIRST_RELEASE), *EARLIER_STEPS = steps_from("## The example service", "## Enforce a rule")
 TAG_STEPS = steps_from("## Enforce a rule", "## Replace a read model")
 RESTORE_STEPS = steps_from("## Procedure", "## During a migration", RESTORE_PAGE)
+# The third step is the ordinary restore, with another command in the middle.
+RUNBOOK = Path(ROOT, "docs", "operations", "backup-restore.md").read_text("utf-8").split("## Restore a cluster")[1]
+SHARED_STEPS = [
+    Step(text.split(" On ")[-1], "console", "".join(f"$ {line}\n…\n" for line in re.findall(r"\S.*", block)))
+    for text, block in re.findall(r"(.*?)```\n(.*?)```", RUNBOOK.split("\n## ")[0], re.S)
+]
+RESTORE_STEPS[2:3] = [*SHARED_STEPS[:2], RESTORE_STEPS[2], *SHARED_STEPS[3:]]
 STEPS = EARLIER_STEPS + TAG_STEPS + steps_from("## Replace a read model")
 
 

@@ -8,6 +8,7 @@ import re
 import sqlite3
 import subprocess
 import sys
+import textwrap
 import threading
 
 from annal_rpc import ID, STREAM, event
@@ -623,8 +624,13 @@ class RunbookTest(Case):
         self.follower = Follower(self.backups, self.cluster.url(), "--every", "100ms", "--timeout", "1m")
         self.addCleanup(self.follower.kill)
         page = pathlib.Path(ROOT, "docs", "operations", "backup-restore.md").read_text("utf-8")
-        parts = page.split("\n## Undo a mistaken deletion\n")[1].split("\n## ")[0].split("```\n")
-        self.steps = list(zip(parts[::2], parts[1::2], strict=False))
+
+        def steps_of(heading):
+            parts = re.split(r"\n#+ ", page.split(f"\n## {heading}\n")[1])[0].split("```\n")
+            return list(zip(parts[::2], (textwrap.dedent(block).strip() for block in parts[1::2]), strict=False))
+
+        undo, restore = steps_of("Undo a mistaken deletion"), steps_of("Restore a cluster")
+        self.steps = [*undo[:2], *restore[:2], undo[2], *restore[3:], *undo[3:]]
         self.variables = {"ANNAL_URL": self.url, "PATH": f"{os.path.dirname(program('annal'))}:{os.environ['PATH']}"}
         self.model, self.paid = Totals(), []
 

@@ -1,4 +1,4 @@
-"""Runs the shell commands of docs/guides/consumer-groups.md. tests/clients/pages.py runs its programs."""
+"""Runs the shell commands of docs/reference/consumer-groups.md."""
 
 import os
 import unittest
@@ -12,7 +12,7 @@ class GuideTest(unittest.TestCase):
         cluster = Cluster(1).start()
         self.addCleanup(cluster.close)
         address = cluster.leader().address
-        with open(os.path.join(ROOT, "docs", "guides", "consumer-groups.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "reference", "consumer-groups.md"), encoding="utf-8") as file:
             page = file.read().replace("curl 127.0.0.1:7001", f"curl -s {address}")
         path = os.path.dirname(program("annal")) + os.pathsep + os.environ["PATH"]
         shell = Shell({**os.environ, "PATH": path, "ANNAL_URL": f"annal://{address}?timeout_ms=30000"})

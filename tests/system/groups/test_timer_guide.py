@@ -1,4 +1,4 @@
-"""Runs the commands of docs/guides/timers.md, and checks what it promises operators. pages.py runs its programs."""
+"""Runs the commands of docs/reference/timers.md, and checks what it promises operators."""
 
 import os
 import re
@@ -30,11 +30,13 @@ class TimerGuideTest(unittest.TestCase):
             "PATH": os.path.dirname(program("annal")) + os.pathsep + os.environ["PATH"],
             "ANNAL_URL": f"annal://{node.address}?timeout_ms=30000",
         }
-        scheduler = self.enterContext(subprocess.Popen([program("annal"), "timers", "run", "Reminder"], env=environment))
+        command = [program("annal"), "timers", "run", "Reminder"]
+        scheduler = self.enterContext(subprocess.Popen(command, env=environment))
         self.addCleanup(scheduler.kill)
         shell = Shell(environment)
         self.addCleanup(shell.close)
-        page = Path(ROOT, "docs/guides/timers.md").read_text("utf-8").replace("127.0.0.1:7001", f"-s {node.address}")
+        page = Path(ROOT, "docs/reference/timers.md").read_text("utf-8")
+        page = page.replace("127.0.0.1:7001", f"-s {node.address}")
         (block,) = [block for language, block in BLOCK.findall(page) if language == "console"]
         setting, handling = re.split(r"\n(?=\$ )", block, maxsplit=1)
 

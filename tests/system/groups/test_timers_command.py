@@ -76,16 +76,22 @@ class TimersCommandTest(SharedCase):
     def test_a_due_event_continues_the_timers_correlation_and_trace(self):
         inherited = {"correlation_id": "order-7", "traceparent": f"00-{'a' * 32}-{'b' * 16}-01"}
         for number, metadata in enumerate([inherited, {"correlation_id": "x" * 3000}]):
-            self.set_timer(number, metadata=json.dumps({**metadata, "user": "ada"}).encode(), id=bytes([number + 1] * 16))
+            self.set_timer(
+                number, metadata=json.dumps({**metadata, "user": "ada"}).encode(), id=bytes([number + 1] * 16)
+            )
         self.start(self.category)
         first, second = (json.loads(due[METADATA]) for due in self.fired(2))
         self.assertEqual(first, {**inherited, "causation_id": "01010101-0101-0101-0101-010101010101"})
-        self.assertEqual(second, dict.fromkeys(["correlation_id", "causation_id"], "02020202-0202-0202-0202-020202020202"))
+        self.assertEqual(
+            second, dict.fromkeys(["correlation_id", "causation_id"], "02020202-0202-0202-0202-020202020202")
+        )
         self.assertNotEqual(self.fired(2)[0][ID], bytes([1] * 16))
 
     def test_a_parked_timer_is_skipped_once_it_is_canceled(self):
         group = {"group": f"{self.category}-handler"}
-        self.client.call("group_put", {**group, "query": [{"categories": [self.category], "types": ["annal.TimerDue"]}]})
+        self.client.call(
+            "group_put", {**group, "query": [{"categories": [self.category], "types": ["annal.TimerDue"]}]}
+        )
         for name in "canceled", "kept":
             self.set_timer(name)
         self.start(self.category)
@@ -94,9 +100,13 @@ class TimersCommandTest(SharedCase):
         failures = [{"position": position, "reason": "bug", "park": True} for position in positions]
         self.client.call("group_ack", {**group, "lease": "a", "failed": failures})
         self.assertEqual(self.client.call("group_get", group)["parked"], 2)
-        self.client.append({"stream": f"{self.category}-canceled", "events": [{"type": "annal.TimerCanceled", "data": b""}]})
+        self.client.append(
+            {"stream": f"{self.category}-canceled", "events": [{"type": "annal.TimerCanceled", "data": b""}]}
+        )
         self.until(lambda: self.client.call("group_get", group)["parked"] == 1)
-        self.assertEqual([one["position"] for one in self.client.call("group_get", group)["parked_events"]], positions[1:])
+        self.assertEqual(
+            [one["position"] for one in self.client.call("group_get", group)["parked_events"]], positions[1:]
+        )
 
     def test_a_missing_grant_ends_the_command(self):
         self.assertEqual(self.start(self.category, grant="writer:Other-*").wait(), 1)

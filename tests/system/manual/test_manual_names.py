@@ -12,7 +12,7 @@ from cluster import ROOT, program
 PAGES = [Path(ROOT, "README.md"), Path(ROOT, "CONTRIBUTING.md"), *sorted(Path(ROOT, "docs").rglob("*.md"))]
 FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.M | re.S)
 # Names that belong to GLib, gRPC and Podman, and the manual's example of a typo.
-NOT_OURS = {"G_IO_IN", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "--ulimit", "ANNAL_INITIAL_MEMBER"}
+NOT_OURS = {"G_IO_IN", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "--ulimit", "--entrypoint", "ANNAL_INITIAL_MEMBER"}
 # KurrentDB's options, as its environment variables spell them.
 NOT_OURS |= {"NODE_IP", "NODE_PORT", "ADVERTISE_HOST_TO_CLIENT_AS", "ADVERTISE_NODE_PORT_TO_CLIENT_AS"}
 NOT_OURS |= {"CLUSTER_SIZE", "RUN_PROJECTIONS", "MEM_DB"}
@@ -21,6 +21,8 @@ NOT_OURS |= {"PERMISSION_DENIED", "--insecure", "--node-port", "auto-initialize"
 # Names of nginx, message-db, Marten, Linux and libraft.
 NOT_OURS |= {"client_body_timeout", "grpc_pass", "get_category_messages", "get_last_stream_message"}
 NOT_OURS |= {"mt_event_tag_student", "io_submit", "io_uring", "raft_recover"}
+# PHP's.
+NOT_OURS |= {"JSON_FORCE_OBJECT"}
 # Names of gunicorn, Celery and uWSGI.
 NOT_OURS |= {"post_worker_init", "worker_process_init", "worker_process_shutdown", "--enable-threads", "--lazy-apps"}
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*")
