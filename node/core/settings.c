@@ -225,8 +225,13 @@ void node_settings_resolve_sizes(struct node_settings *settings)
 
 	if (settings->tail_bytes == 0)
 		settings->tail_bytes = budgets.tail_bytes;
+	/* A default must not make an explicit log-retained-bytes invalid. */
 	if (settings->log_trailing_bytes == 0)
-		settings->log_trailing_bytes = budgets.log_trailing_bytes;
+		settings->log_trailing_bytes =
+			settings->log_retained_bytes == 0 ||
+					budgets.log_trailing_bytes < settings->log_retained_bytes
+				? budgets.log_trailing_bytes
+				: settings->log_retained_bytes / 3;
 	/* A log-trailing-bytes that is valid on a large machine stays valid. */
 	if (settings->log_retained_bytes == 0)
 		settings->log_retained_bytes =

@@ -208,10 +208,24 @@ static void what_cannot_be_is_refused_by_name(void **state)
 	}
 }
 
+static void a_short_raft_log_shortens_its_default_trailing_part(void **state)
+{
+	const char *const pairs[] = {"data-dir", "/d", "memory-bytes", "1G", "log-retained-bytes",
+				     "12M",      NULL};
+	struct node_settings settings;
+	struct error error;
+
+	(void)state;
+	set_all(&settings, pairs);
+	assert_int_equal(node_settings_prepare(&settings, &error), 0);
+	assert_int_equal(settings.log_trailing_bytes, 4 * MIB);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(defaults_are_those_of_limits),
+		cmocka_unit_test(a_short_raft_log_shortens_its_default_trailing_part),
 		cmocka_unit_test(sizes_follow_the_memory_unless_they_are_set),
 		cmocka_unit_test(addresses_follow_from_each_other),
 		cmocka_unit_test(values_are_taken_as_people_write_them),
