@@ -148,12 +148,13 @@ class BackupsTest(BackupsCase):
     @follows("backup-restore.md#Restore into a staging cluster")
     def test_productions_accounts_work_in_staging_until_they_are_removed(self, staging):
         self.start_all()
-        checkout = self.token("checkout", "'read:*'")
+        report = self.token("report", "'read:*'")
         self.shell("db1", "annal backup - >orders.annal; scp orders.annal db4:")
         key, settings = "/etc/annal/staging.key", "--cluster-name staging --client-listen 127.0.0.1:7001"
         settings += f" --cluster-key-file {key} --data-dir /tmp/staging"
         self.shell("db4", f"annald --make-cluster-key {key}; annald restore orders.annal {settings}")
         node = self.spawn("db4", f"exec annald {settings}", stderr=subprocess.DEVNULL)
+        self.addCleanup(node.wait)
         self.addCleanup(node.kill)
         place = self.shell("db4", f"annald --print-connection {settings}").strip().partition("@")[2]
         production = self.variables["ANNAL_URL"]
@@ -161,15 +162,15 @@ class BackupsTest(BackupsCase):
         def as_account(login, command, code=0):
             return self.shell("db4", f"annal {command} --url 'annals://{login}@{place}'", code=code)
 
-        as_account(checkout, "ready --timeout 2m")
+        as_account(report, "ready --timeout 2m")
         self.variables["ANNAL_URL"] = f"{production.partition('@')[0]}@{place}"
         self.shell("db4", staging.take()[1], typing=PASSWORD)
         self.variables["ANNAL_URL"] = f"annals://staging:{PASSWORD}@{place}"
-        staging.finish(on=["db4"])
-        as_account(checkout, "count", code=1)
+        staging.finish({"checkout": "report"}, on=["db4"])
+        as_account(report, "count", code=1)
         as_account(f"anna:{PASSWORD}", "count", code=1)
         self.variables["ANNAL_URL"] = production
-        self.annal(f"count --url '{self.url(checkout)}'")
+        self.annal(f"count --url '{self.url(report)}'")
 
     def undo_mistakes(self, continuous, undo):
         leaked, self.variables["URL"] = self.token("leaked", "'read:*'"), self.backup_url()
