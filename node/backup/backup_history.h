@@ -39,7 +39,7 @@ struct backup_history {
 	struct backup_named named[BACKUP_NAMES];
 };
 
-/* Without the file, or with one that cannot be read, there is none. */
+/* A missing file means an empty history. A file that cannot be read is an error. */
 int backup_history_load(struct backup_history *history, const char *data_dir, struct error *error);
 /* A chain replaces the chain that is listed, but keeps its first position. */
 void backup_history_add(struct backup_history *history, const struct backup_made *made);

@@ -36,7 +36,7 @@ static void the_last_ones_are_known_again(void **state)
 
 	(void)state;
 	assert_non_null(mkdtemp(folder));
-	backup_history_load(&history, folder);
+	assert_int_equal(backup_history_load(&history, folder, &error), 0);
 	assert_int_equal(history.count, 0);
 	for (uint64_t i = 1; i <= BACKUPS_KNOWN + 5; i++) {
 		const struct backup_made made = {.at_ns = (int64_t)i * 1000, .position = i};
@@ -44,7 +44,7 @@ static void the_last_ones_are_known_again(void **state)
 		backup_history_add(&history, &made);
 		assert_int_equal(backup_history_save(&history, folder, &error), 0);
 	}
-	backup_history_load(&found, folder);
+	assert_int_equal(backup_history_load(&found, folder, &error), 0);
 	assert_int_equal(found.count, BACKUPS_KNOWN);
 	for (uint32_t i = 0; i < found.count; i++) {
 		assert_int_equal(found.made[i].position, BACKUPS_KNOWN + 5 - i);
@@ -68,12 +68,13 @@ static void files_of_others_are_read_as_far_as_they_go(void **state)
 	};
 	char folder[] = "/tmp/annal-unit-XXXXXX";
 	struct backup_history history;
+	struct error error;
 
 	(void)state;
 	assert_non_null(mkdtemp(folder));
 	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
 		write_file(folder, cases[i].text);
-		backup_history_load(&history, folder);
+		assert_int_equal(backup_history_load(&history, folder, &error), 0);
 		assert_int_equal(history.count, cases[i].count);
 		if (history.count > 0)
 			assert_int_equal(history.made[0].position, cases[i].position);
