@@ -10,7 +10,7 @@
 
 /*
  * Sets bit i of rules_at[position - first] if a mask or an erasure of the metadata has covered the field of rule i, for the
- * positions from `first` to `last`. The array starts zeroed. Any worker.
+ * positions from `first` to `last`. The array starts zeroed. Any worker, with no transaction open.
  */
 int erased_fields_find(struct store *store, const struct tag_rules *rules, uint64_t first,
 		       uint64_t last, uint64_t *rules_at, struct error *error);

@@ -34,7 +34,7 @@ struct walk {
 	struct list_tables tables;
 	struct map tags;             /* whose later events are counted */
 	uint64_t early_later_events; /* those of the batch's first BATCH_TAGS_USEFUL tags */
-	uint64_t *erased_fields;     /* see erased_fields_find; NULL until an event needs them */
+	uint64_t *erased_fields; /* see erased_fields_find; NULL until a page has a masked event */
 };
 
 static int read_page(struct store *store, uint64_t from, struct page *page, struct error *error)
@@ -101,32 +101,21 @@ static void blame_mask(struct walk *walk)
 }
 
 /* Separates the effects of an included event's masks from its own contents: a masked field is no miss, and may give a placeholder. */
-static int explain_masks(struct walk *walk, uint64_t position)
+static void explain_masks(struct walk *walk, uint64_t position)
 {
 	struct tag_survey *survey = walk->survey;
-	int rc = 0;
+	const uint64_t erased_fields = walk->erased_fields[position - survey->from];
 
-	for (uint32_t i = 0; rc == 0 && i < survey->rules.count; i++) {
+	for (uint32_t i = 0; i < survey->rules.count; i++) {
 		struct tag_result *result = &walk->tagger.results[i];
-		const bool lacks_value = result->outcome != TAG_NOT_COVERED && !result->has_value;
-		const bool may_gain = result->has_value && result->outcome >= TAG_ADDED;
 
-		if (!lacks_value && !(may_gain && survey->is_dry_run))
+		if ((erased_fields >> i & 1) == 0)
 			continue;
-		if (walk->erased_fields == NULL) {
-			walk->erased_fields =
-				memory_zeroed(walk->last - survey->from + 1, sizeof(uint64_t));
-			rc = erased_fields_find(walk->store, &survey->rules, survey->from,
-						walk->last, walk->erased_fields, walk->error);
-		}
-		if ((walk->erased_fields[position - survey->from] >> i & 1) == 0)
-			continue;
-		if (lacks_value)
+		if (result->outcome != TAG_NOT_COVERED && !result->has_value)
 			result->outcome = TAG_ERASED;
-		else
+		else if (survey->is_dry_run && result->has_value && result->outcome >= TAG_ADDED)
 			survey->report.rules[i].placeholders++;
 	}
-	return rc;
 }
 
 /* Takes the event into the batch, or sets is_full. */
@@ -157,12 +146,30 @@ static int try_event(struct walk *walk, const struct record *event, bool is_eras
 		tagging_note_had(&survey->had, survey->from, event);
 	if (gains && is_included)
 		tagging_note_had(&survey->masked, survey->from, event);
-	if (is_included)
-		rc = explain_masks(walk, event->position);
-	else if (is_masked)
+	if (is_masked && !is_included)
 		blame_mask(walk);
+	else if (is_included && walk->erased_fields != NULL) /* NULL if it was masked just now */
+		explain_masks(walk, event->position);
 	tally_event(&survey->report, &walk->tagger);
-	return rc;
+	return 0;
+}
+
+/* Call this outside a transaction. It opens its own, and a scrub that waits between the two would block both forever. */
+static int load_erased_fields(struct walk *walk, struct span items)
+{
+	const struct tag_survey *survey = walk->survey;
+	struct backup_item item = {0};
+
+	while (survey->includes_masked && walk->erased_fields == NULL &&
+	       backup_item_next(&items, &item)) {
+		if (item.is_hole || !erasures_is_masked(&walk->store->contents.erasures, item.last))
+			continue;
+		walk->erased_fields =
+			memory_zeroed(walk->last - survey->from + 1, sizeof(uint64_t));
+		return erased_fields_find(walk->store, &survey->rules, survey->from, walk->last,
+					  walk->erased_fields, walk->error);
+	}
+	return 0;
 }
 
 static int try_items(struct walk *walk, struct span items)
@@ -219,6 +226,8 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 		struct kv_txn *txn = NULL;
 
 		rc = read_page(store, survey->to + 1, &page, error);
+		if (rc == 0)
+			rc = load_erased_fields(&walk, buffer_span(&page.records));
 		if (rc == 0)
 			rc = kv_begin(store->contents.kv, KV_READ, &txn, error);
 		if (rc != 0)
