@@ -103,6 +103,44 @@ class CommandTest(TagCase):
         self.assertEqual(tags_of(self.restored(follower.directory)[0]), wanted)
 
 
+class CollectedTest(TagCase):
+    """An erasure that finds only collected events records its scope, which a restore must match against the gained tags."""
+
+    def check_restore_erases(self, follower, rule, tag):
+        self.assert_exit(self.tag([rule], "--yes", "--include-masked"), 0)
+        self.wait_backed_up(follower)
+        point = head(self.node)
+        ask(self.node, "stream_tombstone", stream="S-1")
+        self.wait_backed_up(follower)
+        self.skip(0, 7200)
+
+        def is_collected():
+            ask(self.node, "append", stream="P-1", events=[event("P")])
+            self.skip(1, 600)
+            return ask(self.node, "erase", query=by(tag), dry_run=True)["events"] == 0
+
+        self.until(is_collected)
+        self.good("erase", "--tag", tag, "--yes")
+        self.wait_backed_up(follower)
+        node, _ = self.restored(follower.directory, "--until", str(point))
+        self.assertEqual([LATER.encode() in one[DATA] for one in read(node, query=[{"types": ["A"]}])], [False, True])
+
+    def store_two(self):
+        at = store(self.node, u=1, name=SECRET, iban=LATER) + store(self.node, u=2, name="other", iban=LATER)
+        ask(self.node, "append", stream="S-1", events=[event("B")])
+        return at
+
+    def test_a_tag_of_an_event_that_was_masked_before_the_backup(self):
+        mask(self.node, self.store_two())
+        self.check_restore_erases(self.follow(), RULE, "u:1")
+
+    def test_a_placeholder_of_a_mask_that_followed_the_backup(self):
+        at = self.store_two()
+        follower = self.follow()
+        mask(self.node, at[:1])
+        self.check_restore_erases(follower, NAME_RULE, "name:gone")
+
+
 class LevelTest(TagCase):
     settings = ("max-feature-level=20",)
 
