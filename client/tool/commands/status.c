@@ -647,8 +647,8 @@ const struct tool_command tool_status = {
 	.details = "Exits with code 1 if a node does not respond, is stalled, has a full disk "
 		   "or a corrupt database, or cannot "
 		   "connect to another node's peer address, if there is no leader, if the nodes "
-		   "disagree about the membership, if the leader rejects a replacement, or if the "
-		   "URL leads to several clusters.\n\n"
+		   "disagree about the membership, if the leader rejects a replacement that has "
+		   "another history, or if the URL leads to several clusters.\n\n"
 		   "Example:\n"
 		   "  annal status --url annal://127.0.0.1:7001",
 	.timeout_ms = 2000,
