@@ -141,7 +141,7 @@
 	65536u /* that outlast their deadline, or exceed LIMIT_REQUESTS_IN_FLIGHT */
 #define LIMIT_RETRY_WAIT_MS  2000 /* for which a write without IDs holds up its connection */
 #define LIMIT_AT_RISK_WEIGHT 7
-/* A write is at risk after a tenth of its timeout. Of a timeout's part beyond the default, a third counts: such a client can wait. */
+/* A write is at risk after a tenth of its timeout. Of a timeout's part beyond the default, only the last third is at risk. */
 #define LIMIT_AT_RISK_PARTS         10
 #define LIMIT_AT_RISK_USUAL_MS      5000
 #define LIMIT_AT_RISK_PATIENT_PARTS 3

@@ -526,8 +526,9 @@ static bool may_overtake(const struct request *request)
 static int64_t at_risk_after_ms(int64_t call_ms)
 {
 	int64_t usual_ms = call_ms < LIMIT_AT_RISK_USUAL_MS ? call_ms : LIMIT_AT_RISK_USUAL_MS;
+	int64_t extra_ms = call_ms - usual_ms;
 
-	return usual_ms / LIMIT_AT_RISK_PARTS + (call_ms - usual_ms) / LIMIT_AT_RISK_PATIENT_PARTS;
+	return usual_ms / LIMIT_AT_RISK_PARTS + extra_ms - extra_ms / LIMIT_AT_RISK_PATIENT_PARTS;
 }
 
 static void begin_wait(struct intake *intake, struct request *request,

@@ -98,10 +98,10 @@ static void a_burst_that_fits_its_timeout_succeeds(void)
 	assert_served(1750);
 }
 
-/* The service has a fixed pool of workers, so its writes are never at risk. The job's wait for a fourth of their timeout. */
+/* The service has a fixed pool of workers, so its writes are never at risk. The job's wait for half of their timeout. */
 static void a_service_keeps_its_share_beside_a_job_that_can_wait(void)
 {
-	start_job(1, 250, 30000);
+	start_job(1, 480, 30000);
 	service->extra = SCAN;
 	service->cost_us = WORKER_US;
 	service->timeout_ms = CALL_MS / 2;
