@@ -315,8 +315,11 @@ class Subscriber(threading.Thread):
         _, events, position = body
         for event in events:
             self.received.events.append((event[POSITION], event[ID]))
-        self.after = events[-1][VERSION if self.received.stream else POSITION]
-        if position != events[-1][POSITION]:
+        # A query's position can pass records that do not match, but no event that follows.
+        passes_event = not self.received.stream and events[0][POSITION] <= self.after
+        last = events[-1][POSITION]
+        self.after = events[-1][VERSION] if self.received.stream else position
+        if passes_event or position < last or (position > last and self.received.stream):
             self.world.problem("notified-position", f"{self.name}: it says {position} of {events[-1]}")
         if self.window:
             subscription.credit(len(events))

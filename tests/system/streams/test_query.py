@@ -184,8 +184,10 @@ class Follower(threading.Thread):
                     self.found += rest[1]
                     if window:
                         subscription.credit(len(rest[1]))
-                    if positions(rest[1])[-1] != rest[2]:
-                        raise AssertionError(f"{rest[2]} is not the position of the last event")
+                    if positions(rest[1])[-1] > rest[2]:
+                        raise AssertionError(f"{rest[2]} is before the last event")
+                    if positions(rest[1])[0] <= self.position:
+                        raise AssertionError(f"{self.position} was reported before all events up to it")
                 elif method == "dropped":
                     raise RpcError(rest[1])
                 elif method == "caught_up":

@@ -295,7 +295,9 @@ static inline void see_events(struct follower *follower, struct span list, uint6
 		follower->version = record_version(event.data);
 		follower->events++;
 	}
-	assert_int_equal(position, follower->position);
+	/* The client resumes after `position`, so that must skip no event of the subscription. */
+	assert_true(position >= follower->position);
+	assert_null(next_for(follower, position));
 	follower->last_reported = position;
 }
 
