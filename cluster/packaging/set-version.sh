@@ -6,7 +6,7 @@ cd -P "$(dirname "$0")/../.."
 
 number='(0|[1-9][0-9]?)'
 if [ $# -ne 1 ] || ! echo "$1" | grep -qxE "$number\.$number\.$number(-dev)?"; then
-	echo "usage: $0 VERSION, such as 1.2.3 or 1.3.0-dev; each number must be below 100" >&2
+	echo "usage: $0 VERSION, such as 4.5.6 or 4.6.0-dev; each number must be below 100" >&2
 	exit 2
 fi
 version=$1
