@@ -100,6 +100,7 @@ void progress_reported(struct subscription *subscription)
 
 	if (!TAILQ_IS_LINKED(subscription, in_row))
 		return;
+	subscription->end_tick = (uint8_t)now_tick();
 	row_remove(progress, subscription);
 	row_add(progress, subscription);
 }
@@ -148,6 +149,20 @@ static bool report_to_those_due(struct progress *progress)
 	return lacking;
 }
 
+/* Some clients show only the positions of events. Once a subscription has been quiet for a whole tick, it gets the append's end. */
+static void repeat_ends(struct progress *progress)
+{
+	struct subscription *subscription = TAILQ_LAST(&progress->row, subscription_list), *before;
+	uint32_t now = now_tick();
+
+	for (uint32_t looked = 0; subscription != NULL && looked < CHECKPOINTS_MAX;
+	     looked++, subscription = before) {
+		before = TAILQ_PREV(subscription, subscription_list, in_row);
+		if (subscription->owes_end && (uint8_t)(now - subscription->end_tick) > 1)
+			subscription_repeat_end(subscription);
+	}
+}
+
 static void tick(uv_timer_t *timer)
 {
 	struct progress *progress = CONTAINER_OF(timer, struct progress, timer);
@@ -155,6 +170,7 @@ static void tick(uv_timer_t *timer)
 	bool moved = seen != progress->seen;
 
 	progress->seen = seen;
+	repeat_ends(progress);
 	progress->quiet_ticks =
 		report_to_those_due(progress) || moved ? 0 : progress->quiet_ticks + 1;
 	if (TAILQ_EMPTY(&progress->row) || progress->quiet_ticks > 2 * QUIET_TICKS)

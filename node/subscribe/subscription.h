@@ -71,6 +71,7 @@ struct subscription {
 	bool seems_live;  /* it is deferred, and its client has not got `fell_behind` */
 	bool needs_room;  /* its next event is large */
 	bool owes_end;    /* its last `events` passed the rest of an append; see progress_hurry() */
+	uint8_t end_tick; /* the low bits of the tick of that notification */
 };
 static_assert(sizeof(struct subscription) <= 200, "ten thousand of them are cheap");
 

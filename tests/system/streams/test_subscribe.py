@@ -73,7 +73,8 @@ class SubscribeTest(SharedCase):
                 checkpoints.append(params[1])
         self.assertEqual([last + 1 for last, _ in batches], ends)
         self.assertTrue(all(reached > last for last, reached in batches), batches)
-        self.assertLessEqual(len(checkpoints), 2 * periods_until(ends[-1]) + 1)
+        # Each follows a pause of at least a tenth of a period.
+        self.assertLessEqual(len(checkpoints), 10 * periods_until(ends[-1]) + 1)
 
     def test_a_wait_for_a_consumer_at_the_last_matching_event_gets_it_a_checkpoint(self):
         client, matching, periods_until = self.follow_beside_an_idle_subscription()
@@ -87,6 +88,15 @@ class SubscribeTest(SharedCase):
             client.call("checkpoint_put", {**consumer, "position": params[1]})
             self.assertGreaterEqual(wait.wait()["position"], end)
         self.assertLess(periods_until(end), 36, "the periodic checkpoints alone would take a period for each append")
+
+    def test_a_quiet_subscription_gets_the_end_of_an_append_before_the_next_period(self):
+        client, matching, periods_until = self.follow_beside_an_idle_subscription()
+        for _ in range(12):
+            end = self.append_with_another_stream(client)
+            matching.events(1)
+            method, params = matching.next()
+            self.assertEqual((method, params[1] >= end), ("checkpoint", True))
+        self.assertLess(periods_until(end), 10)
 
     def test_falling_behind_after_an_undelete(self):
         client, stream = self.connect(self.cluster.leader()), {"stream": self.stream, "timeout_ms": 60_000}
