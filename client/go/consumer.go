@@ -195,14 +195,18 @@ func (r *consumerRun) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, event := range batch.Events {
+		for i, event := range batch.Events {
 			if err := r.tend(ctx, false); err != nil {
 				return err
 			}
-			if err := r.handleEvent(ctx, event); err != nil {
+			reached := event.Position
+			if i == len(batch.Events)-1 && batch.Lifecycle == nil {
+				reached = batch.Position // saves a second write for the records after the last event
+			}
+			if err := r.handleEvent(ctx, event, reached); err != nil {
 				return err
 			}
-			r.done = event.Position
+			r.done = reached
 		}
 		if batch.Lifecycle != nil && r.OnLifecycle != nil {
 			if err := r.OnLifecycle(ctx, *batch.Lifecycle); err != nil {
@@ -223,7 +227,8 @@ func handlerFailure(ctx context.Context, position uint64, err error) error {
 	return &HandlerError{position, err}
 }
 
-func (r *consumerRun) handleEvent(ctx context.Context, event Event) error {
+// handleEvent appends the event's output together with the checkpoint `reached`.
+func (r *consumerRun) handleEvent(ctx context.Context, event Event, reached uint64) error {
 	if event.Attempt = 1; event.Position == r.failedAt {
 		event.Attempt += r.failures
 	}
@@ -237,7 +242,7 @@ func (r *consumerRun) handleEvent(ctx context.Context, event Event) error {
 	request, err := out.encode(r.Name, event, collect(out.options))
 	for request.clusterID = r.clusterID; err == nil; {
 		before := r.stored
-		request.params["checkpoint"] = r.checkpointAt(event.Position)
+		request.params["checkpoint"] = r.checkpointAt(reached)
 		var result response
 		if result, err = r.client.persist(ctx, r.log, request); err == nil {
 			// A duplicate stores no checkpoint, and returns the one that is there.
@@ -246,7 +251,7 @@ func (r *consumerRun) handleEvent(ctx context.Context, event Event) error {
 			if err := stored.check(); err != nil {
 				return err
 			}
-			r.done = event.Position
+			r.done = reached
 			return r.learn(checkpoint)
 		}
 		if conflict := asError(err); conflict.Code == ErrCheckpointConflict {
