@@ -8,8 +8,9 @@ import { kindOf } from "./options.js";
 
 /** Returns true for an instance of a class of the language itself, in any realm, and false for one of a subclass. */
 function isBuiltIn(value: object): boolean {
-  const kind: unknown = Object.getPrototypeOf(value)?.constructor;
-  if (typeof kind !== "function" || kind.name !== kindOf(value)) return false;
+  const prototype = Object.getPrototypeOf(value);
+  const kind: unknown = prototype?.constructor;
+  if (typeof kind !== "function" || kind.prototype !== prototype || kind.name !== kindOf(value)) return false;
   return Function.prototype.toString.call(kind).includes("[native code]");
 }
 

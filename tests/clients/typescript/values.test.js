@@ -141,7 +141,15 @@ describe("a snapshot", () => {
 
   it("that would change the state is rejected before anything is stored", async () => {
     await test.put([1]);
-    for (const state of [{ at: new Date(0) }, new Set([1]), new Seats(), [undefined], { big: 1n }, Number.NaN]) {
+    for (const state of [
+      Object.create({ limit: 3 }),
+      { at: new Date(0) },
+      new Set([1]),
+      new Seats(),
+      [undefined],
+      { big: 1n },
+      Number.NaN,
+    ]) {
       const how = { initial: null, fold: () => state, snapshotEvery: 1 };
       await assert.rejects(
         test.store.update(test.stream, how, () => event(2)),
