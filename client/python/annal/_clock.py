@@ -14,12 +14,12 @@ from functools import partial
 from types import BuiltinFunctionType
 from typing import Callable
 
-# The partial object hides the function from freezegun. Linux's variant is real even if the date is already frozen.
+# The partial object hides the function from freezegun. Both variants are real even if the date is already frozen.
 now: Callable[[], float]
 if sys.platform == "linux":
     now = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
 else:
-    now = partial(time.monotonic)
+    now = partial(getattr(sys.modules.get("freezegun.api"), "real_monotonic", time.monotonic))
 
 
 def _is_faked() -> bool:
