@@ -3,6 +3,7 @@ test has a store of its own, so that positions begin at 1."""
 
 import contextlib
 import io
+import multiprocessing
 import os
 import subprocess
 import sys
@@ -18,7 +19,9 @@ sys.path[:0] = [os.path.join(ROOT, place) for place in ("client/python", "tests/
 
 import bank  # noqa: E402
 from cluster import Cluster  # noqa: E402
+from eventsourcing.application import Application  # noqa: E402
 from eventsourcing.dcb.tests import DCBRecorderTestCase  # noqa: E402
+from eventsourcing.domain import Aggregate  # noqa: E402
 from eventsourcing.persistence import (  # noqa: E402
     DatabaseError,
     DataError,
@@ -254,6 +257,16 @@ class WhatTheSuitesLeaveOut(WithStore):
         for version, name in enumerate(names):
             found = self.recorder(name).select_notifications(None, 10)
             self.assertEqual([(event.originator_id, event.originator_version) for event in found], [(one, version)])
+
+    def test_a_forked_child_can_iterate_a_subscription(self):
+        application = Application()
+        self.addCleanup(application.close)
+        application.save(Aggregate())
+        with application.recorder.subscribe(gt=0) as subscription:
+            child = multiprocessing.get_context("fork").Process(target=next, args=[subscription])
+            child.start()
+            child.join()
+        self.assertEqual(child.exitcode, 0)
 
     def test_a_long_history_of_decisions_is_read_up_to_its_head(self):
         recorder = adapter.AnnalDCBRecorder(self.store, "School")

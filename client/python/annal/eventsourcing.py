@@ -392,6 +392,7 @@ class _Follower:
     def __init__(self, store: Client, wanted: Query, after: int) -> None:
         self._io = store._client._io
         self._subscription = self._io.follow({"query": wanted.to_wire()}, after, "the application")
+        self._subscription.stays_in_parent = False  # a forked child can iterate it
         self._batch: Iterator[Event] = iter(())
 
     def stop(self) -> None:

@@ -147,7 +147,7 @@ class BlockingIo(Io):
                 self._deferred.clear()
                 for subscription in list(self.machine.subscriptions):
                     subscription.wake = None  # the thread that waited for it is gone
-                    if subscription.reader:  # a consumer, which stays in the parent
+                    if subscription.stays_in_parent:
                         subscription.end(None)
                 self.machine.disown()
             try:

@@ -50,6 +50,7 @@ class Subscription(Owner):
         machine.writer.arguments("subscribe", {**what, "after": after})  # raises if they cannot be encoded
         self.machine = machine
         self.reader = reader
+        self.stays_in_parent = bool(reader)  # after a fork, because one of the parent's threads reads it
         self.what = what  # {"stream": name} or {"query": query}
         self.place = 1 if "stream" in what else 0  # of an event: its version or its position
         self.after = after

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._events import Life
 from ._postgres_tables import AsyncPostgresTables, PostgresTables
+from ._sql_tables import inherited_connections
 from ._sqlite_tables import SqliteTables
 
 if TYPE_CHECKING:
@@ -59,6 +60,9 @@ class SqliteModel(SqlModel):
         return self._annal.transaction()
 
     def close(self) -> None:
+        if self._annal.belongs_to_parent():  # any call of SQLite could wait for a mutex that the parent held
+            inherited_connections.append(self.database)
+            return
         self._annal.set_running(False)
         self.database.close()
 

@@ -69,11 +69,17 @@ class SqliteTables(Tables):
         self._opened = database, os.path.abspath(name) if is_file else ""
         return database
 
+    def belongs_to_parent(self) -> bool:
+        """Return whether this is a forked child that still has a connection which its parent uses."""
+        database, path = self._opened
+        is_in_use = self._is_running or bool(self._queue)
+        return self._process != os.getpid() and is_in_use and bool(path) and self.model.database is database
+
     def _leave_connection(self, *, was_in_use: bool) -> None:
         """Replace the connection if the parent uses it. Otherwise it passes to the child, with the functions and
         settings that the application has given it."""
         database, path = self._opened
-        if (self._is_running or was_in_use) and path and self.model.database is database:
+        if self.belongs_to_parent():
             inherited_connections.append(database)
             self.model.database = self.connect(path)
             self._only_reads = True
