@@ -46,6 +46,7 @@ struct compared {
 	bool is_identified;
 	struct mark asked; /* the mark that the request in flight is about */
 	bool agrees;       /* with the current mark, completely */
+	bool has_failed;   /* its last `digest` returned an error */
 	bool is_short;     /* it was beyond the mark's Raft index, but had fewer records */
 	/* How the member differs from the current mark, or "". Members with the same text agree with each other. */
 	char evidence[EVIDENCE_BYTES];
@@ -242,6 +243,7 @@ static void on_digest(struct peer_call *call, enum peer_result result, struct sp
 	MP_UNPACK(digest, value);
 
 	member->calls_in_flight--;
+	member->has_failed = result == PEER_ANSWERED && error.size > 0;
 	/* An error proves nothing: the member may have removed the records around that position. */
 	if (result != PEER_ANSWERED || error.size > 0 || !member->is_identified ||
 	    divergence->is_notifying || !marks_are_equal(&member->asked, &divergence->mark))
@@ -261,8 +263,9 @@ static void ask(struct compared *member, const struct member_report *report)
 	struct divergence *divergence = member->divergence;
 	struct member_monitor *monitor = divergence->node->member_monitor;
 	uint64_t position = member->is_short ? divergence->short_head : divergence->mark.position;
-	/* A member that has not reached the mark is asked for its head, which may be at the same Raft index. */
-	bool has_position = position > 0 && (member->is_short || report->head >= position);
+	/* A member that has not reached the mark, or has collected it, is asked for its head, which may be at the same Raft index. */
+	bool has_position = position > 0 &&
+			    (member->is_short || (report->head >= position && !member->has_failed));
 	struct buffer params;
 
 	buffer_init(&params);

@@ -92,9 +92,8 @@ class RejectedReplacementTest(CloneCase):
                 process.kill()
 
 
-class CollectedRangeTest(CloneCase):
+class CollectedRangeCase(CloneCase):
     nodes = 1
-    settings = ("log-retained-bytes=1M", "log-trailing-bytes=256K", "disk-free-bytes=1M", "pack-log=no")
 
     def put_checkpoints(self, count):
         connection = self.connect(self.cluster[1])
@@ -104,7 +103,7 @@ class CollectedRangeTest(CloneCase):
                 call.wait()
 
     def add_after_collection(self, node):
-        """Adds the node once the leader has collected the position of its head, and has cut its Raft log."""
+        """Adds the node once the leader has collected the position of its head."""
         leader, head = self.cluster[1], node.call("ping")["head"]
         self.put_checkpoints(1500)
         for _ in range(12):
@@ -121,6 +120,22 @@ class CollectedRangeTest(CloneCase):
         self.until(is_collected, seconds=180)
         member = {"id": node.number, "peer_address": node.peer_address, "client_address": node.address}
         self.connect(leader).begin("cluster_add", {**member, "role": "standby"})
+
+
+class LongRaftLogTest(CollectedRangeCase):
+    """The node gets the entries from the Raft log, so there is no catch-up that could compare the histories."""
+
+    settings = ("log-retained-bytes=64M", "log-trailing-bytes=32M", "disk-free-bytes=1M", "pack-log=no")
+
+    def test_a_clone_stops_although_the_leader_has_collected_its_head(self):
+        node = self.start_clone(2)
+        self.add_after_collection(node)
+        self.until(lambda: node.pid() is None)
+        self.assertIn("has diverged", node.log_text())
+
+
+class CollectedRangeTest(CollectedRangeCase):
+    settings = ("log-retained-bytes=1M", "log-trailing-bytes=256K", "disk-free-bytes=1M", "pack-log=no")
 
     def test_a_clone_stops_although_the_leader_has_collected_the_records_that_differ(self):
         node = self.start_clone(2)
