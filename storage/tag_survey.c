@@ -123,8 +123,9 @@ static int try_event(struct walk *walk, const struct record *event, bool is_eras
 {
 	struct tag_survey *survey = walk->survey;
 	const struct record *tagged = &walk->tagger.tagged;
-	const bool is_masked =
-		is_erased && erasures_is_masked(&walk->store->contents.erasures, event->position);
+	/* Garbage collection may have emptied a masked event since. */
+	const bool is_masked = is_erased && event->data.size + event->metadata.size > 0 &&
+			       erasures_is_masked(&walk->store->contents.erasures, event->position);
 	const bool is_included = is_masked && survey->includes_masked;
 	const bool gains =
 		tagger_apply(&walk->tagger, &survey->rules, event, is_erased && !is_included);

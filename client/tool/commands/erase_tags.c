@@ -80,9 +80,12 @@ void tool_erase_warn_of_rules(struct tool *tool, unsigned fields, json_t *masked
 		text_copy_name(text_of(rule, "prefix"), prefix, sizeof prefix);
 		tool_complain(
 			"erase: warning: kept tag rule %lld copies %s into the tag %s*, which "
-			"stays. If the value must go, add --fields tags, which erases all tags "
+			"stays%s. If the value must go, add --fields tags, which erases all tags "
 			"of these events",
-			json_integer_value(json_object_get(kept, "id")), field, prefix);
+			json_integer_value(json_object_get(kept, "id")), field, prefix,
+			json_object_get(rule, "categories") != NULL
+				? " if the events are in the rule's categories"
+				: "");
 	}
 	json_decref(response);
 }
