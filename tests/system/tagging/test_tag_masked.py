@@ -104,7 +104,7 @@ class CommandTest(TagCase):
 
 
 class CollectedTest(TagCase):
-    """An erasure that finds only collected events records its scope, which a restore must match against the gained tags."""
+    """An erasure that finds only collected events records its scope, which a restore matches against gained tags."""
 
     def check_restore_erases(self, follower, rule, tag):
         self.assert_exit(self.tag([rule], "--yes", "--include-masked"), 0)
@@ -123,7 +123,8 @@ class CollectedTest(TagCase):
         self.good("erase", "--tag", tag, "--yes")
         self.wait_backed_up(follower)
         node, _ = self.restored(follower.directory, "--until", str(point))
-        self.assertEqual([LATER.encode() in one[DATA] for one in read(node, query=[{"types": ["A"]}])], [False, True])
+        events = read(node, query=[{"types": ["A"]}])
+        self.assertEqual([LATER.encode() in one[DATA] for one in events], [False, True])
 
     def store_two(self):
         at = store(self.node, u=1, name=SECRET, iban=LATER) + store(self.node, u=2, name="other", iban=LATER)
