@@ -6,6 +6,7 @@ import asyncio
 import os
 import socket
 from collections.abc import Awaitable, Coroutine, Sequence
+from contextlib import suppress
 from typing import Any, Callable, cast
 
 from .. import _clock
@@ -108,7 +109,8 @@ class Connection(asyncio.Protocol):
         if self.loop.is_closed():
             # abort() would leave this step to the loop. Without it, the transport's finalizer raises a ResourceWarning.
             if getattr(transport, "_sock", None) is not None:
-                transport._call_connection_lost(None)  # type: ignore[attr-defined]
+                with suppress(OSError):  # Windows' transport fails if the connection was reset
+                    transport._call_connection_lost(None)  # type: ignore[attr-defined]
         elif not is_inherited:  # an inherited loop shares its selector with the parent
             transport.abort()
 

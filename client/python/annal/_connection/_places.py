@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import encodings.idna  # noqa: F401  # a fork during its import by getaddrinfo() would leave it locked in the child
 import socket
 import threading
 from concurrent.futures import Future

@@ -84,6 +84,8 @@ class SqliteTables(Tables):
             self.model.database = self.connect(path)
             self._only_reads = True
             self._has_stale_locks |= was_in_use
+            if self._has_stale_locks:  # a wait for such a lock would outlast the caller's timeout
+                self.model.database.execute("PRAGMA busy_timeout = 0")
             self._is_running = self._wants_wal = self.is_rebuilding = False
 
     def _allow_writes(self) -> None:
