@@ -7,18 +7,16 @@ import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 
 /** Returns Node.js's own function, even if Vitest has installed its fakes in `node:timers` before this module loads. */
-function real<Name extends "setTimeout" | "clearTimeout" | "setImmediate">(name: Name): (typeof timers)[Name] {
-  type Timer = (typeof timers)[Name];
-  const found = timers[name];
+function real<Timer extends (...args: never[]) => unknown>(current: () => Timer, name: string): Timer {
+  const found = current();
   // The fakes of node:test are bound functions that hide the original. They must not outlive their test.
-  if (found.name.startsWith("bound "))
-    return ((...args: unknown[]) => Reflect.apply(timers[name], undefined, args)) as Timer;
+  if (found.name.startsWith("bound ")) return ((...args) => current()(...args)) as Timer;
   return (found as { clock?: Record<string, Timer> }).clock?.[`_${name}`] ?? found;
 }
 
-export const setTimeout = real("setTimeout");
-export const clearTimeout = real("clearTimeout");
-export const setImmediate = real("setImmediate");
+export const setTimeout = real(() => timers.setTimeout, "setTimeout");
+export const clearTimeout = real(() => timers.clearTimeout, "clearTimeout");
+export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
 /** Returns monotonic milliseconds. */
 export const now: () => number = performance.now.bind(performance);
