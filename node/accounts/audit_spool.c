@@ -90,8 +90,11 @@ void audit_spool_load(struct audit_spool *kept, struct node *node, struct buffer
 	int status = read_file(path, &read, &error);
 
 	/* The next save would replace entries that another start may be able to read. */
-	if (error_may_pass(status))
+	if (error_may_pass(status)) {
+		error_prefix(&error, "if this persists, delete the file, which holds only pending "
+				     "audit entries");
 		node_fail(node, &error);
+	}
 	if (status != 0)
 		log_warn("audit", "cannot load the pending audit entries", "reason=\"%s\"",
 			 error.message);

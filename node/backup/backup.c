@@ -650,8 +650,11 @@ struct backup_service *backup_service_new(struct node *node)
 	int status = backup_history_load(&service->history, node->settings.data_dir, &error);
 
 	/* The next backup would replace a history that another start may be able to read. */
-	if (error_may_pass(status))
+	if (error_may_pass(status)) {
+		error_prefix(&error,
+			     "if this persists, delete the file, which only lists earlier backups");
 		node_fail(node, &error);
+	}
 	if (status != 0)
 		log_warn("backup", "cannot load the list of earlier backups", "reason=\"%s\"",
 			 error.message);

@@ -446,7 +446,13 @@ static void warn_of_files(struct backup_dir *dir)
 
 		if (entry->problem == NULL || entry->is_reported)
 			continue;
-		fprintf(stderr, "annald: warning: %s\n", entry->problem);
+		/* A continuous backup counts its erasures, so the restore knows if it lacks any. */
+		const bool may_hide_erasures = !dir->has_state && entry->state == BACKUP_ENTRY_BAD;
+
+		fprintf(stderr, "annald: warning: %s%s\n", entry->problem,
+			may_hide_erasures ? "; erasures and revocations that only this file has "
+					    "are not applied"
+					  : "");
 		entry->is_reported = true;
 	}
 }
@@ -459,8 +465,9 @@ static int check_headers(const struct backup_dir *dir, struct error *error)
 
 		if (entry->state == BACKUP_ENTRY_BAD && entry->name != NULL && entry->position == 0)
 			return error_set(error, -EBADMSG,
-					 "%s; it may be the newest backup. To restore an older "
-					 "one, pass that file instead of the directory",
+					 "%s; it may be the newest backup. If you do not need it, "
+					 "move it away, or pass the file that you want to restore "
+					 "instead of the directory",
 					 entry->problem);
 	}
 	return 0;
