@@ -167,8 +167,12 @@ static int load_erased_fields(struct walk *walk, struct span items)
 			continue;
 		walk->erased_fields =
 			memory_zeroed(walk->last - survey->from + 1, sizeof(uint64_t));
-		return erased_fields_find(walk->store, &survey->rules, survey->from, walk->last,
-					  walk->erased_fields, walk->error);
+		const int rc = erased_fields_find(walk->store, &survey->rules, survey->from,
+						  walk->last, walk->erased_fields, walk->error);
+
+		/* Otherwise a slow search would end the batch, and be repeated for every masked event. */
+		walk->end_ms = clock_monotonic_ms() + READ_MS;
+		return rc;
 	}
 	return 0;
 }
