@@ -43,6 +43,8 @@ static void note_rejection(struct request *request)
 
 const struct rejection *join_check_rejection(struct node *node)
 {
+	if (node->member_monitor == NULL)
+		return NULL;
 	const struct rejection *rejection = member_monitor_rejection(node->member_monitor);
 	const struct replica_status *status = node_replica_status(node);
 
