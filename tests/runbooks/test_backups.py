@@ -151,7 +151,7 @@ class BackupsTest(BackupsCase):
         report = self.token("report", "'read:*'")
         self.shell("db1", "annal backup - >orders.annal; scp orders.annal db4:")
         key, settings = "/etc/annal/staging.key", "--cluster-name staging --client-listen 127.0.0.1:7001"
-        settings += f" --cluster-key-file {key} --data-dir /tmp/staging"
+        settings += f" --cluster-key-file {key} --data-dir /var/lib/annal"
         self.shell("db4", f"annald --make-cluster-key {key}; annald restore orders.annal {settings}")
         node = self.spawn("db4", f"exec annald {settings}", stderr=subprocess.DEVNULL)
         self.addCleanup(node.wait)
