@@ -48,7 +48,7 @@ struct span backup_erased_unverified(const struct backup_erased *erased);
 /* Whether an erasure can leave snapshots unverified. Unlike their list, this is known before the store is filled. */
 bool backup_erased_is_unsure(const struct backup_erased *erased);
 /* Once the store has the manifest's records, appends those of the later erasures, and advances the manifest. */
-int backup_erased_append(struct backup_erased *erased, struct store *store,
+int backup_erased_append(struct backup_erased *erased, struct store *store, bool has_undo,
 			 struct manifest *manifest, struct error *error);
 
 #endif

@@ -106,7 +106,8 @@ class CommandTest(TagCase):
 class CollectedTest(TagCase):
     """An erasure that finds only collected events records its scope, which a restore matches against gained tags."""
 
-    def check_restore_erases(self, follower, rule, tag):
+    def collect_and_erase(self, follower, rule, tag, *options):
+        """Returns the position before the stream's tombstone."""
         self.assert_exit(self.tag([rule], "--yes", "--include-masked"), 0)
         self.wait_backed_up(follower)
         point = head(self.node)
@@ -120,8 +121,12 @@ class CollectedTest(TagCase):
             return ask(self.node, "erase", query=by(tag), dry_run=True)["events"] == 0
 
         self.until(is_collected)
-        self.good("erase", "--tag", tag, "--yes")
+        self.good("erase", "--tag", tag, "--yes", *options)
         self.wait_backed_up(follower)
+        return point
+
+    def check_restore_erases(self, follower, rule, tag):
+        point = self.collect_and_erase(follower, rule, tag)
         node, _ = self.restored(follower.directory, "--until", str(point))
         events = read(node, query=[{"types": ["A"]}])
         self.assertEqual([LATER.encode() in one[DATA] for one in events], [False, True])
@@ -140,6 +145,19 @@ class CollectedTest(TagCase):
         follower = self.follow()
         mask(self.node, at[:1])
         self.check_restore_erases(follower, NAME_RULE, "name:gone")
+
+    def test_an_erased_tag_stays_erased_after_an_undo(self):
+        at = self.store_two()
+        follower = self.follow()
+        mask(self.node, at[:1])
+        point = self.collect_and_erase(follower, RULE, "u:1", "--fields", "tags")
+        node, _ = self.restored(follower.directory, "--undo", "deletion:S-1", "--since", str(point))
+        self.other.wait_writable()
+        joined = self.other.add(2)
+        ask(node, "cluster_add", id=2, peer_address=joined.peer_address, client_address=joined.address, role="standby")
+        self.assert_exit(self.tag([RULE], "--yes", "--include-masked", "--allow-missed", url=self.other.url()), 0)
+        self.other.wait_converged()
+        self.assertEqual([tags_of(node), tags_of(joined)], [[[], ["u:2"]]] * 2)
 
 
 class LevelTest(TagCase):
