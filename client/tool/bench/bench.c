@@ -5,7 +5,6 @@
 #include "base/memory.h"
 #include "client/tool/shared/confirm.h"
 #include "client/tool/shared/output.h"
-#include "client/tool/shared/replace.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <unistd.h>
@@ -278,12 +277,11 @@ static bool run_row(struct bench *bench, size_t number, json_t *results)
 static bool write_json(const char *path, json_t *results)
 {
 	json_t *object = json_pack("{s:O}", "rows", results);
-	struct tool_replacement replacement;
-	FILE *file = tool_replace_open(&replacement, path);
-	bool is_written =
-		file != NULL && tool_replace_close(&replacement, file,
-						   json_dumpf(object, file, JSON_INDENT(1)) == 0);
+	FILE *file = fopen(path, "we");
+	bool is_written = file != NULL && json_dumpf(object, file, JSON_INDENT(1)) == 0;
 
+	if (file != NULL && fclose(file) != 0)
+		is_written = false;
 	if (!is_written)
 		tool_complain("bench: cannot write the results to %s: %s", path, strerror(errno));
 	json_decref(object);
