@@ -18,8 +18,8 @@ export const setTimeout = real(() => timers.setTimeout, "setTimeout");
 export const clearTimeout = real(() => timers.clearTimeout, "clearTimeout");
 export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
-/** Returns monotonic milliseconds. */
-export const now: () => number = performance.now.bind(performance);
+/** Returns monotonic milliseconds. A fake is an own property of `performance`, so the prototype has the real function. */
+export const now: () => number = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
 
 export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));

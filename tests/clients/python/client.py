@@ -18,8 +18,8 @@ import annal
 def skip_time(seconds):
     """Moves the clock that the library reads ahead."""
     if seconds:
-        earlier = time.monotonic
-        time.monotonic = lambda: earlier() + seconds
+        earlier = annal._clock.now
+        annal._clock.now = lambda: earlier() + seconds
 
 
 def query(items):
