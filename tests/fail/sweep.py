@@ -106,6 +106,8 @@ class Sweep:
                 self.expected = self.procedure.result(here)
                 if code != self.procedure.code or not self.expected:
                     raise Defect(f"{self.name} does not work without a failure: {process.output()}")
+                if self.procedure.prints_result and not report.counts["close"]:
+                    raise Defect(f"{self.name} does not close its standard output, so it would miss a late write error")
             elif code != self.procedure.code:
                 self.check_failure(here, process, library)
             else:
