@@ -237,7 +237,13 @@ def backup_procedures(fixtures):
     )._replace(drive=until_printed("is up to date"), runs_alone=True)
     upload = follow._replace(name="upload", command=fixtures.follow("--upload", fixtures.upload), result=remote_copies)
     return [
-        Procedure("backup", [ANNAL, "backup", "-", *url], lambda here: is_current(here / "output"), runs_alone=True, prints_result=True),
+        Procedure(
+            "backup",
+            [ANNAL, "backup", "-", *url],
+            lambda here: is_current(here / "output"),
+            runs_alone=True,
+            prints_result=True,
+        ),
         Procedure(
             "backup-to", [ANNAL, "backup", "--to", "nightly", "--keep", "1", *url], has_current, copy_nightly
         )._replace(is_kept=has_nightly, runs_alone=True),
@@ -266,7 +272,8 @@ def export_procedures(fixtures):
         return Procedure(name, [ANNAL, "export", file, "--url", fixtures.url], result, prepare, is_kept)
 
     def printing(name, *words):
-        return Procedure(name, [ANNAL, *words, "--url", fixtures.url], lambda here: (here / "output").read_bytes(), prints_result=True)
+        command = [ANNAL, *words, "--url", fixtures.url]
+        return Procedure(name, command, lambda here: (here / "output").read_bytes(), prints_result=True)
 
     return [
         export("export", "events.ndjson"),
