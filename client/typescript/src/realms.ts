@@ -44,7 +44,18 @@ export function inThisRealm(value: unknown, copies = new Map<object, object>()):
   return copy;
 }
 
+/** Returns whether the value contains an object whose prototype is not that of a class. */
+function hasPlainPrototype(value: unknown, seen = new Set<object>()): boolean {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || seen.has(value)) return false;
+  seen.add(value);
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype !== null && prototype.constructor?.prototype !== prototype) return true;
+  return Object.values(value).some((part) => hasPlainPrototype(part, seen));
+}
+
 /** Like isDeepStrictEqual(), but it does not matter which realm has created an object. */
 export function isSameData(a: unknown, b: unknown): boolean {
+  // Recent versions of Node.js compare only the constructors, which such an object inherits.
+  if (hasPlainPrototype(a) !== hasPlainPrototype(b)) return false;
   return isDeepStrictEqual(a, b) || isDeepStrictEqual(inThisRealm(a), inThisRealm(b));
 }
