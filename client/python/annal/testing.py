@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import importlib.metadata
 import os
 import shutil
@@ -74,11 +75,22 @@ def _free_addresses(count: int) -> list[str]:
     return [f"127.0.0.1:{_reserve_port()}" for _ in range(count)]
 
 
-def _unbound_address() -> str:
-    """Return a free address that is not in TIME_WAIT, for a container engine that binds it without SO_REUSEADDR."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{probe.getsockname()[1]}"
+@contextmanager
+def _unbound_address() -> Iterator[str]:
+    """Yield a free address that is not in TIME_WAIT, for a container engine that binds it without SO_REUSEADDR.
+    A UDP socket with the same port keeps parallel tests from choosing it too."""
+    with socket.socket(type=socket.SOCK_DGRAM) as reservation:
+        while True:
+            with socket.socket() as probe:
+                probe.bind(("127.0.0.1", 0))
+                port = probe.getsockname()[1]
+            try:
+                reservation.bind(("127.0.0.1", port))
+                break
+            except OSError as error:
+                if error.errno not in (errno.EADDRINUSE, errno.EACCES):  # Windows excludes some ports
+                    raise
+        yield f"127.0.0.1:{port}"
 
 
 def _has_final_level(client: Client, timeout: float) -> bool:
@@ -159,9 +171,8 @@ def _local_node(program: str, settings: Mapping[str, str], folder: str) -> Itera
 
 @contextmanager
 def _container_node(image: str, settings: Mapping[str, str], folder: str) -> Iterator[str]:
-    address = _unbound_address()
     output, log = os.path.join(folder, "url"), os.path.join(folder, "annald.log")
-    with _test_container.running(image, address, settings, output, log) as process:
+    with _unbound_address() as address, _test_container.running(image, address, settings, output, log) as process:
         url = f"annal://{address}"
         if settings.get("cluster-key-file"):
             deadline = _clock.now() + START_SECONDS

@@ -1,6 +1,7 @@
 /** Helpers for tests: a temporary store from startNode(), decisions without one from given(), and early timers. */
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { accessSync, closeSync, constants, openSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
@@ -54,13 +55,29 @@ export async function reserveAddress(): Promise<string> {
   }
 }
 
-/** Returns a free address that is not in TIME_WAIT, for a container engine that binds it without SO_REUSEADDR. */
-async function unboundAddress(): Promise<string> {
-  const server = createServer();
-  await once(server.listen({ host: "127.0.0.1", port: 0, exclusive: true }), "listening");
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return `127.0.0.1:${port}`;
+/**
+ * Returns a free address that is not in TIME_WAIT, for a container engine that binds it without SO_REUSEADDR. Until it
+ * is released, a UDP socket with the same port keeps parallel tests from choosing it too.
+ */
+async function unboundAddress(): Promise<{ address: string; release: () => void }> {
+  for (;;) {
+    const server = createServer();
+    await once(server.listen({ host: "127.0.0.1", port: 0, exclusive: true }), "listening");
+    const { port } = server.address() as AddressInfo;
+    await new Promise((resolve) => server.close(resolve));
+    const reservation = createSocket("udp4");
+    try {
+      const bound = once(reservation, "listening");
+      reservation.bind({ address: "127.0.0.1", port, exclusive: true });
+      await bound;
+      reservation.unref();
+      return { address: `127.0.0.1:${port}`, release: () => reservation.close() };
+    } catch (error) {
+      reservation.close();
+      const { code } = error as NodeJS.ErrnoException;
+      if (code !== "EADDRINUSE" && code !== "EACCES") throw error; // Windows excludes some ports
+    }
+  }
 }
 
 // Reads the end of its input when the program that wanted the node is gone, however it ended: then the node goes, too.
@@ -186,7 +203,7 @@ async function readUrl(engine: ChildProcess, output: string, log: string): Promi
 }
 
 async function startContainerNode(image: string, settings: Readonly<Record<string, string>>): Promise<TestNode> {
-  const address = await unboundAddress();
+  const { address, release } = await unboundAddress();
   const folder = await mkdtemp(join(tmpdir(), "annal-testing-"));
   const [output, log] = [join(folder, "url"), join(folder, "annald.log")];
   let stop = () => rm(folder, { recursive: true, force: true });
@@ -202,6 +219,8 @@ async function startContainerNode(image: string, settings: Readonly<Record<strin
   } catch (error) {
     await stop();
     throw error;
+  } finally {
+    release();
   }
 }
 
