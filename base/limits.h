@@ -139,15 +139,12 @@
 #define LIMIT_WRITES_HELD       32u /* of a connection, behind a deletion; they enter the log together */
 #define LIMIT_WRITES_KEPT                                                                          \
 	65536u /* that outlast their deadline, or exceed LIMIT_REQUESTS_IN_FLIGHT */
-#define LIMIT_RETRY_WAIT_MS  2000 /* for which a write without IDs holds up its connection */
-#define LIMIT_AT_RISK_WEIGHT 7
-/* A write is at risk after a tenth of its timeout. Of a timeout's part beyond the default, only the last third is at risk. */
-#define LIMIT_AT_RISK_PARTS         10
-#define LIMIT_AT_RISK_USUAL_MS      5000
-#define LIMIT_AT_RISK_PATIENT_PARTS 3
-#define LIMIT_OVERDUE_PARTS         8 /* a write is overdue when one such part of its timeout is left */
-#define LIMIT_OVERLOAD_MEMORY_MS    3000 /* how long a share, and an overload, are remembered */
-#define LIMIT_PACE_BYTES_MIN        (8 * KIB) /* per second */
+#define LIMIT_RETRY_WAIT_MS      2000 /* for which a write without IDs holds up its connection */
+#define LIMIT_AT_RISK_WEIGHT     7
+#define LIMIT_AT_RISK_PARTS      10 /* a write is at risk after one such part of its timeout */
+#define LIMIT_OVERDUE_PARTS      8 /* a write is overdue when one such part of its timeout is left */
+#define LIMIT_OVERLOAD_MEMORY_MS 3000      /* how long a share, and an overload, are remembered */
+#define LIMIT_PACE_BYTES_MIN     (8 * KIB) /* per second */
 #define LIMIT_PACE_RESERVE_WINDOWS                                                                 \
 	4 /* the reserve's size; it gets one in as many parts of the pace */
 /* Assumed costs. A condition that can scan counts as a long scan, until several have been measured. */

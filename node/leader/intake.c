@@ -523,14 +523,6 @@ static bool may_overtake(const struct request *request)
 	       method->needs == NEEDS_USERS || method->handle == method_claim;
 }
 
-static int64_t at_risk_after_ms(int64_t call_ms)
-{
-	int64_t usual_ms = call_ms < LIMIT_AT_RISK_USUAL_MS ? call_ms : LIMIT_AT_RISK_USUAL_MS;
-	int64_t extra_ms = call_ms - usual_ms;
-
-	return usual_ms / LIMIT_AT_RISK_PARTS + extra_ms - extra_ms / LIMIT_AT_RISK_PATIENT_PARTS;
-}
-
 static void begin_wait(struct intake *intake, struct request *request,
 		       void (*here)(struct request *request))
 {
@@ -543,7 +535,7 @@ static void begin_wait(struct intake *intake, struct request *request,
 	if (retries_at_half_time(waiter))
 		call_ms *= 2;
 	waiter->given_up_ms = begun_ms + call_ms;
-	waiter->turn.at_risk_ms = begun_ms + at_risk_after_ms(call_ms);
+	waiter->turn.at_risk_ms = begun_ms + call_ms / LIMIT_AT_RISK_PARTS;
 	waiter->turn.overdue_ms = begun_ms + call_ms - call_ms / LIMIT_OVERDUE_PARTS;
 	write_turns_add(&intake->turns, &waiter->turn);
 	intake->stats.waiting++;

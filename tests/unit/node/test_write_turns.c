@@ -98,20 +98,6 @@ static void a_burst_that_fits_its_timeout_succeeds(void)
 	assert_served(1750);
 }
 
-/* The service has a fixed pool of workers, so its writes are never at risk. The job's wait for half of their timeout. */
-static void a_service_keeps_its_share_beside_a_job_that_can_wait(void)
-{
-	start_job(1, 480, 30000);
-	service->extra = SCAN;
-	service->cost_us = WORKER_US;
-	service->timeout_ms = CALL_MS / 2;
-	service->is_worker = true;
-	send_appends(service, 6, CALL_MS / 2);
-	pass(20000);
-	assert_in_range(service->results[STORED] * WORKER_US, 9000000, 11000000);
-	assert_job_has_no_failure();
-}
-
 static void a_busy_service_is_spared_the_failures_of_a_job(void)
 {
 	start_job(1, 1000, CALL_MS);
@@ -211,7 +197,6 @@ int main(void)
 		PAIR(a_light_service_is_quick_beside_a_deep_pipeline),
 		PAIR(a_heavy_service_only_slows_the_workers),
 		PAIR(a_burst_that_fits_its_timeout_succeeds),
-		PAIR(a_service_keeps_its_share_beside_a_job_that_can_wait),
 		PAIR(a_busy_service_is_spared_the_failures_of_a_job),
 		PAIR(a_busy_service_recovers_from_a_stall),
 		PAIR(slow_followers_slow_only_the_job),
