@@ -84,8 +84,8 @@ def run(node, token, pair, is_running):
     connections = [connect(node, token) for _ in range(min(calls, CONNECTIONS_MAX) if pair.shape == "workers" else 1)]
 
     def work(connection):
-        pending = [begin(connection, kind) for _ in range(calls // len(connections))]
         with contextlib.suppress(*[ConnectionLost] * (pair.service == "restart")):
+            pending = [begin(connection, kind) for _ in range(calls // len(connections))]
             while True:
                 finish(pending.pop(0))
                 pending.append(begin(connection, kind))
