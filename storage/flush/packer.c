@@ -8,6 +8,7 @@
 #define SEARCH_BLOCKS 16384 /* in one step; about a hundred leaf pages */
 #define WINDOW_PART   64    /* the window may grow by this fraction before the next search */
 #define RETRY_BYTES   (64 * MIB)
+#define SAMPLE_PART   8 /* of a block's records; about one frame */
 
 static uint64_t first_unpacked(const struct tables_state *state)
 {
@@ -73,6 +74,7 @@ struct packing {
 	struct tables_state state;
 	uint64_t limit;
 	size_t bytes; /* of the blocks that were processed */
+	uint32_t misses;
 	void (*rest)(void *arg);
 	void *arg;
 	struct block_reader blocks, before;
@@ -88,6 +90,45 @@ static int load(struct block_reader *reader, uint64_t position, struct error *er
 		       ? tables_damage(reader->txn->kv, error, "position %llu in the 'block' table",
 				       (unsigned long long)position)
 		       : rc;
+}
+
+/* Returns -ENOTSUP if the block's first records do not shrink enough. The other records are then only verified. */
+static int try_sample(struct block_writer *writer, const struct block *block)
+{
+	struct block sample = *block;
+	struct span record;
+	uint64_t hash;
+
+	if (block->hole_count > 0 || block->count < SAMPLE_PART)
+		return 0;
+	sample.position_count = sample.count = block->count / SAMPLE_PART;
+	sample.records.size = 0;
+	for (uint32_t index = 0; index < sample.count; index++)
+		sample.records.size += block_sealed(block, index).size;
+	/* Whatever is corrupt is reported by the attempt to compress the whole block. */
+	if (sample.records.size > block->records.size)
+		return 0;
+	int rc = block_writer_compress(writer, &sample);
+
+	for (uint32_t index = sample.count; rc == -ENOTSUP && index < block->count; index++)
+		if (block_record(block, index, &record, &hash) != 0)
+			return 0;
+	return rc;
+}
+
+/* Compresses a block into the writer. Returns -ENOTSUP if it should stay plain. */
+static int compress(struct packing *packing, const struct block *block)
+{
+	bool samples = packing->misses == PACKER_MISSES_MAX;
+	int rc = samples ? try_sample(&packing->writer, block) : 0;
+
+	if (rc == 0)
+		rc = block_writer_compress(&packing->writer, block);
+	if (rc != -ENOTSUP)
+		packing->misses = 0;
+	else if (!samples)
+		packing->misses++;
+	return rc;
 }
 
 /*
@@ -118,7 +159,7 @@ static int pack_block(struct packing *packing, struct error *error)
 					     (unsigned long long)block.first_position);
 		block_builder_view(&packing->joined, &block);
 	}
-	rc = block_writer_compress(writer, &block);
+	rc = compress(packing, &block);
 	if (rc == -ENOTSUP)
 		return 0;
 	if (rc == 0 && resumes)
@@ -233,9 +274,11 @@ int packer_step(struct packer *packer, struct kv *kv, struct tables_state *state
 	int rc;
 
 	do {
-		packing = (struct packing){.state = *state, .rest = rest, .arg = arg};
+		packing = (struct packing){
+			.state = *state, .misses = packer->misses, .rest = rest, .arg = arg};
 		rc = step_once(packer, kv, &packing, error);
 	} while (rc == -ENOBUFS && (rc = kv_grow(kv, error)) == 0);
+	packer->misses = packing.misses;
 	if (rc == 0)
 		*state = packing.state;
 	else if (rc == -EBADMSG || rc == -ENOSPC)

@@ -77,6 +77,54 @@ static void a_block_that_does_not_shrink_stays_plain(void **state)
 	stop(&node);
 }
 
+/* Writes blocks of about 30 events, of which the first `noisy` are random. Events larger than a block separate them. */
+static void write_blocks(struct node *node, unsigned blocks, unsigned noisy)
+{
+	for (unsigned block = 0; block < blocks; block++) {
+		for (unsigned i = 0; i < 30; i++)
+			write_event(node, 1, 2000, i < noisy);
+		write_event(node, 1, BLOCK_BYTES_MAX, true);
+	}
+	flush(node);
+}
+
+static void blocks_are_sampled_only_while_they_stay_plain(void **state)
+{
+	struct node node;
+
+	(void)state;
+	start(&node, true, 0);
+	write_blocks(&node, 5, 5);
+	pack_all(&node);
+	assert_int_equal(layout_of(&node).packed, 5);
+	write_blocks(&node, PACKER_MISSES_MAX, 30);
+	pack_all(&node);
+	write_blocks(&node, 1, 5); /* its sample is random */
+	pack_all(&node);
+	assert_int_equal(layout_of(&node).packed, 5);
+	write_blocks(&node, 1, 0);
+	write_blocks(&node, 5, 5);
+	pack_all(&node);
+	assert_int_equal(layout_of(&node).packed, 11);
+	stop(&node);
+}
+
+static void corruption_outside_the_sample_is_reported(void **state)
+{
+	const uint64_t bit = 8 * 30000;
+	const size_t block = 2 * PACKER_MISSES_MAX;
+	struct node node;
+
+	(void)state;
+	start(&node, true, 0);
+	write_blocks(&node, PACKER_MISSES_MAX + 2, 30);
+	kv_memory_disk_flip(node.place.disk, KV_BLOCK, block, bit);
+	pack_all(&node);
+	assert_true(store_is_corrupt(node.store));
+	kv_memory_disk_flip(node.place.disk, KV_BLOCK, block, bit);
+	stop(&node);
+}
+
 static void a_held_level_keeps_the_old_format(void **state)
 {
 	struct span value;
@@ -321,6 +369,8 @@ int main(void)
 		cmocka_unit_test(the_newest_blocks_stay_plain_and_the_others_shrink),
 		cmocka_unit_test(small_flushes_are_packed_as_tightly_as_a_large_one),
 		cmocka_unit_test(a_block_that_does_not_shrink_stays_plain),
+		cmocka_unit_test(blocks_are_sampled_only_while_they_stay_plain),
+		cmocka_unit_test(corruption_outside_the_sample_is_reported),
 		cmocka_unit_test(a_held_level_keeps_the_old_format),
 		cmocka_unit_test(a_store_without_writes_is_converted_in_the_background),
 		cmocka_unit_test(flushes_bound_the_backlog_but_do_not_convert_old_blocks_at_once),
