@@ -1,11 +1,11 @@
-"""Formats the manual's results for consumer groups, timers, clients, gRPC and the image, each from one run."""
+"""Formats the manual's results for consumer groups, timers, clients, gRPC, compression and the image."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from summary import Summary, count, markdown_table, two_digits
+from summary import Summary, count, markdown_table, summarize, two_digits
 
 
 class Line(NamedTuple):
@@ -72,6 +72,28 @@ def grpc(results: Mapping[str, Any]) -> str:
     return (
         markdown_table(["Workload", "Throughput relative to the native protocol"], rows)
         + f"\n\nMedians of {results['runs']} runs of {results['seconds']:g} s."
+    )
+
+
+def steady(results: Mapping[str, Any]) -> str:
+    def cell(values: Iterable[float], write: Callable[[float], str]) -> str:
+        summary = summarize(values)
+        return summary.text(write) if summary else "–"
+
+    rows = []
+    for row in results["rows"]:
+        pairs, cells = row["pairs"], [row["workload"]]
+        for key, write in (("rate", count), ("cpu_us", two_digits)):
+            cells.append(cell((pair["steady"][key] for pair in pairs), write))
+            cells.append(cell((pair["steady"][key] / pair["plain"][key] for pair in pairs), "{:.2f}".format))
+        rows.append(cells)
+    kept_up = min(pair["steady"]["kept_up"] for row in results["rows"] for pair in row["pairs"])
+    relative = "Relative to no compression"
+    return (
+        markdown_table(["Payload", "Events/s", relative, "CPU time of all nodes per event, in µs", relative], rows)
+        + f"\n\nMedians of {results['runs']} pairs of runs, with their range. Each run has {count(results['events'])} "
+        f"events and a `tail-bytes` of {results['tail_mib']} MiB.\nCompression processed at least {kept_up:.0%} as "
+        "many events as the nodes flushed."
     )
 
 

@@ -114,6 +114,14 @@ bench-grpc: deps-build
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/grpc_rows.py $(SECONDS_PER_ROW:%=--seconds %) $(PAIRS:%=--rounds %)
 .PHONY: bench-grpc
 
+# ---- appends while older blocks are compressed, beside appends without compression ----
+TYPED_TESTS += tests/bench/steady.py
+
+bench-steady: all
+	@cluster/install-packages.sh python3-msgpack
+	@ANNAL_BIN_DIR=$(abspath $(B)) HISTORY="$(abspath $(HISTORY))" $(PYTHON) tests/bench/steady.py $(ARGS)
+.PHONY: bench-steady
+
 # ---- a change: two builds of annal in turns, BEFORE=FOLDER (a build/release that was kept) and this one ----
 bench-pairs: deps-build
 	@$(MAKE) --no-print-directory -j$(CORES) all $(B)/bench/peers/bench-annal
