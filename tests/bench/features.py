@@ -87,13 +87,13 @@ def steady(results: Mapping[str, Any]) -> str:
             cells.append(cell((pair["steady"][key] for pair in pairs), write))
             cells.append(cell((pair["steady"][key] / pair["plain"][key] for pair in pairs), "{:.2f}".format))
         rows.append(cells)
-    kept_up = min(pair["steady"]["kept_up"] for row in results["rows"] for pair in row["pairs"])
+    kept_up = cell((pair["steady"]["kept_up"] for row in results["rows"] for pair in row["pairs"]), "{:.2f}".format)
     relative = "Relative to no compression"
     return (
         markdown_table(["Payload", "Events/s", relative, "CPU time of all nodes per event, in µs", relative], rows)
         + f"\n\nMedians of {results['runs']} pairs of runs, with their range. Each run has {count(results['events'])} "
-        f"events and a `tail-bytes` of {results['tail_mib']} MiB.\nCompression processed at least {kept_up:.0%} as "
-        "many events as the nodes flushed."
+        f"events and a `tail-bytes` of {results['tail_mib']} MiB.\nCompression processed {kept_up} times as "
+        "many events as the nodes flushed, and its CPU time is scaled to the same number."
     )
 
 

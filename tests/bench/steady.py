@@ -2,7 +2,8 @@
 
 Each run appends batches to a new cluster of three nodes, with `uncompressed-bytes` at 0 or too large to be reached. A
 node lets a backlog of 16 tails build up before compression slows appends down, so the measurement begins only after
-that much has been written. A run fails unless compression then keeps up with the appends.
+that much has been written. The backlog can still shrink or grow again, so the CPU time that compression adds is
+divided by the share of the flushed events that it processed.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from importlib import import_module
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -33,8 +35,10 @@ PAYLOAD_BYTES, STREAMS = 256, 1000
 # A quarter of the usual size, so that the backlog is full after seconds.
 TAIL_MIB = 16
 WARM_UP_BYTES = 20 * TAIL_MIB << 20
-KEPT_UP_MIN = 0.9
+# A whole backlog is about half of the default run, so a lower share means that compression is not working.
+KEPT_UP_MIN = 0.4
 BACKOFF_SECONDS = 0.01
+LAG_EVENTS_MAX, LAG_CHECK_BATCHES = 30_000, 100
 TIMEOUT_MS = 30_000
 
 Write = dict[str, Any]
@@ -82,17 +86,31 @@ def read_counters(cluster: Any) -> Counters:
     return Counters(time.monotonic(), ticks / os.sysconf("SC_CLK_TCK"), flushed, compressed)
 
 
+def wait_for_followers(connections: list[Any]) -> None:
+    """A follower that lags too far catches up from the leader's database instead, which is a different workload."""
+    deadline = time.monotonic() + TIMEOUT_MS / 1000
+    wanted = max(one.call("stats")["head"] for one in connections) - LAG_EVENTS_MAX
+    while min(one.call("stats")["head"] for one in connections) < wanted:
+        if time.monotonic() > deadline:
+            sys.exit("steady.py: a follower has stopped applying events")
+        time.sleep(BACKOFF_SECONDS)
+
+
 def append(cluster: Any, requests: Iterator[bytes], batches: int) -> None:
     """Sends encoded parameters, so that the client takes almost no CPU time from the nodes."""
     unsent = deque(itertools.islice(requests, batches))
     sent: deque[tuple[bytes, Any]] = deque()
     numbers = itertools.count(1 << 20)
-    with cluster.leader().connect() as connection:
+    with ExitStack() as stack:
+        connection = stack.enter_context(cluster.leader().connect())
+        observers = [stack.enter_context(node.connect()) for node in cluster.running()]
         while unsent or sent:
             while unsent and len(sent) < IN_FLIGHT:
                 number, parameters = next(numbers), unsent.popleft()
                 sent.append((parameters, connection.expect(number)))
                 connection.send_raw(rpc.packed([rpc.REQUEST, number, "append", None])[:-1] + parameters)
+                if number % LAG_CHECK_BATCHES == 0:
+                    wait_for_followers(observers)
             parameters, pending = sent.popleft()
             try:
                 pending.wait()
@@ -142,7 +160,10 @@ def main() -> None:
         pairs = []
         for number in range(given.rounds):
             order = ("plain", "steady") if number % 2 == 0 else ("steady", "plain")
-            pairs.append({kind: run(requests, given.events, kind == "steady", given.dir) for kind in order})
+            pair = {kind: run(requests, given.events, kind == "steady", given.dir) for kind in order}
+            plain_us, steady = pair["plain"]["cpu_us"], pair["steady"]
+            steady["cpu_us"] = plain_us + (steady["cpu_us"] - plain_us) / steady["kept_up"]
+            pairs.append(pair)
         rows.append({"workload": title, "pairs": pairs})
     results = {"runs": given.rounds, "events": given.events, "tail_mib": TAIL_MIB, "rows": rows}
     print(features.steady(results))
