@@ -2,13 +2,24 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/memory.h"
 #include "storage/format/packed_block.h"
 
 #include <errno.h>
 
+#define RECORDS_AHEAD 4u /* how many records are prefetched while one is copied */
+
+/*
+ * A finished block that no transaction has written yet. Most blocks are just a run of the generation's records, which
+ * stay in the tail until they are copied into the database's page. The builder makes the others, in `values`.
+ */
 struct row {
 	uint64_t position;
-	size_t offset, size; /* in values */
+	size_t size;
+	size_t offset;                     /* in `values`, if `records` is NULL */
+	const struct tail_record *records; /* the first of `count` */
+	uint32_t count;
+	uint64_t hash_before;
 };
 
 /* One flush at work. */
@@ -19,6 +30,7 @@ struct writing {
 	struct error *error;
 	struct block_builder builder;
 	uint64_t written_bytes;
+	size_t pending_bytes; /* of the blocks in `rows` */
 };
 
 void flush_blocks_init(struct flush_blocks *blocks, size_t ahead_bytes, uint32_t waiting_max,
@@ -119,15 +131,41 @@ static int put_one(struct kv_txn *txn, uint64_t position, struct span value, boo
 	return kv_put(txn, KV_BLOCK, tables_key_span(&key), value, is_new, error);
 }
 
+static void fill_block(const void *arg, uint8_t *value)
+{
+	const struct row *row = arg;
+	struct block_filler filler;
+
+	block_filler_start(&filler, value, row->size, row->count, row->position, row->hash_before);
+	for (uint32_t i = 0; i < row->count; i++) {
+		if (i + RECORDS_AHEAD < row->count)
+			memory_ask_for(row->records[i + RECORDS_AHEAD].bytes,
+				       row->records[i + RECORDS_AHEAD].size);
+		block_filler_add(&filler, tail_sealed(&row->records[i]), row->records[i].hash);
+	}
+	ASSERT(filler.records + filler.end == value + row->size);
+}
+
+static int put_row(const struct flush_blocks *blocks, const struct row *row, struct kv_txn *txn,
+		   struct error *error)
+{
+	struct tables_key key;
+
+	if (row->records == NULL)
+		return put_one(txn, row->position,
+			       span_of(blocks->values.data + row->offset, row->size), true, error);
+	tables_number_key(row->position, &key);
+	return kv_append_in_place(txn, KV_BLOCK, tables_key_span(&key), row->size, fill_block, row,
+				  error);
+}
+
 static int put_finished(const struct flush_blocks *blocks, struct kv_txn *txn, struct error *error)
 {
 	const struct row *rows = (const struct row *)(const void *)blocks->rows.data;
 	int rc = 0;
 
 	for (size_t i = 0; rc == 0 && i < blocks->rows.size / sizeof rows[0]; i++)
-		rc = put_one(txn, rows[i].position,
-			     span_of(blocks->values.data + rows[i].offset, rows[i].size), true,
-			     error);
+		rc = put_row(blocks, &rows[i], txn, error);
 	return rc;
 }
 
@@ -160,7 +198,8 @@ static int write_ahead(struct writing *writing)
 	struct flush_blocks *blocks = writing->blocks;
 	int rc = kv_write(writing->kv, put_ahead, blocks, writing->error);
 
-	writing->written_bytes += blocks->values.size;
+	writing->written_bytes += writing->pending_bytes;
+	writing->pending_bytes = 0;
 	buffer_clear(&blocks->rows);
 	buffer_clear(&blocks->values);
 	return rc;
@@ -230,27 +269,33 @@ static int resume_block(struct writing *writing)
 	return rc;
 }
 
+/* Adds a block to the next transaction, and writes that transaction once it is large enough. */
+static int add_row(struct writing *writing, const struct row *row)
+{
+	struct flush_blocks *blocks = writing->blocks;
+	bool is_urgent = blocks->is_urgent(blocks->arg, writing->written_bytes);
+
+	ASSERT(row->position > blocks->last_block);
+	blocks->last_block = row->position;
+	buffer_append(&blocks->rows, row, sizeof *row);
+	writing->pending_bytes += row->size;
+	if (writing->pending_bytes < (is_urgent ? blocks->ahead_bytes : blocks->ahead_bytes / 4))
+		return 0;
+	return write_ahead(writing);
+}
+
 static int finish_block(struct writing *writing)
 {
 	struct flush_blocks *blocks = writing->blocks;
 	struct block_builder *builder = &writing->builder;
-	struct row row = {.position = builder->first_position, .offset = blocks->values.size};
+	const struct row row = {.position = builder->first_position,
+				.size = block_builder_bytes(builder),
+				.offset = blocks->values.size};
+	bool is_resumed = row.position == blocks->last_stored;
 
-	ASSERT(row.position >= blocks->last_block);
-	blocks->last_block = row.position;
-	if (row.position == blocks->last_stored) {
-		block_builder_finish(builder, &blocks->resumed);
-	} else {
-		block_builder_finish(builder, &blocks->values);
-		row.size = blocks->values.size - row.offset;
-		buffer_append(&blocks->rows, &row, sizeof row);
-	}
+	block_builder_finish(builder, is_resumed ? &blocks->resumed : &blocks->values);
 	block_builder_start(builder, builder->next_position, builder->hash);
-	bool is_urgent = blocks->is_urgent(blocks->arg, writing->written_bytes);
-
-	if (blocks->values.size < (is_urgent ? blocks->ahead_bytes : blocks->ahead_bytes / 4))
-		return 0;
-	return write_ahead(writing);
+	return is_resumed ? 0 : add_row(writing, &row);
 }
 
 static int add_hole(struct writing *writing, const struct hole *hole)
@@ -264,18 +309,67 @@ static int add_hole(struct writing *writing, const struct hole *hole)
 	return rc;
 }
 
-static int add_record(struct writing *writing, const struct tail_record *record)
+static void count_record(struct flush_blocks *blocks, const struct tail_record *record)
 {
-	struct span sealed = tail_sealed(record);
+	blocks->added_bytes += BLOCK_TABLE_ROW_BYTES + tail_sealed(record).size;
+	flush_ids_add(&blocks->ids, record->bytes);
+}
+
+/* Returns the block that an empty builder would make of the records from `first` up to, but not including, `end`. */
+static struct row plan_block(const struct writing *writing, uint32_t first, uint32_t end)
+{
+	struct row row = {.position = writing->builder.next_position,
+			  .size = BLOCK_HEADER_BYTES,
+			  .records = &writing->generation->records[first],
+			  .hash_before = writing->builder.hash};
+
+	for (; row.count < end - first; row.count++) {
+		size_t more = BLOCK_TABLE_ROW_BYTES + tail_sealed(&row.records[row.count]).size;
+
+		if (row.count > 0 && row.size + more > BLOCK_BYTES_MAX)
+			break;
+		row.size += more;
+		__builtin_prefetch(row.records[row.count].bytes);
+		__builtin_prefetch(row.records[row.count].bytes + RECORD_STREAM_OFFSET);
+	}
+	return row;
+}
+
+static int add_planned(struct writing *writing, const struct row *row)
+{
+	for (uint32_t i = 0; i < row->count; i++)
+		count_record(writing->blocks, &row->records[i]);
+	block_builder_start(&writing->builder, row->position + row->count,
+			    row->records[row->count - 1].hash);
+	return add_row(writing, row);
+}
+
+/* Adds the records from `place` up to `end`. If a hole follows them, their last block stays in the builder, to share it. */
+static int add_records(struct writing *writing, uint32_t place, uint32_t end, bool hole_follows)
+{
+	struct block_builder *builder = &writing->builder;
 	int rc = 0;
 
-	if (!block_builder_fits(&writing->builder, sealed.size))
-		rc = finish_block(writing);
-	if (rc == 0)
-		block_builder_add(&writing->builder, sealed, record->hash);
-	writing->blocks->added_bytes += BLOCK_TABLE_ROW_BYTES + sealed.size;
-	flush_ids_add(&writing->blocks->ids,
-		      record->bytes); /* now, while the record is in the processor's caches */
+	while (rc == 0 && place < end) {
+		const struct tail_record *record = &writing->generation->records[place];
+
+		if (!block_builder_fits(builder, tail_sealed(record).size)) {
+			rc = finish_block(writing);
+			continue;
+		}
+		if (builder->count == 0) {
+			const struct row row = plan_block(writing, place, end);
+
+			if (!hole_follows || place + row.count < end) {
+				rc = add_planned(writing, &row);
+				place += row.count;
+				continue;
+			}
+		}
+		block_builder_add(builder, tail_sealed(record), record->hash);
+		count_record(writing->blocks, record);
+		place++;
+	}
 	return rc;
 }
 
@@ -284,17 +378,17 @@ static int add_all(struct writing *writing)
 	const struct tail_generation *generation = writing->generation;
 	const struct tail_hole *holes =
 		(const struct tail_hole *)(const void *)generation->holes.data;
-	size_t hole_count = generation->holes.size / sizeof holes[0], at = 0;
+	uint32_t place = 0;
 	int rc = 0;
 
-	for (uint32_t i = 0; rc == 0 && i < generation->count; i++) {
-		for (; rc == 0 && at < hole_count && holes[at].place == i; at++)
-			rc = add_hole(writing, &holes[at].hole);
+	for (size_t i = 0; rc == 0 && i < generation->holes.size / sizeof holes[0]; i++) {
+		rc = add_records(writing, place, holes[i].place, true);
 		if (rc == 0)
-			rc = add_record(writing, &generation->records[i]);
+			rc = add_hole(writing, &holes[i].hole);
+		place = holes[i].place;
 	}
-	for (; rc == 0 && at < hole_count; at++)
-		rc = add_hole(writing, &holes[at].hole);
+	if (rc == 0)
+		rc = add_records(writing, place, generation->count, false);
 	return rc == 0 && writing->builder.count > 0 ? finish_block(writing) : rc;
 }
 

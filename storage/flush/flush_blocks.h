@@ -48,7 +48,10 @@ int flush_blocks_forget(struct kv *kv, uint64_t last_block, struct error *error)
 int flush_blocks_write(struct flush_blocks *blocks, struct kv *kv,
 		       const struct tail_generation *generation, uint64_t last_block,
 		       struct error *error);
-/* Put the blocks that are left into the last transaction. Called again when that transaction must be repeated. */
+/*
+ * Puts the remaining blocks into the last transaction, and may be called again if that transaction is repeated. The
+ * generation must still be unchanged, because the blocks are copied from its records.
+ */
 int flush_blocks_put(const struct flush_blocks *blocks, struct kv_txn *txn, struct error *error);
 
 #endif

@@ -74,12 +74,16 @@ bool block_builder_fits(const struct block_builder *builder, size_t size)
 	       block_builder_bytes(builder) + BLOCK_TABLE_ROW_BYTES + size <= BLOCK_BYTES_MAX;
 }
 
+static void write_row(uint8_t *row, uint64_t hash_after, uint32_t end)
+{
+	bytes_set_le64(row, hash_after);
+	bytes_set_le32(row + 8, end);
+}
+
 static void add_row(struct block_builder *builder, uint64_t hash_after)
 {
-	uint8_t *row = buffer_reserve(&builder->table, BLOCK_TABLE_ROW_BYTES);
-
-	bytes_set_le64(row, hash_after);
-	bytes_set_le32(row + 8, (uint32_t)builder->records.size);
+	write_row(buffer_reserve(&builder->table, BLOCK_TABLE_ROW_BYTES), hash_after,
+		  (uint32_t)builder->records.size);
 	builder->table.size += BLOCK_TABLE_ROW_BYTES;
 	builder->count++;
 	builder->hash = hash_after;
@@ -171,18 +175,51 @@ static uint32_t checksum_of(const uint8_t *header, struct span rows, uint32_t ho
 	return (uint32_t)checksum;
 }
 
+/* Writes all of a header but its checksum. */
+static void write_header(uint8_t *header, const struct block *block)
+{
+	memcpy(header, MAGIC, 4);
+	bytes_set_le32(header + 4, block->count);
+	bytes_set_le64(header + 8, block->first_position);
+	bytes_set_le64(header + 16, block->hash_before);
+	bytes_set_le32(header + 24, (uint32_t)block->records.size);
+	bytes_set_le32(header + 28, block->hole_count);
+}
+
+void block_filler_start(struct block_filler *filler, uint8_t *value, size_t size, uint32_t count,
+			uint64_t first_position, uint64_t hash_before)
+{
+	size_t before_records = BLOCK_HEADER_BYTES + (size_t)count * BLOCK_TABLE_ROW_BYTES;
+
+	ASSERT(count >= 1 && size >= before_records);
+	*filler = (struct block_filler){.row = value + BLOCK_HEADER_BYTES,
+					.records = value + before_records};
+	const struct block block = {.first_position = first_position,
+				    .hash_before = hash_before,
+				    .count = count,
+				    .records = span_of(filler->records, size - before_records)};
+
+	write_header(value, &block);
+	bytes_set_le32(value + CHECKSUM_OFFSET, checksum_of(value, span_of(NULL, 0), 0));
+}
+
+void block_filler_add(struct block_filler *filler, struct span sealed, uint64_t hash_after)
+{
+	memcpy(filler->records + filler->end, sealed.data, sealed.size);
+	filler->end += (uint32_t)sealed.size;
+	write_row(filler->row, hash_after, filler->end);
+	filler->row += BLOCK_TABLE_ROW_BYTES;
+}
+
 void block_builder_finish(const struct block_builder *builder, struct buffer *into)
 {
 	block_builder_check(builder);
 	ASSERT(builder->count >= 1);
 	uint8_t *header = buffer_reserve(into, block_builder_bytes(builder));
+	struct block block;
 
-	memcpy(header, MAGIC, 4);
-	bytes_set_le32(header + 4, builder->count);
-	bytes_set_le64(header + 8, builder->first_position);
-	bytes_set_le64(header + 16, builder->hash_before);
-	bytes_set_le32(header + 24, (uint32_t)builder->records.size);
-	bytes_set_le32(header + 28, builder->hole_count);
+	block_builder_view(builder, &block);
+	write_header(header, &block);
 	into->size += BLOCK_HEADER_BYTES;
 	buffer_append_span(into, buffer_span(&builder->table));
 	buffer_append_span(into, buffer_span(&builder->holes));

@@ -73,6 +73,17 @@ void block_builder_finish(const struct block_builder *builder, struct buffer *in
 /* Presents the builder's entries as a block, which is valid until the builder changes. */
 void block_builder_view(const struct block_builder *builder, struct block *block);
 
+/* Writes a block without holes directly to its destination. Its size and its number of records must be known in advance. */
+struct block_filler {
+	uint8_t *row;     /* of the next record */
+	uint8_t *records; /* where the first record begins */
+	uint32_t end;     /* the bytes of the records so far */
+};
+
+void block_filler_start(struct block_filler *filler, uint8_t *value, size_t size, uint32_t count,
+			uint64_t first_position, uint64_t hash_before);
+void block_filler_add(struct block_filler *filler, struct span sealed, uint64_t hash_after);
+
 struct block {
 	uint64_t first_position;
 	uint64_t position_count;

@@ -2,6 +2,7 @@
 #include "storage/tables/kv.h"
 
 #include "base/assert.h"
+#include "base/memory.h"
 
 #include <errno.h>
 
@@ -44,6 +45,27 @@ int kv_write(struct kv *kv, int (*write)(struct kv_txn *txn, void *arg, struct e
 		if (rc != 0)
 			return rc;
 	}
+}
+
+int kv_append_in_place(struct kv_txn *txn, enum kv_table table, struct span key, size_t size,
+		       void (*fill)(const void *arg, uint8_t *value), const void *arg,
+		       struct error *error)
+{
+	uint8_t *value;
+	int rc;
+
+	/* During a renewal, kv_put also writes the value to the new copy. */
+	if (txn->kv->operations->reserve != NULL && txn->kv->renewal == NULL) {
+		rc = txn->kv->operations->reserve(txn, table, key, size, &value, error);
+		if (rc == 0)
+			fill(arg, value);
+		return rc;
+	}
+	value = memory_alloc(size);
+	fill(arg, value);
+	rc = kv_put(txn, table, key, span_of(value, size), true, error);
+	memory_free(value);
+	return rc;
 }
 
 int kv_scan_open(struct kv_scan *scan, struct kv_txn *txn, enum kv_table table, struct span from,

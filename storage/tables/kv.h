@@ -94,6 +94,9 @@ struct kv_operations {
 		      struct kv_around *around, struct error *error);
 	int (*put)(struct kv_txn *txn, enum kv_table table, struct span key, struct span value,
 		   bool append, struct error *error);
+	/* Appends a pair whose value the caller writes to `*value` before the next operation. NULL: not supported. */
+	int (*reserve)(struct kv_txn *txn, enum kv_table table, struct span key, size_t size,
+		       uint8_t **value, struct error *error);
 	int (*delete)(struct kv_txn *txn, enum kv_table table, struct span key,
 		      struct error *error);
 	int (*cursor_open)(struct kv_txn *txn, enum kv_table table, struct kv_cursor **cursor,
@@ -309,6 +312,11 @@ static inline int kv_put(struct kv_txn *txn, enum kv_table table, struct span ke
 		kv_renewal_note(txn->kv, table, key, &value, append);
 	return txn->kv->operations->put(txn, table, key, value, append, error);
 }
+
+/* Appends like kv_put, but lets `fill` write all `size` bytes of the value, if possible directly into the database's page. */
+int kv_append_in_place(struct kv_txn *txn, enum kv_table table, struct span key, size_t size,
+		       void (*fill)(const void *arg, uint8_t *value), const void *arg,
+		       struct error *error);
 
 /* -ENOENT when there is no such key. */
 static inline int kv_delete(struct kv_txn *txn, enum kv_table table, struct span key,

@@ -312,23 +312,41 @@ static int lmdb_get(struct kv_txn *base, enum kv_table table, struct span key, s
 	return 0;
 }
 
-static int lmdb_put(struct kv_txn *base, enum kv_table table, struct span key, struct span value,
-		    bool append, struct error *error)
+static int put_with(struct kv_txn *base, enum kv_table table, struct span key, MDB_val *value,
+		    unsigned flags, struct error *error)
 {
 	struct lmdb_txn *txn = (struct lmdb_txn *)base;
-	MDB_val mdb_key = to_val(key), mdb_value = to_val(value);
+	MDB_val mdb_key = to_val(key);
 	MDB_cursor *cursor;
 
 	ASSERT(base->write && key.size >= 1 && key.size <= KV_KEY_BYTES_MAX);
 	int rc = write_cursor(txn, table, &cursor);
 	if (rc == 0)
-		rc = mdb_cursor_put(cursor, &mdb_key, &mdb_value, append ? MDB_APPEND : 0);
+		rc = mdb_cursor_put(cursor, &mdb_key, value, flags);
 	if (rc == MDB_KEYEXIST)
 		return error_set(
 			error, -EINVAL,
 			"internal error: cannot append to table %s: the key is out of order",
 			kv_table_name(table));
 	return rc == 0 ? 0 : lmdb_failed(lmdb_of(base->kv), rc, "put", error);
+}
+
+static int lmdb_put(struct kv_txn *base, enum kv_table table, struct span key, struct span value,
+		    bool append, struct error *error)
+{
+	MDB_val mdb_value = to_val(value);
+
+	return put_with(base, table, key, &mdb_value, append ? MDB_APPEND : 0, error);
+}
+
+static int lmdb_reserve(struct kv_txn *base, enum kv_table table, struct span key, size_t size,
+			uint8_t **value, struct error *error)
+{
+	MDB_val mdb_value = {.mv_size = size};
+	int rc = put_with(base, table, key, &mdb_value, MDB_APPEND | MDB_RESERVE, error);
+
+	*value = mdb_value.mv_data;
+	return rc;
 }
 
 static int lmdb_delete(struct kv_txn *base, enum kv_table table, struct span key,
@@ -741,6 +759,7 @@ static const struct kv_operations lmdb_operations = {
 	.get = lmdb_get,
 	.around = lmdb_around,
 	.put = lmdb_put,
+	.reserve = lmdb_reserve,
 	.delete = lmdb_delete,
 	.cursor_open = lmdb_cursor_open,
 	.cursor_seek = lmdb_cursor_seek,

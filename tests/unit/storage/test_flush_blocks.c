@@ -128,10 +128,83 @@ static void who_only_reads_leaves_what_lies_behind(void **state)
 	feed_place_close(&place);
 }
 
+/* Checks that the builder makes the same bytes of this block's records, and had no room for its first in the block before. */
+static void check_against_builder(struct block_builder *builder, struct span value)
+{
+	struct buffer built = {0};
+	struct block block;
+
+	assert_int_equal(block_open(value, &block), 0);
+	assert_true(builder->count == 0 ||
+		    !block_builder_fits(builder, block_sealed(&block, 0).size));
+	block_builder_start(builder, block.first_position, block.hash_before);
+	assert_int_equal(block_builder_add_block(builder, &block), 0);
+	block_builder_finish(builder, &built);
+	assert_int_equal(value.size, built.size);
+	assert_memory_equal(value.data, built.data, built.size);
+	buffer_close(&built);
+}
+
+static uint64_t check_all_against_builder(struct feed_place *place)
+{
+	struct kv *kv = feed_kv(place);
+	struct block_builder builder;
+	struct kv_scan scan;
+	struct kv_txn *txn;
+	struct error error;
+	uint64_t blocks = 0;
+
+	block_builder_init(&builder);
+	assert_ok(kv_begin(kv, KV_READ, &txn, &error));
+	int rc = kv_scan_open(&scan, txn, KV_BLOCK, span_of(NULL, 0), &error);
+	for (; rc == 0; rc = kv_scan_next(&scan), blocks++)
+		check_against_builder(&builder, scan.pair.value);
+	assert_ok(kv_scan_close(&scan, rc));
+	kv_abort(txn);
+	block_builder_close(&builder);
+	kv_close(kv);
+	return blocks;
+}
+
+/* The small map makes LMDB repeat transactions, and some records are larger than a block. */
+static void blocks_written_in_place_equal_those_of_the_builder(void **state)
+{
+	static char data[2 * BLOCK_BYTES_MAX];
+
+	(void)state;
+	memset(data, 'd', sizeof data);
+	for (uint64_t seed = 1; seed <= 4; seed++) {
+		uint64_t random = seed;
+		struct feed_place place;
+		struct error error;
+
+		feed_place_init(&place, seed % 2 == 0);
+		place.stays_plain = true;
+		place.map_bytes = 256 * KIB;
+		struct store *store = feed_store(&place);
+
+		for (uint64_t index = 1; index <= 2 * COMMANDS; index++) {
+			struct feed_append append = feed_single("a-1", index);
+			size_t most = unit_random(&random) % 50 == 0 ? sizeof data : DATA_BYTES;
+
+			append.events[0].data = span_of(data, unit_random(&random) % most);
+			assert_ok(feed_apply(store, index, &append, NULL, &error));
+			if (unit_random(&random) % 200 == 0)
+				assert_ok(store_flush(store, &error));
+		}
+		assert_ok(store_flush(store, &error));
+		store_close(store);
+		assert_int_equal(check_whole(&place)->position, 2 * COMMANDS);
+		assert_in_range(check_all_against_builder(&place), 10, COMMANDS);
+		feed_place_close(&place);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_flush_may_break_off_anywhere),
+		cmocka_unit_test(blocks_written_in_place_equal_those_of_the_builder),
 		cmocka_unit_test(who_only_reads_leaves_what_lies_behind),
 	};
 
