@@ -5,7 +5,8 @@
 
 #include <string.h>
 
-#define LETTERS_BYTES (2 * PAYLOAD_BYTES_MAX)
+#define PAIR_BITS   12u
+#define DRAWN_BYTES 10u /* the letters that one random number yields */
 
 /* Where the numbers begin, and how many digits they have. */
 enum { STREAM_AT = 6, STREAM_DIGITS = 8 };
@@ -14,10 +15,10 @@ enum { TIME_AT = 36, TIME_DIGITS = 20 };
 static const char head[] =
 	"{\"s\":\"00000000\",\"v\":\"00000000\",\"t\":\"00000000000000000000\",\"d\":\"";
 
-static char letters[LETTERS_BYTES];
+static char pairs[1u << PAIR_BITS][2]; /* every pair of letters */
 static uint64_t state;
 
-/* xorshift: good enough to choose where the letters begin, and cheap. */
+/* xorshift: cheap, and random enough to defeat a compressor. */
 static uint64_t next_random(void)
 {
 	state ^= state << 13;
@@ -32,8 +33,27 @@ void payload_init(void)
 				  "ABCDEFGHIJKLMNOPQRSTUVWXYZ-_";
 
 	state = random_u64() | 1;
-	for (size_t i = 0; i < sizeof letters; i++)
-		letters[i] = set[next_random() & 63];
+	for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++) {
+		pairs[i][0] = set[i % 64];
+		pairs[i][1] = set[i / 64];
+	}
+}
+
+static void draw_letters(char out[DRAWN_BYTES])
+{
+	uint64_t random = next_random();
+
+	for (size_t at = 0; at < DRAWN_BYTES; at += 2, random >>= PAIR_BITS)
+		memcpy(out + at, pairs[random % (1u << PAIR_BITS)], 2);
+}
+
+/* Every event gets new letters. Slices of a shared pool would repeat, which favors a store that compresses. */
+static void write_letters(char *out, size_t count)
+{
+	ASSERT(count >= DRAWN_BYTES);
+	for (size_t at = 0; at + DRAWN_BYTES < count; at += DRAWN_BYTES)
+		draw_letters(out + at);
+	draw_letters(out + count - DRAWN_BYTES);
 }
 
 static void write_number(char *out, uint32_t digits, uint64_t number)
@@ -60,7 +80,7 @@ void payload_write(char *out, size_t size, const struct payload *payload)
 	write_number(out + STREAM_AT, STREAM_DIGITS, payload->stream);
 	write_number(out + VERSION_AT, VERSION_DIGITS, payload->version);
 	write_number(out + TIME_AT, TIME_DIGITS, (uint64_t)payload->sent_ns);
-	memcpy(out + head_size, letters + next_random() % PAYLOAD_BYTES_MAX, size - head_size - 2);
+	write_letters(out + head_size, size - head_size - 2);
 	memcpy(out + size - 2, "\"}", 2);
 }
 
