@@ -4,6 +4,7 @@
 #include "base/memory.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 static uint64_t position_of(const struct placed_id *id)
 {
@@ -29,14 +30,17 @@ static int compare(const void *a, const void *b)
 
 /* ---- sorting ---- */
 
-/* Random ids are first divided by their highest bits, so that each part has some ten. */
+/*
+ * A bucket sort divides the range of the IDs' upper halves into parts of about ten IDs. Version 7 IDs cluster by
+ * millisecond, so a large part is divided again. Each level consumes at least three bits, which bounds the recursion.
+ */
 #define PART_BITS_MAX 16u
 #define PART_SMALL    32u
 
 static void sort_part(struct placed_id *ids, size_t count)
 {
 	if (count > PART_SMALL) {
-		qsort(ids, count, sizeof ids[0], compare);
+		placed_ids_sort(ids, count);
 		return;
 	}
 	for (size_t i = 1; i < count; i++) {
@@ -51,16 +55,29 @@ static void sort_part(struct placed_id *ids, size_t count)
 
 static void sort_by_parts(struct placed_id *ids, size_t count, unsigned bits)
 {
+	uint64_t least = UINT64_MAX, greatest = 0;
+	unsigned shift = 0;
+
+	for (size_t i = 0; i < count; i++) {
+		least = MIN(least, ids[i].high);
+		greatest = MAX(greatest, ids[i].high);
+	}
+	if (least == greatest) {
+		qsort(ids, count, sizeof ids[0], compare);
+		return;
+	}
+	while ((greatest - least) >> shift >> bits != 0)
+		shift++;
 	size_t parts = (size_t)1 << bits, begin = 0;
 	uint32_t *ends = memory_zeroed(parts + 1, sizeof ends[0]);
 	struct placed_id *copy = memory_copy(ids, count * sizeof ids[0]);
 
 	for (size_t i = 0; i < count; i++)
-		ends[(copy[i].high >> (64 - bits)) + 1]++;
+		ends[((copy[i].high - least) >> shift) + 1]++;
 	for (size_t part = 1; part <= parts; part++)
 		ends[part] += ends[part - 1];
 	for (size_t i = 0; i < count; i++) /* where a part begins becomes where it ends */
-		ids[ends[copy[i].high >> (64 - bits)]++] = copy[i];
+		ids[ends[(copy[i].high - least) >> shift]++] = copy[i];
 	memory_free(copy);
 	for (size_t part = 0; part < parts; begin = ends[part++])
 		sort_part(ids + begin, ends[part] - begin);

@@ -1,8 +1,7 @@
 /*
  * Each item goes through three steps, because a step needs memory that the step before has asked
- * for. The steps are two items apart, which gives the memory time to arrive. Only the first stream
- * and the first record of an item are looked at: most items have one of each, and the ids of longer
- * ones lie close together.
+ * for. The steps are two items apart, which gives the memory time to arrive. Every ID of an item
+ * is prefetched, but only its first stream, because most items have just one.
  */
 #include "storage/tail/prefetch.h"
 
@@ -37,7 +36,7 @@ static void prefetch(const struct prefetch *ahead, uint32_t item, enum map_step 
 	oldest_prefetch(ahead->oldest, hash, step);
 }
 
-/* Prefetch the id of the first record and return the hash of the first stream. 0: the item names no stream. */
+/* Prefetches the IDs of an item's records. Returns the hash of its first stream, or 0 if it names none. */
 static uint64_t look_at(const struct prefetch *ahead, struct span sections)
 {
 	struct command_section section;
@@ -56,7 +55,6 @@ static uint64_t look_at(const struct prefetch *ahead, struct span sections)
 			tail_prefetch_id(ahead->tail, record_id(section.content.data));
 			id_filter_prefetch(ahead->known_ids, record_id(section.content.data));
 		}
-		break;
 	}
 	return hash;
 }

@@ -107,6 +107,39 @@ static void the_hand_passes_each_id_once(void **state)
 	}
 }
 
+/* Each seed gives its IDs another mix of clusters, from all in one point to one at every power of two. */
+static void clustered_ids_are_sorted(void **state)
+{
+	static struct placed_id ids[MANY], unsorted[MANY];
+
+	(void)state;
+	for (uint64_t seed = 1; seed <= 64; seed++) {
+		uint64_t random = seed, base = seed % 2 == 0 ? 0 : unit_random(&random);
+		bool seen[MANY] = {false};
+
+		for (uint32_t i = 0; i < MANY; i++) {
+			uint64_t offset =
+				unit_random(&random) >> (63 - unit_random(&random) % seed);
+
+			ids[i] = unsorted[i] = (struct placed_id){.high = base + offset / 2 * 2,
+								  .low = unit_random(&random) % 4,
+								  .position = i};
+		}
+		placed_ids_sort(ids, MANY);
+		for (uint32_t i = 0; i < MANY; i++) {
+			const struct placed_id *id = &ids[i], *next = id + 1;
+
+			assert_false(seen[id->position]);
+			seen[id->position] = true;
+			assert_memory_equal(id, &unsorted[id->position], sizeof *id);
+			assert_true(i + 1 == MANY ||
+				    (id->high != next->high ? id->high < next->high
+				     : id->low != next->low ? id->low < next->low
+							    : id->position < next->position));
+		}
+	}
+}
+
 static void of_two_events_with_an_id_the_later_is_found(void **state)
 {
 	static const struct waiting_ids none;
@@ -648,6 +681,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_hand_passes_each_id_once),
+		cmocka_unit_test(clustered_ids_are_sorted),
 		cmocka_unit_test(of_two_events_with_an_id_the_later_is_found),
 		cmocka_unit_test(ids_are_known_after_every_restart),
 		cmocka_unit_test(ids_are_known_while_they_move),
