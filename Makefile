@@ -41,7 +41,8 @@ NO_REP := $(shell $(CC) $(NO_REP) -x c -E /dev/null >/dev/null 2>&1 && echo '$(N
 # Intel's Skylake family decodes a jump again each time if it crosses a 32-byte boundary, so speed would depend on where code lies.
 JUMPS := -Wa,-mbranches-within-32B-boundaries
 JUMPS := $(shell $(CC) $(JUMPS) -x c -c /dev/null -o /dev/null >/dev/null 2>&1 && echo '$(JUMPS)')
-FLAGS_release := -O2 -g -fno-omit-frame-pointer $(NO_REP) $(JUMPS)
+# With -fPIC alone, gcc inlines no function that other files can call.
+FLAGS_release := -O2 -g -fno-omit-frame-pointer -fno-semantic-interposition $(NO_REP) $(JUMPS)
 FLAGS_asan    := -O1 -g -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=undefined
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
 FLAGS_fuzz    := -O1 -g -fno-omit-frame-pointer -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=undefined

@@ -46,15 +46,6 @@ uint8_t *buffer_grow(struct buffer *buffer, size_t more)
 	return buffer->data + buffer->size;
 }
 
-void buffer_append(struct buffer *buffer, const void *data, size_t size)
-{
-	if (size == 0)
-		return;
-	ASSERT(data != NULL);
-	memcpy(buffer_reserve(buffer, size), data, size);
-	buffer->size += size;
-}
-
 void buffer_append_span(struct buffer *buffer, struct span span)
 {
 	buffer_append(buffer, span.data, span.size);

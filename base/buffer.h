@@ -26,7 +26,15 @@ static inline uint8_t *buffer_reserve(struct buffer *buffer, size_t more)
 		return buffer_grow(buffer, more);
 	return buffer->data + buffer->size;
 }
-void buffer_append(struct buffer *buffer, const void *data, size_t size);
+/* Inline, so that appending a small struct needs no call of memcpy. */
+static inline void buffer_append(struct buffer *buffer, const void *data, size_t size)
+{
+	if (size == 0)
+		return;
+	ASSERT(data != NULL);
+	memcpy(buffer_reserve(buffer, size), data, size);
+	buffer->size += size;
+}
 void buffer_append_span(struct buffer *buffer, struct span span);
 /* These two append text without its terminating zero. */
 void buffer_append_string(struct buffer *buffer, const char *text);

@@ -17,21 +17,21 @@
 
 #define COUNTER_MAX   0xfffu
 #define COUNTER_START 0x7ffu
-#define DRAWN_IDS     32u
+#define DRAWN_NUMBERS 64u
 
-/* Drawn for many ids at once, since a system call for each would take longer than the rest. A forked process draws anew. */
-static void draw(uint64_t random[2])
+/* Returns a random number from a pool, because a system call per ID would dominate its cost. A forked process refills the pool. */
+static uint64_t draw(void)
 {
-	static _Thread_local uint64_t drawn[DRAWN_IDS][2];
+	static _Thread_local uint64_t drawn[DRAWN_NUMBERS];
 	static _Thread_local uint32_t left;
 	static _Thread_local pid_t process;
 
 	if (left == 0 || process != process_id()) {
 		random_bytes(drawn, sizeof drawn);
 		process = process_id();
-		left = DRAWN_IDS;
+		left = DRAWN_NUMBERS;
 	}
-	memcpy(random, drawn[--left], sizeof drawn[0]);
+	return drawn[--left];
 }
 
 void uuid7_generate(uint8_t id[UUID_BYTES])
@@ -39,18 +39,16 @@ void uuid7_generate(uint8_t id[UUID_BYTES])
 	static _Thread_local uint64_t last_ms;
 	static _Thread_local uint32_t counter;
 	uint64_t now_ms = (uint64_t)clock_realtime_ns() / 1000000;
-	uint64_t random[2];
 
-	draw(random);
 	if (now_ms <= last_ms && counter < COUNTER_MAX) {
 		counter++;
 	} else {
 		last_ms = now_ms > last_ms ? now_ms : last_ms + 1;
-		counter = (uint32_t)(random[1] & COUNTER_START);
+		counter = (uint32_t)(draw() & COUNTER_START);
 	}
 	ASSERT(last_ms < UINT64_C(1) << 48);
 	bytes_set_be64(id, last_ms << 16 | 0x7000 | counter);
-	bytes_set_be64(id + 8, random[0] >> 2 | UINT64_C(1) << 63);
+	bytes_set_be64(id + 8, draw() >> 2 | UINT64_C(1) << 63);
 }
 
 void uuid5_of_name(const uint8_t name_space[UUID_BYTES], struct span name, uint8_t id[UUID_BYTES])
@@ -71,11 +69,6 @@ void uuid5_of_name(const uint8_t name_space[UUID_BYTES], struct span name, uint8
 static bool has_dash_before(int byte)
 {
 	return byte == 4 || byte == 6 || byte == 8 || byte == 10;
-}
-
-bool uuid_is_v7(const uint8_t id[UUID_BYTES])
-{
-	return id[6] >> 4 == 7;
 }
 
 void uuid_format(const uint8_t id[UUID_BYTES], char text[UUID_TEXT_BYTES])

@@ -28,8 +28,7 @@ static bool is_repeated(struct machine *machine, uint32_t index)
 static bool are_ascending(const struct machine_write *writes, uint32_t count)
 {
 	for (uint32_t i = 1; i < count; i++)
-		if (memcmp(writes[i - 1].bytes + RECORD_ID_OFFSET,
-			   writes[i].bytes + RECORD_ID_OFFSET, UUID_BYTES) >= 0)
+		if (uuid_compare(record_id(writes[i - 1].bytes), record_id(writes[i].bytes)) >= 0)
 			return false;
 	return true;
 }

@@ -223,26 +223,6 @@ int record_parse(struct span bytes, struct record *record)
 
 /* ---- single fields ---- */
 
-uint64_t record_position(const uint8_t *record)
-{
-	return bytes_be64(record + RECORD_POSITION_OFFSET);
-}
-
-uint64_t record_version(const uint8_t *record)
-{
-	return bytes_be64(record + RECORD_VERSION_OFFSET);
-}
-
-int64_t record_created(const uint8_t *record)
-{
-	return (int64_t)bytes_be64(record + RECORD_CREATED_OFFSET);
-}
-
-const uint8_t *record_id(const uint8_t *record)
-{
-	return record + RECORD_ID_OFFSET;
-}
-
 struct span record_stream(const uint8_t *record)
 {
 	const uint8_t *at = record + RECORD_STREAM_OFFSET;

@@ -73,10 +73,26 @@ void record_write_fixed(uint8_t *record, uint64_t position, uint64_t version, in
 int record_parse(struct span bytes, struct record *record);
 
 /* Single fields without a parse. The record must have been parsed before, or its checksum compared. */
-uint64_t record_position(const uint8_t *record);
-uint64_t record_version(const uint8_t *record);
-int64_t record_created(const uint8_t *record);
-const uint8_t *record_id(const uint8_t *record);
+static inline uint64_t record_position(const uint8_t *record)
+{
+	return bytes_be64(record + RECORD_POSITION_OFFSET);
+}
+
+static inline uint64_t record_version(const uint8_t *record)
+{
+	return bytes_be64(record + RECORD_VERSION_OFFSET);
+}
+
+static inline int64_t record_created(const uint8_t *record)
+{
+	return (int64_t)bytes_be64(record + RECORD_CREATED_OFFSET);
+}
+
+static inline const uint8_t *record_id(const uint8_t *record)
+{
+	return record + RECORD_ID_OFFSET;
+}
+
 struct span record_stream(const uint8_t *record);
 /* Returns when a record with its seal was written: its seal's date (base/format/seal.h), or `created` if that is later. */
 int64_t record_written(struct span sealed);

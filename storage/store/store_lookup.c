@@ -76,7 +76,7 @@ int store_find_stream(struct store *store, struct span name, struct stream_facts
 
 bool store_id_is_beyond_tables(const struct store *store, const uint8_t *id)
 {
-	return uuid_is_v7(id) ? memcmp(id, store->durable.greatest_v7, UUID_BYTES) > 0
+	return uuid_is_v7(id) ? uuid_compare(id, store->durable.greatest_v7) > 0
 			      : id_filter_lacks(&store->known_ids, id);
 }
 
