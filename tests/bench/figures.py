@@ -42,7 +42,13 @@ from summary import (  # noqa: E402
 BUILD = os.path.join(ROOT, "build", "release")
 MANUAL = "docs/reference/benchmarks.md"
 # The groups take ten minutes, and the others repeat their own measurements.
-ONCE = {"groups": features.groups, "clients": features.clients, "grpc": features.grpc, "image": features.image}
+ONCE = {
+    "groups": features.groups,
+    "clients": features.clients,
+    "grpc": features.grpc,
+    "steady": features.steady,
+    "image": features.image,
+}
 # The README's workloads span many flushes and checkpoints.
 HEADLINE_ROUNDS, HEADLINE_SECONDS = 5, 30
 COMPARISONS = ("headlines", "peers")
@@ -89,6 +95,7 @@ def steps_of(parts: Sequence[str], seconds: float) -> list[Step]:
         *(Step("groups", f"groups-{name}", [*groups, "--peers", name, "--json"]) for name in GROUP_STORES),
         Step("clients", "clients", ["sh", "-c", 'exec make --no-print-directory bench-clients ARGS="--json $0"']),
         Step("grpc", "grpc", [isolated, sys.executable, "tests/bench/grpc_rows.py", "--json"]),
+        Step("steady", "steady", [isolated, sys.executable, "tests/bench/steady.py", "--json"]),
         Step("image", "image", ["sh", "-c", 'exec make --no-print-directory bench-image JSON="$0"']),
     ]
     return [step for step in steps if step.part in parts]
