@@ -3,6 +3,8 @@
 
 #include "base/clock.h"
 
+#include <sys/param.h>
+
 /* If the next event is not due, a full table keeps nothing waiting. */
 static bool is_full(const struct group *group, const struct group_progress *progress)
 {
@@ -46,6 +48,30 @@ static const struct group_subscriber *list_subscribers(const struct group *group
 	return (const struct group_subscriber *)(const void *)list->data;
 }
 
+/*
+ * Writes at most LIMIT_GROUP_LEASES members, because libannal rejects more. Only persistent subscribers can exceed that,
+ * and the idle ones are omitted first.
+ */
+static void write_members(const struct map *members, struct buffer *into)
+{
+	uint32_t left = MIN(members->count, LIMIT_GROUP_LEASES), busy = 0;
+
+	for (uint32_t i = 0; i < members->count; i++)
+		busy += members->entries[i].value > 0;
+	uint32_t idle_left = left - MIN(busy, left);
+
+	mp_put_array(into, "members", left);
+	for (const struct map_entry *member = members->entries; left > 0; member++) {
+		if (member->value == 0 && idle_left == 0)
+			continue;
+		idle_left -= member->value == 0;
+		left--;
+		mp_write_map(into, 2);
+		mp_put_str(into, "member", map_key(members, member));
+		mp_put_u64(into, "leased", member->value);
+	}
+}
+
 void group_write_members(const struct group *group, struct buffer *into)
 {
 	const struct group_lease *lease;
@@ -66,12 +92,7 @@ void group_write_members(const struct group *group, struct buffer *into)
 	}
 	if (undealt > 0)
 		*map_put(&members, span_of_string(GROUP_DEALER_NAME), 0) += undealt;
-	mp_put_array(into, "members", members.count);
-	for (uint32_t i = 0; i < members.count; i++) {
-		mp_write_map(into, 2);
-		mp_put_str(into, "member", map_key(&members, &members.entries[i]));
-		mp_put_u64(into, "leased", members.entries[i].value);
-	}
+	write_members(&members, into);
 	map_close(&members);
 	buffer_close(&list);
 }

@@ -1,6 +1,7 @@
 """KurrentDB's persistent subscriptions."""
 
 import json
+import resource
 
 from annal_rpc import RpcError
 from case import OwnCase
@@ -127,6 +128,20 @@ class ManagementTest(PersistentCase):
         status = self.client.call("group_get", group)
         self.assertEqual({one["member"]: one["leased"] for one in status["members"]}, {hung_name: 1, idle_name: 0})
         self.assertEqual(status["details"]["oldest"]["member"], hung_name)
+
+    def test_the_group_lists_no_more_subscribers_than_released_clients_accept(self):
+        limit = 2048
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        subscription = self.create()
+        for _ in range(limit + 1):
+            subscription.join(1, self.channel())
+        self.write(self.stream)
+
+        def leased():
+            members = self.client.call("group_get", {"group": f"kurrent/{self.stream}::g"})["members"]
+            return sorted(member["leased"] for member in members)
+
+        self.until(lambda: leased() == [0] * (limit - 1) + [1])
 
     def test_a_missing_subscription_is_reported_by_every_call(self):
         self.create(self.stream + "::a", "b")  # its consumer group has the same name
