@@ -5,10 +5,13 @@
 #include "client/tool/commands/timer_scheduler.h"
 
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #define CATEGORIES_MAX 64
 #define POLL_US        100000
+#define STOP_SECONDS                                                                               \
+	7 /* longer than a call's default timeout, and shorter than Docker's patience */
 
 struct arguments {
 	bool unused;
@@ -64,6 +67,8 @@ static enum tool_exit run(struct tool *tool)
 	size_t count = tool->word_count - 1;
 	enum tool_exit outcome = TOOL_DONE;
 	atomic_bool stop = false;
+	struct timespec deadline;
+	bool is_stuck = false;
 
 	tool_catch_interruption();
 	signal(SIGPIPE, SIG_IGN); /* timers must fire even if nobody reads the messages */
@@ -75,11 +80,17 @@ static enum tool_exit run(struct tool *tool)
 	while (!tool_interrupted && !stop)
 		usleep(POLL_US);
 	stop = true;
+	clock_gettime(CLOCK_REALTIME, &deadline);
+	deadline.tv_sec += STOP_SECONDS;
 	for (size_t i = 0; i < count; i++) {
-		pthread_join(threads[i].thread, NULL);
-		if (outcome == TOOL_DONE)
+		if (pthread_timedjoin_np(threads[i].thread, NULL, &deadline) != 0)
+			is_stuck = true;
+		else if (outcome == TOOL_DONE)
 			outcome = threads[i].outcome;
 	}
+	/* In an outage, a call lasts for the URL's timeout. Ending during it is as safe as a crash: the claim expires. */
+	if (is_stuck)
+		_exit((int)outcome);
 	return outcome;
 }
 

@@ -1,6 +1,7 @@
 """`annal timers run`. tests/timers checks its timing under faults, beside the libraries' schedulers."""
 
 import json
+import socket
 import subprocess
 import tempfile
 
@@ -54,6 +55,15 @@ class TimersCommandTest(SharedCase):
         self.assertEqual(scheduler.wait(), 0)
         for category in categories:
             self.assertNotIn("holder", self.client.call("claim_get", {"consumer": f"{category}-scheduler"}))
+
+    def test_it_stops_during_a_call_that_gets_no_response(self):
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            url = f"annal://127.0.0.1:{silent.getsockname()[1]}?timeout_ms=3600000"
+            scheduler = self.enterContext(subprocess.Popen([program("annal"), "timers", "run", "A", "--url", url]))
+            self.addCleanup(scheduler.kill)
+            with silent.accept()[0]:
+                scheduler.terminate()
+                self.assertEqual(scheduler.wait(120), 0)
 
     def test_a_backlog_of_several_batches_fires_once(self):
         event = {"type": "annal.TimerSet", "data": b"{}", "tags": [PAST]}
