@@ -74,7 +74,8 @@ func WithAck(group, lease string, positions ...uint64) AppendOption {
 // error, a majority of the nodes has the events on disk.
 //
 // Events without an ID get one, so the client's own retries store nothing twice. If the error matches
-// [ErrOutcomeUnknown], you can retry just as safely by appending [Error.Unconfirmed]. The caller's slice is not changed.
+// [ErrOutcomeUnknown], you can retry just as safely by appending [Error.Unconfirmed] with the same options. The caller's
+// slice is not changed.
 func (c *Client) Append(ctx context.Context, events []NewEvent, options ...AppendOption) (AppendResult, error) {
 	return c.appendIn(ctx, "", events, options)
 }

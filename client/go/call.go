@@ -69,6 +69,12 @@ func (c *Client) do(ctx context.Context, request call) (response, error) {
 	a.timer = time.NewTimer(a.timeout)
 	defer a.timer.Stop()
 
+	if slots := c.slots[a.method]; slots != nil {
+		if err := a.takeSlot(ctx, slots); err != nil {
+			return response{}, err
+		}
+		defer func() { <-slots }()
+	}
 	result, err := a.run(ctx)
 	if err == nil {
 		return result, nil
@@ -78,6 +84,30 @@ func (c *Client) do(ctx context.Context, request call) (response, error) {
 	isFinal := a.method == MethodAppend && slices.ContainsFunc(err.Violations, func(v Violation) bool { return v.passed })
 	err.OutcomeUnknown = a.uncertain && !isFinal
 	return response{}, err
+}
+
+// waitingMax limits the calls of each method that waits at a node. A node stops reading a connection that has 4,096
+// requests in flight, which would also block the writes that the waiting calls depend on.
+const waitingMax = 1500
+
+func newSlots() map[string]chan struct{} {
+	return map[string]chan struct{}{
+		MethodCheckpointWait: make(chan struct{}, waitingMax),
+		MethodGroupFetch:     make(chan struct{}, waitingMax),
+	}
+}
+
+func (a *attempts) takeSlot(ctx context.Context, slots chan struct{}) *Error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-a.pool.ctx.Done():
+		return closed()
+	case <-ctx.Done():
+	case <-a.timer.C:
+	}
+	a.last = newError(ErrTimeout, "%d earlier calls of %s are still waiting", waitingMax, a.method)
+	return a.expired(ctx)
 }
 
 func (a *attempts) isRepeatable() bool { return a.idempotent || a.traits&writes == 0 }

@@ -13,6 +13,7 @@ type Client struct {
 	pool   *pool
 	logger *slog.Logger
 	turns  turns
+	slots  map[string]chan struct{} // by method, an element for each waiting call in progress
 }
 
 // An Option configures a [Client]. All other settings are part of the URL.
@@ -30,7 +31,7 @@ func WithLogger(logger *slog.Logger) Option { return func(c *Client) { c.logger 
 // An empty URL stands for the environment variable ANNAL_URL, or else for ports 7001 to 7003 on 127.0.0.1.
 //
 // Open only checks the URL. The client connects when it is first used, so a service can start before its cluster.
-// Call [Client.Ping] to check the connection and the credentials.
+// Call [Client.Ping] to check the connection.
 func Open(url string, options ...Option) (*Client, error) {
 	var err error
 	if url == "" {
@@ -42,7 +43,7 @@ func Open(url string, options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{pool: newPool(cfg)}
+	c := &Client{pool: newPool(cfg), slots: newSlots()}
 	for _, option := range options {
 		option(c)
 	}
@@ -56,7 +57,7 @@ func Open(url string, options ...Option) (*Client, error) {
 // stop a consumer cleanly, cancel its context and wait for it to return before you close the client.
 func (c *Client) Close() { c.pool.close() }
 
-// Ping checks that a node responds and accepts the client's credentials.
+// Ping checks that a node responds. It requires no permission, so it can succeed although the token is missing or revoked.
 func (c *Client) Ping(ctx context.Context) error { return c.Call(ctx, MethodPing, nil, nil) }
 
 // Params holds the parameters of a [Client.Call]. A value can be nil, a boolean, number, string, [ID], [Query] or

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -105,11 +106,11 @@ func TestAppendingTheSameSliceTwiceStoresItTwice(t *testing.T) {
 	wantEqual(t, must(client.Append(ctx, events)).Versions["Twice-1"], 2)
 }
 
-func TestUnconfirmedEventsAreStoredOnce(t *testing.T) {
+// loseAppendResult returns a client, and a context that is canceled in place of the result of its first append.
+func loseAppendResult(t *testing.T) (*annal.Client, context.Context) {
 	p := newProxy(t)
-	client := connect(t, p.url())
 	canceled, cancel := context.WithCancel(ctx)
-	defer cancel()
+	t.Cleanup(cancel)
 	p.setFilter(func(data []byte) []byte {
 		if bytes.Contains(data, []byte("first_position")) && canceled.Err() == nil {
 			cancel()
@@ -117,6 +118,52 @@ func TestUnconfirmedEventsAreStoredOnce(t *testing.T) {
 		}
 		return data
 	})
+	return connect(t, p.url()), canceled
+}
+
+func TestADecisionsEventsAreNotOfferedWithoutTheirCondition(t *testing.T) {
+	client, canceled := loseAppendResult(t)
+	_, err := client.Update(canceled, "Unknown-2", func([]annal.Event) ([]annal.NewEvent, error) { return one("Unknown-2", "A"), nil })
+	wantError(t, err, annal.ErrOutcomeUnknown)
+	var failure *annal.Error
+	errors.As(err, &failure)
+	wantEqual(t, len(failure.Unconfirmed), 0)
+}
+
+func TestUpdateAppendsEventsWithoutAStreamToItsOwn(t *testing.T) {
+	events := []annal.NewEvent{{Type: "A"}, {Type: "B", Tags: []string{"other:1"}}, {Stream: "Beside-1", Type: "C"}}
+	result := must(connect(t, "").Update(ctx, "Own-1", func([]annal.Event) ([]annal.NewEvent, error) { return events, nil }))
+	wantEqual(t, fmt.Sprint(result.Versions), "map[Beside-1:1 Own-1:2]")
+	wantEqual(t, events[0].Stream, "")
+}
+
+func TestWaitingCallsDoNotBlockTheWriteThatEndsThem(t *testing.T) {
+	const waiters = 5000 // more than a connection can have in flight
+	client := connect(t, "")
+	position := must(client.Append(ctx, one("Awaited-1", "A"))).Position
+	if err := client.AdvanceCheckpoint(ctx, "awaited", position-1); err != nil {
+		t.Fatal(err)
+	}
+	results := make(chan error, waiters)
+	for range waiters {
+		// Without a timeout at the node, only the write can end a wait.
+		params := annal.Params{"consumer": "awaited", "position": position, "timeout_ms": 600000}
+		go func() { results <- client.Call(ctx, annal.MethodCheckpointWait, params, nil) }()
+	}
+	waitFor(t, "the calls to wait", func() bool {
+		buf := make([]byte, 32<<20)
+		return bytes.Count(buf[:runtime.Stack(buf, true)], []byte(" [select")) >= waiters
+	})
+	if err := client.AdvanceCheckpoint(ctx, "awaited", position); err != nil {
+		t.Fatal(err)
+	}
+	for range waiters {
+		wantEqual(t, <-results, nil)
+	}
+}
+
+func TestUnconfirmedEventsAreStoredOnce(t *testing.T) {
+	client, canceled := loseAppendResult(t)
 	_, err := client.Append(canceled, one("Unknown-1", "A"))
 	wantError(t, err, annal.ErrOutcomeUnknown, annal.ErrCanceled, context.Canceled)
 	var failure *annal.Error

@@ -4,6 +4,7 @@ package annal
 // start again after a conflict. Each attempt reads everything again, because events can be deleted or erased.
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -20,7 +21,8 @@ type Decision func(history []Event) ([]NewEvent, error)
 // the condition that no further matching event has been stored. Otherwise, it reads and decides again, and returns
 // [ErrConditionFailed] only if conflicts outlast the timeout. If decide returns no events, the result is zero.
 //
-// If the error matches [ErrOutcomeUnknown], the decision may have been stored.
+// If the error matches [ErrOutcomeUnknown], the decision may have been stored. To retry, call Decide again with a
+// decision that recognizes its own earlier events in the history.
 func (c *Client) Decide(ctx context.Context, query Query, decide Decision) (AppendResult, error) {
 	return c.retryConflicts(ctx, query, decide, func() (b basis, err error) {
 		for page, err := range c.pages(ctx, MethodReadAll, Params{"query": query, "marks": true}, "") {
@@ -39,11 +41,20 @@ func (c *Client) Decide(ctx context.Context, query Query, decide Decision) (Appe
 }
 
 // Update is like [Client.Decide] for a rule within one stream, which does not have to exist yet. The append requires
-// that the stream is unchanged, and lasting conflicts give [ErrWrongExpectedVersion].
+// that the stream is unchanged, and lasting conflicts give [ErrWrongExpectedVersion]. Events without a Stream are
+// appended to this stream.
 //
 // Update uses no snapshots. If the stream was truncated, the history lacks the removed events.
 func (c *Client) Update(ctx context.Context, stream string, decide Decision) (AppendResult, error) {
-	return c.retryConflicts(ctx, Query{{Streams: []string{stream}}}, decide, func() (basis, error) {
+	decideInStream := func(history []Event) ([]NewEvent, error) {
+		events, err := decide(history)
+		events = slices.Clone(events)
+		for i := range events {
+			events[i].Stream = cmp.Or(events[i].Stream, stream)
+		}
+		return events, err
+	}
+	return c.retryConflicts(ctx, Query{{Streams: []string{stream}}}, decideInStream, func() (basis, error) {
 		for {
 			if b, isComplete, err := c.loadStream(ctx, stream); isComplete || err != nil {
 				return b, err
@@ -115,6 +126,7 @@ func (c *Client) retryConflicts(ctx context.Context, query Query, decide Decisio
 		result, err := c.appendIn(ctx, b.clusterID, events, b.unchanged)
 		// After an unknown outcome, a second decision could be stored beside the first.
 		conflict := asError(err)
+		conflict.Unconfirmed = nil
 		isConflict := (conflict.Code == ErrConditionFailed || conflict.Code == ErrWrongExpectedVersion) && !conflict.OutcomeUnknown
 		if !isConflict || time.Now().After(lastStart) {
 			return result, err

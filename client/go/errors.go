@@ -37,7 +37,8 @@ type Error struct {
 
 	// OutcomeUnknown is true if the write may have been stored, or may still be.
 	OutcomeUnknown bool
-	// Unconfirmed holds the events of such an append, with their IDs. Append them again to store them exactly once.
+	// Unconfirmed holds the events of such a [Client.Append], with their IDs. Append them again, with the same options,
+	// to store them exactly once. It is nil for a decision, whose events must not be stored without their condition.
 	Unconfirmed []NewEvent
 
 	// Violations lists the expectations that have failed, for [ErrWrongExpectedVersion].

@@ -48,7 +48,8 @@ func (e Event) Category() string {
 
 // A NewEvent is an event to append.
 type NewEvent struct {
-	// Stream defaults to the first tag, with "-" in place of its first ":", or else to "event-" and the ID.
+	// Stream defaults to the first tag, with "-" in place of its first ":", or else to "event-" and the ID. In
+	// [Client.Update], it defaults to the updated stream.
 	Stream string
 	Type   string
 	// Data and Metadata are encoded as JSON. A []byte or [json.RawMessage] is stored as it is, and nil as no bytes.

@@ -56,7 +56,7 @@ func ExampleError() {
 	var failure *annal.Error
 	switch {
 	case errors.Is(err, annal.ErrOutcomeUnknown) && errors.As(err, &failure):
-		fmt.Println("append again later:", failure.Unconfirmed)
+		fmt.Println("append again later, with the same options:", failure.Unconfirmed)
 	case errors.Is(err, annal.ErrWrongExpectedVersion) && errors.As(err, &failure):
 		fmt.Println("the stream is at version", failure.Violations[0].Actual)
 	}
