@@ -18,7 +18,7 @@ import {
   type TypeOf,
 } from "./events.js";
 import { type Ack, ackToWire } from "./groups.js";
-import { idToBytes, newId } from "./ids.js";
+import { idFromBytes, idToBytes, newIdBytes } from "./ids.js";
 import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
 import { isBytes, serializable, toBytes } from "./payload.js";
 import { nameList, queryToWire } from "./query.js";
@@ -60,10 +60,21 @@ export interface Encoded {
   checks: readonly Params[];
 }
 
+/** An ID that the client has generated. It stays bytes, because most are never needed as text. */
+class GeneratedId {
+  readonly bytes = newIdBytes();
+
+  toString(): string {
+    return idFromBytes(this.bytes);
+  }
+}
+
+type Id = string | GeneratedId;
+
 /** An event with its final stream and ID. */
 export interface ReadyEvent {
   stream: string;
-  id: string;
+  id: Id;
   wire: { type: string; data: Uint8Array; id: Uint8Array; metadata?: Uint8Array; tags?: string[] };
 }
 
@@ -86,7 +97,7 @@ export function withDefaults(metadata: unknown, defaults: object | null | undefi
  * The IDs of event objects whose append had an unknown outcome, one for each time that the object occurred in it.
  * Appending the objects again reuses the IDs, so the events are stored once.
  */
-const unsettled = new WeakMap<object, string[]>();
+const unsettled = new WeakMap<object, Id[]>();
 
 function keepIds(events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
   for (const event of events) unsettled.set(event, []);
@@ -95,28 +106,33 @@ function keepIds(events: readonly NewEvent[], ready: readonly ReadyEvent[]): voi
 
 function forgetIds(events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
   events.forEach((event, index) => {
-    if (unsettled.get(event)?.[0] === ready[index]?.id) unsettled.delete(event);
+    const kept = unsettled.get(event);
+    if (kept && `${kept[0]}` === `${ready[index]?.id}`) unsettled.delete(event);
   });
 }
 
-function idsOf(events: readonly NewEvent[]): string[] {
+function idsOf(events: readonly NewEvent[]): Id[] {
   let occurrences: Map<object, number> | undefined;
   return events.map((event) => {
     const kept = unsettled.get(event);
-    if (kept === undefined) return event.id ?? newId();
+    if (kept === undefined) return event.id ?? new GeneratedId();
     occurrences ??= new Map();
     const earlier = occurrences.get(event) ?? 0;
     occurrences.set(event, earlier + 1);
-    return event.id ?? kept[earlier] ?? newId();
+    return event.id ?? kept[earlier] ?? new GeneratedId();
   });
 }
 
 /** Groups consecutive events of one stream into a write, which preserves their order in the log. */
 function writesOf(events: readonly ReadyEvent[]): Write[] {
   const writes: Write[] = [];
+  let last: Write | undefined;
   for (const event of events) {
-    if (writes.at(-1)?.stream !== event.stream) writes.push({ stream: event.stream, events: [] });
-    writes.at(-1)?.events.push(event.wire);
+    if (last?.stream !== event.stream) {
+      last = { stream: event.stream, events: [] };
+      writes.push(last);
+    }
+    last.events.push(event.wire);
   }
   return writes;
 }
@@ -222,18 +238,19 @@ export class Appender {
     throw new TypeError(`the metadata hook returned ${returned}: expected an object, or nothing`);
   }
 
-  private prepare(event: NewEvent, id: string, shared: object | undefined, moreTags: readonly string[]): ReadyEvent {
+  private prepare(event: NewEvent, id: Id, shared: object | undefined, moreTags: readonly string[]): ReadyEvent {
     const hasTags = event.tags !== undefined && !(Array.isArray(event.tags) && event.tags.length === 0);
     const own = hasTags ? nameList(event.tags as string[], "tags") : [];
-    const tags = [...own, ...moreTags.filter((tag) => !own.includes(tag))];
+    const tags = hasTags ? [...own, ...moreTags.filter((tag) => !own.includes(tag))] : moreTags;
     const stream = event.stream ?? tags[0]?.replace(":", "-") ?? `event-${id}`;
     const { registry } = this;
     const codec = registry.codecs.get(registry.currentName(event.type));
     const data = encode(isBytes(event.data) || registry.hasFormerForm(event.type) ? undefined : codec, event.data);
-    const wire: ReadyEvent["wire"] = { type: registry.writtenName(event.type), data, id: idToBytes(id) };
+    const idBytes = id instanceof GeneratedId ? id.bytes : idToBytes(id);
+    const wire: ReadyEvent["wire"] = { type: registry.writtenName(event.type), data, id: idBytes };
     const metadata = withDefaults(event.metadata, shared);
     if (metadata !== undefined && metadata !== null) wire.metadata = toBytes(metadata);
-    if (tags.length > 0) wire.tags = tags;
+    if (tags.length > 0) wire.tags = [...tags];
     if (wire.type !== event.type && !isBytes(event.data)) this.checkFormerName(event.type, wire);
     return { stream, id, wire };
   }

@@ -24,28 +24,35 @@ export function idToBytes(id: string): Uint8Array {
   return Buffer.from(id.replaceAll("-", ""), "hex");
 }
 
-function stamp(bytes: Buffer, version: number): string {
+function stamp(bytes: Uint8Array, version: number): Uint8Array {
   bytes[6] = ((bytes[6] as number) & 0x0f) | (version << 4);
   bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80;
-  return idFromBytes(bytes.subarray(0, 16));
+  return bytes;
 }
 
-const random = Buffer.alloc(4096); // filled in bulk, which is faster
-let drawn = random.length;
+const RANDOM_BYTES = 4096; // filled in bulk, which is faster
+let random = new DataView(new ArrayBuffer(0));
+let drawn = RANDOM_BYTES;
+
+/** Returns the bytes of a new time-ordered UUID (version 7). They are a view of memory that is never reused. */
+export function newIdBytes(): Uint8Array {
+  if (drawn === RANDOM_BYTES) {
+    random = randomFillSync(new DataView(new ArrayBuffer(RANDOM_BYTES)));
+    drawn = 0;
+  }
+  const now = Date.now();
+  random.setUint16(drawn, now / 2 ** 32);
+  random.setUint32(drawn + 2, now);
+  drawn += 16;
+  return stamp(new Uint8Array(random.buffer, drawn - 16, 16), 7);
+}
 
 /** Return a new time-ordered UUID (version 7). */
 export function newId(): string {
-  if (drawn === random.length) {
-    randomFillSync(random);
-    drawn = 0;
-  }
-  const bytes = random.subarray(drawn, drawn + 16);
-  drawn += 16;
-  bytes.writeUIntBE(Date.now(), 0, 6);
-  return stamp(bytes, 7);
+  return idFromBytes(newIdBytes());
 }
 
 /** Return the UUID (version 5) for a name. The same name always gives the same UUID. */
 export function idFromName(namespace: string, name: string): string {
-  return stamp(createHash("sha1").update(idToBytes(namespace)).update(name).digest(), 5);
+  return idFromBytes(stamp(createHash("sha1").update(idToBytes(namespace)).update(name).digest(), 5));
 }

@@ -112,6 +112,16 @@ export class EventReader {
     return raws.map((raw) => this.readOne(raw, flagged?.has(raw[0]) ?? false));
   }
 
+  /** Yields the events one at a time, and releases each element of `raws`. It does not support asynchronous schemas. */
+  *drain(raws: (RawEvent | undefined)[], erased: readonly number[] = []): Generator<StoredEvent, void, undefined> {
+    const flagged = erased.length > 0 ? new Set(erased) : undefined;
+    for (let index = 0; index < raws.length; index++) {
+      const raw = raws[index] as RawEvent;
+      raws[index] = undefined;
+      yield this.readOne(raw, flagged?.has(raw[0]) ?? false);
+    }
+  }
+
   /** Waits until asynchronous schemas have decoded the events. */
   async settle(events: readonly StoredEvent[]): Promise<void> {
     const { validations } = this;

@@ -80,7 +80,7 @@ export async function* read(
     if (hasTimeToSpare) pageSize = Math.min(4 * pageSize, PAGE_EVENTS_MAX);
     // A page that has reached its count does not show that the link can carry `pageBytes`.
     if (hasTimeToSpare && page.events.length < asked) pageBytes = Math.min(4 * pageBytes, PAGE_BYTES_MAX);
-    for (const event of await requests.events(page)) {
+    for (const event of await requests.eventsOnDemand(page)) {
       if (event[key] <= after || event[key] > to) return;
       yield event;
     }

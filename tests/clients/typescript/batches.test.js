@@ -213,7 +213,7 @@ describe("a slow link", () => {
   it("is tried with small pages before a read asks for large ones", async () => {
     await test.store.append(Array.from({ length: 1000 }, () => ({ stream: `In${test.name}-0`, type: "T" })));
     await put(Array(30).fill("x".repeat(100_000)), 1);
-    const pages = mock.method(worker.requests, "events").mock;
+    const pages = mock.method(worker.requests, "eventsOnDemand").mock;
     await all(worker.read(`In${test.name}-0`, { timeoutMs: 3_600_000 }));
     assert.deepEqual(
       pages.calls.map((call) => call.arguments[0].events.length),

@@ -14,6 +14,18 @@ const event = (data, more) => ({ stream: test.stream, type: "T", data, ...more }
 const stored = (store = test.store) => all(store.read(test.stream));
 
 describe("events and results", () => {
+  it("get distinct IDs of version 7 with the current time", async () => {
+    const before = Date.now();
+    await test.store.append(Array.from({ length: 1000 }, () => event(null))); // more than one pool of random bytes
+    const ids = (await stored()).map(({ id }) => id);
+    assert.equal(new Set(ids).size, 1000);
+    for (const id of ids) {
+      assert.match(id, /^.{8}-.{4}-7.{3}-[89ab]/);
+      const time = Number.parseInt(id.replace("-", "").slice(0, 12), 16);
+      assert.ok(before <= time && time <= Date.now(), id);
+    }
+  });
+
   it("can be copied and sent as JSON", async () => {
     const appended = await test.store.append(event({ total: 3 }, { metadata: { by: "me" } }));
     const [read] = await stored();

@@ -77,7 +77,7 @@ export class Call {
 
   constructor(
     readonly method: string,
-    readonly params: Readonly<Record<string, unknown>>,
+    public params: Readonly<Record<string, unknown>>,
     readonly timeoutMs: number,
     options: CallOptions = {},
   ) {

@@ -76,6 +76,9 @@ export class Requests {
       throw error;
     } finally {
       how.observe?.(call);
+      // The discarded hash tables of a Map or Set keep the call reachable until a major garbage collection.
+      call.params = {};
+      call.result = call.wake = null;
     }
   }
 
@@ -105,6 +108,15 @@ export class Requests {
     const events = this.machine.reader.read(page.events, page.erased);
     await this.machine.reader.settle(events);
     return events;
+  }
+
+  /**
+   * Returns the events of a page, to be iterated once. Without upcasters and codecs, no application code can tell when
+   * an event is decoded, so each is decoded on demand, and most are garbage before the next collection.
+   */
+  async eventsOnDemand(page: { events: RawEvent[]; erased?: readonly number[] }): Promise<Iterable<StoredEvent>> {
+    const { reader } = this.machine;
+    return reader.registry.isEmpty ? reader.drain(page.events, page.erased) : this.events(page);
   }
 
   /** Yields the items under `key` of every page of a listing. */
