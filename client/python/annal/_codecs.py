@@ -15,7 +15,6 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum, EnumMeta
 from functools import cache, partial
-from operator import itemgetter
 from typing import Any, Callable, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
@@ -166,14 +165,44 @@ def _accepts_positional(kind: Any, names: tuple[str, ...]) -> bool:
     return is_plain and code is not None and code.co_varnames[1 : code.co_argcount] == names
 
 
+_POSITIONAL_DECODER = """
+def decode(data):
+    if type(data) is not dict:
+        return by_keyword(data)
+    try:
+        {loads}
+    except KeyError:
+        pass
+    else:
+        if not is_resolved:
+            resolve()
+        return kind({arguments})
+    return by_keyword(data)
+"""
+
+
+def _positional_decoder(kind: Any, names: tuple[str, ...], by_keyword: Upcast) -> Upcast:
+    """Generate a decoder without a loop over the fields. It passes data that lacks a field to by_keyword()."""
+
+    def resolve() -> None:  # on the first use, because annotations can name later classes
+        decoders = _field_decoders(kind)
+        for at, name in enumerate(names):
+            scope[f"decode{at}"] = None if decoders[name] is _unchanged else decoders[name]
+        scope["is_resolved"] = True
+
+    scope: dict[str, Any] = {"kind": kind, "by_keyword": by_keyword, "resolve": resolve, "is_resolved": False}
+    loads = "; ".join(f"x{at} = data[{name!r}]" for at, name in enumerate(names))
+    arguments = ", ".join(f"x{at} if decode{at} is None else decode{at}(x{at})" for at in range(len(names)))
+    exec(_POSITIONAL_DECODER.format(loads=loads, arguments=arguments), scope)
+    decode: Upcast = scope["decode"]
+    return decode
+
+
 @cache  # by class, never by annotation: unions that differ only in their order are equal
 def _dataclass_decoder(kind: Any) -> Upcast:
     """Unknown keys are ignored, so that older code can read events with newer fields."""
     names = tuple(field.name for field in dataclasses.fields(kind))
     not_in_init = [field.name for field in dataclasses.fields(kind) if not field.init]
-    is_positional = len(names) > 1 and not not_in_init and _accepts_positional(kind, names)
-    pick = itemgetter(*names) if is_positional else None
-    conversions: list[tuple[int, Upcast]] | None = None  # until the first use: annotations can name later classes
 
     def by_keyword(data: Any) -> Any:
         _expect(data, dict, kind)
@@ -190,24 +219,8 @@ def _dataclass_decoder(kind: Any) -> Upcast:
             object.__setattr__(instance, name, value)
         return instance
 
-    def by_position(data: Any) -> Any:
-        nonlocal conversions
-        try:
-            values = pick(data) if pick and type(data) is dict else None
-        except KeyError:
-            values = None
-        if values is None:
-            return by_keyword(data)
-        if conversions is None:
-            decoders = _field_decoders(kind)
-            conversions = [(at, decoders[name]) for at, name in enumerate(names) if decoders[name] is not _unchanged]
-        if conversions:
-            values = list(values)
-            for at, decode in conversions:
-                values[at] = decode(values[at])
-        return kind(*values)
-
-    return by_position if is_positional else by_keyword
+    is_positional = len(names) > 1 and not not_in_init and _accepts_positional(kind, names)
+    return _positional_decoder(kind, names, by_keyword) if is_positional else by_keyword
 
 
 def _union_decoder(members: tuple[Any, ...]) -> Upcast:
@@ -315,6 +328,28 @@ def _collection_decoder(kind: Any, arguments: tuple[Any, ...]) -> Upcast:
     return decode
 
 
+def _list_decoder(item: Any) -> Upcast:
+    """Decode the most common collection as _collection_decoder() does, with fewer calls."""
+    decode_item: Upcast | None = None  # until the first use
+
+    def decode(data: Any) -> Any:
+        nonlocal decode_item
+        if data is None:
+            return None
+        if decode_item is None:
+            decode_item = decoder_for(item)
+        if type(data) is not list:
+            _expect(data, list, list)
+        if decode_item is _unchanged:
+            return list(data)
+        items = []
+        for part in data:  # before Python 3.12, a comprehension costs another call
+            items.append(decode_item(part))
+        return items
+
+    return decode
+
+
 def decoder_for(annotation: Any) -> Upcast:
     """Return a function that rebuilds a value of the annotated type from parsed JSON, without inspecting the annotation
     again. Strings, numbers and None are not validated."""
@@ -343,6 +378,8 @@ def _class_decoder(kind: Any, arguments: tuple[Any, ...]) -> Upcast:
         return lambda data: None if data is None else kind(str(data))
     if issubclass(kind, (date, time)):
         return _time_decoder(kind)
+    if kind is list and arguments:
+        return _list_decoder(arguments[0])
     built = cache(partial(_collection_decoder, kind, arguments))  # deferred, because a protocol raises an error
     return lambda data: None if data is None else built()(data)
 

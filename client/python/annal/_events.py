@@ -19,6 +19,8 @@ from ._registry import Decoder, Envelope, MetadataErased, Mismatch, ModelDecoder
 Expected = Union[int, str]
 """A version, "any", "no_stream" or "stream_exists"."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_WITH_VERSION = bytes(byte & 0x0F | 0x70 for byte in range(256))  # of a UUID, for bytes.translate()
+_WITH_VARIANT = bytes(byte & 0x3F | 0x80 for byte in range(256))
 _unconverted_types: set[str] = set()  # for which a warning was logged
 
 
@@ -128,7 +130,10 @@ class Event:
         decode = self._upcast.get(raw[5])
         if type(decode) is ModelDecoder and raw[6][:1] == b"{":
             try:
-                value = self._data = decode.parse(raw[6])
+                if decode.is_wrapped:
+                    value = self._data = decode.model.model_validate_json(raw[6])
+                else:  # what that method does, without its overhead
+                    value = self._data = decode.model.__pydantic_validator__.validate_json(raw[6])
                 return value
             except Exception as error:
                 decode = partial(decode.after_failure, raw[6], error)
@@ -201,7 +206,7 @@ class Event:
         return f"<Event {self.position}: {self.type}, {self.stream} {self.version}>"
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Event) and list(self._raw[:9]) == list(other._raw[:9])
+        return isinstance(other, Event) and [*self._raw[:8], self.tags] == [*other._raw[:8], other.tags]
 
     def __hash__(self) -> int:
         return hash(bytes(self._raw[3]))
@@ -271,11 +276,20 @@ def new_id() -> UUID:
     return UUID(int=number & ~(0x3 << 62) | 0x2 << 62)
 
 
+def new_ids(count: int) -> list[bytes]:
+    """Return IDs as new_id() does, with one system call. No random bytes are kept, which a fork would repeat."""
+    now, drawn = (time.time_ns() // 1_000_000).to_bytes(6, "big"), bytearray(os.urandom(10 * count))
+    drawn[0::10], drawn[2::10] = drawn[0::10].translate(_WITH_VERSION), drawn[2::10].translate(_WITH_VARIANT)
+    tails = bytes(drawn)
+    return [now + tails[at : at + 10] for at in range(0, 10 * count, 10)]
+
+
 class NewEvent:
     """An event to append, created by new(). It gets its ID when it is first appended, so appending the same object
     again stores it only once."""
 
-    __slots__ = ("_class", "_stream", "data", "id", "metadata", "tags", "type")
+    __slots__ = ("_class", "_id", "_stream", "data", "metadata", "tags", "type")
+    __slotnames__ = ["_class", "_stream", "data", "id", "metadata", "tags", "type"]  # pickles stay readable by 1.2
 
     def __init__(
         self,
@@ -300,7 +314,18 @@ class NewEvent:
         self.metadata = metadata
         if id is not None and not isinstance(id, UUID):
             raise TypeError(f"invalid id {id!r}: expected a uuid.UUID")
-        self.id = id
+        self._id: UUID | bytes | None = id  # a generated ID stays bytes until the application asks for it
+
+    @property
+    def id(self) -> UUID | None:
+        id = self._id
+        if isinstance(id, bytes):
+            id = self._id = UUID(bytes=id)
+        return id
+
+    @id.setter
+    def id(self, id: UUID | None) -> None:
+        self._id = id
 
     @property
     def stream(self) -> str:
@@ -318,6 +343,12 @@ class NewEvent:
 
     def to_wire(self, registry: Registry | None = None, defaults: Mapping[str, Any] | None = None) -> dict[str, Any]:
         """Encode the event with a client's event types and the result of its metadata hook."""
+        return self._to_wire(registry, defaults, None)
+
+    def _to_wire(
+        self, registry: Registry | None, defaults: Mapping[str, Any] | None, spare_id: bytes | None
+    ) -> dict[str, Any]:
+        """`spare_id` becomes the ID of an event that has none."""
         metadata = with_defaults(self.metadata, defaults) if defaults else self.metadata
         encoded = None if metadata is None else to_bytes(metadata)
         if registry is None or not (registry.codecs or registry.written):
@@ -325,7 +356,11 @@ class NewEvent:
         else:
             name = registry.names.get(self._class, self.type) if self._class else self.type
             name, data = registry.encode(name, self.data, encoded or b"")
-        event: dict[str, Any] = {"type": name, "data": data, "id": self.drawn_id().bytes}
+        if spare_id and self._id is None:
+            id = self._id = spare_id
+        else:
+            id = self.drawn_id().bytes
+        event: dict[str, Any] = {"type": name, "data": data, "id": id}
         if encoded is not None:
             event["metadata"] = encoded
         if self.tags:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from ._codecs import Codec, EventTypes, Upcast, check_unchanged, codec_of, from_bytes, is_model, to_bytes
 from ._errors import UnknownEventType
+from ._fast_encoder import FastEncoder, compile_encoder
 from ._fold_type import describe_upcasters, prefix_for
 from ._log import log, visible
 from ._query import Names, Query, name_list
@@ -96,17 +97,18 @@ def _decode_event(decode: Upcast, data: Any) -> Any:
 class ModelDecoder:
     """Decodes a pydantic model that has no upcaster, so that pydantic can parse the stored bytes itself."""
 
-    __slots__ = ("decode", "parse")
+    __slots__ = ("decode", "is_wrapped", "model")
 
-    def __init__(self, decode: Upcast, parse: Callable[[bytes], Any]) -> None:
+    def __init__(self, decode: Upcast, model: Any) -> None:
         self.decode = decode
-        self.parse = parse
+        self.model = model
+        self.is_wrapped = hasattr(model.model_validate_json, "__wrapped__")
 
     def __call__(self, data: Any) -> Any:
         return self.decode(data)
 
     def after_failure(self, stored: bytes, error: Exception, data: Any) -> Any:
-        """Report the error of parse() without running the validators again. Only JSON that this client would write
+        """Report pydantic's error without running the validators again. Only JSON that this client would write
         differently is decoded again, because Python's parser accepts more, such as a repeated key."""
         try:
             is_final = to_bytes(data) == stored
@@ -153,6 +155,8 @@ class Registry:
         """By the current name of a renamed type, the name to store."""
         self._custom: set[str] = set()  # the types with a Codec, which decides by itself what to keep
         self._parsers: dict[str, Callable[[bytes], Any]] = {}  # for the types that decode bytes directly
+        self._uncompiled: dict[str, type] = {}  # the classes without an upcaster, until their first valid event
+        self._fast_encoders: dict[str, FastEncoder | None] = {}
         self._all_names: dict[str, list[str]] = {}  # by each name of a renamed type
         self._decoders = dict(upcast)
         self._upcasters = {name: one.upcast if isinstance(one, Decoder) else one for name, one in upcast.items()}
@@ -202,9 +206,11 @@ class Registry:
             elif hasattr(kind, "model_validate_json") and first is None:
                 self._parsers[name] = kind.model_validate_json
                 if kind.model_validate_json.__module__ == "pydantic.main":  # an override may expect a string
-                    self._decoders[name] = ModelDecoder(decode, kind.model_validate_json)
+                    self._decoders[name] = ModelDecoder(decode, kind)
             if is_model(kind):
                 self.names.setdefault(kind, name)
+                if name not in upcast:
+                    self._uncompiled[name] = kind
 
     def _add_former_names(self, name: str, renamed: Renamed) -> None:
         if not isinstance(name, str) or not name or not isinstance(renamed, Renamed):
@@ -299,6 +305,12 @@ class Registry:
         """Return the type and the data to store. Raises an error if a registered type would not be read back as it
         is."""
         stored = self.written.get(name, name)
+        fast_encoder = self._fast_encoders.get(name)
+        if fast_encoder is not None:
+            try:
+                return stored, fast_encoder(data).encode()
+            except Exception:
+                pass  # the general path below encodes the value, or reports why it cannot
         given, name = name, self._all_names[name][0] if name in self._all_names else name
         codec = self.codecs.get(name)
         if isinstance(data, (bytes, bytearray, memoryview)):
@@ -321,4 +333,7 @@ class Registry:
                 check_unchanged(data, decoded)
         except (TypeError, ValueError, LookupError, ArithmeticError) as error:
             raise ValueError(f"the data does not match the registered type {name}: {error}") from error
+        kind = self._uncompiled.pop(name, None)
+        if kind is not None:  # by now, the classes that its annotations name exist
+            self._fast_encoders[name] = compile_encoder(kind)
         return stored, encoded

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ._events import Expected, NewEvent
+from ._events import Expected, NewEvent, new_ids
 from ._registry import Registry
 from ._tags import add_tags
 
@@ -25,10 +25,16 @@ def to_writes(
 ) -> list[dict[str, Any]]:
     """Group consecutive events of a stream into one write, so that the log keeps the order of all events."""
     writes: list[dict[str, Any]] = []
-    for event in events:
-        if not writes or writes[-1]["stream"] != event.stream:
-            writes.append({"stream": event.stream, "events": []})
-        writes[-1]["events"].append(event.to_wire(registry, metadata))
+    stream = ""
+    encoded_events: list[dict[str, Any]] = []
+    for event, spare_id in zip(events, new_ids(len(events))):
+        if not writes or stream != (event._stream or event.stream):
+            stream, encoded_events = event.stream, []
+            writes.append({"stream": stream, "events": encoded_events})
+        if type(event) is NewEvent:
+            encoded_events.append(event._to_wire(registry, metadata, spare_id))
+        else:  # a subclass may choose its own IDs
+            encoded_events.append(event.to_wire(registry, metadata))
     if registry is not None and registry.tag_rules:
         for write in writes:
             for encoded in write["events"]:

@@ -24,6 +24,9 @@ PARAMS_START = struct.Struct(">2sI")  # an array of 1, and a map32
 class Owner:
     """What a connection is for."""
 
+    uses_tuples = False
+    """Whether received() gets arrays as tuples, which the garbage collector soon stops scanning, instead of lists."""
+
     def received(self, message: Sequence[Any]) -> None:
         """A whole message, of three elements at least."""
         raise NotImplementedError
@@ -72,7 +75,11 @@ class Link:
         self.handle: Any = None  # of whoever has the sockets
         self.secure: Secure | None = None  # None: not encrypted, or not connected yet
         self.unpacker = msgpack.Unpacker(
-            raw=False, strict_map_key=False, unicode_errors="surrogateescape", max_buffer_size=MESSAGE_BYTES_MAX
+            raw=False,
+            use_list=not owner.uses_tuples,
+            strict_map_key=False,
+            unicode_errors="surrogateescape",
+            max_buffer_size=MESSAGE_BYTES_MAX,
         )
 
     def take_out(self) -> bytearray:

@@ -154,7 +154,7 @@ class Machine:
             for message in link.unpacker:
                 if link.closed:
                     return
-                if not isinstance(message, list) or len(message) != (4 if message[0] == RESPONSE else 3):
+                if type(message) not in (list, tuple) or len(message) != (4 if message[0] == RESPONSE else 3):
                     raise ValueError(message)
                 link.owner.received(message)
             if message is None and link.greeted:

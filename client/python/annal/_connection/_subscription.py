@@ -13,6 +13,7 @@ import logging
 import random
 from collections import deque
 from collections.abc import Sequence
+from itertools import repeat
 from typing import Any, Callable
 
 from .. import _errors as errors
@@ -42,7 +43,15 @@ RESUMED = ("NO_LEADER", "NOT_LEADER", "TIMEOUT", "OVERLOADED", "NOT_READY", "SHU
 log = logging.getLogger("annal")
 
 
+def _with_lists(value: Any) -> Any:
+    if type(value) is tuple:
+        return [_with_lists(part) for part in value]
+    return {key: _with_lists(part) for key, part in value.items()} if type(value) is dict else value
+
+
 class Subscription(Owner):
+    uses_tuples = True
+
     def __init__(self, machine: Machine, what: dict[str, Any], after: int, reader: str = "") -> None:
         """`reader` names a subscriber that stores its position, and so must not miss events because of its grants."""
         if machine.closed:
@@ -214,6 +223,8 @@ class Subscription(Owner):
     # ---- what nodes say ----
 
     def received(self, message: Sequence[Any]) -> None:
+        if message[0] != NOTIFICATION or message[1] != "events":
+            message = _with_lists(message)  # as on other connections, for example in the fields of an error
         if message[0] != NOTIFICATION:
             self._take_answer(*message[1:])
             return
@@ -314,7 +325,7 @@ class Subscription(Owner):
         upcast, after, place = self.machine.upcast, self.after, self.place
         if raws and raws[0][place] <= after:
             raws = [raw for raw in raws if raw[place] > after]
-        events = [Event(raw, upcast) for raw in raws]
+        events = list(map(Event, raws, repeat(upcast)))
         mark_erased(events, erased)
         if place:
             position = raws[-1][1] if raws else after
