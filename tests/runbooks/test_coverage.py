@@ -12,7 +12,6 @@ NOT_FOLLOWED = {
     "containers.md": "needs a container runtime; check-entry-points runs the files' commands in namespaces",
     "deployment.md#Install with pip": "involves no cluster; check-packages installs the wheel",
     "deployment.md#Run under systemd": "its commands are systemd's own; test_service checks the unit",
-    "deployment.md#Run a local cluster for development": "starts a cluster of its own; test_local checks the script",
     "kubernetes.md": "needs a Kubernetes cluster; check-kubernetes follows it",
     "reference/deployment.md#Build on another distribution": "needs another system; test_build_system checks it",
     "reference/kubernetes.md": "needs a Kubernetes cluster; check-kubernetes follows it",
