@@ -233,12 +233,12 @@ enum annal_code timer_batch_fire(struct timer_batch *batch, struct annal_client 
 
 		code = append(client, batch->timers + first, count);
 		if (code == ANNAL_OK)
-			first += count;
+			while (count-- > 0)
+				free_timer(&batch->timers[first++]);
 		else if (code == ANNAL_TOO_LARGE && count > 1)
 			most = count / 2;
 		else if (!drop_changed(batch->timers + first, count, annal_client_error(client)))
 			break;
 	}
-	timer_batch_clear(batch);
 	return code;
 }

@@ -40,8 +40,8 @@ bool timer_get_due(const struct annal_event *event, int64_t *second);
 /* Adds the next event of the category, which replaces an earlier timer of its stream. The batch must not be full. */
 void timer_batch_add(struct timer_batch *batch, const struct annal_event *event);
 /*
- * Fires the timers with after_s < due second <= until_s, except those whose stream has changed, and empties the batch. Returns the
- * code of a failed append, whose error the client has.
+ * Fires the timers with after_s < due second <= until_s, except those whose stream has changed. Returns the code of a failed
+ * append, whose error the client has. The batch keeps the timers that are still to be fired, so the call can be repeated.
  */
 enum annal_code timer_batch_fire(struct timer_batch *batch, struct annal_client *client,
 				 int64_t after_s, int64_t until_s);

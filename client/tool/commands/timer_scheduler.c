@@ -28,8 +28,10 @@ struct scheduler {
 	char name[LIMIT_STREAM_NAME_BYTES + 16], group[LIMIT_STREAM_NAME_BYTES + 16], holder[160];
 	bool has_warned_of_types, has_warned_of_retention, has_reported_outage, is_standing_by;
 
-	/* These begin again with each client. */
+	/* Is kept after a failure, because it knows members that the URL may not name. */
 	struct annal_client *client;
+
+	/* These begin again after each failure. */
 	uint64_t epoch, stored; /* of the checkpoint; the epoch is 0 until the claim is held */
 	uint64_t seen;
 	int64_t swept_s;
@@ -44,6 +46,14 @@ static void rest(const struct scheduler *scheduler, uint32_t ms)
 {
 	for (uint32_t slept_ms = 0; slept_ms < ms && !*scheduler->stop; slept_ms += POLL_MS)
 		usleep(POLL_MS * 1000);
+}
+
+static void report_outage(struct scheduler *scheduler)
+{
+	if (!scheduler->has_reported_outage)
+		tool_complain("%s: %s; trying again", scheduler->name,
+			      annal_client_error(scheduler->client)->message);
+	scheduler->has_reported_outage = true;
 }
 
 static struct annal_query_item category_item(const struct scheduler *scheduler)
@@ -102,6 +112,20 @@ static enum annal_code keep_claim(struct scheduler *scheduler)
 	return code;
 }
 
+/*
+ * Returns true, after a rest, if a write that ended with this code should be repeated. Under a rate limit, starting again from
+ * the checkpoint would use up the rate on timers that have already fired. Replaces the code if the claim cannot be kept.
+ */
+static bool waits_out(struct scheduler *scheduler, enum annal_code *code)
+{
+	if (*code != ANNAL_OVERLOADED && *code != ANNAL_TIMEOUT)
+		return false;
+	report_outage(scheduler);
+	rest(scheduler, REST_MS);
+	*code = keep_claim(scheduler);
+	return *code == ANNAL_OK;
+}
+
 /* Calls `claim_fail` with a reason, or else `release`. If that fails, the claim expires. */
 static void tell_leader(const struct scheduler *scheduler, const char *reason)
 {
@@ -125,12 +149,28 @@ static enum annal_code store_checkpoint(struct scheduler *scheduler)
 	const struct annal_checkpoint checkpoint = {.consumer = scheduler->name,
 						    .position = scheduler->seen,
 						    .epoch = scheduler->epoch};
-	enum annal_code code = ANNAL_OK;
+	enum annal_code code;
 
-	if (scheduler->seen != scheduler->stored)
+	if (scheduler->seen == scheduler->stored)
+		return ANNAL_OK;
+	do
 		code = annal_checkpoint_put(scheduler->client, &checkpoint, &scheduler->stored);
+	while (waits_out(scheduler, &code));
 	if (code == ANNAL_OK)
 		scheduler->stored = scheduler->seen;
+	return code;
+}
+
+/* Fires a batch's timers that are due after `after_s` and by `until_s`, and empties the batch. */
+static enum annal_code fire(struct scheduler *scheduler, struct timer_batch *batch, int64_t after_s,
+			    int64_t until_s)
+{
+	enum annal_code code;
+
+	do
+		code = timer_batch_fire(batch, scheduler->client, after_s, until_s);
+	while (waits_out(scheduler, &code));
+	timer_batch_clear(batch);
 	return code;
 }
 
@@ -206,8 +246,7 @@ static enum annal_code fire_matching(struct scheduler *scheduler, const struct a
 		is_done = page->end || page->next > scheduler->seen;
 		read.from = page->next;
 		annal_page_free(page);
-		code = timer_batch_fire(&scheduler->found, scheduler->client, scheduler->swept_s,
-					until_s);
+		code = fire(scheduler, &scheduler->found, scheduler->swept_s, until_s);
 		if (code == ANNAL_OK)
 			code = keep_claim(scheduler);
 	}
@@ -252,7 +291,11 @@ static enum annal_code sweep_seconds(struct scheduler *scheduler, int64_t now_s)
 static enum annal_code sweep(struct scheduler *scheduler)
 {
 	int64_t now_ns = 0;
-	enum annal_code code = read_clock(scheduler, &now_ns);
+	enum annal_code code;
+
+	do
+		code = read_clock(scheduler, &now_ns);
+	while (waits_out(scheduler, &code));
 	int64_t now_s = now_ns / NS_PER_S;
 
 	if (code != ANNAL_OK)
@@ -380,8 +423,8 @@ static enum annal_code follow(struct scheduler *scheduler, struct annal_subscrip
 		if (code == ANNAL_OK && clock_monotonic_ms() >= scheduler->sweep_ms)
 			code = sweep(scheduler);
 		if (code == ANNAL_OK)
-			code = timer_batch_fire(&scheduler->followed, scheduler->client,
-						TIMER_BEFORE_ALL, scheduler->swept_s);
+			code = fire(scheduler, &scheduler->followed, TIMER_BEFORE_ALL,
+				    scheduler->swept_s);
 		if (code != ANNAL_OK)
 			return code;
 		scheduler->seen = position;
@@ -389,7 +432,7 @@ static enum annal_code follow(struct scheduler *scheduler, struct annal_subscrip
 	}
 }
 
-/* ---- one client's work ---- */
+/* ---- starting and restarting ---- */
 
 static enum annal_code warn_of_retention(struct scheduler *scheduler)
 {
@@ -465,12 +508,13 @@ static bool is_passing(enum annal_code code)
 	       code == ANNAL_OTHER_STORE || code == ANNAL_INTERNAL;
 }
 
-/* Returns TOOL_DONE if the scheduler can go on with a new client. */
-static enum tool_exit run_client(struct scheduler *scheduler)
+/* Works until a failure or a request to stop. Returns TOOL_DONE unless the failure is permanent. */
+static enum tool_exit run_once(struct scheduler *scheduler)
 {
 	enum tool_exit outcome = TOOL_DONE;
 
-	scheduler->client = tool_connect(scheduler->tool, scheduler->tool->url, "");
+	if (scheduler->client == NULL)
+		scheduler->client = tool_connect(scheduler->tool, scheduler->tool->url, "");
 	if (scheduler->client == NULL)
 		return TOOL_USAGE;
 	scheduler->client->keeps_cluster_id = true;
@@ -479,10 +523,8 @@ static enum tool_exit run_client(struct scheduler *scheduler)
 	if (!is_passing(code)) {
 		outcome = tool_failed(scheduler->client, scheduler->name);
 		tell_leader(scheduler, annal_code_name(code));
-	} else if (code != ANNAL_INTERRUPTED && !scheduler->has_reported_outage) {
-		tool_complain("%s: %s; trying again", scheduler->name,
-			      annal_client_error(scheduler->client)->message);
-		scheduler->has_reported_outage = true;
+	} else if (code != ANNAL_INTERRUPTED) {
+		report_outage(scheduler);
 	}
 	if (outcome == TOOL_DONE)
 		rest(scheduler, REST_MS);
@@ -490,7 +532,10 @@ static enum tool_exit run_client(struct scheduler *scheduler)
 		tell_leader(scheduler, NULL);
 	timer_batch_clear(&scheduler->followed);
 	timer_parked_close(&scheduler->parked);
-	annal_client_free(scheduler->client);
+	if (code == ANNAL_OTHER_STORE) {
+		annal_client_free(scheduler->client);
+		scheduler->client = NULL;
+	}
 	return outcome;
 }
 
@@ -521,7 +566,8 @@ enum tool_exit timer_scheduler_run(const struct tool *tool, const char *category
 	snprintf(scheduler->group, sizeof scheduler->group, "%s-handler", category);
 	name_holder(scheduler);
 	while (outcome == TOOL_DONE && !*stop)
-		outcome = run_client(scheduler);
+		outcome = run_once(scheduler);
+	annal_client_free(scheduler->client);
 	memory_free(scheduler);
 	return outcome;
 }

@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 
 from annal_rpc import DATA, ID, METADATA, POSITION, STREAM
-from case import SharedCase
+from case import OwnCase, SharedCase
 from cluster import program
 
 PAST = "annal.due:2020-03-01T09:00:00Z"
@@ -20,13 +20,15 @@ class TimersCommandTest(SharedCase):
         super().setUp()
         self.category = "T" + self.new_stream().replace("-", "").replace(".", "")
 
-    def start(self, *categories, grant=None):
+    def start(self, *categories, grant=None, rate=None):
         name = self.new_stream("timers").replace(".", "-")
         grants = [grant or f"writer:{category}-*" for category in categories]
         token = self.client.call("token_make", {"token": name, "grants": grants}, 60)["token"]
+        if rate:
+            self.client.call("limit_put", {"token": name, "events_per_second": rate}, 60)
         url = self.cluster.url().replace(self.cluster.token(), token)
         self.log = self.enterContext(tempfile.TemporaryFile())
-        command = [program("annal"), "timers", "run", *categories, "--url", url, "--timeout", "60s"]
+        command = [program("annal"), "timers", "run", *categories, "--url", url, "--timeout", "1s" if rate else "60s"]
         scheduler = self.enterContext(subprocess.Popen(command, stderr=self.log))
         self.addCleanup(scheduler.kill)
         return scheduler
@@ -65,11 +67,20 @@ class TimersCommandTest(SharedCase):
                 scheduler.terminate()
                 self.assertEqual(scheduler.wait(120), 0)
 
-    def test_a_backlog_of_several_batches_fires_once(self):
+    def set_backlog(self):
         event = {"type": "annal.TimerSet", "data": b"{}", "tags": [PAST]}
         streams = [f"{self.category}-{number}" for number in range(1300)]
         for part in streams[:650], streams[650:]:
             self.client.append({"writes": [{"stream": stream, "events": [event]} for stream in part]})
+        return streams
+
+    def test_a_backlog_fires_although_a_rate_limit_rejects_each_batch_at_first(self):
+        streams = self.set_backlog()
+        self.start(self.category, rate=150)
+        self.assertEqual([due[STREAM] for due in self.fired(len(streams))], streams)
+
+    def test_a_backlog_of_several_batches_fires_once(self):
+        streams = self.set_backlog()
         self.client.call("stream_delete", {"stream": streams.pop()})
         self.start(self.category)
         self.assertEqual([due[STREAM] for due in self.fired(len(streams))], streams)
@@ -125,3 +136,20 @@ class TimersCommandTest(SharedCase):
     def test_a_stream_name_is_no_category(self):
         for words in ["run"], ["run", "Reminder-7"], ["run", "A", "A"], ["run", ""], ["start", "A"]:
             self.assertEqual(subprocess.run([program("annal"), "timers", *words], capture_output=True).returncode, 2)
+
+
+class FailoverTest(OwnCase):
+    def test_it_uses_the_members_that_its_url_does_not_name(self):
+        cluster = self.cluster
+        leader = cluster.leader()
+        survivor = cluster.followers()[0]
+        command = [program("annal"), "timers", "run", "A", "--url", f"annal://{leader.address}"]
+        scheduler = self.enterContext(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
+        self.addCleanup(scheduler.kill)
+        self.assertTrue(any("firing the timers" in line for line in scheduler.stderr))
+        leader.pause()
+        self.addCleanup(leader.resume)
+        cluster.wait_writable(survivor)
+        event = {"type": "annal.TimerSet", "data": b"{}", "tags": [PAST]}
+        survivor.call("append", {"stream": "A-1", "events": [event]})
+        self.until(lambda: survivor.call("count", {"query": [{"types": ["annal.TimerDue"]}]})["count"] == 1)
