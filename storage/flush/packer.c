@@ -105,8 +105,8 @@ static int try_sample(struct block_writer *writer, const struct block *block)
 	sample.records.size = 0;
 	for (uint32_t index = 0; index < sample.count; index++)
 		sample.records.size += block_sealed(block, index).size;
-	/* Whatever is corrupt is reported by the attempt to compress the whole block. */
-	if (sample.records.size > block->records.size)
+	/* A sample with far more than its share of the bytes is not typical. The whole block's attempt also reports corruption. */
+	if (sample.records.size > block->records.size / SAMPLE_PART * 2)
 		return 0;
 	int rc = block_writer_compress(writer, &sample);
 

@@ -20,7 +20,7 @@
 #include <stdatomic.h>
 
 #define PACKER_STEP_BYTES (1 * MIB) /* of plain blocks; a larger sync would delay the Raft log */
-#define PACKER_MISSES_MAX 4         /* blocks in a row that stay plain before sampling begins */
+#define PACKER_MISSES_MAX 16        /* blocks in a row that stay plain before sampling begins */
 
 /* The caller sets window_bytes, and zeros the other fields. */
 struct packer {
