@@ -150,9 +150,10 @@ func TestWaitingCallsDoNotBlockTheWriteThatEndsThem(t *testing.T) {
 		params := annal.Params{"consumer": "awaited", "position": position, "timeout_ms": 600000}
 		go func() { results <- client.Call(ctx, annal.MethodCheckpointWait, params, nil) }()
 	}
-	waitFor(t, "the calls to wait", func() bool {
+	// A blocked connection would be replaced after seconds, so the results alone would not show the fault.
+	waitFor(t, "the excess calls to wait in the client", func() bool {
 		buf := make([]byte, 32<<20)
-		return bytes.Count(buf[:runtime.Stack(buf, true)], []byte(" [select")) >= waiters
+		return bytes.Count(buf[:runtime.Stack(buf, true)], []byte(".takeSlot(")) > waiters-4096
 	})
 	if err := client.AdvanceCheckpoint(ctx, "awaited", position); err != nil {
 		t.Fatal(err)

@@ -21,6 +21,7 @@ import (
 const (
 	dialTimeout      = 10 * time.Second // includes the name lookup; calls try other nodes meanwhile
 	handshakeTimeout = 5 * time.Second
+	briefTimeout     = 2 * time.Second  // for a handshake, if another connection may reach another node
 	passwordTimeout  = 30 * time.Second // nodes queue their password checks
 
 	// Silence is counted in ticks, so that a pause of this process is not blamed on the node.
@@ -86,9 +87,9 @@ type conn struct {
 	paused  bool   // the reader waits for the subscriber
 }
 
-// dial connects to a node and authenticates. With prove, the path must also carry large packets. The caller must
-// call shutdown on the connection, and should call monitor.
-func dial(ctx context.Context, cfg *config, address string, prove bool, notifications chan notification) (*conn, *Error) {
+// dial connects to a node and authenticates. With prove, the path must also carry large packets. The timeout is
+// that of the handshake. The caller must call shutdown on the connection, and should call monitor.
+func dial(ctx context.Context, cfg *config, address string, prove bool, timeout time.Duration, notifications chan notification) (*conn, *Error) {
 	hello, err := cfg.helloParams()
 	if err != nil {
 		return nil, newError(ErrUnreachable, "%w", err)
@@ -97,7 +98,6 @@ func dial(ctx context.Context, cfg *config, address string, prove bool, notifica
 	if err != nil {
 		return nil, newError(ErrUnreachable, "%v", err)
 	}
-	timeout := handshakeTimeout
 	if cfg.hello["password"] != "" {
 		timeout = passwordTimeout
 	}

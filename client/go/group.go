@@ -25,7 +25,7 @@ const (
 const NeverPark = -1
 
 // A Group configures [Client.RunGroup]. The durations and MaxAttempts are stored with the group. If they are zero, an
-// existing group keeps its values, and a new one gets the defaults.
+// existing group keeps its values, and a new one gets the defaults. An existing group's KeyTag and Unordered cannot change.
 type Group struct {
 	Name  string
 	Query Query
@@ -122,7 +122,7 @@ func (g *groupRun) join(ctx context.Context) (string, error) {
 		params["key"] = Params{"tag": g.KeyTag}
 	} else if g.Unordered {
 		params["key"] = "none"
-	} else if g.isTimers {
+	} else {
 		params["key"] = "stream"
 	}
 	if g.MaxAttempts != 0 {

@@ -140,3 +140,18 @@ func TestOnlyATimerThatIsStillDueStoresItsOutput(t *testing.T) {
 	}
 	wantEqual(t, fmt.Sprint(rang, calls.Load()), "[Alarm-plain Alarm-renewed] 5")
 }
+
+func TestAnOrderedWorkerDoesNotJoinAnUnorderedGroup(t *testing.T) {
+	client, group := connect(t, ""), annal.Group{Name: "unordered", Query: category("Unordered")}
+	must(client.Append(ctx, one("Unordered-1", "A")))
+	if err := client.Call(ctx, annal.MethodGroupPut, annal.Params{"group": group.Name, "query": group.Query, "key": "none"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	err := client.RunGroup(running, group, func(context.Context, annal.Event, *annal.Output) error {
+		stop()
+		return nil
+	})
+	wantError(t, err, annal.ErrInvalidArgument)
+}

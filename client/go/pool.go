@@ -210,11 +210,15 @@ func (p *pool) connect(n *node, now time.Time) {
 		return
 	}
 	n.dialingAt = now
-	prove := n.wasSilent
+	prove, timeout := n.wasSilent, handshakeTimeout
+	// A sole address may be a load balancer, which can choose the silent node again. Every other attempt is patient.
+	if n.wasSilent && len(p.nodes) == 1 && n.failures%2 == 1 {
+		timeout = briefTimeout
+	}
 	p.goroutines.Add(1)
 	go func() {
 		defer p.goroutines.Done()
-		c, err := dial(p.ctx, p.config, n.address, prove, nil)
+		c, err := dial(p.ctx, p.config, n.address, prove, timeout, nil)
 		if err == nil {
 			err = p.serve(n, c)
 		}

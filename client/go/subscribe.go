@@ -256,7 +256,7 @@ func (s *subscription) dialBeside(ctx context.Context, shared *conn) (*conn, *Er
 		case <-ctx.Done():
 		}
 	}()
-	return dial(ctx, s.client.pool.config, shared.address, false, make(chan notification, 2))
+	return dial(ctx, s.client.pool.config, shared.address, false, handshakeTimeout, make(chan notification, 2))
 }
 
 // receive decodes a notification. It returns neither a batch nor an error if there is nothing new.
