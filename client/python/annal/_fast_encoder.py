@@ -17,6 +17,7 @@ from abc import ABCMeta
 from datetime import date, datetime
 from decimal import Decimal
 from enum import EnumMeta
+from functools import lru_cache
 from json.encoder import encode_basestring
 from math import isfinite
 from types import MemberDescriptorType
@@ -247,6 +248,7 @@ class _Compiler:
         return name if name and json == f"{name}(x)" else _unrecognized()
 
 
+@lru_cache(maxsize=1024)  # a program may create a client for each request
 def compile_encoder(kind: type) -> FastEncoder | None:
     """Return the fast encoder of a dataclass or pydantic model, or None if the class is not recognized."""
     compiler = _Compiler()

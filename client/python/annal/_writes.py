@@ -28,7 +28,7 @@ def to_writes(
     stream = ""
     encoded_events: list[dict[str, Any]] = []
     for event, spare_id in zip(events, new_ids(len(events))):
-        if not writes or stream != (event._stream or event.stream):
+        if not writes or stream != event.stream:
             stream, encoded_events = event.stream, []
             writes.append({"stream": stream, "events": encoded_events})
         if type(event) is NewEvent:

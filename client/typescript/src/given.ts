@@ -7,6 +7,7 @@ import type { Client } from "./client.js";
 import { type Fold, initialState, knownEvents } from "./decisions.js";
 import { EventIdConflict } from "./errors.js";
 import type { AnyEvents, Appended, Made, NewEvent, NewEvents, RawEvent, StoredEvent } from "./events.js";
+import { idFromBytes } from "./ids.js";
 import { NOT_JSON, parseJson, serializable } from "./payload.js";
 import { matches, type Query, queryToWire } from "./query.js";
 import { isSameData } from "./realms.js";
@@ -61,8 +62,12 @@ class History {
     await appender.validate(made, ready);
     const stored = this.log.filter((raw) => ready.some(({ wire }) => Buffer.compare(wire.id, raw[3]) === 0));
     if (stored.length > 0) {
-      const wanted = ready.map(({ wire, stream }, index) => [(stored[0] as RawEvent)[0] + index, wire.id, stream]);
-      const found = stored.map((raw) => [raw[0], raw[3], raw[4]]);
+      const wanted = ready.map(({ wire, stream }, index) => [
+        (stored[0] as RawEvent)[0] + index,
+        idFromBytes(wire.id),
+        stream,
+      ]);
+      const found = stored.map((raw) => [raw[0], idFromBytes(raw[3]), raw[4]]);
       if (isSameData(found, wanted)) return resultOf(stored, true);
       throw new EventIdConflict("only some of the event IDs are already stored, or in another order or stream");
     }

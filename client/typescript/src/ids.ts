@@ -37,7 +37,7 @@ let drawn = RANDOM_BYTES;
 /** Returns the bytes of a new time-ordered UUID (version 7). They are a view of memory that is never reused. */
 export function newIdBytes(): Uint8Array {
   if (drawn === RANDOM_BYTES) {
-    random = randomFillSync(new DataView(new ArrayBuffer(RANDOM_BYTES)));
+    random = new DataView(randomFillSync(new Uint8Array(RANDOM_BYTES)).buffer); // older Bun cannot fill a DataView
     drawn = 0;
   }
   const now = Date.now();

@@ -46,6 +46,15 @@ class GeneratedIdTest(NodeCase):
         self.store.append(Numbered(self.stream, "T"))
         self.assertEqual(next(self.store.read(self.stream)).id, UUID(int=7))
 
+    def test_a_subclass_chooses_its_own_stream(self):
+        class Redirected(NewEvent):
+            @property
+            def stream(self):
+                return super().stream + "b"
+
+        result = self.store.append(new(self.stream, "T"), Redirected(self.stream, "T"))
+        self.assertEqual(result.versions, {self.stream: 1, self.stream + "b": 1})
+
     def test_a_subscription_and_a_read_return_equal_events(self):
         self.store.append(new(self.stream, "T", tags=["a:1"]))
         followed = next(batch for batch in self.store.follow(self.stream) if batch)

@@ -299,6 +299,12 @@ describe("consumerStatus()", () => {
 });
 
 describe("given()", () => {
+  it("recognizes an event of the history by its generated ID", async () => {
+    const store = given(test.store, [event("Paid")]);
+    const result = await store.decide(ofType("Paid"), ([{ id }]) => ({ ...event("Paid"), id }));
+    assert.equal(result.duplicate, true);
+  });
+
   it("stores an event ID once, as a node does", async () => {
     const paid = { ...event("Paid"), id: require("node:crypto").randomUUID() };
     for (const store of [test.store, given(test.store)]) {
