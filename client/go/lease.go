@@ -20,13 +20,14 @@ type lease struct {
 	keys      []uint64
 	duration  time.Duration
 
-	mu        sync.Mutex // held during calls, because an append must not acknowledge an event a second time
-	mayHold   bool       // the leader may have events in this lease
-	renewedAt time.Time
-	current   uint64   // the position of the event that the worker has begun last
-	finished  []uint64 // events whose acknowledgment is not confirmed
-	wereSent  bool     // some of those may have been acknowledged
-	isCut     bool     // all keys but the current one may have been returned
+	mu          sync.Mutex // held during reports, because an append must not acknowledge an event a second time
+	mayHold     bool       // the leader may have events in this lease
+	renewedAt   time.Time
+	current     uint64   // the position of the event that the worker has begun last
+	finished    []uint64 // events whose acknowledgment is not confirmed
+	wereSent    bool     // some of those may have been acknowledged
+	isAppending bool     // an append is in progress, and acknowledges the events that were finished before it
+	isCut       bool     // all keys but the current one may have been returned
 }
 
 // fetch waits for events. Its timeout doubles with each earlier timeout.
@@ -67,7 +68,7 @@ func (l *lease) keepAlive(ctx context.Context) (stop func()) {
 			}
 			l.mu.Lock()
 			// If an error persists, the worker gets it too.
-			if !hasCut && l.current != 0 && time.Now().After(overdueAt) {
+			if !hasCut && !l.isAppending && l.current != 0 && time.Now().After(overdueAt) {
 				l.isCut = true
 				hasCut = l.report(ctx, Params{"renew": true, "keep": []uint64{l.current}}) == nil
 			} else if len(l.finished) > 0 || time.Since(l.renewedAt) > l.duration/3 {
@@ -117,15 +118,21 @@ func (l *lease) appendAndFinish(ctx context.Context, request call, position uint
 			return err
 		}
 	}
-	request.params["ack"] = Params{"group": l.group.Name, "lease": l.name, "positions": append(l.finished, position)}
+	finished := l.finished
+	request.params["ack"] = Params{"group": l.group.Name, "lease": l.name, "positions": append(finished, position)}
 	request.clusterID = l.clusterID
+	// The append can wait for a long time, as under a rate limit, and the lease must be renewed meanwhile.
+	l.finished, l.isAppending = nil, true
+	l.mu.Unlock()
 	r, err := l.group.client.persist(ctx, l.group.log, request)
-	if err == nil {
+	l.mu.Lock()
+	if l.isAppending = false; err == nil {
 		_, err = appendResult(r)
 	}
 	if err == nil {
-		l.finished = nil
 		l.mayHold = l.mayHold && len(l.events) > 1
+	} else {
+		l.finished = finished
 	}
 	return err
 }
