@@ -4,6 +4,8 @@ SIM_WHOLE := $(B)/sim-whole
 SIM_WHOLE_PLAIN := $(patsubst %.c,$(B)/%.o,$(wildcard tests/sim/whole/whole_plain*.c) \
                    tests/sim/whole/whole_window.c client/c/link.c client/c/wire.c client/c/decode.c)
 SIM_WHOLE_OBJECTS := $(filter-out $(SIM_WHOLE_PLAIN),$(patsubst %.c,$(B)/%.o,$(wildcard tests/sim/whole/*.c)))
+# These define functions of libc. gcc would not recognize its local alias of closedir() as the counterpart of opendir().
+$(SIM_WHOLE_OBJECTS): FLAGS_release += -fsemantic-interposition
 
 # What stands in for these files is in tests/sim/whole; main() is left out everywhere.
 SIM_WHOLE_LEFT_OUT := $(B)/storage/tables/kv_lmdb.o $(B)/storage/tables/kv_lmdb_open.o $(B)/base/assert.o $(B)/base/tls/secret.o

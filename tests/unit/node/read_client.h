@@ -108,6 +108,7 @@ static inline bool take_answer(struct answer *answer, uint64_t *msgid)
 	buffer_close(&kept);
 	kept.data = NULL;
 	buffer_append(&kept, reader.at, (size_t)(rest.at - reader.at));
+	ASSERT(kept.data != NULL);
 	buffer_consume(&client.received, size + (size_t)(rest.at - reader.at));
 	reader = mp_reader_of(buffer_span(&kept));
 	*answer = (struct answer){0};
