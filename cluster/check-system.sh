@@ -31,11 +31,11 @@ annal cannot be built on $PRETTY_NAME. The build requires Debian 12 or 13, or Ub
     Both results run without a compiler on Linux with glibc 2.34 or later.
   - To connect to an existing cluster, install only a client: pip install ./client/python
   - Install the build dependencies yourself, and run: make ANY_SYSTEM=yes
-See docs/operations/deployment.md.
+See docs/operations/deployment.md, and docs/reference/deployment.md for ANY_SYSTEM.
 END
 	exit 1
 fi
 case "$support $machine" in
 'yes x86_64' | 'yes aarch64') ;;
-*) echo "note: annal is not tested on $PRETTY_NAME ($machine); see docs/operations/deployment.md if the build fails" >&2 ;;
+*) echo "note: annal is not tested on $PRETTY_NAME ($machine); see docs/reference/deployment.md if the build fails" >&2 ;;
 esac

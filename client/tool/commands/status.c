@@ -470,7 +470,7 @@ static void print_differing(const struct row *rows, size_t count)
 		if (differs(&rows[i], reference) || &rows[i] == reference)
 			printf("  node %" PRIu64 " counts %s\n", rows[i].id, rows[i].members);
 	printf("Any membership change repairs this: add a spare and remove it "
-	       "(docs/operations/upgrades.md).\n");
+	       "(docs/reference/older-upgrades.md).\n");
 }
 
 /* Lists the missing connections between nodes that respond. `of_peers` leaves out client addresses. */

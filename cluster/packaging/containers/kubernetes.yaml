@@ -1,4 +1,4 @@
-# Generated from the Helm chart by `make kubernetes-manifest`. See docs/operations/kubernetes.md.
+# Generated from the Helm chart by `make kubernetes-manifest`. See "Without Helm" in docs/reference/kubernetes.md.
 # Three nodes on separate machines, with TLS and authentication. Put your image's name into a copy of this file, and run:
 #   annald --make-cluster-key cluster.key
 #   kubectl create secret generic annal-cluster-key --from-file=cluster.key
