@@ -13,6 +13,7 @@ PAGES = [Path(ROOT, "README.md"), Path(ROOT, "CONTRIBUTING.md"), *sorted(Path(RO
 FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.M | re.S)
 # Names that belong to GLib, gRPC and Podman, and the manual's example of a typo.
 NOT_OURS = {"G_IO_IN", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "--ulimit", "--entrypoint", "ANNAL_INITIAL_MEMBER"}
+NOT_OURS |= {"--no-healthcheck"}
 # KurrentDB's options, as its environment variables spell them.
 NOT_OURS |= {"NODE_IP", "NODE_PORT", "ADVERTISE_HOST_TO_CLIENT_AS", "ADVERTISE_NODE_PORT_TO_CLIENT_AS"}
 NOT_OURS |= {"CLUSTER_SIZE", "RUN_PROJECTIONS", "MEM_DB"}
