@@ -326,12 +326,13 @@ class FastEncoderTest(unittest.TestCase):
         event = Event([1, 1, 0, bytes(16), "S-1", "T", b'{"a":1}', b"", []], fast.decoders)
         self.assertEqual((event.data, len(calls)), (kind(a=1), 1))
 
-    @unittest.skipUnless(HAS_FAST_MODELS, "requires pydantic 2.8 or later")
+    @unittest.skipUnless(pydantic, "pydantic is not installed")
     def test_a_rebuilt_model_is_validated_by_its_new_rules(self) -> None:
         kind: Any = type("Model", (pydantic.BaseModel,), {"__module__": __name__, "__annotations__": {"a": str}})
         value = kind(a="long")
         fast, general = (_registry.Registry({"T": kind}, {}) for _ in range(2))
-        self.assertEqual([self.compare(fast, general, "T", value) for _ in range(2)][-1], "fast")
+        paths = [self.compare(fast, general, "T", value) for _ in range(2)]
+        self.assertEqual(paths[-1], "fast" if HAS_FAST_MODELS else "general")
         kind.model_config["str_max_length"] = 1
         kind.model_rebuild(force=True)
         self.assertEqual(self.compare(fast, general, "T", value), "rejected")
