@@ -30,7 +30,7 @@ MUTANTS = {
         "races", "lost",
         ("fire(events, BEFORE_ALL,", "fire(events, self.swept,"),
         ("fire(events, timers_js_1.BEFORE_ALL,", "fire(events, this.swept,"),
-        ("TIMER_BEFORE_ALL, scheduler->swept_s", "scheduler->swept_s, scheduler->swept_s"),
+        ("followed, TIMER_BEFORE_ALL,", "followed, scheduler->swept_s,"),
     ),
     "resume-now": (
         "outage", "lost",
