@@ -309,7 +309,7 @@ class Registry:
         if fast_encoder is not None:
             try:
                 return stored, fast_encoder(data).encode()
-            except Exception:
+            except (TypeError, ValueError, LookupError, ArithmeticError, AttributeError):  # not a signal handler's
                 pass  # the general path below encodes the value, or reports why it cannot
         given, name = name, self._all_names[name][0] if name in self._all_names else name
         codec = self.codecs.get(name)

@@ -305,6 +305,14 @@ class FastEncoderTest(unittest.TestCase):
     def test_dataclasses(self) -> None:
         self.compare_generated(uses_models=False)
 
+    def test_the_exception_of_a_signal_handler_is_not_swallowed(self) -> None:
+        kind = dataclasses.make_dataclass("Plain", [("a", float)])
+        registry = _registry.Registry({"T": kind}, {})
+        registry.encode("T", kind(1.0), b"")
+        encoder: Any = registry._fast_encoders["T"]
+        with mock.patch.dict(encoder.__globals__, isfinite=mock.Mock(side_effect=TimeoutError)):
+            self.assertRaises(TimeoutError, registry.encode, "T", kind(1.0), b"")
+
     @unittest.skipUnless(pydantic, "pydantic is not installed")
     def test_pydantic_models(self) -> None:
         self.compare_generated(uses_models=True)
