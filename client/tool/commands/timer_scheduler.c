@@ -63,12 +63,16 @@ static struct annal_query_item category_item(const struct scheduler *scheduler)
 
 /* ---- the claim ---- */
 
-/* Waits until this process holds the claim. */
+/*
+ * Waits until this process holds the claim. The client accepts a restored or recreated store only meanwhile, because the
+ * positions that follow from the claim are valid in one store alone.
+ */
 static enum annal_code acquire(struct scheduler *scheduler)
 {
 	struct annal_claim claim;
 	enum annal_code code;
 
+	scheduler->client->keeps_cluster_id = false;
 	while ((code = annal_claim(scheduler->client, scheduler->name, scheduler->holder, CLAIM_MS,
 				   &claim)) == ANNAL_CLAIM_HELD) {
 		struct annal_bytes other = annal_client_error(scheduler->client)->what;
@@ -84,6 +88,7 @@ static enum annal_code acquire(struct scheduler *scheduler)
 	}
 	if (code != ANNAL_OK)
 		return code;
+	scheduler->client->keeps_cluster_id = true;
 	scheduler->is_standing_by = false;
 	scheduler->epoch = claim.epoch;
 	scheduler->stored = scheduler->seen = claim.position;
@@ -517,7 +522,6 @@ static enum tool_exit run_once(struct scheduler *scheduler)
 		scheduler->client = tool_connect(scheduler->tool, scheduler->tool->url, "");
 	if (scheduler->client == NULL)
 		return TOOL_USAGE;
-	scheduler->client->keeps_cluster_id = true;
 	enum annal_code code = work(scheduler);
 
 	if (!is_passing(code)) {
@@ -532,10 +536,6 @@ static enum tool_exit run_once(struct scheduler *scheduler)
 		tell_leader(scheduler, NULL);
 	timer_batch_clear(&scheduler->followed);
 	timer_parked_close(&scheduler->parked);
-	if (code == ANNAL_OTHER_STORE) {
-		annal_client_free(scheduler->client);
-		scheduler->client = NULL;
-	}
 	return outcome;
 }
 

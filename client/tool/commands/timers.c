@@ -10,8 +10,8 @@
 
 #define CATEGORIES_MAX 64
 #define POLL_US        100000
-#define STOP_SECONDS                                                                               \
-	7 /* longer than a call's default timeout, and shorter than Docker's patience */
+/* Longer than a call's default timeout, and shorter than the time that Docker allows for a stop. */
+#define STOP_SECONDS 7
 
 struct arguments {
 	bool unused;

@@ -138,7 +138,13 @@ class TimersCommandTest(SharedCase):
             self.assertEqual(subprocess.run([program("annal"), "timers", *words], capture_output=True).returncode, 2)
 
 
-class FailoverTest(OwnCase):
+class FiringCase(OwnCase):
+    def assert_a_timer_fires(self, node):
+        node.call("append", {"stream": "A-1", "events": [{"type": "annal.TimerSet", "data": b"{}", "tags": [PAST]}]})
+        self.until(lambda: node.call("count", {"query": [{"types": ["annal.TimerDue"]}]})["count"] == 1)
+
+
+class FailoverTest(FiringCase):
     def test_it_uses_the_members_that_its_url_does_not_name(self):
         cluster = self.cluster
         leader = cluster.leader()
@@ -150,6 +156,19 @@ class FailoverTest(OwnCase):
         leader.pause()
         self.addCleanup(leader.resume)
         cluster.wait_writable(survivor)
-        event = {"type": "annal.TimerSet", "data": b"{}", "tags": [PAST]}
-        survivor.call("append", {"stream": "A-1", "events": [event]})
-        self.until(lambda: survivor.call("count", {"query": [{"types": ["annal.TimerDue"]}]})["count"] == 1)
+        self.assert_a_timer_fires(survivor)
+
+
+class NewStoreTest(FiringCase):
+    nodes = 1
+
+    def test_it_goes_on_with_a_store_that_has_replaced_its_own(self):
+        node = self.cluster[1]
+        scheduler = self.enterContext(subprocess.Popen([program("annal"), "timers", "run", "A", "--url", node.address]))
+        self.addCleanup(scheduler.kill)
+        self.assert_a_timer_fires(node)
+        node.kill()
+        node.wipe()
+        node.restart()
+        self.cluster.wait_writable(node)
+        self.assert_a_timer_fires(node)
