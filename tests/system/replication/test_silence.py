@@ -150,13 +150,15 @@ class RemovedAndLeaderlessTest(OwnCase):
         leader = self.cluster.leader()
         leader.call("cluster_remove", {"id": removed.number, "timeout_ms": 30000}, 35)
         url = f"annal://{removed.address},{left.address}"
-        for dead, reason in ((leader, "has no leader at the moment"), (left, "Connection refused")):
+        # The member's last response can arrive after the call's deadline.
+        leaderless = f"has no leader at the moment|no response from {left.address}"
+        for dead, reason in ((leader, leaderless), (left, "Connection refused")):
             dead.kill()
             for command in (["append", "S", "--type", "T", "--data", "1"], ["cluster", "transfer"]):
                 tried = [program("annal"), *command, "--url", url, "--timeout", "3000"]
                 done = subprocess.run(tried, capture_output=True, text=True, check=False)
                 self.assertEqual(done.returncode, 3)
-                self.assertIn(reason, done.stderr)
+                self.assertRegex(done.stderr, reason)
         self.assertIn(f"{removed.address} (this node was removed from the cluster), {left.address} (", done.stderr)
 
 
