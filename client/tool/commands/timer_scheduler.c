@@ -13,6 +13,7 @@
 
 #define NS_PER_S   INT64_C(1000000000)
 #define CLAIM_MS   10000u
+#define CALL_MS    (CLAIM_MS / 2) /* the longest timeout: the claim is renewed only between calls */
 #define STANDBY_MS (CLAIM_MS / 10)
 #define RELEASE_MS 1000u
 #define REST_MS    500u /* after a failure */
@@ -522,6 +523,8 @@ static enum tool_exit run_once(struct scheduler *scheduler)
 		scheduler->client = tool_connect(scheduler->tool, scheduler->tool->url, "");
 	if (scheduler->client == NULL)
 		return TOOL_USAGE;
+	if (scheduler->client->options.timeout_ms > CALL_MS)
+		scheduler->client->options.timeout_ms = CALL_MS;
 	enum annal_code code = work(scheduler);
 
 	if (!is_passing(code)) {

@@ -10,7 +10,7 @@
 
 #define CATEGORIES_MAX 64
 #define POLL_US        100000
-/* Longer than a call's default timeout, and shorter than the time that Docker allows for a stop. */
+/* Longer than a call's timeout, and shorter than the time that Docker allows for a stop. */
 #define STOP_SECONDS 7
 
 struct arguments {
@@ -88,7 +88,7 @@ static enum tool_exit run(struct tool *tool)
 		else if (outcome == TOOL_DONE)
 			outcome = threads[i].outcome;
 	}
-	/* In an outage, a call lasts for the URL's timeout. Ending during it is as safe as a crash: the claim expires. */
+	/* In an outage, several calls can time out in a row. Ending during one is as safe as a crash: the claim expires. */
 	if (is_stuck)
 		_exit((int)outcome);
 	return outcome;

@@ -67,6 +67,14 @@ class TimersCommandTest(SharedCase):
                 scheduler.terminate()
                 self.assertEqual(scheduler.wait(120), 0)
 
+    def test_no_call_outlasts_the_claim(self):
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            url = f"annal://127.0.0.1:{silent.getsockname()[1]}?timeout_ms=30000"
+            command = [program("annal"), "timers", "run", "A", "--url", url]
+            scheduler = self.enterContext(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
+            self.addCleanup(scheduler.kill)
+            self.assertIn("within 5000 ms", scheduler.stderr.readline())
+
     def set_backlog(self):
         event = {"type": "annal.TimerSet", "data": b"{}", "tags": [PAST]}
         streams = [f"{self.category}-{number}" for number in range(1300)]
