@@ -1,6 +1,5 @@
 import atexit
 import os
-import sys
 
 import sales
 import worker_header
@@ -13,7 +12,7 @@ app = Flask(__name__)
 worker_header.add_to(app)
 office = BoxOffice("tickets.db")
 atexit.register(office.close)
-if "uwsgi" in sys.modules and os.environ.get("INHERITED"):  # its fork does not wait for a model that is starting
+if os.environ.get("INHERITED"):  # the workers inherit a model that has finished starting
     office.store.checkpoint_wait("tickets", office.store.append(annal.new("Server-1", "Started")).position)
 
 

@@ -19,6 +19,7 @@ import math
 import sys
 from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from contextvars import ContextVar
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable
 
@@ -49,10 +50,9 @@ from ._database_errors import (
     needs_loop_thread,
     violated_key,
 )
-from ._forks import delay_forks_for, own_turn
 from ._model_contract import METHODS, NeedsRebuild, OtherRelease, ReadModel, Unfinished
 from ._removals import DELETIONS, Notice, Removal, Removals
-from ._sql_models import SqliteModel, SqlModel
+from ._sql_models import SqlModel
 from ._sql_tables import Script, Tables, full_name
 from ._threads import in_thread
 
@@ -69,6 +69,8 @@ MIGRATION_RETRIES = 8  # about 25 seconds, for which the policy "stop" waits for
 POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
 NOTICES_MAX = 1000  # deletions that a model handles together while it catches up
 CONFLICT_RETRIES = 3  # after serialization failures, without a pause or a warning
+
+_own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
 
 
 def _changed(bookmark: str) -> Restart:
@@ -99,8 +101,6 @@ class Projection(SingleConsumer):
         if self._is_ready_made:
             self._sql.register(name, query)
             self._sql.prepare(may_wait=not self.io.suspends)
-        if isinstance(model, SqliteModel) and not self.io.suspends:  # a fork must not block the model's own event loop
-            delay_forks_for(self._sql)
         self._uses_threads = self.io.suspends and self._sql.uses_threads()
         self.model = model
         self._scope = Scope(query, self._sql.table_names() or None)
@@ -137,8 +137,8 @@ class Projection(SingleConsumer):
     async def _turn(self, deadline: float) -> AsyncIterator[None]:
         turn, turns = object(), self._sql.queue()
         turns.append(turn)
-        outer = own_turn.get()
-        own_turn.set(turn)
+        outer = _own_turn.get()
+        _own_turn.set(turn)
         try:
             while turns[0] is not turn:
                 if self.io.now() >= deadline:
@@ -147,7 +147,7 @@ class Projection(SingleConsumer):
             yield
         finally:
             turns.remove(turn)
-            own_turn.set(outer)
+            _own_turn.set(outer)
 
     @asynccontextmanager
     async def transaction(self, deadline: float = math.inf) -> AsyncIterator[Any]:
@@ -484,7 +484,7 @@ class Projection(SingleConsumer):
             await self.io.sleep(POLL_SECONDS)
 
     async def rebuild(self) -> None:
-        if own_turn.get() in tuple(self._sql.queue()):
+        if _own_turn.get() in tuple(self._sql.queue()):
             raise RuntimeError(f"rebuild({self.name!r}) cannot be called from a method of that read model")
 
         async def reset(tx: Any) -> str:

@@ -81,7 +81,6 @@ class Tables:
     initial_inserts: Sequence[str] = ()  # the statements of `schema` that write the tables' initial rows
     _is_set_up = False
     is_rebuilding = False
-    was_idle_at_fork = False  # in a child: the users in the inherited queue were only waiting
     _schema_problem = ""  # why `schema` could not run
     last_statement: Any = None  # that the driver was given
     # The results of inspect():
@@ -108,8 +107,8 @@ class Tables:
         if self._process != os.getpid():
             with process_lock():
                 if self._process != os.getpid():
-                    self._leave_connection(was_in_use=bool(self._queue) and not self.was_idle_at_fork)
-                    self._queue, self._process, self.was_idle_at_fork = deque(), os.getpid(), False
+                    self._leave_connection(was_in_use=bool(self._queue))
+                    self._queue, self._process = deque(), os.getpid()
 
     def _leave_connection(self, *, was_in_use: bool) -> None:
         """Move the connection to `inherited_connections`."""

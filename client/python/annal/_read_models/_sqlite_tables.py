@@ -69,6 +69,10 @@ class SqliteTables(Tables):
         self._opened = database, os.path.abspath(name) if is_file else ""
         return database
 
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave out the connection, because a model that omits `database` from its own state can be pickled."""
+        return {name: value for name, value in vars(self).items() if name != "_opened"}
+
     def belongs_to_parent(self) -> bool:
         """Return whether this is a forked child that still has a connection which its parent uses."""
         database, path = self._opened
