@@ -45,6 +45,28 @@ describe("a process", () => {
     await test.warned(`position ${last - 1} (stream ${test.stream}, version 2)`);
   });
 
+  for (const batch of [1, 10]) {
+    it(`with batch ${batch} stores no output for an event that the checkpoint has passed meanwhile`, async () => {
+      const { store, name, stream } = test;
+      const inputs = Array.from({ length: Math.min(batch, 2) }, (_, data) => ({ stream, type: "T", data }));
+      const handler = async ({ data, position }) => {
+        if (data === 0) await store.checkpointPut(name, position, { epoch: (await store.checkpointGet(name)).epoch });
+        return { stream: `Output${name}`, type: "T", data };
+      };
+      store.process(name, query(), handler, { batch });
+      store.run();
+      await store.checkpointWait(name, await test.put([null], `Other${name}`));
+      const { position } = await store.append([...inputs, { stream: `Other${name}`, type: "T" }]);
+      await store.checkpointWait(name, position);
+      await store.checkpointWait(name, await test.put([2]));
+      const outputs = await all(store.read(`Output${name}`));
+      assert.deepEqual(
+        outputs.map(({ data }) => data),
+        batch === 1 ? [2] : [1, 2],
+      );
+    });
+  }
+
   it("tells the leader where it runs and why it is stuck", async () => {
     const { store, name } = test;
     const position = await test.put([1]);

@@ -83,7 +83,7 @@ export abstract class Consumer extends Runner {
   /** Handles a batch, and advances `done` past its events. */
   protected abstract take(batch: Batch): Promise<void>;
 
-  /** Handles the rejection of a checkpoint at `wanted`. Returns whether it still has to be stored. */
+  /** Handles the rejection of a write that stores work from the position `wanted` on. Returns whether to repeat it. */
   protected abstract resolve(conflict: CheckpointConflict, wanted: number): boolean;
 
   /** Whether take() also receives lifecycle notifications. */
@@ -241,11 +241,12 @@ export abstract class Consumer extends Runner {
       await this.requests.send("checkpoint_put", checkpointToWire(checkpoint), {}, how);
       return position;
     };
-    await this.writeCheckpoint(position, put, isLast);
+    await this.writeCheckpoint(position, put, { isLast });
   }
 
   /**
-   * Calls `write`, which stores the checkpoint and returns its position, and handles conflicts.
+   * Calls `write`, which stores the checkpoint and returns its position, and handles conflicts. Returns false if it
+   * gives up, because the stored checkpoint has reached `from`: the first position whose work `write` stores.
    *
    * If the claim was lost, the finished work is kept until the claim is regained or the new holder has passed it.
    * Otherwise, instances whose handler blocks the event loop would take the claim from each other forever.
@@ -253,18 +254,19 @@ export abstract class Consumer extends Runner {
   protected async writeCheckpoint(
     position: number,
     write: (checkpoint: NewCheckpoint) => Promise<number>,
-    isLast = false,
-  ): Promise<void> {
-    for (let hasWarned = false; ; ) {
+    { isLast = false, from = position } = {},
+  ): Promise<boolean> {
+    let isWritten = false;
+    for (let hasWarned = false; !isWritten; ) {
       try {
         this.stored = await write({ consumer: this.name, position, epoch: this.epoch, ifPosition: this.stored });
-        break;
+        isWritten = true;
       } catch (error) {
         if (!(error instanceof CheckpointConflict)) throw error;
         const isFenced = error.epoch > this.epoch;
         this.claim.lost ||= isFenced;
         this.claim.wasDeleted ||= error.epoch === 0 && this.epoch > 0;
-        if (!this.resolve(error, position)) break;
+        if (!this.resolve(error, from)) break;
         if (!isFenced) continue;
         if (isLast) throw new Interrupted();
         if (!hasWarned && !this.claim.wasDeleted) this.warn(LOST);
@@ -274,6 +276,7 @@ export abstract class Consumer extends Runner {
       }
     }
     if (this.stored >= position) this.storeAt = this.requests.io.now() + STORE_MS; // a duplicate append stores none
+    return isWritten;
   }
 
   // ---- failures ----

@@ -206,7 +206,8 @@ export class Process extends Consumer {
       return stored < this.stored ? this.moved(stored) : stored;
     };
     try {
-      if (encoded.writes.length > 0) await this.writeCheckpoint(position, write);
+      const from = (outputs[0] as Finished).cause.position;
+      if (encoded.writes.length > 0 && !(await this.writeCheckpoint(position, write, { from }))) return;
     } catch (error) {
       if (!wasHandledBefore(error, outputs)) throw error;
     }
