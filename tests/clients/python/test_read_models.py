@@ -1,6 +1,7 @@
 """read_model(), with the SQLite example as the model."""
 
 import asyncio
+import pickle
 import sqlite3
 import subprocess
 import tempfile
@@ -15,6 +16,16 @@ import annal.testing
 from annal import new, query
 
 Owed = example("read_model").Owed
+
+
+class Portable(annal.SqliteModel):
+    schema, tables, on_removal = "CREATE TABLE IF NOT EXISTS sizes (stream, position, bytes)", ["sizes"], "replay"
+
+    def __getstate__(self):
+        return {name: value for name, value in vars(self).items() if name != "database"}
+
+    def apply(self, tx, event):
+        tx.execute("INSERT INTO sizes VALUES (?, ?, ?)", (event.stream, event.position, len(pickle.dumps(self))))
 
 
 class ReadModelTest(NodeCase):
@@ -52,6 +63,12 @@ class ReadModelTest(NodeCase):
             store.stop()
             running.result(PATIENCE)
             self.store.checkpoint_put(self.name, checkpoint, epoch=self.store.checkpoint_get(self.name).epoch)
+
+    def test_a_model_that_leaves_out_its_connection_can_be_pickled(self):
+        store = self.register(Portable)
+        in_thread(store.run)
+        store.checkpoint_wait(self.name, self.charge("a", 1))
+        self.assertEqual(self.sql("SELECT count(*) FROM sizes"), [(1,)])
 
     def test_a_wait_trusts_only_the_database_of_a_registered_model(self):
         in_thread(self.register().run)
