@@ -1,5 +1,6 @@
 #include "client/tool/commands/timer_parked.h"
 
+#include "base/clock.h"
 #include "base/hash.h"
 #include "client/c/decode.h"
 #include "client/tool/commands/timer_batch.h"
@@ -7,7 +8,10 @@
 
 #define FIRST_DUE_VERSION 2u
 #define PAGE_EVENTS       1000u
-#define CHECKS_MAX        100u /* in one call, so that due timers do not wait for long */
+
+/* The limits of one call, so that due timers and the claim's renewal do not wait for long. */
+#define CHECKS_MAX 100u
+#define CHECKS_MS  1000
 
 struct current_event {
 	uint64_t position; /* 0: its timer has changed since */
@@ -19,6 +23,7 @@ struct survey {
 	struct buffer current; /* struct current_event */
 	uint64_t obsolete[CHECKS_MAX];
 	size_t obsolete_count, checks;
+	int64_t until_ms; /* set by the first check */
 	bool is_complete; /* every parked event is known, and the group has nothing else that it could park */
 };
 
@@ -83,7 +88,9 @@ static enum annal_code visit(struct survey *survey, const struct timer_parked *p
 			return ANNAL_OK;
 		}
 	}
-	if (survey->checks++ < CHECKS_MAX)
+	if (survey->checks == 0)
+		survey->until_ms = clock_monotonic_ms() + CHECKS_MS;
+	if (survey->checks++ < CHECKS_MAX && clock_monotonic_ms() < survey->until_ms)
 		return check_event(survey, client, position);
 	survey->is_complete = false;
 	return ANNAL_OK;
