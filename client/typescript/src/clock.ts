@@ -3,7 +3,6 @@
  * stop every call. Other modules therefore import these functions instead.
  */
 
-import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 
 /** Returns Node.js's own function, even if Vitest has installed its fakes in `node:timers` before this module loads. */
@@ -18,8 +17,12 @@ export const setTimeout = real(() => timers.setTimeout, "setTimeout");
 export const clearTimeout = real(() => timers.clearTimeout, "clearTimeout");
 export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
-/** Returns monotonic milliseconds. A fake is an own property of `performance`, so the prototype has the real function. */
-export const now: () => number = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
+const { uptime } = process;
+
+/** Returns monotonic milliseconds. Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`. */
+export function now(): number {
+  return uptime() * 1000;
+}
 
 export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
