@@ -392,3 +392,17 @@ func TestACorruptResponseGivesAnError(t *testing.T) {
 		}
 	}
 }
+
+func TestATestNodeOutlivesTheThreadThatAskedForIt(t *testing.T) {
+	clients := make(chan *annal.Client)
+	go func() {
+		runtime.LockOSThread() // the thread ends with this goroutine
+		clients <- annaltest.NewClient(t)
+	}()
+	client := <-clients
+	for range 20 {
+		if _, err := client.Append(ctx, []annal.NewEvent{{Stream: "A-1", Type: "T"}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -109,16 +109,19 @@ func (n *Node) start() error {
 	}
 	n.process.Stdout, n.process.Stderr = log, log
 	endWithParent(n.process)
-	if err := n.process.Start(); err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
+	started := make(chan error)
 	go func() {
+		runtime.LockOSThread() // on Linux, the node ends with the thread that has started it
+		started <- n.process.Start()
 		n.process.Wait()
 		cancel()
 		close(n.exited)
 	}()
+	if err := <-started; err != nil {
+		return err
+	}
 	if err = n.waitUntilReady(ctx); errors.Is(err, context.Canceled) {
 		return errors.New("it has exited")
 	}
