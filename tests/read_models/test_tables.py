@@ -559,6 +559,22 @@ class AsyncioPostgresTest(EventLoop, Case):
         self.assertIn("INSERT INTO seen VALUES (%s)", statements)
         self.assertIn("SELECT 1", statements)
 
+    def test_a_transaction_commits_after_another_was_canceled_during_its_begin(self):
+        class Notes(annal.PostgresModel):
+            tables = ["notes"]
+
+        def begin_and_cancel(connection):
+            connection.execute("BEGIN")
+            raise KeyboardInterrupt
+
+        self.surroundings.provide(SCHEMA)
+        model = self.enterContext(contextlib.closing(Notes(self.surroundings.target)))
+        with mock.patch("psycopg.Connection.transaction", begin_and_cancel), self.assertRaises(KeyboardInterrupt):
+            model.transaction().__enter__()
+        with model.transaction() as tx, model.transaction():
+            number = tx.execute("SELECT pg_current_xact_id()::text").fetchone()[0]
+        self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
+
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):
             tables = ["notes"]

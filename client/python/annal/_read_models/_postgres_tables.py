@@ -196,6 +196,10 @@ class _Postgres(Tables):
         self._turns = TURNS if is_conflict(error) else self._turns
         return bool(blames_database(error, if_aborted=False)) and not (sqlstate(error) or "").startswith(("40", "42"))
 
+    def _is_idle(self, connection: Any) -> bool:
+        """A cancellation during BEGIN or COMMIT can leave a transaction open, in which later ones would never commit."""
+        return bool(connection.info.transaction_status == self._psycopg.pq.TransactionStatus.IDLE)
+
     def _check_pause(self) -> None:
         if _clock.now() < self._set_up_at:
             raise Locked(SCHEMA_LOCKED)
@@ -317,6 +321,7 @@ class PostgresTables(_Postgres):
             self._connection = self._psycopg.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
+        is_outermost = self._is_idle(connection)
         try:
             if not self._is_set_up:
                 with connection.transaction():
@@ -329,6 +334,9 @@ class PostgresTables(_Postgres):
             if self._note_failure(error):
                 connection.close()
             raise
+        finally:
+            if is_outermost and not self._is_idle(connection):
+                connection.close()
 
 
 class AsyncPostgresTables(_Postgres):
@@ -353,6 +361,7 @@ class AsyncPostgresTables(_Postgres):
             self._connection = await self._psycopg.AsyncConnection.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
+        is_outermost = self._is_idle(connection)
         try:
             if not self._is_set_up:
                 async with connection.transaction():
@@ -365,3 +374,6 @@ class AsyncPostgresTables(_Postgres):
             if self._note_failure(error):
                 await connection.close()
             raise
+        finally:
+            if is_outermost and not self._is_idle(connection):
+                await connection.close()
