@@ -159,6 +159,16 @@ class CollectedTest(TagCase):
         self.other.wait_converged()
         self.assertEqual([tags_of(node), tags_of(joined)], [[[], ["u:2"]]] * 2)
 
+    def test_an_erased_tag_stays_erased_after_an_undo_and_a_later_mask(self):
+        at = self.store_two()
+        follower = self.follow()
+        point = self.collect_and_erase(follower, RULE, "u:1", "--fields", "tags")
+        node, _ = self.restored(follower.directory, "--undo", "deletion:S-1", "--since", str(point))
+        self.other.wait_writable()
+        mask(node, at[:1])
+        self.assert_exit(self.tag([RULE], "--yes", "--include-masked", "--allow-missed", url=self.other.url()), 0)
+        self.assertEqual(tags_of(node), [[], ["u:2"]])
+
 
 class LevelTest(TagCase):
     settings = ("max-feature-level=20",)
