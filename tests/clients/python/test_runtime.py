@@ -60,6 +60,19 @@ class RuntimeTest(NodeCase):
         for _ in range(25):
             self.assertEqual(os.waitpid(os.fork() or child(), 0)[1], 0)
 
+    def test_a_blocking_iterator_outlives_the_loop_in_which_it_started(self):
+        async def first_of(iterator):
+            return next(iterator)
+
+        self.store.append([new(self.stream, "T") for _ in range(2500)])
+        events, batches = self.store.read(self.stream), self.store.follow(self.stream)
+        self.addCleanup(batches.close)
+        for iterator in events, batches:
+            asyncio.run(first_of(iterator))
+        self.assertEqual(len(list(events)), 2499)
+        self.store.append(new(self.stream, "T"))
+        self.assertIsNotNone(next(batches, None))
+
     def test_a_second_running_loop_is_rejected_and_the_first_continues(self):
         async def work():
             async with annal.AsyncClient(self.url) as store:

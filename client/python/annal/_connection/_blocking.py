@@ -62,11 +62,23 @@ def run(steps: Awaitable[T]) -> T:
     raise AssertionError("internal error: a blocking coroutine was suspended")
 
 
+def _next(steps: AsyncIterator[T]) -> T:
+    """Hide the generators from a running event loop, which would close them at its end and so cut the iteration short."""
+    hooks = sys.get_asyncgen_hooks()
+    if hooks.firstiter is None:
+        return run(steps.__anext__())
+    try:
+        sys.set_asyncgen_hooks(None, None)
+        return run(steps.__anext__())
+    finally:
+        sys.set_asyncgen_hooks(*hooks)
+
+
 def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
     try:
         while True:
             try:
-                yield run(steps.__anext__())
+                yield _next(steps)
             except StopAsyncIteration:
                 return
     finally:

@@ -53,7 +53,10 @@ class Socket(socket.socket):
 
     def __del__(self) -> None:
         """Close without a ResourceWarning. An abandoned client and its sockets are finalized in any order."""
-        self.close()
+        try:  # noqa: SIM105
+            self.close()
+        except (AttributeError, TypeError):
+            pass  # the interpreter is exiting, and has cleared the modules that close() uses
 
 
 def new_selector() -> selectors.BaseSelector:
