@@ -523,6 +523,7 @@ static enum tool_exit run_once(struct scheduler *scheduler)
 		scheduler->client = tool_connect(scheduler->tool, scheduler->tool->url, "");
 	if (scheduler->client == NULL)
 		return TOOL_USAGE;
+	scheduler->client->options.session = true; /* a sweep must find every timer up to `seen` */
 	if (scheduler->client->options.timeout_ms > CALL_MS)
 		scheduler->client->options.timeout_ms = CALL_MS;
 	enum annal_code code = work(scheduler);

@@ -58,8 +58,8 @@ void tool_complain(const char *format, ...)
 	va_start(args, format);
 	vsnprintf(message, sizeof message, format, args);
 	va_end(args);
-	fputs("annal: ", stderr);
 	buffer_init(&visible);
+	buffer_append(&visible, "annal: ", strlen("annal: "));
 	visible_append(&visible, span_of_string(message));
 	buffer_append(&visible, "\n", 1);
 	fwrite(visible.data, 1, visible.size, stderr);
