@@ -60,6 +60,18 @@ class RuntimeTest(NodeCase):
         for _ in range(25):
             self.assertEqual(os.waitpid(os.fork() or child(), 0)[1], 0)
 
+    def test_a_signal_handler_can_use_the_client_while_its_first_call_opens_sockets(self):
+        store, socketpair, heads = self.connect(), socket.socketpair, []
+
+        def interrupted():
+            with mock.patch("socket.socketpair", socketpair):
+                heads.append(store.head())
+            return socketpair()
+
+        with mock.patch("socket.socketpair", interrupted):
+            heads.append(store.head())
+        self.assertEqual(heads, [store.head()] * 2)
+
     def test_a_blocking_iterator_outlives_the_loop_in_which_it_started(self):
         async def first_of(iterator):
             return next(iterator)

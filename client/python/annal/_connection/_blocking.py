@@ -63,7 +63,7 @@ def run(steps: Awaitable[T]) -> T:
 
 
 def _next(steps: AsyncIterator[T]) -> T:
-    """Hide the generators from a running event loop, which would close them at its end and so cut the iteration short."""
+    """Hide the generators from a running event loop, whose end would close them and cut the iteration short."""
     hooks = sys.get_asyncgen_hooks()
     if hooks.firstiter is None:
         return run(steps.__anext__())
@@ -130,6 +130,7 @@ class BlockingIo(Io):
         self.machine = machine
         self._process = 0  # that owns the descriptors; there are none before the first call
         self._deferred: deque[Callable[[], None]] = deque()
+        self._entering: set[tuple[int, int]] = set()  # the processes and threads that are in _enter_process()
 
     def _begin(self) -> None:
         self._lookups: dict[Link, Future[list[Place]]] = {}
@@ -172,7 +173,14 @@ class BlockingIo(Io):
 
     def _is_reentered(self) -> bool:
         if self._process != os.getpid():
-            self._enter_process()
+            caller = os.getpid(), threading.get_ident()
+            if caller in self._entering:
+                return True
+            try:
+                self._entering.add(caller)
+                self._enter_process()
+            finally:
+                self._entering.discard(caller)
         return threading.get_ident() in self._inside
 
     def _locked(self, work: Callable[[], T]) -> T:

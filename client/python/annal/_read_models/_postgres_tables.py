@@ -197,7 +197,7 @@ class _Postgres(Tables):
         return bool(blames_database(error, if_aborted=False)) and not (sqlstate(error) or "").startswith(("40", "42"))
 
     def _is_idle(self, connection: Any) -> bool:
-        """A cancellation during BEGIN or COMMIT can leave a transaction open, in which later ones would never commit."""
+        """A canceled BEGIN or COMMIT can leave a transaction open, in which later ones would never commit."""
         return bool(connection.info.transaction_status == self._psycopg.pq.TransactionStatus.IDLE)
 
     def _check_pause(self) -> None:
