@@ -278,7 +278,8 @@ def new_id() -> UUID:
 
 def new_ids(count: int) -> list[bytes]:
     """Return IDs as new_id() does, with one system call. No random bytes are kept, which a fork would repeat."""
-    now, drawn = (time.time_ns() // 1_000_000).to_bytes(6, "big"), bytearray(os.urandom(10 * count))
+    now = (time.time_ns() // 1_000_000 % 2**48).to_bytes(6, "big")  # a test's clock can be before 1970
+    drawn = bytearray(os.urandom(10 * count))
     drawn[0::10], drawn[2::10] = drawn[0::10].translate(_WITH_VERSION), drawn[2::10].translate(_WITH_VARIANT)
     tails = bytes(drawn)
     return [now + tails[at : at + 10] for at in range(0, 10 * count, 10)]

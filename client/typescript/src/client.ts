@@ -252,7 +252,7 @@ export class Client<Events = AnyEvents> {
   /** Return the first position at or after a time, given as a Date or in nanoseconds since the Unix epoch. */
   async positionAt(time: Date | bigint, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "positionAt()");
-    if (typeof time !== "bigint" && !types.isDate(time)) {
+    if (typeof time !== "bigint" && !(time instanceof Date || types.isDate(time))) {
       throw new TypeError(`invalid time ${time}: expected a Date, or nanoseconds since 1970 as a bigint`);
     }
     const ns = typeof time === "bigint" ? time : BigInt(time.getTime()) * 1_000_000n;
