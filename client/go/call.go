@@ -99,6 +99,11 @@ func newSlots() map[string]chan struct{} {
 
 func (a *attempts) takeSlot(ctx context.Context, slots chan struct{}) *Error {
 	select {
+	case slots <- struct{}{}: // comes first, because the next select chooses at random if ctx has ended too
+		return nil
+	default:
+	}
+	select {
 	case slots <- struct{}{}:
 		return nil
 	case <-a.pool.ctx.Done():

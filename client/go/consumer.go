@@ -221,7 +221,7 @@ func (r *consumerRun) follow(ctx context.Context) error {
 }
 
 func handlerFailure(ctx context.Context, position uint64, err error) error {
-	if ctx.Err() != nil {
+	if hasEnded(ctx) {
 		return ctx.Err()
 	}
 	return &HandlerError{position, err}

@@ -112,6 +112,17 @@ func ignoreStop(ctx context.Context, err error) error {
 	return err
 }
 
+// hasEnded reports whether ctx has ended. A call with ctx's deadline can time out just before ctx itself does.
+func hasEnded(ctx context.Context) bool {
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+	return ctx.Err() != nil
+}
+
 // join stores the group's definition, and returns the cluster's ID.
 func (g *groupRun) join(ctx context.Context) (string, error) {
 	params := Params{"group": g.Name, "query": g.Query}
@@ -217,7 +228,7 @@ func (g *groupRun) handleEvent(ctx context.Context, l *lease, event Event) (fail
 	}
 	var out Output
 	if failure := g.handle(ctx, event, &out); failure != nil {
-		if ctx.Err() != nil {
+		if hasEnded(ctx) {
 			return nil, contextError(ctx)
 		}
 		return failure, nil

@@ -155,3 +155,25 @@ func TestAnOrderedWorkerDoesNotJoinAnUnorderedGroup(t *testing.T) {
 	})
 	wantError(t, err, annal.ErrInvalidArgument)
 }
+
+// movedDeadline is a context whose deadline can pass before it ends, as happens briefly with every deadline.
+type movedDeadline struct {
+	context.Context
+	hasPassed *atomic.Bool
+}
+
+func (c movedDeadline) Deadline() (time.Time, bool) { return time.Unix(0, 0), c.hasPassed.Load() }
+
+func TestAHandlerThatFailsAtTheDeadlineOfItsRunHasNotFailed(t *testing.T) {
+	client := connect(t, "")
+	must(client.Append(ctx, one("Deadline-1", "A")))
+	inner, cancel := context.WithCancel(ctx)
+	defer cancel()
+	run := movedDeadline{inner, new(atomic.Bool)}
+	handle := func(context.Context, annal.Event, *annal.Output) error {
+		run.hasPassed.Store(true)
+		time.AfterFunc(10*time.Millisecond, cancel)
+		return context.DeadlineExceeded
+	}
+	wantEqual(t, client.RunConsumer(run, annal.Consumer{Name: "deadline", Query: category("Deadline")}, handle), nil)
+}
