@@ -62,16 +62,21 @@ def run(steps: Awaitable[T]) -> T:
     raise AssertionError("internal error: a blocking coroutine was suspended")
 
 
+def _ignore(generator: object) -> None:
+    pass
+
+
 def _next(steps: AsyncIterator[T]) -> T:
     """Hide the generators from a running event loop, whose end would close them and cut the iteration short."""
     hooks = sys.get_asyncgen_hooks()
     if hooks.firstiter is None:
         return run(steps.__anext__())
     try:
-        sys.set_asyncgen_hooks(None, None)
+        sys.set_asyncgen_hooks(_ignore, None)
         return run(steps.__anext__())
     finally:
-        sys.set_asyncgen_hooks(*hooks)
+        if sys.get_asyncgen_hooks().firstiter is _ignore:  # under gevent, the loop can have ended meanwhile
+            sys.set_asyncgen_hooks(*hooks)
 
 
 def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
