@@ -92,8 +92,11 @@ static int enter(struct level **top, const char *name, enum directory_reach reac
 
 	if (status == 0 && !is_left_out && S_ISDIR(level->found.st_mode))
 		status = directory_list(&level->entries, level->path, error);
+	bool leads_nowhere = status == -ENOENT || (reach == DIRECTORY_FOLLOW_LINKS &&
+						   (status == -ELOOP || status == -ENOTDIR));
+
 	if (*top != NULL &&
-	    (status == -ENOENT || (status == -EACCES && strcmp(name, "lost+found") == 0)))
+	    (leads_nowhere || (status == -EACCES && strcmp(name, "lost+found") == 0)))
 		is_left_out = true;
 	*top = status == 0 && !is_left_out ? level : leave(level);
 	return is_left_out ? 0 : status;

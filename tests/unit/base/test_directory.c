@@ -36,7 +36,8 @@ static void links_are_followed_only_on_request_and_never_by_a_removal(void **sta
 	assert_int_equal(file_replace("top/sub/a", span_of_string("a"), &error), 0);
 	assert_int_equal(file_replace("other/b", span_of_string("b"), &error), 0);
 	assert_int_equal(symlink("../other", "top/link") | symlink("..", "top/sub/cycle") |
-				 symlink("nowhere", "top/dangling"),
+				 symlink("nowhere", "top/dangling") | symlink("loop", "top/loop") |
+				 symlink("sub/a/x", "top/through"),
 			 0);
 	assert_int_equal(count_files(DIRECTORY_ALL), 1);
 	assert_int_equal(count_files(DIRECTORY_FOLLOW_LINKS), 2);
