@@ -155,11 +155,13 @@ static void repeat_ends(struct progress *progress)
 	struct subscription *subscription = TAILQ_LAST(&progress->row, subscription_list), *before;
 	uint32_t now = now_tick();
 
-	for (uint32_t looked = 0; subscription != NULL && looked < CHECKPOINTS_MAX;
-	     looked++, subscription = before) {
+	for (uint32_t told = 0; subscription != NULL && told < CHECKPOINTS_MAX;
+	     subscription = before) {
 		before = TAILQ_PREV(subscription, subscription_list, in_row);
-		if (subscription->owes_end && (uint8_t)(now - subscription->end_tick) > 1)
+		if (subscription->owes_end && (uint8_t)(now - subscription->end_tick) > 1) {
 			subscription_repeat_end(subscription);
+			told++;
+		}
 	}
 }
 
