@@ -33,6 +33,9 @@ type Group struct {
 	Concurrency int
 	// FromEnd makes a new group skip the events that exist when it is created.
 	FromEnd bool
+	// Widen lets Query be wider than the existing group's. "deliver" or "skip" says what happens to the earlier events
+	// that only the new query matches.
+	Widen string
 	// KeyTag orders the events by their first tag with this prefix, instead of by stream.
 	KeyTag string
 	// Unordered lets events of one stream be handled at the same time.
@@ -128,6 +131,9 @@ func (g *groupRun) join(ctx context.Context) (string, error) {
 	params := Params{"group": g.Name, "query": g.Query}
 	if g.FromEnd {
 		params["after"] = "end"
+	}
+	if g.Widen != "" {
+		params["widen"] = g.Widen
 	}
 	if g.KeyTag != "" {
 		params["key"] = Params{"tag": g.KeyTag}

@@ -177,3 +177,23 @@ func TestAHandlerThatFailsAtTheDeadlineOfItsRunHasNotFailed(t *testing.T) {
 	}
 	wantEqual(t, client.RunConsumer(run, annal.Consumer{Name: "deadline", Query: category("Deadline")}, handle), nil)
 }
+
+func TestAWiderGroupGetsTheEarlierEventsIfItSaysSo(t *testing.T) {
+	client, streams := connect(t, ""), make(chan string, 2)
+	must(client.Append(ctx, one("Wider-1", "A")))
+	must(client.Append(ctx, one("Narrow-1", "A")))
+	handle := func(_ context.Context, e annal.Event, _ *annal.Output) error {
+		streams <- e.Stream
+		return nil
+	}
+	group := annal.Group{Name: "wider", Query: category("Narrow")}
+	run := func(ctx context.Context) error { return client.RunGroup(ctx, group, handle) }
+	stop := background(t, run)
+	wantEqual(t, <-streams, "Narrow-1")
+	stop()
+	group.Query = append(group.Query, category("Wider")...)
+	wantError(t, run(ctx), annal.ErrInvalidArgument)
+	group.Widen = "deliver"
+	background(t, run)
+	wantEqual(t, <-streams, "Wider-1")
+}
