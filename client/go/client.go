@@ -60,8 +60,8 @@ func (c *Client) Close() { c.pool.close() }
 // Ping checks that a node responds. It requires no permission, so it can succeed although the token is missing or revoked.
 func (c *Client) Ping(ctx context.Context) error { return c.Call(ctx, MethodPing, nil, nil) }
 
-// Params holds the parameters of a [Client.Call]. A value can be nil, a boolean, number, string, [ID], [Query] or
-// [time.Time], or a slice or map of those.
+// Params holds the parameters of a [Client.Call]. A value can be nil, a boolean, number, string, []byte, [ID],
+// [Query] or [time.Time], or a slice or map of those.
 type Params = map[string]any
 
 // Call sends any method of the protocol reference, except for subscribe.

@@ -3,6 +3,7 @@ package annal_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -294,15 +295,44 @@ func TestTagOfAgreesWithTheNodesRules(t *testing.T) {
 	}
 }
 
-func TestATokenFileIsReadAgainAfterARevocation(t *testing.T) {
-	directory := t.TempDir()
-	key, file := filepath.Join(directory, "key"), filepath.Join(directory, "token")
+// secureNode returns the URL of a node that requires tokens, with an administrator's token.
+func secureNode(t *testing.T) string {
+	key := filepath.Join(t.TempDir(), "key")
 	annald := "annald"
 	if bin := os.Getenv("ANNAL_BIN_DIR"); bin != "" {
 		annald = filepath.Join(bin, annald)
 	}
 	must(exec.Command(annald, "--make-cluster-key", key).Output())
-	url := annaltest.NewNode(t, "--cluster-key-file", key).URL + "&timeout_ms=120000"
+	return annaltest.NewNode(t, "--cluster-key-file", key).URL + "&timeout_ms=120000"
+}
+
+func TestASubscriptionThatResumesRejectsANarrowToken(t *testing.T) {
+	url := secureNode(t)
+	admin := connect(t, url)
+	must(admin.Append(ctx, one("Mine-1", "A")))
+	var made struct{ Token string }
+	wantEqual(t, admin.Call(ctx, annal.MethodTokenMake, annal.Params{"token": "few", "grants": []string{"reader:Mine-*"}}, &made), nil)
+	client := connect(t, "annals://"+made.Token+url[strings.Index(url, "@"):])
+	first := func(query annal.Query, options ...annal.ReadOption) error {
+		for _, err := range client.Subscribe(ctx, query, options...) {
+			return err
+		}
+		return errors.New("the subscription has ended")
+	}
+	wantEqual(t, first(annal.All()), nil)
+	wantEqual(t, first(category("Mine"), annal.InCluster("")), nil)
+	wantError(t, first(annal.All(), annal.InCluster("")), annal.ErrAccessDenied)
+}
+
+func TestCallTakesRawJSON(t *testing.T) {
+	client := connect(t, annaltest.NewNode(t).URL+"?timeout_ms=120000")
+	event := annal.Params{"type": "A", "data": json.RawMessage(`{"a":1}`)}
+	wantEqual(t, client.Call(ctx, annal.MethodAppend, annal.Params{"stream": "Raw-1", "events": []annal.Params{event}}, nil), nil)
+	wantEqual(t, string(must(annal.Collect(client.ReadStream(ctx, "Raw-1")))[0].Data), `{"a":1}`)
+}
+
+func TestATokenFileIsReadAgainAfterARevocation(t *testing.T) {
+	file, url := filepath.Join(t.TempDir(), "token"), secureNode(t)
 	admin := connect(t, url)
 	renew := func(name string) {
 		var made struct{ Token string }

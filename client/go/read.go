@@ -20,6 +20,7 @@ type readOptions struct {
 	skipErased  bool
 	consistency any
 	clusterID   string
+	resumes     bool // the caller stores its position
 }
 
 func newReadOptions(options []ReadOption) readOptions {
@@ -59,7 +60,12 @@ func AtLeast(position uint64) ReadOption {
 
 // InCluster fails with [ErrOtherStore] unless the cluster has this ID, or the ID is empty. A restore assigns positions
 // again, so store [Batch.ClusterID] with a position, and pass both when you resume.
-func InCluster(id string) ReadOption { return func(o *readOptions) { o.clusterID = id } }
+//
+// A stored position must not pass over any event. So with this option, a subscription also fails with [ErrAccessDenied] if
+// the account may read only a part of its query.
+func InCluster(id string) ReadOption {
+	return func(o *readOptions) { o.clusterID, o.resumes = id, true }
+}
 
 // Read returns the events that match a query, in log order. It fetches one page at a time, and an error ends the
 // iteration:

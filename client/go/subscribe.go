@@ -109,7 +109,7 @@ type subscription struct {
 }
 
 func (c *Client) newSubscription(key string, target any, o readOptions) *subscription {
-	s := &subscription{client: c, params: o.params(key, target), ofStream: key == "stream",
+	s := &subscription{client: c, params: o.params(key, target), ofStream: key == "stream", needsAll: o.resumes,
 		fromEnd: o.fromEnd, after: o.after, clusterID: o.clusterID, avoid: map[*node]time.Time{}}
 	s.params["window"], s.params["batch"] = windowEvents, pageEvents
 	s.params["timeout_ms"] = subscribeTimeout.Milliseconds()

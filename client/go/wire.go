@@ -2,6 +2,7 @@ package annal
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -285,6 +286,8 @@ func plain(value any) any {
 	switch v := value.(type) {
 	case ID:
 		return v[:]
+	case json.RawMessage:
+		return []byte(v)
 	case Query:
 		return v.wire()
 	case time.Time:
