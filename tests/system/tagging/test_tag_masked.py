@@ -169,6 +169,17 @@ class CollectedTest(TagCase):
         self.assert_exit(self.tag([RULE], "--yes", "--include-masked", "--allow-missed", url=self.other.url()), 0)
         self.assertEqual(tags_of(node), [[], ["u:2"]])
 
+    def test_a_replacement_stays_erased_after_an_undo(self):
+        at = self.store_two()
+        follower = self.follow()
+        ask(self.node, "erase", positions=at[1:], fields=["data"], replacement=b'{"name": "listed"}')
+        point = self.collect_and_erase(follower, RULE, "u:1", "--fields", "data,tags", "--replace", '{"name": "scoped"}')
+        self.good("erase", "S-1", "--yes")
+        self.wait_backed_up(follower)
+        node, _ = self.restored(follower.directory, "--undo", "deletion:S-1", "--since", str(point))
+        self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b"", b""])
+        self.stop_and_verify(node)
+
 
 class LevelTest(TagCase):
     settings = ("max-feature-level=20",)
