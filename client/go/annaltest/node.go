@@ -114,6 +114,7 @@ func (n *Node) start() error {
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // on Linux, the node ends with the thread that has started it
+		defer runtime.UnlockOSThread()
 		started <- n.process.Start()
 		n.process.Wait()
 		cancel()
