@@ -335,7 +335,8 @@ class PostgresTables(_Postgres):
                 connection.close()
             raise
         finally:
-            if is_outermost and not self._is_idle(connection):
+            if is_outermost and not connection.closed and not self._is_idle(connection):
+                self._is_set_up = False  # `schema` can contain settings of the connection
                 connection.close()
 
 
@@ -375,5 +376,6 @@ class AsyncPostgresTables(_Postgres):
                 await connection.close()
             raise
         finally:
-            if is_outermost and not self._is_idle(connection):
+            if is_outermost and not connection.closed and not self._is_idle(connection):
+                self._is_set_up = False  # `schema` can contain settings of the connection
                 await connection.close()
