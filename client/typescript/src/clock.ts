@@ -3,6 +3,7 @@
  * stop every call. Other modules therefore import these functions instead.
  */
 
+import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 
 /** Returns Node.js's own function, even if Vitest has installed its fakes in `node:timers` before this module loads. */
@@ -19,10 +20,13 @@ export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
 const { uptime } = process;
 
-/** Returns monotonic milliseconds. Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`. */
-export function now(): number {
-  return uptime() * 1000;
-}
+/**
+ * Returns monotonic milliseconds. Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`.
+ * If a test has stubbed that function, the prototype of `performance` still has its real one.
+ */
+export const now: () => number = String(uptime).startsWith("function uptime() { [native code]")
+  ? () => uptime() * 1000
+  : (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
 
 export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));

@@ -12,3 +12,14 @@ it("advances while the clocks that test runners fake stand still", async (t) => 
   await sleep(20);
   assert(now() > before);
 });
+
+it("advances although process.uptime was stubbed before the import", async (t) => {
+  const loaded = inside("clock.js");
+  t.mock.method(process, "uptime", () => 42);
+  const path = Object.keys(require.cache).find((name) => require.cache[name].exports === loaded);
+  delete require.cache[path];
+  const { now, sleep } = require(path);
+  const before = now();
+  await sleep(20);
+  assert(now() > before);
+});
