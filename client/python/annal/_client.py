@@ -52,6 +52,7 @@ from ._events import (
 from ._group_calls import GroupCalls
 from ._group_types import Ack, GroupKey, Widen
 from ._lifecycle_calls import LifecycleCalls
+from ._listing import Listing
 from ._query import Names, Query, check_query, name_list
 from ._read_models._read_model import Projection, ReadModel
 from ._registry import Registry, Renamed
@@ -474,17 +475,11 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         async for name, count in self._list("type_list", "types", prefix):
             yield name, count
 
-    async def _list(
+    def _list(
         self, method: str, key: str, prefix: str | None, category: str | None = None, deleted: bool = False
-    ) -> AsyncIterator[Any]:
-        request = {"prefix": prefix, "category": category, "after": None, "deleted": deleted or None}
-        while True:
-            page = await self._read(method, request, None, None)
-            for item in page[key]:
-                yield item
-            if page["end"]:
-                return
-            request["after"] = page["next"]
+    ) -> Listing:
+        request = {"prefix": prefix, "category": category, "deleted": deleted or None}
+        return Listing(lambda after: self._read(method, {**request, "after": after}, None, None), key)
 
     # ---- follow ----
 

@@ -85,6 +85,15 @@ class RuntimeTest(NodeCase):
         self.store.append(new(self.stream, "T"))
         self.assertIsNotNone(next(batches, None))
 
+    def test_a_blocking_list_outlives_the_loop_in_which_it_started(self):
+        async def first_of(iterator):
+            return next(iterator)
+
+        self.store.append([new(f"{self.stream}.{number}", "T") for number in range(2500)])
+        streams = self.store.streams(f"{self.stream}.")
+        asyncio.run(first_of(streams))
+        self.assertEqual(len(list(streams)), 2499)
+
     def test_a_second_running_loop_is_rejected_and_the_first_continues(self):
         async def work():
             async with annal.AsyncClient(self.url) as store:

@@ -173,7 +173,7 @@ class CollectedTest(TagCase):
         at = self.store_two()
         follower = self.follow()
         ask(self.node, "erase", positions=at[1:], fields=["data"], replacement=b'{"name": "listed"}')
-        point = self.collect_and_erase(follower, RULE, "u:1", "--fields", "data,tags", "--replace", '{"name": "scoped"}')
+        point = self.collect_and_erase(follower, RULE, "u:1", "--fields", "data,tags", "--replace", '{"name": "scope"}')
         self.good("erase", "S-1", "--yes")
         self.wait_backed_up(follower)
         node, _ = self.restored(follower.directory, "--undo", "deletion:S-1", "--since", str(point))

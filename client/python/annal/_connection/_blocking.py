@@ -62,21 +62,19 @@ def run(steps: Awaitable[T]) -> T:
     raise AssertionError("internal error: a blocking coroutine was suspended")
 
 
-def _ignore(generator: object) -> None:
-    pass
-
-
 def _next(steps: AsyncIterator[T]) -> T:
-    """Hide the generators from a running event loop, whose end would close them and cut the iteration short."""
+    """Hide the generator from a running event loop, whose end would close it and cut the iteration short.
+
+    The generator must not iterate over another one, which this would not hide."""
     hooks = sys.get_asyncgen_hooks()
     if hooks.firstiter is None:
         return run(steps.__anext__())
     try:
-        sys.set_asyncgen_hooks(_ignore, None)
-        return run(steps.__anext__())
+        sys.set_asyncgen_hooks(None, None)
+        step = steps.__anext__()  # this calls the hooks, and does not wait yet
     finally:
-        if sys.get_asyncgen_hooks().firstiter is _ignore:  # under gevent, the loop can have ended meanwhile
-            sys.set_asyncgen_hooks(*hooks)
+        sys.set_asyncgen_hooks(*hooks)
+    return run(step)
 
 
 def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
