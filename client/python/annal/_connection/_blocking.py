@@ -62,7 +62,7 @@ def run(steps: Awaitable[T]) -> T:
     raise AssertionError("internal error: a blocking coroutine was suspended")
 
 
-def _next(steps: AsyncIterator[T]) -> T:
+def _first(steps: AsyncIterator[T]) -> T:
     """Hide the generator from a running event loop, whose end would close it and cut the iteration short.
 
     The generator must not iterate over another one, which this would not hide."""
@@ -71,7 +71,7 @@ def _next(steps: AsyncIterator[T]) -> T:
         return run(steps.__anext__())
     try:
         sys.set_asyncgen_hooks(None, None)
-        step = steps.__anext__()  # this calls the hooks, and does not wait yet
+        step = steps.__anext__()  # only the first call uses the hooks, and it does not wait yet
     finally:
         sys.set_asyncgen_hooks(*hooks)
     return run(step)
@@ -79,11 +79,11 @@ def _next(steps: AsyncIterator[T]) -> T:
 
 def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
     try:
+        yield _first(steps)
         while True:
-            try:
-                yield _next(steps)
-            except StopAsyncIteration:
-                return
+            yield run(steps.__anext__())
+    except StopAsyncIteration:
+        return
     finally:
         close: Callable[[], Coroutine[Any, Any, None]] | None = getattr(steps, "aclose", None)
         if close is not None:
