@@ -335,8 +335,7 @@ class PostgresTables(_Postgres):
                 connection.close()
             raise
         finally:
-            if is_outermost and not connection.closed and not self._is_idle(connection):
-                self._is_set_up = False  # `schema` can contain settings of the connection
+            if is_outermost and not self._is_idle(connection):
                 connection.close()
 
 
@@ -376,6 +375,5 @@ class AsyncPostgresTables(_Postgres):
                 await connection.close()
             raise
         finally:
-            if is_outermost and not connection.closed and not self._is_idle(connection):
-                self._is_set_up = False  # `schema` can contain settings of the connection
+            if is_outermost and not self._is_idle(connection):
                 await connection.close()
