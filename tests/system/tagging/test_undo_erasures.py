@@ -1,0 +1,66 @@
+"""An undo must leave each event as its twin, which has met the same erasures in a stream that was never deleted."""
+
+import itertools
+
+from annal_rpc import DATA, METADATA, STREAM, TAGS, event, new_id
+from tag_case import TagCase, ask, by, encode, head, read
+
+FIELDS = (
+    ["tags"],
+    ["data"],
+    ["data", "replace"],
+    ["data", "tags", "replace"],
+    ["data", "metadata", "tags"],
+    ["data", "metadata", "tags", "replace"],
+    ["mask"],
+    ["mask", "tags"],
+)
+ERASURES = list(itertools.product(FIELDS, ("by tag", "by stream")))
+# Two erasures, and how many of them precede the deletion. The others follow the garbage collection.
+CASES = list(itertools.product(itertools.product(ERASURES, repeat=2), (0, 1)))
+
+
+class TwinTest(TagCase):
+    def erase(self, number, step):
+        fields, selection = CASES[number][0][step]
+        query = by(f"c:{number}") if selection == "by tag" else [{"streams": [f"S-{number}", f"T-{number}"]}]
+        more = {"until": head(self.node)}
+        if "mask" in fields or "replace" in fields:
+            more["replacement"] = encode({"data.name" if "mask" in fields else "name": f"step {step}"})
+        ask(self.node, "erase", query=query, fields=[one for one in fields if one != "replace"], id=new_id(), **more)
+
+    def erase_all(self, before_deletion):
+        for number, (_, early) in enumerate(CASES):
+            for step in range(early) if before_deletion else range(early, 2):
+                self.erase(number, step)
+
+    def is_collected(self):
+        ask(self.node, "append", stream="P-1", events=[event("P")])
+        self.skip(1, 600)
+        return ask(self.node, "erase", query=by("canary"), dry_run=True)["events"] == 0
+
+    def test_two_erasures_in_each_order(self):
+        for number, category in itertools.product(range(len(CASES)), "ST"):
+            # Garbage collection keeps a remnant of the last event, which an erasure by stream still finds.
+            events = [event("A", encode({"name": "Ada"}), metadata=b"{}", tags=[f"c:{number}"]) for _ in range(2)]
+            ask(self.node, "append", stream=f"{category}-{number}", events=events)
+        ask(self.node, "append", stream=f"S-{len(CASES)}", events=[event("B", tags=["canary"]), event("B")])
+        follower = self.follow()
+        point = ask(self.node, "append", stream="P-1", events=[event("P")])["position"]
+        self.erase_all(before_deletion=True)
+        for number in range(len(CASES) + 1):
+            ask(self.node, "stream_tombstone", stream=f"S-{number}")
+        self.wait_backed_up(follower)
+        self.skip(0, 7200)
+        self.until(self.is_collected)
+        self.erase_all(before_deletion=False)
+        self.wait_backed_up(follower)
+
+        node, _ = self.restored(follower.directory, "--undo", "deletion:S", "--since", str(point))
+        streams = {}
+        for one in read(node, query=[{"types": ["A"]}]):
+            streams.setdefault(one[STREAM], []).append((one[DATA], one[METADATA], one[TAGS]))
+        pairs = [(case, streams[f"S-{number}"], streams[f"T-{number}"]) for number, case in enumerate(CASES)]
+        wrong = [pair for pair in pairs if pair[1] != pair[2]]
+        self.assertFalse(wrong, f"{len(wrong)} of {len(CASES)} cases differ:\n" + "\n".join(map(str, wrong)))
+        self.stop_and_verify(node)
