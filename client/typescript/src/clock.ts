@@ -19,12 +19,14 @@ export const clearTimeout = real(() => timers.clearTimeout, "clearTimeout");
 export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
 const { uptime } = process;
+// A stub of Bun's test runner looks like the native function.
+const isUptimeReal = !process.versions.bun && String(uptime).startsWith("function uptime() { [native code]");
 
 /**
  * Returns monotonic milliseconds. Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`.
  * If a test has stubbed that function, the prototype of `performance` still has its real one.
  */
-export const now: () => number = String(uptime).startsWith("function uptime() { [native code]")
+export const now: () => number = isUptimeReal
   ? () => uptime() * 1000
   : (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
 
