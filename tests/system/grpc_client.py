@@ -12,6 +12,7 @@ Requests may give bytes fields as str. Responses are Protobuf objects. A status 
 import base64
 import functools
 import os
+import selectors
 import socket
 import ssl
 import struct
@@ -179,7 +180,8 @@ class Channel:
         """Connects to a node of a test cluster, with the bootstrap token if the cluster is secure."""
         if node.cluster.secure:
             options.setdefault("authorization", "Bearer " + node.cluster.token())
-            options.setdefault("tls", ssl.create_default_context(cafile=node.cluster.key))
+            if "tls" not in options:
+                options["tls"] = ssl.create_default_context(cafile=node.cluster.key)
         return cls(node.address, **options)
 
     def close(self):
@@ -226,3 +228,13 @@ class Channel:
             call.may_continue = True
         elif isinstance(event, h2.events.StreamEnded | h2.events.StreamReset):
             call.ended = True
+
+
+def respond_to_pings(channels):
+    """Reads what has arrived on each channel. The node closes a connection that leaves a PING unanswered."""
+    with selectors.DefaultSelector() as selector:
+        for channel in channels:
+            selector.register(channel.socket, selectors.EVENT_READ, channel)
+        for key, _ in selector.select(0):
+            key.data.pump()
+            key.data.flush()

@@ -2,10 +2,11 @@
 
 import json
 import resource
+import ssl
 
 from annal_rpc import RpcError
 from case import OwnCase
-from grpc_client import PERSISTENT, STREAMS, STREAMS_V2, Channel, GrpcError, encode, framed
+from grpc_client import PERSISTENT, STREAMS, STREAMS_V2, Channel, GrpcError, encode, framed, respond_to_pings
 from kurrent_case import events_of, kind, read_options
 from test_grpc import GrpcCase
 from test_kurrent_append import record
@@ -133,11 +134,16 @@ class ManagementTest(PersistentCase):
         limit = 2048
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         subscription = self.create()
+        channels, tls = [], ssl.create_default_context(cafile=self.cluster.key)
         for _ in range(limit + 1):
-            subscription.join(1, self.channel())
+            channels.append(self.channel(tls=tls))
+            subscription.join(1, channels[-1])
+            if len(channels) % 100 == 0:
+                respond_to_pings([subscription.channel, *channels])
         self.write(self.stream)
 
         def leased():
+            respond_to_pings([subscription.channel, *channels])
             members = self.client.call("group_get", {"group": f"kurrent/{self.stream}::g"})["members"]
             return sorted(member["leased"] for member in members)
 
