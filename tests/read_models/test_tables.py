@@ -575,6 +575,33 @@ class AsyncioPostgresTest(EventLoop, Case):
             number = tx.execute("SELECT pg_current_xact_id()::text").fetchone()[0]
         self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
 
+    def test_a_canceled_transaction_runs_schema_again_only_for_its_settings(self):
+        def begin_and_cancel(connection):
+            connection.execute("BEGIN")
+            raise KeyboardInterrupt
+
+        self.surroundings.provide(SCHEMA)
+        self.database.execute("CREATE SEQUENCE runs; GRANT ALL ON runs TO PUBLIC")
+        for statement, is_setting in (
+            ("SET application_name = 'notes'", True),
+            ("SELECT 1; -- a comment\n/* another */ set application_name TO notes", True),
+            ("SELECT set_config('application_name', 'notes', false)", True),
+            ("SET LOCAL application_name = 'notes'", False),
+            ("UPDATE notes\nSET stream = stream", False),
+        ):
+
+            class Notes(annal.PostgresModel):
+                schema, tables = f"{statement}; SELECT nextval('runs')", ["notes"]
+
+            with self.subTest(statement), contextlib.closing(Notes(self.surroundings.target)) as model:
+                with model.transaction() as tx:
+                    (first,) = tx.execute("SELECT last_value FROM runs").fetchone()
+                with mock.patch("psycopg.Connection.transaction", begin_and_cancel):
+                    self.assertRaises(KeyboardInterrupt, model.transaction().__enter__)
+                with model.transaction() as tx:
+                    found = tx.execute("SELECT last_value, current_setting('application_name') FROM runs").fetchone()
+                self.assertEqual(found, (first + 1, "notes") if is_setting else (first, ""))
+
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):
             tables = ["notes"]

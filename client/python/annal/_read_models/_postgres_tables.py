@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import os
+import re
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
@@ -78,6 +79,8 @@ WHERE row_security_active(t) AND (
 DURABILITY = f"""
 SELECT c.oid::regclass::text, relpersistence = 'p' FROM pg_class AS c
 WHERE c.oid = ANY ({PARTITIONS}) AND relkind = 'r'"""
+# Finds a statement in `schema` that changes a setting for the rest of the session.
+SESSION_SETTING = re.compile(r"(?:^|;)(?:\s|--[^\n]*\n|/\*.*?\*/)*SET\s+(?!\s|LOCAL\b)|\bset_config\b", re.I | re.S)
 INVALID_DATA, LOCK_NOT_AVAILABLE = "22", "55P03"
 UNKNOWN_TYPE, AMBIGUOUS_TYPES, CHANGED_BY_TRIGGER = "42P18", "42725", "27000"
 COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000")  # of concurrent DDL
@@ -199,6 +202,11 @@ class _Postgres(Tables):
     def _is_idle(self, connection: Any) -> bool:
         """A canceled BEGIN or COMMIT can leave a transaction open, in which later ones would never commit."""
         return bool(connection.info.transaction_status == self._psycopg.pq.TransactionStatus.IDLE)
+
+    def _prepare_to_replace(self, connection: Any) -> None:
+        """The next connection needs the settings in `schema`. Without any, running it again would only take locks."""
+        if not connection.closed and SESSION_SETTING.search(str(self.model.schema)):
+            self._is_set_up = False
 
     def _check_pause(self) -> None:
         if _clock.now() < self._set_up_at:
@@ -336,6 +344,7 @@ class PostgresTables(_Postgres):
             raise
         finally:
             if is_outermost and not self._is_idle(connection):
+                self._prepare_to_replace(connection)
                 connection.close()
 
 
@@ -376,4 +385,5 @@ class AsyncPostgresTables(_Postgres):
             raise
         finally:
             if is_outermost and not self._is_idle(connection):
+                self._prepare_to_replace(connection)
                 await connection.close()
