@@ -587,6 +587,7 @@ class AsyncioPostgresTest(EventLoop, Case):
             ("SELECT 1; -- a comment\n/* another */ set application_name TO notes", True),
             ("SELECT set_config('application_name', 'notes', false)", True),
             ("SET LOCAL application_name = 'notes'", False),
+            ("/* SET */ " * 100 + "SELECT 1", False),
             ("UPDATE notes\nSET stream = stream", False),
         ):
 

@@ -13,7 +13,7 @@ from .. import _clock
 from .._log import log
 from .._query import Query
 from ._database_errors import Locked, blames_database, is_conflict, is_type_mismatch, sqlstate
-from ._sql_tables import Script, Statement, Tables, bare, full_name, inherited_connections
+from ._sql_tables import COMMENT, Script, Statement, Tables, bare, full_name, inherited_connections
 
 # An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
 BEGIN = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
@@ -80,7 +80,7 @@ DURABILITY = f"""
 SELECT c.oid::regclass::text, relpersistence = 'p' FROM pg_class AS c
 WHERE c.oid = ANY ({PARTITIONS}) AND relkind = 'r'"""
 # Finds a statement in `schema` that changes a setting for the rest of the session.
-SESSION_SETTING = re.compile(r"(?:^|;)(?:\s|--[^\n]*\n|/\*.*?\*/)*SET\s+(?!\s|LOCAL\b)|\bset_config\b", re.I | re.S)
+SESSION_SETTING = re.compile(r"(?:^|;)\s*SET\s+(?!\s|LOCAL\b)|\bset_config\b", re.IGNORECASE)
 INVALID_DATA, LOCK_NOT_AVAILABLE = "22", "55P03"
 UNKNOWN_TYPE, AMBIGUOUS_TYPES, CHANGED_BY_TRIGGER = "42P18", "42725", "27000"
 COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000")  # of concurrent DDL
@@ -205,7 +205,7 @@ class _Postgres(Tables):
 
     def _prepare_to_replace(self, connection: Any) -> None:
         """The next connection needs the settings in `schema`. Without any, running it again would only take locks."""
-        if not connection.closed and SESSION_SETTING.search(str(self.model.schema)):
+        if not connection.closed and SESSION_SETTING.search(COMMENT.sub(" ", self.model.schema)):
             self._is_set_up = False
 
     def _check_pause(self) -> None:
