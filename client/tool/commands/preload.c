@@ -311,6 +311,7 @@ static pid_t start_node(const struct preload *preload)
 				      "--cluster-key-file=",
 				      "--tls-cert-file=",
 				      "--tls-key-file=",
+				      "--providers-file=",
 				      "--allow-plain=no",
 				      "--reset-login=no",
 				      "--log-level=error",

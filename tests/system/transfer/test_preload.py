@@ -131,6 +131,11 @@ class PreloadTest(Tool, LoginCase):
         self.assert_has_history()
         self.assertEqual(self.connect(self.first).call("cluster_status")["level"], 14)
 
+    def test_the_temporary_node_leaves_out_the_providers(self):
+        self.configure(f"[security]\nproviders-file = {self.file('{}')}")
+        self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
+        self.assertTrue(os.path.exists(self.first.data))
+
     def test_a_level_that_cannot_keep_timestamps_fails_the_import(self):
         self.configure("[node]\nmax-feature-level = 1")
         self.bad(REFUSED, "would be lost", *self.preload, "--config", self.first.conf, "--", *self.importing)
