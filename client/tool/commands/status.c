@@ -469,8 +469,9 @@ static void print_differing(const struct row *rows, size_t count)
 	for (size_t i = 0; i < count; i++)
 		if (differs(&rows[i], reference) || &rows[i] == reference)
 			printf("  node %" PRIu64 " counts %s\n", rows[i].id, rows[i].members);
-	printf("Any membership change repairs this: add a spare and remove it "
-	       "(docs/reference/older-upgrades.md).\n");
+	printf("If you have demoted one of them to a spare, promote or remove it "
+	       "(docs/reference/membership.md).\nOtherwise, any membership change repairs this: "
+	       "add a spare and remove it (docs/reference/older-upgrades.md).\n");
 }
 
 /* Lists the missing connections between nodes that respond. `of_peers` leaves out client addresses. */
