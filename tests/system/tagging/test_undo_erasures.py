@@ -64,3 +64,33 @@ class TwinTest(TagCase):
         wrong = [pair for pair in pairs if pair[1] != pair[2]]
         self.assertFalse(wrong, f"{len(wrong)} of {len(CASES)} cases differ:\n" + "\n".join(map(str, wrong)))
         self.stop_and_verify(node)
+
+    def test_a_recurring_erasure_is_not_repeated_for_each_run(self):
+        def erase_visits():
+            ask(self.node, "erase", query=[{"categories": ["V"]}], fields=["data"], until=head(self.node), id=new_id())
+
+        def last_erasure(node):
+            return max(one["erasure"] for one in ask(node, "erasure_status")["erasures"])
+
+        def add_visits(stream):
+            ask(self.node, "append", stream=stream, events=[event("A", b"{}", tags=["canary"]), event("A", b"{}")])
+
+        add_visits("V-1")
+        follower = self.follow()
+        point = ask(self.node, "append", stream="P-1", events=[event("P")])["position"]
+        erase_visits()
+        add_visits("V-3")
+        for stream in "V-1", "V-3":
+            ask(self.node, "stream_tombstone", stream=stream)
+        self.wait_backed_up(follower)
+        self.skip(0, 7200)
+        self.until(self.is_collected)
+        for _ in range(10):
+            ask(self.node, "append", stream="V-4", events=[event("A", b"{}")])
+            erase_visits()
+        self.wait_backed_up(follower)
+
+        node, _ = self.restored(follower.directory, "--undo", "deletion:V", "--since", str(point))
+        self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""] * 14)
+        self.assertLessEqual(last_erasure(node), last_erasure(self.node) + 2)
+        self.stop_and_verify(node)
