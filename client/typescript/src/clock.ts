@@ -19,16 +19,20 @@ export const clearTimeout = real(() => timers.clearTimeout, "clearTimeout");
 export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
 const { uptime } = process;
-// A stub of Bun's test runner looks like the native function.
-const isUptimeReal = !process.versions.bun && String(uptime).startsWith("function uptime() { [native code]");
+const nanoseconds = (globalThis as { Bun?: { nanoseconds?: () => number } }).Bun?.nanoseconds;
 
 /**
- * Returns monotonic milliseconds. Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`.
- * If a test has stubbed that function, the prototype of `performance` still has its real one.
+ * Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`. If a test has stubbed that
+ * function, the prototype of `performance` still has its real one. Bun's stubs cannot be told from the originals.
  */
-export const now: () => number = isUptimeReal
-  ? () => uptime() * 1000
-  : (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
+function realClock(): () => number {
+  if (nanoseconds) return () => nanoseconds() / 1e6;
+  if (String(uptime).startsWith("function uptime() { [native code]")) return () => uptime() * 1000;
+  return (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
+}
+
+/** Returns monotonic milliseconds. */
+export const now: () => number = realClock();
 
 export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
