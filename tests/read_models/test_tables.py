@@ -575,33 +575,55 @@ class AsyncioPostgresTest(EventLoop, Case):
             number = tx.execute("SELECT pg_current_xact_id()::text").fetchone()[0]
         self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
 
-    def test_a_canceled_transaction_runs_schema_again_only_for_its_settings(self):
-        def begin_and_cancel(connection):
-            connection.execute("BEGIN")
-            raise KeyboardInterrupt
+    def test_a_canceled_begin_keeps_the_settings_of_schema_without_running_it_again(self):
+        text = "SET application_name = 'notes'; SELECT nextval('runs')"
+        state = "SELECT last_value, current_setting('application_name'), pg_current_xact_id()::text FROM runs"
+
+        class Notes(annal.PostgresModel):
+            schema, tables = text, ["notes"]
+
+        class AsyncNotes(annal.AsyncPostgresModel):
+            schema, tables = text, ["notes"]
+
+        def blocking():
+            enter = psycopg.Transaction.__enter__
+
+            def enter_and_cancel(transaction):
+                enter(transaction)
+                raise KeyboardInterrupt
+
+            with contextlib.closing(Notes(self.surroundings.target)) as model:
+                with model.transaction():
+                    pass
+                with mock.patch("psycopg.Transaction.__enter__", enter_and_cancel):
+                    self.assertRaises(KeyboardInterrupt, model.transaction().__enter__)
+                with model.transaction() as tx:
+                    return tx.execute(state).fetchone()
+
+        async def asynchronous():
+            enter = psycopg.AsyncTransaction.__aenter__
+
+            async def enter_and_cancel(transaction):
+                await enter(transaction)
+                raise asyncio.CancelledError
+
+            model = AsyncNotes(self.surroundings.target)
+            try:
+                async with model.transaction():
+                    pass
+                with mock.patch("psycopg.AsyncTransaction.__aenter__", enter_and_cancel):
+                    with self.assertRaises(asyncio.CancelledError):
+                        await model.transaction().__aenter__()
+                async with model.transaction() as tx:
+                    return await (await tx.execute(state)).fetchone()
+            finally:
+                await model.close()
 
         self.surroundings.provide(SCHEMA)
         self.database.execute("CREATE SEQUENCE runs; GRANT ALL ON runs TO PUBLIC")
-        for statement, is_setting in (
-            ("SET application_name = 'notes'", True),
-            ("SELECT 1; -- a comment\n/* another */ set application_name TO notes", True),
-            ("SELECT set_config('application_name', 'notes', false)", True),
-            ("SET LOCAL application_name = 'notes'", False),
-            ("/* SET */ " * 100 + "SELECT 1", False),
-            ("UPDATE notes\nSET stream = stream", False),
-        ):
-
-            class Notes(annal.PostgresModel):
-                schema, tables = f"{statement}; SELECT nextval('runs')", ["notes"]
-
-            with self.subTest(statement), contextlib.closing(Notes(self.surroundings.target)) as model:
-                with model.transaction() as tx:
-                    (first,) = tx.execute("SELECT last_value FROM runs").fetchone()
-                with mock.patch("psycopg.Connection.transaction", begin_and_cancel):
-                    self.assertRaises(KeyboardInterrupt, model.transaction().__enter__)
-                with model.transaction() as tx:
-                    found = tx.execute("SELECT last_value, current_setting('application_name') FROM runs").fetchone()
-                self.assertEqual(found, (first + 1, "notes") if is_setting else (first, ""))
+        for runs, (*found, number) in enumerate((blocking(), asyncio.run(asynchronous())), 1):
+            self.assertEqual(found, [runs, "notes"])
+            self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
 
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import os
-import re
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
@@ -13,7 +12,7 @@ from .. import _clock
 from .._log import log
 from .._query import Query
 from ._database_errors import Locked, blames_database, is_conflict, is_type_mismatch, sqlstate
-from ._sql_tables import COMMENT, Script, Statement, Tables, bare, full_name, inherited_connections
+from ._sql_tables import Script, Statement, Tables, bare, full_name, inherited_connections
 
 # An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
 BEGIN = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
@@ -79,8 +78,6 @@ WHERE row_security_active(t) AND (
 DURABILITY = f"""
 SELECT c.oid::regclass::text, relpersistence = 'p' FROM pg_class AS c
 WHERE c.oid = ANY ({PARTITIONS}) AND relkind = 'r'"""
-# Finds a statement in `schema` that changes a setting for the rest of the session.
-SESSION_SETTING = re.compile(r"(?:^|;)\s*SET\s+(?!\s|LOCAL\b)|\bset_config\b", re.IGNORECASE)
 INVALID_DATA, LOCK_NOT_AVAILABLE = "22", "55P03"
 UNKNOWN_TYPE, AMBIGUOUS_TYPES, CHANGED_BY_TRIGGER = "42P18", "42725", "27000"
 COLLISIONS = ("23505", "40P01", "42P06", "42P07", "42701", "42710", "42723", "XX000")  # of concurrent DDL
@@ -203,10 +200,11 @@ class _Postgres(Tables):
         """A canceled BEGIN or COMMIT can leave a transaction open, in which later ones would never commit."""
         return bool(connection.info.transaction_status == self._psycopg.pq.TransactionStatus.IDLE)
 
-    def _prepare_to_replace(self, connection: Any) -> None:
-        """The next connection needs the settings in `schema`. Without any, running it again would only take locks."""
-        if not connection.closed and SESSION_SETTING.search(COMMENT.sub(" ", self.model.schema)):
-            self._is_set_up = False
+    def _roll_back(self, connection: Any) -> Any:
+        """Call rollback(), which psycopg forbids while it counts the canceled block as open. Closing the connection
+        instead would lose the settings that `schema` has made."""
+        connection._num_transactions = 0
+        return connection.rollback()
 
     def _check_pause(self) -> None:
         if _clock.now() < self._set_up_at:
@@ -344,7 +342,14 @@ class PostgresTables(_Postgres):
             raise
         finally:
             if is_outermost and not self._is_idle(connection):
-                self._prepare_to_replace(connection)
+                self._end_canceled(connection)
+
+    def _end_canceled(self, connection: Any) -> None:
+        try:
+            with suppress(self._psycopg.Error):
+                self._roll_back(connection)
+        finally:
+            if not self._is_idle(connection):
                 connection.close()
 
 
@@ -385,5 +390,12 @@ class AsyncPostgresTables(_Postgres):
             raise
         finally:
             if is_outermost and not self._is_idle(connection):
-                self._prepare_to_replace(connection)
+                await self._end_canceled(connection)
+
+    async def _end_canceled(self, connection: Any) -> None:
+        try:
+            with suppress(self._psycopg.Error):
+                await self._roll_back(connection)
+        finally:
+            if not self._is_idle(connection):
                 await connection.close()
