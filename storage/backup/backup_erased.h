@@ -4,11 +4,12 @@
  *   1. The survey (backup_survey.h) adds the erasures that it finds, in any order and possibly more than once.
  *   2. The restore filters the records in position order. An event is erased if an erasure lists its position or its scope matches.
  *   3. The restore appends the erasures to the log, so that the new cluster reports and exports them. Erasures that are in the
- *      restored increments are part of that log already.
+ *      restored increments are part of that log already, but an undo repeats them for the events that it brings back.
  */
 #ifndef STORAGE_BACKUP_BACKUP_ERASED_H
 #define STORAGE_BACKUP_BACKUP_ERASED_H
 
+#include "storage/backup/backup_undo.h"
 #include "storage/format/erasure.h"
 #include "storage/store/store.h"
 
@@ -34,8 +35,9 @@ uint64_t backup_erased_count(const struct backup_erased *erased, uint64_t applie
 
 /* Returns whether a foreign erasure covers the next record of a pass. */
 bool backup_erased_is_foreign(struct backup_erased *erased, const struct record *record);
-/* Returns the next items of a pass without what was erased. They are valid until the next call. */
-struct span backup_erased_filter(struct backup_erased *erased, struct span items);
+/* Returns the next items of a pass without what was erased. They are valid until the next call. `undo` may be NULL. */
+struct span backup_erased_filter(struct backup_erased *erased, const struct backup_undo *undo,
+				 struct span items);
 /*
  * Once the store has the filtered records, finds the *unverified* snapshots: they include events that the backup lacks, so no scope
  * can be tested against those. The cluster may have collected such a snapshot before the erasure, and then has not named it.
@@ -48,7 +50,7 @@ struct span backup_erased_unverified(const struct backup_erased *erased);
 /* Whether an erasure can leave snapshots unverified. Unlike their list, this is known before the store is filled. */
 bool backup_erased_is_unsure(const struct backup_erased *erased);
 /* Once the store has the manifest's records, appends those of the later erasures, and advances the manifest. */
-int backup_erased_append(struct backup_erased *erased, struct store *store, bool has_undo,
+int backup_erased_append(struct backup_erased *erased, struct store *store,
 			 struct manifest *manifest, struct error *error);
 
 #endif

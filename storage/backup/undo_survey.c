@@ -81,6 +81,14 @@ static bool covers(const struct backup_mistake *mistake, struct span name)
 	       span_equal(mistake->name, text_category(name));
 }
 
+bool backup_undo_covers(const struct backup_undo *undo, struct span stream)
+{
+	for (uint32_t i = 0; i < undo->count; i++)
+		if (covers(&undo->mistakes[i], stream))
+			return true;
+	return false;
+}
+
 bool backup_undo_is_since(const struct backup_undo *undo, const struct record *record)
 {
 	return record->position >= undo->since_position && record->created >= undo->since_ns;
@@ -176,16 +184,13 @@ static struct followed *follow(struct undo_survey *survey, struct span name)
 	static const struct followed unseen;
 	const uint32_t count = survey->names.count;
 
-	for (uint32_t i = 0; i < survey->undo->count; i++) {
-		if (!covers(&survey->undo->mistakes[i], name))
-			continue;
-		const uint64_t index = *map_put(&survey->names, name, count);
+	if (!backup_undo_covers(survey->undo, name))
+		return NULL;
+	const uint64_t index = *map_put(&survey->names, name, count);
 
-		if (index == count)
-			buffer_append(&survey->streams, &unseen, sizeof unseen);
-		return stream_at(survey, index);
-	}
-	return NULL;
+	if (index == count)
+		buffer_append(&survey->streams, &unseen, sizeof unseen);
+	return stream_at(survey, index);
 }
 
 /* Advances the facts to `version` over events that the backup lacks. */

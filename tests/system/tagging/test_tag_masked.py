@@ -169,6 +169,15 @@ class CollectedTest(TagCase):
         self.assert_exit(self.tag([RULE], "--yes", "--include-masked", "--allow-missed", url=self.other.url()), 0)
         self.assertEqual(tags_of(node), [[], ["u:2"]])
 
+    def test_an_event_that_was_masked_while_collected_gains_tags_after_an_undo(self):
+        self.store_two()
+        follower = self.follow()
+        point = self.collect_and_erase(follower, RULE, "u:1", "--mask", "data.iban")
+        node, _ = self.restored(follower.directory, "--undo", "deletion:S-1", "--since", str(point))
+        self.other.wait_writable()
+        self.assert_exit(self.tag([NAME_RULE], "--yes", "--include-masked", url=self.other.url()), 0)
+        self.assertEqual(tags_of(node), [["u:1", f"name:{SECRET}"], ["u:2", "name:other"]])
+
     def test_a_replacement_stays_erased_after_an_undo(self):
         at = self.store_two()
         follower = self.follow()

@@ -57,13 +57,22 @@ class TwinTest(TagCase):
         self.wait_backed_up(follower)
 
         node, _ = self.restored(follower.directory, "--undo", "deletion:S", "--since", str(point))
+        self.other.wait_writable()
+        self.assert_twins_are_equal(node)
+        joined = self.other.add(2)
+        ask(node, "cluster_add", id=2, peer_address=joined.peer_address, client_address=joined.address, role="standby")
+        self.other.wait_converged()
+        self.assert_twins_are_equal(joined)
+        self.stop_and_verify(node)
+
+    def assert_twins_are_equal(self, node):
+        self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
         streams = {}
         for one in read(node, query=[{"types": ["A"]}]):
             streams.setdefault(one[STREAM], []).append((one[DATA], one[METADATA], one[TAGS]))
         pairs = [(case, streams[f"S-{number}"], streams[f"T-{number}"]) for number, case in enumerate(CASES)]
         wrong = [pair for pair in pairs if pair[1] != pair[2]]
         self.assertFalse(wrong, f"{len(wrong)} of {len(CASES)} cases differ:\n" + "\n".join(map(str, wrong)))
-        self.stop_and_verify(node)
 
     def test_a_recurring_erasure_is_not_repeated_for_each_run(self):
         def erase_visits():
@@ -92,5 +101,7 @@ class TwinTest(TagCase):
 
         node, _ = self.restored(follower.directory, "--undo", "deletion:V", "--since", str(point))
         self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""] * 14)
-        self.assertLessEqual(last_erasure(node), last_erasure(self.node) + 2)
+        self.assertEqual(last_erasure(node), last_erasure(self.node) + 1)
+        node, _ = self.restored(follower.directory, "--undo", "deletion:V-1", "--since", str(point))
+        self.assertEqual(last_erasure(node), last_erasure(self.node))
         self.stop_and_verify(node)
