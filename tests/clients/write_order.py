@@ -99,7 +99,9 @@ class WriteOrderTest(unittest.TestCase):
         for number, request in enumerate(requests, 1):
             driver.ask(do="start", request=request)
             self.wait_for("writes_waiting", waiting + number)
-        self.wait_for("timeouts", sum(request["do"] != "call" for request in requests))
+        # Counting would not tell when this is over, because the clients differ in which calls they retry.
+        time.sleep(TIMEOUT_MS / 2000)
+        self.wait_for("timeouts", len(self.methods))
         self.voter.resume()
         for request, answer in zip(requests, driver.ask(do="finish")["result"], strict=True):
             self.assertIn("result", answer, request)
