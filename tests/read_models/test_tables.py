@@ -625,6 +625,22 @@ class AsyncioPostgresTest(EventLoop, Case):
             self.assertEqual(found, [runs, "notes"])
             self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
 
+    def test_a_transaction_commits_after_a_signal_has_interrupted_another_before_its_begin(self):
+        class Notes(annal.PostgresModel):
+            tables = ["notes"]
+
+        def count_and_interrupt(transaction):
+            transaction._push_savepoint()
+            raise KeyboardInterrupt
+
+        self.surroundings.provide(SCHEMA)
+        model = self.enterContext(contextlib.closing(Notes(self.surroundings.target)))
+        with mock.patch("psycopg.Transaction.__enter__", count_and_interrupt), self.assertRaises(KeyboardInterrupt):
+            model.transaction().__enter__()
+        with model.transaction() as tx:
+            number = tx.execute("SELECT pg_current_xact_id()::text").fetchone()[0]
+        self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
+
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):
             tables = ["notes"]

@@ -328,6 +328,8 @@ class PostgresTables(_Postgres):
             self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
         is_outermost = self._is_idle(connection)
+        if is_outermost:  # a signal handler's exception can leave psycopg's count too high or too low
+            connection._num_transactions = 0
         try:
             if not self._is_set_up:
                 with connection.transaction():
