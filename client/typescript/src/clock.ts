@@ -19,14 +19,14 @@ export const clearTimeout = real(() => timers.clearTimeout, "clearTimeout");
 export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
 const { uptime } = process;
-const nanoseconds = (globalThis as { Bun?: { nanoseconds?: () => number } }).Bun?.nanoseconds;
+const bun = (globalThis as { Bun?: { nanoseconds(): number } }).Bun;
 
 /**
  * Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`. If a test has stubbed that
  * function, the prototype of `performance` still has its real one. Bun's stubs cannot be told from the originals.
  */
 function realClock(): () => number {
-  if (nanoseconds) return () => nanoseconds() / 1e6;
+  if (bun?.nanoseconds) return () => bun.nanoseconds() / 1e6;
   if (String(uptime).startsWith("function uptime() { [native code]")) return () => uptime() * 1000;
   return (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
 }
