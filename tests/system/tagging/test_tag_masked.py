@@ -246,6 +246,10 @@ class CopiesTest(TagCase):
         self.assertIn("catch-up finished", late.log_text())
         self.assertIn("catch-up finished", empty.log_text())
         self.wait_scrubbed(5)
+        from_scrubbed = self.join(5)
+        self.cluster.wait_converged()
+        self.check(from_scrubbed)
+        self.wait_scrubbed(5)
         self.cluster.stop()
         for node in self.cluster.nodes.values():
             self.stop_and_verify(node)
