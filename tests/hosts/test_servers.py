@@ -130,7 +130,8 @@ class UwsgiTest(ServerCase):
         return "pyuwsgi", f"--http-socket={self.address}", f"--module={module}:app", "--need-app", *common, *options
 
     def test_default_forking(self):
-        self.check_box_office(*self.uwsgi("wsgi"), inherited=True)
+        """Without the hooks, uWSGI can fork while any other thread holds the GIL, and that worker hangs."""
+        self.check_box_office(*self.uwsgi("wsgi", "--py-call-uwsgi-fork-hooks"), inherited=True)
 
     def test_lazy_apps(self):
         self.check_box_office(*self.uwsgi("wsgi", "--lazy-apps"))

@@ -26,6 +26,7 @@ NOT_OURS |= {"mt_event_tag_student", "io_submit", "io_uring", "raft_recover"}
 NOT_OURS |= {"JSON_FORCE_OBJECT"}
 # Names of gunicorn, Celery and uWSGI.
 NOT_OURS |= {"post_worker_init", "worker_process_init", "worker_process_shutdown", "--enable-threads", "--lazy-apps"}
+NOT_OURS |= {"--py-call-uwsgi-fork-hooks"}
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*")
 
 
