@@ -150,6 +150,13 @@ class CollectedTest(TagCase):
         at = self.store_two()
         follower = self.follow()
         mask(self.node, at[:1])
+        self.check_undo_keeps_the_tag_erased(follower)
+
+    def test_an_erased_tag_stays_erased_after_an_undo_if_the_mask_preceded_the_backup(self):
+        mask(self.node, self.store_two()[:1])
+        self.check_undo_keeps_the_tag_erased(self.follow())
+
+    def check_undo_keeps_the_tag_erased(self, follower):
         point = self.collect_and_erase(follower, RULE, "u:1", "--fields", "tags")
         node, _ = self.restored(follower.directory, "--undo", "deletion:S-1", "--since", str(point))
         self.other.wait_writable()
