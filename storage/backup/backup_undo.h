@@ -100,8 +100,8 @@ void backup_undo_begin(struct backup_undo *undo, uint64_t full_position);
 void backup_undo_visit(struct backup_undo *undo, const struct backup_item *item);
 /* Reports the remaining effects. Returns -EINVAL with a message if the mistakes cannot be undone. */
 int backup_undo_end(struct backup_undo *undo, struct error *error);
-/* Returns whether a mistake names this stream, its category or all streams. */
-bool backup_undo_covers(const struct backup_undo *undo, struct span stream);
+/* After the survey, returns whether a mistake covers the event's stream, and nothing that stays removes the event permanently. */
+bool backup_undo_keeps(const struct backup_undo *undo, const struct record *event);
 bool backup_undo_is_since(const struct backup_undo *undo, const struct record *record);
 /* Returns whether the mistakes have hidden an event after this position, in a stream that selects() accepts. */
 bool backup_undo_hid_after(const struct backup_undo *undo, uint64_t position,

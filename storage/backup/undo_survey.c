@@ -81,7 +81,7 @@ static bool covers(const struct backup_mistake *mistake, struct span name)
 	       span_equal(mistake->name, text_category(name));
 }
 
-bool backup_undo_covers(const struct backup_undo *undo, struct span stream)
+static bool any_covers(const struct backup_undo *undo, struct span stream)
 {
 	for (uint32_t i = 0; i < undo->count; i++)
 		if (covers(&undo->mistakes[i], stream))
@@ -184,7 +184,7 @@ static struct followed *follow(struct undo_survey *survey, struct span name)
 	static const struct followed unseen;
 	const uint32_t count = survey->names.count;
 
-	if (!backup_undo_covers(survey->undo, name))
+	if (!any_covers(survey->undo, name))
 		return NULL;
 	const uint64_t index = *map_put(&survey->names, name, count);
 
@@ -671,6 +671,17 @@ int backup_undo_end(struct backup_undo *undo, struct error *error)
 		settle_stream(survey, stream_at(survey, i),
 			      map_key(&survey->names, &survey->names.entries[i]));
 	return 0;
+}
+
+bool backup_undo_keeps(const struct backup_undo *undo, const struct record *event)
+{
+	const uint64_t *index = map_get(&undo->survey->names, event->stream);
+
+	if (index == NULL)
+		return false;
+	const struct stream_facts *undone = &stream_at(undo->survey, *index)->undone;
+
+	return undone->state != STREAM_TOMBSTONED && event->version >= stream_first_kept(undone);
 }
 
 bool backup_undo_hid_after(const struct backup_undo *undo, uint64_t position,

@@ -89,8 +89,8 @@ class TwinTest(TagCase):
         point = ask(self.node, "append", stream="P-1", events=[event("P")])["position"]
         erase_visits()
         add_visits("V-3")
-        for stream in "V-1", "V-3":
-            ask(self.node, "stream_tombstone", stream=stream)
+        ask(self.node, "stream_tombstone", stream="V-3")
+        last_deletion = ask(self.node, "stream_tombstone", stream="V-1")["position"]
         self.wait_backed_up(follower)
         self.skip(0, 7200)
         self.until(self.is_collected)
@@ -102,6 +102,7 @@ class TwinTest(TagCase):
         node, _ = self.restored(follower.directory, "--undo", "deletion:V", "--since", str(point))
         self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""] * 14)
         self.assertEqual(last_erasure(node), last_erasure(self.node) + 1)
-        node, _ = self.restored(follower.directory, "--undo", "deletion:V-1", "--since", str(point))
-        self.assertEqual(last_erasure(node), last_erasure(self.node))
+        for name, since in ("V-1", point), ("V", last_deletion):  # V-3 does not return
+            node, _ = self.restored(follower.directory, "--undo", f"deletion:{name}", "--since", str(since))
+            self.assertEqual(last_erasure(node), last_erasure(self.node))
         self.stop_and_verify(node)
