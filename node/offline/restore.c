@@ -157,6 +157,20 @@ static void print_unverified(const struct restore *restore)
 		"`annal erase STREAM --versions 1` after the node has started\n");
 }
 
+static void warn_of_unrecorded_erasures(const struct backup_erased *erased)
+{
+	const uint64_t wanted = erased != NULL ? backup_erased_wanted_memory(erased) : 0;
+
+	if (wanted > 0)
+		fprintf(stderr,
+			"annald: warning: there is too little memory to record the erasures of the "
+			"events that --undo brings back. These are erased, but not flagged, and "
+			"other nodes and later restores can show erased tags or replacements "
+			"again. Restore again with at least %" PRIu64
+			" MiB on every node (memory-bytes)\n",
+			(uint64_t)((wanted + MIB - 1) / MIB));
+}
+
 static void warn_of_tags(const struct restore *restore)
 {
 	const struct backup_survey *survey = &restore->survey;
@@ -185,6 +199,7 @@ static void report_contents(const struct restore *restore)
 	file_flush_stdout();
 	warn_of_tags(restore);
 	print_unverified(restore);
+	warn_of_unrecorded_erasures(restore->survey.erased);
 	warn_of_age_limits(restore);
 	if (accounts->size > 0)
 		printf("%.*s", (int)accounts->size, (const char *)accounts->data);
@@ -605,7 +620,7 @@ static int survey(struct restore *restore, struct error *error)
 		return is_directory;
 	/* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
 	if (!restore->join && (newer != NULL || !restore->dir.is_file))
-		survey->erased = backup_erased_new();
+		survey->erased = backup_erased_new(restore->settings.memory_bytes);
 	if (is_directory)
 		status = survey_newer_directory(survey, error) == 0 ? 0 : -EINVAL;
 	else if (newer != NULL)

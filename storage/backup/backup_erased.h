@@ -15,7 +15,7 @@
 
 struct backup_erased;
 
-struct backup_erased *backup_erased_new(void);
+struct backup_erased *backup_erased_new(uint64_t memory_bytes); /* of the node */
 void backup_erased_free(struct backup_erased *erased); /* accepts NULL */
 
 /* Copies an erasure. A foreign one was made by another cluster than the one that is restored. */
@@ -49,6 +49,8 @@ struct span backup_erased_unverified(const struct backup_erased *erased);
 
 /* Whether an erasure can leave snapshots unverified. Unlike their list, this is known before the store is filled. */
 bool backup_erased_is_unsure(const struct backup_erased *erased);
+/* After a pass, returns the memory that a node needs for an undo's repeated erasures, or 0 if it has enough. Otherwise, none is repeated. */
+uint64_t backup_erased_wanted_memory(const struct backup_erased *erased);
 /* Once the store has the manifest's records, appends those of the later erasures, and advances the manifest. */
 int backup_erased_append(struct backup_erased *erased, struct store *store,
 			 struct manifest *manifest, struct error *error);

@@ -129,7 +129,7 @@ class UwsgiTest(ServerCase):
         common = ["--master", "--processes=2", "--enable-threads", "--die-on-term", "--worker-reload-mercy=600"]
         return "pyuwsgi", f"--http-socket={self.address}", f"--module={module}:app", "--need-app", *common, *options
 
-    def test_default_forking(self):
+    def test_forking_after_the_import(self):
         """Without the hooks, uWSGI can fork while any other thread holds the GIL, and that worker hangs."""
         self.check_box_office(*self.uwsgi("wsgi", "--py-call-uwsgi-fork-hooks"), inherited=True)
 

@@ -135,6 +135,14 @@ class TagCase(Tool, BackupCase):
         self.cluster_call("cluster_add", {**member, "role": "standby"})
         return node
 
+    def join_restored(self):
+        """Adds an empty standby to the cluster of restored()."""
+        self.other.wait_writable()
+        node = self.other.add(2)
+        member = {"id": 2, "peer_address": node.peer_address, "client_address": node.address}
+        ask(self.other[1], "cluster_add", **member, role="standby")
+        return node
+
     def copy(self, node):
         shutil.rmtree(self.path("copy"), ignore_errors=True)
         return shutil.copytree(node.data, self.path("copy"))

@@ -159,9 +159,7 @@ class CollectedTest(TagCase):
     def check_undo_keeps_the_tag_erased(self, follower):
         point = self.collect_and_erase(follower, RULE, "u:1", "--fields", "tags")
         node, _ = self.restored(follower.directory, "--undo", "deletion:S-1", "--since", str(point))
-        self.other.wait_writable()
-        joined = self.other.add(2)
-        ask(node, "cluster_add", id=2, peer_address=joined.peer_address, client_address=joined.address, role="standby")
+        joined = self.join_restored()
         self.assert_exit(self.tag([RULE], "--yes", "--include-masked", "--allow-missed", url=self.other.url()), 0)
         self.other.wait_converged()
         self.assertEqual([tags_of(node), tags_of(joined)], [[[], ["u:2"]]] * 2)

@@ -1,6 +1,7 @@
 """An undo must leave each event as its twin, which has met the same erasures in a stream that was never deleted."""
 
 import itertools
+import re
 
 from annal_rpc import DATA, METADATA, STREAM, TAGS, event, new_id
 from tag_case import TagCase, ask, by, encode, head, read
@@ -59,8 +60,7 @@ class TwinTest(TagCase):
         node, _ = self.restored(follower.directory, "--undo", "deletion:S", "--since", str(point))
         self.other.wait_writable()
         self.assert_twins_are_equal(node)
-        joined = self.other.add(2)
-        ask(node, "cluster_add", id=2, peer_address=joined.peer_address, client_address=joined.address, role="standby")
+        joined = self.join_restored()
         self.other.wait_converged()
         self.assert_twins_are_equal(joined)
         self.stop_and_verify(node)
@@ -106,3 +106,33 @@ class TwinTest(TagCase):
             node, _ = self.restored(follower.directory, "--undo", f"deletion:{name}", "--since", str(since))
             self.assertEqual(last_erasure(node), last_erasure(self.node))
         self.stop_and_verify(node)
+
+    def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
+        def undo(memory):
+            arguments = "--undo", "deletion:V-1", "--since", str(point), "--memory-bytes", memory
+            self.other.stop()
+            output = self.replace_data(self.other[1], follower.directory, *arguments)
+            self.other[1].restart()
+            self.other.wait_writable()
+            self.assertEqual({one[DATA] for one in read(self.other[1], query=[{"types": ["A"]}])}, {b"104"})
+            unflagged = read(self.other[1], query=[{"types": ["A"]}], erased="skip")
+            return len(unflagged), re.findall(r"too little memory.* at least (\d+) MiB", output)
+
+        for _ in range(10):
+            ask(self.node, "append", stream="V-1", events=[event("A", b"{}", tags=["canary"]) for _ in range(1000)])
+        ask(self.node, "append", stream="V-1", events=[event("B")])
+        follower = self.follow()
+        point = ask(self.node, "stream_tombstone", stream="V-1")["position"]
+        self.wait_backed_up(follower)
+        self.skip(0, 7200)
+        self.until(self.is_collected)
+        for run in range(105):
+            ask(self.node, "append", stream="V-2", events=[event("B", b"{}")])
+            more = {"replacement": encode(run), "until": head(self.node), "id": new_id()}
+            ask(self.node, "erase", query=[{"categories": ["V"]}], fields=["data"], **more)
+        self.wait_backed_up(follower)
+
+        self.other = self.other_cluster(self.segments)
+        self.other.environment = self.cluster.environment
+        self.assertEqual(undo("256MiB"), (10000, ["257"]))
+        self.assertEqual(undo("257MiB"), (0, []))
