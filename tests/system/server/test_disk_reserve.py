@@ -7,17 +7,15 @@ import unittest
 
 from annal_rpc import Connection, RpcError, event
 from audit import latest_audit_entries
-from case import Case
+from case import Case, OwnCase
 from cluster import Cluster, program
 
 PATIENT = {"timeout_ms": 30000}
 
 
-class DiskReserveTest(Case):
-    def setUp(self):
-        self.cluster = Cluster(3, secure=True)
-        self.addCleanup(self.cluster.close)
-        self.cluster.start()
+class DiskReserveTest(OwnCase):
+    secure = True
+    segments = ()
 
     def fill(self, nodes):
         self.cluster.environment = {**os.environ, "ANNAL_DISK_FREE_BYTES": "1000T"}
