@@ -16,7 +16,7 @@
 struct backup_erased;
 
 struct backup_erased *backup_erased_new(uint64_t memory_bytes); /* of the node */
-void backup_erased_free(struct backup_erased *erased); /* accepts NULL */
+void backup_erased_free(struct backup_erased *erased);          /* accepts NULL */
 
 /* Copies an erasure. A foreign one was made by another cluster than the one that is restored. */
 void backup_erased_add(struct backup_erased *erased, const struct record *record,
