@@ -44,7 +44,7 @@ struct gc_sweep {
 struct gc_pass {
 	struct hidden *hidden;
 	struct hidden *gone;    /* positions that are known to lie in holes */
-	struct hidden *tagless; /* hidden events that are known to have lost their tags */
+	struct hidden *tagless; /* events that a sweep found hidden, and that have no tags */
 	struct hidden *marked;  /* positions whose IDs the sweep removes */
 	struct gc_ids ids;
 	struct gc_copy copy;

@@ -58,6 +58,19 @@ class CommandTest(TagCase):
         self.assertEqual(tags_of(self.node), [[], [], [], [], ["u:1"], ["u:1"]])
         self.assertNotIn("--include-masked", self.tag([RULE], "--dry-run").err)
 
+    def test_a_scrub_keeps_the_first_tag_of_an_event_that_an_earlier_scrub_found_deleted(self):
+        at = store(self.node)
+        other = ask(self.node, "append", stream="Other-1", events=[event("B", tags=["other"])])["position"]
+        ask(self.node, "stream_delete", stream="S-1")
+        mask(self.node, at)
+        self.wait_scrubbed(1)
+        ask(self.node, "stream_undelete", stream="S-1")
+        self.assert_exit(self.tag([RULE], "--yes", "--include-masked"), 0, "1 tagged")
+        ask(self.node, "erase", positions=[other])
+        self.wait_scrubbed(2)
+        self.assertEqual([one[POSITION] for one in read(self.node, query=by("u:1"))], at)
+        self.stop_and_verify(self.node)
+
     def test_the_dry_run_tells_placeholders_from_values_and_from_misses(self):
         mask(self.node, store(self.node, 2))
         mask(self.node, store(self.node), placeholder=None)
