@@ -139,8 +139,9 @@ class RandomCase(TagCase):
         for rules, before, later in self.finished:
             for position in self.traffic.sent:
                 since = self.model.since[position]
-                # An erasure during the run may come before or after the event's batch.
-                views = [self.model.taggable(rules, position, at) for at in (before, later)]
+                # Each erasure during the run may come before or after the event's batch.
+                erasures = [at for at, _ in self.model.erasures[position] if before < at <= later]
+                views = [self.model.taggable(rules, position, at) for at in (before, *erasures)]
                 if position > before or None in views or len(since) == tag_model.TAGS_MAX:
                     continue
                 for tag in set.intersection(*({*tag_model.derive_all(rules, view)} for view in views)):
