@@ -23,10 +23,14 @@ const bun = (globalThis as { Bun?: { nanoseconds(): number } }).Bun;
 
 /**
  * Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`. If a test has stubbed that
- * function, the prototype of `performance` still has its real one. Bun's stubs cannot be told from the originals.
+ * function, the prototype of `performance` still has its real one. Bun's stubs hide the original, so the client must
+ * look that up again once such a stub is gone.
  */
 function realClock(): () => number {
-  if (bun?.nanoseconds) return () => bun.nanoseconds() / 1e6;
+  if (bun?.nanoseconds) {
+    const { nanoseconds } = bun;
+    return "mock" in nanoseconds ? () => bun.nanoseconds() / 1e6 : () => nanoseconds() / 1e6;
+  }
   if (String(uptime).startsWith("function uptime() { [native code]")) return () => uptime() * 1000;
   return (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
 }
