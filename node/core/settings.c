@@ -219,7 +219,8 @@ static int prepare_advertised(const char *name, char *text, const struct address
 
 void node_settings_resolve_sizes(struct node_settings *settings)
 {
-	if (settings->memory_bytes == 0)
+	settings->is_memory_auto = settings->memory_bytes == 0;
+	if (settings->is_memory_auto)
 		settings->memory_bytes = memory_found_bytes;
 	const struct memory_budgets budgets = memory_budgets_for(settings->memory_bytes);
 

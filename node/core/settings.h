@@ -37,6 +37,7 @@ struct node_settings {
 	uint64_t timeout_ms;                         /* of a request that does not name its own */
 	uint64_t tail_bytes, log_retained_bytes, log_trailing_bytes, segment_bytes;
 	uint64_t uncompressed_bytes, disk_free_bytes, memory_bytes;
+	bool is_memory_auto;
 	uint64_t read_threads;
 	uint64_t undelete_seconds, audit_days;
 	char cluster_key_file[SETTING_TEXT_BYTES]; /* empty: nothing is encrypted */

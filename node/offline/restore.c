@@ -5,6 +5,7 @@
 #include "base/file.h"
 #include "base/format/feature_level.h"
 #include "base/format/seal.h"
+#include "base/memory_limit.h"
 #include "base/mp_tree.h"
 #include "base/time_text.h"
 #include "node/cluster/auto_join.h"
@@ -20,6 +21,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -163,11 +165,11 @@ static void warn_of_unrecorded_erasures(const struct backup_erased *erased)
 
 	if (wanted > 0)
 		fprintf(stderr,
-			"annald: warning: there is too little memory to record the erasures of the "
-			"events that --undo brings back. These are erased, but not flagged, and "
-			"other nodes and later restores can show erased tags or replacements "
-			"again. Restore again with at least %" PRIu64
-			" MiB on every node (memory-bytes)\n",
+			"annald: warning: nodes may have too little memory to record the erasures "
+			"of the events that --undo brings back. These are erased, but not flagged, "
+			"and other nodes and later restores can show erased tags or replacements "
+			"again. Restore again with --memory-bytes %" PRIu64
+			"MiB, and give every node at least that much\n",
 			(uint64_t)((wanted + MIB - 1) / MIB));
 }
 
@@ -607,6 +609,13 @@ static int survey_newer_directory(struct backup_survey *survey, struct error *er
 	return status;
 }
 
+/* A node's unit or container can have a lower limit than this process, so only a declared size counts. */
+static uint64_t node_memory(const struct node_settings *settings)
+{
+	return settings->is_memory_auto ? MIN(settings->memory_bytes, MEMORY_TESTED_BYTES)
+					: settings->memory_bytes;
+}
+
 /* Reads the backup once, unless it is a single file that is restored unchanged. */
 static int survey(struct restore *restore, struct error *error)
 {
@@ -620,7 +629,7 @@ static int survey(struct restore *restore, struct error *error)
 		return is_directory;
 	/* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
 	if (!restore->join && (newer != NULL || !restore->dir.is_file))
-		survey->erased = backup_erased_new(restore->settings.memory_bytes);
+		survey->erased = backup_erased_new(node_memory(&restore->settings));
 	if (is_directory)
 		status = survey_newer_directory(survey, error) == 0 ? 0 : -EINVAL;
 	else if (newer != NULL)

@@ -108,15 +108,15 @@ class TwinTest(TagCase):
         self.stop_and_verify(node)
 
     def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
-        def undo(memory):
-            arguments = "--undo", "deletion:V-1", "--since", str(point), "--memory-bytes", memory
+        def undo(*options):
+            arguments = "--undo", "deletion:V-1", "--since", str(point), *options
             self.other.stop()
             output = self.replace_data(self.other[1], follower.directory, *arguments)
             self.other[1].restart()
             self.other.wait_writable()
-            self.assertEqual({one[DATA] for one in read(self.other[1], query=[{"types": ["A"]}])}, {b"104"})
+            self.assertEqual({one[DATA] for one in read(self.other[1], query=[{"types": ["A"]}])}, {b"209"})
             unflagged = read(self.other[1], query=[{"types": ["A"]}], erased="skip")
-            return len(unflagged), re.findall(r"too little memory.* at least (\d+) MiB", output)
+            return len(unflagged), re.findall(r"too little memory.* --memory-bytes (\w+)", output)
 
         for _ in range(10):
             ask(self.node, "append", stream="V-1", events=[event("A", b"{}", tags=["canary"]) for _ in range(1000)])
@@ -126,7 +126,7 @@ class TwinTest(TagCase):
         self.wait_backed_up(follower)
         self.skip(0, 7200)
         self.until(self.is_collected)
-        for run in range(105):
+        for run in range(210):
             ask(self.node, "append", stream="V-2", events=[event("B", b"{}")])
             more = {"replacement": encode(run), "until": head(self.node), "id": new_id()}
             ask(self.node, "erase", query=[{"categories": ["V"]}], fields=["data"], **more)
@@ -134,5 +134,6 @@ class TwinTest(TagCase):
 
         self.other = self.other_cluster(self.segments)
         self.other.environment = self.cluster.environment
-        self.assertEqual(undo("256MiB"), (10000, ["257"]))
-        self.assertEqual(undo("257MiB"), (0, []))
+        self.assertEqual(undo(), (10000, ["513MiB"]))
+        self.assertEqual(undo("--memory-bytes", "512MiB"), (10000, ["513MiB"]))
+        self.assertEqual(undo("--memory-bytes", "513MiB"), (0, []))
