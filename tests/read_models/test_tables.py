@@ -641,6 +641,29 @@ class AsyncioPostgresTest(EventLoop, Case):
             number = tx.execute("SELECT pg_current_xact_id()::text").fetchone()[0]
         self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
 
+    def test_an_asyncio_transaction_commits_after_an_exception_has_interrupted_another_before_its_begin(self):
+        class Notes(annal.AsyncPostgresModel):
+            tables = ["notes"]
+
+        async def count_and_interrupt(transaction):
+            transaction._push_savepoint()
+            raise TimeoutError
+
+        async def main():
+            model = Notes(self.surroundings.target)
+            try:
+                with mock.patch("psycopg.AsyncTransaction.__aenter__", count_and_interrupt):
+                    with self.assertRaises(TimeoutError):
+                        await model.transaction().__aenter__()
+                async with model.transaction() as tx:
+                    return (await (await tx.execute("SELECT pg_current_xact_id()::text")).fetchone())[0]
+            finally:
+                await model.close()
+
+        self.surroundings.provide(SCHEMA)
+        number = asyncio.run(main())
+        self.assertEqual(self.database.execute(f"SELECT pg_xact_status('{number}')").fetchone()[0], "committed")
+
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):
             tables = ["notes"]

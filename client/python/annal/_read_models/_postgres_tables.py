@@ -200,6 +200,12 @@ class _Postgres(Tables):
         """A canceled BEGIN or COMMIT can leave a transaction open, in which later ones would never commit."""
         return bool(connection.info.transaction_status == self._psycopg.pq.TransactionStatus.IDLE)
 
+    def _begins_outermost(self, connection: Any) -> bool:
+        """Also correct psycopg's count of open blocks, which a signal handler's exception can leave wrong."""
+        if is_idle := self._is_idle(connection):
+            connection._num_transactions = 0
+        return is_idle
+
     def _roll_back(self, connection: Any) -> Any:
         """Call rollback(), which psycopg forbids while it counts the canceled block as open. Closing the connection
         instead would lose the settings that `schema` has made."""
@@ -327,9 +333,7 @@ class PostgresTables(_Postgres):
             self._connection = self._psycopg.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
-        is_outermost = self._is_idle(connection)
-        if is_outermost:  # a signal handler's exception can leave psycopg's count too high or too low
-            connection._num_transactions = 0
+        is_outermost = self._begins_outermost(connection)
         try:
             if not self._is_set_up:
                 with connection.transaction():
@@ -377,7 +381,7 @@ class AsyncPostgresTables(_Postgres):
             self._connection = await self._psycopg.AsyncConnection.connect(self.url, **self._options())
             self.connection.cursor_factory = self._recording(self.connection.cursor_factory)
         connection = self.connection
-        is_outermost = self._is_idle(connection)
+        is_outermost = self._begins_outermost(connection)
         try:
             if not self._is_set_up:
                 async with connection.transaction():
