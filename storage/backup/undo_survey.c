@@ -56,6 +56,7 @@ struct known_id {
 struct undo_survey {
 	struct backup_undo *undo;
 	uint64_t full_position;
+	int64_t last_created;  /* of the last record */
 	bool has_holes;        /* after the full backup */
 	struct map names;      /* name of a covered stream → index in `streams` */
 	struct buffer streams; /* struct followed */
@@ -527,6 +528,7 @@ void backup_undo_visit(struct backup_undo *undo, const struct backup_item *item)
 	survey->has_holes |= item->is_hole && item->last > survey->full_position;
 	if (item->is_hole)
 		return;
+	survey->last_created = record->created;
 	if (record->position < undo->reused_from && backup_undo_is_since(undo, record))
 		undo->reused_from = record->position;
 	if (record->stream.data[0] != '$')
@@ -681,7 +683,8 @@ bool backup_undo_keeps(const struct backup_undo *undo, const struct record *even
 		return false;
 	const struct stream_facts *undone = &stream_at(undo->survey, *index)->undone;
 
-	return undone->state != STREAM_TOMBSTONED && event->version >= stream_first_kept(undone);
+	return undone->state != STREAM_TOMBSTONED && event->version >= stream_first_kept(undone) &&
+	       stream_loses_at(undone, event->version) >= undo->survey->last_created;
 }
 
 bool backup_undo_hid_after(const struct backup_undo *undo, uint64_t position,

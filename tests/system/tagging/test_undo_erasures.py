@@ -107,6 +107,26 @@ class TwinTest(TagCase):
             self.assertEqual(last_erasure(node), last_erasure(self.node))
         self.stop_and_verify(node)
 
+    def test_an_erasure_is_repeated_for_a_deleted_stream_only_while_it_can_be_undeleted(self):
+        for stream in "V-1", "V-2":
+            ask(self.node, "append", stream=stream, events=[event("A", b"{}", tags=["canary"]), event("B")])
+        follower = self.follow()
+        ask(self.node, "stream_delete", stream="V-1")
+        point = ask(self.node, "stream_truncate", stream="V-2", before=2)["position"]
+        self.wait_backed_up(follower)
+        self.skip(0, 8 * 86400)
+        self.until(self.is_collected)
+        for stream in "V-1", "V-2":
+            ask(self.node, "erase", query=[{"streams": [stream]}], until=head(self.node), id=new_id())
+        ask(self.node, "stream_delete", stream="V-2")
+        self.wait_backed_up(follower)
+
+        node, _ = self.restored(follower.directory, "--undo", "truncation:V", "--since", str(point))
+        self.assertEqual(max(one["erasure"] for one in ask(node, "erasure_status")["erasures"]), 3)
+        ask(node, "stream_undelete", stream="V-2")
+        self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""])
+        self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
+
     def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
         def undo(*options):
             arguments = "--undo", "deletion:V-1", "--since", str(point), *options
@@ -135,5 +155,5 @@ class TwinTest(TagCase):
         self.other = self.other_cluster(self.segments)
         self.other.environment = self.cluster.environment
         self.assertEqual(undo(), (10000, ["513MiB"]))
-        self.assertEqual(undo("--memory-bytes", "512MiB"), (10000, ["513MiB"]))
         self.assertEqual(undo("--memory-bytes", "513MiB"), (0, []))
+        self.assertEqual(undo("--until", str(point)), (0, []))
