@@ -120,9 +120,9 @@ class TagCase(Tool, BackupCase):
         self.other = self.other or self.other_cluster(self.segments)
         self.other.environment = self.cluster.environment
         self.other.stop()
-        output = self.replace_data(self.other[1], *arguments)
+        self.restore_output = self.replace_data(self.other[1], *arguments)
         self.other[1].restart()
-        return self.other[1], int(re.search(r" position (\d+)", output)[1])
+        return self.other[1], int(re.search(r" position (\d+)", self.restore_output)[1])
 
     def join(self, number, source=None):
         """Adds a standby, which starts empty, from a backup or from a copy of a database."""

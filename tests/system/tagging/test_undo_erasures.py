@@ -129,14 +129,11 @@ class TwinTest(TagCase):
 
     def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
         def undo(*options):
-            arguments = "--undo", "deletion:V-1", "--since", str(point), *options
-            self.other.stop()
-            output = self.replace_data(self.other[1], follower.directory, *arguments)
-            self.other[1].restart()
+            node, _ = self.restored(follower.directory, "--undo", "deletion:V-1", "--since", str(point), *options)
             self.other.wait_writable()
-            self.assertEqual({one[DATA] for one in read(self.other[1], query=[{"types": ["A"]}])}, {b"209"})
-            unflagged = read(self.other[1], query=[{"types": ["A"]}], erased="skip")
-            return len(unflagged), re.findall(r"too little memory.* --memory-bytes (\w+)", output)
+            self.assertEqual({one[DATA] for one in read(node, query=[{"types": ["A"]}])}, {b"209"})
+            unflagged = read(node, query=[{"types": ["A"]}], erased="skip")
+            return len(unflagged), re.findall(r"too little memory.* --memory-bytes (\w+)", self.restore_output)
 
         for _ in range(10):
             ask(self.node, "append", stream="V-1", events=[event("A", b"{}", tags=["canary"]) for _ in range(1000)])
@@ -152,8 +149,6 @@ class TwinTest(TagCase):
             ask(self.node, "erase", query=[{"categories": ["V"]}], fields=["data"], **more)
         self.wait_backed_up(follower)
 
-        self.other = self.other_cluster(self.segments)
-        self.other.environment = self.cluster.environment
         self.assertEqual(undo(), (10000, ["513MiB"]))
         self.assertEqual(undo("--memory-bytes", "513MiB"), (0, []))
         self.assertEqual(undo("--until", str(point)), (0, []))
