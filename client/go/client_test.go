@@ -67,6 +67,46 @@ func TestReadsAndSubscriptionsCrossPages(t *testing.T) {
 	wantEqual(t, version, count)
 }
 
+func TestABusySubscriberGetsTheWaitingAppendsTogetherAndInOrder(t *testing.T) {
+	client, proxy := connect(t, ""), newProxy(t)
+	var hasPassed atomic.Bool
+	proxy.setFilter(func(sent []byte) []byte {
+		hasPassed.Store(hasPassed.Load() || bytes.Contains(sent, []byte("Last")))
+		return sent
+	})
+	var batches int
+	var seen strings.Builder
+	for batch, err := range connect(t, proxy.url()).Subscribe(ctx, category("Busy"), annal.FromEnd()) {
+		if batch = must(batch, err); batches == 0 {
+			for range 100 {
+				must(client.Append(ctx, one("Busy-1", "a")))
+			}
+			must(client.Append(ctx, one("Busy-2", "b")))
+			if err := client.Call(ctx, annal.MethodStreamDelete, annal.Params{"stream": "Busy-2"}, nil); err != nil {
+				t.Fatal(err)
+			}
+			must(client.Append(ctx, one("Busy-1", "Last")))
+			waitFor(t, "the last event", hasPassed.Load)
+		}
+		batches++
+		for _, event := range batch.Events {
+			seen.WriteString(event.Type)
+			wantEqual(t, event.Position <= batch.Position, true)
+		}
+		if batch.Lifecycle != nil {
+			seen.WriteString(fmt.Sprint("-", len(batch.Events), "-"))
+		}
+		if strings.HasSuffix(seen.String(), "Last") {
+			break
+		}
+	}
+	// The node omits an event that is deleted before its turn.
+	wantEqual(t, strings.Replace(seen.String(), "b-", "-", 1), strings.Repeat("a", 100)+"-0-Last")
+	if batches > 50 {
+		t.Fatalf("got %d batches for 102 appends", batches)
+	}
+}
+
 func TestASubscriptionFromTheEndSkipsHistoryAndReportsItsCluster(t *testing.T) {
 	client := connect(t, "")
 	must(client.Append(ctx, one("End-1", "Old")))

@@ -4,6 +4,7 @@ package annal
 // Whichever notices a failure closes the connection, which ends all three and fails every pending request.
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -62,7 +63,28 @@ type waiter struct {
 type notification struct {
 	method string
 	params []byte
-	buffer *buffer // holds the parameters
+	buffer *buffer // holds the parameters, unless they are small
+}
+
+// A subscriber that is busy finds up to this many notifications, or bytes, when it returns.
+const (
+	queuedNotifications = 1024
+	queuedBytesMax      = 1 << 20
+)
+
+// newNotification copies the parameters. Small ones take no pooled buffer, which can be large, because many can wait.
+func newNotification(method string, params []byte) notification {
+	if len(params) < queuedBytesMax/16 {
+		return notification{method, bytes.Clone(params), nil}
+	}
+	copied := newBuffer(params)
+	return notification{method, copied.data, copied}
+}
+
+func (n notification) release() {
+	if n.buffer != nil {
+		n.buffer.release()
+	}
 }
 
 type conn struct {
@@ -71,6 +93,8 @@ type conn struct {
 	maxRequest    int
 	socket        net.Conn
 	notifications chan notification // nil unless the connection serves a subscription
+	queuedBytes   atomic.Int64      // the memory of those notifications
+	wakeReader    chan struct{}
 	status        atomic.Pointer[status]
 	receivedPart  atomic.Pointer[time.Time] // when part of an incomplete message last arrived
 	wakeWriter    chan struct{}
@@ -104,7 +128,7 @@ func dial(ctx context.Context, cfg *config, address string, prove bool, timeout 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c := &conn{address: address, socket: socket, notifications: notifications,
-		wakeWriter: make(chan struct{}, 1), done: make(chan struct{}), pending: map[uint32]waiter{}}
+		wakeReader: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1), done: make(chan struct{}), pending: map[uint32]waiter{}}
 	stream := socket
 	if cfg.trust != nil {
 		host, _, _ := net.SplitHostPort(address)
@@ -408,8 +432,7 @@ func (c *conn) dispatch(message []byte) *reply {
 			break
 		}
 		if c.notifications != nil && method != "progress" {
-			copied := newBuffer(d.rest)
-			c.deliver(notification{method, copied.data, copied})
+			c.deliver(newNotification(method, d.rest))
 		}
 		return nil
 	case d.err == nil:
@@ -422,9 +445,26 @@ func (c *conn) dispatch(message []byte) *reply {
 func (c *conn) deliver(n notification) {
 	c.setPaused(true)
 	defer c.setPaused(false)
+	for len(c.notifications) > 1 && c.queuedBytes.Load() > queuedBytesMax {
+		select {
+		case <-c.wakeReader:
+		case <-c.done:
+			return
+		}
+	}
+	c.queuedBytes.Add(int64(len(n.params)))
 	select {
 	case c.notifications <- n:
 	case <-c.done:
+	}
+}
+
+// dequeued must follow each receive from c.notifications.
+func (c *conn) dequeued(n notification) {
+	c.queuedBytes.Add(-int64(len(n.params)))
+	select {
+	case c.wakeReader <- struct{}{}:
+	default:
 	}
 }
 

@@ -19,7 +19,8 @@ const (
 	laterWarnings    = 30 * time.Second
 )
 
-// A Batch is one step of a subscription. It has events, or a lifecycle notification, or only reports progress.
+// A Batch is one step of a subscription. It has events, or a lifecycle notification, or only reports progress. The
+// appends that arrive while you handle one batch are combined in the next ones.
 type Batch struct {
 	Events    []Event
 	Lifecycle *Lifecycle
@@ -103,6 +104,7 @@ type subscription struct {
 	node         *node
 	conn         *conn
 	id           uint64
+	held         *notification // was taken from the connection, but did not belong in the last batch
 	live         bool
 	unconfirmed  uint64 // events that were returned, and not yet given back as credit
 	stopOnClosed func() bool
@@ -122,11 +124,14 @@ func (c *Client) newSubscription(key string, target any, o readOptions) *subscri
 // next returns the next batch. If idle fires first, it returns a batch without progress.
 func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, error) {
 	for {
+		var batch *Batch
 		var err *Error
 		if ctx.Err() != nil {
 			return Batch{}, contextError(ctx)
 		} else if s.conn == nil {
 			err = s.connect(ctx)
+		} else if s.held != nil {
+			batch, err = s.gather()
 		} else {
 			select {
 			case <-ctx.Done():
@@ -135,12 +140,12 @@ func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, 
 			case <-s.conn.done:
 				err = s.conn.shutdown()
 			case n := <-s.conn.notifications:
-				var batch *Batch
-				batch, err = s.receive(n)
-				if n.buffer.release(); batch != nil {
-					return *batch, nil
-				}
+				s.conn.dequeued(n)
+				s.held = &n
 			}
+		}
+		if batch != nil {
+			return *batch, nil
 		}
 		if err != nil && ctx.Err() == nil {
 			if !s.recover(ctx, err) {
@@ -148,6 +153,32 @@ func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, 
 			}
 		}
 	}
+}
+
+// gather receives the held notification, and adds the events and progress that have already arrived behind it. A
+// subscriber that pays for each batch can therefore keep up with any number of small appends.
+func (s *subscription) gather() (*Batch, *Error) {
+	n, size := *s.held, len(s.held.params)
+	s.held = nil
+	batch, err := s.receive(n)
+	n.release()
+	for batch != nil && batch.Lifecycle == nil && len(batch.Events) < pageEvents && len(s.conn.notifications) > 0 {
+		n := <-s.conn.notifications
+		s.conn.dequeued(n)
+		s.held = &n
+		if size += len(n.params); size > queuedBytesMax || (n.method != "events" && n.method != "checkpoint") {
+			break
+		}
+		more, err := s.receive(n)
+		if err != nil {
+			break // the next call meets the error again, after this batch
+		}
+		s.held = nil
+		if n.release(); more != nil {
+			batch.Events, batch.Position = append(batch.Events, more.Events...), more.Position
+		}
+	}
+	return batch, err
 }
 
 func (s *subscription) batch() Batch {
@@ -183,7 +214,7 @@ func (s *subscription) disconnect() {
 	if s.conn != nil {
 		s.stopOnClosed()
 		s.conn.shutdown()
-		s.conn, s.live, s.unconfirmed = nil, false, 0
+		s.conn, s.held, s.live, s.unconfirmed = nil, nil, false, 0
 	}
 }
 
@@ -256,7 +287,7 @@ func (s *subscription) dialBeside(ctx context.Context, shared *conn) (*conn, *Er
 		case <-ctx.Done():
 		}
 	}()
-	return dial(ctx, s.client.pool.config, shared.address, false, handshakeTimeout, make(chan notification, 2))
+	return dial(ctx, s.client.pool.config, shared.address, false, handshakeTimeout, make(chan notification, queuedNotifications))
 }
 
 // receive decodes a notification. It returns neither a batch nor an error if there is nothing new.
