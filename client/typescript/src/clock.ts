@@ -19,17 +19,20 @@ export const clearTimeout = real(() => timers.clearTimeout, "clearTimeout");
 export const setImmediate = real(() => timers.setImmediate, "setImmediate");
 
 const { uptime } = process;
-const bun = (globalThis as { Bun?: { nanoseconds(): number } }).Bun;
+const nanoseconds = (globalThis as { Bun?: { nanoseconds(): number } }).Bun?.nanoseconds;
 
 /**
- * Fake timers replace `performance.now` and `process.hrtime`, but not `process.uptime`. If a test has stubbed that
- * function, the prototype of `performance` still has its real one. Bun's stubs hide the original, so the client must
- * look that up again once such a stub is gone.
+ * Fake timers replace `performance.now` and `process.hrtime`, but neither `process.uptime` nor `Bun.nanoseconds`. If a
+ * test has stubbed those functions, the prototype of `performance` still has its real one.
  */
 function realClock(): () => number {
-  if (bun?.nanoseconds) {
-    const { nanoseconds } = bun;
-    return "mock" in nanoseconds ? () => bun.nanoseconds() / 1e6 : () => nanoseconds() / 1e6;
+  // Bun's own stubs are native functions too.
+  if (
+    nanoseconds &&
+    !("mock" in nanoseconds) &&
+    /^function nanoseconds\(\) {\s+\[native code]/.test(String(nanoseconds))
+  ) {
+    return () => nanoseconds() / 1e6;
   }
   if (String(uptime).startsWith("function uptime() { [native code]")) return () => uptime() * 1000;
   return (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance);
