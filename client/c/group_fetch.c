@@ -56,7 +56,7 @@ static bool fill_deliveries(struct group_batch *batch, struct span attempts_arra
 	return true;
 }
 
-static bool decode_batch(struct span answer, struct group_batch *batch)
+static bool decode_batch(struct span answer, struct group_batch *batch, uint64_t *log_position)
 {
 	struct span attempts = {0}, keys = {0}, erased_array = {0};
 	struct marks erased = {0};
@@ -64,7 +64,8 @@ static bool decode_batch(struct span answer, struct group_batch *batch)
 	const struct decode_field fields[] = {{"attempts", DECODE_RAW, &attempts},
 					      {"keys", DECODE_RAW, &keys},
 					      {"erased", DECODE_RAW, &erased_array},
-					      {"lease_ms", DECODE_U64, &lease_ms}};
+					      {"lease_ms", DECODE_U64, &lease_ms},
+					      {"log_position", DECODE_U64, log_position}};
 	bool valid =
 		decode_in_place(answer, &batch->events, fields, sizeof fields / sizeof fields[0]) &&
 		lease_ms <= UINT32_MAX && marks_decode(&erased, erased_array) &&
@@ -80,6 +81,7 @@ enum annal_code group_batch_fetch(struct annal_client *client,
 				  struct group_batch *batch)
 {
 	uint8_t id[ANNAL_ID_BYTES];
+	uint64_t log_position = 0;
 	struct span answer;
 
 	annal_new_id(id);
@@ -108,9 +110,10 @@ enum annal_code group_batch_fetch(struct annal_client *client,
 		timeout_ms = LIMIT_TIMEOUT_MS_MAX;
 	if (call_run_into(client, call, timeout_ms, &batch->raw, &answer) != ANNAL_OK)
 		return client->error.public.code;
-	if (!decode_batch(answer, batch))
+	if (!decode_batch(answer, batch, &log_position))
 		return call_bad_answer(client, "group_fetch");
-	if (batch->public.count > 0)
+	client_observe(client, log_position);
+	if (batch->public.count > 0) /* nodes before release 1.3 send no log_position */
 		client_observe(client, batch->deliveries[batch->public.count - 1].event.position);
 	return ANNAL_OK;
 }

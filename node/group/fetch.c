@@ -40,6 +40,8 @@ struct fetch {
 /* What the read needs. It belongs to the request. */
 struct dealt {
 	uint64_t lease_ms, bytes;
+	uint64_t
+		log_position; /* of the lease's record, which follows the outputs of its keys' earlier events */
 	uint32_t count;
 	struct group_delivery deliveries[];
 };
@@ -85,7 +87,7 @@ static int write_events(struct read_job *job, struct store *store, bool at_once)
 		positions[i] = dealt->deliveries[i].position;
 	buffer_clear(into);
 	(void)buffer_reserve(into, job->range.bytes_max);
-	mp_write_map(into, 4);
+	mp_write_map(into, 5);
 	mp_put_array(into, "events", dealt->count);
 	int rc = store_read_positions(store, positions, dealt->count, at_once, into, &job->error);
 
@@ -98,6 +100,7 @@ static int write_events(struct read_job *job, struct store *store, bool at_once)
 	for (uint32_t i = 0; i < dealt->count; i++)
 		mp_write_u64(into, dealt->deliveries[i].key);
 	mp_put_u64(into, "lease_ms", dealt->lease_ms);
+	mp_put_u64(into, "log_position", dealt->log_position);
 	/* This follows the reads, so that it includes an event that was erased just before it was read. */
 	for (uint32_t i = 0; i < dealt->count; i++)
 		if (store_is_erased(store, dealt->deliveries[i].position)) {
@@ -136,9 +139,8 @@ static void on_lease_applied(struct group *group, struct group_commit *commit, b
 						  read_events_at_once};
 	struct fetch *fetch = CONTAINER_OF(commit, struct fetch, commit);
 	struct request *request = fetch->request;
-	const struct dealt *dealt = request->kept;
+	struct dealt *dealt = request->kept;
 
-	(void)group;
 	memory_free(fetch);
 	if (!is_applied || request->answered) {
 		request_answer_unknown(request);
@@ -147,6 +149,7 @@ static void on_lease_applied(struct group *group, struct group_commit *commit, b
 	}
 	struct read_job *job = read_job_new(request, &kind);
 
+	dealt->log_position = group->journal.position;
 	job->range.bytes_max = dealt->bytes + (uint64_t)dealt->count * EVENT_OVERHEAD_BYTES;
 	read_job_begin(job, true);
 }

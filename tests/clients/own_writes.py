@@ -263,6 +263,23 @@ class OwnWritesTest(unittest.TestCase):
     def through_call(self):
         self.check_library(by_function=False)
 
+    def after_a_fetch(self):
+        """The write is another worker's output, which is newer than the fetched event."""
+        driver = self.start(self.url)
+        self.addCleanup(driver.close)
+        self.leader.call("append", {"stream": "Job-1", "events": [EVENT]})
+        self.leader.call("group_put", {**GROUP, "query": CATEGORY})
+
+        def take_turns():
+            self.leader.call("group_fetch", {**LEASE, "limit": 1, "wait_ms": 10000})
+            self.leader.call("append", {**NOTE, "events": [EVENT], "ack": {**LEASE, "positions": [3]}})
+            (fetched,) = driver.ask(do="group_fetch", **GROUP, wait_ms=10000)["result"]["events"]
+            self.assertEqual(fetched["position"], 4)
+
+        self.assertIn("result", driver.ask(do="info", **NOTE))  # connects to the follower
+        answer, _ = self.after_lag(take_turns, lambda: driver.ask(do="info", **NOTE))
+        self.assertEqual(answer["result"]["version"], 3)
+
     def through_commands(self):
         def annal(command, url):
             words = [program("annal"), *command.split(), "--url", url, "--output", "json"]

@@ -283,7 +283,7 @@ def jobs_of(client, seed):
         yield [GroupFaultsTest(client, *CLIENTS[client], seed)]
         if client in LANGUAGES:
             yield [GroupFaultsTest(client, *CLIENTS[client], seed, batch=8)]
-        ways = ["through_functions", "through_call"] if client in LIBRARIES else ["through_commands"]
+        ways = ["through_functions", "through_call", "after_a_fetch"] if client in LIBRARIES else ["through_commands"]
         yield [OwnWritesTest(client, functools.partial(Client, client), way) for way in ways]
     if client in LANGUAGES:
         yield [PagesTest(client)]
