@@ -64,34 +64,6 @@ class ReadModelTest(NodeCase):
             running.result(PATIENCE)
             self.store.checkpoint_put(self.name, checkpoint, epoch=self.store.checkpoint_get(self.name).epoch)
 
-    def test_a_backlog_of_small_appends_shares_transactions_up_to_each_erasure(self):
-        self.enterContext(mock.patch("annal._consumers._claim.CLAIM_SECONDS", 600))
-        store, sizes, may_go_on = self.register(), [], threading.Event()
-        consumer = store._client._consumers[self.name]
-        take = consumer._take
-
-        async def take_later(batch):
-            if batch:
-                sizes.append(len(batch))
-                may_go_on.wait(PATIENCE)
-            await take(batch)
-
-        def receive(position):
-            self.until(lambda: store.head() and consumer._subscription.after >= position)
-            return position
-
-        consumer._take = take_later
-        in_thread(store.run)
-        self.until(lambda: consumer._subscription and consumer._subscription.is_live)
-        self.charge("a", 1)
-        self.until(lambda: sizes)
-        positions = [receive(self.charge("a", 1)) for _ in range(20)]
-        self.store.erase(positions=positions[:1])
-        positions = [receive(self.charge("a", 1)) for _ in range(30)]
-        may_go_on.set()
-        store.checkpoint_wait(self.name, positions[-1])
-        self.assertEqual((sizes, self.owed()), ([1, 20, 30], {"a": 50}))
-
     def test_a_model_that_leaves_out_its_connection_can_be_pickled(self):
         store = self.register(Portable)
         in_thread(store.run)

@@ -249,37 +249,6 @@ describe("a read model", () => {
   }
   const reaches = (model, values) => until(() => String(model.values) === String(values));
 
-  it("shares transactions among a backlog of small appends, up to each erasure", async () => {
-    const [model, sizes] = [new Model(), new Map()];
-    let goOn;
-    const mayGoOn = new Promise((resolve) => {
-      goOn = resolve;
-    });
-    model.apply = async (tx, event) => {
-      sizes.set(tx, (sizes.get(tx) ?? 0) + 1);
-      await mayGoOn;
-      Model.prototype.apply.call(model, tx, event);
-    };
-    const { worker } = start(model);
-    const subscription = () => [...worker.appender.requests.io.machine.subscriptions][0];
-    async function putEach(count) {
-      for (let n = 0; n < count; n++) {
-        const position = await test.put([1]);
-        await until(() => subscription().after >= position);
-      }
-      return test.store.head();
-    }
-    await until(() => subscription()?.live);
-    await putEach(1);
-    await until(() => sizes.size > 0);
-    await putEach(20);
-    await test.store.erase({ stream: test.stream, versions: [2] });
-    const last = await putEach(30);
-    goOn();
-    await worker.checkpointWait(test.name, last);
-    assert.deepEqual([[...sizes.values()], model.values.length], [[1, 20, 30], 50]);
-  });
-
   it("is awaited in the database of the client that has registered it", async () => {
     const model = new Model();
     const { worker } = start(model);

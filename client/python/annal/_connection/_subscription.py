@@ -36,8 +36,6 @@ WARN_SECONDS = (2.0, 30.0)  # without a working node: until the first warning, a
 WINDOW = 8192  # events on their way at most
 BATCH = 1024
 BYTES_MAX = 32 << 20  # received and not taken: then nothing more is read
-BACKLOG = 16  # waiting batches, from which a consumer takes several at once
-COMBINED_BYTES = 1 << 20
 
 SUBSCRIBE, STATE = 1, 2  # message ids
 RESUMED = ("NO_LEADER", "NOT_LEADER", "TIMEOUT", "OVERLOADED", "NOT_READY", "SHUTTING_DOWN", "INTERNAL")
@@ -71,7 +69,6 @@ class Subscription(Owner):
         self.wake: Callable[[], None] | None = None
         self.store = machine.store  # the ID of the cluster that `after` refers to
         self.lacks_marks = False  # a node could erase events, but not flag them in a subscription
-        self.combines = False  # its user pays a commit for each batch, and could not keep up with many small appends
         self._narrowed: bool | None = None  # None until a node has accepted the subscription
         self._problems: dict[str, str] = {}  # by node, since the subscription last worked
         self._warn_at = 0.0
@@ -107,8 +104,6 @@ class Subscription(Owner):
         if not self._queue:
             return None
         batch, size = self._queue.popleft()
-        if self.combines and len(self._queue) >= BACKLOG and batch.life is None:
-            size = self._combine(batch, size)
         self._queued_bytes -= size
         self._consumed += len(batch)
         link = self._link
@@ -118,18 +113,6 @@ class Subscription(Owner):
                 self._consumed = 0
             self._pause(link)
         return batch
-
-    def _combine(self, batch: Batch, size: int) -> int:
-        """Move the following events into `batch`, up to a lifecycle notification. Returns its new size."""
-        while self._queue:
-            more, more_size = self._queue[0]
-            is_too_large = len(batch) + len(more) > BATCH or size + more_size > COMBINED_BYTES
-            if is_too_large or more.life is not None or more.live != batch.live:
-                break
-            self._queue.popleft()
-            batch += more
-            batch.position, size = more.position, size + more_size
-        return size
 
     def end(self, error: errors.AnnalError | None) -> None:
         if self.ended:

@@ -320,7 +320,6 @@ class SingleConsumer(Consumer):
     async def _follow(self) -> None:
         what = {"query": self.query.to_wire(), **({"life": True} if self.wants_life else {})}
         subscription = self._subscription = self.io.follow(what, self.done, f"consumer '{self.name}'")
-        subscription.combines = True
         try:
             while not self.stopping:
                 batch = await self._next(subscription)

@@ -28,8 +28,6 @@ const LEADERLESS_MS = 10_000; // when no node hears one, any will do for so long
 const WINDOW = 8192; // events on their way at most
 const BATCH = 1024;
 const BYTES_MAX = 32 << 20; // received and not taken: then nothing more is read
-const BACKLOG = 16; // waiting batches, from which a consumer takes several at once
-const COMBINED_BYTES = 1 << 20;
 
 const SUBSCRIBE = 1; // message ids
 const STATE = 2;
@@ -45,8 +43,7 @@ export interface SubscriptionOptions {
 }
 
 /** A batch whose events are decoded when it is taken. */
-interface Queued extends Omit<Batch, "events" | "position"> {
-  position: number;
+interface Queued extends Omit<Batch, "events"> {
   raws: RawEvent[];
   erased?: number[];
   bytes: number;
@@ -59,8 +56,6 @@ export class Subscription implements Owner {
   wake: (() => void) | null = null;
   /** Set once a node that supports erasure, but cannot flag erased events in subscriptions, has served this one. */
   lacksFlags = false;
-  /** Set by a user that pays a commit for each batch, and could not keep up with many small appends. */
-  combines = false;
   private readonly place: 0 | 1; // of an event: its position or its version
   private store: string; // the one that `after` is of
   private link: Link | null = null;
@@ -104,7 +99,6 @@ export class Subscription implements Owner {
   take(): Batch | undefined {
     const next = this.queue.shift();
     if (next === undefined) return undefined;
-    if (this.combines && this.queue.length >= BACKLOG && !next.life) this.combine(next);
     this.queuedBytes -= next.bytes;
     this.consumed += next.raws.length;
     if (this.link !== null && this.id !== null) {
@@ -117,21 +111,6 @@ export class Subscription implements Owner {
     }
     const { position, live, life } = next;
     return { events: this.machine.reader.read(next.raws, next.erased), position, live, ...(life && { life }) };
-  }
-
-  /** Moves the following events into `batch`, up to a lifecycle notification. */
-  private combine(batch: Queued): void {
-    let count = 0;
-    for (const more of this.queue) {
-      const isTooLarge = batch.raws.length + more.raws.length > BATCH || batch.bytes + more.bytes > COMBINED_BYTES;
-      if (isTooLarge || more.life || more.live !== batch.live) break;
-      batch.raws.push(...more.raws);
-      if (more.erased) batch.erased = [...(batch.erased ?? []), ...more.erased];
-      batch.position = more.position;
-      batch.bytes += more.bytes;
-      count++;
-    }
-    this.queue.splice(0, count);
   }
 
   end(error: AnnalError | null): void {

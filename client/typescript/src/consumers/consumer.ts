@@ -133,7 +133,6 @@ export abstract class Consumer extends Runner {
     const { io } = this.requests;
     const target = { query: queryToWire(this.query), ...(this.life && { life: true }) };
     const subscription = io.follow(target, this.done, { consumer: this.name, store: this.store });
-    subscription.combines = true;
     this.subscription = subscription;
     this.storeAt = io.now() + STORE_MS;
     try {
