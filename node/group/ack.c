@@ -441,7 +441,7 @@ static void end_receipt(struct append_ack *ack, enum append_ack_result result,
 
 	if (group != NULL) {
 		if (group->state == GROUP_LOADED && result == APPEND_ACK_STORED)
-			group->journal.position = ack->position;
+			group->journal.position = group->output_position = ack->position;
 		if (group->state == GROUP_LOADED && result == APPEND_ACK_UNKNOWN)
 			group_unload(group);
 		else if (receipt->generation == group->generation)

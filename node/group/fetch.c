@@ -39,9 +39,7 @@ struct fetch {
 
 /* What the read needs. It belongs to the request. */
 struct dealt {
-	uint64_t lease_ms, bytes;
-	uint64_t
-		log_position; /* of the lease's record, which follows the outputs of its keys' earlier events */
+	uint64_t lease_ms, bytes, log_position;
 	uint32_t count;
 	struct group_delivery deliveries[];
 };
@@ -139,8 +137,9 @@ static void on_lease_applied(struct group *group, struct group_commit *commit, b
 						  read_events_at_once};
 	struct fetch *fetch = CONTAINER_OF(commit, struct fetch, commit);
 	struct request *request = fetch->request;
-	struct dealt *dealt = request->kept;
+	const struct dealt *dealt = request->kept;
 
+	(void)group;
 	memory_free(fetch);
 	if (!is_applied || request->answered) {
 		request_answer_unknown(request);
@@ -149,7 +148,6 @@ static void on_lease_applied(struct group *group, struct group_commit *commit, b
 	}
 	struct read_job *job = read_job_new(request, &kind);
 
-	dealt->log_position = group->journal.position;
 	job->range.bytes_max = dealt->bytes + (uint64_t)dealt->count * EVENT_OVERHEAD_BYTES;
 	read_job_begin(job, true);
 }
@@ -233,6 +231,7 @@ static void deliver(struct fetch *fetch)
 	stop_waiting(fetch);
 	dealt->lease_ms = group->table->definition->settings.options.lease_ms;
 	dealt->bytes = fetch->demand.bytes;
+	dealt->log_position = group->output_position;
 	dealt->count = lease->held;
 	group_lease_list(lease, dealt->deliveries);
 	group->counters.delivered += lease->held;

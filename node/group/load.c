@@ -406,6 +406,7 @@ static void on_loaded(struct node_post *post)
 	} else {
 		group->state = GROUP_LOADED;
 		group->journal = load->journal;
+		group->output_position = store_head(group->groups->node->store);
 		group_set_table(group, load->table);
 		if (load->table != NULL) {
 			group->journal.saved_cursor = load->table->cursor;

@@ -264,7 +264,7 @@ class OwnWritesTest(unittest.TestCase):
         self.check_library(by_function=False)
 
     def after_a_fetch(self):
-        """The write is another worker's output, which is newer than the fetched event."""
+        # The write is another worker's output, which is newer than the fetched event.
         driver = self.start(self.url)
         self.addCleanup(driver.close)
         self.leader.call("append", {"stream": "Job-1", "events": [EVENT]})

@@ -244,6 +244,22 @@ class GroupFailoverTest(GroupCalls, OwnCase):
         self.assertEqual((self.fetch()[1], self.last["attempts"]), (b, [2]))
         self.assertEqual(self.ack(lease, a), {"stale": a[:1], "held": 0})
 
+    def test_a_fetch_names_the_position_of_the_last_output_also_after_a_new_leader(self):
+        def take_turn():
+            lease, positions = self.fetch(limit=1, wait_ms=10_000)
+            return self.last["log_position"], self.client.call("append", self.output(lease, positions))["position"]
+
+        self.write("a", 3)
+        self.put(lease_ms=3_600_000)
+        _, output = take_turn()
+        unrelated = self.write("b")[0]
+        needed, next_output = take_turn()
+        self.assertTrue(output <= needed < unrelated, (output, needed, unrelated))
+        self.cluster.leader().kill()
+        self.cluster.wait_writable()
+        self.call("group_get")
+        self.assertGreaterEqual(take_turn()[0], next_output)
+
     def test_a_stop_reason_survives_the_leader_until_the_next_fetch(self):
         def reason_after_failover():
             self.cluster.leader().call("cluster_transfer")
