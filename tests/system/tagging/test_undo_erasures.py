@@ -2,8 +2,10 @@
 
 import itertools
 import re
+import subprocess
 
 from annal_rpc import DATA, METADATA, STREAM, TAGS, event, new_id
+from cluster import program
 from tag_case import TagCase, ask, by, encode, head, read
 
 FIELDS = (
@@ -126,6 +128,30 @@ class TwinTest(TagCase):
         ask(node, "stream_undelete", stream="V-2")
         self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""])
         self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
+
+    def test_an_erasure_that_the_cluster_of_a_list_has_inherited_is_applied_once(self):
+        for stream in "V-1", "W-1":
+            ask(self.node, "append", stream=stream, events=[event("A", b"{}", tags=["u"])])
+        ask(self.node, "append", stream="V-1", events=[event("B", tags=["canary"]), event("B")])
+        follower, point = self.follow(), head(self.node)
+        ask(self.node, "stream_tombstone", stream="V-1")
+        self.wait_backed_up(follower)
+        self.skip(0, 7200)
+        self.until(self.is_collected)
+        for query, more in (
+            ([{"streams": ["V-1", "W-1"]}], {"fields": ["data"], "replacement": b"1"}),
+            (by("u"), {"fields": ["data", "tags"]}),
+        ):
+            ask(self.node, "erase", query=query, until=head(self.node), id=new_id(), **more)
+        self.wait_backed_up(follower)
+
+        heir, _ = self.restored(follower.directory)
+        self.other.wait_writable()
+        with open(self.path("list"), "wb") as file:
+            command = program("annal"), "erasures", "--export", "--url", f"annal://{heir.address}"
+            subprocess.run(command, stdout=file, check=True)
+        node, _ = self.restored(follower.directory, "--until", str(point), "--erasures", self.path("list"))
+        self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b"", b""])
 
     def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
         def undo(*options):
