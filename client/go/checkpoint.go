@@ -27,7 +27,8 @@ func (c *Client) AdvanceCheckpoint(ctx context.Context, consumer string, positio
 }
 
 // WaitCheckpoint waits until a consumer has handled the log up to a position, such as [AppendResult.Position]. It fails
-// with [ErrTimeout] if that takes too long.
+// with [ErrTimeout] if that takes too long. For a read model that uses [Client.AdvanceCheckpoint], pass an event's
+// position, and not the log's head, which can be the record of that checkpoint itself.
 func (c *Client) WaitCheckpoint(ctx context.Context, consumer string, position uint64) error {
 	return c.Call(ctx, MethodCheckpointWait, Params{"consumer": consumer, "position": position}, nil)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"maps"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +15,8 @@ type Client struct {
 	logger *slog.Logger
 	turns  turns
 	slots  map[string]chan struct{} // by method, an element for each waiting call in progress
+
+	hasWarned atomic.Bool // about an Update of a truncated stream
 }
 
 // An Option configures a [Client]. All other settings are part of the URL.

@@ -44,7 +44,8 @@ func (c *Client) Decide(ctx context.Context, query Query, decide Decision) (Appe
 // that the stream is unchanged, and lasting conflicts give [ErrWrongExpectedVersion]. Events without a Stream are
 // appended to this stream.
 //
-// Update uses no snapshots. If the stream was truncated, the history lacks the removed events.
+// Update uses no snapshots. If the stream was truncated, the history lacks the removed events, and the client logs
+// one warning.
 func (c *Client) Update(ctx context.Context, stream string, decide Decision) (AppendResult, error) {
 	decideInStream := func(history []Event) ([]NewEvent, error) {
 		events, err := decide(history)
@@ -87,6 +88,7 @@ func (c *Client) loadStream(ctx context.Context, stream string) (b basis, isComp
 		} else if !isLater {
 			if state = ExpectNoStream(stream); page.text("state") == "live" {
 				state = ExpectStream(stream)
+				c.warnIfTruncated(ctx, stream, page.uint("first_version"))
 			}
 		}
 		b = basis{append(b.events, page.events...), []AppendOption{ExpectVersion(stream, page.uint("version")), state}, page.clusterID}
@@ -95,6 +97,21 @@ func (c *Client) loadStream(ctx context.Context, stream string) (b basis, isComp
 		}
 	}
 	return b, true, nil
+}
+
+// warnIfTruncated warns once per client if a stream lacks events, other than those from before it was recreated.
+func (c *Client) warnIfTruncated(ctx context.Context, stream string, firstVersion uint64) {
+	if firstVersion <= 1 || c.hasWarned.Load() {
+		return
+	}
+	info, err := c.do(ctx, call{method: MethodStreamInfo, params: Params{"stream": stream}})
+	if err != nil {
+		return
+	}
+	if recreated, _ := toUint(info.fields["recreated_version"]); recreated < firstVersion && !c.hasWarned.Swap(true) {
+		c.log().Warn("annal: the stream was truncated, so Update decides without its earlier events",
+			"stream", stream, "first_version", firstVersion)
+	}
 }
 
 func (c *Client) retryConflicts(ctx context.Context, query Query, decide Decision, load func() (basis, error)) (AppendResult, error) {

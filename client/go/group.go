@@ -152,6 +152,9 @@ func (g *groupRun) join(ctx context.Context) (string, error) {
 	}
 	for {
 		r, err := g.client.do(ctx, call{method: MethodGroupPut, params: params, idempotent: true, timeout: g.client.pool.config.timeout})
+		if err == nil && r.fields["warning"] != nil {
+			g.log.Warn("annal: " + r.text("warning"))
+		}
 		if !errors.Is(err, ErrUnavailable) || !g.client.waitOut(ctx, g.log, err) {
 			return r.clusterID, err
 		}

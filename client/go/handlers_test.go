@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -176,6 +178,40 @@ func TestAHandlerThatFailsAtTheDeadlineOfItsRunHasNotFailed(t *testing.T) {
 		return context.DeadlineExceeded
 	}
 	wantEqual(t, client.RunConsumer(run, annal.Consumer{Name: "deadline", Query: category("Deadline")}, handle), nil)
+}
+
+// A logBuffer collects a client's warnings.
+type logBuffer struct{ text atomic.Value }
+
+func (b *logBuffer) String() string { return fmt.Sprint(b.text.Load()) }
+
+func (b *logBuffer) Write(line []byte) (int, error) {
+	b.text.Store(b.String() + string(line))
+	return len(line), nil
+}
+
+func TestTheClientWarnsOfEventsThatADecisionOrAGroupMisses(t *testing.T) {
+	var logged logBuffer
+	client := must(annal.Open("", annal.WithLogger(slog.New(slog.NewTextHandler(&logged, nil)))))
+	t.Cleanup(client.Close)
+	call := func(method string, params annal.Params) { wantEqual(t, client.Call(ctx, method, params, nil), nil) }
+	add := func([]annal.Event) ([]annal.NewEvent, error) { return one("", "A"), nil }
+	must(client.Update(ctx, "Cut-1", add))
+	call(annal.MethodStreamDelete, annal.Params{"stream": "Cut-1"})
+	must(client.Update(ctx, "Cut-1", add))
+	must(client.Update(ctx, "Cut-1", add))
+	wantEqual(t, strings.Count(logged.String(), "truncated"), 0)
+	call(annal.MethodStreamTruncate, annal.Params{"stream": "Cut-1", "before": 3})
+	must(client.Update(ctx, "Cut-1", add))
+	must(client.Update(ctx, "Cut-1", add))
+	wantEqual(t, strings.Count(logged.String(), "truncated"), 1)
+
+	call(annal.MethodRetentionPut, annal.Params{"category": "Brief", "max_age_s": 60})
+	background(t, func(ctx context.Context) error {
+		group := annal.Group{Name: "late", Query: category("Brief"), Delay: time.Hour}
+		return client.RunGroup(ctx, group, func(context.Context, annal.Event, *annal.Output) error { return nil })
+	})
+	waitFor(t, "the group's warning", func() bool { return strings.Contains(logged.String(), "group=late") })
 }
 
 func TestAWiderGroupGetsTheEarlierEventsIfItSaysSo(t *testing.T) {
