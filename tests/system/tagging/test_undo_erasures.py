@@ -3,8 +3,9 @@
 import itertools
 import re
 import subprocess
+import time
 
-from annal_rpc import DATA, METADATA, STREAM, TAGS, event, new_id
+from annal_rpc import CREATED, DATA, METADATA, STREAM, TAGS, event, new_id
 from cluster import program
 from tag_case import TagCase, ask, by, encode, head, read
 
@@ -147,11 +148,36 @@ class TwinTest(TagCase):
 
         heir, _ = self.restored(follower.directory)
         self.other.wait_writable()
+        self.assertEqual(self.data_restored_with_list(follower, point, heir), [b"", b""])
+
+    def test_different_erasures_of_two_clusters_with_one_position_and_time_are_both_applied(self):
+        for stream in "V-1", "W-1":
+            ask(self.node, "append", stream=stream, events=[event("A", b"{}")])
+        self.skip(0, 86400)
+        self.until(lambda: self.stamp(self.node) > time.time_ns() + 3600 * 10**9)
+        self.skip(0, -86400)  # until the clock has caught up, all records get the last timestamp
+        self.until(lambda: self.stamp(self.node) == self.stamp(self.node))
+        follower, point = self.follow(), head(self.node)
+        heir, _ = self.restored(follower.directory)
+        self.other.wait_writable()
+        while head(self.node) != head(heir):
+            self.stamp(min(self.node, heir, key=head))
+        for node, stream in (self.node, "V-1"), (heir, "W-1"):
+            ask(node, "erase", query=[{"streams": [stream]}], until=head(node), id=new_id())
+        self.wait_backed_up(follower)
+        self.assertEqual(self.data_restored_with_list(follower, point, heir), [b"", b""])
+
+    def stamp(self, node):
+        """Appends an event, and returns its timestamp."""
+        position = ask(node, "append", stream="P-1", events=[event("P")])["position"]
+        return ask(node, "read_event", position=position)["event"][CREATED]
+
+    def data_restored_with_list(self, follower, point, lister):
         with open(self.path("list"), "wb") as file:
-            command = program("annal"), "erasures", "--export", "--url", f"annal://{heir.address}"
+            command = program("annal"), "erasures", "--export", "--url", f"annal://{lister.address}"
             subprocess.run(command, stdout=file, check=True)
         node, _ = self.restored(follower.directory, "--until", str(point), "--erasures", self.path("list"))
-        self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b"", b""])
+        return [one[DATA] for one in read(node, query=[{"types": ["A"]}])]
 
     def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
         def undo(*options):
