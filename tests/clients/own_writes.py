@@ -280,6 +280,13 @@ class OwnWritesTest(unittest.TestCase):
         answer, _ = self.after_lag(take_turns, lambda: driver.ask(do="info", **NOTE))
         self.assertEqual(answer["result"]["version"], 3)
 
+        def fetch_a_new_event():
+            self.leader.call("append", {"stream": "Job-2", "events": [EVENT]})
+            self.assertEqual(len(driver.ask(do="group_fetch", **GROUP, wait_ms=10000)["result"]["events"]), 1)
+
+        answer, _ = self.after_lag(fetch_a_new_event, lambda: driver.ask(do="count", query=CATEGORY))
+        self.assertEqual(answer["result"], 3)
+
     def through_commands(self):
         def annal(command, url):
             words = [program("annal"), *command.split(), "--url", url, "--output", "json"]
