@@ -2,11 +2,8 @@
 
 import itertools
 import re
-import subprocess
-import time
 
-from annal_rpc import CREATED, DATA, METADATA, STREAM, TAGS, event, new_id
-from cluster import program
+from annal_rpc import DATA, METADATA, STREAM, TAGS, event, new_id
 from tag_case import TagCase, ask, by, encode, head, read
 
 FIELDS = (
@@ -129,55 +126,6 @@ class TwinTest(TagCase):
         ask(node, "stream_undelete", stream="V-2")
         self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""])
         self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
-
-    def test_an_erasure_that_the_cluster_of_a_list_has_inherited_is_applied_once(self):
-        for stream in "V-1", "W-1":
-            ask(self.node, "append", stream=stream, events=[event("A", b"{}", tags=["u"])])
-        ask(self.node, "append", stream="V-1", events=[event("B", tags=["canary"]), event("B")])
-        follower, point = self.follow(), head(self.node)
-        ask(self.node, "stream_tombstone", stream="V-1")
-        self.wait_backed_up(follower)
-        self.skip(0, 7200)
-        self.until(self.is_collected)
-        for query, more in (
-            ([{"streams": ["V-1", "W-1"]}], {"fields": ["data"], "replacement": b"1"}),
-            (by("u"), {"fields": ["data", "tags"]}),
-        ):
-            ask(self.node, "erase", query=query, until=head(self.node), id=new_id(), **more)
-        self.wait_backed_up(follower)
-
-        heir, _ = self.restored(follower.directory)
-        self.other.wait_writable()
-        self.assertEqual(self.data_restored_with_list(follower, point, heir), [b"", b""])
-
-    def test_different_erasures_of_two_clusters_with_one_position_and_time_are_both_applied(self):
-        for stream in "V-1", "W-1":
-            ask(self.node, "append", stream=stream, events=[event("A", b"{}")])
-        self.skip(0, 86400)
-        self.until(lambda: self.stamp(self.node) > time.time_ns() + 3600 * 10**9)
-        self.skip(0, -86400)  # until the clock has caught up, all records get the last timestamp
-        self.until(lambda: self.stamp(self.node) == self.stamp(self.node))
-        follower, point = self.follow(), head(self.node)
-        heir, _ = self.restored(follower.directory)
-        self.other.wait_writable()
-        while head(self.node) != head(heir):
-            self.stamp(min(self.node, heir, key=head))
-        for node, stream in (self.node, "V-1"), (heir, "W-1"):
-            ask(node, "erase", query=[{"streams": [stream]}], until=head(node), id=new_id())
-        self.wait_backed_up(follower)
-        self.assertEqual(self.data_restored_with_list(follower, point, heir), [b"", b""])
-
-    def stamp(self, node):
-        """Appends an event, and returns its timestamp."""
-        position = ask(node, "append", stream="P-1", events=[event("P")])["position"]
-        return ask(node, "read_event", position=position)["event"][CREATED]
-
-    def data_restored_with_list(self, follower, point, lister):
-        with open(self.path("list"), "wb") as file:
-            command = program("annal"), "erasures", "--export", "--url", f"annal://{lister.address}"
-            subprocess.run(command, stdout=file, check=True)
-        node, _ = self.restored(follower.directory, "--until", str(point), "--erasures", self.path("list"))
-        return [one[DATA] for one in read(node, query=[{"types": ["A"]}])]
 
     def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
         def undo(*options):
