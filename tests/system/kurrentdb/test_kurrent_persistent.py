@@ -138,7 +138,7 @@ class ManagementTest(PersistentCase):
         for _ in range(limit + 1):
             channels.append(self.channel(tls=tls))
             subscription.join(1, channels[-1])
-            if len(channels) % 100 == 0:
+            if len(channels) % 20 == 0:
                 respond_to_pings([subscription.channel, *channels])
         self.write(self.stream)
 
