@@ -113,7 +113,7 @@ enum annal_code group_batch_fetch(struct annal_client *client,
 	if (!decode_batch(answer, batch, &log_position))
 		return call_bad_answer(client, "group_fetch");
 	client_observe(client, log_position);
-	if (batch->public.count > 0) /* nodes before release 1.3 send no log_position */
+	if (batch->public.count > 0) /* the handler's reads must include its event */
 		client_observe(client, batch->deliveries[batch->public.count - 1].event.position);
 	return ANNAL_OK;
 }

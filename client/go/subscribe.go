@@ -157,7 +157,7 @@ func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, 
 }
 
 // gather receives the held notification. If many more have already arrived, it adds their events and progress. A
-// subscriber that pays for each batch can therefore keep up with any number of small appends.
+// subscriber that pays for each batch can therefore keep up with a stream of small appends.
 func (s *subscription) gather() (*Batch, *Error) {
 	n, size := *s.held, len(s.held.params)
 	s.held = nil
