@@ -34,6 +34,8 @@ OBJCOPY ?= objcopy
 WARNINGS := -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wstrict-prototypes \
             -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wvla -Wundef \
             -Wformat=2 $(if $(ANY_SYSTEM),,-Werror)
+# The language is C23. Debian 12's compilers know only a part of it, under the name c2x, and the source keeps to that part.
+STANDARD := $(shell $(CC) -std=c23 -x c -E /dev/null >/dev/null 2>&1 && echo -std=c23 || echo -std=c2x)
 # For x86 gcc clears and copies structs by `rep stos` and `rep movs`, which take up to thirty times as long as a call of memset.
 NO_REP := -mmemset-strategy=unrolled_loop:128:noalign,libcall:-1:noalign \
           -mmemcpy-strategy=unrolled_loop:128:noalign,libcall:-1:noalign
@@ -63,7 +65,7 @@ NOT_EMBEDDED  := $(if $(filter msgpack-c,$(FOUND)),-lmsgpack-c,-lmsgpackc) -lmd
 endif
 NODE_MODULES     ?= /usr/share/nodejs
 NANOPB_GENERATOR ?= /usr/bin/python3 /usr/bin/nanopb_generator.py
-COMPILE = $(CC) -std=c11 -D_GNU_SOURCE -I. -fPIC -pthread \
+COMPILE = $(CC) $(STANDARD) -D_GNU_SOURCE -I. -fPIC -pthread \
            $(WARNINGS) $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-isystem %/include) $(CFLAGS) $(FOUND_CFLAGS)
 LINK     = $(CC) -pthread $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-L%/lib) $(LDFLAGS) $(FOUND_LDFLAGS)
 
