@@ -285,9 +285,7 @@ func TestContendingDecisionsAllSucceedOnTheCurrentState(t *testing.T) {
 	clients := []*annal.Client{connect(t, ""), connect(t, "")}
 	var all sync.WaitGroup
 	for i := range 40 {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			decide := func(history []annal.Event) ([]annal.NewEvent, error) {
 				return []annal.NewEvent{{Stream: "Counter-1", Type: "A", Data: len(history) + 1}}, nil
 			}
@@ -296,7 +294,7 @@ func TestContendingDecisionsAllSucceedOnTheCurrentState(t *testing.T) {
 			} else {
 				must(clients[i%2].Decide(ctx, category("Counter"), decide))
 			}
-		}()
+		})
 	}
 	all.Wait()
 	events := must(annal.Collect(clients[0].ReadStream(ctx, "Counter-1", annal.Linearizable())))

@@ -144,8 +144,8 @@ func dial(ctx context.Context, cfg *config, address string, prove bool, timeout 
 		}
 		stream = secure
 	}
-	c.spawn(func() { c.close(c.read(stream)) })
-	c.spawn(func() { c.write(stream) })
+	c.goroutines.Go(func() { c.close(c.read(stream)) })
+	c.goroutines.Go(func() { c.write(stream) })
 	failure := c.handshake(ctx, hello)
 	if failure == nil && prove {
 		_, failure = c.ask(ctx, MethodPing, Params{"echo": strings.Repeat("x", 10_000)})
@@ -189,14 +189,6 @@ func statusOf(r *record) *status {
 	stalled := r.fields["stalled"]
 	s.stalled = stalled == "no_leader" || stalled == "behind" || r.fields["spare"] == true || s.clusterID == ""
 	return s
-}
-
-func (c *conn) spawn(work func()) {
-	c.goroutines.Add(1)
-	go func() {
-		defer c.goroutines.Done()
-		work()
-	}()
 }
 
 // close ends the connection, unless it has ended, and passes the failure to all pending requests.
@@ -477,7 +469,7 @@ func (c *conn) setPaused(paused bool) {
 // monitor starts to ping the node, and closes the connection if the node falls silent. It calls changed after each
 // update of the status.
 func (c *conn) monitor(changed func()) {
-	c.spawn(func() {
+	c.goroutines.Go(func() {
 		ticker := time.NewTicker(tick)
 		defer ticker.Stop()
 		var pong <-chan reply // nil unless a ping is pending

@@ -139,8 +139,7 @@ func contextError(ctx context.Context) *Error {
 
 // asError returns the *Error in err's chain, or an empty one, so that callers can examine its fields at once.
 func asError(err error) *Error {
-	var found *Error
-	if errors.As(err, &found) {
+	if found, ok := errors.AsType[*Error](err); ok {
 		return found
 	}
 	return &Error{}

@@ -1,7 +1,7 @@
 module annal
 
-go 1.23.0
+go 1.27.0
 
-require github.com/tinylib/msgp v1.5.0
+require github.com/tinylib/msgp v1.6.5
 
-require github.com/philhofer/fwd v1.2.0 // indirect
+require github.com/philhofer/fwd v1.2.1 // indirect

@@ -91,14 +91,12 @@ func (g *groupRun) run(parent context.Context) error {
 	var workers sync.WaitGroup
 	var first sync.Once
 	for range max(g.Concurrency, 1) {
-		workers.Add(1)
-		go func() {
-			defer workers.Done()
+		workers.Go(func() {
 			if failure := ignoreStop(ctx, g.work(ctx, clusterID)); failure != nil {
 				first.Do(func() { err = failure })
 				stop()
 			}
-		}()
+		})
 	}
 	workers.Wait()
 	if err != nil {

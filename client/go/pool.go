@@ -215,15 +215,13 @@ func (p *pool) connect(n *node, now time.Time) {
 	if n.wasSilent && len(p.nodes) == 1 && n.failures%2 == 1 {
 		timeout = briefTimeout
 	}
-	p.goroutines.Add(1)
-	go func() {
-		defer p.goroutines.Done()
+	p.goroutines.Go(func() {
 		c, err := dial(p.ctx, p.config, n.address, prove, timeout, nil)
 		if err == nil {
 			err = p.serve(n, c)
 		}
 		p.disconnected(n, err)
-	}()
+	})
 }
 
 // serve offers a connection to calls until it ends, and returns the cause.

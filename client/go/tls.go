@@ -27,7 +27,7 @@ type trust struct {
 func loadTrust(ca string) (*trust, error) {
 	t := &trust{}
 	if strings.HasPrefix(ca, "sha256:") {
-		for _, part := range strings.Split(ca, ",") {
+		for part := range strings.SplitSeq(ca, ",") {
 			sum, err := hex.DecodeString(strings.ReplaceAll(strings.TrimPrefix(part, "sha256:"), ":", ""))
 			if err != nil || len(sum) != sha256.Size {
 				return nil, errors.New("a fingerprint in ca must be sha256: and 64 hexadecimal digits, " +

@@ -30,7 +30,7 @@ build/go/driver build/go/application build/go/bench: build/go/%: always
 
 build/go/staticcheck: tests/clients/rules.mk
 	@echo "  FETCH staticcheck into $(@D)"
-	@GOBIN=$(abspath $(@D)) $(WITH_GO) go install honnef.co/go/tools/cmd/staticcheck@v0.6.1
+	@GOBIN=$(abspath $(@D)) $(WITH_GO) go install honnef.co/go/tools/cmd/staticcheck@v0.8.2
 	@touch $@
 
 ifeq ($(PART),lint)

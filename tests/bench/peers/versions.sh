@@ -6,4 +6,4 @@ readonly etcd=v3.7.4
 readonly kafka=4.4.0
 readonly umadb=0.7.8
 # Builds the first two where Debian's Go cannot fetch the one that they want.
-readonly go=1.26.11
+readonly go=1.27.5

@@ -1,6 +1,6 @@
 module annal/tests/kurrent
 
-go 1.24.0
+go 1.27.0
 
 require github.com/kurrent-io/KurrentDB-Client-Go v1.4.2
 
