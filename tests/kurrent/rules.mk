@@ -32,14 +32,14 @@ build/kurrent/java/.complete: tests/kurrent/java/pom.xml
 	@echo "  FETCH the packages of $< into $(@D)"
 	@command -v javac >/dev/null && command -v mvn >/dev/null || cluster/install-packages.sh default-jdk-headless maven
 	@rm -rf $(@D) && mvn --batch-mode --quiet --file $< -DoutputDirectory=$(abspath $(@D)) \
-	    org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies
+	    org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 	@touch $@
 
 # Debian's Rust is too old for the client's dependencies.
 build/kurrent/rust/.complete: tests/kurrent/rust/Cargo.toml tests/kurrent/rust/Cargo.lock
 	@echo "  BUILD KurrentDB's Rust client into $(@D)"
-	@cargo --version 2>/dev/null | awk -F '[ .]' '$$3 >= 89 { found = 1 } END { exit !found }' || \
-	    { echo "the Rust client requires Rust 1.89 or later; install it with rustup" >&2; exit 1; }
+	@cargo --version 2>/dev/null | awk -F '[ .]' '$$3 >= 100 { found = 1 } END { exit !found }' || \
+	    { echo "the tests of the Rust client require Rust 1.100 or later; install it with rustup" >&2; exit 1; }
 	@cargo test --no-run --locked --manifest-path $< --target-dir $(@D)
 	@touch $@
 

@@ -8,7 +8,7 @@ TOKENS_PYTHON = ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=$(CURDIR)/tests/system:
 build/oidc/.complete: | $(TYPESCRIPT_PACKAGE)
 	@echo "  FETCH oidc-provider into $(@D)"
 	@mkdir -p $(@D) && echo '{"private": true}' >$(@D)/package.json
-	@cd $(@D) && npm install --no-audit --no-fund --ignore-scripts --loglevel=error oidc-provider@8.8.1
+	@cd $(@D) && npm install --no-audit --no-fund --ignore-scripts --loglevel=error oidc-provider@9.17.0
 	@touch $@
 
 check-tokens: all $(B)/faults/application $(B)/model/shifted_clock.so $(TYPESCRIPT_PACKAGE) build/oidc/.complete
