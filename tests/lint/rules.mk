@@ -30,7 +30,7 @@ TIDY_STATES ?= 20000
 # The binary itself: the launcher in bin/ starts a Python interpreter for every file.
 CLANG_TIDY = $$(echo $(LINT_TOOLS)/lib/python*/site-packages/clang_tidy/data/bin/clang-tidy)
 
-TIDY_FLAGS  = -std=c23 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) $(LIBRAFT:%=-isystem %/include)
+TIDY_FLAGS  = $(STANDARD) -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) $(LIBRAFT:%=-isystem %/include)
 TIDY_STAMPS := build/tidy/$(TIDY_STATES)
 # A new finding is most likely in a file that has changed recently, so those come first.
 TIDY_RECENT = $(filter $(TIDY_SOURCES),$(shell { git diff --name-only HEAD; git log -n 50 --format= --name-only; } 2>/dev/null))
