@@ -279,7 +279,7 @@ export async function* listGroups(
   which: Options & { prefix?: string },
 ): AsyncGenerator<GroupStatus, void, undefined> {
   refuseUnknown(which, [...EACH, "prefix"], "groups()");
-  for (let after: string | undefined, end = false; !end; ) {
+  for (let after: string | undefined, end = false; !end;) {
     const page = await requests.send("group_list", { prefix: which.prefix, after }, which, READ);
     yield* page.groups.map(readStatus);
     [after, end] = [page.next, page.end];
@@ -339,7 +339,7 @@ export async function fetchEvents(requests: Requests, group: string, options: Fe
   const { io } = requests;
   const waitUntil = io.now() + waitMs;
   const deadline = requests.deadlineOf(options)[1] + waitMs;
-  for (let attempt = options; ; ) {
+  for (let attempt = options; ;) {
     const name = newId();
     try {
       return await fetchAs(requests, group, name, attempt);

@@ -21,7 +21,7 @@ beforeEach(() => {
 
 /** Repeats a call whose short timeout a stall can exceed. */
 async function patiently(call) {
-  for (const deadline = Date.now() + 60_000; ; ) {
+  for (const deadline = Date.now() + 60_000; ;) {
     try {
       return await call();
     } catch (error) {

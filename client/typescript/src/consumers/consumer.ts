@@ -257,7 +257,7 @@ export abstract class Consumer extends Runner {
     { isLast = false, from = position } = {},
   ): Promise<boolean> {
     let isWritten = false;
-    for (let hasWarned = false; !isWritten; ) {
+    for (let hasWarned = false; !isWritten;) {
       try {
         this.stored = await write({ consumer: this.name, position, epoch: this.epoch, ifPosition: this.stored });
         isWritten = true;
@@ -327,7 +327,7 @@ export abstract class Consumer extends Runner {
     if (action === "skip") return action;
     if (!(error instanceof Unavailable)) await this.claim.report(this.toReport(error, event));
     const { io } = this.requests;
-    for (const until = io.now() + ms; io.now() < until; ) {
+    for (const until = io.now() + ms; io.now() < until;) {
       await this.pause(until - io.now());
       await this.checkIn();
     }

@@ -246,7 +246,7 @@ export class GroupWorker extends Runner {
   private async loop(signal: AbortSignal): Promise<void> {
     const slot = await this.renewals.slot(this.name, this.leaseMs);
     try {
-      for (let limit = 1; !signal.aborted; ) {
+      for (let limit = 1; !signal.aborted;) {
         limit = await this.persist(() => this.runBatch(slot, limit, signal));
       }
     } finally {

@@ -55,7 +55,7 @@ export class ParkedTimers {
     const { requests, group, kept } = this;
     const status = await getGroup(requests, group, { limit: PAGE_EVENTS });
     const parked = new Set<number>();
-    for (let page = status.parkedEvents; ; ) {
+    for (let page = status.parkedEvents; ;) {
       for (const { position } of page) parked.add(position);
       const after = page[PAGE_EVENTS - 1]?.position;
       if (after === undefined) break;

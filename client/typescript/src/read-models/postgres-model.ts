@@ -129,7 +129,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
 
   private async setUpWhenUnlocked(): Promise<void> {
     const since = now();
-    for (let isAlone = false; !this.isSetUp; ) {
+    for (let isAlone = false; !this.isSetUp;) {
       try {
         await this.transact(async (connection) => {
           // The setup must see what another instance has created while this one waited for the lock.

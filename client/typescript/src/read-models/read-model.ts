@@ -537,7 +537,7 @@ export class ReadModelConsumer extends Consumer {
     let violation: unknown; // of a constraint, for which the next attempt looks for a remedy
     let mayTryRemedy = planner !== undefined;
     let checksEachEvent = false; // against deferred constraints, because one of them has failed
-    for (let attempt = 0; ; ) {
+    for (let attempt = 0; ;) {
       let atFault: StoredEvent | undefined;
       const work = async (transaction: unknown) => {
         const applyChecked = (one: StoredEvent) => this.applyChecked(transaction, one, checksEachEvent);

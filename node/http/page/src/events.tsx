@@ -129,7 +129,7 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
     this.setState({ searching: false });
     try {
       const parameters = pageParameters(this.props.search);
-      for (let place = {}, searching = true; searching; ) {
+      for (let place = {}, searching = true; searching;) {
         const page = await call<Page>("read_all", { ...parameters, ...place });
         if (number !== this.asked) return;
         found.push(...page.events.filter((event) => holds(event, texts)));

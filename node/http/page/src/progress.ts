@@ -100,7 +100,7 @@ export async function listGroups(prefix: string): Promise<Group[]> {
   const groups: Group[] = [];
   const common = { details: true, ...TO_LEADER };
   try {
-    for (let after: string | null = ""; after !== null; ) {
+    for (let after: string | null = ""; after !== null;) {
       const params: object = { prefix, after, limit: PAGE, ...common };
       const page = await call<Listing & { groups: Group[] }>("group_list", params);
       groups.push(...page.groups);
@@ -116,7 +116,7 @@ export async function listGroups(prefix: string): Promise<Group[]> {
 /** Returns when the first event after a position was stored: in milliseconds, "none" or "unreadable". */
 async function storedAfter(position: number): Promise<number | "none" | "unreadable"> {
   try {
-    for (let from = position + 1; ; ) {
+    for (let from = position + 1; ;) {
       const page = await call<Page>("read_all", { from, limit: 1, max_bytes: 1 });
       const first = page.events[0];
       if (page.narrowed) return "unreadable";
@@ -181,7 +181,7 @@ export async function getConsumer(consumer: string, atLeast: number): Promise<Co
 /** A page can be short or empty before the end, because the journals of groups count toward its limit. */
 async function listCheckpoints(prefix: string, start: string): Promise<Checkpoint[]> {
   const checkpoints: Checkpoint[] = [];
-  for (let after: string | null = start; after !== null && checkpoints.length <= CONSUMERS_SHOWN; ) {
+  for (let after: string | null = start; after !== null && checkpoints.length <= CONSUMERS_SHOWN;) {
     const params: object = { prefix, after, limit: PAGE };
     const page = await call<Listing & { checkpoints: Checkpoint[] }>("checkpoint_list", params);
     checkpoints.push(...page.checkpoints);
