@@ -1,7 +1,9 @@
 """The first service, and the READMEs' way to run consumers, inside web servers and a task queue."""
 
 import http.client
+import json
 import signal
+import socket
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import free_base_port
@@ -127,7 +129,18 @@ class EventletTest(ServerCase):
 class UwsgiTest(ServerCase):
     def uwsgi(self, module, *options):
         common = ["--master", "--processes=2", "--enable-threads", "--die-on-term", "--worker-reload-mercy=600"]
+        common.append(f"--stats=127.0.0.1:{self.port + 1}")
         return "pyuwsgi", f"--http-socket={self.address}", f"--module={module}:app", "--need-app", *common, *options
+
+    def stop(self, host):
+        """A worker is still busy just after its response, and uWSGI then ends it without its `atexit` functions."""
+
+        def is_idle():
+            with socket.create_connection(("127.0.0.1", self.port + 1), PATIENCE) as link, link.makefile() as stats:
+                return all(worker["status"] == "idle" for worker in json.load(stats)["workers"])
+
+        self.until(is_idle, "idle workers")
+        super().stop(host)
 
     def test_forking_after_the_import(self):
         """Without the hooks, uWSGI can fork while any other thread holds the GIL, and that worker hangs."""
