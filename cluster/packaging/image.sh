@@ -20,9 +20,11 @@ tools='/usr/bin/curl /usr/bin/test /bin/tar /bin/sleep'
 # shellcheck disable=SC2086 # a list of words
 install $tools "$root/usr/bin"
 
-# The programs load OpenSSL at run time, and glibc loads libgcc to print a backtrace.
+# The programs load OpenSSL at run time, and glibc loads libgcc to print a backtrace. Both must be the system's:
+# a compiler that was installed by hand keeps its own libgcc where the image's loader does not search.
 openssl=$(objdump -p "$(gcc -print-file-name=libssl.so)" | awk '$1 == "SONAME" { print $2 }')
-loaded=$(for name in "$openssl" libgcc_s.so.1; do realpath -s "$(gcc -print-file-name="$name")"; done)
+openssl=$(realpath -s "$(gcc -print-file-name="$openssl")")
+loaded="$openssl ${openssl%/*}/libgcc_s.so.1"
 # shellcheck disable=SC2086 # lists of words
 needed=$(ldd "$programs/annald" "$programs/annal" /bin/bash $tools $loaded)
 owners='bash coreutils curl tar'

@@ -90,6 +90,12 @@ class NodeTest(Case):
         for name in ("compose.yaml", "kubernetes.yaml"):
             self.assertEqual(re.findall(r"image: (\S+)", (FILES / name).read_text()), [self.image])
 
+    def test_the_loader_finds_the_library_that_prints_backtraces(self):
+        options = ["--rm", "--network", "none", "--env", "LD_PRELOAD=libgcc_s.so.1", "--entrypoint", "bash"]
+        self.assertIn("/libgcc_s.so.1", podman("run", *options, self.image, "-c", 'echo "$(</proc/$$/maps)"'))
+        notices = podman("run", *options, self.image, "-c", 'echo "$(</usr/share/doc/annal/LIBRARIES)"')
+        self.assertIn("libgcc-s1", notices)
+
     def test_a_volume_keeps_events_through_a_clean_stop_and_a_kill(self):
         options = ["--volume", "events:/var/lib/annal", "--cap-drop", "ALL", "--read-only"]
         url = self.start(7001, *options)
