@@ -65,7 +65,8 @@ PEER_SETTINGS = {
 }
 # These workloads of `annal bench` alternate three times with their baseline, so each turn can be shorter.
 ALTERNATING = ("condition", "read-tag", "read-type")
-STEP_SECONDS_MAX = 600
+# Only a hung step should reach this. The longest, `steady`, takes over ten minutes on a slow machine.
+STEP_SECONDS_MAX = 1800
 
 
 class Step(NamedTuple):

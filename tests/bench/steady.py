@@ -159,6 +159,7 @@ def main() -> None:
         requests = [rpc.packed([{"writes": writes, "timeout_ms": TIMEOUT_MS}]) for writes in make_batches()]
         pairs = []
         for number in range(given.rounds):
+            print(f"{title}: round {number + 1} of {given.rounds}", flush=True)
             order = ("plain", "steady") if number % 2 == 0 else ("steady", "plain")
             pair = {kind: run(requests, given.events, kind == "steady", given.dir) for kind in order}
             plain_us, steady = pair["plain"]["cpu_us"], pair["steady"]
