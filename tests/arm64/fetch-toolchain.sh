@@ -37,7 +37,8 @@ unpack() {
 
 echo "  FETCH the cross compiler and the arm64 libraries into $into"
 rm -rf "${into:?}/bin" "$into/compiler" "$into/sysroot"
-version=$(gcc -dumpversion)
+# Debian has no cross compiler for the version of a gcc that was installed by hand.
+version=$(/usr/bin/gcc -dumpversion)
 apt amd64 update
 apt amd64 download "gcc-$version-aarch64-linux-gnu" "cpp-$version-aarch64-linux-gnu" binutils-aarch64-linux-gnu \
 	"libgcc-$version-dev-arm64-cross"
