@@ -11,7 +11,8 @@ build/oidc/.complete: | $(TYPESCRIPT_PACKAGE)
 	@cd $(@D) && npm install --no-audit --no-fund --ignore-scripts --loglevel=error oidc-provider@9.17.0
 	@touch $@
 
-check-tokens: all $(B)/faults/application $(B)/model/shifted_clock.so $(TYPESCRIPT_PACKAGE) build/oidc/.complete
+check-tokens: all $(B)/faults/application $(B)/model/shifted_clock.so $(TYPESCRIPT_PACKAGE) build/oidc/.complete \
+              build/runtimes/node-newest/.complete
 	@cluster/install-packages.sh python3-msgpack python3-h2 python3-jwt python3-cryptography curl
 	@$(TOKENS_PYTHON) -m unittest discover --verbose -s tests/tokens $(TESTS:%=-k %)
 
