@@ -107,6 +107,35 @@ func TestABusySubscriberGetsTheWaitingAppendsTogetherAndInOrder(t *testing.T) {
 	}
 }
 
+// A service whose requests wait for its read model never has more appends waiting than requests.
+func TestABusySubscriberGetsEvenAFewAppendsTogether(t *testing.T) {
+	const count = 12
+	client, proxy := connect(t, ""), newProxy(t)
+	var hasPassed atomic.Bool
+	proxy.setFilter(func(sent []byte) []byte {
+		hasPassed.Store(hasPassed.Load() || bytes.Contains(sent, []byte("Last")))
+		return sent
+	})
+	var events, largest int
+	for batch, err := range connect(t, proxy.url()).Subscribe(ctx, category("Few"), annal.FromEnd()) {
+		if batch = must(batch, err); !hasPassed.Load() {
+			for range count - 1 {
+				must(client.Append(ctx, one("Few-1", "a")))
+			}
+			must(client.Append(ctx, one("Few-1", "Last")))
+			waitFor(t, "the last event", hasPassed.Load)
+		}
+		largest = max(largest, len(batch.Events))
+		if events += len(batch.Events); events >= count {
+			break
+		}
+	}
+	wantEqual(t, events, count)
+	if largest < count/3 {
+		t.Fatalf("the largest batch had %d of %d waiting appends", largest, count)
+	}
+}
+
 func TestASubscriptionFromTheEndSkipsHistoryAndReportsItsCluster(t *testing.T) {
 	client := connect(t, "")
 	must(client.Append(ctx, one("End-1", "Old")))

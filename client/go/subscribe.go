@@ -14,14 +14,13 @@ import (
 
 const (
 	windowEvents     = 8192 // in flight to a subscriber
-	backlog          = 16   // waiting notifications, from which they are combined
 	subscribeTimeout = 3 * time.Second
 	firstWarning     = 2 * time.Second // a failover that ends sooner is not worth a warning
 	laterWarnings    = 30 * time.Second
 )
 
-// A Batch is one step of a subscription. It has events, or a lifecycle notification, or only reports progress. If
-// many appends arrive while you handle one batch, they are combined in the next ones.
+// A Batch is one step of a subscription. It has events, or a lifecycle notification, or only reports progress. The
+// appends that arrive while you handle one batch are combined in the next ones.
 type Batch struct {
 	Events    []Event
 	Lifecycle *Lifecycle
@@ -156,15 +155,14 @@ func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, 
 	}
 }
 
-// gather receives the held notification. If many more have already arrived, it adds their events and progress. A
+// gather receives the held notification, and adds the events and progress that have already arrived behind it. A
 // subscriber that pays for each batch can therefore keep up with a stream of small appends.
 func (s *subscription) gather() (*Batch, *Error) {
 	n, size := *s.held, len(s.held.params)
 	s.held = nil
-	isBehind := len(s.conn.notifications) >= backlog
 	batch, err := s.receive(n)
 	n.release()
-	for isBehind && batch != nil && batch.Lifecycle == nil && len(batch.Events) < pageEvents && len(s.conn.notifications) > 0 {
+	for batch != nil && batch.Lifecycle == nil && len(batch.Events) < pageEvents && len(s.conn.notifications) > 0 {
 		n := <-s.conn.notifications
 		s.conn.dequeued(n)
 		s.held = &n
