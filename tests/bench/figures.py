@@ -65,14 +65,13 @@ PEER_SETTINGS = {
 }
 # These workloads of `annal bench` alternate three times with their baseline, so each turn can be shorter.
 ALTERNATING = ("condition", "read-tag", "read-type")
-# Only a hung step should reach this. The longest, `steady`, takes over ten minutes on a slow machine.
-STEP_SECONDS_MAX = 1800
 
 
 class Step(NamedTuple):
     part: str
     name: str
     command: list[str]  # the file for the results is appended
+    seconds_max: int = 600  # only a hung step should reach this
 
 
 def steps_of(parts: Sequence[str], seconds: float) -> list[Step]:
@@ -96,7 +95,7 @@ def steps_of(parts: Sequence[str], seconds: float) -> list[Step]:
         *(Step("groups", f"groups-{name}", [*groups, "--peers", name, "--json"]) for name in GROUP_STORES),
         Step("clients", "clients", ["sh", "-c", 'exec make --no-print-directory bench-clients ARGS="--json $0"']),
         Step("grpc", "grpc", [isolated, sys.executable, "tests/bench/grpc_rows.py", "--json"]),
-        Step("steady", "steady", [isolated, sys.executable, "tests/bench/steady.py", "--json"]),
+        Step("steady", "steady", [isolated, sys.executable, "tests/bench/steady.py", "--json"], seconds_max=1800),
         Step("image", "image", ["sh", "-c", 'exec make --no-print-directory bench-image JSON="$0"']),
     ]
     return [step for step in steps if step.part in parts]
@@ -119,13 +118,13 @@ def clean_commit(repository: str, built: str) -> str:
     return head
 
 
-def succeeds(command: Sequence[str]) -> bool:
+def succeeds(command: Sequence[str], seconds_max: int) -> bool:
     """Runs a step. A step that is interrupted or takes too long gets SIGINT, so that it stops its nodes."""
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True) as process:
         try:
-            return process.wait(STEP_SECONDS_MAX) == 0
+            return process.wait(seconds_max) == 0
         except subprocess.TimeoutExpired:
-            print(f"figures.py: the step did not finish in {STEP_SECONDS_MAX} seconds", flush=True)
+            print(f"figures.py: the step did not finish in {seconds_max} seconds", flush=True)
             return False
         finally:
             if process.poll() is None:
@@ -175,7 +174,7 @@ class Session:
     def measure(self, number: int, step: Step) -> None:
         partial, begun = self.path(number, step, "partial"), time.monotonic()
         partial.unlink(missing_ok=True)
-        is_complete = succeeds([*step.command, str(partial)]) and has_all_stores(step, partial)
+        is_complete = succeeds([*step.command, str(partial)], step.seconds_max) and has_all_stores(step, partial)
         if is_complete:
             partial.rename(self.path(number, step))
         outcome = "finished" if is_complete else "FAILED"
