@@ -69,11 +69,7 @@ func TestReadsAndSubscriptionsCrossPages(t *testing.T) {
 
 func TestABusySubscriberGetsTheWaitingAppendsTogetherAndInOrder(t *testing.T) {
 	client, proxy := connect(t, ""), newProxy(t)
-	var hasPassed atomic.Bool
-	proxy.setFilter(func(sent []byte) []byte {
-		hasPassed.Store(hasPassed.Load() || bytes.Contains(sent, []byte("Last")))
-		return sent
-	})
+	hasPassed := proxy.watchFor("Last")
 	var batches int
 	var seen strings.Builder
 	for batch, err := range connect(t, proxy.url()).Subscribe(ctx, category("Busy"), annal.FromEnd()) {
@@ -86,7 +82,7 @@ func TestABusySubscriberGetsTheWaitingAppendsTogetherAndInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 			must(client.Append(ctx, one("Busy-1", "Last")))
-			waitFor(t, "the last event", hasPassed.Load)
+			waitFor(t, "the last event", hasPassed)
 		}
 		batches++
 		for _, event := range batch.Events {
@@ -111,19 +107,15 @@ func TestABusySubscriberGetsTheWaitingAppendsTogetherAndInOrder(t *testing.T) {
 func TestABusySubscriberGetsEvenAFewAppendsTogether(t *testing.T) {
 	const count = 12
 	client, proxy := connect(t, ""), newProxy(t)
-	var hasPassed atomic.Bool
-	proxy.setFilter(func(sent []byte) []byte {
-		hasPassed.Store(hasPassed.Load() || bytes.Contains(sent, []byte("Last")))
-		return sent
-	})
+	hasPassed := proxy.watchFor("Last")
 	var events, largest int
 	for batch, err := range connect(t, proxy.url()).Subscribe(ctx, category("Few"), annal.FromEnd()) {
-		if batch = must(batch, err); !hasPassed.Load() {
+		if batch = must(batch, err); !hasPassed() {
 			for range count - 1 {
 				must(client.Append(ctx, one("Few-1", "a")))
 			}
 			must(client.Append(ctx, one("Few-1", "Last")))
-			waitFor(t, "the last event", hasPassed.Load)
+			waitFor(t, "the last event", hasPassed)
 		}
 		largest = max(largest, len(batch.Events))
 		if events += len(batch.Events); events >= count {

@@ -1,6 +1,7 @@
 package annal_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -137,6 +138,18 @@ func newProxy(t *testing.T) *proxy {
 func (p *proxy) url() string { return "annal://" + p.address + "?follow=off&timeout_ms=120000" }
 
 func (p *proxy) setFilter(filter func([]byte) []byte) { p.filter.Store(&filter) }
+
+// watchFor returns a function that reports whether the node has sent the text since this call.
+func (p *proxy) watchFor(text string) func() bool {
+	var hasPassed atomic.Bool
+	p.setFilter(func(sent []byte) []byte {
+		if bytes.Contains(sent, []byte(text)) {
+			hasPassed.Store(true)
+		}
+		return sent
+	})
+	return hasPassed.Load
+}
 
 func (p *proxy) relay(client net.Conn, target string) {
 	defer client.Close()
