@@ -77,7 +77,7 @@ spec:
                 matchLabels: { app: annal }
       containers:
         - name: annald
-          image: localhost/annal:1.3.0-dev
+          image: localhost/annal:1.3.0
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: ["ALL"] }
