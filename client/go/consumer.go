@@ -17,6 +17,10 @@ import (
 const (
 	claimDuration = 10 * time.Second
 	storeInterval = time.Second // between checkpoints while a consumer catches up
+
+	// A consumer combines appends only from this many waiting notifications. That saves checkpoints, but makes a wait for
+	// one append include the handling of later ones.
+	consumerBacklog = 16
 )
 
 var errRestart = errors.New("the consumer has lost its claim, or its checkpoint was moved")
@@ -188,7 +192,7 @@ func (r *consumerRun) renew(ctx context.Context, clusterID string, epoch uint64)
 
 func (r *consumerRun) follow(ctx context.Context) error {
 	s := r.client.newSubscription("query", r.Query, readOptions{after: r.done, clusterID: r.clusterID})
-	s.needsAll = true
+	s.needsAll, s.combinesFrom = true, consumerBacklog
 	defer s.disconnect()
 	for {
 		batch, err := s.next(ctx, time.After(storeInterval))

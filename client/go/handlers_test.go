@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -93,6 +94,68 @@ func TestOutputsInheritTheCorrelationAndConsumersSeeErasures(t *testing.T) {
 	waitFor(t, "the erasure", func() bool { return erased.Load() == position })
 	event := must(annal.Collect(client.ReadStream(ctx, "Cause-1")))[0]
 	wantEqual(t, event.Erased && event.Decode(new(any)) != nil, true)
+}
+
+// heldConsumer runs a consumer of a category, and returns once it is live and busy with an event. It stays busy until
+// release is called, and passes the later events to handle.
+func heldConsumer(t *testing.T, name string, handle func(annal.Event)) (proxy *proxy, release func()) {
+	client, proxy := connect(t, ""), newProxy(t)
+	held, released := make(chan struct{}), make(chan struct{})
+	isLive, proxied := proxy.watchFor("caught_up"), connect(t, proxy.url())
+	background(t, func(ctx context.Context) error {
+		consumer := annal.Consumer{Name: name, Query: category(name)}
+		return proxied.RunConsumer(ctx, consumer, func(ctx context.Context, event annal.Event, _ *annal.Output) error {
+			if event.Type != "Hold" {
+				handle(event)
+				return nil
+			}
+			close(held)
+			select {
+			case <-released:
+			case <-ctx.Done():
+			}
+			return nil
+		})
+	})
+	waitFor(t, "the subscription", isLive)
+	must(client.Append(ctx, one(name+"-1", "Hold")))
+	<-held
+	return proxy, func() { close(released) }
+}
+
+// checkpointsSeen appends events one by one while a consumer is busy. It returns their positions, and the stored
+// checkpoint that the handler saw at each.
+func checkpointsSeen(t *testing.T, name string, count int) (positions, checkpoints []uint64) {
+	client, seen := connect(t, ""), make(chan uint64, count)
+	proxy, release := heldConsumer(t, name, func(annal.Event) { seen <- must(client.Checkpoint(ctx, name)).Position })
+	for i := range count {
+		kind := fmt.Sprintf("Waiting%03d", i)
+		hasPassed := proxy.watchFor(kind)
+		positions = append(positions, must(client.Append(ctx, one(name+"-1", kind))).Position)
+		waitFor(t, kind, hasPassed)
+	}
+	release()
+	for range count {
+		checkpoints = append(checkpoints, <-seen)
+	}
+	return positions, checkpoints
+}
+
+// Otherwise, a request that waits for its append would also wait for the handler of a later one.
+func TestAConsumerStoresEachOfAFewWaitingAppendsBeforeTheNext(t *testing.T) {
+	positions, checkpoints := checkpointsSeen(t, "Prompt", 5)
+	for i, position := range positions[:len(positions)-1] {
+		if checkpoints[i+1] < position {
+			t.Fatalf("the handler saw the checkpoints %v at the positions %v", checkpoints, positions)
+		}
+	}
+}
+
+func TestAConsumerWithABacklogStoresFewCheckpoints(t *testing.T) {
+	_, checkpoints := checkpointsSeen(t, "Backlog", 100)
+	if stored := len(slices.Compact(checkpoints)); stored > 50 {
+		t.Fatalf("stored %d checkpoints for 100 waiting appends", stored)
+	}
 }
 
 func TestSetTimerSpellsTheDueTimeAsSchedulersRequire(t *testing.T) {

@@ -20,7 +20,7 @@ const (
 )
 
 // A Batch is one step of a subscription. It has events, or a lifecycle notification, or only reports progress. The
-// appends that arrive while you handle one batch are combined in the next ones.
+// appends that arrive while you handle one batch are combined in the next ones, up to about 1 MiB each.
 type Batch struct {
 	Events    []Event
 	Lifecycle *Lifecycle
@@ -93,6 +93,7 @@ type subscription struct {
 	params       Params
 	ofStream     bool
 	needsAll     bool // a query that the account's grants narrow is an error
+	combinesFrom int  // this many waiting notifications
 	fromEnd      bool // until a node has said where the end is
 	after        uint64
 	clusterID    string
@@ -160,9 +161,10 @@ func (s *subscription) next(ctx context.Context, idle <-chan time.Time) (Batch, 
 func (s *subscription) gather() (*Batch, *Error) {
 	n, size := *s.held, len(s.held.params)
 	s.held = nil
+	combines := len(s.conn.notifications) >= s.combinesFrom
 	batch, err := s.receive(n)
 	n.release()
-	for batch != nil && batch.Lifecycle == nil && len(batch.Events) < pageEvents && len(s.conn.notifications) > 0 {
+	for combines && batch != nil && batch.Lifecycle == nil && len(batch.Events) < pageEvents && len(s.conn.notifications) > 0 {
 		n := <-s.conn.notifications
 		s.conn.dequeued(n)
 		s.held = &n
