@@ -223,7 +223,11 @@ func (a *attempts) accept(result []byte, c *conn) (response, *Error) {
 	}
 	head, _ := toUint(r.fields["head"])
 	written, _ := toUint(r.fields[name])
-	a.pool.advance(r.clusterID, max(head, written))
+	seen := max(head, written)
+	if a.method == MethodGroupFetch {
+		seen = max(seen, r.lastPosition()) // the handler's reads must include its event
+	}
+	a.pool.advance(r.clusterID, seen)
 	return r, nil
 }
 

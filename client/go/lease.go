@@ -50,7 +50,6 @@ func (l *lease) fetch(ctx context.Context, limit, timeouts int) error {
 	for i := range l.events {
 		l.events[i].Attempt = int(attempts[i])
 	}
-	g.client.pool.advance(r.clusterID, l.events[len(l.events)-1].Position) // the handler's reads must include its event
 	return nil
 }
 

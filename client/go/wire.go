@@ -204,6 +204,19 @@ func decodeRecord(raw []byte, events []Event) *record {
 	return r
 }
 
+// lastPosition returns the position of the last event, or 0. For [Client.Call], the events are undecoded rows.
+func (r *record) lastPosition() (position uint64) {
+	if len(r.events) > 0 {
+		return r.events[len(r.events)-1].Position
+	}
+	if rows, _ := r.fields["events"].([]any); len(rows) > 0 {
+		if row, _ := rows[len(rows)-1].([]any); len(row) > 0 {
+			position, _ = toUint(row[0])
+		}
+	}
+	return position
+}
+
 func markErased(events []Event, positions []uint64) {
 	erased := make(map[uint64]bool, len(positions))
 	for _, position := range positions {

@@ -276,16 +276,17 @@ class OwnWritesTest(unittest.TestCase):
             (fetched,) = driver.ask(do="group_fetch", **GROUP, wait_ms=10000)["result"]["events"]
             self.assertEqual(fetched["position"], 4)
 
+        self.cluster.wait_converged()  # a client avoids a follower that was still joining when it connected
         self.assertIn("result", driver.ask(do="info", **NOTE))  # connects to the follower
-        answer, _ = self.after_lag(take_turns, lambda: driver.ask(do="info", **NOTE))
-        self.assertEqual(answer["result"]["version"], 3)
+        answer, has_waited = self.after_lag(take_turns, lambda: driver.ask(do="info", **NOTE))
+        self.assertEqual((answer["result"]["version"], has_waited), (3, True))
 
         def fetch_a_new_event():
             self.leader.call("append", {"stream": "Job-2", "events": [EVENT]})
             self.assertEqual(len(driver.ask(do="group_fetch", **GROUP, wait_ms=10000)["result"]["events"]), 1)
 
-        answer, _ = self.after_lag(fetch_a_new_event, lambda: driver.ask(do="count", query=CATEGORY))
-        self.assertEqual(answer["result"], 3)
+        answer, has_waited = self.after_lag(fetch_a_new_event, lambda: driver.ask(do="count", query=CATEGORY))
+        self.assertEqual((answer["result"], has_waited), (3, True))
 
     def through_commands(self):
         def annal(command, url):
