@@ -93,7 +93,7 @@ type subscription struct {
 	params       Params
 	ofStream     bool
 	needsAll     bool // a query that the account's grants narrow is an error
-	combinesFrom int  // this many waiting notifications
+	combinesFrom int  // gather combines notifications only if at least this many are queued
 	fromEnd      bool // until a node has said where the end is
 	after        uint64
 	clusterID    string
