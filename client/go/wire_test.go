@@ -38,6 +38,20 @@ func TestTheFramerFindsTheEndHoweverTheBytesArrive(t *testing.T) {
 	}
 }
 
+func TestTheLastPositionIsFoundInDecodedAndUndecodedEvents(t *testing.T) {
+	event := func(position int) []any {
+		return []any{position, 1, 1 << 60, make([]byte, 16), "Order-1", "Placed", []byte("{}"), []byte{}, []string{}}
+	}
+	for want, events := range map[uint64][]any{0: {}, 9: {event(7), event(9)}} {
+		raw, _ := msgp.AppendIntf(nil, Params{"events": events})
+		for caller, into := range map[string][]Event{"Call": nil, "RunGroup": {}} {
+			if r := decodeRecord(raw, into); r.err != nil || r.lastPosition() != want {
+				t.Errorf("%s: got %d, %v, want %d", caller, r.lastPosition(), r.err, want)
+			}
+		}
+	}
+}
+
 // decodeAll passes bytes through every decoder that a connection's input can reach.
 func decodeAll(input []byte) {
 	size, _ := new(framer).next(input)
