@@ -45,6 +45,25 @@ func TestALostFetchCountsNoAttempt(t *testing.T) {
 	wantEqual(t, hasLost.Load(), true)
 }
 
+func TestTheSessionOfAGroupHandlerIncludesItsEvent(t *testing.T) {
+	writer, worker, sessions := connect(t, ""), connect(t, ""), make(chan uint64, 2)
+	background(t, func(ctx context.Context) error {
+		group := annal.Group{Name: "session", Query: category("Session"), Lease: time.Hour}
+		return worker.RunGroup(ctx, group, func(context.Context, annal.Event, *annal.Output) error {
+			sessions <- worker.SessionPosition()
+			return nil
+		})
+	})
+	// Creating the group can already bring the session up to the first event.
+	for range 2 {
+		position := must(writer.Append(ctx, one("Session-1", "A"))).Position
+		if session := <-sessions; session < position {
+			t.Fatalf("the handler of position %d reads at position %d", position, session)
+		}
+		waitUntilIdle(t, writer, "session", position)
+	}
+}
+
 func TestAHandlerThatIsInterruptedHasNotFailed(t *testing.T) {
 	client := connect(t, "")
 	must(client.Append(ctx, one("Stop-1", "A")))

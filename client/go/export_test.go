@@ -1,0 +1,4 @@
+package annal
+
+// SessionPosition shows tests the position that the client's reads wait for.
+func (c *Client) SessionPosition() uint64 { return c.pool.sessionPosition() }
