@@ -54,6 +54,7 @@ class MembersTest(RunbookCase):
         self.shell("db2", f"systemctl stop annald; scp {DATA}/store/data.mdb db3:/etc/annal/; systemctl start annald")
         self.annal("ready --node 2")
         self.await_orders()
+        self.variables["ANNAL_URL"] = self.url(hosts=["db1", "db2"])
         again.remaining.insert(2, from_copy.remaining.pop())
         output = again.finish({"4": 5, "3": 4, "COPY": "/etc/annal/data.mdb"}, on=["db3"])
         self.assertIn("database of node 2", output)
