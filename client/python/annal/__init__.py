@@ -62,7 +62,7 @@ from ._registry import Envelope, Renamed, with_envelope
 from ._tags import DeclaredTags, Tag, tag_of
 from ._timers import cancel_timer, set_timer
 
-__version__ = "1.3.0"
+__version__ = "2.0.0.dev0"
 
 # Pickles from release 0.6 name the former modules of these classes.
 sys.modules[f"{__name__}._consumer"] = sys.modules[ConsumerStatus.__module__]

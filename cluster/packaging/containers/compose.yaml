@@ -4,7 +4,7 @@
 # The nodes use the host's network instead of published ports. Each node advertises one client address, which must work both
 # for clients on the host and for the other nodes.
 x-node: &node
-  image: localhost/annal:1.3.0
+  image: localhost/annal:2.0.0-dev
   network_mode: host
   restart: always
   stop_grace_period: 15s

@@ -77,7 +77,7 @@ spec:
                 matchLabels: { app: annal }
       containers:
         - name: annald
-          image: localhost/annal:1.3.0
+          image: localhost/annal:2.0.0-dev
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: ["ALL"] }
