@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """A small annal client, to use or to copy. `client.py [HOST:PORT ...]` appends, reads and subscribes."""
 
 import itertools

@@ -22,9 +22,9 @@ stop_early() {
 # Everything that two suites need is made first, so that no two of them write the same file.
 echo "installing the test tools, linting and building; the logs are in $logs"
 suite tools "${run[@]}" deps &
-! command -v npm >/dev/null || suite typescript tests/clients/typescript/build.sh &
+suite typescript tests/clients/typescript/build.sh &
 # Some tests start interpreters that do not write bytecode themselves.
-/usr/bin/python3 -m compileall -qq client/python/annal tests/system
+tests/versions/python -m compileall -qq client/python/annal tests/system
 wait
 suite lint tests/fast-malloc.sh "${run[@]}" lint || stop_early
 # Compiling here also keeps the compilers from competing with tests that have timeouts.

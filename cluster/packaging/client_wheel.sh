@@ -8,7 +8,7 @@ trap 'rm -rf "$work"' EXIT
 # setuptools writes into the source directory, so it gets a copy.
 cp -rL "$(dirname "$0")/../../client/python" "$work/source"
 rm -rf "$work/source/build"
-/usr/bin/python3 -m venv "$work/tools"
+"$(dirname "$0")/../../tests/versions/python" -m venv "$work/tools"
 "$work/tools/bin/pip" install --quiet --no-compile 'twine>=6.1'
 "$work/tools/bin/pip" wheel --quiet --no-deps --wheel-dir "$work/wheel" "$work/source"
 "$work/tools/bin/twine" check --strict "$work"/wheel/*.whl

@@ -12,7 +12,7 @@ xargs cp -t "$into" <build/packages/debs
 tarball=build/packages/annal-$version-$machine-linux.tar.gz
 cp "$tarball" "build/typescript/user/annal-client-$version.tgz" "$into"
 # The wheel's name contains the commit, so build/packages may also hold older wheels.
-/usr/bin/python3 cluster/packaging/build_wheel.py "$tarball" "$into" >/dev/null
+tests/versions/python cluster/packaging/build_wheel.py "$tarball" "$into" >/dev/null
 cluster/packaging/client_wheel.sh "$into"
 $engine save --output "$into/annal-$version-$machine-image.tar" "$image:$version"
 cluster/packaging/chart.sh package "$version" "$into"

@@ -9,7 +9,7 @@ ARM64_MAKE   = $(MAKE) --no-print-directory -j$(CORES) B=$(ARM64)/$(FLAVOUR) LIB
                FAST_LINKER=
 
 $(ARM64)/.complete: tests/arm64/fetch-toolchain.sh tests/arm64/rules.mk | deps-build
-	@cluster/install-packages.sh qemu-user python3-msgpack
+	@cluster/install-packages.sh qemu-user
 	@$< $(ARM64_TOOLS) $(filter %-dev,$(PACKAGES_BUILD)) libcmocka-dev libfuse3-dev libgcc-s1
 	@LIBRAFT_FILE='$(ARM64_LIBRAFT_FILE)' LIBRAFT_URL= cluster/fetch-libraft.sh $(ARM64)/libraft aarch64
 	@touch $@

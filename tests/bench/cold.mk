@@ -18,7 +18,7 @@ $(B)/bench/cold_driver: $(B)/tests/bench/cold/driver.o $(COLD_ORDERS) $(WITH_cli
 	@$(LINK) -o $@ $^ $(LIBS_client)
 
 bench-cold: deps-build
-	@cluster/install-packages.sh e2fsprogs libfuse3-dev python3-msgpack
+	@cluster/install-packages.sh e2fsprogs libfuse3-dev
 	@tests/integration/unpack-server.sh postgresql
 	@$(MAKE) --no-print-directory -s -j$(CORES) all $(B)/disks/slow_disk $(B)/bench/cold_fill $(B)/bench/cold_driver
 	@$$([ "$$(id -u)" = 0 ] || echo sudo) env ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/disks:tests/system \

@@ -101,7 +101,6 @@ bench-figures:
 	@$(MAKE) --no-print-directory deps-build build/frameworks/.complete $(TYPESCRIPT_PACKAGE)
 	@$(FETCH_PEERS)
 	@$(FETCH_GROUP_PEERS)
-	@cluster/install-packages.sh python3-msgpack
 	@tests/integration/unpack-server.sh postgresql
 	@$(MAKE) --no-print-directory -j$(CORES) all $(B)/bench/groups-annal
 	@$(MAKE) --no-print-directory -k -j$(CORES) $(PEER_PROGRAMS) || true
@@ -109,7 +108,6 @@ bench-figures:
 
 # ---- KurrentDB's gRPC API beside the native protocol; the last part of `make bench` ----
 bench-grpc: deps-build
-	@cluster/install-packages.sh python3-msgpack
 	@$(MAKE) --no-print-directory -j$(CORES) all $(B)/bench/peers/bench-annal $(B)/bench/peers/bench-annal_grpc
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/grpc_rows.py $(SECONDS_PER_ROW:%=--seconds %) $(PAIRS:%=--rounds %)
 .PHONY: bench-grpc
@@ -118,7 +116,6 @@ bench-grpc: deps-build
 TYPED_TESTS += tests/bench/steady.py
 
 bench-steady: all
-	@cluster/install-packages.sh python3-msgpack
 	@ANNAL_BIN_DIR=$(abspath $(B)) HISTORY="$(abspath $(HISTORY))" $(PYTHON) tests/bench/steady.py $(ARGS)
 .PHONY: bench-steady
 

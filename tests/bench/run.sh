@@ -113,11 +113,8 @@ describe_machine() {
 # The clients in other languages on the same cluster, those that can run here.
 bench_clients() {
 	local clients=$root/tests/clients installed=$root/build/typescript/user/node_modules
-	local python=/usr/bin/python3
 	printf '\n'
-	if "$python" -c 'import msgpack' 2>/dev/null; then
-		PYTHONPATH=$root/client/python "$python" "$clients/python/bench.py" "$url" ${json:+"$json"} || return
-	fi
+	PYTHONPATH=$root/client/python "$root/tests/versions/python" "$clients/python/bench.py" "$url" ${json:+"$json"} || return
 	if [[ -d $installed ]]; then
 		NODE_PATH=$installed node "$clients/typescript/bench.js" "$url" ${json:+"$json"} || return
 	fi

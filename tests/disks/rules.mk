@@ -12,7 +12,7 @@ DISK_TESTS = $$([ "$$(id -u)" = 0 ] || echo sudo) env -C tests/disks ANNAL_BIN_D
              unshare --pid --fork --kill-child --mount-proc $(PYTHON) -B -m unittest
 
 power-cut-packages:
-	@cluster/install-packages.sh e2fsprogs xfsprogs btrfs-progs libfuse3-dev python3-msgpack
+	@cluster/install-packages.sh e2fsprogs xfsprogs btrfs-progs libfuse3-dev
 
 $(B)/tests/disks/volatile_disk.o: | power-cut-packages
 $(B)/disks/volatile_disk: $(B)/tests/disks/volatile_disk.o

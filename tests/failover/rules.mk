@@ -4,6 +4,6 @@ prepare-failover: deps-build
 	@cluster/install-packages.sh python3 python3-msgpack
 	@$(MAKE) --no-print-directory -s -j$(CORES) all
 failover: prepare-failover
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/failover/failover.py $(ARGS)
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(SYSTEM_PYTHON) tests/failover/failover.py $(ARGS)
 
 .PHONY: failover prepare-failover

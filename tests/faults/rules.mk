@@ -37,7 +37,7 @@ $(NETWORK_APPLICATION): $(B)/tests/faults/applications/application.o $(LIB_A)
 	@$(LINK) -o $@ $^ $(LIBS_library)
 
 network-programs:
-	@cluster/install-packages.sh $(PACKAGES_BUILD) iproute2 python3-msgpack python3-venv
+	@cluster/install-packages.sh $(PACKAGES_BUILD) iproute2
 	@$(MAKE) --no-print-directory -s -j$(CORES) all $(NETWORK_APPLICATION) $(TYPESCRIPT_PACKAGE) \
 	    build/go/application build/kurrent/python/.complete
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The network of packets does what it is taken to do, to the direction that is struck and to no other."""
 
 import os

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The tools of the fault suite do what they are taken to do: a fault that does not strike proves nothing."""
 
 import errno
@@ -75,7 +75,7 @@ class InterposeCase(unittest.TestCase):
             environment["FAULT_JOURNAL"] = self.journal
         head = "import os, socket, sys, time\nD = sys.argv[1]\n"
         done = subprocess.run(
-            ["/usr/bin/python3", "-c", head + text, self.folder], env=environment, capture_output=True,
+            [sys.executable, "-c", head + text, self.folder], env=environment, capture_output=True,
             text=True, check=False,
         )
         return done

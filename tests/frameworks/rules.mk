@@ -9,7 +9,7 @@ FRAMEWORKS := build/frameworks
 $(FRAMEWORKS)/.complete: tests/frameworks/requirements.txt
 	@echo "  FETCH the packages of $< into $(FRAMEWORKS)"
 	@{ $(PYTHON) -m venv --clear $(FRAMEWORKS) && $(FRAMEWORKS)/bin/pip install --quiet --requirement $<; } || \
-	    { echo "check-frameworks: the installation failed; it needs a network and the package python3-venv" >&2; exit 1; }
+	    { echo "check-frameworks: the installation failed; it needs a network" >&2; exit 1; }
 	@touch $@
 
 ifeq ($(PART),eventsourcing)

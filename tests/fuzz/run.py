@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs fuzz targets for a time, or over their seeds only, and prints one table of what they did.
 
 A target has found something when it ends with a failure (a crash, a broken property, more memory than it may

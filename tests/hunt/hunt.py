@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs every randomized suite on fresh seeds, and prints a command that reproduces each failure.
 
 Each CPU runs one short trial after another. The next trial comes from the suite that has had the least of its share of

@@ -11,13 +11,11 @@
 
 INTEGRATION_SUITES += asan-short
 INTEGRATION_SETUP  += all $(TYPESCRIPT_PACKAGE)
-INTEGRATION_IN_MEMORY += check-versions
 # These take longest, so they start first.
 INTEGRATION_FIRST  := asan-short check-read-models check-page check-packages check-runbooks check-openapi \
                       check-frameworks.postgres check-entry-points
 
 check-integration: deps
-	@$(INSTALL_NPM)
 	@cluster/install-packages.sh $(INTEGRATION_PACKAGES)
 	@tests/integration/unpack-server.sh $(INTEGRATION_SERVERS)
 	@IN_MEMORY='$(INTEGRATION_IN_MEMORY)' tests/integration/run.sh '$(INTEGRATION_SETUP)' \

@@ -18,8 +18,7 @@ TYPED_TESTS        += $(wildcard tests/kubernetes/*.py)
 $(KUBERNETES)/%/.complete:
 	@echo "  FETCH $(KUBERNETES_$*) into $(@D)"
 	@rm -rf $(@D) && mkdir -p $(KUBERNETES)
-	@flock build/conda.lock cluster/install-packages.sh python3-venv ca-certificates
-	@flock build/conda.lock tests/versions/fetch.sh $(PYTHON) $(abspath $(@D)) $(KUBERNETES_$*)
+	@tests/versions/fetch.sh $(@D) $(KUBERNETES_$*)
 	@touch $@
 
 kubernetes-manifest: $(KUBERNETES)/helm/.complete
@@ -29,7 +28,7 @@ check-chart: $(KUBERNETES)/helm/.complete build/container-tools/.complete
 	@$(WITH_HELM) ANNAL_VERSION=$(VERSION) $(CONTAINER_TOOLS)/bin/python -B tests/kubernetes/test_chart.py --verbose $(TESTS)
 
 kubernetes-tools: image-files $(patsubst %,$(KUBERNETES)/%/.complete,helm server node client etcd coredns)
-	@cluster/install-packages.sh podman runc containernetworking-plugins nftables iproute2 openssl procps python3-msgpack
+	@cluster/install-packages.sh podman runc containernetworking-plugins nftables iproute2 openssl procps
 	@tests/integration/unpack-server.sh containerd
 
 # 143 is the exit code after `cluster.sh stop`.
@@ -37,7 +36,6 @@ kubernetes-cluster: kubernetes-tools
 	@$(AS_ROOT) tests/kubernetes/cluster.sh run sleep infinity || [ $$? = 143 ]
 
 check-kubernetes: kubernetes-tools
-	@cluster/install-packages.sh libinih-dev
 	@PYTHONPATH=tests/compat $(COMPAT_PYTHON) -B tests/kubernetes/previous_release.py $(KUBERNETES)/previous
 	@$(AS_ROOT) tests/kubernetes/cluster.sh run env PYTHONPATH=client/python \
 	    $(PYTHON) -B tests/kubernetes/test_cluster.py --verbose $(TESTS:%=-k %)

@@ -2,9 +2,7 @@
 # clang-tidy takes most of the time, so it checks only files that have changed, or whose headers have, since they last passed.
 # TIDY_SOURCES=FILE limits it to one file, and `make -k lint` continues after the first finding.
 # Tools that find other things in each version are installed into build/lint-tools, in the versions of requirements.txt.
-PYTHON     ?= /usr/bin/python3
 LINT_TOOLS := build/lint-tools
-# TypeScript and JavaScript are looked at where there is npm, which brings the linter.
 BIOME := tests/clients/typescript/biome.sh
 # Python that is no test and no example.
 # What uses a framework is checked where that is installed: `make check-frameworks`.
@@ -14,11 +12,11 @@ PYTHON_SOURCES = $(shell git ls-files --cached --others --exclude-standard -- '*
 # Test code that is formatted and type-checked like the sources. A suite's rules.mk can add to it.
 TYPED_TESTS += tests/watchdog.py tests/system/project/test_suites.py
 
-$(LINT_TOOLS)/.complete: tests/lint/requirements.txt
+$(LINT_TOOLS)/.complete: tests/lint/requirements.txt .python-version
 	@echo "  FETCH clang-format, clang-tidy, mypy and ruff into $(LINT_TOOLS)"
 	@rm -rf $(LINT_TOOLS)
 	@{ $(PYTHON) -m venv $(LINT_TOOLS) && $(LINT_TOOLS)/bin/pip install --quiet --no-compile --requirement $<; } || \
-	    { echo "lint: they could not be installed: is there a network, and the package python3-venv?" >&2; exit 1; }
+	    { echo "lint: the tools could not be installed; check the connection to PyPI" >&2; exit 1; }
 	@touch $@
 
 TIDY_SOURCES = $(filter-out $(shell grep -v '^\#' tests/lint/untidied.txt), \
@@ -48,6 +46,7 @@ lint-project:
 	@$(PYTHON) tests/defects/defects.py check
 
 lint-scripts:
+	@$(INSTALL_NPM)
 	@$(LINT_TOOLS)/bin/ruff check --quiet --output-format concise
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/ruff format --check $(PYTHON_SOURCES))
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/mypy --strict $(filter-out $(PYTHON_ADAPTERS),$(PYTHON_SOURCES)))
@@ -62,6 +61,7 @@ $(TIDY_STAMPS)/%.ok: %.c .clang-tidy tests/lint/rules.mk $(LINT_TOOLS)/.complete
 -include $(wildcard $(patsubst %.ok,%.d,$(filter $(TIDY_STAMPS)/%.ok,$(MAKECMDGOALS))))
 
 format: $(LINT_TOOLS)/.complete
+	@$(INSTALL_NPM)
 	@git ls-files -z -- '*.c' '*.h' ':!client/annal.h' | xargs -0 -r $(LINT_TOOLS)/bin/clang-format -i
 	@$(if $(PYTHON_SOURCES),$(LINT_TOOLS)/bin/ruff format --quiet $(PYTHON_SOURCES))
 	@$(BIOME) check --write

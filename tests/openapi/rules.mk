@@ -7,7 +7,7 @@ INTEGRATION_SUITES += check-openapi
 $(OPENAPI_TOOLS)/.complete: tests/openapi/requirements.txt
 	@echo "  FETCH Schemathesis and openapi-python-client into $(OPENAPI_TOOLS)"
 	@{ $(PYTHON) -m venv --clear $(OPENAPI_TOOLS) && $(OPENAPI_TOOLS)/bin/pip install --quiet --requirement $<; } || \
-	    { echo "check-openapi: the installation failed; it needs a network and the package python3-venv" >&2; exit 1; }
+	    { echo "check-openapi: the installation failed; it needs a network" >&2; exit 1; }
 	@touch $@
 
 check-openapi: all $(OPENAPI_TOOLS)/.complete

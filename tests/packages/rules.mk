@@ -7,7 +7,7 @@ INTEGRATION_SUITES   += check-packages
 INTEGRATION_PACKAGES += $(PACKAGES_OF_PACKAGES) debootstrap iproute2
 
 check-packages: deb wheel
-	@cluster/install-packages.sh debootstrap iproute2 python3-venv
+	@cluster/install-packages.sh debootstrap iproute2
 	@$(PYTHON) tests/packages/test_wheel.py
 	@for suite in $(SUITES); do $$([ "$$(id -u)" = 0 ] || echo sudo) tests/packages/install.sh $$suite \
 	    build/packages/annal-$(VERSION)-*.tar.gz $$(cat build/packages/debs) || exit 1; done
@@ -33,13 +33,13 @@ check-entry-points: all $(CONTAINER_TOOLS)/.complete build/kurrent/python/.compl
 # check-containers: builds the image and runs it with Podman: one node, the Compose file, and the pods of the Kubernetes
 #         file. It also pushes the image and the chart to a registry on loopback. It needs root or sudo.
 #         TESTS=NodeTest selects tests.
-PODMAN_PACKAGES := podman docker-compose runc netavark catatonit iptables nftables iproute2 python3-yaml
+PODMAN_PACKAGES := podman docker-compose runc netavark catatonit iptables nftables iproute2
 INTEGRATION_SUITES   += check-containers
 INTEGRATION_PACKAGES += $(PODMAN_PACKAGES)
 INTEGRATION_SERVERS  += docker-registry
 INTEGRATION_SETUP    += $(LINKED_PROGRAMS) build/kubernetes/helm/.complete
 AS_ROOT          = $$([ "$$(id -u)" = 0 ] || echo sudo)
-IN_PODMAN        = $(AS_ROOT) env ANNAL_BIN_DIR=$(abspath $(B)) /usr/bin/python3 -B
+IN_PODMAN        = $(AS_ROOT) env ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -B
 
 check-containers: image-files build/kurrent/python/.complete build/kubernetes/helm/.complete
 	@tests/integration/unpack-server.sh docker-registry
@@ -50,8 +50,8 @@ check-containers: image-files build/kurrent/python/.complete build/kubernetes/he
 # check-laptop: the README's commands and the tutorials' tests on a pretended Fedora, with Podman and a base image from
 #         debootstrap. It builds annal in a container, so it is part of check-long. It needs root or sudo.
 check-laptop: $(TYPESCRIPT_PACKAGE) build/typescript/drivers/.complete build/bun/.complete
-	@cluster/install-packages.sh $(PODMAN_PACKAGES) debootstrap python3-msgpack
-	@storage=$$(mktemp -d) && $(AS_ROOT) env "PATH=$$PATH" /usr/bin/python3 -B tests/packages/test_laptop.py $$storage --verbose $(TESTS); \
+	@cluster/install-packages.sh $(PODMAN_PACKAGES) debootstrap
+	@storage=$$(mktemp -d) && $(AS_ROOT) env "PATH=$$PATH" $(PYTHON) -B tests/packages/test_laptop.py $$storage --verbose $(TESTS); \
 	    status=$$?; $(AS_ROOT) rm -rf --one-file-system $$storage; exit $$status
 build/bun/.complete:
 	@$(INSTALL_NPM)

@@ -1,5 +1,5 @@
 # check-page: the web UI in Chromium, also while nodes are killed.     TESTS=EventsTest runs one class.
-PACKAGES_PAGE := chromium chromium-driver python3-selenium python3-msgpack curl openssl
+PACKAGES_PAGE := chromium chromium-driver curl openssl
 INTEGRATION_SUITES   += check-page
 INTEGRATION_PACKAGES += $(PACKAGES_PAGE)
 

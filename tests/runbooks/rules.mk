@@ -5,16 +5,11 @@ INTEGRATION_PACKAGES += iproute2 curl openssl rclone e2fsprogs
 INTEGRATION_SETUP    += $(B)/mutant/annald $(B)/model/shifted_clock.so
 RUNBOOK_TESTS := $(basename $(notdir $(wildcard tests/runbooks/test_*.py)))
 
-# Debian has no S3 server, and no client for conda-forge either.
+# Debian has no S3 server.
 MINIO := minio-server=2025.01.20.14.49.07
 build/minio/bin/minio:
 	@echo "  FETCH MinIO into build/minio"
-	@if command -v micromamba >/dev/null; then \
-	    micromamba create --quiet --yes --prefix $(abspath build/minio) --override-channels --channel conda-forge $(MINIO); \
-	else \
-	    $(PYTHON) -m venv --clear build/rattler && build/rattler/bin/pip install --quiet --no-compile py-rattler==0.30.0 && \
-	    build/rattler/bin/python tests/runbooks/fetch_conda_package.py $(abspath build/minio) $(MINIO); \
-	fi
+	@tests/versions/fetch.sh build/minio $(MINIO)
 
 check-runbooks: all $(B)/mutant/annald $(B)/model/shifted_clock.so build/minio/bin/minio
 	@printf '%s\n' $(or $(TESTS),$(RUNBOOK_TESTS)) | xargs -n 1 -P 3 \

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """A seeded model test of KurrentDB's persistent subscriptions, on three nodes and subscriber processes.
 
 Subscribers are slow, late with their responses, frozen, killed and restarted, while the leader is moved, frozen and

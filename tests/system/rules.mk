@@ -1,6 +1,5 @@
 # system: every method, bad input and the life of a cluster, against real processes.
 #         TESTS='erasure test_append test_reads.ReadAllTest' runs that feature's directory, module and class alone.
-PYTHON ?= /usr/bin/python3
 TYPED_TESTS += tests/system/null_calls.py
 
 # A node with a bug that makes it diverge, for test_divergence.
@@ -24,6 +23,7 @@ test-programs: $(SYSTEM_PROGRAMS) $(UNIT_TESTS)
 
 ifeq ($(filter asan tsan,$(FLAVOUR)),)
 system: $(SYSTEM_PROGRAMS)
+	@$(if $(filter $(SYSTEM_PYTHON),$(PYTHON)),,$(INSTALL_NPM))
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/system/run.py $(TESTS)
 else
 # A sanitizer's report fails the run, whether or not a test notices. Instrumented nodes need longer than the default
@@ -40,13 +40,14 @@ system: $(SYSTEM_PROGRAMS)
 	    status=$$?; ! cat $(REPORTS).* 2>/dev/null && exit $$status
 endif
 
-# test: the short run. In CI, `make check AFTER_TEST=yes` then runs the rest of the unit and system tests.
+# test: the short run. It runs on the system's Python, so its modules must not import the Python client; ruff.toml lists them.
+#         In CI, `make check AFTER_TEST=yes` then runs the rest of the unit and system tests.
 SHORT_STORAGE := backup command condition erasure flusher kv life machine machine_rules query record store store_cases tail
 SHORT_UNITS   := $(filter run-unit/raft/% run-unit/client/%,$(UNIT_RUNS)) $(SHORT_STORAGE:%=run-unit/storage/test_%)
 SHORT_SYSTEM  := test_append test_conditions test_reads test_subscribe test_protocol test_forward
 
 deps-test: deps-build
-	@cluster/install-packages.sh libcmocka-dev procps python3 python3-h2 python3-msgpack
+	@cluster/install-packages.sh libcmocka-dev procps python3 python3-msgpack
 prepare-test: deps-test
 	@$(MAKE) --no-print-directory -j$(CORES) short-programs
 test: deps-test
@@ -55,6 +56,7 @@ test: deps-test
 short-programs: $(SYSTEM_PROGRAMS) $(SHORT_UNITS:run-unit/%=$(B)/unit/%)
 unit-short: $(SHORT_UNITS)
 unit-rest: $(filter-out $(if $(AFTER_TEST),$(SHORT_UNITS)),$(UNIT_RUNS))
+system-short: PYTHON = $(SYSTEM_PYTHON)
 system-short: TESTS = --jobs 4 $(SHORT_SYSTEM)
 system-rest: TESTS = --jobs 6 $(if $(AFTER_TEST),$(SHORT_SYSTEM:%=--without %))
 system-short system-rest: system

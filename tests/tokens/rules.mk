@@ -1,7 +1,6 @@
 # check-tokens: the three clients and the CLI with token_file, and the manual's steps with a real OpenID Connect provider.
 # bench-tokens: compares appends with a JWT and with a stored token.
 INTEGRATION_SUITES   += check-tokens
-INTEGRATION_PACKAGES += python3-jwt python3-cryptography
 INTEGRATION_SETUP    += build/oidc/.complete $(B)/faults/application
 TOKENS_PYTHON = ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=$(CURDIR)/tests/system:$(CURDIR)/client/python $(PYTHON) -B
 
@@ -11,9 +10,8 @@ build/oidc/.complete: | $(TYPESCRIPT_PACKAGE)
 	@cd $(@D) && npm install --no-audit --no-fund --ignore-scripts --loglevel=error oidc-provider@9.17.0
 	@touch $@
 
-check-tokens: all $(B)/faults/application $(B)/model/shifted_clock.so $(TYPESCRIPT_PACKAGE) build/oidc/.complete \
-              build/runtimes/node-newest/.complete
-	@cluster/install-packages.sh python3-msgpack python3-h2 python3-jwt python3-cryptography curl
+check-tokens: all $(B)/faults/application $(B)/model/shifted_clock.so $(TYPESCRIPT_PACKAGE) build/oidc/.complete
+	@cluster/install-packages.sh curl
 	@$(TOKENS_PYTHON) -m unittest discover --verbose -s tests/tokens $(TESTS:%=-k %)
 
 bench-tokens: all $(B)/model/shifted_clock.so

@@ -15,7 +15,6 @@ from keys import fingerprint_of
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 APPLICATIONS = ROOT / "tests/faults/applications"
-NEWEST_NODE = ROOT / "build/runtimes/node-newest/bin/node"  # the provider does not run on Debian 12's
 ENVIRONMENT = os.environ | {"NODE_PATH": f"{ROOT}/build/typescript/user/node_modules:{ROOT}/build/oidc/node_modules"}
 CONNECT = "const store = require('@annal/client').connect(process.argv[1]);"
 READERS = (
@@ -53,7 +52,7 @@ class ProviderTest(TokenCase):
     def test_the_manual_works_with_both_algorithms(self):
         page = (ROOT / "docs/operations/authentication.md").read_text().split("## Identity providers\n")[1]
         for algorithm in ("RS256", "ES256"):
-            self.start(algorithm, NEWEST_NODE, HERE / "provider.cjs", algorithm)
+            self.start(algorithm, "node", HERE / "provider.cjs", algorithm)
             issuer = self.until(lambda name=algorithm: self.lines(name))[0]
             text = page.replace(ISSUER, issuer).replace("/etc/annal", str(self.directory))
             providers, download, use = text.split("```")[1:6:2]

@@ -6,25 +6,23 @@ TRACING := build/typescript/user/tracing
 
 $(TRACING)/.complete: tests/tracing/rules.mk | $(TYPESCRIPT_PACKAGE)
 	@echo "  FETCH OpenTelemetry's SDKs into $(@D)"
-	@cluster/install-packages.sh python3-venv
 	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile msgpack opentelemetry-sdk==1.46.2
 	@npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error \
-	    @opentelemetry/api@1.9.1 @opentelemetry/sdk-trace-node@2.12.2
+	    @opentelemetry/api@1.10.0 @opentelemetry/sdk-trace-node@2.12.2
 	@touch $@
 
 check-tracing: all $(TRACING)/.complete
 	@cp tests/tracing/application.mts $(TRACING)/
-	@build/typescript/package/node_modules/.bin/tsc --strict --target es2022 --lib es2022 --module nodenext --skipLibCheck \
+	@build/typescript/package/node_modules/.bin/tsc --strict --target esnext --lib esnext --module nodenext --skipLibCheck \
 	    --types node --typeRoots build/typescript/package/node_modules/@types $(TRACING)/application.mts
 	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/system:client/python $(TRACING)/bin/python tests/tracing/test_tracing.py $(TESTS)
 
 $(TRACING)-guide/.complete: tests/tracing/rules.mk | $(TYPESCRIPT_PACKAGE)
 	@echo "  FETCH OpenTelemetry's auto-instrumentation into $(@D)"
-	@cluster/install-packages.sh python3-venv
 	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile msgpack \
 	    opentelemetry-distro==0.66b2 opentelemetry-exporter-otlp-proto-http==1.45.2
 	@npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error \
-	    @opentelemetry/api@1.9.1 @opentelemetry/auto-instrumentations-node@0.81.2 signal-exit@4.1.0
+	    @opentelemetry/api@1.10.0 @opentelemetry/auto-instrumentations-node@0.82.0 signal-exit@4.1.0
 	@touch $@
 
 check-tracing-guide: all $(TRACING)-guide/.complete

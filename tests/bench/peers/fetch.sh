@@ -85,9 +85,7 @@ build_kafka_driver() {
 
 # The package for Python has the server in it.
 build_umadb() {
-	[[ -x /usr/bin/python3 ]] && /usr/bin/python3 -m ensurepip --version >/dev/null 2>&1 ||
-		"$here/../../../cluster/install-packages.sh" python3-venv || return 1
-	/usr/bin/python3 -m venv . && bin/pip install --quiet "umadb==$umadb"
+	"$here/../../versions/python" -m venv . && bin/pip install --quiet "umadb==$umadb"
 }
 
 provide() {

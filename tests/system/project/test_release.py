@@ -25,7 +25,7 @@ class SourceTest(unittest.TestCase):
         make = ("env", "-u", "MAKEFLAGS", "LIBRAFT_FILE=/nonexistent", "make", "FLAVOUR=release")
         done = run(*make, "libraft", "build/release/raft/replica.o", cwd=self.tree)
         self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertTrue((self.tree / "packages/deb.sh").exists())
+        self.assertTrue((self.tree / "cluster/packaging/deb.sh").exists())
 
     def test_one_script_sets_every_version(self):
         def set_version(version):
