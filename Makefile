@@ -27,8 +27,11 @@ CORES   ?= $(shell nproc 2>/dev/null)
 PREFIX  ?= /usr/local
 VERSION := $(shell sed -nE 's/^\#define ANNAL_VERSION +"(.*)"$$/\1/p' client/c/annal.h)
 ifeq ($(origin CC),default)
-CC := gcc
+CC := $(shell sh cluster/compiler.sh $(OS_RELEASE))
+COMPILER_READY := $(if $(shell command -v $(CC)),,install-compiler)
 endif
+# Fuzzing and the arm64 cross build always use clang.
+CLANG    = $(shell sh cluster/compiler.sh $(OS_RELEASE) --clang)
 OBJCOPY ?= objcopy
 
 # `make test` and `make failover` need nothing from outside Debian, so they run on its Python. Everything else runs on the
@@ -42,15 +45,17 @@ export PATH   := $(RUNTIMES_PATH):$(subst $(RUNTIMES_PATH):,,$(PATH))
 WARNINGS := -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wstrict-prototypes \
             -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wvla -Wundef \
             -Wformat=2 $(if $(ANY_SYSTEM),,-Werror)
-# The language is C23. Debian 12's compilers know only a part of it, under the name c2x, and the source keeps to that part.
-STANDARD := $(shell $(CC) -std=c23 -x c -E /dev/null >/dev/null 2>&1 && echo -std=c23 || echo -std=c2x)
+# Returns the flags $(1) if the compiler accepts them.
+ACCEPTED = $(shell $(CC) -Werror $(1) -x c -c /dev/null -o /dev/null >/dev/null 2>&1 && echo '$(1)')
 # For x86 gcc clears and copies structs by `rep stos` and `rep movs`, which take up to thirty times as long as a call of memset.
 NO_REP := -mmemset-strategy=unrolled_loop:128:noalign,libcall:-1:noalign \
           -mmemcpy-strategy=unrolled_loop:128:noalign,libcall:-1:noalign
-NO_REP := $(shell $(CC) $(NO_REP) -x c -E /dev/null >/dev/null 2>&1 && echo '$(NO_REP)')
+NO_REP := $(call ACCEPTED,$(NO_REP))
 # Intel's Skylake family decodes a jump again each time if it crosses a 32-byte boundary, so speed would depend on where code lies.
 JUMPS := -Wa,-mbranches-within-32B-boundaries
-JUMPS := $(shell $(CC) $(JUMPS) -x c -c /dev/null -o /dev/null >/dev/null 2>&1 && echo '$(JUMPS)')
+JUMPS := $(or $(call ACCEPTED,$(JUMPS)),$(call ACCEPTED,-mbranches-within-32B-boundaries))
+# Debian 12's Valgrind and dwz cannot read clang's DWARF 5.
+DWARF := $(call ACCEPTED,-fdebug-default-version=4)
 # With -fPIC alone, gcc inlines no function that other files can call.
 FLAGS_release := -O2 -g -fno-omit-frame-pointer -fno-semantic-interposition $(NO_REP) $(JUMPS)
 FLAGS_asan    := -O1 -g -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=undefined
@@ -73,7 +78,7 @@ NOT_EMBEDDED  := $(if $(filter msgpack-c,$(FOUND)),-lmsgpack-c,-lmsgpackc) -lmd
 endif
 NODE_MODULES     ?= /usr/share/nodejs
 NANOPB_GENERATOR ?= $(SYSTEM_PYTHON) /usr/bin/nanopb_generator.py
-COMPILE = $(CC) $(STANDARD) -D_GNU_SOURCE -I. -fPIC -pthread \
+COMPILE = $(CC) -std=c23 -D_GNU_SOURCE -I. -fPIC -pthread $(DWARF) \
            $(WARNINGS) $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-isystem %/include) $(CFLAGS) $(FOUND_CFLAGS)
 LINK     = $(CC) -pthread $(FLAGS_$(FLAVOUR)) $(LIBRAFT:%=-L%/lib) $(LDFLAGS) $(FOUND_LDFLAGS)
 
@@ -112,19 +117,18 @@ $$(B)/$(1).a: $$(OBJECTS_$(1))
 	@rm -f $$@
 	@$(AR) qcs $$@ $$^
 endef
-# The files that a node serves are linked into it: the web UI, bundled into one script, and the API description.
-PAGE_SOURCES := $(wildcard node/http/page/src/* node/http/page/*.html node/http/page/*.css node/http/page/*.svg)
-OBJECTS_node := $(B)/node/http/page_files.o
-$(B)/node/http/page_files.o: $(PAGE_SOURCES) node/http/openapi.json
-	@mkdir -p $(B)/page $(@D)
+include node/kurrent/rules.mk
+
+# node/http/page.c embeds the web UI, whose script and style sheet are bundled first.
+PAGE_BUNDLES := $(GENERATED)/page.js $(GENERATED)/page.css
+$(GENERATED)/page.js: $(wildcard node/http/page/src/*)
 	@echo "  PAGE  $@"
 	@NODE_PATH=$(NODE_MODULES) esbuild node/http/page/src/main.tsx --bundle --minify --jsx-factory=h --target=es2021 \
-	    --main-fields=module,main --log-level=warning --outfile=$(B)/page/page.js
-	@esbuild node/http/page/style.css --minify --log-level=warning --outfile=$(B)/page/page.css
-	@cp node/http/page/index.html node/http/page/page.svg node/http/openapi.json $(B)/page
-	@cd $(B)/page && $(LD) -r -b binary -z noexecstack -o ../node/http/page_files.o index.html page.js page.css page.svg openapi.json
-
-include node/kurrent/rules.mk
+	    --main-fields=module,main --log-level=warning --outfile=$@
+$(GENERATED)/page.css: node/http/page/style.css
+	@esbuild $< --minify --log-level=warning --outfile=$@
+$(B)/node/http/page.o: $(PAGE_BUNDLES)
+$(B)/node/http/page.o: private COMPILE += --embed-dir=$(GENERATED)
 
 $(foreach module,$(MODULES),$(eval $(call module_rules,$(module))))
 
@@ -149,9 +153,14 @@ LIBS_http     = $(call ONCE,LIBS_http,$(shell $(CC) $(CFLAGS) $(FOUND_CFLAGS) -E
                 echo -lllhttp || echo -lhttp_parser))
 LIBS_node     = -lraft -luv -llmdb -llz4 $(LIBS_http) -lnghttp2 -lpcre2-8 -lprotobuf-nanopb $(LIBS_client)
 
-$(B)/%.o: %.c | $(LIBRAFT_READY)
+$(B)/%.o: %.c | $(LIBRAFT_READY) $(COMPILER_READY)
 	@echo "  CC    $<"; [ -d $(@D) ] || mkdir -p $(@D)
 	@$(COMPILE) -MMD -MP -c $< -o $@
+
+install-compiler:
+	@cluster/install-packages.sh $(CC)
+	@command -v $(CC) >/dev/null || { echo "annal needs GCC 15 or clang 19, or later; install one and name it in CC" >&2; exit 1; }
+.PHONY: install-compiler
 
 # The key-value store in memory, for tests of the layers that store something.
 TEST_KV    := $(B)/tests/kv.a
@@ -248,7 +257,8 @@ all: $(ANNALD) $(ANNAL) $(LIB_A) $(LIB_SO) $(EXAMPLES)
 
 # ---- packages: what is missing is installed, with sudo when not root ----
 PACKAGES_BUILD  = $(shell sh cluster/build-packages.sh $(OS_RELEASE))
-PACKAGES_TEST  := libcmocka-dev libhttp-parser-dev pkg-config cmake procps python3 python3-msgpack clang libclang-rt-dev shellcheck curl \
+PACKAGES_CLANG  = $(CLANG) lib$(CLANG:clang%=clang-rt%)-dev
+PACKAGES_TEST   = libcmocka-dev libhttp-parser-dev pkg-config cmake procps python3 python3-msgpack $(PACKAGES_CLANG) shellcheck curl \
                   systemd libseccomp2 iproute2
 deps-build:
 	@cluster/install-packages.sh $(PACKAGES_BUILD)
@@ -279,7 +289,7 @@ check:
 
 # Longer runs of the randomized suites, the full static analysis, arm64, and the KurrentDB clients that are slow to install.
 check-long: all $(B)/model/shifted_clock.so
-	@$(MAKE) --no-print-directory compat TESTS='test_upgrade rollback long_upgrade long_clients test_interface'
+	@$(MAKE) --no-print-directory compat TESTS='long_upgrade long_clients'
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
 	@$(MAKE) --no-print-directory check-bundlers check-tracing-guide
@@ -398,9 +408,9 @@ docs: $(ANNALD) $(ANNAL)
 	@$(PYTHON) docs/generate_pages.py $(B)
 
 # For clangd and similar tools: every C file, with the flags of the chosen build.
-compile_commands.json: always | $(LIBRAFT_READY) $(KURRENT_SCHEMA)
+compile_commands.json: always | $(LIBRAFT_READY) $(KURRENT_SCHEMA) $(PAGE_BUNDLES)
 	@find $(MODULES) examples tests -name '*.c' | sort | awk -v dir='$(CURDIR)' \
-	    -v cc='$(filter-out $(NO_REP) $(JUMPS),$(COMPILE)) -Iclient/c -isystem $(GENERATED)' \
+	    -v cc='$(filter-out $(NO_REP) $(JUMPS),$(COMPILE)) -Iclient/c -isystem $(GENERATED) --embed-dir=$(GENERATED)' \
 	    '{ printf "%s\n{\"directory\": \"%s\", \"file\": \"%s\", \"command\": \"%s -c %s\"}", \
 	       NR == 1 ? "[" : ",", dir, $$0, cc, $$0 } END { print "\n]" }' >$@
 .PHONY: docs

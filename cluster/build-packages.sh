@@ -10,6 +10,8 @@ ID='' VERSION_ID=''
 echo gcc binutils esbuild node-d3-array node-d3-scale node-d3-shape node-preact libc6-dev libuv1-dev liblmdb-dev \
 	libxxhash-dev libjansson-dev liblz4-dev libmd-dev libssl-dev libzstd-dev zlib1g-dev zstd debian-archive-keyring \
 	xz-utils libnghttp2-dev libpcre2-dev libnanopb-dev nanopb
+compiler=$(sh "$(dirname "$0")/compiler.sh" "$1")
+[ "$compiler" = gcc ] || echo "$compiler"
 # Debian 13 is the first to have llhttp, and it renamed msgpack-c's package.
 if [ "$ID" = debian ] && [ "${VERSION_ID:-13}" -ge 13 ]; then
 	echo libllhttp-dev libmsgpack-c-dev

@@ -4,32 +4,38 @@
 #include "node/net/session.h"
 #include <stdio.h>
 
-/* The linker makes these names of the files' own. */
-extern const uint8_t _binary_index_html_start[], _binary_index_html_end[];
-extern const uint8_t _binary_page_js_start[], _binary_page_js_end[];
-extern const uint8_t _binary_page_css_start[], _binary_page_css_end[];
-extern const uint8_t _binary_page_svg_start[], _binary_page_svg_end[];
-extern const uint8_t _binary_openapi_json_start[], _binary_openapi_json_end[];
+static const uint8_t index_html[] = {
+#embed "page/index.html"
+};
+static const uint8_t page_svg[] = {
+#embed "page/page.svg"
+};
+static const uint8_t openapi_json[] = {
+#embed "openapi.json"
+};
+/* The Makefile bundles these two into the build directory. */
+static const uint8_t page_js[] = {
+#embed <page.js>
+};
+static const uint8_t page_css[] = {
+#embed <page.css>
+};
 
-/* Nothing comes from elsewhere, and no script or style from the text of an event. */
+/* Allows only the node's own files, so that an event's text cannot inject scripts or styles. */
 #define HEADERS                                                                                    \
 	"Content-Security-Policy: default-src 'self'; frame-ancestors 'none'; base-uri 'none'\r\n" \
 	"Referrer-Policy: no-referrer\r\n"
 
 static const struct file {
 	const char *path, *type;
-	const uint8_t *start, *end;
+	const uint8_t *data;
+	size_t size;
 } files[] = {
-#define ENTRY(path, type, name)                                                                    \
-	{                                                                                          \
-		path, type, _binary_##name##_start, _binary_##name##_end                           \
-	}
-	ENTRY("/", "text/html; charset=utf-8", index_html),
-	ENTRY("/page.js", "text/javascript; charset=utf-8", page_js),
-	ENTRY("/page.css", "text/css; charset=utf-8", page_css),
-	ENTRY("/page.svg", "image/svg+xml", page_svg),
-	ENTRY("/openapi.json", HTTP_JSON, openapi_json),
-#undef ENTRY
+	{"/", "text/html; charset=utf-8", index_html, sizeof index_html},
+	{"/page.js", "text/javascript; charset=utf-8", page_js, sizeof page_js},
+	{"/page.css", "text/css; charset=utf-8", page_css, sizeof page_css},
+	{"/page.svg", "image/svg+xml", page_svg, sizeof page_svg},
+	{"/openapi.json", HTTP_JSON, openapi_json, sizeof openapi_json},
 };
 
 /* A browser that was sent to http:// where the node wants https://: nobody should type a token there. */
@@ -59,6 +65,6 @@ void http_page_serve(struct http_exchange *exchange, struct http_target target)
 		return;
 	}
 	buffer_init(&body);
-	buffer_append(&body, file->start, (size_t)(file->end - file->start));
+	buffer_append(&body, file->data, file->size);
 	http_exchange_reply(exchange, 200, file->type, &body, HEADERS);
 }

@@ -12,7 +12,7 @@ $(KURRENT_SCHEMA) $(GENERATED)/kurrent.pb.c &: node/kurrent/kurrent.proto node/k
 	@protoc -Inode/kurrent -o $(GENERATED)/kurrent.pb $<
 	@$(NANOPB_GENERATOR) -q -f node/kurrent/kurrent.options -D $(GENERATED) $(GENERATED)/kurrent.pb
 
-$(GENERATED)/kurrent.pb.o: $(GENERATED)/kurrent.pb.c node/grpc/proto.h
+$(GENERATED)/kurrent.pb.o: $(GENERATED)/kurrent.pb.c node/grpc/proto.h | $(COMPILER_READY)
 	@$(COMPILE) -w -c $< -o $@
 
 KURRENT_OBJECTS := $(patsubst %.c,$(B)/%.o,$(shell find node/kurrent tests -path '*kurrent*.c'))

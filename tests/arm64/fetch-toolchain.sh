@@ -1,13 +1,15 @@
 #!/bin/sh
-# Unpacks Debian's cross compiler for arm64 and the arm64 libraries into a directory. Installing them instead would add
+# Unpacks Debian's binutils for arm64 and the arm64 libraries into a directory. Installing them instead would add
 # an architecture to the system and remove gcc-multilib.
 #
-# usage: tests/arm64/fetch-toolchain.sh DIRECTORY LIBRARY_PACKAGE...
-# Creates DIRECTORY/sysroot with the libraries, and gcc, ld, ar and objcopy in DIRECTORY/bin.
+# usage: tests/arm64/fetch-toolchain.sh DIRECTORY CLANG LIBRARY_PACKAGE...
+# Creates DIRECTORY/sysroot with the libraries, and cc, ld, ar and objcopy in DIRECTORY/bin. cc calls CLANG, because
+# Debian's cross GCC is too old for C23.
 set -eu
 mkdir -p "$1"
 into=$(cd "$1" && pwd)
-shift
+clang=$2
+shift 2
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -35,27 +37,25 @@ unpack() {
 	done
 }
 
-echo "  FETCH the cross compiler and the arm64 libraries into $into"
+echo "  FETCH the cross tools and the arm64 libraries into $into"
 rm -rf "${into:?}/bin" "$into/compiler" "$into/sysroot"
-# Debian has no cross compiler for the version of a gcc that was installed by hand.
+# clang links the startup files and libgcc of Debian's own GCC.
 version=$(/usr/bin/gcc -dumpversion)
 apt amd64 update
-apt amd64 download "gcc-$version-aarch64-linux-gnu" "cpp-$version-aarch64-linux-gnu" binutils-aarch64-linux-gnu \
-	"libgcc-$version-dev-arm64-cross"
+apt amd64 download binutils-aarch64-linux-gnu
 unpack amd64 "$into/compiler"
 apt arm64 update
-apt arm64 install --download-only --no-install-recommends "$@"
+apt arm64 install --download-only --no-install-recommends "libgcc-$version-dev" "$@"
 unpack arm64 "$into/sysroot"
 
-# wrap NAME PROGRAM [OPTION]
+# wrap NAME COMMAND: writes a script that runs the shell command with the script's arguments.
 wrap() {
-	printf '#!/bin/sh\nLD_LIBRARY_PATH="%s" exec "%s"%s "$@"\n' "$into/compiler/usr/lib/x86_64-linux-gnu" \
-		"$into/compiler/usr/bin/aarch64-linux-gnu-$2" "${3:+ \"$3\"}" >"$into/bin/$1"
+	printf '#!/bin/sh\n%s "$@"\n' "$2" >"$into/bin/$1"
 	chmod +x "$into/bin/$1"
 }
 
 mkdir "$into/bin"
-wrap gcc "gcc-$version" "--sysroot=$into/sysroot"
+wrap cc "exec $clang --target=aarch64-linux-gnu --sysroot='$into/sysroot' --gcc-toolchain='$into/sysroot/usr' -B'$into/bin'"
 for tool in ld ar objcopy; do
-	wrap $tool $tool
+	wrap $tool "LD_LIBRARY_PATH='$into/compiler/usr/lib/x86_64-linux-gnu' exec '$into/compiler/usr/bin/aarch64-linux-gnu-$tool'"
 done

@@ -5,12 +5,12 @@ ARM64_TOOLS := $(abspath $(ARM64))/toolchain
 # QEMU's option -p would simulate larger pages, but it breaks LMDB's mapping.
 ARM64_QEMU  := qemu-aarch64 -L $(ARM64_TOOLS)/sysroot
 ARM64_MAKE   = $(MAKE) --no-print-directory -j$(CORES) B=$(ARM64)/$(FLAVOUR) LIBRAFT=$(ARM64)/libraft EMULATOR='$(ARM64_QEMU)' \
-               CC=$(ARM64_TOOLS)/bin/gcc LD=$(ARM64_TOOLS)/bin/ld AR=$(ARM64_TOOLS)/bin/ar OBJCOPY=$(ARM64_TOOLS)/bin/objcopy \
+               CC=$(ARM64_TOOLS)/bin/cc LD=$(ARM64_TOOLS)/bin/ld AR=$(ARM64_TOOLS)/bin/ar OBJCOPY=$(ARM64_TOOLS)/bin/objcopy \
                FAST_LINKER=
 
 $(ARM64)/.complete: tests/arm64/fetch-toolchain.sh tests/arm64/rules.mk | deps-build
-	@cluster/install-packages.sh qemu-user
-	@$< $(ARM64_TOOLS) $(filter %-dev,$(PACKAGES_BUILD)) libcmocka-dev libfuse3-dev libgcc-s1
+	@cluster/install-packages.sh qemu-user $(CLANG)
+	@$< $(ARM64_TOOLS) $(CLANG) $(filter %-dev,$(PACKAGES_BUILD)) libcmocka-dev libfuse3-dev libgcc-s1
 	@LIBRAFT_FILE='$(ARM64_LIBRAFT_FILE)' LIBRAFT_URL= cluster/fetch-libraft.sh $(ARM64)/libraft aarch64
 	@touch $@
 

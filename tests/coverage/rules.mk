@@ -20,6 +20,7 @@ cov: export UNIT_PERCENT ?= 25
 cov: export GCOV_ERROR_FILE := $(abspath $(COV_BUILD))/counters.log
 # What ran before does not count, nor what was built of other sources: gcovr fails when they differ.
 cov: deps
+	$(if $(findstring clang,$(CC)),$(error cov counts branches as GCC does; put GCC 16 and its gcov first in PATH))
 	@cluster/install-packages.sh gcovr
 	@rm -rf $(COV_BUILD)
 	@$(COV_MAKE) unit

@@ -7,7 +7,8 @@
 #   FUZZ_MODE=replay     run only the seeds
 #   FUZZ_MODE=minimise   make seeds of the grown inputs that reach new code
 #   FUZZ_MODE=seeds      write the seeds that are made by a script (tests/fuzz/make_*_corpus.py), and pack plain files
-#   FUZZ_MODE=afl        build the targets for AFL++, with FUZZ_AFL_CC; their seeds are in $(B)/afl/seeds/
+#   FUZZ_MODE=afl        build the targets for AFL++, with FUZZ_AFL_CC; their seeds are in $(B)/afl/seeds/.
+#                        It must wrap clang 19 or later, which Debian 12's does not
 #
 # What breaks a target is left in $(FUZZ_BUILD)/found/; put it into that folder of plain files once it is mended.
 
@@ -15,7 +16,7 @@ FUZZ_SECONDS    ?= 60
 FUZZ_JOBS       ?= $(shell nproc)
 FUZZ            ?= fuzz_%
 FUZZ_SEED_BYTES ?= 2048
-FUZZ_CC         ?= clang
+FUZZ_CC         ?= $(CLANG)
 FUZZ_AFL_CC     ?= afl-clang-fast
 FUZZ_BUILD      := $(B)/fuzzing
 FUZZ_MAKE        = $(MAKE) --no-print-directory FLAVOUR=fuzz CC=$(FUZZ_CC) B=$(FUZZ_BUILD)

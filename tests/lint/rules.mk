@@ -28,12 +28,13 @@ TIDY_STATES ?= 20000
 # The binary itself: the launcher in bin/ starts a Python interpreter for every file.
 CLANG_TIDY = $$(echo $(LINT_TOOLS)/lib/python*/site-packages/clang_tidy/data/bin/clang-tidy)
 
-TIDY_FLAGS  = $(STANDARD) -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) $(NANOPB_INCLUDE) $(LIBRAFT:%=-isystem %/include)
+TIDY_FLAGS  = -std=c23 -D_GNU_SOURCE -I. -Iclient/c -isystem $(GENERATED) --embed-dir=$(GENERATED) $(NANOPB_INCLUDE) \
+              $(LIBRAFT:%=-isystem %/include)
 TIDY_STAMPS := build/tidy/$(TIDY_STATES)
 # A new finding is most likely in a file that has changed recently, so those come first.
 TIDY_RECENT = $(filter $(TIDY_SOURCES),$(shell { git diff --name-only HEAD; git log -n 50 --format= --name-only; } 2>/dev/null))
 
-lint: $(LINT_TOOLS)/.complete $(LIBRAFT_READY) $(KURRENT_SCHEMA)
+lint: $(LINT_TOOLS)/.complete $(LIBRAFT_READY) $(KURRENT_SCHEMA) $(PAGE_BUNDLES)
 	@$(MAKE) --no-print-directory -s -j$(CORES) lint-project lint-scripts $(patsubst %.c,$(TIDY_STAMPS)/%.ok,$(TIDY_RECENT) $(TIDY_SOURCES))
 
 lint-project:
@@ -53,7 +54,7 @@ lint-scripts:
 	@$(BIOME) check
 	@tests/page/lint.sh check
 
-$(TIDY_STAMPS)/%.ok: %.c .clang-tidy tests/lint/rules.mk $(LINT_TOOLS)/.complete $(KURRENT_SCHEMA)
+$(TIDY_STAMPS)/%.ok: %.c .clang-tidy tests/lint/rules.mk $(LINT_TOOLS)/.complete $(KURRENT_SCHEMA) | $(PAGE_BUNDLES)
 	@echo "  TIDY  $<"; mkdir -p $(@D)
 	@$(CLANG_TIDY) --quiet $< -- -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) $(TIDY_FLAGS) -fno-caret-diagnostics
 	@$(CC) $(TIDY_FLAGS) -MM -MP -MT $@ -MF $(@:.ok=.d) $<

@@ -8,7 +8,7 @@ $(READ_MODEL_DRIVERS)/.complete: tests/read_models/rules.mk
 	@echo "  FETCH the database drivers into $(@D)"
 	@$(INSTALL_NPM)
 	@mkdir -p $(@D) && npm install --prefix $(@D) --no-audit --no-fund --loglevel=error \
-	    --ignore-scripts pg@8.23.1 libsql@0.5.29 better-sqlite3@13.2.0 >&2
+	    --ignore-scripts pg@8.23.1 libsql@0.5.29 better-sqlite3@13.3.0 >&2
 	@touch $@
 
 check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_MODEL_DRIVERS)/.complete

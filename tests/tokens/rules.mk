@@ -4,10 +4,10 @@ INTEGRATION_SUITES   += check-tokens
 INTEGRATION_SETUP    += build/oidc/.complete $(B)/faults/application
 TOKENS_PYTHON = ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=$(CURDIR)/tests/system:$(CURDIR)/client/python $(PYTHON) -B
 
-build/oidc/.complete: | $(TYPESCRIPT_PACKAGE)
+build/oidc/.complete: tests/tokens/rules.mk | $(TYPESCRIPT_PACKAGE)
 	@echo "  FETCH oidc-provider into $(@D)"
 	@mkdir -p $(@D) && echo '{"private": true}' >$(@D)/package.json
-	@cd $(@D) && npm install --no-audit --no-fund --ignore-scripts --loglevel=error oidc-provider@9.17.0
+	@cd $(@D) && npm install --no-audit --no-fund --ignore-scripts --loglevel=error oidc-provider@9.18.0
 	@touch $@
 
 check-tokens: all $(B)/faults/application $(B)/model/shifted_clock.so $(TYPESCRIPT_PACKAGE) build/oidc/.complete

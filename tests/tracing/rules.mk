@@ -22,7 +22,7 @@ $(TRACING)-guide/.complete: tests/tracing/rules.mk | $(TYPESCRIPT_PACKAGE)
 	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile msgpack \
 	    opentelemetry-distro==0.66b2 opentelemetry-exporter-otlp-proto-http==1.45.2
 	@npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error \
-	    @opentelemetry/api@1.10.0 @opentelemetry/auto-instrumentations-node@0.82.0 signal-exit@4.1.0
+	    @opentelemetry/api@1.10.0 @opentelemetry/auto-instrumentations-node@0.85.0 signal-exit@4.1.0
 	@touch $@
 
 check-tracing-guide: all $(TRACING)-guide/.complete

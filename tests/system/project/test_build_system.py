@@ -66,6 +66,23 @@ class BuildSystemTest(unittest.TestCase):
         self.mock("uname", "echo Darwin")
         self.assertEqual(self.check(UBUNTU), "rejected")
 
+    def test_a_gcc_without_c23_is_replaced_by_the_systems_newest_clang(self) -> None:
+        for release, suite, status, compiler in (
+            ('ID=debian\nVERSION_ID="12"', "bookworm-security", 0, "gcc"),
+            ('ID=debian\nVERSION_ID="12"', "bookworm-security", 1, "clang-22"),
+            ('ID=debian\nVERSION_ID="12"', "bookworm", 1, "clang-19"),
+            ('ID=debian\nVERSION_ID="13"', "trixie", 1, "clang-22"),
+            (UBUNTU, "noble", 1, "clang-19"),
+            ("ID=debian\nVERSION_CODENAME=sid", "sid", 1, "clang"),
+        ):
+            with self.subTest(release=release, compiler=compiler):
+                self.mock("gcc", f"exit {status}")
+                self.mock("apt-get", f"echo Release: {suite}")
+                commands = self.make(release, "--dry-run", f"{self.work}/build/base/assert.o").stdout
+                self.assertRegex(commands, rf"(?m)^{compiler} -std=c23 .* -c base/assert.c")
+                packages = self.run_with_mocks("cluster/build-packages.sh", self.release).stdout.split()
+                self.assertEqual({name for name in packages if name.startswith(("gcc", "clang"))}, {"gcc", compiler})
+
     def test_make_stops_before_any_step_and_names_the_alternatives(self):
         for goal in ((), ("check",), ("demo", "install")):
             result = self.make('ID=fedora\nPRETTY_NAME="Fedora 41"', "--dry-run", *goal)

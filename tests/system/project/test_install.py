@@ -88,6 +88,13 @@ class InstallTest(unittest.TestCase):
                 folders = [f"-I{self.prefix}/include", f"-L{self.prefix}/lib"]
                 subprocess.run(["cc", "-o", output, source, *folders, *link], check=True)
 
+    def test_the_header_is_valid_c11(self) -> None:
+        command = ["cc", "-std=c11", "-pedantic-errors", "-Wall", "-Wextra", "-Werror", "-fsyntax-only", "-x", "c", "-"]
+        done = subprocess.run(
+            [*command, f"-I{self.prefix}/include"], input="#include <annal.h>\n", capture_output=True, text=True
+        )
+        self.assertEqual(done.returncode, 0, done.stderr)
+
     def test_a_program_can_link_its_own_msgpack_c_and_libmd(self):
         user = os.path.join(self.folder_of_a_user(), "user")
         with open(f"{user}.c", "a", encoding="utf-8") as file:
