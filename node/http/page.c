@@ -15,10 +15,10 @@ static const uint8_t openapi_json[] = {
 };
 /* The Makefile bundles these two into the build directory. */
 static const uint8_t page_js[] = {
-#embed <page.js>
+#embed "page.js"
 };
 static const uint8_t page_css[] = {
-#embed <page.css>
+#embed "page.css"
 };
 
 /* Allows only the node's own files, so that an event's text cannot inject scripts or styles. */
