@@ -23,20 +23,25 @@ jobs:
           - {name: long, targets: check-long, image: "rust:1-bookworm"}
     name: ${{ matrix.name }}
     container:
-      image: ${{ matrix.image || 'debian:12' }}
+      image: ${{ matrix.image || 'gcc:16-trixie' }}
       # --init reaps the nodes that tests kill. ThreadSanitizer and the network namespaces need --privileged.
       options: --init --privileged
     timeout-minutes: 300
     steps:
-      - run: apt-get update -qq && apt-get install -y -qq git ca-certificates make npm
-      - uses: actions/checkout@v4
+      - run: apt-get update -qq && apt-get install -y -qq git ca-certificates make
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - if: matrix.name == 'long'
+        uses: actions/setup-java@v6
+        with:
+          distribution: temurin
+          java-version: 25
       - run: make deps
       - run: make ${{ matrix.targets }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}-logs
           path: |

@@ -17,7 +17,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     container:
-      # The programs need a glibc at least as new as the build's.
+      # The programs need a glibc at least as new as the build's, so Debian 12's clang builds them.
       image: debian:12
       # Podman needs --privileged, and cannot use overlays inside this container.
       options: --init --privileged
@@ -26,14 +26,14 @@ jobs:
     timeout-minutes: 60
     steps:
       - run: apt-get update -qq && apt-get install -y -qq git ca-certificates make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag names the version in the sources
         run: grep -F "\"${GITHUB_REF_NAME#v}\"" client/c/annal.h
       - run: make release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: annal-${{ github.ref_name }}-${{ runner.arch }}
           path: build/dist/
@@ -47,8 +47,8 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           path: build/parts
       - name: Merge the files of both CPUs

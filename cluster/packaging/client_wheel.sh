@@ -9,7 +9,7 @@ trap 'rm -rf "$work"' EXIT
 cp -rL "$(dirname "$0")/../../client/python" "$work/source"
 rm -rf "$work/source/build"
 "$(dirname "$0")/../../tests/versions/python" -m venv "$work/tools"
-"$work/tools/bin/pip" install --quiet --no-compile 'twine>=6.1'
+"$work/tools/bin/pip" install --quiet --no-compile 'twine>=7'
 "$work/tools/bin/pip" wheel --quiet --no-deps --wheel-dir "$work/wheel" "$work/source"
 "$work/tools/bin/twine" check --strict "$work"/wheel/*.whl
 cp "$work"/wheel/*.whl "$1"

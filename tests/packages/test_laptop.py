@@ -25,7 +25,7 @@ shift
 exec {outside} {podman} build --network host "$@"
 """
 DEMO_URL = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003?timeout_ms=120000"
-NODE_MODULES = {"@annal": "user", ".bin": "user", "@types": "package", "libsql": "drivers"}
+NODE_MODULES = {"@annal": "user", ".bin": "package", "@types": "package", "libsql": "drivers"}
 # Each starts a node with the settings in its arguments, stores an event, prints a line, and reads its input.
 PYTHON_PROGRAM = """
 import annal, sys
@@ -170,7 +170,7 @@ class TestNodeTest(unittest.TestCase):
     def test_the_typescript_tutorial(self):
         self.save_files("first-service-typescript.md")
         run("node_modules/.bin/tsc", cwd=self.project)
-        self.assertIn("pass 2", run("node", "--test", "box-office.test.mjs", cwd=self.project).stdout)
+        self.assertIn("pass 2", run("node", "--test", "box-office.test.mts", cwd=self.project).stdout)
 
     def test_a_secure_node(self):
         key = self.project / "cluster.key"

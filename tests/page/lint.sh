@@ -1,21 +1,13 @@
 #!/bin/sh
-# Lints the sources of the page and checks their types: `lint.sh check [--write]`. Without npm, or a network to fetch the
-# tools from, it says so, and all is well. `lint.sh tools` only installs the tools.
+# Lints the web UI's sources and checks their types: `lint.sh check [--write]`. `lint.sh tools` only installs the tools.
 set -eu
 cd "$(dirname "$0")/../.."
 page=$PWD/node/http/page
 tools=$PWD/build/page-tools
-if ! command -v npm >/dev/null; then
-	echo "lint: the page is left out, there is no npm"
-	exit
-fi
 mkdir -p "$tools"
 if ! cmp -s "$page/package.json" "$tools/node_modules/.of"; then
 	cp "$page/package.json" "$tools/"
-	(cd "$tools" && npm install --ignore-scripts --no-audit --no-fund --no-package-lock --loglevel=error >&2) || {
-		echo "lint: the page is left out, its tools could not be fetched"
-		exit
-	}
+	(cd "$tools" && npm install --ignore-scripts --no-audit --no-fund --no-package-lock --loglevel=error >&2)
 	cp "$page/package.json" "$tools/node_modules/.of"
 fi
 [ "${1-}" = tools ] && exit

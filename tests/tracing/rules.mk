@@ -20,7 +20,7 @@ check-tracing: all $(TRACING)/.complete
 $(TRACING)-guide/.complete: tests/tracing/rules.mk | $(TYPESCRIPT_PACKAGE)
 	@echo "  FETCH OpenTelemetry's auto-instrumentation into $(@D)"
 	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile msgpack \
-	    opentelemetry-distro==0.66b2 opentelemetry-exporter-otlp-proto-http==1.45.2
+	    opentelemetry-distro==0.67b2 opentelemetry-exporter-otlp-proto-http==1.46.2
 	@npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error \
 	    @opentelemetry/api@1.10.0 @opentelemetry/auto-instrumentations-node@0.85.0 signal-exit@4.1.0
 	@touch $@

@@ -17,7 +17,7 @@ rattler=build/runtimes/rattler
 if [ ! -e $rattler/.complete ]; then
 	cluster/install-packages.sh python3-venv ca-certificates
 	/usr/bin/python3 -m venv --clear $rattler
-	$rattler/bin/pip install --quiet --no-compile py-rattler==0.30.0
+	$rattler/bin/pip install --quiet --no-compile py-rattler==0.30.2
 	touch $rattler/.complete
 fi
 exec $rattler/bin/python tests/runbooks/fetch_conda_package.py "$directory" "$package"
