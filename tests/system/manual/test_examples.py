@@ -37,7 +37,7 @@ class ExamplesTest(SharedCase):
         done = self.run_example(sys.executable, "-S", path)  # without the packages of the system
         self.assertEqual(done.returncode, 1)
         self.assertEqual(len(done.stderr.splitlines()), 1, done.stderr)
-        self.assertIn("apt-get install python3-msgpack", done.stderr)
+        self.assertIn("pip install msgpack", done.stderr)
 
     def test_the_c_example_does_its_work(self):
         done = self.run_example(program("orders"), self.cluster.url())
