@@ -23,7 +23,7 @@ tutorial = import_module("test_tutorial")
 
 ROOT = Path(__file__).resolve().parents[2]
 STEP = re.compile(r"(?:Save this as `([\w.-]+)`:\n\n```\w+|^```console)\n(.*?)^```$", re.M | re.S)
-NODE_MODULES = {"@annal": "user", ".bin": "user", "@types": "package", "libsql": "drivers"}
+NODE_MODULES = {"@annal": "user", ".bin": "package", "@types": "package", "libsql": "drivers"}
 SALES = 40
 # Each transaction updates the bookmark twice: first to mark it as unfinished.
 COUNT_TRANSACTIONS = """
@@ -108,7 +108,7 @@ class FirstServiceTest(unittest.TestCase):
         for name, installation in NODE_MODULES.items():
             (modules / name).symlink_to(ROOT / "build/typescript" / installation / "node_modules" / name)
         self.follow("docs/first-service-typescript.md")
-        program = "import('./box-office.mjs').then((module) => module.openBoxOffice('counted.db'))"
+        program = "import('./box-office.mts').then((module) => module.openBoxOffice('counted.db'))"
         self.check_one_batch_per_append("node", "-e", program)
 
 

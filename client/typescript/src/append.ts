@@ -336,12 +336,7 @@ export class Appender {
     const { store } = sender;
     const writes = request.writes as Write[] | undefined;
     if (this.preparations.length > 0) await this.runPreparations(options);
-    const how = {
-      toLeader: true,
-      hasIds: writes !== undefined,
-      needs: request.ack ? "groups" : undefined, // an older node would store the events without the check
-      store,
-    };
+    const how = { toLeader: true, hasIds: writes !== undefined, store };
     const send = (params: Params, observe?: Observer) =>
       this.requests.send("append", params, options, observe ? { ...how, observe } : how);
     const tracing = store && !writes ? undefined : this.requests.tracing; // a timer scheduler only reads the clock

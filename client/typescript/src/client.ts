@@ -1,6 +1,5 @@
 /** The Client class and its options. */
 
-import { types } from "node:util";
 import { Appender, type AppendOptions, eventList, type MetadataHook } from "./append.js";
 import type { Codec, EventsOf } from "./codecs.js";
 import { parseAddress, urlOfEnvironment } from "./connection/address.js";
@@ -34,7 +33,7 @@ import {
   readErasureStatus,
   type ToErase,
 } from "./erasure.js";
-import { AnnalError, CheckpointConflict, NotFound, Timeout, Unsupported } from "./errors.js";
+import { AnnalError, CheckpointConflict, NotFound, Timeout } from "./errors.js";
 import {
   type AnyEvents,
   type Appended,
@@ -83,6 +82,7 @@ import { type FollowOptions, follow, type ReadOptions, read, readOne } from "./r
 import { Registry, type Renamed } from "./registry.js";
 import type { Tag } from "./tags.js";
 import { DUE, type TimerDue } from "./timers.js";
+import { nanosecondsOf, type Time } from "./times.js";
 import { type OpenTelemetry, Tracing } from "./tracing.js";
 import { warn } from "./warnings.js";
 
@@ -249,13 +249,10 @@ export class Client<Events = AnyEvents> {
     return (await this.requests.query("read_all", request, { ...options, consistency: "linearizable" })).head;
   }
 
-  /** Return the first position at or after a time, given as a Date or in nanoseconds since the Unix epoch. */
-  async positionAt(time: Date | bigint, options: Options = {}): Promise<number> {
+  /** Return the first position at or after a time. A bigint counts nanoseconds since the Unix epoch. */
+  async positionAt(time: Time | bigint, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "positionAt()");
-    if (typeof time !== "bigint" && !(time instanceof Date || types.isDate(time))) {
-      throw new TypeError(`invalid time ${time}: expected a Date, or nanoseconds since 1970 as a bigint`);
-    }
-    const ns = typeof time === "bigint" ? time : BigInt(time.getTime()) * 1_000_000n;
+    const ns = typeof time === "bigint" ? time : nanosecondsOf(time, ", or nanoseconds since 1970 as a bigint");
     return (await this.requests.query("position_at", { time: ns }, options)).position;
   }
 
@@ -301,13 +298,13 @@ export class Client<Events = AnyEvents> {
     return (await this.end("stream_tombstone", { stream }, options)).version;
   }
 
-  private end(method: string, params: Params, options: Options & { expect?: number }, needs = "life"): Promise<Answer> {
+  private end(method: string, params: Params, options: Options & { expect?: number }): Promise<Answer> {
     refuseUnknown(options, [...EACH, "expect"], "deleting or tombstoning a stream");
     const { expect } = options;
     const expected = expect === undefined ? undefined : wholeNumber(expect, "expect");
     // By the id a node recognizes an earlier attempt, whatever others have done in between.
     const request = { ...params, expected_version: expected, id: idToBytes(newId()) };
-    return this.requests.send(method, request, options, { toLeader: true, needs });
+    return this.requests.send(method, request, options, { toLeader: true });
   }
 
   /**
@@ -330,7 +327,7 @@ export class Client<Events = AnyEvents> {
       max_count: whole(keep.maxCount, "maxCount"),
       if_revision: whole(keep.ifRevision, "ifRevision"),
     };
-    const { revision, warning } = await this.end("retention_put", request, options, "retention");
+    const { revision, warning } = await this.end("retention_put", request, options);
     if (warning !== undefined) warn(`retention policy of ${JSON.stringify(whose)}: ${warning}`);
     return revision;
   }
@@ -339,10 +336,7 @@ export class Client<Events = AnyEvents> {
   async retentionGet(whose: { stream: string } | { category: string }, options: Options = {}): Promise<Retention> {
     refuseUnknown(whose, ["stream", "category"], "retentionGet()");
     refuseUnknown(options, EACH, "retentionGet()");
-    const answer = await this.requests.send("retention_get", { ...whose }, options, {
-      inSession: true,
-      needs: "retention",
-    });
+    const answer = await this.requests.send("retention_get", { ...whose }, options, { inSession: true });
     return {
       maxAgeS: answer.max_age_s ?? undefined,
       maxCount: answer.max_count ?? undefined,
@@ -359,12 +353,12 @@ export class Client<Events = AnyEvents> {
     const request = eraseToWire(which, how);
     request.query &&= this.registry.expand(request.query);
     const check = (samples: number[]) => checkPlaceholders(this.requests, samples, how, options);
-    const answers = await erasePages(request, (page, needs) => this.end("erase", page, options, needs), how, check);
+    const answers = await erasePages(request, (page) => this.end("erase", page, options), how, check);
     const pages: typeof answers = [];
     for (let last = answers.at(-1); last.remains.next_unverified; last = pages.at(-1)) {
       const rest = { ...request, dry_run: true, unverified_from: last.remains.next_unverified };
       try {
-        pages.push(await this.end("erase", rest, options, "erase"));
+        pages.push(await this.end("erase", rest, options));
       } catch (error) {
         if (!(error instanceof AnnalError)) throw error;
         pages.push({ remains: {} }); // the erasure has happened, so only its list is reported as incomplete
@@ -380,10 +374,7 @@ export class Client<Events = AnyEvents> {
   ): Promise<ErasureStatus[]> {
     refuseUnknown(which, ["erasure", "before", "limit"], "erasures()");
     refuseUnknown(options, EACH, "erasures()");
-    const answer = await this.requests.send("erasure_status", { ...which }, options, {
-      inSession: true,
-      needs: "erase",
-    });
+    const answer = await this.requests.send("erasure_status", { ...which }, options, { inSession: true });
     return answer.erasures.map(readErasureStatus);
   }
 
@@ -430,9 +421,9 @@ export class Client<Events = AnyEvents> {
    * Register a handler that run() calls for each matching event. It returns the events to append, or nothing.
    *
    * Its results are stored exactly once, despite crashes and concurrent instances, because they are appended atomically
-   * with the checkpoint `name`. One instance works while the others wait, if the nodes support claims. The handler is
-   * called again for an event whose results were not stored, so external side effects can happen twice. New events
-   * derive their IDs, correlation_id and causation_id from the handled event.
+   * with the checkpoint `name`. One instance works while the others wait. The handler is called again for an event
+   * whose results were not stored, so external side effects can happen twice. New events derive their IDs,
+   * correlation_id and causation_id from the handled event.
    */
   process<const Asking extends Query<TypeOf<Events>>>(
     name: string,
@@ -582,7 +573,7 @@ export class Client<Events = AnyEvents> {
 
   /** Delete a group and its progress. Its workers stop with NotFound. Throws NotFound if it does not exist. */
   async groupDelete(group: string, options: Options = {}): Promise<void> {
-    await this.delete("group_delete", { group }, options, "groups");
+    await this.delete("group_delete", { group }, options);
   }
 
   /**
@@ -657,35 +648,17 @@ export class Client<Events = AnyEvents> {
   private async waitForConsumer(consumer: string, position: number, options: Options, observe?: Observer) {
     const [, deadline] = this.requests.deadlineOf(options);
     const model = this.consumers.find(consumer);
-    const reached = await this.waitForCheckpoint(consumer, position, options, observe).catch((error) => {
-      if (!(error instanceof Timeout) || model?.error === undefined) throw error;
-      const problem = `consumer '${consumer}' did not reach position ${position} in time, and has stopped in this client`;
-      throw Object.assign(new Timeout(`${problem}: ${model.error}`), { cause: model.error });
-    });
+    const request = { consumer, position: wholeNumber(position, "position") };
+    const { position: reached } = await this.requests
+      .send("checkpoint_wait", request, options, { observe })
+      .catch((error) => {
+        if (!(error instanceof Timeout) || model?.error === undefined) throw error;
+        const problem = `consumer '${consumer}' did not reach position ${position} in time, and has stopped in this client`;
+        throw Object.assign(new Timeout(`${problem}: ${model.error}`), { cause: model.error });
+      });
     if (model instanceof ReadModelConsumer)
       await model.waitForBookmark(Math.min(position, reached), deadline, options.signal);
     return reached;
-  }
-
-  /** Nodes without the `checkpoint_wait` feature are polled. */
-  private async waitForCheckpoint(consumer: string, position: number, options: Options, observe?: Observer) {
-    const [ms, deadline] = this.requests.deadlineOf(options);
-    const request = { consumer, position: wholeNumber(position, "position") };
-    try {
-      const how = { needs: "checkpoint_wait", observe };
-      return (await this.requests.send("checkpoint_wait", request, options, how)).position as number;
-    } catch (error) {
-      if (!(error instanceof Unsupported)) throw error;
-    }
-    for (;;) {
-      const stored = await this.checkpointGet(consumer, this.requests.left(options, deadline));
-      const at = stored?.position ?? 0;
-      if (stored && at >= position) return at;
-      if (this.requests.io.now() >= deadline) {
-        throw new Timeout(`consumer '${consumer}' did not reach position ${position} within ${ms} ms; it is at ${at}`);
-      }
-      await this.requests.io.sleep(20);
-    }
   }
 
   /** Delete a consumer's checkpoint. Throws NotFound if it has none. */
@@ -706,8 +679,7 @@ export class Client<Events = AnyEvents> {
   async load(stream: string, options: Options & { marks?: boolean } = {}): Promise<Loaded<StoredEvent<Events>>> {
     refuseUnknown(options, [...EACH, "marks"], "load()");
     const [, deadline] = this.requests.deadlineOf(options);
-    const request = options.marks ? { stream, marks: true } : { stream };
-    const answer = await unlessMissing(this.requests.query("load", request, options));
+    const answer = await unlessMissing(this.requests.query("load", { stream }, options));
     if (answer === null) return { snapshot: null, events: [], version: 0 };
     const events = (await this.requests.events(answer)) as StoredEvent<Events>[];
     if (!answer.end) {
@@ -744,10 +716,10 @@ export class Client<Events = AnyEvents> {
     await this.delete("snapshot_delete", { stream }, options);
   }
 
-  private async delete(method: string, params: Params, options: Options, needs?: string): Promise<void> {
+  private async delete(method: string, params: Params, options: Options): Promise<void> {
     refuseUnknown(options, EACH, "a delete operation");
     try {
-      await this.requests.send(method, params, options, { toLeader: true, needs });
+      await this.requests.send(method, params, options, { toLeader: true });
     } catch (error) {
       if (!(error instanceof NotFound && error.outcomeUnknown)) throw error;
       // An earlier attempt has succeeded at an unknown position, so later reads must include the leader's head.

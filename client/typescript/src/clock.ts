@@ -9,7 +9,8 @@ import * as timers from "node:timers";
 /** Returns Node.js's own function, even if Vitest has installed its fakes in `node:timers` before this module loads. */
 function real<Timer extends (...args: never[]) => unknown>(current: () => Timer, name: string): Timer {
   const found = current();
-  // The fakes of node:test are bound functions that hide the original. They must not outlive their test.
+  // A fake timer of node:test is a bound function that does not expose the original. Look the timer up for each call,
+  // so that the client uses the real timer again after the test.
   if (found.name.startsWith("bound ")) return ((...args) => current()(...args)) as Timer;
   return (found as { clock?: Record<string, Timer> }).clock?.[`_${name}`] ?? found;
 }

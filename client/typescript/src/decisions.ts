@@ -10,15 +10,8 @@ import { types } from "node:util";
 import { type Appender, type AppendOptions, eventList } from "./append.js";
 import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
 import { type Answer, type Options, type Params, type Requests, unlessMissing } from "./connection/requests.js";
-import {
-  AccessDenied,
-  AnnalError,
-  ConditionFailed,
-  InvalidArgument,
-  StreamDeleted,
-  WrongExpectedVersion,
-} from "./errors.js";
-import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
+import { AccessDenied, AnnalError, ConditionFailed, StreamDeleted, WrongExpectedVersion } from "./errors.js";
+import type { Appended, Made, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
 import { matches, type Query, queryToWire } from "./query.js";
@@ -30,10 +23,9 @@ import { reasonOf, warn } from "./warnings.js";
 const NARROWED = "decide() needs all matching events, but this account is not allowed to read some of them";
 const BACKOFF_SHARE = 0.1; // of the timeout: the longest pause between two attempts
 const BACKOFF_MAX = 1024;
-const OLD_LEADER_MS = 60_000; // before a leader that rejected a state check is sent another
 const NOTES_MAX = 4096;
 const DEFAULT_TYPE_PREFIX = "fold:";
-/** Ends a snapshot whose state lacks truncated events. It is JSON white space, so every release can read the snapshot. */
+/** Ends a snapshot whose state lacks truncated events. It is JSON white space, so the snapshot stays valid JSON. */
 const PARTIAL_MARK = Buffer.from("\t \t ");
 
 /** How to compute a state from the events of a stream. */
@@ -57,27 +49,6 @@ type AnyFold = Fold<unknown, StoredEvent>;
 /** Returns whether to decide again. After an unknown outcome, a second decision could be stored beside the first. */
 function isConflict(error: unknown): error is ConditionFailed | WrongExpectedVersion {
   return (error instanceof ConditionFailed || error instanceof WrongExpectedVersion) && !error.outcomeUnknown;
-}
-
-/** Appends without the state check if the leader rejects it, as releases up to 0.3 do. */
-async function appendChecked(
-  appender: Appender,
-  events: readonly NewEvent[],
-  options: AppendOptions,
-  checks: Params[],
-  updated: string | undefined,
-): Promise<Appended> {
-  const { io, machine } = appender.requests;
-  if (checks.length > 0 && io.now() >= machine.checksStateAfter) {
-    try {
-      return await appender.append(events, options, { checks, updated, expected: isConflict });
-    } catch (error) {
-      const isOld = error instanceof InvalidArgument && error.argument.startsWith("checks[");
-      if (!isOld || error.outcomeUnknown) throw error;
-      machine.checksStateAfter = io.now() + OLD_LEADER_MS;
-    }
-  }
-  return appender.append(events, options, { updated, expected: isConflict });
 }
 
 /** Returns a key for the stream, or for each query item that matches the conflicting event, if there is one. */
@@ -113,12 +84,12 @@ async function untilStored(
         deadline += io.now() - queuedAt;
       }
       const begunAt = io.now();
-      const [made, guard, checks = []] = await turn.run(() => attempt(begunAt + ms));
+      const [made, guard, checks] = await turn.run(() => attempt(begunAt + ms));
       const events = eventList(made);
       if (events.length === 0) return null;
       try {
         // The append gets a full timeout. With only the remainder, it could be stored but not confirmed.
-        appended = await appendChecked(appender, events, { ...options, ...guard }, checks, updated);
+        appended = await appender.append(events, { ...options, ...guard }, { checks, updated, expected: isConflict });
         return appended;
       } catch (error) {
         if (!isConflict(error) || io.now() >= deadline) throw error;
@@ -219,18 +190,14 @@ class DefaultTypes {
   }
 
   static of({ machine: { reader } }: Requests): DefaultTypes {
-    const types = DefaultTypes.byRegistry.get(reader.registry) ?? new DefaultTypes(reader.registry);
-    DefaultTypes.byRegistry.set(reader.registry, types);
-    return types;
+    return DefaultTypes.byRegistry.getOrInsertComputed(reader.registry, (registry) => new DefaultTypes(registry));
   }
 
   typeOf(fold: AnyFold["fold"]): string {
-    const type = this.byFold.get(fold) ?? this.prefix + digest(`${fold.name} ${fold}${this.upcasters}`);
-    this.byFold.set(fold, type);
-    return type;
+    return this.byFold.getOrInsertComputed(fold, () => this.prefix + digest(`${fold.name} ${fold}${this.upcasters}`));
   }
 
-  /** Returns whether a type is the default in a client that gives events the same names. Up to 0.3, it was "". */
+  /** Returns whether a type is the default in a client that gives events the same names. "" counts as a default. */
   includes(type: string): boolean {
     return (type || DEFAULT_TYPE_PREFIX).startsWith(this.prefix);
   }
@@ -299,7 +266,7 @@ async function foldStream(
   let page = await unlessMissing(snapshotEvery > 0 ? requests.query("load", { stream }, options()) : read(1));
   if (page === null) return result;
   const { snapshot, first_version: firstVersion } = page;
-  result.isLive = (page.state ?? "live") === "live";
+  result.isLive = page.state === "live";
   if (!snapshot) {
     const mustKnow = firstVersion > 1 && (snapshotEvery > 0 || !requests.machine.streamNotes.has(`partial ${stream}`));
     result.isPartial = mustKnow && (await isTruncated(requests, stream, page, options()));
@@ -397,7 +364,7 @@ export async function update(
     if (data && found.isPartial) data = Buffer.concat([data.length > 0 ? data : Buffer.from("null"), PARTIAL_MARK]);
     snapshot = data ? { stream, version: wholeNumber(folded, "version"), data, type } : undefined;
     // A deletion and an undelete keep the version, so the stream's state is checked too.
-    const checks = version > 0 ? [{ stream, expected_version: isLive ? "stream_exists" : "no_stream" }] : [];
+    const checks = version > 0 ? [{ stream, expected_version: isLive ? "stream_exists" : "no_stream" }] : undefined;
     return [await decision(state), { expect: { [stream]: version } }, checks];
   });
   if (appended && snapshot) {

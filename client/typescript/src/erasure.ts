@@ -48,7 +48,7 @@ export interface Erasure {
   events: number;
   /** For each path of a mask, the number of selected events that contain it. */
   masked?: Record<string, number>;
-  /** The number of selected events that contain no path of the mask. Absent without a mask, or from release 1.0. */
+  /** The number of selected events that contain no path of the mask. Absent without a mask. */
   unmatched?: number;
   /** Truncated streams whose state cannot be computed without the erased snapshots. */
   streamsLosingState?: string[];
@@ -68,7 +68,7 @@ export interface Erasure {
    * snapshots of such a stream, erase its version 1.
    */
   unverifiedSnapshots: string[];
-  /** Whether that list is incomplete, because a request for it failed or an older release became the leader. */
+  /** Whether that list is incomplete, because a request for it failed. */
   moreUnverified: boolean;
 }
 
@@ -88,8 +88,7 @@ export interface ErasureStatus {
   createdNs: bigint;
   events: number;
   snapshots: number;
-  /** A mask adds "mask", which the type omits so that older programs compile. To test for it, cast to `string[]`. */
-  fields: ErasedField[];
+  fields: (ErasedField | "mask")[];
   reason: string;
   nodes: ErasureNode[];
   /** Known backups that still contain the erased data. */
@@ -180,16 +179,15 @@ function warnOfStateLoss({ streamsLosingState: streams = [] }: Erasure): void {
 /** Sends a request for each page of events. A mask is first tried on all pages, so that a mistake erases nothing. */
 export async function erasePages(
   request: Record<string, unknown>,
-  send: (request: Record<string, unknown>, needs: string) => Promise<Answer>,
+  send: (request: Record<string, unknown>) => Promise<Answer>,
   { allowAbsent }: HowToErase,
   checkSamples: (positions: number[]) => Promise<void>,
 ): Promise<Answer[]> {
   const isMask = Array.isArray(request.fields) && request.fields.includes("mask");
-  const needs = isMask ? "erase_mask" : "erase";
   const sendAll = async (first: Record<string, unknown>): Promise<Answer[]> => {
-    const answers = [await send(first, needs)];
+    const answers = [await send(first)];
     for (let last = answers[0]; (last?.next ?? null) !== null; last = answers.at(-1)) {
-      answers.push(await send({ ...first, from: last.next, until: last.until }, needs));
+      answers.push(await send({ ...first, from: last.next, until: last.until }));
     }
     return answers;
   };

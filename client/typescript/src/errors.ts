@@ -63,7 +63,7 @@ export class TooLarge extends AnnalError {
   static override readonly code: string = "TOO_LARGE";
 }
 
-/** The node does not support this feature. The request was not sent. */
+/** The node is too old for this client, or does not support this feature. The request was not sent. */
 export class Unsupported extends AnnalError {
   /** @internal */
   static override readonly code: string = "UNSUPPORTED";

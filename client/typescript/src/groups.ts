@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 import { inspect } from "node:util";
 import { type Answer, EACH, type Options, type Params, type Requests, TIMEOUT_MS_MAX } from "./connection/requests.js";
-import { Unavailable, Unsupported } from "./errors.js";
+import { Unavailable } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import { newId } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
@@ -15,10 +15,7 @@ const MEMBER_BYTES_MAX = 64;
 export const REASON_BYTES_MAX = 200;
 const WAIT_MS_MAX = 10_000;
 const RELEASE_MS = 1000;
-const LEVEL_POLL_MS = 100;
-const LEVEL_MARGIN_MS = 1000; // with less time left, a timeout could hide the real error
-const READ = { needs: "groups" };
-const WRITE = { needs: "groups", toLeader: true };
+const WRITE = { toLeader: true };
 
 /** @internal */
 export const SETTINGS = ["key", "leaseMs", "maxAttempts", "retryMs", "maxParked", "delayMs", "widen"];
@@ -226,7 +223,7 @@ function readStatus(answer: Answer): GroupStatus {
     maxAttempts: answer.max_attempts,
     retryMs: answer.retry_ms,
     maxParked: answer.max_parked,
-    delayMs: answer.delay_ms ?? 0,
+    delayMs: answer.delay_ms,
     nextDue: answer.next_due ? new Date(Number(BigInt(answer.next_due) / 1_000_000n)) : undefined,
     metadataBytes: answer.metadata,
     floor,
@@ -245,20 +242,9 @@ export async function putGroup(requests: Requests, group: string, options: Group
   if (options.query !== undefined) request.query = queryToWire(requests.machine.reader.registry.expand(options.query));
   // A second reset would discard new progress, and a second check would fail because of the first attempt.
   const repeatable = !options.reset && options.ifRevision === undefined;
-  const needs = options.widen ? "widen" : options.delayMs === undefined ? "groups" : "delay_ms";
-  const [, deadline] = requests.deadlineOf(options);
-  for (let attempt = options; ; attempt = requests.left(options, deadline)) {
-    try {
-      const { revision, warning } = await requests.send("group_put", request, attempt, { ...WRITE, needs, repeatable });
-      if (warning !== undefined) warn(`group '${group}': ${warning}`);
-      return revision;
-    } catch (error) {
-      // The node has the feature, but a new cluster raises its feature level only after the first election.
-      const isEarly = error instanceof Unsupported && error.code === "UNKNOWN_METHOD";
-      if (!isEarly || deadline - requests.io.now() < LEVEL_MARGIN_MS) throw error;
-      await requests.io.sleep(LEVEL_POLL_MS);
-    }
-  }
+  const { revision, warning } = await requests.send("group_put", request, options, { ...WRITE, repeatable });
+  if (warning !== undefined) warn(`group '${group}': ${warning}`);
+  return revision;
 }
 
 /** @internal */
@@ -269,7 +255,7 @@ export async function getGroup(
 ): Promise<GroupInfo> {
   refuseUnknown(options, [...EACH, "after", "limit"], "groupGet()");
   const request = { group, after: optional(options.after, "after"), limit: optional(options.limit, "limit") };
-  const answer = await requests.send("group_get", request, options, READ);
+  const answer = await requests.send("group_get", request, options);
   return { ...readStatus(answer), parkedEvents: answer.parked_events };
 }
 
@@ -280,7 +266,7 @@ export async function* listGroups(
 ): AsyncGenerator<GroupStatus, void, undefined> {
   refuseUnknown(which, [...EACH, "prefix"], "groups()");
   for (let after: string | undefined, end = false; !end;) {
-    const page = await requests.send("group_list", { prefix: which.prefix, after }, which, READ);
+    const page = await requests.send("group_list", { prefix: which.prefix, after }, which);
     yield* page.groups.map(readStatus);
     [after, end] = [page.next, page.end];
   }
@@ -361,7 +347,7 @@ export async function ackEvents(
   requests: Requests,
   { group, name }: Pick<Lease, "group" | "name">,
   options: GroupAckOptions,
-  /** The parameters that only workers send. Nodes of earlier releases reject them. */
+  /** The parameters that only workers send. */
   extras?: { keep?: number[]; stopped?: string },
 ): Promise<Acked> {
   refuseUnknown(options, [...EACH, "positions", "failed", "renew", "release"], "groupAck()");

@@ -1,6 +1,6 @@
 /** Event IDs: UUIDs as text in the API, and as 16 bytes on the wire. */
 
-import { createHash, randomFillSync } from "node:crypto";
+import { createHash, randomFillSync, randomUUIDv7 } from "node:crypto";
 
 const DIGITS = Buffer.from("0123456789abcdef");
 const DASH = 45;
@@ -37,7 +37,7 @@ let drawn = RANDOM_BYTES;
 /** Returns the bytes of a new time-ordered UUID (version 7). They are a view of memory that is never reused. */
 export function newIdBytes(): Uint8Array {
   if (drawn === RANDOM_BYTES) {
-    random = new DataView(randomFillSync(new Uint8Array(RANDOM_BYTES)).buffer); // older Bun cannot fill a DataView
+    random = randomFillSync(new DataView(new ArrayBuffer(RANDOM_BYTES)));
     drawn = 0;
   }
   const now = Date.now();
@@ -49,7 +49,7 @@ export function newIdBytes(): Uint8Array {
 
 /** Return a new time-ordered UUID (version 7). */
 export function newId(): string {
-  return idFromBytes(newIdBytes());
+  return randomUUIDv7();
 }
 
 /** Return the UUID (version 5) for a name. The same name always gives the same UUID. */

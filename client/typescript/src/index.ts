@@ -95,4 +95,5 @@ export type { FollowOptions, ReadOptions } from "./reads.js";
 export { type Envelope, type Renamed, withEnvelope } from "./registry.js";
 export { type Tag, tagOf } from "./tags.js";
 export { cancelTimer, setTimer, type TimerDue, type TimerEvent } from "./timers.js";
+export type { Time } from "./times.js";
 export type { OpenTelemetry } from "./tracing.js";

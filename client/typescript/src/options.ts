@@ -3,7 +3,6 @@
 import { inspect, types } from "node:util";
 
 const DEPTH_MAX = 32;
-const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /** Returns "Object", "Array", "Map" and so on. Unlike instanceof, this works across realms, such as Jest's sandbox. */
 export function kindOf(value: unknown): string {
@@ -40,7 +39,7 @@ export function refuseUnknown(options: object, known: readonly string[], where: 
 
 /** Returns the path and the problem of the first value that MessagePack would reject or alter, if there is one. */
 function encodingProblem(value: unknown, depth: number): string | undefined {
-  if (typeof value === "string") return LONE_SURROGATE.test(value) ? " is not valid Unicode" : undefined;
+  if (typeof value === "string") return value.isWellFormed() ? undefined : " is not valid Unicode";
   if (typeof value === "bigint") return value < -(2n ** 63n) || value >= 2n ** 64n ? " exceeds 64 bits" : undefined;
   if (typeof value === "function" || typeof value === "symbol") return ` is ${shown(value)}`;
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return undefined;

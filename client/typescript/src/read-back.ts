@@ -150,8 +150,8 @@ async function checkShape({ bytes, what, codec }: Written, read: unknown, found:
 }
 
 function remember(codec: Codec, shape: string): void {
-  const shapes = knownShapes.get(codec) ?? new Set();
-  if (shapes.size < SHAPES) knownShapes.set(codec, shapes.add(shape));
+  const shapes = knownShapes.getOrInsertComputed(codec, () => new Set());
+  if (shapes.size < SHAPES) shapes.add(shape);
 }
 
 async function checkThoroughly(written: Written, json: unknown, decoded: unknown): Promise<void> {

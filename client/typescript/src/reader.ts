@@ -178,7 +178,7 @@ export class EventReader {
   }
 
   private reject(event: Event, error: unknown): void {
-    // Replacement data need not have the type's shape, and older nodes do not flag erased events everywhere.
+    // Empty data and an erasure's replacement need not have the type's shape.
     if (error instanceof MetadataErased) error.message = `cannot decode the data of ${event}: ${error.message}`;
     else if (event.erased || event.dataBytes.length === 0) {
       event.data = parseJson(event.dataBytes);

@@ -24,7 +24,7 @@ export interface ReadOptions extends Options {
   to?: number | undefined;
   backward?: boolean | undefined;
   limit?: number | undefined;
-  /** Throws Unsupported if the node cannot flag erased events. They are flagged without this option too. */
+  /** Asks for erasure flags, which every read includes by default. */
   marks?: boolean | undefined;
   /** Omits erased events. Not available when reading a stream. */
   skipErased?: boolean | undefined;
@@ -61,7 +61,6 @@ export async function* read(
   const request: Params = { ...targetToWire(what), direction: backward ? "backward" : undefined };
   if (options.skipErased && typeof what === "string")
     throw new TypeError("'skipErased' cannot be combined with a stream name; use a query instead");
-  if (options.marks) request.marks = true;
   if (options.skipErased) request.erased = "skip";
   const begin = backward ? options.to : after + 1;
   if (begin !== undefined) request.from = wholeNumber(begin, backward ? "to" : "after");

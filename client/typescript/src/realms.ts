@@ -55,7 +55,8 @@ function hasPlainPrototype(value: unknown, seen = new Set<object>()): boolean {
 
 /** Like isDeepStrictEqual(), but it does not matter which realm has created an object. */
 export function isSameData(a: unknown, b: unknown): boolean {
-  // Recent versions of Node.js compare only the constructors, which such an object inherits.
+  // isDeepStrictEqual() compares constructors instead of prototypes, so it ignores the values that an object inherits
+  // through Object.create().
   if (hasPlainPrototype(a) !== hasPlainPrototype(b)) return false;
   return isDeepStrictEqual(a, b) || isDeepStrictEqual(inThisRealm(a), inThisRealm(b));
 }

@@ -17,19 +17,21 @@ const PATIENCE_MS = 5000; // shorter than the time after which container runtime
 /** What must run before a signal ends the program, which skips its exit hooks. A server may be down, so they get only PATIENCE_MS. */
 export const beforeEnd = new Map<string, () => unknown>();
 
+type Listener = (signal: "SIGTERM") => void;
+
 const running = new Set<() => void>();
-let heldBack: NodeJS.SignalsListener[] = [];
+let heldBack: Listener[] = [];
 let came: NodeJS.Signals | undefined;
 let reminder: NodeJS.Timeout | undefined;
 
 /** Returns true for a listener that also runs when the program ends, as those that only flush a library's data do. */
-function isExitHook(listener: NodeJS.SignalsListener): boolean {
+function isExitHook(listener: Listener): boolean {
   const atExit: unknown[] = process.listeners("beforeExit");
   return atExit.includes(listener);
 }
 
 /** The SDK exports no handle to its listener. An unrecognized one counts as the program's, and remind() reports it. */
-function isOpenTelemetrys(listener: NodeJS.SignalsListener): boolean {
+function isOpenTelemetrys(listener: Listener): boolean {
   return isExitHook(listener) && /diag\.debug\(.OpenTelemetry SDK terminated/.test(String(listener));
 }
 
@@ -86,7 +88,7 @@ export function endBySignal(stop: () => void): () => Promise<void> {
       return;
     }
     const timer = setTimeout(() => process.kill(process.pid, signal), PATIENCE_MS);
-    for (const hook of [...beforeEnd.values(), ...listeners])
+    for (const hook of [...beforeEnd.values(), ...(listeners as NodeJS.SignalsListener[])])
       await Promise.resolve(signal)
         .then(hook)
         .catch(() => {});

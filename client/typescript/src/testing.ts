@@ -10,11 +10,11 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { type Client, connect } from "./client.js";
 import { now, sleep } from "./clock.js";
-import { parseAddress } from "./connection/address.js";
 import { ParkedTimers } from "./consumers/parked-timers.js";
 import { AnnalError, NotFound, Unavailable } from "./errors.js";
 import { runContainer } from "./test-container.js";
 import { BEFORE_ALL, checkCategory, SET, secondOf, Timers } from "./timers.js";
+import type { Time } from "./times.js";
 
 export { type Given, given } from "./given.js";
 
@@ -44,15 +44,11 @@ function findProgram(name: string): string | undefined {
  * @internal
  */
 export async function reserveAddress(): Promise<string> {
-  const server = createServer((socket) => socket.destroy()); // The side that closes first enters TIME_WAIT.
-  try {
-    await once(server.listen({ host: "127.0.0.1", port: 0, exclusive: true }), "listening");
-    const { port } = server.address() as AddressInfo;
-    await once(createConnection(port, "127.0.0.1").resume(), "close");
-    return `127.0.0.1:${port}`;
-  } finally {
-    await new Promise((resolve) => server.close(resolve));
-  }
+  await using server = createServer((socket) => socket.destroy()); // The side that closes first enters TIME_WAIT.
+  await once(server.listen({ host: "127.0.0.1", port: 0, exclusive: true }), "listening");
+  const { port } = server.address() as AddressInfo;
+  await once(createConnection(port, "127.0.0.1").resume(), "close");
+  return `127.0.0.1:${port}`;
 }
 
 /**
@@ -125,28 +121,16 @@ export class TestNode {
 /** `silence` explains a process that runs but does not respond. */
 async function waitForWrites(node: TestNode, process: ChildProcess, log: string, silence = NOT_STARTED): Promise<void> {
   const deadline = now() + START_MS;
-  const client = connect(node.url);
-  try {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        const options = { timeoutMs: 500 * attempt };
-        await client.head(options);
-        // Some methods need the feature level that a new node raises after its first election.
-        const hello = await client.call("hello", parseAddress(node.url).greeting, options);
-        const level = Math.min(hello.max_level ?? 1, hello.level_hold ?? Number.POSITIVE_INFINITY);
-        while ((await client.call("cluster_status", {}, options)).level < level) {
-          if (now() > deadline) throw new AnnalError("annald did not raise its feature level");
-          await sleep(10);
-        }
-        return;
-      } catch (error) {
-        if (!(error instanceof Unavailable)) throw error;
-        if (hasEnded(process)) throw await notStarted(error.message, log);
-        if (now() > deadline) throw await notStarted(error.message, log, silence);
-      }
+  await using client = connect(node.url);
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await client.head({ timeoutMs: 500 * attempt });
+      return;
+    } catch (error) {
+      if (!(error instanceof Unavailable)) throw error;
+      if (hasEnded(process)) throw await notStarted(error.message, log);
+      if (now() > deadline) throw await notStarted(error.message, log, silence);
     }
-  } finally {
-    await client.close();
   }
 }
 
@@ -278,7 +262,7 @@ export async function fireTimers(
 export async function fireDueTimers<Events>(
   store: Client<Events>,
   category: string,
-  until: Date,
+  until: Time,
   options: { timeoutMs?: number } = {},
 ): Promise<void> {
   const [every, second] = [{ categories: checkCategory(category), types: SET }, secondOf(until)];

@@ -5,7 +5,7 @@
  * finds what is due. Firing appends TimerDue with the TimerSet's version as the expected one, so it is safe to repeat.
  */
 
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 import type { Appender } from "./append.js";
 import type { Params } from "./connection/requests.js";
 import { metadataOf } from "./consumers/outputs.js";
@@ -14,6 +14,7 @@ import type { EventOf, NewEvent, StoredEvent } from "./events.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
 import { toBytes } from "./payload.js";
 import { type Query, queryToWire } from "./query.js";
+import { nanosecondsOf, type Time } from "./times.js";
 
 export const SET = "annal.TimerSet";
 export const CANCELED = "annal.TimerCanceled";
@@ -23,6 +24,7 @@ export const TAG = "annal.due:";
 export const BEFORE_ALL = -1;
 /** The end of the year 9999. */
 export const SECOND_MAX = 253_402_300_799;
+const SECOND_NS = 1_000_000_000n;
 const PAGE_EVENTS = 500; // in one read, and in one append
 const METADATA_BYTES_MAX = 2048; // that a TimerDue inherits
 
@@ -44,7 +46,7 @@ export type TimerDue = EventOf<"annal.TimerDue", { due: string }>;
  * `at` is rounded up to a second. A time in the past fires at once. Give the timer a stream of its own, such as
  * "Reminder-7", and handle its category with onTimer(). A fixed `id` makes a repeated append idempotent.
  */
-export function setTimer(stream: string, at: Date, options?: { id?: string | undefined }): TimerEvent {
+export function setTimer(stream: string, at: Time, options?: { id?: string | undefined }): TimerEvent {
   const event = { stream: checkStream(stream), type: SET, data: {}, tags: [TAG + textOf(secondOf(at))] };
   return { ...event, ...idOf(options, "setTimer()") } as TimerEvent;
 }
@@ -78,13 +80,11 @@ export function checkCategory(category: string): string {
 }
 
 /** Returns the seconds since the Unix epoch, rounded up. */
-export function secondOf(at: Date): number {
-  if (!types.isDate(at)) {
-    throw new TypeError(`invalid time ${inspect(at)}: expected a Date, such as new Date("2027-03-01T09:00:00Z")`);
-  }
-  const second = Math.ceil(at.getTime() / 1000);
+export function secondOf(at: Time): number {
+  const ns = nanosecondsOf(at);
+  const second = Number(ns / SECOND_NS) + (ns % SECOND_NS > 0n ? 1 : 0);
   if (second >= 0 && second <= SECOND_MAX) return second;
-  throw new RangeError(`invalid time ${inspect(at)}: expected a valid Date from ${textOf(0)} to ${textOf(SECOND_MAX)}`);
+  throw new RangeError(`invalid time ${inspect(at)}: expected a time from ${textOf(0)} to ${textOf(SECOND_MAX)}`);
 }
 
 export function textOf(second: number): string {

@@ -73,16 +73,15 @@ export class Turn {
     const { io } = this.requests;
     const [now, patienceMs] = [io.now(), Math.min(timeoutMs * STALL_SHARE, STALL_MS_MAX)];
     const until = now + timeoutMs;
-    const queues = queuesOfOwners.get(this.owner) ?? new Map<string, Queue>();
-    const queue = queues.get(key) ?? {
+    const queues = queuesOfOwners.getOrInsertComputed(this.owner, () => new Map());
+    const queue = queues.getOrInsert(key, {
       key,
       waiting: new Set(),
       active: 0,
       activeMax: 1,
       movedAt: now,
       isDissolved: false,
-    };
-    queuesOfOwners.set(this.owner, queues.set(key, queue));
+    });
     this.queue = queue;
     queue.waiting.add(this);
     Turn.admitNext(queue);
@@ -118,16 +117,14 @@ export class Turn {
   async pause(ms: number): Promise<void> {
     const { signal } = this;
     if (!signal?.aborted) {
-      await new Promise<void>((resolve) => {
-        const wake = () => {
-          clearTimeout(timer);
-          signal?.removeEventListener("abort", wake);
-          resolve();
-        };
-        const timer = setTimeout(wake, ms);
-        signal?.addEventListener("abort", wake);
-        this.wake = wake;
-      });
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const wake = () => resolve();
+      const timer = setTimeout(wake, ms);
+      signal?.addEventListener("abort", wake);
+      this.wake = wake;
+      await promise;
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", wake);
     }
     if (signal?.aborted) throw signal.reason;
   }

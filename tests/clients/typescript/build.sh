@@ -21,7 +21,7 @@ fi
 if [ ! -e "$user/.complete" ] || [ -n "$(find "$source" -newer "$user/.complete" -type f)" ]; then
 	echo "  TSC   client/typescript"
 	rm -rf "$package/src" "$package/dist" "$package/examples" "$user"/annal-client-*.tgz
-	cp -r "$source/src" "$source/examples" "$source"/tsconfig*.json "$source/mark-modules.js" "$source/README.md" "$source/LICENSE" "$package/"
+	cp -r "$source/src" "$source/examples" "$source"/tsconfig*.json "$source/mark-modules.js" "$source/inline-worker.js" "$source/README.md" "$source/LICENSE" "$package/"
 	(cd "$package" && npm run --silent build && npm pack --ignore-scripts --pack-destination "$user" >/dev/null)
 	cd "$user"
 	rm -rf package-lock.json node_modules/.package-lock.json node_modules/@annal

@@ -16,7 +16,7 @@ class Node extends simulated.Node {
 
   status() {
     const members = [...this.world.nodes.keys()].filter((address) => address !== this.address);
-    return { ...super.hello()[1], features: ["echo"], other_members: members, ...this.state };
+    return { ...super.hello()[1], other_members: members, ...this.state };
   }
   hello() {
     this.world.handshakes += 1;

@@ -460,14 +460,6 @@ describe("programs", () => {
     await orphan.close();
   });
 
-  it("get a node at the feature level that it is held at", async (test) => {
-    const held = await startNode({ "max-feature-level": "11" });
-    test.after(() => held.stop());
-    const client = annal.connect(held.url);
-    test.after(() => client.close());
-    assert.equal((await client.call("cluster_status", {}, { timeoutMs: 60_000 })).level, 11);
-  });
-
   it("do not get a port that another node is about to bind", async () => {
     const addresses = new Set();
     for (let count = 0; count < 400; count++) addresses.add(await reserveAddress());

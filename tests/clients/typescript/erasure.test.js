@@ -6,20 +6,12 @@ const { it } = require("node:test");
 
 const { Timeout } = require("@annal/client");
 const { Client } = require(join(dirname(require.resolve("@annal/client")), "client.js"));
-const { readErasure } = require(join(dirname(require.resolve("@annal/client")), "erasure.js"));
 
 const response = (remains) => ({
   erasure: 1,
   events: 1,
   snapshots: 0,
   remains: { streams: [], types: [], ...remains },
-});
-
-it("reports incomplete unverified snapshots if an older leader ignores the cursor", () => {
-  const plain = readErasure([response()]);
-  assert.deepEqual([plain.unverifiedSnapshots, plain.moreUnverified], [[], false]);
-  const both = readErasure([response({ unverified_snapshots: ["A-1"], next_unverified: "cursor" })], [response()]);
-  assert.deepEqual([both.unverifiedSnapshots, both.moreUnverified], [["A-1"], true]);
 });
 
 it("fetches all pages of unverified snapshots with dry runs", async () => {

@@ -1,10 +1,11 @@
-/** What later nodes know, by what they tell in `features`: a server that answers as one of them, or as one of today. */
+/** Claims and the handshake, against a scripted server. */
 
 const assert = require("node:assert/strict");
 const { createServer } = require("node:net");
 const { afterEach, describe, it } = require("node:test");
 const { decodeMulti, encode } = require("@msgpack/msgpack");
 const annal = require("@annal/client");
+const { reserveAddress } = require("@annal/client/testing");
 const { inside } = require("./simulated.js");
 
 inside("consumers/claim.js").Claim.ttlMs = 2000;
@@ -16,7 +17,7 @@ class Server {
   asked = [];
   claims = []; // epochs to give, the last one again and again; null: another one has it
   epoch = 0; // appends with a lower one are refused
-  features = ["claim", "checkpoint_wait"];
+  version = { version: "1.3.0", max_level: 21 };
 
   async listen() {
     this.server = createServer((socket) => {
@@ -39,7 +40,7 @@ class Server {
   }
 
   hello() {
-    return { server: "annal", protocol: 1, cluster: "mock", role: "leader", version: "0", features: this.features };
+    return { server: "annal", protocol: 1, cluster: "mock", role: "leader", features: ["claim"], ...this.version };
   }
   claim() {
     const epoch = this.claims.length > 1 ? this.claims.shift() : this.claims[0];
@@ -121,30 +122,11 @@ describe("a node that knows", () => {
     assert.deepEqual([handled, ...epochs], [1, 7, 9]);
   });
 
-  it("no claims leaves it to the checkpoint", async () => {
-    await begin({ features: [] });
-    await process(1);
-    assert.deepEqual(server.params("claim"), []);
-    assert.equal(server.params("append")[0].checkpoint.if_position, 0);
-    await assert.rejects(store.call("claim", { consumer: "p" }, { needs: "claim" }), (error) => {
-      assert(error instanceof annal.Unsupported);
-      return /does not support 'claim', so the request was not sent/.test(error.message);
-    });
-  });
-
-  it("no groups is sent neither a group's calls nor an append with an acknowledgment", async () => {
+  it("only some features is not sent a call that needs another", async () => {
     await begin();
-    const ack = { group: "g", lease: "l", positions: [1] };
-    await assert.rejects(store.append({ stream: "Out-1", type: "Answered" }, { ack }), annal.Unsupported);
-    store.group("g", {}, () => {});
-    await assert.rejects(store.run(), annal.Unsupported);
-    assert.deepEqual([...server.params("append"), ...server.params("group_put")], []);
-  });
-
-  it("groups is asked again while its new cluster has not raised the feature level", async () => {
-    const responses = [{ code: "UNKNOWN_METHOD" }, { revision: 1 }];
-    await begin({ features: ["groups"], group_put: () => (responses.length > 1 ? responses.shift() : responses[0]) });
-    assert.equal(await store.groupPut("g", { query: {} }), 1);
+    assert.deepEqual(await store.call("release", {}, { needs: "claim" }), {});
+    await assert.rejects(store.call("release", {}, { needs: "future" }), annal.Unsupported);
+    assert.equal(server.params("release").length, 1);
   });
 
   it("how to wait for a checkpoint does so", async () => {
@@ -157,5 +139,59 @@ describe("a node that knows", () => {
     const refused = { name: "AccessDenied", code: "ACCESS_DENIED" };
     await assert.rejects(store.head({ timeoutMs: 60_000 }), refused);
     await assert.rejects(store.follow().next(), refused);
+  });
+});
+
+describe("a node older than 1.3", { timeout: 60_000 }, () => {
+  const OLD = { version: "1.2.0", max_level: 20 };
+
+  /** Starts a server, and returns it with its address. */
+  async function serve(context, parts) {
+    const server = Object.assign(new Server(), parts);
+    const url = await server.listen();
+    context.after(() => server.server.close());
+    return Object.assign(server, { address: url.slice("annal://".length) });
+  }
+  /** The client's timeout is longer than the test's. */
+  const connect = (...addresses) => annal.connect(`annal://${addresses.join(",")}?timeout_ms=600000`);
+  const tooOld = (address, version) => ({
+    name: "Unsupported",
+    message: `the node at ${address} runs annal ${version}, but this client requires 1.3 or later; upgrade the node`,
+  });
+
+  for (const version of [OLD, { version: "0.1.0" }]) {
+    it(`fails calls, subscriptions and consumers at once, as release ${version.version}`, async (context) => {
+      const server = await serve(context, { version });
+      await using store = connect(server.address);
+      const expected = tooOld(server.address, version.version);
+      await assert.rejects(store.append({ stream: "A-1", type: "T" }), { ...expected, outcomeUnknown: false });
+      await assert.rejects(store.follow().next(), expected);
+      store.process("p", {}, () => {});
+      await assert.rejects(store.run(), expected);
+      assert.deepEqual(new Set(server.asked.map(({ method }) => method)), new Set(["hello"]));
+    });
+  }
+
+  it("fails them at once if the other nodes are down", async (context) => {
+    const server = await serve(context, { version: OLD });
+    await using store = connect(await reserveAddress(), server.address, await reserveAddress());
+    await assert.rejects(store.checkpointGet("c"), tooOld(server.address, OLD.version));
+    await assert.rejects(store.follow().next(), tooOld(server.address, OLD.version));
+  });
+
+  it("is passed over for a newer node", async (context) => {
+    const [old, newer] = [await serve(context, { version: OLD }), await serve(context)];
+    await using store = connect(old.address, newer.address);
+    assert.equal((await store.follow().next()).value.events.length, 1);
+    assert.equal(await store.checkpointWait("report", 4), 5);
+    assert.deepEqual(new Set(old.asked.map(({ method }) => method)), new Set(["hello"]));
+  });
+
+  it("is used once it is upgraded", async (context) => {
+    const server = await serve(context, { version: OLD });
+    await using store = connect(server.address);
+    await assert.rejects(store.checkpointWait("report", 4), annal.Unsupported);
+    server.version = { version: "2.0.0", max_level: 22 };
+    assert.equal(await store.checkpointWait("report", 4), 5);
   });
 });

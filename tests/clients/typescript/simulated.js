@@ -63,7 +63,7 @@ class Node {
     const { leader, log } = this.world;
     const role = leader === this ? "leader" : "follower";
     const told = { leader_id: leader ? 1 : null, leader: leader?.address ?? null, head: log.length };
-    return [null, { server: "annal", protocol: 1, cluster: "sim", cluster_id: null, role, ...told }];
+    return [null, { server: "annal", protocol: 1, max_level: 21, cluster: "sim", cluster_id: null, role, ...told }];
   }
 
   ping() {

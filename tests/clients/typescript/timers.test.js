@@ -27,6 +27,27 @@ const fire = (at) => fireDueTimers(t.store, t.name, at, { timeoutMs: 60_000 });
 const catchUp = ({ position }) => t.store.checkpointWait(timer("scheduler"), position);
 const warnings = (text) => new Set(t.warnings.filter((line) => line.includes(text))).size;
 
+test("a Temporal value is a time if it names an instant", async () => {
+  const tagOf = (at) => setTimer("T-1", at).tags[0];
+  const instant = Temporal.Instant.from(PAST.toISOString());
+  assert.equal(tagOf(instant), PAST_TAG);
+  assert.equal(tagOf(instant.toZonedDateTimeISO("Asia/Tokyo")), PAST_TAG);
+  assert.equal(tagOf(instant.subtract({ nanoseconds: 1 })), PAST_TAG);
+  assert.equal(tagOf(instant.add({ nanoseconds: 1 })), "annal.due:2001-01-01T00:00:01Z");
+  assert.throws(() => tagOf(Temporal.Instant.fromEpochMilliseconds(-1500)), RangeError);
+  for (const at of [Temporal.Now.plainDateTimeISO(), Temporal.Duration.from("PT1H")])
+    assert.throws(() => tagOf(at), TypeError);
+
+  const { position } = await set(["zoned"], Temporal.Instant.from(LATER.toISOString()));
+  const created = new Temporal.Instant((await t.store.event({ position })).createdNs);
+  assert.equal(await t.store.positionAt(created), await t.store.positionAt(created.epochNanoseconds));
+  assert((await t.store.positionAt(created.add({ nanoseconds: 1 }))) > position);
+  t.store.onTimer(t.name, remind);
+  t.store.run();
+  await fire(Temporal.ZonedDateTime.from("2999-01-02T09:00:00[Asia/Tokyo]"));
+  assert.deepEqual(await outputs(), ["zoned"]);
+});
+
 test("a time is rounded up, and bad arguments are rejected at the call", async () => {
   const stored = { stream: "T-1", type: "annal.TimerSet", data: {}, tags: ["annal.due:2999-01-01T00:00:01Z"] };
   assert.deepEqual(setTimer("T-1", FUTURE), stored);

@@ -14,7 +14,7 @@ if [ ! -e "$into/.complete" ] || [ -n "$(find "$package" -newer "$into/.complete
 	rm -rf "$into/node_modules" "$into/package.json"
 	printf '{"private": true}\n' >"$into/package.json"
 	(cd "$into" && npm install --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error \
-		--no-package-lock "$package" @event-driven-io/emmett@0.42.0 >&2)
+		--no-package-lock "$package" @event-driven-io/emmett@0.42.5 >&2)
 	touch "$into/.complete"
 fi
 

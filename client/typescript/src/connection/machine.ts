@@ -81,7 +81,6 @@ export class Machine {
   private cluster = ""; // its name, when a node has told it
   closed = false;
   wasRevoked = false; // a node has ended a session of the token file, and none has accepted a new one
-  checksStateAfter = 0; // until then, update() assumes that the leader rejects state checks
   readonly streamNotes = new Set<string>(); // update()'s warnings, and versions that recreated streams
   private msgid = FIRST_CALL;
   private deadline = Number.POSITIVE_INFINITY; // no call has an earlier one
@@ -272,18 +271,24 @@ export class Machine {
 
   /** No other node would answer differently. */
   giveUpIfRefused(greetingError: unknown): void {
-    if (!this.refusesEverywhere(greetingError, this.wasRevoked)) return;
-    const calls = [...this.waiting];
-    this.waiting.clear();
-    for (const call of calls) call.fail(errorOfAnswer(greetingError));
+    if (this.refusesEverywhere(greetingError, this.wasRevoked)) this.failWaiting(() => errorOfAnswer(greetingError));
+  }
+
+  /** Fails the waiting calls unless another node may serve them. One failure can be just a lost connection. */
+  giveUpIfTooOld({ tooOld }: Node): void {
+    if (this.nodes.every((node) => node.tooOld || node.failures > 1)) this.failWaiting(() => new Unsupported(tooOld));
   }
 
   /** That does not mend itself. */
   private giveUpIfNoneIsTrusted(): void {
     if (!this.nodes.every((node) => node.untrusted)) return;
+    this.failWaiting(() => new Unavailable(`no node could be verified: ${this.problems()}`));
+  }
+
+  private failWaiting(newError: () => AnnalError): void {
     const calls = [...this.waiting];
     this.waiting.clear();
-    for (const call of calls) call.fail(new Unavailable(`no node could be verified: ${this.problems()}`));
+    for (const call of calls) call.fail(newError());
   }
 
   private problems(): string {
@@ -333,7 +338,6 @@ export class Machine {
       params.consistency = { at_least: this.position };
     }
     if (!forward) params.forward ??= false;
-    if (call.marks && node.features.has("erase")) params.marks = true;
     let request: Uint8Array;
     try {
       request = this.writer.request(this.msgid, call.method, params);
@@ -459,6 +463,8 @@ export class Machine {
       return new Timeout(
         `the request was not confirmed ${within}, but it may still happen; last error: ${last?.message}`,
       );
+    const tooOld = this.nodes.find((one) => one.tooOld)?.tooOld;
+    if (last === null && tooOld) return new Unsupported(tooOld);
     if (last === null) return new Unavailable(`no node responded ${within}: ${this.problems()}`);
     if (last.code === "NOT_LEADER") return new NoLeader(`no leader was found ${within}: ${this.problems()}`);
     last.message += ` (tried ${call.attempts} times ${within})`;

@@ -1,6 +1,6 @@
 /** A server as a client sees it, and the calls that are on their way to it. */
 
-import type { AnnalError } from "../errors.js";
+import { type AnnalError, Unsupported } from "../errors.js";
 import { type Link, MESSAGE_BYTES_MAX, type Message, NOTIFICATION, type Owner } from "./link.js";
 import type { Machine } from "./machine.js";
 
@@ -14,6 +14,7 @@ const RETRY_MS = [25, 800] as const; // before a node is connected to again: fir
 export const OUTAGE_FAILURES = 8; // after this many in a row, a node that does not complete its handshakes is spared
 const OUTAGE_MS = [1500, 3500] as const; // the range of the delay from then on
 const STATUS_MS = 1000; // how often a connection in use asks for the node's state and the cluster's members
+const LEVEL_MIN = 21; // the feature level of release 1.3
 const PROBE_BYTES = 10_000; // more than a jumbo frame
 const UNREADY: unknown[] = ["NO_LEADER", "NOT_READY", "OVERLOADED", "TIMEOUT"];
 
@@ -25,6 +26,14 @@ const SILENT = 3;
 
 export function randomIn([least, most]: readonly [number, number]): number {
   return least + Math.random() * (most - least);
+}
+
+/** Returns the error for a node whose response to the handshake shows that it is too old for this client. */
+export function checkRelease(address: string, answer: Record<string, unknown>): Unsupported | undefined {
+  if (Number(answer.max_level) >= LEVEL_MIN) return undefined;
+  return new Unsupported(
+    `the node at ${address} runs annal ${answer.version}, but this client requires 1.3 or later; upgrade the node`,
+  );
 }
 
 export const HELLO = 0; // message ids
@@ -40,9 +49,7 @@ export interface CallOptions {
   hasIds?: boolean;
   /** A read that must see what this client knows of. */
   inSession?: boolean;
-  /** Asks for erasure flags if the node supports them. */
-  marks?: boolean;
-  /** A feature of the node. */
+  /** A feature that the node must list in `hello`. Only Client.call() sets it. */
   needs?: string | undefined;
   /** The cluster ID that the request is meant for. It fails with OtherStore instead of reaching another store. */
   store?: string | undefined;
@@ -58,7 +65,6 @@ export class Call {
   readonly repeatable: boolean;
   readonly hasIds: boolean;
   readonly inSession: boolean;
-  readonly marks: boolean;
   readonly needs: string | undefined;
   readonly store: string | undefined;
   node: Node | null = null;
@@ -85,7 +91,6 @@ export class Call {
     this.repeatable = options.repeatable ?? true;
     this.hasIds = options.hasIds ?? false;
     this.inSession = options.inSession ?? false;
-    this.marks = options.marks ?? false;
     this.needs = options.needs;
     this.store = options.store;
   }
@@ -135,6 +140,7 @@ export class Node implements Owner {
   private pinged = 0;
   private problem = ""; // why it was closed last
   untrusted = false; // that was its certificate
+  tooOld = ""; // why its last handshake failed, if its release was the cause
 
   constructor(
     private readonly machine: Machine,
@@ -227,6 +233,13 @@ export class Node implements Owner {
       if (!this.twin?.greeted) this.machine.giveUpIfRefused(error); // otherwise, the calls still have a session
       return;
     }
+    const tooOld = checkRelease(this.address, answer);
+    if (tooOld) {
+      this.failed(tooOld.message);
+      this.tooOld = tooOld.message;
+      this.machine.giveUpIfTooOld(this);
+      return;
+    }
     this.nodeId = answer.node_id;
     const isOtherStore = this.machine.store !== "" && this.machine.store !== answer.cluster_id;
     if (this.twin?.greeted && (isStalled(answer) || this.twin.nodeId === this.nodeId || isOtherStore)) {
@@ -238,13 +251,12 @@ export class Node implements Owner {
     this.store = this.machine.store;
     this.greeted = true;
     this.failures = 0;
-    this.problem = "";
+    this.problem = this.tooOld = "";
     this.untrusted = this.swamped = false;
     this.features = new Set(Array.isArray(answer.features) ? answer.features : []);
     this.version = String(answer.version);
     const limits = answer.limits as { max_message?: unknown } | null | undefined;
     this.messageBytesMax = Number(limits?.max_message ?? MESSAGE_BYTES_MAX);
-    this.doubted &&= this.features.has("echo");
     const isWatched = answer.other_members !== undefined && !this.machine.isPinned();
     this.statusAt = isWatched ? this.machine.now + (this.doubted ? 0 : STATUS_MS) : Number.POSITIVE_INFINITY;
     this.takeStatus(answer);
@@ -286,7 +298,7 @@ export class Node implements Owner {
     }
     // A failed probe must not interrupt forwarding. The forwarding node's pings will name any new leader.
     const isProbe = (silent || !this.greeted) && this.inFlight.size === 0;
-    if (!(isProbe && machine.forwarder?.features.has("echo"))) machine.forgetLeader(this);
+    if (!(isProbe && machine.forwarder)) machine.forgetLeader(this);
     this.greeted = this.owes = this.silent = this.stalled = this.untrusted = false;
     this.doubted = silent;
     this.swamped = silent && busy;
@@ -294,6 +306,7 @@ export class Node implements Owner {
     this.retryAt = machine.now + (busy && this.failures >= OUTAGE_FAILURES ? randomIn(OUTAGE_MS) : doubled);
     this.failures += 1;
     this.problem = why;
+    this.tooOld = "";
     machine.preferAnother(this);
     const calls = [...this.inFlight.values()];
     this.inFlight.clear();

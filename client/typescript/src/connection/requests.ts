@@ -95,12 +95,10 @@ export class Requests {
     observe: Observer | undefined,
   ): Promise<Answer> {
     const { consistency } = options;
-    const needs = params.marks || params.erased ? "erase" : params.deleted ? "life" : undefined;
-    const marks = FLAGGING.includes(method);
-    if (consistency === undefined)
-      return this.send(method, params, options, { inSession: true, needs, marks, observe });
+    const request = FLAGGING.includes(method) ? { ...params, marks: true } : params;
+    if (consistency === undefined) return this.send(method, request, options, { inSession: true, observe });
     const asked = typeof consistency === "string" ? consistency : { at_least: wholeNumber(consistency, "consistency") };
-    return this.send(method, { ...params, consistency: asked }, options, { needs, marks, observe });
+    return this.send(method, { ...request, consistency: asked }, options, { observe });
   }
 
   /** Returns the events of a page. */

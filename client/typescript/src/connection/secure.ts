@@ -63,10 +63,7 @@ function machineCertificates(): string[] {
       .map((name) => join(directory, name)),
   );
   const files = [...(SSL_CERT_FILE ? [SSL_CERT_FILE] : SYSTEM_BUNDLES), ...hashed, NODE_EXTRA_CA_CERTS ?? ""];
-  const { getCACertificates } = tls as { getCACertificates?: (type: string) => string[] }; // since Node.js 22.15
-  const builtIn = getCACertificates
-    ? ["default", "system"].flatMap((type) => getCACertificates(type))
-    : tls.rootCertificates;
+  const builtIn = [...tls.getCACertificates("default"), ...tls.getCACertificates("system")];
   const all = [...builtIn, ...files.flatMap((path) => orNone(() => certificatesIn(path)))];
   return [...new Map(all.map((text) => [text.replace(/\s/g, ""), text])).values()]; // the sources wrap lines differently
 }
@@ -111,7 +108,7 @@ export function whyNot(error: NodeJS.ErrnoException): string {
   }
 }
 
-interface TrustRules {
+export interface TrustRules {
   /** The SHA-256 fingerprints of which the node's certificate must have one, unless the list is empty. */
   pins: readonly string[];
   options: ConnectionOptions;
@@ -151,21 +148,25 @@ export class Trust {
     return { minVersion: "TLSv1.3", ca: this.known.length > 0 ? [] : (this.signers ?? machineCertificates()) };
   }
 
-  /** Calls known() once the node is verified; nothing may be sent before. Otherwise the socket ends with an error. */
+  /** Connects like connectVerified(), with the rules for the host. */
   connect(to: ConnectionOptions & { host: string }, known: () => void): TLSSocket {
-    const { pins, options } = this.rulesFor(to.host);
     this.context ??= tls.createSecureContext(this.contextOptions());
-    const socket = tls.connect({ ...to, ...options, secureContext: this.context }, () => {
-      const certificate = socket.getPeerX509Certificate();
-      const shown = certificate ? hashOf(certificate) : "none";
-      if (pins.length === 0 || pins.includes(shown)) {
-        known();
-        return;
-      }
-      const message = `the node presented the certificate ${FINGERPRINT}${shown}, which is not that of this cluster; compare it with the output of annald --print-connection on that node`;
-      socket.destroy(Object.assign(new Error(message), { code: OTHER_CLUSTER }));
-    });
-    socket.setNoDelay(true);
-    return socket;
+    return connectVerified({ ...to, secureContext: this.context }, this.rulesFor(to.host), known);
   }
+}
+
+/** Calls known() once the node is verified; nothing may be sent before. Otherwise the socket ends with an error. */
+export function connectVerified(to: ConnectionOptions, { pins, options }: TrustRules, known: () => void): TLSSocket {
+  const socket = tls.connect({ ...to, ...options }, () => {
+    const certificate = socket.getPeerX509Certificate();
+    const shown = certificate ? hashOf(certificate) : "none";
+    if (pins.length === 0 || pins.includes(shown)) {
+      known();
+      return;
+    }
+    const message = `the node presented the certificate ${FINGERPRINT}${shown}, which is not that of this cluster; compare it with the output of annald --print-connection on that node`;
+    socket.destroy(Object.assign(new Error(message), { code: OTHER_CLUSTER }));
+  });
+  socket.setNoDelay(true);
+  return socket;
 }

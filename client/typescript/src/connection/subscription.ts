@@ -14,7 +14,7 @@ import { REPEAT_MS } from "../warnings.js";
 import { nodeForSubscription, SLOW_MS } from "./choice.js";
 import { type Link, type Message, NOTIFICATION, type Owner } from "./link.js";
 import type { Machine } from "./machine.js";
-import { farewell, HELLO, OUTAGE_FAILURES, randomIn } from "./node.js";
+import { checkRelease, farewell, HELLO, OUTAGE_FAILURES, randomIn } from "./node.js";
 
 const ASKING_MS = 3000; // until the node has accepted it
 const CONNECT_MS = 500; // for a TCP connection after a failure, until each node has been tried
@@ -54,8 +54,6 @@ export class Subscription implements Owner {
   cancelled = false; // its user waits no longer
   error: AnnalError | null = null; // why it ended
   wake: (() => void) | null = null;
-  /** Set once a node that supports erasure, but cannot flag erased events in subscriptions, has served this one. */
-  lacksFlags = false;
   private readonly place: 0 | 1; // of an event: its position or its version
   private store: string; // the one that `after` is of
   private link: Link | null = null;
@@ -172,17 +170,14 @@ export class Subscription implements Owner {
     this.link = machine.open(node.address, this);
   }
 
-  /** Subscribes after the handshake, because a node rejects the parameters of features that it lacks. */
-  private subscribe(features: readonly unknown[]): void {
+  private subscribe(): void {
     const { machine } = this;
-    const marks = features.includes("subscribe_marks");
-    this.lacksFlags ||= !marks && features.includes("erase");
     const request: Record<string, unknown> = {
       ...this.what,
       after: this.after,
       window: WINDOW,
       batch: BATCH,
-      marks: marks || undefined,
+      marks: true,
       timeout_ms: ASKING_MS,
     };
     // Live means: with what this client has seen, too.
@@ -241,22 +236,26 @@ export class Subscription implements Owner {
     else if (method === "error") this.broken(farewell(message));
   }
 
+  private takeHello(error: unknown, answer: Record<string, unknown>): void {
+    const { machine } = this;
+    const problem = machine.examine(this.address, error, answer);
+    const tooOld = problem ? undefined : checkRelease(this.address, answer);
+    if (machine.refusesEverywhere(error, this.denial !== null)) this.end(this.denial ?? errorOfAnswer(error));
+    else if (problem) this.broken(problem);
+    else if (tooOld && this.failures < machine.nodes.length)
+      this.broken(tooOld.message); // another node may serve it
+    else if (tooOld) this.end(tooOld);
+    else {
+      this.checkStore(answer.cluster_id);
+      if (this.ended) return;
+      machine.learnMembers(answer);
+      this.subscribe();
+    }
+  }
+
   private takeAnswer(msgid: unknown, error: unknown, answer: Record<string, unknown>): void {
     if (msgid === HELLO) {
-      const problem = this.machine.examine(this.link?.address ?? "", error, answer);
-      const features = Array.isArray(answer?.features) ? answer.features : [];
-      if (this.machine.refusesEverywhere(error, this.denial !== null)) this.end(this.denial ?? errorOfAnswer(error));
-      else if (problem) this.broken(problem);
-      else if ("life" in this.what && !features.includes("subscribe_life")) {
-        this.broken("the node does not support lifecycle notifications; upgrade it");
-      } else if ("erased" in this.what && !features.includes("erase")) {
-        this.broken("the node does not support skipping erased events; upgrade it");
-      } else {
-        this.checkStore(answer.cluster_id);
-        if (this.ended) return;
-        this.machine.learnMembers(answer);
-        this.subscribe(features);
-      }
+      this.takeHello(error, answer);
     } else if (error !== null && error !== undefined) {
       this.refused(error);
     } else if (msgid === SUBSCRIBE) {

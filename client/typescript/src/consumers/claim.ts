@@ -2,13 +2,13 @@
  * A consumer's claim: the lease that keeps one instance active.
  *
  * While the claim is held, a timer renews it, however long the handler takes. The timer only records the outcome and
- * calls `changed`; the consumer acts on it between events. On nodes without claims, every instance holds one.
+ * calls `changed`; the consumer acts on it between events.
  */
 
 import { hostname } from "node:os";
 import { clearTimeout, setTimeout } from "../clock.js";
 import type { Answer, Requests } from "../connection/requests.js";
-import { ClaimHeld, InvalidArgument, Unsupported } from "../errors.js";
+import { ClaimHeld } from "../errors.js";
 import { REASON_BYTES_MAX, shorten } from "../groups.js";
 import { newId } from "../ids.js";
 
@@ -29,16 +29,14 @@ export class Claim {
   /** How long a claim lasts without a renewal. */
   static ttlMs = 10_000;
 
-  /** The fencing token for this holder's checkpoints, or 0 on nodes without claims. */
+  /** The fencing token for this holder's checkpoints, or 0 if the claim was never acquired or is released. */
   epoch = 0;
   /** Set when another instance has held the claim since it was acquired. */
   lost = false;
-  /** Set by each renewal, to the checkpoint's position if the node reports it. The consumer clears it. */
+  /** Set by each renewal, to the checkpoint's position. The consumer clears it, or omits the position to force a check. */
   renewed: { position?: number } | undefined;
   /** Whether a claim or a renewal creates a deleted checkpoint again at the end of the log, instead of at 0. */
   atEnd = false;
-  /** Whether the nodes accept `at_end`, so that the next claim creates a deleted checkpoint where it was deleted. */
-  places = false;
   /** Set when the checkpoint was deleted. The consumer clears it. */
   wasDeleted = false;
   private readonly holder = newHolder();
@@ -53,23 +51,17 @@ export class Claim {
   ) {}
 
   /** Returns the node's response, or null if another instance holds the claim. */
-  private async request(timeoutMs?: number, atEnd = this.atEnd): Promise<Answer> {
+  private async request(timeoutMs?: number): Promise<Answer> {
     const params = {
       consumer: this.consumer,
       holder: this.holder,
       ttl_ms: Claim.ttlMs,
-      ...(atEnd && { at_end: true }),
+      ...(this.atEnd && { at_end: true }),
     };
     try {
-      const granted = await this.requests.send("claim", params, { timeoutMs }, { toLeader: true, needs: "claim" });
-      this.places = atEnd;
-      return granted;
+      return await this.requests.send("claim", params, { timeoutMs }, { toLeader: true });
     } catch (error) {
-      if (error instanceof Unsupported) return { epoch: 0 };
       if (error instanceof ClaimHeld) return null;
-      // The cluster is not fully upgraded.
-      if (atEnd && error instanceof InvalidArgument && error.argument === "at_end")
-        return this.request(timeoutMs, false);
       throw error;
     }
   }
@@ -117,14 +109,13 @@ export class Claim {
   async report(failure: ReportedFailure): Promise<void> {
     const reason = shorten(failure.reason, REASON_BYTES_MAX);
     const params = { consumer: this.consumer, holder: this.holder, ...failure, reason };
-    const how = { toLeader: true, needs: "groups" };
-    await this.requests.send("claim_fail", params, { timeoutMs: RELEASE_MS }, how).catch(() => {});
+    await this.requests.send("claim_fail", params, { timeoutMs: RELEASE_MS }, { toLeader: true }).catch(() => {});
   }
 
   /** Gives up the claim, so that a standby does not have to wait until it expires. Never throws. */
   async release(): Promise<void> {
     await this.stopRenewing();
-    this.places = this.wasDeleted = false;
+    this.wasDeleted = false;
     if (this.epoch === 0) return;
     this.epoch = 0;
     const params = { consumer: this.consumer, holder: this.holder };

@@ -142,7 +142,7 @@ export abstract class Consumer extends Runner {
         const batch = await io.next(subscription);
         if (batch === undefined && subscription.ended) throw new Interrupted();
         if (batch === undefined) continue;
-        await this.take(subscription.lacksFlags ? await this.withErasureFlags(batch) : batch);
+        await this.take(batch);
         if (batch.live || this.isCheckpointDue()) await this.storeProgress();
       }
     } finally {
@@ -151,19 +151,8 @@ export abstract class Consumer extends Runner {
     }
   }
 
-  /** Reads the events of a batch again, because older nodes flag erased events only in reads. */
-  private async withErasureFlags(batch: Batch): Promise<Batch> {
-    const [first, last] = [batch.events[0], batch.events.at(-1)];
-    if (!first || !last) return batch;
-    return { ...batch, events: await this.readRange(this.query, first.position - 1, last.position) };
-  }
-
   protected readRange(query: Query, after: number, to: number): Promise<StoredEvent[]> {
-    return this.persist(async () => {
-      const events: StoredEvent[] = [];
-      for await (const event of this.client.read(query, { after, to, consistency: to })) events.push(event);
-      return events;
-    });
+    return this.persist(() => Array.fromAsync(this.client.read(query, { after, to, consistency: to })));
   }
 
   /** Stores the progress and releases the claim, unless the cluster is unavailable. Never throws. */

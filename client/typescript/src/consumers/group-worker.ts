@@ -58,7 +58,8 @@ import {
   withUploadTime,
 } from "./outputs.js";
 import { startsAtEnd } from "./process.js";
-import { BATCH_EVENTS_MAX, type RenewalThread, type Slot, WAIT_MS } from "./renewal-thread.js";
+import { WAIT_MS } from "./renewal-shared.js";
+import { BATCH_EVENTS_MAX, type RenewalThread, type Slot } from "./renewal-thread.js";
 import { causeOf, describeEvent, FINISH_MS, Interrupted, Runner } from "./runner.js";
 
 const BATCH_MS = 1000; // the work that a fetch asks for

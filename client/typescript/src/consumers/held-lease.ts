@@ -12,10 +12,11 @@
 
 import { clearTimeout, setTimeout } from "../clock.js";
 import type { Options, Requests } from "../connection/requests.js";
-import { InvalidArgument, NotFound } from "../errors.js";
+import { NotFound } from "../errors.js";
 import { ackEvents, type Delivered, type Failure, type GroupAckOptions, type Lease } from "../groups.js";
 import { newId } from "../ids.js";
-import { BATCH_MS_MAX, type Slot } from "./renewal-thread.js";
+import { BATCH_MS_MAX } from "./renewal-shared.js";
+import type { Slot } from "./renewal-thread.js";
 import { FINISH_MS, Interrupted } from "./runner.js";
 
 const ACK_DELAY_MS = 100;
@@ -132,7 +133,6 @@ export class HeldLease {
       return (await ackEvents(requests, { group, name: this.name }, options, extras)).held;
     } catch (error) {
       if (error instanceof NotFound) return 0; // the next fetch reports that the group is gone
-      if (extras && error instanceof InvalidArgument) return this.sendAck(options); // the node cannot return keys
       throw error;
     }
   }

@@ -79,10 +79,10 @@ export class Process extends Consumer {
     this.claim.atEnd = startsAtEnd(options.start);
   }
 
-  /** On older nodes, a claim creates the checkpoint at 0, so the starting position must be stored before. */
+  /** Stores the starting position before the first claim, which would resume at an earlier checkpoint's deletion. */
   protected override async prepare(): Promise<void> {
     await this.options.prepare?.();
-    if (this.claim.atEnd && !this.claim.places) await this.place();
+    if (this.claim.atEnd && this.claim.epoch === 0) await this.place();
   }
 
   private async place(timeoutMs?: number): Promise<void> {

@@ -9,6 +9,8 @@
  * A blocked loop must not hold its whole batch, so it also shares its step and the positions that it has begun. If the
  * step stays the same for too long, the thread replaces it with CUT and returns the other keys to the group. Both sides
  * change the step with compare-and-swap, so the loop never begins an event that the thread returns.
+ *
+ * This file is the event loop's side. The thread runs renewal-worker.ts.
  */
 
 import { once } from "node:events";
@@ -17,125 +19,24 @@ import { splitNode } from "../connection/address.js";
 import type { Machine } from "../connection/machine.js";
 import { FIRST_CALL } from "../connection/node.js";
 import { reasonOf, warn } from "../warnings.js";
+import {
+  APPENDING,
+  type Command,
+  FIRST_SERIAL,
+  HEARTBEAT,
+  LEASE_MS,
+  NAME_BYTES,
+  NAME_OFFSET,
+  POSITIONS_OFFSET,
+  type Settings,
+  STEP,
+  UNWATCHED,
+} from "./renewal-shared.js";
+import { SOURCE } from "./renewal-source.js";
 
-export const WAIT_MS = 5000; // of each fetch
-export const BATCH_MS_MAX = 3000; // after this, the rest of a batch is released for other workers
 export const BATCH_EVENTS_MAX = 1000; // the nodes' limit
-
-// The layout of a slot: three 32-bit integers, the lease's name, which is a UUID, and the positions as doubles.
-const [HEARTBEAT, LEASE_MS, STEP] = [0, 1, 2];
-const [NAME_OFFSET, NAME_BYTES, POSITIONS_OFFSET] = [12, 36, 48];
-// Any other step consists of the number of begun positions, a flag, and a serial number of the lease.
-const [UNWATCHED, CUT] = [0, -1];
-const [COUNT_MASK, APPENDING, FIRST_SERIAL] = [0x3ff, 0x400, 0x800];
-const STEP_CHECK_MS = 1000;
 /** The end of the request that cuts a lease, which the thread writes: the lease's name, `keep` and `positions`. */
 const CUT_TAIL_BYTES = NAME_BYTES + 17;
-
-// The thread's program is a string, because a bundled application has no file of this package to load.
-const PROGRAM = `
-const { parentPort, workerData } = require("node:worker_threads");
-const IDLE_MS = 10000;
-const timers = new Map();
-const connections = new Map();
-let nodes = [];
-let secureContext;
-
-// With a token file, the handshake ends with an empty token, which is replaced here.
-function sendHello(socket) {
-  const { hello, tokenFile } = workerData;
-  if (!tokenFile) return socket.write(hello);
-  try {
-    const data = require("node:fs").readFileSync(tokenFile);
-    const token = Buffer.from(data.toString(data[0] === 0xff ? "utf16le" : "utf8").trim());
-    const header = Buffer.of(0xda, 0, 0);
-    header.writeUInt16BE(token.length, 1);
-    if (token.length === 0) return socket.destroy();
-    socket.write(Buffer.concat([hello.subarray(0, -1), header, token]));
-  } catch {
-    socket.destroy();
-  }
-}
-
-function open({ address, host, port, rules }) {
-  const tls = rules && require("node:tls");
-  if (tls) secureContext ??= tls.createSecureContext(workerData.context);
-  const socket = tls ? tls.connect({ host, port, secureContext, ...rules.options }) : require("node:net").connect(port, host);
-  const connection = { socket, queued: new Map() };
-  socket.once(tls ? "secureConnect" : "connect", () => {
-    const shown = tls && socket.getPeerX509Certificate()?.fingerprint256.replaceAll(":", "").toLowerCase();
-    if (tls && rules.pins.length > 0 && !rules.pins.includes(shown)) socket.destroy();
-    else sendHello(socket);
-  });
-  socket.once("data", (response) => {
-    if (workerData.tokenFile && response[3] !== 0xc0) return socket.destroy(); // its error is not nil
-    for (const request of connection.queued.values()) socket.write(request);
-    connection.queued = undefined;
-  });
-  if (workerData.tokenFile) socket.on("data", (data) => data.includes("UNAUTHENTICATED") && socket.destroy());
-  socket.setNoDelay().setTimeout(IDLE_MS, () => socket.destroy());
-  socket.on("error", () => {}).on("close", () => connections.delete(address));
-  connections.set(address, connection);
-  return connection;
-}
-
-function send(id, request) {
-  for (const node of nodes) {
-    const { socket, queued } = connections.get(node.address) ?? open(node);
-    if (queued) queued.set(id, request);
-    else if (!socket.writableNeedDrain) socket.write(request);
-  }
-}
-
-function encodePositions(key, positions) {
-  const bytes = Buffer.alloc(key.length + 4 + 9 * positions.length);
-  let at = bytes.writeUInt8(0xa0 + key.length) + bytes.write(key, 1);
-  at = bytes.writeUInt16BE(positions.length, bytes.writeUInt8(0xdc, at));
-  for (const position of positions) at = bytes.writeBigUInt64BE(BigInt(position), bytes.writeUInt8(0xcf, at));
-  return bytes;
-}
-
-function watch({ id, memory, prefix, cutPrefix }) {
-  const state = new Int32Array(memory, 0, 3);
-  const name = new Uint8Array(memory, ${NAME_OFFSET}, ${NAME_BYTES});
-  const own = {};
-  let last, stalled = 0, lastStep, stepMs = 0, cut;
-  timers.set(id, own);
-  own.step = setInterval(() => {
-    const step = Atomics.load(state, ${STEP});
-    stepMs = step === lastStep ? stepMs + ${STEP_CHECK_MS} : 0;
-    lastStep = step;
-    const count = step & ${COUNT_MASK};
-    if (step <= ${UNWATCHED} || stepMs <= ${BATCH_MS_MAX} + (count === 0 ? ${WAIT_MS} : 0)) return;
-    const keep = [...new Float64Array(memory, ${POSITIONS_OFFSET}, count)];
-    // An append fails if a position that it names is already acknowledged.
-    const done = step & ${APPENDING} ? [] : keep.splice(0, count - 1);
-    cut = Buffer.concat([cutPrefix, name, encodePositions("keep", keep), encodePositions("positions", done)]);
-    if (Atomics.compareExchange(state, ${STEP}, step, ${CUT}) === step) send(-id, cut);
-  }, ${STEP_CHECK_MS});
-  const check = () => {
-    const heartbeat = Atomics.load(state, ${HEARTBEAT});
-    stalled = heartbeat === last ? stalled + 1 : 0;
-    last = heartbeat;
-    if (stalled >= 4 && stalled % 2 === 0) {
-      send(id, Buffer.concat([prefix, name]));
-      if (Atomics.load(state, ${STEP}) === ${CUT}) send(-id, cut);
-    }
-    own.heartbeat = setTimeout(check, Atomics.load(state, ${LEASE_MS}) / 10);
-  };
-  check();
-}
-
-parentPort.on("message", (message) => {
-  if (message.nodes) nodes = message.nodes;
-  else if (message.memory) watch(message);
-  else {
-    Object.values(timers.get(message.id) ?? {}).forEach(clearTimeout);
-    timers.delete(message.id);
-  }
-});
-parentPort.postMessage("ready");
-`;
 
 /** One fetch loop's part of the shared memory. */
 export interface Slot {
@@ -200,7 +101,7 @@ export class RenewalThread {
       Uint8Array.from(this.machine.writer.request(FIRST_CALL, "group_ack", all).subarray(0, -tailBytes));
     const prefix = prefixOf(params, NAME_BYTES);
     const cutPrefix = prefixOf({ ...params, keep: [], positions: [] }, CUT_TAIL_BYTES);
-    this.worker?.postMessage({ id, memory, prefix, cutPrefix });
+    this.post({ watch: { id, memory, prefix, cutPrefix } });
     return {
       ...stepsIn(memory),
       beat: (lease, ms) => {
@@ -221,10 +122,10 @@ export class RenewalThread {
     const { machine } = this;
     const { tokenFile, trust } = machine.address;
     const hello = Uint8Array.from(machine.hello(undefined, tokenFile ? "" : undefined));
-    const workerData = { hello, tokenFile, context: trust?.contextOptions() };
+    const workerData: Settings = { hello, tokenFile, context: trust?.contextOptions() };
     try {
       // The application's preloaded modules must not run again in the thread.
-      this.worker = new Worker(PROGRAM, {
+      this.worker = new Worker(SOURCE, {
         eval: true,
         workerData,
         execArgv: [],
@@ -237,18 +138,22 @@ export class RenewalThread {
     }
   }
 
+  private post(command: Command): void {
+    this.worker?.postMessage(command);
+  }
+
   private sendNodes(): void {
     const nodes = this.machine.distinctNodes().map(({ address }) => {
       const [host, port] = splitNode(address);
       return { address, host, port, rules: this.machine.address.trust?.rulesFor(host) };
     });
-    this.worker?.postMessage({ nodes });
+    this.post({ nodes });
     this.nodesSent = this.machine.nodes.length;
   }
 
   private close(id: number): void {
     if (!this.open.delete(id)) return;
-    this.worker?.postMessage({ id });
+    this.post({ unwatch: id });
     if (this.open.size > 0) return;
     this.worker?.terminate();
     [this.worker, this.ready, this.nodesSent] = [undefined, undefined, 0];

@@ -110,15 +110,12 @@ export abstract class Runner {
   /** Waits for at most `ms`. Throws Interrupted if the consumer is stopping. */
   protected async pause(ms: number): Promise<void> {
     if (!this.stopping) {
-      await new Promise<void>((resolve) => {
-        const end = () => {
-          clearTimeout(timer);
-          this.pauses.delete(end);
-          resolve();
-        };
-        const timer = setTimeout(end, ms);
-        this.pauses.add(end);
-      });
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const timer = setTimeout(resolve, ms);
+      this.pauses.add(resolve);
+      await promise;
+      clearTimeout(timer);
+      this.pauses.delete(resolve);
     }
     if (this.stopping) throw new Interrupted();
   }
@@ -211,10 +208,8 @@ export class Consumers {
   async close(): Promise<void> {
     this.stop();
     const consumers = [...this.byName.values()];
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise((resolve) => {
-      timer = setTimeout(resolve, FINISH_MS);
-    });
+    const { promise: late, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, FINISH_MS);
     await Promise.race([Promise.allSettled(consumers.map((consumer) => consumer.running)), late]);
     clearTimeout(timer);
     await Promise.all(consumers.map((consumer) => consumer.running && consumer.finish()));

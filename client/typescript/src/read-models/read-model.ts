@@ -377,7 +377,7 @@ export class ReadModelConsumer extends Consumer {
         new OtherStore(`the store was restored or recreated since read model '${this.name}' was built: ${fix}`),
       );
     }
-    if (epoch > this.epoch && this.claim.epoch > 0) {
+    if (epoch > this.epoch) {
       await this.claim.release(); // another instance has taken over meanwhile
       this.startOver();
     }

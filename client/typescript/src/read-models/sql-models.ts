@@ -138,7 +138,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   protected abstract references(transaction: Transaction, table: string): Promise<Reference[]>;
   /**
    * Names each constraint on which the rows of two streams can collide, and adds an empty name if different names can
-   * be equal in the column `stream`. This is the rule of release 0.5: add no case to it.
+   * be equal in the column `stream`. Existing tables depend on this rule, so add no case to it.
    */
   protected abstract sharedKeys(transaction: Transaction, table: string): Promise<{ name: string }[]>;
   /** Runs `schema`. */
@@ -302,11 +302,10 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     const keys = new Map<string, ForeignKey>();
     for (const parent of this.tables) {
       for (const one of await this.references(transaction, parent)) {
-        const key = keys.get(`${one.id} ${parent}`) ?? { ...one, parent, columns: [], isListed: false };
+        const key = keys.getOrInsert(`${one.id} ${parent}`, { ...one, parent, columns: [], isListed: false });
         key.columns.push([quoted(one.child_column), quoted(one.parent_column)]);
         for (const table of [...this.tables, ...createdTables(this.schema)])
           key.isListed ||= await this.isSameTable(transaction, one.child, table);
-        keys.set(`${one.id} ${parent}`, key);
       }
     }
     return [...keys.values()];

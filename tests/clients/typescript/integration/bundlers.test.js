@@ -9,7 +9,7 @@ const { after, before, it } = require("node:test");
 const { startNode } = require("@annal/client/testing");
 
 const ROOT = join(__dirname, "..", "..", "..", "..");
-const BUNDLERS = "esbuild@0.28.2 webpack@5.114.5 webpack-cli@6 vite@8.4.6 next@16.5.3 react@19 react-dom@19";
+const BUNDLERS = "esbuild@0.28.2 webpack@5.114.6 webpack-cli@8.1.2 vite@8.4.6 next@16.5.3 react@19 react-dom@19";
 const work = fs.mkdtempSync(join(tmpdir(), "annal-bundlers-"));
 const cwd = join(work, "project");
 const env = {
@@ -65,7 +65,7 @@ before(async () => {
   shell("npm install --prefix ../npm npm@12.2.3");
   assert.match(shell("npm --version"), /^12\./);
   shell(/^npm init[^`]*/m.exec(fs.readFileSync(join(ROOT, "docs", "first-service-typescript.md"), "utf8"))[0]);
-  shell(`npm pkg delete type && npm install ${BUNDLERS} @types/node@22`); // Vite rejects older types
+  shell(`npm pkg delete type && npm install ${BUNDLERS}`);
 });
 after(() => node.stop().finally(() => fs.rmSync(work, { recursive: true })));
 

@@ -15,7 +15,7 @@ const { until } = require("../fixture.js");
 
 const ROOT = join(__dirname, "..", "..", "..", "..");
 const BUILD = join(ROOT, "build", "typescript");
-const PACKAGES = ["zod@4.1.12", "pg@8.16.3", "@types/pg@8.15.6", "libsql@0.5.22", "esbuild@0.25.12"];
+const PACKAGES = ["zod@4.7.4", "pg@8.23.1", "@types/pg@8.23.1", "libsql@0.5.29", "esbuild@0.28.2"];
 const work = fs.mkdtempSync(join(tmpdir(), "annal-package-"));
 const project = join(work, "project");
 const installed = join(project, "node_modules", "@annal", "client");
