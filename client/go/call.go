@@ -263,7 +263,9 @@ func (a *attempts) expired(ctx context.Context) *Error {
 	}
 	within := a.timeout.Round(time.Millisecond)
 	var err *Error
-	switch {
+	switch tooOld := a.pool.tooOld(); {
+	case a.last == nil && tooOld != nil:
+		err = tooOld
 	case a.last == nil || (a.last.Code == ErrUnreachable && !a.uncertain):
 		err = newError(ErrUnreachable, "no node responded within %v: %s", within, a.pool.describe())
 	case a.uncertain:

@@ -187,8 +187,7 @@ func TestADecisionsEventsAreNotOfferedWithoutTheirCondition(t *testing.T) {
 	client, canceled := loseAppendResult(t)
 	_, err := client.Update(canceled, "Unknown-2", func([]annal.Event) ([]annal.NewEvent, error) { return one("Unknown-2", "A"), nil })
 	wantError(t, err, annal.ErrOutcomeUnknown)
-	var failure *annal.Error
-	errors.As(err, &failure)
+	failure, _ := errors.AsType[*annal.Error](err)
 	wantEqual(t, len(failure.Unconfirmed), 0)
 }
 
@@ -229,8 +228,7 @@ func TestUnconfirmedEventsAreStoredOnce(t *testing.T) {
 	client, canceled := loseAppendResult(t)
 	_, err := client.Append(canceled, one("Unknown-1", "A"))
 	wantError(t, err, annal.ErrOutcomeUnknown, annal.ErrCanceled, context.Canceled)
-	var failure *annal.Error
-	errors.As(err, &failure)
+	failure, _ := errors.AsType[*annal.Error](err)
 	result := must(client.Append(ctx, failure.Unconfirmed))
 	wantEqual(t, fmt.Sprint(result.Duplicate, result.Versions), "true map[Unknown-1:1]")
 
@@ -493,5 +491,62 @@ func TestATestNodeOutlivesTheThreadThatAskedForIt(t *testing.T) {
 		if _, err := client.Append(ctx, []annal.NewEvent{{Stream: "A-1", Type: "T"}}); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// newOldNode returns a proxy whose handshakes report the feature level of release 1.2.
+func newOldNode(t *testing.T) *proxy {
+	p := newProxy(t)
+	p.setFilter(func(sent []byte) []byte {
+		if _, level, found := bytes.Cut(sent, []byte("max_level")); found {
+			level[0] = 20
+		}
+		return sent
+	})
+	return p
+}
+
+func TestANodeOlderThanTheClientRequiresFailsCallsAtOnce(t *testing.T) {
+	var hello struct {
+		Version string `json:"version"`
+	}
+	wantEqual(t, connect(t, newProxy(t).url()).Call(ctx, annal.MethodHello, nil, &hello), nil)
+	old, down := newOldNode(t), newProxy(t)
+	down.down.Store(true)
+	want := "the node at " + old.address + " runs annal " + hello.Version + ", but this client requires 1.3 or later; upgrade the node"
+	for _, addresses := range []string{old.address, down.address + "," + old.address} {
+		client := connect(t, "annal://"+addresses+"?follow=off&timeout_ms=120000")
+		_, err := client.Append(ctx, one("Old-1", "A"))
+		wantError(t, err, annal.ErrUnknownMethod)
+		failure, _ := errors.AsType[*annal.Error](err)
+		wantEqual(t, failure.Message, want)
+		wantEqual(t, failure.OutcomeUnknown || errors.Is(err, context.DeadlineExceeded), false)
+		for _, err = range client.Subscribe(ctx, category("Old")) {
+			break
+		}
+		wantError(t, err, annal.ErrUnknownMethod)
+	}
+}
+
+func TestAnOldNodeIsPassedOverUntilItIsUpgraded(t *testing.T) {
+	old, newer := newOldNode(t), newProxy(t)
+	client := connect(t, "annal://"+old.address+","+newer.address+"?follow=off&timeout_ms=120000")
+	wantEqual(t, must(client.Append(ctx, one("Upgraded-1", "A"))).Versions["Upgraded-1"], 1)
+
+	client = connect(t, old.url())
+	wantError(t, client.Call(ctx, annal.MethodPing, nil, nil), annal.ErrUnknownMethod)
+	old.setFilter(func(sent []byte) []byte { return sent })
+	waitFor(t, "the upgraded node", func() bool { return client.Call(ctx, annal.MethodPing, nil, nil) == nil })
+}
+
+func TestParseIDAcceptsEverySpellingOfAUUID(t *testing.T) {
+	const id = "0192f0a0-b1c2-7def-8123-456789abcdef"
+	digits := strings.ReplaceAll(id, "-", "")
+	for _, text := range []string{id, strings.ToUpper(id), digits, digits + "----", "-" + id, "{" + id + "}", "urn:uuid:" + id} {
+		wantEqual(t, must(annal.ParseID(text)).String(), id)
+	}
+	for _, text := range []string{"", id[1:], id + "0", "g" + id[1:]} {
+		_, err := annal.ParseID(text)
+		wantError(t, err, annal.ErrInvalidArgument)
 	}
 }

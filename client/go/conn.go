@@ -135,7 +135,7 @@ func dial(ctx context.Context, cfg *config, address string, prove bool, timeout 
 		secure := tls.Client(socket, cfg.trust.tlsConfig(host))
 		if err := secure.HandshakeContext(ctx); err != nil {
 			socket.Close()
-			if errors.As(err, &tls.RecordHeaderError{}) {
+			if _, isPlain := errors.AsType[tls.RecordHeaderError](err); isPlain {
 				err = errors.New("the node does not use TLS; start the URL with annal://")
 			} else if ctx.Err() != nil {
 				err = errSilent
@@ -157,6 +157,9 @@ func dial(ctx context.Context, cfg *config, address string, prove bool, timeout 
 	return c, nil
 }
 
+// minLevel is the feature level of release 1.3, the oldest that this client works with.
+const minLevel = 21
+
 func (c *conn) handshake(ctx context.Context, hello Params) *Error {
 	r, err := c.ask(ctx, MethodHello, hello)
 	if err != nil {
@@ -165,8 +168,9 @@ func (c *conn) handshake(ctx context.Context, hello Params) *Error {
 	if r.fields["server"] != "annal" || r.fields["protocol"] != int64(1) {
 		return newError(ErrUnreachable, "the server does not speak version 1 of the annal protocol")
 	}
-	if features, _ := r.fields["features"].([]any); !slices.Contains(features, any("groups")) {
-		return newError(ErrUnreachable, "the node's release is too old for this client; upgrade it")
+	if level, _ := toUint(r.fields["max_level"]); level < minLevel {
+		return newError(ErrUnknownMethod, "the node at %s runs annal %v, but this client requires 1.3 or later; upgrade the node",
+			c.address, r.fields["version"])
 	}
 	c.clusterName, _ = r.fields["cluster"].(string)
 	limits, _ := r.fields["limits"].(map[string]any)

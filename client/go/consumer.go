@@ -89,9 +89,8 @@ type consumerRun struct {
 func (r *consumerRun) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		err := r.session(ctx)
-		var failure *HandlerError
-		switch {
-		case errors.As(err, &failure):
+		switch failure, handlerFailed := errors.AsType[*HandlerError](err); {
+		case handlerFailed:
 			if !r.Retry && !errors.Is(err, ErrUnavailable) {
 				return err
 			}
@@ -103,7 +102,8 @@ func (r *consumerRun) run(ctx context.Context) error {
 			r.log.Warn("annal: the handler failed; retrying", "position", failure.Position, "attempt", r.failures, "error", failure.Err)
 			r.store(ctx, farewellWait)
 			r.report(err)
-			r.client.sleep(ctx, delay) // the next session delivers the event as it is then, in case it is erased
+			// The retry reads the event again in a new session, because the event may be erased during the delay.
+			r.client.sleep(ctx, delay)
 		case ctx.Err() != nil:
 		case errors.Is(err, ErrClaimHeld):
 			r.client.sleep(ctx, claimDuration/10)
@@ -121,7 +121,7 @@ func (r *consumerRun) run(ctx context.Context) error {
 // report tells operators why the consumer is stuck.
 func (r *consumerRun) report(err error) {
 	params := Params{"consumer": r.Name, "holder": r.holder, "reason": reasonOf(err)}
-	if failure := (*HandlerError)(nil); errors.As(err, &failure) && failure.Position > 0 {
+	if failure, ok := errors.AsType[*HandlerError](err); ok && failure.Position > 0 {
 		params["position"] = failure.Position
 	}
 	r.client.tell(MethodClaimFail, params)
@@ -166,7 +166,8 @@ func (r *consumerRun) session(ctx context.Context) error {
 		cancel(nil)
 		<-renewing
 	}()
-	if err = r.follow(ctx); ctx.Err() != nil && !errors.As(err, new(*HandlerError)) {
+	err = r.follow(ctx)
+	if _, handlerFailed := errors.AsType[*HandlerError](err); ctx.Err() != nil && !handlerFailed {
 		return context.Cause(ctx)
 	}
 	return err

@@ -2,12 +2,12 @@ package annal
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"time"
+	"uuid"
 )
 
 // An Event is a stored event.
@@ -77,18 +77,20 @@ func newIDAt(now time.Time) (id ID) {
 	return id
 }
 
-// ParseID parses a UUID such as "0192f0a0-b1c2-7def-8123-456789abcdef".
+// ParseID parses a UUID such as "0192f0a0-b1c2-7def-8123-456789abcdef". It accepts the forms of [uuid.Parse], and 32
+// hexadecimal digits with hyphens anywhere.
 func ParseID(text string) (ID, error) {
-	digits, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
-	if err != nil || len(digits) != len(ID{}) {
+	id, err := uuid.Parse(text)
+	if err != nil {
+		id, err = uuid.Parse(strings.ReplaceAll(text, "-", ""))
+	}
+	if err != nil {
 		return ID{}, invalid("%q is not a UUID", text)
 	}
-	return ID(digits), nil
+	return ID(id), nil
 }
 
-func (id ID) String() string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
-}
+func (id ID) String() string { return uuid.UUID(id).String() }
 
 // MarshalText implements [encoding.TextMarshaler].
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }

@@ -53,11 +53,11 @@ func ExampleError() {
 	defer client.Close()
 
 	_, err := client.Append(ctx, []annal.NewEvent{{Stream: "Cart-1", Type: "Paid"}}, annal.ExpectVersion("Cart-1", 3))
-	var failure *annal.Error
+	failure, _ := errors.AsType[*annal.Error](err)
 	switch {
-	case errors.Is(err, annal.ErrOutcomeUnknown) && errors.As(err, &failure):
+	case errors.Is(err, annal.ErrOutcomeUnknown):
 		fmt.Println("append again later, with the same options:", failure.Unconfirmed)
-	case errors.Is(err, annal.ErrWrongExpectedVersion) && errors.As(err, &failure):
+	case errors.Is(err, annal.ErrWrongExpectedVersion):
 		fmt.Println("the stream is at version", failure.Violations[0].Actual)
 	}
 	// Output: the stream is at version 0

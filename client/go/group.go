@@ -263,8 +263,7 @@ func (g *groupRun) handleEvent(ctx context.Context, l *lease, event Event) (fail
 }
 
 func (g *groupRun) fail(ctx context.Context, l *lease, event Event, failure error) error {
-	var park parkError
-	parks := errors.As(failure, &park)
+	park, parks := errors.AsType[parkError](failure)
 	g.log.Warn("annal: the handler failed", "position", event.Position, "stream", event.Stream, "type", event.Type,
 		"attempt", event.Attempt, "error", failure)
 	reason := shorten(cmp.Or(string(park), reasonOf(failure)), maxReasonBytes)

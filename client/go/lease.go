@@ -25,7 +25,7 @@ type lease struct {
 	renewedAt   time.Time
 	current     uint64   // the position of the event that the worker has begun last
 	finished    []uint64 // events whose acknowledgment is not confirmed
-	wereSent    bool     // some of those may have been acknowledged
+	wereSent    bool     // an earlier request may already have acknowledged some of the finished events
 	isAppending bool     // an append is in progress, and acknowledges the events that were finished before it
 	isCut       bool     // all keys but the current one may have been returned
 }

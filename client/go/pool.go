@@ -37,6 +37,7 @@ type node struct {
 }
 
 func (n *node) isConnected() bool { return n.conn != nil && !n.conn.isClosed() }
+func (n *node) isTooOld() bool    { return n.problem != nil && n.problem.Code == ErrUnknownMethod }
 func (n *node) isWorking() bool   { return n.isConnected() && !n.conn.status.Load().stalled }
 
 type pool struct {
@@ -153,17 +154,20 @@ func (p *pool) byPreference(r route) []*node {
 	return ordered
 }
 
-// hopeless returns an error if waiting cannot help: the credentials are rejected, or no certificate is trusted.
+// hopeless returns an error if waiting cannot help: the credentials are rejected, no certificate is trusted, or the only
+// reachable nodes are too old.
 func (p *pool) hopeless() *Error {
+	// One failure can be just a lost connection.
+	mayServe := slices.ContainsFunc(p.nodes, func(n *node) bool { return !n.isTooOld() && n.failures <= 1 })
 	untrusted := 0
 	for _, n := range p.nodes {
 		if n.problem == nil || !n.dialingAt.IsZero() {
 			continue
 		}
-		if !n.isTwin && p.isRejection(n.problem) {
+		if (!n.isTwin && p.isRejection(n.problem)) || (n.isTooOld() && !mayServe) {
 			return n.problem.clone()
 		}
-		if errors.As(n.problem, new(*tls.CertificateVerificationError)) {
+		if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](n.problem); isUntrusted {
 			untrusted++
 		}
 	}
@@ -181,6 +185,16 @@ func (p *pool) isRejection(err *Error) bool {
 		}
 	}
 	return err.Code == ErrUnauthenticated || err.Code == ErrAccessDenied || err.Code == ErrInvalidArgument
+}
+
+// tooOld returns the error of a node whose release is too old for this client, or nil if there is no such node.
+func (p *pool) tooOld() *Error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.IndexFunc(p.nodes, (*node).isTooOld); i >= 0 {
+		return p.nodes[i].problem.clone()
+	}
+	return nil
 }
 
 // describe lists the nodes and their problems, for an error message.

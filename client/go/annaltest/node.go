@@ -129,28 +129,14 @@ func (n *Node) start() error {
 	return err
 }
 
-// waitUntilReady waits for the feature level that a new node reaches after its first election.
+// waitUntilReady waits until the node has elected itself, so that it accepts writes.
 func (n *Node) waitUntilReady(ctx context.Context) error {
 	client, err := annal.Open(n.URL)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	for ; ; time.Sleep(10 * time.Millisecond) {
-		var node struct {
-			Level     int `json:"level"`
-			MaxLevel  int `json:"max_level"`
-			LevelHold int `json:"level_hold"`
-		}
-		for _, method := range []string{annal.MethodHello, annal.MethodClusterStatus} {
-			if err := client.Call(ctx, method, nil, &node); err != nil {
-				return err
-			}
-		}
-		if node.Level >= node.MaxLevel || (node.LevelHold > 0 && node.Level >= node.LevelHold) {
-			return nil
-		}
-	}
+	return client.Call(ctx, annal.MethodReadAll, annal.Params{"limit": 1, "consistency": "linearizable"}, nil)
 }
 
 func findProgram(name string) (string, error) {

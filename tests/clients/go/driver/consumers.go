@@ -129,7 +129,7 @@ func (c *consumer) show() object {
 	select {
 	case <-c.stopped:
 		shown["running"] = false
-		if failure := (*annal.HandlerError)(nil); errors.As(c.err, &failure) {
+		if failure, ok := errors.AsType[*annal.HandlerError](c.err); ok {
 			shown["error"] = object{"code": "HANDLER", "position": failure.Position}
 		} else if c.err != nil {
 			shown["error"] = showError(c.err)

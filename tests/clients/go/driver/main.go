@@ -339,8 +339,8 @@ func showEvents(events []annal.Event) []object {
 }
 
 func showError(err error) object {
-	var failure *annal.Error
-	if !errors.As(err, &failure) {
+	failure, ok := errors.AsType[*annal.Error](err)
+	if !ok {
 		log.Fatal(err)
 	}
 	shown := object{}
