@@ -242,10 +242,11 @@ export class Subscription implements Owner {
     const tooOld = problem ? undefined : checkRelease(this.address, answer);
     if (machine.refusesEverywhere(error, this.denial !== null)) this.end(this.denial ?? errorOfAnswer(error));
     else if (problem) this.broken(problem);
-    else if (tooOld && this.failures < machine.nodes.length)
-      this.broken(tooOld.message); // another node may serve it
-    else if (tooOld) this.end(tooOld);
-    else {
+    else if (tooOld && this.failures >= machine.nodes.length) this.end(tooOld);
+    else if (tooOld) {
+      this.warnAt = machine.now + REPEAT_MS; // no warning is needed: another node serves it, or it ends
+      this.broken(tooOld.message);
+    } else {
       this.checkStore(answer.cluster_id);
       if (this.ended) return;
       machine.learnMembers(answer);
