@@ -30,7 +30,9 @@ build/kurrent/node/.complete: tests/kurrent/node/package.json
 
 build/kurrent/java/.complete: tests/kurrent/java/pom.xml
 	@echo "  FETCH the packages of $< into $(@D)"
-	@command -v javac >/dev/null && command -v mvn >/dev/null || cluster/install-packages.sh default-jdk-headless maven
+	@javac --version 2>/dev/null | awk -F '[ .]' '$$2 >= 25 { found = 1 } END { exit !found }' || \
+	    { echo "the tests of the Java client require JDK 25 or later; install it, and put it first in PATH" >&2; exit 1; }
+	@command -v mvn >/dev/null || cluster/install-packages.sh maven
 	@rm -rf $(@D) && mvn --batch-mode --quiet --file $< -DoutputDirectory=$(abspath $(@D)) \
 	    org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 	@touch $@
