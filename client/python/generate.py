@@ -70,7 +70,8 @@ def method(function: Function) -> str:
     if decorators:
         call = f"self._client.{function.name}"
     elif function.name == "read":
-        call = f"(event for page in iterate(self._client._pages({arguments(function)})) for event in page)"
+        passed = arguments(function).replace(" marks=marks,", "")
+        call = f"(event for page in iterate(self._client._pages({passed})) for event in page)"
     elif "Iterator" in returns:
         call = f"iterate({call})"
     elif isinstance(function, ast.AsyncFunctionDef):

@@ -1,7 +1,6 @@
-"""Generated event types give the same values, errors, stored bytes and calls of user code as in release 0.6.
+"""Generated event types give the same values, errors, stored bytes and calls of user code as in release 1.3.
 
-That release inspects every annotation for every event, and always gives pydantic a copy of the JSON. SEEDS=5000 runs
-more types.
+SEEDS=5000 runs more types.
 """
 
 import collections
@@ -30,7 +29,7 @@ import pydantic  # noqa: E402
 
 import annal  # noqa: E402
 
-RELEASE = "c9de892"
+RELEASE = "58fee1f8"
 SEEDS = int(os.environ.get("SEEDS", 300))
 calls = []  # what constructors, validators and upcasters have seen
 
@@ -175,11 +174,10 @@ class Decoding(unittest.TestCase):
         cls.released = sys.modules["released"] = importlib.util.module_from_spec(spec)
         spec.loader.exec_module(cls.released)
 
-    def compare(self, kind, payload, style="plain", erased=False, with_calls=True):
+    def compare(self, kind, payload, style="plain", erased=False):
         old, new = (outcome(client, kind, style, payload, erased) for client in (self.released, annal))
         self.assertEqual(old[0], new[0], payload)
-        if with_calls:
-            self.assertEqual(old[1], new[1], payload)
+        self.assertEqual(old[1], new[1], payload)
         return new[0]
 
     def test_generated_types(self):
@@ -191,8 +189,8 @@ class Decoding(unittest.TestCase):
             with self.subTest(seed=seed):
                 for one in [data, *(mutate(draw, data) for _ in range(8))]:
                     counts.update(list(self.compare(kind, compact(one), style, erased=draw.random() < 0.15)))
-                for payload in other_spellings(data):  # if pydantic rejects these, its validators run again
-                    self.compare(kind, payload, style, with_calls=not (is_model and style == "plain"))
+                for payload in other_spellings(data):
+                    self.compare(kind, payload, style)
         self.assertGreater(min(counts[name] for name in ("value", "stored", "error")), SEEDS)
 
     def test_numbers_of_other_writers(self):

@@ -308,10 +308,7 @@ class WithNarrowToken(unittest.TestCase):
         subprocess.run([annal.testing.find_program(), "--make-cluster-key", key], check=True, capture_output=True)
         url = self.enterContext(annal.testing.node({"cluster-key-file": key})) + "&timeout_ms=60000"
         admin = self.enterContext(annal.connect(url))
-        while True:  # a new cluster needs a moment to reach the feature level of tokens
-            with contextlib.suppress(annal.Unsupported):
-                token = admin.call("token_make", {"token": "part", "grants": ["read:Shop-a*"]}, write=True)["token"]
-                break
+        token = admin.call("token_make", {"token": "part", "grants": ["read:Shop-a*"]}, write=True)["token"]
         store = self.enterContext(annal.connect(f"annals://{token}@{url.partition('@')[2]}"))
         recorder, decisions = adapter.AnnalApplicationRecorder(store, "Shop"), adapter.AnnalDCBRecorder(store, "Shop")
         for call in (

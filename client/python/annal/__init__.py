@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping
 from importlib import import_module
 from typing import TYPE_CHECKING
@@ -63,11 +62,6 @@ from ._tags import DeclaredTags, Tag, tag_of
 from ._timers import cancel_timer, set_timer
 
 __version__ = "2.0.0.dev0"
-
-# Pickles from release 0.6 name the former modules of these classes.
-sys.modules[f"{__name__}._consumer"] = sys.modules[ConsumerStatus.__module__]
-sys.modules[f"{__name__}._model_contract"] = sys.modules[ReadModel.__module__]
-sys.modules[f"{__name__}._sql_models"] = sys.modules[SqliteModel.__module__]
 
 
 def connect(

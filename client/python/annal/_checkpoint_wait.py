@@ -17,8 +17,9 @@ async def wait_for_consumer(
 ) -> int:
     _, deadline = store._left(timeout)
     model = store._consumers.get(consumer)
+    request = {"consumer": consumer, "position": position}
     try:
-        reached = await _wait_for_checkpoint(store, consumer, position, timeout, observe)
+        reached = int((await store._call("checkpoint_wait", request, timeout, observe=observe))["position"])
     except errors.Timeout:
         if model is None or model.error is None:
             raise
@@ -27,26 +28,3 @@ async def wait_for_consumer(
     if isinstance(model, Projection):
         await model.wait_for_bookmark(min(position, reached), deadline)
     return reached
-
-
-async def _wait_for_checkpoint(
-    store: AsyncClient, consumer: str, position: int, timeout: float | None, observe: Observer | None
-) -> int:
-    """Nodes without the `checkpoint_wait` feature are polled."""
-    seconds, deadline = store._left(timeout)
-    request = {"consumer": consumer, "position": position}
-    try:
-        answer = await store._call("checkpoint_wait", request, timeout, needs="checkpoint_wait", observe=observe)
-        return int(answer["position"])
-    except errors.Unsupported:
-        pass
-    while True:
-        stored = await store.checkpoint_get(consumer, timeout=max(deadline - store._io.now(), 0.001))
-        if stored is not None and stored.position >= position:
-            return stored.position
-        if store._io.now() >= deadline:
-            at = stored.position if stored else 0
-            raise errors.Timeout(
-                f"consumer '{consumer}' did not reach position {position} within {seconds:g} s (current position: {at})"
-            )
-        await store._io.sleep(0.02)

@@ -277,16 +277,15 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         if not writes and all(part is None for part in request.values()):
             raise ValueError("invalid append: expected at least one event, check, condition or checkpoint")
         request["on_conflict"] = "events"
-        needs = ""
         if ack is not None:
-            request["ack"], needs = ack._asdict(), "groups"  # older nodes would ignore it
+            request["ack"] = ack._asdict()
         for consumer in tuple(self._unplaced):
             await consumer.place_before_append(timeout)
         send = partial(self._tracing.append, self._call, expected) if self._tracing else self._call
-        answer = await send("append", request, timeout, writes=True, has_ids=bool(writes), needs=needs, store=store)
+        answer = await send("append", request, timeout, writes=True, has_ids=bool(writes), store=store)
         stored = answer.get("checkpoint")
         return Appended(
-            answer.get("first_position", answer["position"]),
+            answer["first_position"],
             answer["position"],
             answer["versions"],
             answer["duplicate"],
@@ -371,8 +370,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         not exist yields no events. `timeout` applies to each page.
 
         `event.erased` identifies erased events. `skip_erased` omits them, but is not available for a stream. `marks`
-        only requires that the node supports erasure."""
-        async for page in self._pages(what, after, to, backward, limit, marks, skip_erased, consistency, timeout):
+        has no effect, because every read flags the erased events."""
+        async for page in self._pages(what, after, to, backward, limit, skip_erased, consistency, timeout):
             for event in page:
                 yield event
 
@@ -383,7 +382,6 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         to: int | None,
         backward: bool,
         limit: int | None,
-        marks: bool,
         skip_erased: bool,
         consistency: Consistency | None,
         timeout: float | None,
@@ -399,7 +397,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         left, page_size = limit, PAGE_EVENTS[0]
         request = {**_target(what, self._registry), "from": to if backward else after + 1}
         request["direction"] = "backward" if backward else None
-        request |= {"marks": marks or None, "erased": "skip" if skip_erased else None, "max_bytes": PAGE_BYTES[0]}
+        request |= {"erased": "skip" if skip_erased else None, "max_bytes": PAGE_BYTES[0]}
         while True:
             request["limit"] = page_size if left is None else min(left, PAGE_EVENTS[1])
             seconds, deadline = self._left(timeout)
@@ -539,7 +537,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         to append, or None.
 
         Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
-        atomically with the checkpoint `name`. One instance works while the others wait, if the nodes support claims.
+        atomically with the checkpoint `name`. One instance works while the others wait.
         The handler is called again for an event whose results were not stored, so external side effects can happen
         twice. New events derive their IDs, correlation_id and causation_id from the handled event.
 
@@ -711,7 +709,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     async def checkpoint_advance(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
         """Store a consumer's position unless a higher one is stored. Returns the stored position. It uses a read and a
-        compare-and-set, so it works with every server version."""
+        compare-and-set."""
         _, deadline = self._left(timeout)
         while True:
             stored = await self.checkpoint_get(consumer, timeout=deadline - self._io.now())
@@ -748,7 +746,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         """Return a stream's latest snapshot and the events after it. `marks` is as in read()."""
         _, deadline = self._left(timeout)
         try:
-            answer = await self._read("load", {"stream": stream, "marks": marks or None}, None, timeout)
+            answer = await self._read("load", {"stream": stream}, None, timeout)
         except errors.StreamNotFound:
             return Loaded(None, [], 0)
         found = answer["snapshot"]
@@ -756,7 +754,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         events = self._events(answer)
         if not answer["end"]:
             left = None if timeout is None else max(deadline - self._io.now(), 0.001)
-            async for event in self.read(stream, after=answer["next"] - 1, marks=marks, timeout=left):
+            async for event in self.read(stream, after=answer["next"] - 1, timeout=left):
                 events.append(event)
         return Loaded(snapshot, events, events[-1].version if events else answer["version"])
 

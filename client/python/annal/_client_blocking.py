@@ -213,7 +213,7 @@ class Client:
         not exist yields no events. `timeout` applies to each page.
 
         `event.erased` identifies erased events. `skip_erased` omits them, but is not available for a stream. `marks`
-        only requires that the node supports erasure."""
+        has no effect, because every read flags the erased events."""
         return (
             event
             for page in iterate(
@@ -223,7 +223,6 @@ class Client:
                     to=to,
                     backward=backward,
                     limit=limit,
-                    marks=marks,
                     skip_erased=skip_erased,
                     consistency=consistency,
                     timeout=timeout,
@@ -303,7 +302,7 @@ class Client:
         to append, or None.
 
         Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
-        atomically with the checkpoint `name`. One instance works while the others wait, if the nodes support claims.
+        atomically with the checkpoint `name`. One instance works while the others wait.
         The handler is called again for an event whose results were not stored, so external side effects can happen
         twice. New events derive their IDs, correlation_id and causation_id from the handled event.
 
@@ -449,7 +448,7 @@ class Client:
 
     def checkpoint_advance(self, consumer: str, position: int, *, timeout: float | None = None) -> int:
         """Store a consumer's position unless a higher one is stored. Returns the stored position. It uses a read and a
-        compare-and-set, so it works with every server version."""
+        compare-and-set."""
         return run(self._client.checkpoint_advance(consumer, position, timeout=timeout))
 
     def checkpoint_wait(self, consumer: str, position: int, *, timeout: float | None = None) -> int:

@@ -27,9 +27,8 @@ if TYPE_CHECKING:
 LAST_ATTEMPT = 0.1  # no new attempt starts with less than this share of the timeout left
 BACKOFF_SHARE = 0.1  # of the timeout: the longest pause between two attempts
 BACKOFF_MAX = 1024
-OLD_LEADER_SECONDS = 60  # before a leader that rejected a state check is sent another
 NOTES_MAX = 4096
-# Ends a snapshot whose state lacks truncated events. It is JSON white space, so every release can read the snapshot.
+# Ends a snapshot whose state lacks truncated events. It is JSON white space, so any parser accepts it.
 PARTIAL_MARK = b"\t \t "
 
 log = logging.getLogger("annal")
@@ -108,20 +107,12 @@ async def _append(
     for stream in expect or ():  # only update() expects a version
         store._registry.check_update(stream, writes)
     unwritten = expect_of(writes, expect or {})
-    if store._io.now() < store._machine.checks_state_after:
-        checks = ()
     try:
         return await store._write(writes, [*unwritten, *checks], condition, None, timeout, "", None, _is_conflict)
-    except errors.InvalidArgument as error:
-        if not checks or not error.argument.startswith("checks[") or error.outcome_unknown:
-            raise
     except errors.Refused as error:
         if not _is_conflict(error):
             raise
         raise _Conflict(error) from None
-    # Releases up to 0.3 cannot check both the version and the state of a stream.
-    store._machine.checks_state_after = store._io.now() + OLD_LEADER_SECONDS
-    return await _append(store, events, expect, condition, (), timeout)
 
 
 async def _read_page(store: AsyncClient, method: str, request: dict[str, Any], deadline: float) -> Any:
@@ -218,7 +209,7 @@ class Update:
             page = await _read_page(self.store, "load" if self.snapshot_every else "read_stream", request, deadline)
         except errors.StreamNotFound:
             return True
-        self.is_live, first_version = page.get("state", "live") == "live", page.get("first_version", 1)
+        self.is_live, first_version = page["state"] == "live", page["first_version"]
         snapshot = page.get("snapshot")
         if not snapshot:
             must_know = self.snapshot_every or (self.stream, "partial") not in self.notes
@@ -231,7 +222,7 @@ class Update:
                 self._restore_unverified(snapshot, first_version)
             elif not (not snapshot["type"] and self._is_default("") and self._restore(snapshot)):
                 page = await _read_page(self.store, "read_stream", request, deadline)
-                if page.get("first_version", 1) != first_version:
+                if page["first_version"] != first_version:
                     return False
         while True:
             events, state, fold = known_events(self.store, page), self.state, self.fold
@@ -243,7 +234,7 @@ class Update:
                 return True
             request["from"] = page["next"]
             page = await _read_page(self.store, "read_stream", request, deadline)
-            if page.get("first_version", 1) > request["from"]:
+            if page["first_version"] > request["from"]:
                 return False
 
     async def _is_truncated(self, first_version: int, deadline: float) -> bool:
@@ -284,7 +275,7 @@ class Update:
         return self.has_default_type and is_default(snapshot_type, self.prefix)
 
     def _is_own(self, snapshot_type: str) -> bool:
-        """The type of release 0.4 does not show which upcasters were used."""
+        """Also accept a stored type that is a hash of bytecode, unless there are upcasters, which it omits."""
         return snapshot_type == self.snapshot_type or (
             self._is_default(snapshot_type)
             and not self.store._registry.upcasters_text

@@ -37,7 +37,7 @@ class _ErasureFields(NamedTuple):
     To erase the snapshots of such a stream, erase its version 1.
     """
     more_unverified: bool = False
-    """Whether that list is incomplete, because a request for it failed or an older release became the leader."""
+    """Whether that list is incomplete, because a request for it failed."""
 
 
 class Erasure(_ErasureFields):
@@ -47,7 +47,7 @@ class Erasure(_ErasureFields):
     masked = cast("Mapping[str, int]", MappingProxyType({}))
     """For each path of a mask, the number of selected events that contain it."""
     unmatched = cast("int | None", None)
-    """The number of selected events that contain no path of the mask. None without a mask, or from release 1.0."""
+    """The number of selected events that contain no path of the mask. None without a mask."""
     streams_losing_state = cast("tuple[str, ...]", ())
     """Truncated streams whose state cannot be computed without the erased snapshots."""
 

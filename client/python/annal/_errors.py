@@ -63,7 +63,7 @@ class TooLarge(AnnalError, ValueError):
 
 
 class Unsupported(AnnalError):
-    """The node does not support this feature. The request was not sent."""
+    """The node is too old for this client, or does not support the method or feature."""
 
     code = "UNSUPPORTED"
 

@@ -290,7 +290,6 @@ class NewEvent:
     again stores it only once."""
 
     __slots__ = ("_class", "_id", "_stream", "data", "metadata", "tags", "type")
-    __slotnames__ = ["_class", "_stream", "data", "id", "metadata", "tags", "type"]  # pickles stay readable by 1.2
 
     def __init__(
         self,
@@ -447,7 +446,7 @@ class Appended(NamedTuple):
     """True if an earlier attempt stored the events. The other fields then describe that attempt."""
     created_ns: int
     checkpoint: Checkpoint | None = None
-    """The stored checkpoint, if the append had one and the node reports it. After a duplicate, it may be newer."""
+    """The stored checkpoint, if the append had one. After a duplicate, it may be newer."""
 
     @property
     def version(self) -> int:

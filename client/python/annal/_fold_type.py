@@ -37,7 +37,7 @@ def describe_upcasters(upcasters: Mapping[str, Any]) -> str:
 
 
 def bytecode_fold_type(fold: Any) -> str:
-    """Return the type that release 0.4 gives the fold in this version of Python."""
+    """Return the fold's type as a hash of its bytecode, which some stored snapshots have."""
     return PREFIX + _digest(_describe(fold, DEPTH_MAX, _describe_code))
 
 
@@ -46,7 +46,7 @@ def _digest(description: str) -> str:
 
 
 def is_default(snapshot_type: str, prefix: str) -> bool:
-    """The default of releases up to 0.3 is the empty string, and they renamed no types."""
+    """A stored snapshot without a type counts as a default of a client that renames no event types."""
     return (snapshot_type or PREFIX).startswith(prefix)
 
 

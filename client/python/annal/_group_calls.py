@@ -16,8 +16,6 @@ from ._log import log
 from ._query import Query, check_query
 
 HOST_BYTES_MAX = 53  # leaves room for the process ID in a member's 64 bytes
-LEVEL_POLL_SECONDS = 0.1
-LEVEL_MARGIN_SECONDS = 1.0  # with less time left, a timeout could hide the real error
 
 
 class GroupCalls(Calls):
@@ -61,20 +59,10 @@ class GroupCalls(Calls):
         request |= {"delay_ms": delay_ms, "metadata": metadata, "reset": reset, "if_revision": if_revision}
         request["widen"] = widen
         repeatable = not reset and if_revision is None
-        needs = "widen" if widen is not None else "groups" if delay_ms is None else "delay_ms"
-        left, deadline = self._left(timeout)
-        while True:
-            try:
-                put = await self._call("group_put", request, left, writes=True, repeatable=repeatable, needs=needs)
-                if "warning" in put:
-                    log.warning("group %r: %s", name, put["warning"])
-                return int(put["revision"])
-            except errors.Unsupported as error:
-                # The node has the feature, but a new cluster raises its feature level only after its first election.
-                left = deadline - self._io.now() - LEVEL_POLL_SECONDS
-                if error.code != "UNKNOWN_METHOD" or left < LEVEL_MARGIN_SECONDS:
-                    raise
-            await self._io.sleep(LEVEL_POLL_SECONDS)
+        put = await self._call("group_put", request, timeout, writes=True, repeatable=repeatable)
+        if "warning" in put:
+            log.warning("group %r: %s", name, put["warning"])
+        return int(put["revision"])
 
     async def group_get(
         self, name: str, *, after: int = 0, limit: int | None = None, timeout: float | None = None
@@ -82,13 +70,13 @@ class GroupCalls(Calls):
         """Return a group's status, with up to `limit` (100) parked events after the position `after`. Raises NotFound
         if there is no such group."""
         request = {"group": name, "after": after, "limit": limit}
-        return read_status(await self._call("group_get", request, timeout, needs="groups"))
+        return read_status(await self._call("group_get", request, timeout))
 
     async def groups(self, prefix: str | None = None) -> AsyncIterator[GroupStatus]:
         """Iterate over the consumer groups, by name."""
         request = {"prefix": prefix or None}
         while True:
-            page = await self._call("group_list", request, None, needs="groups")
+            page = await self._call("group_list", request, None)
             for status in page["groups"]:
                 yield read_status(status)
             if page["end"]:
@@ -141,7 +129,7 @@ class GroupCalls(Calls):
         params |= {name: value for name, value in request.items() if value is not None}
         wait = request["wait_ms"] / 1000
         seconds = wait + max(self._left(timeout)[0], wait)  # a node waits for at most half of the timeout
-        return Call("group_fetch", params, seconds, to_leader=True, repeatable=False, needs="groups", store=store)
+        return Call("group_fetch", params, seconds, to_leader=True, repeatable=False, store=store)
 
     async def _fetch(self, call: Call) -> Lease:
         response = await self._io.call(call)

@@ -49,9 +49,9 @@ class LifecycleCalls(Calls):
         request = {"stream": stream, "expected_version": expect}
         return int((await self._end("stream_tombstone", request, timeout))["version"])
 
-    async def _end(self, method: str, params: dict[str, Any], timeout: float | None, needs: str = "life") -> Any:
-        """By the id a node recognizes an earlier attempt, whatever others have done in between."""
-        return await self._call(method, {**params, "id": new_id().bytes}, timeout, writes=True, needs=needs)
+    async def _end(self, method: str, params: dict[str, Any], timeout: float | None) -> Any:
+        """Send a write with an ID, by which a node recognizes a retry even after other clients' changes."""
+        return await self._call(method, {**params, "id": new_id().bytes}, timeout, writes=True)
 
     async def retention_put(
         self,
@@ -68,7 +68,7 @@ class LifecycleCalls(Calls):
         the policy is not at `if_revision`."""
         request = {"stream": stream, "category": category, "max_age_s": max_age_s, "max_count": max_count}
         request["if_revision"] = if_revision
-        put = await self._end("retention_put", request, timeout, "retention")
+        put = await self._end("retention_put", request, timeout)
         if "warning" in put:
             log.warning("retention policy of %r: %s", stream or category, put["warning"])
         return int(put["revision"])
@@ -78,7 +78,7 @@ class LifecycleCalls(Calls):
     ) -> Retention:
         """Return the effective retention policy of a stream, or the policy of a category."""
         request = {"stream": stream, "category": category}
-        answer = await self._call("retention_get", request, timeout, in_session=True, needs="retention")
+        answer = await self._call("retention_get", request, timeout, in_session=True)
         return Retention(answer["max_age_s"], answer["max_count"], answer["revision"], answer["from"])
 
     async def erase(
@@ -139,11 +139,10 @@ class LifecycleCalls(Calls):
             raise ValueError("'allow_absent' requires 'mask'")
 
         async def send_pages(params: dict[str, Any]) -> list[Any]:
-            needs = "erase_mask" if is_mask else "erase"
-            sent = [await self._end("erase", params, timeout, needs)]
+            sent = [await self._end("erase", params, timeout)]
             while sent[-1].get("next") is not None:
                 params |= {"from": sent[-1]["next"], "until": sent[-1]["until"]}
-                sent.append(await self._end("erase", params, timeout, needs))
+                sent.append(await self._end("erase", params, timeout))
             return sent
 
         tries_first = is_mask and not dry_run  # a mistake on a later page must not leave the earlier ones masked
@@ -159,7 +158,7 @@ class LifecycleCalls(Calls):
         while cursor := last["remains"].get("next_unverified"):
             request |= {"dry_run": True, "unverified_from": cursor}
             try:
-                last = await self._end("erase", request, timeout, "erase")
+                last = await self._end("erase", request, timeout)
             except AnnalError:  # the erasure has happened, so only its list is reported as incomplete
                 last = {"remains": {}}
             pages.append(last)
@@ -194,5 +193,5 @@ class LifecycleCalls(Calls):
     ) -> list[ErasureStatus]:
         """Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed."""
         request = {"erasure": erasure, "before": before, "limit": limit}
-        answer = await self._call("erasure_status", request, timeout, in_session=True, needs="erase")
+        answer = await self._call("erasure_status", request, timeout, in_session=True)
         return [read_erasure_status(each) for each in answer["erasures"]]

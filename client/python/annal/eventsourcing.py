@@ -17,7 +17,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from threading import Event as Interrupt
-from time import sleep
 from typing import Any, Generic, Self, TypeVar
 from uuid import UUID
 
@@ -44,7 +43,6 @@ from ._writes import to_writes
 
 FIRST = 1  # the version of the event with originator version 0
 LATEST = "linearizable"  # reads see what anybody has stored, as in a database
-LEVEL_ARGUMENT = "writes[].first_version"  # refused by this name while the cluster is too young, or has older nodes
 INTERRUPT_SECONDS = 0.1  # after so long a wait looks whether it was interrupted
 TEXT_ID = {"originator_id": "text"}  # metadata of an event whose originator id reads like a UUID, and is a str
 OFFSET = "version_offset"  # the metadata key of the offset
@@ -95,9 +93,9 @@ def _offset(event: Event) -> int:
     return int(_metadata(event).get(OFFSET, 0))
 
 
-def _read_page(store: Client, request: dict[str, Any], needs: str = "") -> Any:
+def _read_page(store: Client, request: dict[str, Any]) -> Any:
     """Read a page of a query. Callers track positions or decide on the result, so it must not omit any stream."""
-    page = store.call("read_all", {**request, "consistency": LATEST}, needs=needs)
+    page = store.call("read_all", {**request, "consistency": LATEST})
     if page.get("narrowed"):
         raise errors.narrowed("the application")
     return page
@@ -167,21 +165,9 @@ class AnnalRecorder(es.Recorder):
 
 
 def _send(store: Client, writes: list[dict[str, Any]], checkpoint: Checkpoint | None) -> Any:
-    """Repeated until it is answered: events have ids, so none is stored twice."""
-    client, has_ids = store._client, bool(writes)
+    """Append with the client's retries, which are safe because the events have IDs."""
     request = {"writes": writes or None, "checkpoint": checkpoint and checkpoint.to_wire()}
-    needs = "first_version" if writes else ""
-    seconds, _ = client._left(None)
-    until = _clock.now() + seconds
-    while True:
-        try:
-            return run(client._call("append", request, None, writes=True, has_ids=has_ids, needs=needs))
-        except errors.InvalidArgument as error:
-            if error.argument != LEVEL_ARGUMENT:
-                raise
-            if _clock.now() > until:
-                raise errors.Unsupported(str(error)) from error
-        sleep(0.05)
+    return run(store._client._call("append", request, None, writes=True, has_ids=bool(writes)))
 
 
 # ---- tracking ----
@@ -494,7 +480,7 @@ class AnnalReadResponse(DCBReadResponse):
     @_translated()
     def _read_page(self) -> None:
         self._request["limit"] = PAGE_EVENTS if self._left is None else min(self._left, PAGE_EVENTS)
-        page = _read_page(self._store, self._request, "last_event")
+        page = _read_page(self._store, self._request)
         self._events = iter([Event(raw) for raw in page["events"]])
         self._done = page["end"]
         self._request["from"] = page["next"]

@@ -41,7 +41,7 @@ def _installed_program(name: str) -> str | None:
     """Return the program that was installed from the same wheel as this package, if any."""
     site = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
     for distribution in importlib.metadata.distributions(name="annal", path=[site]):
-        # `pip install --target` moves the programs after recording them, and since Python 3.12 `files` omits those.
+        # `pip install --target` moves the programs after recording them, and `files` omits those.
         for line in (distribution.read_text("RECORD") or "").splitlines():
             file = line.rsplit(",", 2)[0].strip('"')
             if file.split("/")[-2:] == ["bin", name]:
@@ -93,29 +93,17 @@ def _unbound_address() -> Iterator[str]:
         yield f"127.0.0.1:{port}"
 
 
-def _has_final_level(client: Client, timeout: float) -> bool:
-    """Some methods need the feature level that a new node raises after its first election."""
-    hello = client.call("hello", timeout=timeout)
-    supported: int = hello.get("max_level", 1)
-    level: int = client.call("cluster_status", timeout=timeout).get("level", 1)
-    return level >= min(supported, hello.get("level_hold", supported))
-
-
 def _not_started(reason: object, log: str, problem: str = NOT_STARTED) -> AnnalError:
     return AnnalError(f"{problem}: {reason}\n{Path(log).read_text('utf-8', 'replace')[-2000:]}")
 
 
 def _wait(url: str, process: subprocess.Popen[bytes], log: str, silence: str = NOT_STARTED) -> None:
-    """Wait until the node accepts writes of every kind. `silence` explains a process that runs but does not respond."""
+    """Wait until the node accepts writes. `silence` explains a process that runs but does not respond."""
     deadline = _clock.now() + START_SECONDS
     with Client(url) as client:
         while True:
             try:
                 client.head(timeout=0.5)
-                while not _has_final_level(client, timeout=5):
-                    if _clock.now() > deadline:
-                        raise AnnalError("annald did not raise its feature level")
-                    time.sleep(0.01)
                 return
             except Unavailable as error:
                 if process.poll() is None and _clock.now() < deadline:

@@ -53,6 +53,7 @@ class Node:
         return None, {
             "server": "annal",
             "protocol": 1,
+            "max_level": 21,
             "cluster": "sim",
             "cluster_id": None,
             "role": "leader" if leader is self else "follower",
@@ -61,8 +62,8 @@ class Node:
             "head": len(world.log),
         }
 
-    def ping(self, _link, _params):
-        return None, {"head": len(self.world.log)}
+    def ping(self, _link, params):
+        return None, {"head": len(self.world.log)} | params
 
     def append(self, _link, params):
         world = self.world

@@ -18,7 +18,7 @@ class Node(simulated.Node):
 
     def status(self):
         members = [address for address in self.world.nodes if address != self.address]
-        return super().hello(None, None)[1] | {"features": ["echo"], "other_members": members} | (self.state or {})
+        return super().hello(None, None)[1] | {"other_members": members} | (self.state or {})
 
     def hello(self, _link, _params):
         self.world.handshakes += 1

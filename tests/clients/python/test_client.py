@@ -479,10 +479,6 @@ with annal.testing.node() as url:
         done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
         self.assertRegex(done.stderr, "AttributeError: module 'annal' has no attribute 'tesing'")
 
-    def test_a_node_starts_at_the_feature_level_that_it_is_held_at(self):
-        with annal.testing.node({"max-feature-level": "11"}) as url, annal.connect(url) as store:
-            self.assertEqual(store.call("cluster_status", timeout=60)["level"], 11)
-
     def test_a_node_does_not_get_a_port_that_another_is_about_to_bind(self):
         addresses = {address for _ in range(200) for address in annal.testing._free_addresses(2)}
         self.assertEqual(len(addresses), 400)

@@ -306,6 +306,16 @@ class ProgressTest(ConsumerCase):
         self.assertEqual(calls, [2, 3, 4])
         self.assertFalse([line for line in self.logged if "was moved" in line])
 
+    def test_start_at_the_end_skips_what_followed_a_deletion_before_the_run(self):
+        self.store.checkpoint_put(self.name, self.append(1))
+        self.store.checkpoint_delete(self.name)
+        self.append(2)
+        calls, handler = self.recorder()
+        self.start(handler, start="end")
+        self.until(self.checkpoint)
+        self.store.checkpoint_wait(self.name, self.append(3))
+        self.assertEqual(calls, [3])
+
     def test_start_at_the_end_includes_what_the_client_appends_after_registering(self):
         self.append(1)
         calls, handler = self.recorder()

@@ -19,11 +19,12 @@ def response(**remains):
 
 
 class ErasureTest(unittest.TestCase):
-    def test_unverified_snapshots_are_incomplete_if_an_older_leader_ignores_the_cursor(self):
+    def test_unverified_snapshots_are_complete_after_the_last_page(self):
         plain = read_erasure([response()])
         self.assertEqual((plain.unverified_snapshots, plain.more_unverified), ((), False))
-        both = read_erasure([response(unverified_snapshots=["A-1"], next_unverified="cursor")], [response()])
-        self.assertEqual((both.unverified_snapshots, both.more_unverified, both.events), (("A-1",), True, 1))
+        last = response(unverified_snapshots=["A-2"], next_unverified=None)
+        both = read_erasure([response(unverified_snapshots=["A-1"], next_unverified="cursor")], [last])
+        self.assertEqual((both.unverified_snapshots, both.more_unverified, both.events), (("A-1", "A-2"), False, 1))
 
     def test_a_stored_erasure_is_returned_although_a_page_of_its_list_fails(self):
         responses = [response(unverified_snapshots=["A-1"], next_unverified="cursor"), Timeout("no response")]

@@ -1,4 +1,4 @@
-"""What later nodes know, by what they tell in `features`: a simulated node has it, or has it not."""
+"""Claims, required features and rejected handshakes, against a simulated node."""
 
 import unittest
 
@@ -9,7 +9,7 @@ from annal import AsyncClient, new, query
 from annal._connection._blocking import run
 
 
-class LaterNode(Node):
+class ClaimingNode(Node):
     """Knows claims and checkpoint_wait, and answers a claim by a script."""
 
     def __init__(self, world, number):
@@ -47,7 +47,8 @@ class LaterNode(Node):
         self.appended.append(params)
         if "checkpoint" in params and params["checkpoint"]["epoch"] < self.epoch_now:
             return self.refusal("CHECKPOINT_CONFLICT", consumer="p", position=0, epoch=self.epoch_now)
-        return super().append(link, params)
+        error, result = super().append(link, params)
+        return error, result | {"checkpoint": params["checkpoint"]}
 
     epoch_now = 0
 
@@ -78,7 +79,7 @@ class FeaturesTest(unittest.TestCase):
         return handled
 
     def test_a_process_waits_for_its_claim_and_writes_with_its_epoch(self):
-        world, node, store = self.client(LaterNode)
+        world, node, store = self.client(ClaimingNode)
         node.claims = [None, None, 7]
         world.store(b"1" * 16)
         self.process(store, 1)
@@ -89,38 +90,24 @@ class FeaturesTest(unittest.TestCase):
         self.assertEqual(node.appended[0]["checkpoint"], {"consumer": "p", "position": 1, "epoch": 7, "if_position": 0})
 
     def test_fenced_by_a_later_claim_it_claims_anew(self):
-        world, node, store = self.client(LaterNode)
+        world, node, store = self.client(ClaimingNode)
         node.claims = [7, None, 9]
         node.epoch_now = 8
         world.store(b"1" * 16)
         self.process(store, 2)
         self.assertEqual([params["checkpoint"]["epoch"] for params in node.appended], [7, 9])
 
-    def test_without_claims_the_checkpoint_alone_decides(self):
-        class Today(LaterNode):
-            def hello(self, link, params):
-                return Node.hello(self, link, params)
-
-        world, node, store = self.client(Today)
-        world.store(b"1" * 16)
-        self.process(store, 1)
+    def test_a_call_is_sent_only_if_the_node_lists_the_feature_that_it_needs(self):
+        _, node, store = self.client(ClaimingNode)
+        node.claims = [7]
+        request = {"consumer": "p", "holder": "h"}
+        with self.assertRaisesRegex(annal.Unsupported, "does not support 'telepathy', so the request was not sent"):
+            run(store.call("claim", request, needs="telepathy"))
         self.assertEqual(node.asked, [])
-        self.assertEqual(node.appended[0]["checkpoint"]["if_position"], 0)
-        with self.assertRaisesRegex(annal.Unsupported, "does not support 'claim', so the request was not sent"):
-            run(store.call("claim", {"consumer": "p"}, needs="claim"))
-
-    def test_a_delay_is_not_sent_to_a_node_that_would_ignore_it(self):
-        class WithGroups(LaterNode):
-            def hello(self, link, params):
-                error, answer = super().hello(link, params)
-                return error, {**answer, "features": ["groups"]}
-
-        _, _, store = self.client(WithGroups)
-        with self.assertRaisesRegex(annal.Unsupported, "does not support 'delay_ms'"):
-            run(store.group_put("g", annal.query(types="T"), delay_ms=1))
+        self.assertEqual(run(store.call("claim", request, needs="claim"))["epoch"], 7)
 
     def test_whom_nodes_do_not_let_in_is_told_at_once(self):
-        class Closed(LaterNode):
+        class Closed(ClaimingNode):
             def hello(self, _link, _params):
                 return self.refusal("ACCESS_DENIED")
 
@@ -132,8 +119,8 @@ class FeaturesTest(unittest.TestCase):
             self.assertEqual(refused.exception.code, "ACCESS_DENIED")
         self.assertLess(world.now - begun, 0.5)
 
-    def test_waiting_for_a_checkpoint_is_left_to_nodes_that_can(self):
-        _, _, store = self.client(LaterNode)
+    def test_waiting_for_a_checkpoint_is_left_to_the_node(self):
+        _, _, store = self.client(ClaimingNode)
         self.assertEqual(run(store.checkpoint_wait("report", 4)), 5)
 
 

@@ -27,7 +27,6 @@ class GeneratedIdTest(NodeCase):
         event = new(self.stream, "T")
         self.store.append(event)
         self.assertTrue(self.store.append(event).duplicate)
-        self.assertNotIn(b"_id", pickle.dumps(event))  # release 1.2 has no such slot
         for again in copy.copy(event), pickle.loads(pickle.dumps(event)):
             self.assertTrue(self.store.append(again).duplicate)
         event.id = None

@@ -16,7 +16,6 @@ from support import PATIENCE, NodeCase, in_thread
 
 import annal
 from annal import new, testing
-from annal._connection._blocking import BlockingIo
 
 LONG_MS = 600_000
 
@@ -136,26 +135,6 @@ class HandlerTest(GroupCase):
         self.assertEqual(calls, [1, 2, 4])
         self.assertTrue(any("lost its lease" in line for line in self.logged), self.logged)
 
-    def test_a_node_that_cannot_return_part_of_a_lease_is_still_served(self):
-        self.enterContext(mock.patch.multiple("annal._consumers._group", BATCH_SECONDS=1e6, BATCH_SECONDS_MAX=0))
-        rejected, call = [], BlockingIo.call
-
-        async def as_older_node(io, sent):
-            if "keep" in sent.params:
-                rejected.append(sent)
-                raise annal.InvalidArgument("unknown parameter", {"argument": "keep"})
-            return await call(io, sent)
-
-        def handler(event):
-            self.until(lambda: event.data != 2 or rejected)
-            return new(self.output, "T", event.data)
-
-        self.enterContext(mock.patch.object(BlockingIo, "call", as_older_node))
-        last = self.append(1, 2, 3)
-        self.start(handler, max_attempts=1)
-        self.until_done(last)
-        self.assertEqual(self.outputs(), [1, 2, 3])
-
     def test_threads_handle_different_streams_at_once(self):
         self.query = annal.query(stream_prefix=self.stream)
         last = self.store.append([new(f"{self.stream}{number}", "T") for number in range(3)]).position
@@ -209,20 +188,6 @@ class RunTest(GroupCase):
         self.until(lambda: any(address in line and self.name in line for line in self.logged))
         store.stop()
         running.result(PATIENCE)
-
-    def test_an_append_with_ack_is_not_sent_to_a_node_without_groups(self):
-        self.append(1)
-        for node in self.store._client._machine.nodes:
-            node.features -= {"groups"}
-        ack = annal.Ack(self.name, "lease", [1])
-        self.assertRaises(annal.Unsupported, self.store.append, new(self.output, "T"), ack=ack)
-
-    def test_group_put_waits_for_the_feature_level_until_its_timeout(self):
-        too_early = annal.Unsupported("the level is too low", {"code": "UNKNOWN_METHOD"})
-        with mock.patch.object(self.store._client._io, "call", side_effect=[too_early, {"revision": 7}]):
-            self.assertEqual(self.store.group_put(self.name, self.query, timeout=600), 7)
-        with mock.patch.object(self.store._client._io, "call", side_effect=too_early):
-            self.assertRaises(annal.Unsupported, self.store.group_put, self.name, self.query, timeout=1.3)
 
     def test_invalid_arguments_are_rejected_early(self):
         async def handler(event):

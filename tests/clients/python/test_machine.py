@@ -109,7 +109,7 @@ class CalmTest(unittest.TestCase):
     def test_whatever_bytes_a_node_sends_break_its_connection_at_most(self):
         event = [7, 1, 0, b"i" * 16, "S", "T", b"{}", b"", ["x:1"]]
         messages = (
-            [1, 0, None, {"server": "annal", "protocol": 1, "cluster": "sim", "features": ["strict"], "limits": {}}],
+            [1, 0, None, {"server": "annal", "protocol": 1, "cluster": "sim", "max_level": 21, "limits": {}}],
             [1, 2, None, {"head": 5, "position": 7, "events": [event], "end": True}],
             [1, 2, {"code": "NOT_LEADER", "leader": "10.0.0.2:7001", "events": [event], "retry_after_ms": 5}, None],
             [2, "events", [1, [event], 7]],

@@ -1,7 +1,6 @@
 """The package's metadata agrees with the rest of the project."""
 
 import pathlib
-import pickle
 import re
 import unittest
 
@@ -18,16 +17,6 @@ class PackageTest(unittest.TestCase):
     def test_the_version_is_the_servers_in_python_spelling(self):
         [server] = re.findall(r'#define ANNAL_VERSION +"(.*)"', read("client/c/annal.h"))
         self.assertEqual(annal.__version__, server.replace("-dev", ".dev0"))
-
-    def test_pickles_find_the_public_classes_in_their_former_modules(self):
-        moved = {
-            "_consumer": ["ConsumerStatus"],
-            "_model_contract": ["ReadModel"],
-            "_sql_models": ["AsyncPostgresModel", "PostgresModel", "SqliteModel"],
-        }
-        for module, names in moved.items():
-            for name in names:
-                self.assertIs(pickle.loads(f"cannal.{module}\n{name}\n.".encode()), getattr(annal, name))
 
     def test_the_license_is_the_projects(self):
         self.assertEqual(read("client/python/LICENSE"), read("LICENSE"))

@@ -63,9 +63,10 @@ def run(steps: Awaitable[T]) -> T:
 
 
 def _first(steps: AsyncIterator[T]) -> T:
-    """Hide the generator from a running event loop, whose end would close it and cut the iteration short.
+    """Return the first item of an asynchronous generator, without registering the generator with an event loop.
 
-    The generator must not iterate over another one, which this would not hide."""
+    A running loop closes all registered generators when it ends, which would end the iteration early. The generator
+    must not iterate over another asynchronous generator, because the loop would still register the inner one."""
     hooks = sys.get_asyncgen_hooks()
     if hooks.firstiter is None:
         return run(steps.__anext__())

@@ -76,14 +76,13 @@ class Calls:
     async def _read(
         self, method: str, params: dict[str, Any], consistency: Consistency | None, timeout: float | None
     ) -> Any:
-        needs = "erase" if params.get("marks") or params.get("erased") else "life" if params.get("deleted") else ""
-        if method in MARKED:  # nodes without erasure ignore the parameter
+        if method in MARKED:
             params = {**params, "marks": True}
         if consistency is None:
-            send = partial(self._call, method, params, timeout, in_session=True, needs=needs)
+            send = partial(self._call, method, params, timeout, in_session=True)
         else:
             asked = consistency if isinstance(consistency, str) else {"at_least": consistency}
-            send = partial(self._call, method, {**params, "consistency": asked}, timeout, needs=needs)
+            send = partial(self._call, method, {**params, "consistency": asked}, timeout)
         return await (self._tracing.read(method, params, send) if self._tracing else send())
 
     def _events(self, page: dict[str, Any]) -> list[Event]:

@@ -82,7 +82,6 @@ class Machine:
         self.subscriptions_due = float("inf")  # no subscription has work before, so calls do not pay for idle ones
         self.closed = False
         self.was_revoked = False  # a node has ended a session of the token file, and none has accepted a new one
-        self.checks_state_after = 0.0  # until then, update() assumes that the leader rejects state checks
         self.stream_notes: set[tuple[str, str | int]] = (
             set()
         )  # update()'s warnings, and versions that recreated streams
@@ -293,6 +292,16 @@ class Machine:
         for call in list(self.waiting) if all(node.untrusted for node in self.nodes) else ():
             del self.waiting[call]
             call.finish(error=errors.Unavailable(f"no node could be verified: {self.problems()}"))
+
+    def give_up_if_all_are_outdated(self, problem: str) -> None:
+        """Fail the waiting calls. The next call checks every node again at once, because any may be upgraded."""
+        if not all(node.outdated for node in self.nodes):
+            return
+        for node in self.nodes:
+            node.outdated, node.retry_at, node.failures = False, 0.0, 0
+        for call in list(self.waiting):
+            del self.waiting[call]
+            call.finish(error=errors.Unsupported(problem))
 
     def problems(self) -> str:
         return ", ".join(node.describe() for node in self.distinct_nodes())

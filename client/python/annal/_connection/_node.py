@@ -25,6 +25,8 @@ OUTAGE_SECONDS = (1.5, 3.5)  # the range of the delay from then on
 STATUS_SECONDS = 1.0  # how often a connection in use asks for the node's state and the cluster's members
 PROBE_BYTES = 10_000  # more than a jumbo frame
 
+LEVEL_MIN = 21  # the feature level of release 1.3
+
 UNRESOLVED = "no name server has responded"
 UNREADY = ("NO_LEADER", "NOT_READY", "OVERLOADED", "TIMEOUT")
 HELLO, PING, FIRST_CALL = 0, 1, 2  # message ids
@@ -82,7 +84,7 @@ class Call:
         self.has_ids = has_ids  # what an earlier attempt did is recognized
         self.in_session = in_session  # a read that must see what this client knows of
         self.patient = patient  # a read without its own timeout: it outlasts its deadline during a download
-        self.needs = needs  # a feature of the node
+        self.needs = needs  # a feature that the application requires of the node
         self.store = store  # the ID of the cluster that its positions belong to
         self.node: Node | None = None
         self.address = ""  # of the node that got the last attempt
@@ -113,6 +115,14 @@ class Health(IntEnum):
     STALLED = 1
     UNPROVEN = 2
     SILENT = 3
+
+
+def describe_outdated(address: str, hello: dict[str, Any]) -> str:
+    """Return the error message for a node that is too old for this client, or "" if the node is new enough."""
+    if hello.get("max_level", 0) >= LEVEL_MIN:
+        return ""
+    version = hello.get("version")
+    return f"the node at {address} runs annal {version}, but this client requires 1.3 or later; upgrade the node"
 
 
 def _lags(status: dict[str, Any]) -> bool:
@@ -150,6 +160,7 @@ class Node(Owner):
         self.pinged = 0.0
         self.problem = ""  # why it was closed last
         self.untrusted = False  # that was its certificate
+        self.outdated = False  # its last handshake showed a release that is too old
 
     def usable(self) -> bool:
         if self.link is not None:
@@ -233,6 +244,11 @@ class Node(Owner):
             if twin is None:  # otherwise, the calls still have a session
                 self.machine.give_up_if_refused(error)
             return
+        if problem := describe_outdated(self.address, answer):
+            self.failed(problem)
+            self.outdated = True
+            self.machine.give_up_if_all_are_outdated(problem)
+            return
         self.node_id, store = answer.get("node_id"), answer.get("cluster_id")
         is_other_store = self.machine.store not in ("", store)
         if twin is not None and (_is_stalled(answer) or twin.node_id == self.node_id or is_other_store):
@@ -244,12 +260,11 @@ class Node(Owner):
         self.greeted = self.link.greeted = True
         self.failures = 0
         self.problem = ""
-        self.untrusted = self.swamped = False
+        self.untrusted = self.outdated = self.swamped = False
         self.features = frozenset(answer.get("features") or ())
         self.version = str(answer.get("version"))
         self.message_bytes_max = (answer.get("limits") or {}).get("max_message", MESSAGE_BYTES_MAX)
-        self.doubted &= "echo" in self.features
-        is_watched = "other_members" in answer and not self.machine.is_pinned()
+        is_watched = not self.machine.is_pinned()
         self.status_at = self.machine.now + (0.0 if self.doubted else STATUS_SECONDS) if is_watched else float("inf")
         self._take_status(answer)
 
@@ -285,9 +300,9 @@ class Node(Owner):
             self.link = None
         # A failed probe must not interrupt forwarding. The forwarding node's pings will name any new leader.
         is_probe = (silent or not self.greeted) and not self.in_flight
-        if not (is_probe and machine.forwarder and "echo" in machine.forwarder.features):
+        if not (is_probe and machine.forwarder):
             machine.forget_leader(self)
-        self.greeted = self.owes = self.silent = self.stalled = self.untrusted = False
+        self.greeted = self.owes = self.silent = self.stalled = self.untrusted = self.outdated = False
         self.doubted, self.swamped = silent, silent and busy
         first, most = RETRY_SECONDS
         is_spared = busy and self.failures >= OUTAGE_FAILURES

@@ -21,7 +21,7 @@ from .._events import Batch, Event, Life, mark_erased
 from . import _choice as choice
 from ._link import NOTIFICATION, Link, Owner
 from ._machine import Machine
-from ._node import HELLO, OUTAGE_FAILURES, farewell
+from ._node import HELLO, OUTAGE_FAILURES, describe_outdated, farewell
 
 ASKING_SECONDS = 3.0  # until the node has accepted it
 CONNECT_SECONDS = 0.5  # for a TCP connection after a failure, until each node has been tried
@@ -68,9 +68,9 @@ class Subscription(Owner):
         self.error: errors.AnnalError | None = None  # why it ended
         self.wake: Callable[[], None] | None = None
         self.store = machine.store  # the ID of the cluster that `after` refers to
-        self.lacks_marks = False  # a node could erase events, but not flag them in a subscription
         self._narrowed: bool | None = None  # None until a node has accepted the subscription
         self._problems: dict[str, str] = {}  # by node, since the subscription last worked
+        self._outdated: set[str] = set()  # the addresses of those nodes that are too old
         self._warn_at = 0.0
         self._warned = False
         self._denial: errors.AnnalError | None = None  # ends the subscription if the token file is rejected too
@@ -174,15 +174,11 @@ class Subscription(Owner):
         self._consumed = self._leaderless = 0
         self._link = self.machine.open(node.address, self)
 
-    def _subscribe(self, features: Sequence[str]) -> None:
-        """Send the request after the handshake, because a node rejects the parameters that it does not know."""
+    def _subscribe(self) -> None:
+        """Send the request, once the handshake has shown that the node is suitable."""
         assert self._link is not None
         self._link.greeted = True
-        request = {**self.what, "after": self.after, "window": WINDOW, "batch": BATCH}
-        if "subscribe_marks" in features:
-            request["marks"] = True
-        elif "erase" in features:
-            self.lacks_marks = True
+        request = {**self.what, "after": self.after, "window": WINDOW, "batch": BATCH, "marks": True}
         request["timeout_ms"] = int(ASKING_SECONDS * 1000)
         if self.machine.address.session and self.machine.position and self._failures < len(self.machine.nodes):
             # Live means: with what this client has seen, too.
@@ -248,15 +244,13 @@ class Subscription(Owner):
                 self.end(self._denial or errors.of_answer(error))
             elif problem:
                 self.broken(problem)
-            elif "life" in self.what and "subscribe_life" not in (answer.get("features") or ()):
-                self.broken("the node does not support lifecycle notifications; upgrade it")
-            elif "erased" in self.what and "erase" not in (answer.get("features") or ()):
-                self.broken("the node does not support skipping erased events; upgrade it")
+            elif outdated := describe_outdated(self._link.address, answer):
+                self._reject_outdated(self._link.address, outdated)
             else:
                 self._check_store(answer.get("cluster_id"))
                 if not self.ended:
                     self.machine.learn_members(answer)
-                    self._subscribe(answer.get("features") or ())
+                    self._subscribe()
         elif error is not None:
             self._refused(error)
         elif msgid == SUBSCRIBE:
@@ -264,11 +258,20 @@ class Subscription(Owner):
             self._setup_seconds = self.machine.now - self._since
             self._failures, self._warned = 0, False
             self._problems.clear()
+            self._outdated.clear()
             self._denial = None
             self._check_narrowed(bool(answer.get("narrowed")))
         elif msgid == STATE:
             self.machine.learn_members(answer)
             self._check_leader(answer)
+
+    def _reject_outdated(self, address: str, problem: str) -> None:
+        """Try another node, or end the subscription if all nodes are too old."""
+        self._outdated.add(address)
+        if all(node.address in self._outdated for node in self.machine.nodes):
+            self.end(errors.Unsupported(problem))
+        else:
+            self.broken(problem)
 
     def _check_narrowed(self, narrowed: bool) -> None:
         """Positions pass over the events that the account may not read. Grants can change between connections."""

@@ -23,7 +23,6 @@ from .._events import new_id
 from .._group_types import REASON_BYTES_MAX, shorten
 
 CLAIM_SECONDS = 10.0
-UNSUPPORTED_SECONDS = 60.0  # how often to check whether nodes without claims have been upgraded
 RELEASE_SECONDS = 1.0
 
 
@@ -39,13 +38,11 @@ class Claim:
     def __init__(self, io: Io, consumer: str, at_end: bool = False) -> None:
         self.seconds = CLAIM_SECONDS
         self.epoch = 0
-        """The fencing token, or 0 if the nodes do not support claims."""
+        """The fencing token, or 0 until the claim is first acquired."""
         self.held_until = 0.0
         """Another instance may be working after this time. Renewals move it forward, and a lost claim sets it to 0."""
         self.was_deleted = False
         """The checkpoint was deleted. The consumer clears this when it has logged that."""
-        self.places = False
-        """The nodes accept `at_end`, so the next claim creates a deleted checkpoint again where it was deleted."""
         self._io = io
         self._names = {"consumer": consumer, "holder": new_holder()}
         self._at_end = at_end  # where a claim or a renewal creates the checkpoint again after a deletion
@@ -60,9 +57,6 @@ class Claim:
             try:
                 self._requested = True
                 self.epoch = await self._request(self._io, self._io.machine.address.timeout)
-            except errors.Unsupported:
-                self._requested, self.epoch, self.held_until = False, 0, asked_at + UNSUPPORTED_SECONDS
-                return True
             except errors.ClaimHeld:
                 self._requested = False
                 if not await sleep(self.seconds / 10):
@@ -75,8 +69,8 @@ class Claim:
     async def is_current(self) -> bool:
         """Ask the leader whether the claim is still held under the same epoch."""
         try:
-            return not self.epoch or await self._request(self._io, self._io.machine.address.timeout) == self.epoch
-        except (errors.ClaimHeld, errors.Unsupported):
+            return await self._request(self._io, self._io.machine.address.timeout) == self.epoch
+        except errors.ClaimHeld:
             return False
 
     async def report_failure(self, reason: str, position: int | None) -> None:
@@ -85,7 +79,7 @@ class Claim:
         if position is not None:
             request["position"] = position
         try:
-            await self._io.call(Call("claim_fail", request, RELEASE_SECONDS, to_leader=True, needs="groups"))
+            await self._io.call(Call("claim_fail", request, RELEASE_SECONDS, to_leader=True))
         except errors.AnnalError:
             pass
 
@@ -100,21 +94,12 @@ class Claim:
 
     async def _request(self, io: Io, timeout: float) -> int:
         request = {**self._names, "ttl_ms": int(self.seconds * 1000)}
-
-        async def send(**more: bool) -> int:
-            response = await io.call(Call("claim", {**request, **more}, timeout, to_leader=True, needs="claim"))
-            self.places = bool(more)
-            if response.get("recreated"):
-                self.was_deleted = True
-            return int(response["epoch"])
-
         if self._at_end:
-            try:
-                return await send(at_end=True)
-            except errors.InvalidArgument as error:
-                if error.argument != "at_end":  # otherwise, the cluster is not fully upgraded
-                    raise
-        return await send()
+            request["at_end"] = True
+        response = await io.call(Call("claim", request, timeout, to_leader=True))
+        if response.get("recreated"):
+            self.was_deleted = True
+        return int(response["epoch"])
 
     async def _renew(self, io: Io) -> float | None:
         """Run in the renewal thread. Returns the delay until the next renewal, or None if the claim is lost."""

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Callable, Literal, NamedTuple, Union
 
 from .. import _errors as errors
 from .._connection._subscription import Subscription
-from .._events import Batch, Checkpoint, Event, mark_erased
+from .._events import Batch, Checkpoint, Event
 from .._log import log as log
 from .._log import visible
 from .._query import Query, check_query
@@ -295,7 +295,7 @@ class SingleConsumer(Consumer):
             if self.start == "end" and found.epoch < self.claim.epoch:
                 self.claim.was_deleted = True
                 return
-            self.epoch = self.claim.epoch or found.epoch
+            self.epoch = self.claim.epoch
             # The ID is unknown if the client connected before the node had joined its cluster.
             if self.cluster_id not in ("", self.io.machine.store):
                 self.stored = self.done = 0
@@ -325,8 +325,6 @@ class SingleConsumer(Consumer):
                 batch = await self._next(subscription)
                 if batch is None and subscription.ended:
                     return
-                if batch and subscription.lacks_marks:
-                    await self._read_marks(batch)
                 if batch is not None:
                     await self._take(batch)
                     if batch.live:
@@ -347,16 +345,6 @@ class SingleConsumer(Consumer):
         self.done = self.stored
         raise Restart("the store was restored or recreated")
 
-    async def _read_marks(self, batch: Batch) -> None:
-        """Flag the erased events of a batch from a node of release 0.2, which flags them only in reads."""
-        request = {"query": self.query.to_wire(), "from": batch[0].position, "to": batch[-1].position}
-        while True:
-            page = await self.store._read("read_all", request, batch.position, None)
-            mark_erased(batch, page.get("erased", ()))
-            if page["end"] or page["next"] > batch[-1].position:
-                return
-            request["from"] = page["next"]
-
     # ---- the checkpoint ----
 
     async def _tend(self) -> None:
@@ -365,7 +353,7 @@ class SingleConsumer(Consumer):
         if self.stopping:
             return
         if now >= self.claim.held_until:
-            raise Restart("its claim was lost or has expired") if self.claim.epoch else Restart()
+            raise Restart("its claim was lost or has expired")
         if now >= self._store_at:
             await self._store()
         if now >= self._verify_at:

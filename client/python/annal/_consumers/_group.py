@@ -116,7 +116,7 @@ class Group(Consumer):
         if self._stopped_by:
             request = {"group": self.name, "lease": "stopped", "stopped": shorten(self._stopped_by, REASON_BYTES_MAX)}
             with suppress(errors.AnnalError):
-                await self.io.call(Call("group_ack", request, RELEASE_SECONDS, to_leader=True, needs="groups"))
+                await self.io.call(Call("group_ack", request, RELEASE_SECONDS, to_leader=True))
 
     async def _work(self) -> None:
         self._fetches, self._leases = set(), set()  # a forked child must not touch its parent's

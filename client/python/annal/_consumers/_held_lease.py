@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import math
 import threading
-from contextlib import suppress
 from typing import Any
 
 from .. import _errors as errors
@@ -121,8 +120,7 @@ class HeldLease:
         """Run in the renewal thread: return the other keys, renew the lease and send acknowledgments, if due."""
         now = io.now()
         if not self.ended and now >= self.overdue_at:
-            with suppress(errors.InvalidArgument):  # nodes of earlier releases cannot return part of a lease
-                await self.report(io, io.machine.address.timeout, renew=True, cut=True)
+            await self.report(io, io.machine.address.timeout, renew=True, cut=True)
             self.overdue_at = math.inf
         acks_due = self.has_pending and now >= self._pending_since + ACK_SECONDS
         if not self.ended and (acks_due or now >= self.renewed_at + self.seconds / 3):

@@ -39,8 +39,8 @@ class Process(SingleConsumer):
         self._batch_end = 0, 0  # the positions of the current batch's last event, and of the batch itself
 
     async def _prepare(self) -> None:
-        """On older nodes, a claim creates the checkpoint at position 0, so the end of the log must be stored first."""
-        if self.start == "end" and not self.claim.places:
+        """Start a run without a checkpoint at the end of the log. A claim would start it at an earlier deletion."""
+        if self.start == "end" and not self.claim.epoch:
             await self._place(None)
 
     async def _place(self, timeout: float | None) -> None:
@@ -172,8 +172,6 @@ class Process(SingleConsumer):
                 self.done = position
                 if appended.checkpoint is not None:  # a duplicate does not store its checkpoint
                     self._learn(appended.checkpoint.position, appended.checkpoint.epoch)
-                elif not appended.duplicate:
-                    self.stored = position
             break
         self.done = position
         for handled in outputs:

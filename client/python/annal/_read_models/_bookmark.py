@@ -1,7 +1,7 @@
 """A read model's bookmark: CLUSTER_ID:EPOCH:POSITION:SCOPE.
 
 The scope says what the model has kept up to date. It is the query as JSON, whose first item also lists the tables of a
-ready-made model. Release 0.4 ignores that list, and older releases stored no scope.
+ready-made model. A stored bookmark may lack that list, or the whole scope.
 
 A rebuild leaves the epoch and the position 0 with the scope that it asks for, or else an empty bookmark.
 """

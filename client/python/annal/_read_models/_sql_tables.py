@@ -126,7 +126,7 @@ class Tables:
 
     def _shared_keys(self, table: str) -> Statement:
         """Select the name of each constraint on which the rows of two streams can collide, and an empty name if
-        different names can be equal in the column `stream`. This is the rule of release 0.5: add no case to it."""
+        different names can be equal in the column `stream`. Add no case: it would change existing models' plans."""
         raise NotImplementedError
 
     def _create(self) -> Script[None]:

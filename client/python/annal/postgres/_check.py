@@ -231,10 +231,7 @@ class _Check:
 
     @functools.cached_property
     def kept_rules(self) -> list[dict[str, Any]]:
-        try:
-            rules = self.store.call("tag_list", {"consistency": "linearizable"}, timeout=CALL_SECONDS)["rules"]
-        except errors.Unsupported:
-            return []
+        rules = self.store.call("tag_list", {"consistency": "linearizable"}, timeout=CALL_SECONDS)["rules"]
         return [kept["rule"] for kept in rules]
 
     def _is_from_kept_rule(self, tag: str, kind: str, metadata: Any) -> bool:

@@ -134,7 +134,7 @@ class Importer:
         started = time.monotonic()
         while True:
             try:
-                return self.store.call("append", request, write=True, needs="first_version", timeout=CALL_SECONDS)
+                return self.store.call("append", request, write=True, timeout=CALL_SECONDS)
             except errors.Unavailable as error:
                 if error.fields.get("reason") == "account_limit":  # the cluster responds, and the limit will pass
                     started = time.monotonic()
@@ -176,8 +176,6 @@ class Importer:
             ) from None
         except errors.CheckpointConflict:
             raise Failure(f"another process is importing {self.layout.name}; stopping this import") from None
-        except errors.Unsupported:
-            raise Failure("this cluster cannot preserve timestamps and versions; upgrade all of its nodes") from None
         if result["versions"] != batch.versions:  # the IDs were stored before, as other versions
             raise Conflict(
                 f"stream {batch.writes[0]['stream']} already contains these events at different versions; {other_names}"

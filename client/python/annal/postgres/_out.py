@@ -38,7 +38,7 @@ EVENTS = """CREATE TABLE {} (
     metadata_bytes bytea,
     UNIQUE (stream_id, version),
     CONSTRAINT annal_mirror CHECK (true))"""
-# Earlier releases never deleted a row, so their tables, which lack this mark, may be the only copy of deleted events.
+# A table without this mark has never had rows removed, so it may be the only copy of deleted events.
 IS_MIRROR = "SELECT 1 FROM pg_constraint WHERE conrelid = to_regclass(%s) AND conname = 'annal_mirror'"
 COPY = """COPY {} (global_position, stream_id, stream_type, version, event_id, event_type, tags, created_at,
     event_data, data_bytes, metadata, metadata_bytes) FROM STDIN"""
@@ -147,7 +147,7 @@ class Exporter:
         """Compare the table's rows with a fresh read of the log, and correct the differences.
 
         The stored position does not prove that they match: rows can be deleted, an earlier export may have used a token
-        with fewer grants, and older releases applied neither deletions nor erasures."""
+        with fewer grants, and an unmarked table may lack deletions and erasures."""
         query = sql.SQL("SELECT global_position, uuid_send(event_id) FROM {} WHERE global_position BETWEEN %s AND %s")
         progress = Progress("verified", self.store.count())
         start, added, removed, extra, narrowed = 1, 0, 0, 0, False
