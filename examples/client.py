@@ -10,10 +10,7 @@ import uuid
 try:
     import msgpack
 except ImportError:
-    sys.exit(
-        f"{sys.executable} has no msgpack. Debian's has: apt-get install python3-msgpack, "
-        f"then /usr/bin/python3 {sys.argv[0]}. For this one: {sys.executable} -m pip install msgpack"
-    )
+    sys.exit(f"{sys.executable} has no msgpack; run: {sys.executable} -m pip install msgpack")
 
 TRY_AGAIN = {"NO_LEADER", "NOT_READY", "OVERLOADED", "SHUTTING_DOWN", "TIMEOUT"}
 
@@ -86,7 +83,7 @@ class Annal:
             yield from self.unpacker
             try:
                 received = self.socket.recv(65536)
-            except socket.timeout:  # noqa: UP041 - Python 3.9 does not raise TimeoutError
+            except TimeoutError:
                 if not pings:
                     raise
                 # A quiet node responds, and a dead one times out again.

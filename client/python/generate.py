@@ -7,7 +7,6 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from typing import Union
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 # AsyncClient, and the base classes that have public methods.
@@ -15,8 +14,6 @@ SOURCES = ("_client.py", "_group_calls.py", "_lifecycle_calls.py")
 TARGET = os.path.join(HERE, "annal", "_client_blocking.py")
 
 HEAD = '''"""Client, the blocking counterpart of AsyncClient. Generated from _client.py by generate.py."""
-
-from __future__ import annotations
 
 import os
 '''
@@ -29,9 +26,9 @@ class Client:
     {more}
     """
 
-    def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = {{}}, types: EventTypes = (),
-                 metadata: MetadataHook | None = None, renamed: Mapping[str, Renamed] = {{}},
-                 strict_types: bool | Names = False, tags: DeclaredTags = {{}}, tracing: bool = False) -> None:
+    def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = frozendict(), types: EventTypes = (),
+                 metadata: MetadataHook | None = None, renamed: Mapping[str, Renamed] = frozendict(),
+                 strict_types: bool | Names = False, tags: DeclaredTags = frozendict(), tracing: bool = False) -> None:
         """{init}"""
         self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, renamed=renamed,
                                    strict_types=strict_types, tags=tags, tracing=tracing, _io=BlockingIo)
@@ -46,10 +43,10 @@ class Client:
 '''
 
 
-Function = Union[ast.FunctionDef, ast.AsyncFunctionDef]
+type Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
-def doc_of(part: Union[Function, ast.ClassDef]) -> str:
+def doc_of(part: Function | ast.ClassDef) -> str:
     return ast.get_docstring(part, clean=False) or ""
 
 
@@ -76,7 +73,8 @@ def method(function: Function) -> str:
         call = f"iterate({call})"
     elif isinstance(function, ast.AsyncFunctionDef):
         call = f"run({call})"
-    lines = [*decorators, f"    def {function.name}({signature}) -> {returns}:"]
+    generic = f"[{', '.join(map(ast.unparse, function.type_params))}]" if function.type_params else ""
+    lines = [*decorators, f"    def {function.name}{generic}({signature}) -> {returns}:"]
     doc = doc_of(function)
     lines += [f'        """{doc}"""'] if doc else []
     return "\n".join([*lines, f"        {'' if returns == 'None' else 'return '}{call}"])
@@ -97,9 +95,9 @@ def generate() -> str:
     client = classes[0]
     init = next(part for part in client.body if isinstance(part, ast.FunctionDef) and part.name == "__init__")
     more = doc_of(client).strip().split("\n\n", 1)[1].strip()
-    imports = [ast.unparse(part) for part in parts if isinstance(part, ast.ImportFrom) and part.module != "__future__"]
+    imports = [ast.unparse(part) for part in parts if isinstance(part, ast.ImportFrom)]
     imports += ["from collections.abc import Iterator", "from ._connection._blocking import BlockingIo, iterate, run"]
-    imports += ["from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, State"]
+    imports += ["from ._client import AsyncClient, Consistency, Handler, Made, MetadataHook"]
     text = HEAD + "\n".join(imports) + CLASS.format(more=more, init=doc_of(init))
     return text + "\n" + "\n\n".join(method(function) for one in classes for function in public_methods(one)) + "\n"
 

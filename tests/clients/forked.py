@@ -4,8 +4,6 @@ take more CPU time than most cases do.
 A server process imports the modules and forks for each run, so runs share no state. It exits with its parent.
 """
 
-from __future__ import annotations
-
 import functools
 import gc
 import json

@@ -4,8 +4,6 @@ The methods come from the node's method table, so a new one fails this test unti
 link from the leader is frozen before each write, and thaws shortly after the read was sent. A client that does not
 wait for its write therefore gets the old state."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

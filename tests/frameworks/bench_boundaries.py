@@ -6,8 +6,6 @@ Usage: bench_boundaries.py [SECONDS [FILE]]    measures each store for SECONDS (
                                                and writes the results to FILE as JSON
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -16,14 +16,13 @@ sys.path[:0] = [CLIENT, os.path.join(ROOT, "tests", "frameworks")]
 from server import Server  # noqa: E402
 
 PATIENCE_S = 120
-NEWEST_NODE = os.path.join(ROOT, "build", "runtimes", "node-newest", "bin", "node")
 # The workers' command, their file's extension, and the databases that they are tried with.
 DRIVERS = {
     "python": (sys.executable, "py", ["sqlite", "postgres"]),
     "asyncio": (sys.executable, "py", ["sqlite", "postgres"]),
     "libsql": ("node", "js", ["sqlite"]),
-    "better-sqlite3": (NEWEST_NODE, "js", ["sqlite"]),
-    "node:sqlite": (NEWEST_NODE, "js", ["sqlite"]),
+    "better-sqlite3": ("node", "js", ["sqlite"]),
+    "node:sqlite": ("node", "js", ["sqlite"]),
     "pg": ("node", "js", ["postgres"]),
 }
 MIGRATIONS = ["lock", "rename", "forbid"]

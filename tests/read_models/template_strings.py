@@ -10,9 +10,6 @@ from server import Server
 import annal
 from annal.testing import node
 
-# The linter reads this file as an older Python.
-INSERT = """t"INSERT INTO {table:i} VALUES ({stream}, {t'(0 + {amount})':q} % {100:l})" """
-
 
 class Sums(annal.PostgresModel):
     schema = "CREATE TABLE IF NOT EXISTS sums (stream text, amount integer)"
@@ -20,7 +17,8 @@ class Sums(annal.PostgresModel):
     on_removal = "replay"
 
     def apply(self, tx, event):
-        tx.execute(eval(INSERT, {"table": "sums", "stream": event.stream, "amount": event.data}))
+        table, amount = "sums", t"(0 + {event.data})"
+        tx.execute(t"INSERT INTO {table:i} VALUES ({event.stream}, {amount:q} % {100:l})")
 
 
 class TemplateTest(unittest.TestCase):

@@ -1,10 +1,6 @@
 """The Python client for annal, a replicated event store. Use connect(), or AsyncClient with asyncio."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from importlib import import_module
-from typing import TYPE_CHECKING
 
 from ._client import AsyncClient, MetadataHook
 from ._client_blocking import Client
@@ -60,6 +56,7 @@ from ._read_models._sql_models import AsyncPostgresModel, PostgresModel, SqliteM
 from ._registry import Envelope, Renamed, with_envelope
 from ._tags import DeclaredTags, Tag, tag_of
 from ._timers import cancel_timer, set_timer
+lazy from . import testing as testing
 
 __version__ = "2.0.0.dev0"
 
@@ -67,12 +64,12 @@ __version__ = "2.0.0.dev0"
 def connect(
     url: str | None = None,
     *,
-    upcast: Mapping[str, Upcast] = {},
+    upcast: Mapping[str, Upcast] = frozendict(),
     types: EventTypes = (),
     metadata: MetadataHook | None = None,
-    renamed: Mapping[str, Renamed] = {},
+    renamed: Mapping[str, Renamed] = frozendict(),
     strict_types: bool | Names = False,
-    tags: DeclaredTags = {},
+    tags: DeclaredTags = frozendict(),
     tracing: bool = False,
 ) -> Client:
     """Return a client for the cluster at `url`, such as annal://HOST:PORT,…
@@ -170,14 +167,3 @@ __all__ = [
     "tag_of",
     "with_envelope",
 ]
-
-
-if TYPE_CHECKING:
-    from . import testing as testing
-else:
-
-    def __getattr__(name):
-        """`annal.testing` is there without an import of its own, and loaded by those alone who use it."""
-        if name == "testing":
-            return import_module(".testing", __name__)
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

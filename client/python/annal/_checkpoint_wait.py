@@ -1,15 +1,9 @@
 """The wait for a consumer's checkpoint, and for the database of a read model that this client has registered."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from . import _errors as errors
 from ._read_models._read_model import Projection
-
-if TYPE_CHECKING:
-    from ._client import AsyncClient
-    from ._connection._calls import Observer
+lazy from ._client import AsyncClient
+lazy from ._connection._calls import Observer
 
 
 async def wait_for_consumer(

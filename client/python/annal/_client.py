@@ -1,18 +1,13 @@
 """AsyncClient, the implementation of the API. generate.py derives the blocking Client from it."""
 
-from __future__ import annotations
-
 import inspect
 import os
-from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from types import TracebackType
 from typing import (
     Any,
-    Callable,
-    TypeVar,
-    Union,
 )
 from uuid import UUID
 
@@ -61,15 +56,13 @@ from ._turns import Queues
 from ._writes import expect_of, to_writes
 
 URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
-Consistency = Union[str, int]
+type Consistency = str | int
 """What a read must see. Without one: everything that this client has written or seen. "local": what the node has.
 "linearizable": everything that was acknowledged to any client. A position: everything up to there."""
-State = TypeVar("State")
-Answer = TypeVar("Answer")
-MaybeAwaitable = Union[Answer, Awaitable[Answer]]
-Made = Union[None, NewEvents]
-MetadataHook = Callable[[], Union[Mapping[str, Any], None]]
-HandlerT = TypeVar("HandlerT", bound=Callable[[Event], Any])
+type MaybeAwaitable[Answer] = Answer | Awaitable[Answer]
+type Made = None | NewEvents
+type MetadataHook = Callable[[], Mapping[str, Any] | None]
+type Handler = Callable[[Event], Any]
 
 PAGE_EVENTS = (1000, 10000)  # in the first page of a read, and at most
 PAGE_BYTES = (256 << 10, 4 << 20)  # likewise
@@ -98,12 +91,12 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         self,
         url: str | None = None,
         *,
-        upcast: Mapping[str, Upcast] = {},
+        upcast: Mapping[str, Upcast] = frozendict(),
         types: EventTypes = (),
         metadata: MetadataHook | None = None,
-        renamed: Mapping[str, Renamed] = {},
+        renamed: Mapping[str, Renamed] = frozendict(),
         strict_types: bool | Names = False,
-        tags: DeclaredTags = {},
+        tags: DeclaredTags = frozendict(),
         tracing: bool = False,
         _io: Callable[[Machine], Io] | None = None,
     ) -> None:
@@ -177,7 +170,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     # ---- calls ----
 
-    async def _result_of(self, value: MaybeAwaitable[Answer]) -> Answer:
+    async def _result_of[Answer](self, value: MaybeAwaitable[Answer]) -> Answer:
         """Of a function that was given to this client."""
         if not inspect.isawaitable(value):
             return value
@@ -190,7 +183,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
     async def call(
         self,
         method: str,
-        params: Mapping[str, Any] = {},
+        params: Mapping[str, Any] = frozendict(),
         *,
         write: bool = False,
         needs: str = "",
@@ -323,7 +316,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         work = _decisions.decide(self, self._registry.expand(query), decision, timeout)
         return await (self._tracing.decision("decide", None, work) if self._tracing else work)
 
-    async def update(
+    async def update[State](
         self,
         stream: str,
         fold: Callable[[State, Event], State],
@@ -530,7 +523,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         finally:
             self._io.unfollow(subscription)
 
-    def process(
+    def process[HandlerT: Handler](
         self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning", batch: int = 1
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
@@ -549,7 +542,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         The handler then does not find the batch's earlier results in the store."""
         return self._decorator(Process(self, name, self._registry.expand(query), on_error, start, batch))
 
-    def group(
+    def group[HandlerT: Handler](
         self,
         name: str,
         query: Query,
@@ -587,7 +580,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             Group(self, name, self._registry.expand(query), start, create, concurrency, batch, member, definition)
         )
 
-    def on_timer(
+    def on_timer[HandlerT: Handler](
         self,
         category: str,
         *,
@@ -614,7 +607,9 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         instead of on_timer() if the handlers are written in another language."""
         self._register(TimerScheduler(self, category))
 
-    def _decorator(self, consumer: Process | Group, *companions: Consumer) -> Callable[[HandlerT], HandlerT]:
+    def _decorator[HandlerT: Handler](
+        self, consumer: Process | Group, *companions: Consumer
+    ) -> Callable[[HandlerT], HandlerT]:
         def register(handler: HandlerT) -> HandlerT:
             if not callable(handler):
                 raise TypeError(f"invalid handler {handler!r} for {consumer}: expected a function")

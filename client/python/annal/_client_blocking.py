@@ -1,23 +1,16 @@
 """Client, the blocking counterpart of AsyncClient. Generated from _client.py by generate.py."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from types import TracebackType
-from typing import Any, Callable, Literal
+from typing import Any, Literal
 from uuid import UUID
 
-from ._client import AsyncClient, Consistency, HandlerT, Made, MetadataHook, State
+from ._client import AsyncClient, Consistency, Handler, Made, MetadataHook
 from ._codecs import EventTypes, Upcast
 from ._connection._blocking import BlockingIo, iterate, run
 from ._consumers._consumer import ConsumerStatus, OnError, Start
-from ._erasure import (
-    DEFAULT_FIELDS,
-    NO_MASK,
-    Erasure,
-    ErasureStatus,
-)
+from ._erasure import DEFAULT_FIELDS, NO_MASK, Erasure, ErasureStatus
 from ._events import (
     Appended,
     Batch,
@@ -52,12 +45,12 @@ class Client:
         self,
         url: str | None = None,
         *,
-        upcast: Mapping[str, Upcast] = {},
+        upcast: Mapping[str, Upcast] = frozendict(),
         types: EventTypes = (),
         metadata: MetadataHook | None = None,
-        renamed: Mapping[str, Renamed] = {},
+        renamed: Mapping[str, Renamed] = frozendict(),
         strict_types: bool | Names = False,
-        tags: DeclaredTags = {},
+        tags: DeclaredTags = frozendict(),
         tracing: bool = False,
     ) -> None:
         """`url` is annal://HOST:PORT,… The default is ANNAL_URL, or else ports 7001 to 7003 on this machine. `upcast`
@@ -108,7 +101,7 @@ class Client:
     def call(
         self,
         method: str,
-        params: Mapping[str, Any] = {},
+        params: Mapping[str, Any] = frozendict(),
         *,
         write: bool = False,
         needs: str = "",
@@ -159,7 +152,7 @@ class Client:
         not count toward the timeout."""
         return run(self._client.decide(query, decision, timeout=timeout))
 
-    def update(
+    def update[State](
         self,
         stream: str,
         fold: Callable[[State, Event], State],
@@ -295,7 +288,7 @@ class Client:
         batch, even if no node is reachable. A view for server-sent events can then write, and notice a closed tab."""
         return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased, heartbeat=heartbeat))
 
-    def process(
+    def process[HandlerT: Handler](
         self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning", batch: int = 1
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
@@ -314,7 +307,7 @@ class Client:
         The handler then does not find the batch's earlier results in the store."""
         return self._client.process(name, query, on_error=on_error, start=start, batch=batch)
 
-    def group(
+    def group[HandlerT: Handler](
         self,
         name: str,
         query: Query,
@@ -363,7 +356,7 @@ class Client:
             widen=widen,
         )
 
-    def on_timer(
+    def on_timer[HandlerT: Handler](
         self,
         category: str,
         *,

@@ -3,16 +3,14 @@
 freezegun replaces time.monotonic(), and every module attribute that refers to it. That also stops asyncio's timers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from types import BuiltinFunctionType
-from typing import Callable
 
 # The partial object hides the function from freezegun. Both variants are real even if the date is already frozen.
 now: Callable[[], float]

@@ -3,25 +3,21 @@
 pydantic is never imported. Its models are recognized by their methods.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import json
-import types
 from abc import ABCMeta
-from collections.abc import Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum, EnumMeta
 from functools import cache, partial
-from typing import Any, Callable, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, NamedTuple, TypeAliasType, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
 Upcast = Callable[[Any], Any]
 JSON_SCALARS = (type(None), bool, int, float, str)
 _SCALAR_TYPES = frozenset(JSON_SCALARS)
-UNIONS = (Union, getattr(types, "UnionType", Union))
 
 
 class Codec(NamedTuple):
@@ -31,7 +27,7 @@ class Codec(NamedTuple):
     decode: Callable[[Any], Any]
 
 
-EventTypes = Union[Iterable[type], Mapping[str, Any]]
+type EventTypes = Iterable[type] | Mapping[str, Any]
 """Classes, each stored under its name, or a mapping from event types to classes or codecs."""
 
 
@@ -105,7 +101,7 @@ def from_bytes(value: bytes, owner: object, what: str) -> Any:
         data, end = _scan(text, 0)
         if end == len(text):
             return data
-    except (ValueError, StopIteration):
+    except ValueError, StopIteration:
         pass
     try:
         return json.loads(value)
@@ -116,24 +112,10 @@ def from_bytes(value: bytes, owner: object, what: str) -> Any:
 # ---- decoding ----
 
 
-def _resolve(hint: Any, owner: type) -> Any:
-    """Resolve the names in an annotation such as list["Order"], which get_type_hints() leaves before Python 3.11."""
-    if isinstance(hint, str):
-        holder = type(owner.__name__, (), {"__module__": owner.__module__, "__annotations__": {"hint": hint}})
-        return _resolve(get_type_hints(holder)["hint"], owner)
-    origin = get_origin(hint)
-    if origin is None or origin is Literal:
-        return hint
-    arguments = tuple(_resolve(argument, owner) for argument in get_args(hint))
-    if arguments == get_args(hint):
-        return hint
-    return Union[arguments] if origin in UNIONS else types.GenericAlias(origin, arguments)
-
-
 @cache
 def _annotations(kind: type) -> dict[str, Any]:
     try:
-        return {name: _resolve(hint, kind) for name, hint in get_type_hints(kind).items()}
+        return get_type_hints(kind)
     except (NameError, TypeError) as error:
         raise TypeError(f"cannot resolve the annotations of {kind.__name__}: {error}") from None
 
@@ -234,7 +216,7 @@ def _union_decoder(members: tuple[Any, ...]) -> Upcast:
         for decode_member in decoders:
             try:
                 value = decode_member(data)
-            except (TypeError, ValueError, ArithmeticError):
+            except TypeError, ValueError, ArithmeticError:
                 continue
             if to_json(value) == data:
                 return value
@@ -263,7 +245,7 @@ def _time_decoder(kind: Any) -> Upcast:
             if data is None:
                 return None
             _expect(data, str, kind)
-        return kind.fromisoformat(data.replace("Z", "+00:00"))  # before 3.11, Python rejects the Z
+        return kind.fromisoformat(data)
 
     return decode
 
@@ -342,10 +324,7 @@ def _list_decoder(item: Any) -> Upcast:
             _expect(data, list, list)
         if decode_item is _unchanged:
             return list(data)
-        items = []
-        for part in data:  # before Python 3.12, a comprehension costs another call
-            items.append(decode_item(part))
-        return items
+        return [decode_item(part) for part in data]
 
     return decode
 
@@ -354,11 +333,11 @@ def decoder_for(annotation: Any) -> Upcast:
     """Return a function that rebuilds a value of the annotated type from parsed JSON, without inspecting the annotation
     again. Strings, numbers and None are not validated."""
     annotation = getattr(annotation, "__supertype__", annotation)  # NewType
-    if type(annotation).__name__ == "TypeAliasType":  # the type statement of Python 3.12
+    if isinstance(annotation, TypeAliasType):
         return _deferred(lambda: decoder_for(annotation.__value__))
     kind: Any = get_origin(annotation) or annotation
     arguments = get_args(annotation)
-    if kind in UNIONS:
+    if kind is Union:
         return _union_decoder(arguments)
     if kind is Literal:
         return _deferred(partial(_literal_decoder, arguments))
@@ -439,7 +418,7 @@ def _factory_fields(kind: type) -> tuple[str, ...]:
 def _with_lists(annotation: Any, value: Any) -> Any:
     """Replace the tuples that the annotation declares as lists or sequences, which readers get as lists."""
     kind, arguments = get_origin(annotation) or annotation, get_args(annotation) or (Any,)
-    if kind in UNIONS:
+    if kind is Union:
         for member in arguments:
             value = _with_lists(member, value)
     elif kind in (list, Sequence, Collection, Iterable) and type(value) in (list, tuple):

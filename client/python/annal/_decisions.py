@@ -4,14 +4,12 @@ Each attempt reads from scratch, because events can be deleted or erased between
 before the append, so that a stored decision is never reported as a failure.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import logging
 import random
-from collections.abc import Awaitable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Callable
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from typing import Any
 
 from . import _errors as errors
 from ._codecs import JSON_SCALARS, Codec, codec_of, from_bytes, is_same, to_bytes
@@ -20,9 +18,7 @@ from ._fold_type import bytecode_fold_type, fold_type, is_default
 from ._query import Query, matches
 from ._turns import Turn
 from ._writes import expect_of
-
-if TYPE_CHECKING:
-    from ._client import AsyncClient
+lazy from ._client import AsyncClient
 
 LAST_ATTEMPT = 0.1  # no new attempt starts with less than this share of the timeout left
 BACKOFF_SHARE = 0.1  # of the timeout: the longest pause between two attempts
@@ -323,7 +319,7 @@ class Update:
     async def _store_snapshot(self, data: bytes, timeout: float | None) -> None:
         try:
             await self.store.snapshot_put(self.stream, self.folded, data, self.type_to_store, timeout=timeout)
-        except (errors.StreamDeleted, errors.WrongExpectedVersion):
+        except errors.StreamDeleted, errors.WrongExpectedVersion:
             pass  # the stream was deleted after the append
         except (errors.AnnalError, TypeError, ValueError) as error:
             log.warning("the events of %s were stored, but its snapshot was not: %s", self.stream, error)

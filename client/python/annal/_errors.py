@@ -1,12 +1,9 @@
 """The error classes. `code` is the protocol's error code, and `fields` holds all fields of the node's error."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
-if TYPE_CHECKING:
-    from ._events import Event
+lazy from ._events import Event
 
 
 class Violation(NamedTuple):
@@ -28,7 +25,7 @@ class AnnalError(Exception):
     """True when a write may have happened, or may still happen. The same events may be appended again:
     they keep their ids, and are stored once."""
 
-    def __init__(self, message: str, fields: Mapping[str, Any] = {}, events: Sequence[Event] = ()) -> None:
+    def __init__(self, message: str, fields: Mapping[str, Any] = frozendict(), events: Sequence[Event] = ()) -> None:
         super().__init__(message)
         self.fields = dict(fields)
         self.events = list(events)
@@ -196,7 +193,7 @@ class Unavailable(AnnalError):
     def __init__(
         self,
         message: str,
-        fields: Mapping[str, Any] = {},
+        fields: Mapping[str, Any] = frozendict(),
         events: Sequence[Event] = (),
         outcome_unknown: bool = False,
     ) -> None:

@@ -1,14 +1,12 @@
 """Events, and the other types that calls accept and return."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, NamedTuple, Union
-from uuid import UUID
+from typing import Any, NamedTuple
+from uuid import UUID, uuid7
 
 from ._codecs import Upcast, from_bytes, is_model, to_json
 from ._codecs import to_bytes as to_bytes
@@ -16,9 +14,9 @@ from ._log import log
 from ._query import Names, Query, check_query, name_list
 from ._registry import Decoder, Envelope, MetadataErased, Mismatch, ModelDecoder, Registry
 
-Expected = Union[int, str]
+type Expected = int | str
 """A version, "any", "no_stream" or "stream_exists"."""
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _WITH_VERSION = bytes(byte & 0x0F | 0x70 for byte in range(256))  # of a UUID, for bytes.translate()
 _WITH_VARIANT = bytes(byte & 0x3F | 0x80 for byte in range(256))
 _unconverted_types: set[str] = set()  # for which a warning was logged
@@ -32,7 +30,7 @@ class Event:
 
     __slots__ = ("_attempt", "_data", "_erased", "_raw", "_upcast")
 
-    def __init__(self, raw: Sequence[Any], upcast: Mapping[str, Upcast] = {}) -> None:
+    def __init__(self, raw: Sequence[Any], upcast: Mapping[str, Upcast] = frozendict()) -> None:
         self._raw = raw
         self._upcast = upcast
         self._data: Any = ...  # until it is decoded
@@ -271,13 +269,11 @@ def to_nanoseconds(time: int | datetime, what: str) -> int:
 
 def new_id() -> UUID:
     """Return a new time-ordered UUID (version 7)."""
-    number = (time.time_ns() // 1_000_000) << 80 | int.from_bytes(os.urandom(10), "big")
-    number = number & ~(0xF << 76) | 0x7 << 76
-    return UUID(int=number & ~(0x3 << 62) | 0x2 << 62)
+    return uuid7()
 
 
 def new_ids(count: int) -> list[bytes]:
-    """Return IDs as new_id() does, with one system call. No random bytes are kept, which a fork would repeat."""
+    """Return UUIDs of version 7 with one system call. No random bytes are kept, which a fork would repeat."""
     now = (time.time_ns() // 1_000_000 % 2**48).to_bytes(6, "big")  # a test's clock can be before 1970
     drawn = bytearray(os.urandom(10 * count))
     drawn[0::10], drawn[2::10] = drawn[0::10].translate(_WITH_VERSION), drawn[2::10].translate(_WITH_VARIANT)
@@ -392,7 +388,7 @@ def new(
     return NewEvent(stream, type, data, tags, metadata, id)
 
 
-NewEvents = Union[NewEvent, Iterable[NewEvent]]
+type NewEvents = NewEvent | Iterable[NewEvent]
 """One event to append, or several."""
 
 
@@ -421,7 +417,7 @@ class Condition(NamedTuple):
         return {"fail_if": self.fail_if.to_wire(), "after": self.after}
 
 
-Conditions = Union[Query, Condition, Iterable[Union[Query, Condition]]]
+type Conditions = Query | Condition | Iterable[Query | Condition]
 
 
 def condition_list(conditions: Conditions, registry: Registry) -> list[dict[str, Any]]:

@@ -8,12 +8,10 @@ A class that is not recognized gets no encoder, and an encoder raises an excepti
 recognize. Both then take the general path, which alone reports errors.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
-import sys
 from abc import ABCMeta
+from collections.abc import Callable
 from datetime import date, datetime
 from decimal import Decimal
 from enum import EnumMeta
@@ -21,10 +19,10 @@ from functools import lru_cache
 from json.encoder import encode_basestring
 from math import isfinite
 from types import MemberDescriptorType
-from typing import Any, Callable, Literal, NoReturn, get_args, get_origin
+from typing import Any, Literal, NoReturn, Union, get_args, get_origin
 from uuid import UUID
 
-from ._codecs import UNIONS, _annotations
+from ._codecs import _annotations
 
 FastEncoder = Callable[[Any], str]
 
@@ -41,9 +39,6 @@ _SCALARS: dict[Any, tuple[str, str]] = {
     Decimal: (_QUOTED, " and {x}.is_finite()"),
 }
 _SCHEMA_SCALARS = {kind.__name__.lower(): kind for kind in _SCALARS}
-
-# Earlier versions spell some times differently, or do not read every time and float back unchanged.
-_PYDANTIC_VERSION_MIN = (2, 8)
 
 # The keys of pydantic's core schemas and configuration that the compiler handles, or that have no effect on an event
 # with all of its fields. Any other key may stand for a constraint, a validator or a serializer.
@@ -181,7 +176,7 @@ class _Compiler:
     def from_annotation(self, x: str, hint: Any) -> str:
         hint = getattr(hint, "__supertype__", hint)  # NewType
         origin, arguments = get_origin(hint), get_args(hint)
-        if origin in UNIONS:
+        if origin is Union:
             [member] = [one for one in arguments if one is not type(None)]
             return f"('null' if {x} is None else {self.from_annotation(x, member)})"
         if origin is Literal:
@@ -242,7 +237,6 @@ class _Compiler:
         return self.enum(x, schema["cls"]) if kind == "enum" else self.scalar(x, _SCHEMA_SCALARS[kind], "Z")
 
     def top_level_model(self, kind: Any) -> str:
-        _require(tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2])) >= _PYDANTIC_VERSION_MIN)
         json = self.from_schema("x", kind.__pydantic_core_schema__)
         name = self.functions[kind]
         return name if name and json == f"{name}(x)" else _unrecognized()

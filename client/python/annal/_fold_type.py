@@ -4,16 +4,15 @@ A function is described by its syntax tree, which is the same in every version o
 bytecode is available.
 """
 
-from __future__ import annotations
 import __future__
 
 import ast
 import functools
 import hashlib
 import linecache
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from types import CodeType, FunctionType, MethodType
-from typing import Any, Callable
+from typing import Any
 
 PREFIX = "fold:"
 DEPTH_MAX = 4  # of functions that wrap or capture other functions
@@ -107,7 +106,7 @@ def _describe_in_file(code: CodeType, path: str) -> str:
                 marked = (one for one in _nested(compiled) if one.co_firstlineno == code.co_firstlineno + LINE_MARK)
                 if any(_describe_code(one) == bytecode for one in marked):
                     return _describe_syntax(node)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         pass
     return bytecode
 

@@ -1,13 +1,11 @@
 """Tests of decisions without a server: given these events, expect those."""
 
-from __future__ import annotations
-
 import copy
 import time
-from collections.abc import Sequence
-from typing import Any, Callable, overload
+from collections.abc import Callable, Sequence
+from typing import Any, overload
 
-from ._client import AsyncClient, Made, MaybeAwaitable, State
+from ._client import AsyncClient, Made, MaybeAwaitable
 from ._client_blocking import Client
 from ._connection._blocking import run
 from ._decisions import known_events
@@ -79,7 +77,7 @@ class _History:
             raise EventIdConflict("only some of the event IDs are already stored, or in another order or stream")
         return Appended(stored[0][0], stored[-1][0], {raw[4]: raw[1] for raw in stored}, True, stored[0][2])
 
-    async def _update(
+    async def _update[State](
         self, stream: str, fold: Callable[[State, Event], State], decision: Callable[[State], Any], initial: State
     ) -> Appended | None:
         def on_events(events: list[Event]) -> Any:
@@ -120,7 +118,7 @@ class Given(_History):
     def decide(self, query: Query, decision: Callable[[list[Event]], Made], **_options: Any) -> Appended | None:
         return run(self._decide(query, decision))
 
-    def update(
+    def update[State](
         self,
         stream: str,
         fold: Callable[[State, Event], State],
@@ -139,7 +137,7 @@ class AsyncGiven(_History):
     ) -> Appended | None:
         return await self._decide(query, decision)
 
-    async def update(
+    async def update[State](
         self,
         stream: str,
         fold: Callable[[State, Event], State],

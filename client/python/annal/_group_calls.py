@@ -1,7 +1,5 @@
 """AsyncClient's methods to manage consumer groups, and to fetch and acknowledge events without a handler."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import AsyncIterator, Iterable

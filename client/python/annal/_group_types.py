@@ -1,16 +1,14 @@
 """The types that consumer group methods and handlers accept and return."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Literal, NamedTuple, Union
+from typing import Any, Literal, NamedTuple
 
 from ._events import _EPOCH, Conditions, Event, Expected, NewEvents
 from ._query import Query
 
-GroupKey = Union[Literal["stream", "none"], Mapping[str, str]]
+type GroupKey = Literal["stream", "none"] | Mapping[str, str]
 """What orders a group's events: "stream", "none", or {"tag": prefix} for an event's first tag with that prefix."""
 Widen = Literal["deliver", "skip"]
 """What happens to the earlier events that only a group's wider query matches."""

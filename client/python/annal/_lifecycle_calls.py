@@ -1,7 +1,5 @@
 """AsyncClient's methods for deletion, retention and erasure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 from uuid import UUID
@@ -171,7 +169,7 @@ class LifecycleCalls(Calls):
             read = {"position": position, "consistency": {"at_least": position}}
             try:
                 found = await self._call("read_event", read, timeout)
-            except (NotFound, AccessDenied):  # erasing requires no read grant
+            except NotFound, AccessDenied:  # erasing requires no read grant
                 continue
             (event,) = self._events({**found, "events": [found["event"]]})
             decode = None if event.type in warned else self._registry.decoders.get(event.stored_type)

@@ -1,10 +1,8 @@
 """Iteration over the pages of a list method."""
 
-from __future__ import annotations
-
 from collections import deque
-from collections.abc import Awaitable
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 
 class Listing:

@@ -1,8 +1,6 @@
 """The client's log. Event types, stream names and the messages of errors are users' text, so the log escapes whatever
 could start another line or control a terminal."""
 
-from __future__ import annotations
-
 import logging
 import re
 import traceback

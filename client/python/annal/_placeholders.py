@@ -1,7 +1,5 @@
 """Tries a mask on a copy of an event, to warn of placeholders that the client's upcaster or codec would reject."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

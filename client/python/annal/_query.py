@@ -1,11 +1,9 @@
 """Event queries: `query(types="OrderPlaced", tags=["customer:7"]) | query(categories="Invoice")`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
-from typing import Any, Union
+from typing import Any
 
-Names = Union[str, Iterable[str]]
+type Names = str | Iterable[str]
 OMITTED: Any = ...
 """The default of each query part, which tells an omitted argument from None."""
 

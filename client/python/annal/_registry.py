@@ -1,10 +1,8 @@
 """A client's event types: their classes, upcasters, former names and declared tags."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple
+from typing import Any, NamedTuple
 
 from ._codecs import Codec, EventTypes, Upcast, check_unchanged, codec_of, from_bytes, is_model, to_bytes
 from ._errors import UnknownEventType
@@ -13,9 +11,7 @@ from ._fold_type import describe_upcasters, prefix_for
 from ._log import log, visible
 from ._query import Names, Query, name_list
 from ._tags import DeclaredTags, Tag, TagRule
-
-if TYPE_CHECKING:
-    from ._events import Event
+lazy from ._events import Event
 
 
 class Renamed(NamedTuple):
@@ -145,9 +141,9 @@ class Registry:
         self,
         given: EventTypes,
         upcast: Mapping[str, Upcast],
-        renamed: Mapping[str, Renamed] = {},
+        renamed: Mapping[str, Renamed] = frozendict(),
         strict: bool | Names = False,
-        tags: DeclaredTags = {},
+        tags: DeclaredTags = frozendict(),
     ) -> None:
         self.codecs: dict[str, Codec] = {}
         self.names: dict[type, str] = {}
@@ -309,7 +305,7 @@ class Registry:
         if fast_encoder is not None:
             try:
                 return stored, fast_encoder(data).encode()
-            except (TypeError, ValueError, LookupError, ArithmeticError, AttributeError):  # not a signal handler's
+            except TypeError, ValueError, LookupError, ArithmeticError, AttributeError:  # not a signal handler's
                 pass  # the general path below encodes the value, or reports why it cannot
         given, name = name, self._all_names[name][0] if name in self._all_names else name
         codec = self.codecs.get(name)

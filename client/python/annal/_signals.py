@@ -5,15 +5,12 @@ immediately. A handler that the program has installed is left in place. A signal
 whatever must not be lost is added to `before_end`. Those hooks get a few seconds, because a server may be down.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
-from typing import Callable
 
 HOOK_SECONDS = 5  # shorter than the time after which container runtimes send SIGKILL
 
@@ -77,7 +74,7 @@ def deferred_interrupt(notify: Callable[[], object]) -> Iterator[None]:
     """Make the first Ctrl-C call `notify`, which must arrange for a KeyboardInterrupt at a safe point.
 
     Python's own handler raises it between any two instructions. In an event loop, that can drop a task's wake-up, so
-    that the program never ends. Only asyncio.run() of Python 3.11 and later prevents this by itself."""
+    that the program never ends. asyncio.run() prevents this by itself, but run_until_complete() does not."""
     default = signal.default_int_handler
     if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGINT) is not default:
         yield

@@ -4,13 +4,11 @@ They are derived from the encoded event, exactly as a node's tag rules derive th
 the event's stream, because a retry is only a duplicate in its original stream.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, time
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from ._codecs import to_bytes
 
@@ -30,7 +28,7 @@ class Tag(NamedTuple):
     """Whether the field may be absent, null or empty. Otherwise, appending such an event raises ValueError."""
 
 
-DeclaredTags = Mapping[Any, Union[Tag, Sequence[Tag]]]
+type DeclaredTags = Mapping[Any, Tag | Sequence[Tag]]
 """Maps event types, given by name or class, to their tags."""
 
 

@@ -4,8 +4,6 @@ The container ends when its standard input does, so it cannot outlive the test, 
 removes it with its data. Nothing is mounted: files that settings name are copied in through environment variables.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,23 +4,19 @@ A timer is a stream, and only its last event counts. The due second is a tag of 
 finds what is due. Firing appends TimerDue with the TimerSet's version as the expected one, so it is safe to repeat.
 """
 
-from __future__ import annotations
-
 import re
-from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any
 from uuid import UUID
 
 from . import _errors as errors
 from ._codecs import to_bytes
 from ._consumers._outputs import metadata_of
 from ._events import Event, NewEvent, new, to_nanoseconds
-
-if TYPE_CHECKING:
-    from ._client import AsyncClient
+lazy from ._client import AsyncClient
 
 SET, CANCELED, DUE = "annal.TimerSet", "annal.TimerCanceled", "annal.TimerDue"
 TAG = "annal.due:"
@@ -29,7 +25,7 @@ SECOND_MAX = 253_402_300_799  # the end of the year 9999
 PAGE_EVENTS = 500  # in one read, and in one append
 METADATA_BYTES_MAX = 2048  # that a TimerDue inherits
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND = timedelta(seconds=1)
 _SPELLING = re.compile(r"\d{4}-\d\d-\d\dT([01]\d|2[0-3]):\d\d:\d\dZ", re.ASCII)
 

@@ -4,14 +4,12 @@ Spans hold no stream names and no error messages, because both can contain a tag
 application's propagators are not used, because they would store its baggage permanently.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import re
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
+from typing import Any
 
 from . import __version__
 from . import _errors as errors
@@ -28,16 +26,13 @@ try:
     from opentelemetry.trace.propagation import tracecontext  # type: ignore[import-not-found, unused-ignore]
 except ImportError as missing:
     raise ImportError("tracing=True requires OpenTelemetry's API; run `pip install opentelemetry-api`") from missing
+lazy from ._connection._calls import Observer
+lazy from ._connection._node import Call
+lazy from ._consumers._group import Group
+lazy from ._consumers._process import Process
 
-if TYPE_CHECKING:
-    from ._connection._calls import Observer
-    from ._connection._node import Call
-    from ._consumers._group import Group
-    from ._consumers._process import Process
-
-Result = TypeVar("Result")
 Request = dict[str, Any]
-Expected = Optional[Callable[[Exception], bool]]  # whether an error is part of healthy work
+type Expected = Callable[[Exception], bool] | None  # whether an error is part of healthy work
 
 EVENT_READS = ("read_stream", "read_all", "read_event", "load", "count")
 CONTEXT_KEYS = ("traceparent", "tracestate")
@@ -60,7 +55,7 @@ def _category(stream: object, tags: Sequence[str] = ()) -> str | None:
 def _json_object(metadata: bytes) -> dict[str, Any] | None:
     try:
         value = json.loads(metadata.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None
 
@@ -138,7 +133,7 @@ def _active(span: trace.Span, expected: Expected = None) -> Iterator[None]:
         raise
 
 
-async def _within(span: trace.Span, work: Awaitable[Result], expected: Expected = None) -> Result:
+async def _within[Result](span: trace.Span, work: Awaitable[Result], expected: Expected = None) -> Result:
     with _active(span, expected):
         result = await work
     _end(span)
@@ -204,10 +199,10 @@ class Tracing:
         """Return the metadata that gives another event the same context."""
         return _carrier(_stored_span(event))
 
-    def decision(self, operation: str, stream: str | None, work: Awaitable[Result]) -> Awaitable[Result]:
+    def decision[Result](self, operation: str, stream: str | None, work: Awaitable[Result]) -> Awaitable[Result]:
         return _within(self._start_call(operation, _category(stream)), work)
 
-    def read(self, method: str, request: Request, send: Callable[..., Awaitable[Result]]) -> Awaitable[Result]:
+    def read[Result](self, method: str, request: Request, send: Callable[..., Awaitable[Result]]) -> Awaitable[Result]:
         if method not in EVENT_READS:
             return send()
         expected = None if method == "read_event" else _is_missing_stream  # the caller gets an empty result

@@ -16,8 +16,6 @@ A queue only saves attempts, so it must not make a call fail:
 - The wait does not count toward a call's timeout. A call that has waited that long proceeds out of turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
@@ -25,7 +23,6 @@ from collections.abc import Awaitable, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from . import _clock
 from ._connection._io import Io
@@ -34,7 +31,6 @@ from ._connection._io import Io
 STALL_SHARE = 0.2  # of the timeout
 STALL_SECONDS_MAX = 2.0
 
-Result = TypeVar("Result")
 _caller: ContextVar[object] = ContextVar("annal_decision", default=None)  # identifies the attempt that is running
 
 
@@ -107,7 +103,7 @@ class Turn:
                 elif self._io.now() >= until:
                     self._admit(queue)
 
-    async def run(self, attempt: Awaitable[Result]) -> Result:
+    async def run[Result](self, attempt: Awaitable[Result]) -> Result:
         """Await an attempt, and give the calls that it makes their own queues."""
         if self._queue is not None:
             self._queue.moved_at = self._io.now()
@@ -139,7 +135,7 @@ class Turn:
         if isinstance(admitted, threading.Event):
             admitted.wait(seconds)
             return
-        # Before Python 3.12, wait_for() can swallow a cancellation.
+        # asyncio.timeout() would follow a test's fake clock.
         waiter = asyncio.ensure_future(admitted.wait())
         timer = _clock.Timer(asyncio.get_running_loop(), seconds, waiter.cancel)
         try:

@@ -1,7 +1,5 @@
 """Events on their way out: grouped into writes, with what is expected of their streams."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -12,12 +12,10 @@ store itself rejects conflicts. The offset is 0 unless the stream was deleted an
 reuses a version. Each event of such a stream has the offset in its metadata.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from threading import Event as Interrupt
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 from uuid import UUID
 
 from eventsourcing import persistence as es
@@ -140,7 +138,7 @@ class AnnalRecorder(es.Recorder):
         self,
         events: Sequence[NewEvent],
         tracking: es.Tracking | None = None,
-        first_versions: Mapping[str, int] = {},
+        first_versions: Mapping[str, int] = frozendict(),
     ) -> int:
         """Store everything atomically, and return the position of the first event. `first_versions` maps streams to the
         version that their first event must get. A view that is a tracking recorder stores its state through this
@@ -501,10 +499,7 @@ class AnnalReadResponse(DCBReadResponse):
             self._read_page()
 
 
-TRecorder = TypeVar("TRecorder", bound=AnnalDCBRecorder)
-
-
-class AnnalDCBSubscription(DCBSubscription[TRecorder], Generic[TRecorder]):
+class AnnalDCBSubscription[TRecorder: AnnalDCBRecorder](DCBSubscription[TRecorder]):
     def __init__(self, recorder: TRecorder, query: DCBQuery | None, after: int | None) -> None:
         super().__init__(recorder, query, after)
         self._follower = _Follower(recorder.store, recorder._query(query), after or 0)
@@ -523,8 +518,6 @@ class AnnalDCBSubscription(DCBSubscription[TRecorder], Generic[TRecorder]):
 
 # ---- the factory ----
 
-TClass = TypeVar("TClass", bound=AnnalRecorder)
-
 
 class AnnalFactory(es.InfrastructureFactory[AnnalTrackingRecorder], DCBInfrastructureFactory[AnnalTrackingRecorder]):
     """Connects to ANNAL_URL, or to NAME_ANNAL_URL for the application called NAME."""
@@ -536,7 +529,7 @@ class AnnalFactory(es.InfrastructureFactory[AnnalTrackingRecorder], DCBInfrastru
     def close(self) -> None:
         self.store.close()
 
-    def _class(self, key: str, default: type[TClass]) -> type[TClass]:
+    def _class[TClass: AnnalRecorder](self, key: str, default: type[TClass]) -> type[TClass]:
         topic = self.env.get(key)
         found = resolve_topic(topic) if topic else default
         if not issubclass(found, default):

@@ -1,7 +1,5 @@
 """Helpers for tests: a temporary store from node(), decisions without one from given(), and timers that fire early."""
 
-from __future__ import annotations
-
 import errno
 import importlib.metadata
 import os
@@ -174,7 +172,7 @@ def _container_node(image: str, settings: Mapping[str, str], folder: str) -> Ite
 
 
 @contextmanager
-def node(settings: Mapping[str, str] = {}) -> Iterator[str]:
+def node(settings: Mapping[str, str] = frozendict()) -> Iterator[str]:
     """Start a single-node store, yield its URL, and delete it afterward. `settings` are annald settings.
 
     If annald is not installed, the node runs in a container of the image that ANNAL_IMAGE names."""

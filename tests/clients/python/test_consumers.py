@@ -151,13 +151,9 @@ class FailureTest(ConsumerCase):
             async with annal.AsyncClient(self.url) as store:
                 store.process(self.name, self.query, on_error="skip")(handler)
                 running = asyncio.create_task(store.run())
-                await (store.checkpoint_wait(self.name, last) if sys.version_info >= (3, 11) else running)
+                await store.checkpoint_wait(self.name, last)
             await running
 
-        if sys.version_info < (3, 11):  # which cannot tell this from a cancellation of run()
-            self.assertRaises(asyncio.CancelledError, asyncio.run, work())
-            self.assertEqual(self.store.checkpoint_get(self.name).position, 0)
-            return
         asyncio.run(work())
         self.assertEqual([self.stream in line for line in self.logged], [True])
 

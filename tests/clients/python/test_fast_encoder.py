@@ -1,19 +1,13 @@
 """The fast encoder gives the same bytes, errors, warnings and calls of application code as the general path.
 
-Classes and values are generated from seeds. SEEDS=5000 runs more. The test of models requires pydantic, which
-`make check-versions` installs in its oldest and newest supported version.
+Classes and values are generated from seeds. SEEDS=5000 runs more.
 """
-
-from __future__ import annotations
 
 import dataclasses
 import enum
-import importlib
-import importlib.util
 import math
 import os
 import struct
-import sys
 import unittest
 import warnings
 from collections import Counter
@@ -26,10 +20,10 @@ from typing import Annotated, Any, Callable, Literal, NewType, Union
 from unittest import mock
 from uuid import UUID
 
+import pydantic
+
 from annal import Event, _registry
 
-pydantic: Any = importlib.util.find_spec("pydantic") and importlib.import_module("pydantic")
-HAS_FAST_MODELS = bool(pydantic) and int(pydantic.VERSION.split(".")[1]) >= 8
 SEEDS = int(os.environ.get("SEEDS", 600))
 VALUES_PER_CLASS = 12
 Generated = tuple[Any, Callable[[], Any]]  # an annotation, and a function that draws a value for it
@@ -178,7 +172,7 @@ class Generator:
         shared = self.field(depth) if self.random.random() < 0.4 else None  # types cannot tell these fields apart
         fields = {name: shared or self.field(depth) for name in names}
         annotations = {name: kind for name, (kind, _) in fields.items()}
-        is_model = self.uses_models != (bool(pydantic) and self.random.random() < 0.03)
+        is_model = self.uses_models != (self.random.random() < 0.03)
         kind = self.model(annotations) if is_model else self.dataclass(annotations)
         subclass = type("Subclass", (kind,), {})
 
@@ -202,7 +196,7 @@ class Generator:
 
     def dataclass(self, annotations: dict[str, Any]) -> Any:
         random = self.random
-        flags = ["frozen", *(["slots", "kw_only"] if sys.version_info >= (3, 10) else [])]
+        flags = ["frozen", "slots", "kw_only"]
         options: dict[str, Any] = {flag: random.random() < 0.3 for flag in flags}
         default = self.rarely({"default": None}, {"default_factory": list}, {"init": False}, otherwise={})
         fields = [(name, kind, dataclasses.field(**default)) for name, kind in annotations.items()]
@@ -266,9 +260,7 @@ def outcome(registry: _registry.Registry, name: str, value: Any) -> tuple[Any, .
         warnings.simplefilter("always")
         try:
             result: Any = registry.encode(name, value)
-        except KeyboardInterrupt:
-            raise
-        except BaseException as error:  # pydantic 2.0 can panic while it formats an error
+        except Exception as error:
             result = (type(error), str(error), type(error.__cause__))
     return result, list(calls), [str(one.message) for one in warned]
 
@@ -299,8 +291,7 @@ class FastEncoderTest(unittest.TestCase):
                 for value in values * 2:
                     paths[self.compare(fast, general, generator.rarely("Old", otherwise="T"), value)] += 1
         self.assertGreater(min(paths["general"], paths["rejected"]), SEEDS, paths)
-        if HAS_FAST_MODELS or not uses_models:
-            self.assertGreater(paths["fast"], SEEDS, paths)
+        self.assertGreater(paths["fast"], SEEDS, paths)
 
     def test_dataclasses(self) -> None:
         self.compare_generated(uses_models=False)
@@ -313,17 +304,14 @@ class FastEncoderTest(unittest.TestCase):
         with mock.patch.dict(encoder.__globals__, isfinite=mock.Mock(side_effect=TimeoutError)):
             self.assertRaises(TimeoutError, registry.encode, "T", kind(1.0), b"")
 
-    @unittest.skipUnless(pydantic, "pydantic is not installed")
     def test_pydantic_models(self) -> None:
         self.compare_generated(uses_models=True)
 
-    @unittest.skipUnless(pydantic, "pydantic is not installed")
     def test_a_one_way_alias_is_rejected_although_the_default_was_read_back(self) -> None:
         kind = pydantic.create_model("Model", a=(int, pydantic.Field(0, serialization_alias="b")))
         fast, general = (_registry.Registry({"T": kind}, {}) for _ in range(2))
         self.assertEqual([self.compare(fast, general, "T", kind(a=a)) for a in (0, 1)], ["general", "rejected"])
 
-    @unittest.skipUnless(pydantic, "pydantic is not installed")
     def test_an_override_that_looks_like_pydantics_method_is_called(self) -> None:
         kind = pydantic.create_model("Model", a=(int, ...))
         parse = kind.model_validate_json.__func__
@@ -334,18 +322,15 @@ class FastEncoderTest(unittest.TestCase):
         event = Event([1, 1, 0, bytes(16), "S-1", "T", b'{"a":1}', b"", []], fast.decoders)
         self.assertEqual((event.data, len(calls)), (kind(a=1), 1))
 
-    @unittest.skipUnless(pydantic, "pydantic is not installed")
     def test_a_rebuilt_model_is_validated_by_its_new_rules(self) -> None:
         kind: Any = type("Model", (pydantic.BaseModel,), {"__module__": __name__, "__annotations__": {"a": str}})
         value = kind(a="long")
         fast, general = (_registry.Registry({"T": kind}, {}) for _ in range(2))
         paths = [self.compare(fast, general, "T", value) for _ in range(2)]
-        self.assertEqual(paths[-1], "fast" if HAS_FAST_MODELS else "general")
+        self.assertEqual(paths[-1], "fast")
         kind.model_config["str_max_length"] = 1
         kind.model_rebuild(force=True)
-        path = self.compare(fast, general, "T", value)
-        if HAS_FAST_MODELS:  # pydantic 2.0 ignores the new rule, so there the two paths only have to agree
-            self.assertEqual(path, "rejected")
+        self.assertEqual(self.compare(fast, general, "T", value), "rejected")
 
 
 if __name__ == "__main__":

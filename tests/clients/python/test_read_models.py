@@ -192,7 +192,7 @@ class ReadModelTest(NodeCase):
 
     def test_each_transaction_may_close_its_connection(self):
         class Connection(sqlite3.Connection):
-            autocommit = property(lambda connection: connection.total_changes)  # fails once closed, as in Python 3.12
+            autocommit = property(lambda connection: connection.total_changes)  # fails once closed, like the real one
 
         class Closing(Owed):
             @contextmanager

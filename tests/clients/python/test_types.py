@@ -3,7 +3,6 @@
 import contextvars
 import enum
 import pickle
-import sys
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, make_dataclass
 from datetime import date, datetime, timedelta, timezone, tzinfo
@@ -16,10 +15,6 @@ from support import NodeCase, in_thread, skip_time
 
 import annal
 from annal import Codec, Event, new
-
-
-def either(first, second):
-    return first | second if sys.version_info >= (3, 10) else Union[first, second]
 
 
 class Color(enum.Enum):
@@ -86,14 +81,14 @@ class TypesTest(NodeCase):
             self.assertEqual(next(store.read(self.stream, backward=True)).data, kind(value))
 
         first, second = kinds([("kind", Literal["in"], "in")], [("kind", Literal["out"], "out")])
-        round_trip(either(first, second), second(1))
-        round_trip(either(Literal["cash"], Card), Card("1"))
+        round_trip(first | second, second(1))
+        round_trip(Literal["cash"] | Card, Card("1"))
         round_trip(Line, {"price": Decimal(1)})
-        round_trip(either(date, str), "soon")
+        round_trip(date | str, "soon")
         first, second = kinds([], [])
-        self.assertRaises(ValueError, round_trip, list[either(first, second)], [second(1)])
+        self.assertRaises(ValueError, round_trip, list[first | second], [second(1)])
         self.assertRaises(ValueError, round_trip, Card, type("Gold", (Card,), {})("1"))
-        self.assertRaises(ValueError, round_trip, either(Color, None), 7)
+        self.assertRaises(ValueError, round_trip, Color | None, 7)
 
     def test_a_dataclass_that_would_be_read_back_changed_is_rejected(self):
         def append(annotation, value, *, upcast=(), **options):
@@ -108,7 +103,7 @@ class TypesTest(NodeCase):
             (dict, {"at": date(2026, 1, 2)}),
             (dict, {1: "one"}),
             (list, [(1, 2)]),
-            (either(str, Decimal), Decimal(1)),
+            (str | Decimal, Decimal(1)),
             (frozenset[Card], frozenset([type("Gold", (Card,), {})("1")])),
         ):
             self.assertRaises(ValueError, append, annotation, value)
@@ -130,7 +125,7 @@ class TypesTest(NodeCase):
         key = uuid4()
         for annotation, value, expected in (
             (Sequence[str], ("a",), ["a"]),
-            (either(dict[str, list[int]], None), {"a": (1,)}, {"a": [1]}),
+            (dict[str, list[int]] | None, {"a": (1,)}, {"a": [1]}),
             (tuple[int, ...], [1], (1,)),
             (UUID, key.hex, key),
             (date, "2026-01-02", date(2026, 1, 2)),

@@ -1,7 +1,5 @@
 """The address of a cluster: annal[s]://[TOKEN@]HOST:PORT[,HOST:PORT…][?OPTION=VALUE[&…]]"""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import NamedTuple

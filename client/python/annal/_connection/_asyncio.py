@@ -1,13 +1,11 @@
 """Connections for AsyncClient. They belong to one event loop, and move to another only when that one has stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
-from collections.abc import Awaitable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, Callable, cast
+from typing import Any, cast
 
 from .. import _clock
 from .. import _errors as errors
@@ -246,7 +244,6 @@ class AsyncioIo(Io):
                 return None
             news = asyncio.Event()
             subscription.wake = news.set
-            # Before Python 3.12, wait_for() can swallow a cancellation.
             timer = None if until is None else _clock.Timer(loop, until - self.now(), news.set)
             try:
                 await news.wait()
@@ -270,13 +267,16 @@ class AsyncioIo(Io):
             raise cancelled
 
     async def together(self, tasks: Sequence[Callable[[], Awaitable[None]]], stop: Callable[[], None]) -> None:
-        failed: list[Exception] = []
+        failed: list[BaseException] = []
 
         async def work(task: Callable[[], Awaitable[None]]) -> None:
             try:
                 await task()
             except Exception as error:
                 failed.append(error)
+            except BaseException:
+                stop()
+                raise
 
         def interrupt() -> None:
             raise KeyboardInterrupt
@@ -287,16 +287,14 @@ class AsyncioIo(Io):
             loop.call_soon_threadsafe(interrupt)
 
         loop = asyncio.get_running_loop()
-        running = [asyncio.ensure_future(work(task)) for task in tasks]
         try:
             with ended_by_signal(stop), deferred_interrupt(on_ctrl_c):
-                await asyncio.gather(*running)
-        except BaseException:
-            stop()
-            for task in running:
-                task.cancel()
-            await asyncio.gather(*running, return_exceptions=True)
-            raise
+                async with asyncio.TaskGroup() as group:
+                    running = [group.create_task(work(task)) for task in tasks]
+            for one in running:
+                one.result()  # a group ignores a task that was canceled by itself
+        except BaseExceptionGroup as wrapped:  # callers expect the error itself
+            failed[:0] = wrapped.exceptions
         if failed:
             raise failed[0]
 

@@ -10,8 +10,6 @@ A signal handler can also raise an exception at any point, after which the progr
 A socket error never reaches the caller directly. It ends the connection, and the machine decides each call's outcome.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import selectors
@@ -20,13 +18,11 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import (
     Any,
-    Callable,
-    TypeVar,
 )
 
 from .. import _clock
@@ -50,10 +46,9 @@ ON_WINDOWS = sys.platform == "win32"
 # Windows has only select(), which raises ValueError for more than 512 sockets.
 SELECT_SOCKETS_MAX = 500
 FAILED_POLL_SECONDS = 0.01  # keeps a lasting failure from using a whole CPU
-T = TypeVar("T")
 
 
-def run(steps: Awaitable[T]) -> T:
+def run[T](steps: Awaitable[T]) -> T:
     """The result of a coroutine that never suspends."""
     try:
         next(steps.__await__())
@@ -62,7 +57,7 @@ def run(steps: Awaitable[T]) -> T:
     raise AssertionError("internal error: a blocking coroutine was suspended")
 
 
-def _first(steps: AsyncIterator[T]) -> T:
+def _first[T](steps: AsyncIterator[T]) -> T:
     """Return the first item of an asynchronous generator, without registering the generator with an event loop.
 
     A running loop closes all registered generators when it ends, which would end the iteration early. The generator
@@ -78,7 +73,7 @@ def _first(steps: AsyncIterator[T]) -> T:
     return run(step)
 
 
-def iterate(steps: AsyncIterator[T]) -> Iterator[T]:
+def iterate[T](steps: AsyncIterator[T]) -> Iterator[T]:
     try:
         yield _first(steps)
         while True:
@@ -187,7 +182,7 @@ class BlockingIo(Io):
                 self._entering.discard(caller)
         return threading.get_ident() in self._inside
 
-    def _locked(self, work: Callable[[], T]) -> T:
+    def _locked[T](self, work: Callable[[], T]) -> T:
         if self._is_reentered():
             raise RuntimeError("follow() cannot run in a signal handler or finalizer that interrupted the same client")
         thread = threading.get_ident()
@@ -399,7 +394,7 @@ class BlockingIo(Io):
             elif clears_alarm:
                 try:
                     self._alarm.recv(4096)
-                except (BlockingIOError, ConnectionError):
+                except BlockingIOError, ConnectionError:
                     if not ON_WINDOWS:
                         raise
                 self.machine.changed.update({link: None for link, lookup in self._lookups.items() if lookup.done()})

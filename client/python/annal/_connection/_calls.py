@@ -1,11 +1,9 @@
 """The base class of AsyncClient's parts: deadlines and requests."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import repeat
-from typing import TYPE_CHECKING, Any, Callable
+from typing import TYPE_CHECKING, Any
 
 from .. import _errors as errors
 from .._events import Event, mark_erased
@@ -13,9 +11,9 @@ from .._registry import Registry
 from ._io import Io
 from ._machine import Machine
 from ._node import Call
+lazy from .._client import Consistency
 
-if TYPE_CHECKING:
-    from .._client import Consistency
+if TYPE_CHECKING:  # it needs an optional package
     from .._tracing import Tracing
 
 MARKED = ("read_stream", "read_all", "load")  # the methods that can flag erased events

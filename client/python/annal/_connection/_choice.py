@@ -1,13 +1,7 @@
 """Chooses the node for a call or a subscription. docs/internals/choosing-a-node.md states the rule."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from ._node import DEAD_SECONDS, Call, Health, Node
-
-if TYPE_CHECKING:
-    from ._machine import Machine
+lazy from ._machine import Machine
 
 SLOW_SECONDS = 0.25  # how long a call waits for a new connection before it tries the next node too
 SLOW_READ_SECONDS = 1.0  # the same for a read from the leader, because other nodes may have older data

@@ -4,8 +4,6 @@ A child may close every descriptor that it has inherited, as daemons do, and reu
 client must not close those files later. Servers that fork from C run no fork hooks, so most checks use the process ID.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import selectors
@@ -55,7 +53,7 @@ class Socket(socket.socket):
         """Close without a ResourceWarning. An abandoned client and its sockets are finalized in any order."""
         try:  # noqa: SIM105
             self.close()
-        except (AttributeError, TypeError):
+        except AttributeError, TypeError:
             pass  # the interpreter is exiting, and has cleared the modules that close() uses
 
 

@@ -1,9 +1,7 @@
 """What the calls of a client need of whoever moves the bytes."""
 
-from __future__ import annotations
-
-from collections.abc import Awaitable, Coroutine, Sequence
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from typing import Any
 
 from .._events import Batch
 from ._machine import Machine

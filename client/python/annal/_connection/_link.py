@@ -1,7 +1,5 @@
 """One connection as bytes in and bytes out. Whoever has the sockets moves them."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import Any

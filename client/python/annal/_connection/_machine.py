@@ -14,11 +14,9 @@ Whoever has the sockets sets `now`, tells opened(), received(), lost() and then 
 with each link in `changed` what the link says: open it, send `out`, close it, read on or not.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .. import _errors as errors
 from .._codecs import Upcast
@@ -31,9 +29,7 @@ from ._places import Places
 from ._secure import CLOSED, Untrusted
 from ._session import written_position
 from ._token_file import may_pass, read_token
-
-if TYPE_CHECKING:
-    from ._subscription import Subscription
+lazy from ._subscription import Subscription
 
 BACKOFF_SECONDS = (0.01, 0.4)  # before a call is sent again
 RETRY_AFTER_SECONDS_MAX = 2.0
@@ -57,7 +53,7 @@ def is_final(error: errors.AnnalError) -> bool:
 
 
 class Machine:
-    def __init__(self, address: Address, upcast: Mapping[str, Upcast] = {}) -> None:
+    def __init__(self, address: Address, upcast: Mapping[str, Upcast] = frozendict()) -> None:
         self.address = address
         self.upcast = upcast
         self.now = 0.0
@@ -180,7 +176,7 @@ class Machine:
         try:
             named = self.address._replace(nodes=(address,))
             split_node(address)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None
         if not self.address.follow or (exposes_secret(named) and not exposes_secret(self.address)):
             return None

@@ -1,18 +1,14 @@
 """A server as a client sees it, and the calls that are on their way to it."""
 
-from __future__ import annotations
-
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any
 
 from .. import _errors as errors
 from ._link import MESSAGE_BYTES_MAX, NOTIFICATION, RESPONSE, Link, Owner
 from ._secure import CLOSED
-
-if TYPE_CHECKING:
-    from ._machine import Machine
+lazy from ._machine import Machine
 
 GREETING_SECONDS = 2.0  # for each step of connecting, apart from the name lookup
 SWAMPED_SECONDS = 5.0  # instead, while that is too short for several nodes
@@ -356,5 +352,5 @@ def farewell(message: Sequence[Any]) -> str:
     """What a node says before it closes a connection."""
     try:
         return str(message[2][0]["message"])
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return CLOSED

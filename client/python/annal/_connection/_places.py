@@ -1,7 +1,5 @@
 """Host name resolution. A name can have several addresses, and connections try them in turn."""
 
-from __future__ import annotations
-
 import encodings.idna  # noqa: F401  # a fork during its import by getaddrinfo() would leave it locked in the child
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Readable reasons for socket errors, on every operating system."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Encryption as bytes in and bytes out, and whose certificate a node must show. Whoever has the sockets moves them."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import ssl
@@ -66,8 +64,8 @@ class Trust:
             context = ssl.create_default_context(cafile=self.ca or None)
         except OSError as error:
             raise ValueError(f"cannot load the certificates in {self.ca}: {error}") from None
-        # Python 3.13 changed both flags. Verify as the other clients do: a private CA often lacks keyUsage.
-        context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | getattr(ssl, "VERIFY_X509_PARTIAL_CHAIN", 0))
+        # Verify as the other clients do: a private CA often lacks keyUsage.
+        context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN)
         return context
 
     def connect(self, host: str) -> Secure:

@@ -1,7 +1,5 @@
 """What the protocol's methods mean for a session, in which reads include the client's earlier writes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 # The methods that take `consistency`.

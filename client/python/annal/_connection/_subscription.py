@@ -7,14 +7,12 @@ place to go on from, on whichever node: nothing is left out, nothing comes twice
        +--connection lost, dropped--+-------------------+--refused for good--> ended
 """
 
-from __future__ import annotations
-
 import logging
 import random
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import repeat
-from typing import Any, Callable
+from typing import Any
 
 from .. import _errors as errors
 from .._events import Batch, Event, Life, mark_erased

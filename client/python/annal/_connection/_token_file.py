@@ -1,7 +1,5 @@
 """The URL option `token_file`: a token that another program renews."""
 
-from __future__ import annotations
-
 import re
 
 TOKEN_BYTES_MAX = 8192

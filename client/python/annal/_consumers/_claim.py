@@ -8,13 +8,11 @@ A thread with its own connection renews the claim, so a slow handler keeps it ev
 or dead process renews nothing. The claim only prevents wasted work: safety comes from the epoch, which fences writes.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket
-from collections.abc import Awaitable
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 from .. import _errors as errors
 from .._connection._io import Io

@@ -11,17 +11,15 @@ last reported it. Every write of the checkpoint is conditional on `stored`, fenc
 cluster that the positions belong to.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging
 import math
 import os
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable, Literal, NamedTuple, Union
+from typing import Any, Literal, NamedTuple
 
 from .. import _errors as errors
 from .._connection._subscription import Subscription
@@ -30,12 +28,10 @@ from .._log import log as log
 from .._log import visible
 from .._query import Query, check_query
 from ._claim import RELEASE_SECONDS, Claim
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 Action = Literal["stop", "retry", "skip"]
-OnError = Union[Action, Callable[[Exception, Union[Event, None], int], Union[Action, Awaitable[Action]]]]
+type OnError = Action | Callable[[Exception, Event | None, int], Action | Awaitable[Action]]
 """What a consumer does after a failure: an action, or a function of (error, event, attempt) that returns one."""
 Start = Literal["beginning", "end"]
 
@@ -205,11 +201,11 @@ class Consumer:
 
     async def _result_of(self, value: Any) -> Any:
         """Await the result of an application's function. If that raises CancelledError although this task was not
-        cancelled, it has failed. Before Python 3.11, the two cannot be told apart."""
+        cancelled, it has failed."""
         try:
             return await self.store._result_of(value)
         except asyncio.CancelledError as error:
-            if self.io.suspends and getattr(asyncio.current_task(), "cancelling", lambda: True)():
+            if self.io.suspends and ((task := asyncio.current_task()) is None or task.cancelling()):
                 raise
             raise RuntimeError("an application callback awaited a task that was canceled") from error
 
@@ -279,7 +275,7 @@ class SingleConsumer(Consumer):
     async def finish(self) -> None:
         try:
             await self._store(RELEASE_SECONDS)
-        except (Restart, errors.AnnalError):
+        except Restart, errors.AnnalError:
             pass
         finally:
             if self._stopped_by:  # after the last checkpoint, which would discard the report

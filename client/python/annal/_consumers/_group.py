@@ -12,14 +12,12 @@ The leader decides about order, retries and parking, so a worker keeps no state 
 connection renews all leases, so a slow handler keeps its lease even if it blocks an event loop.
 """
 
-from __future__ import annotations
-
 import logging
 import math
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any
 
 from .. import _errors as errors
 from .._connection._calls import TIMEOUT_MAX
@@ -32,9 +30,7 @@ from ._claim import RELEASE_SECONDS
 from ._consumer import Consumer, NeedsAsyncClient, Start, current, describe, log
 from ._held_lease import ACK_SECONDS, HeldLease
 from ._outputs import DOUBLINGS_MAX, AppendTimeout, Handled, Outputs, check_batch, encode, writes_of
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 WAIT_MS = 4000  # how long a fetch waits for events
 BATCH_SECONDS = 1.0  # how much work a fetch asks for

@@ -10,8 +10,6 @@ handler that hangs holds only its own key and those of waiting outputs. The work
 batch.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from typing import Any

@@ -1,10 +1,8 @@
 """The output of a consumer's handler, between the handler's return and the append that stores it."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from uuid import uuid5
 
 from .. import _errors as errors
@@ -12,9 +10,7 @@ from .._connection._calls import TIMEOUT_MAX
 from .._events import Conditions, Event, NewEvent, event_list, whole_number, with_defaults
 from .._group_types import Output
 from .._writes import expect_of
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 WAIT_SECONDS = 1.0  # how long an output waits for the handlers of later events
 BYTES_MAX = 1 << 20  # of data, after which no further output joins an append

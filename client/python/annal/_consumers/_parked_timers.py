@@ -4,19 +4,14 @@ A stream's version never decreases, so no handler would be called for such an ev
 commit, so it is read only between a timer's change and the moment when the group has nothing left that it could park.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from .. import _errors as errors
 from .._events import Event
 from .._log import log
 from .._timers import DUE
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 FIRST_DUE_VERSION = 2
 PAGE_EVENTS = 1000

@@ -11,10 +11,8 @@ A handler that holds the GIL stops the renewals of its claim. Its instance keeps
 it has the claim again. Otherwise, two such instances would take the claim from each other forever.
 """
 
-from __future__ import annotations
-
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Callable
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from .. import _errors as errors
 from .._events import Batch, Checkpoint, Event
@@ -22,9 +20,7 @@ from .._group_types import Output
 from .._query import Query
 from ._consumer import OnError, Restart, SingleConsumer, Start
 from ._outputs import AppendTimeout, Handled, Outputs, check_batch, encode, writes_of
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 
 class Process(SingleConsumer):
@@ -113,7 +109,7 @@ class Process(SingleConsumer):
             return False
         try:
             await self._append(outputs.waiting)
-        except (Restart, errors.Closed):
+        except Restart, errors.Closed:
             raise
         except Exception:
             return False

@@ -4,9 +4,7 @@ A read before the handler avoids needless side effects. The guarantee comes from
 linearizable read costs a commit, so with `batch`, only the first event of a fetch gets one, and the others build on it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .. import _errors as errors
 from .._events import Event
@@ -15,9 +13,7 @@ from .._timers import DUE, changed_streams, exists
 from .._writes import expect_of
 from ._group import Group
 from ._outputs import Handled
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 
 class TimerGroup(Group):

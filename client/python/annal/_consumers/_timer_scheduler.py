@@ -9,10 +9,8 @@ in every second advances `swept`, and looks up the tags of the seconds that have
 followed event, so a successor can sweep from the timestamp of the category's last event up to the checkpoint.
 """
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .. import _errors as errors
 from .._events import Batch, Event
@@ -20,9 +18,7 @@ from .._query import query
 from .._timers import BEFORE_ALL, CANCELED, DUE, SECOND_MAX, SET, TAG, Step, Timers, check_category, due_of, text_of
 from ._consumer import Restart, SingleConsumer, describe, log
 from ._parked_timers import ParkedTimers
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 NS = 10**9
 QUERY_SECONDS = 64  # the nodes' limit of items per query

@@ -6,8 +6,6 @@ ready-made model. A stored bookmark may lack that list, or the whole scope.
 A rebuild leaves the epoch and the position 0 with the scope that it asks for, or else an empty bookmark.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import NamedTuple
@@ -61,7 +59,7 @@ def parse(text: str) -> Bookmark | None:
         try:
             items = json.loads(found[4])
             tables = items[0].pop("tables", None) if items else None
-        except (ValueError, AttributeError, TypeError):
+        except ValueError, AttributeError, TypeError:
             return None
         scope = Scope(Query(tuple(items) if all(items) else ()), tables)
     return Bookmark(found[1], int(found[2]), int(found[3]), scope)

@@ -1,7 +1,5 @@
 """Tells the failures that an event can cause from those of its database, by the codes of SQLite and PostgreSQL."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 
@@ -61,7 +59,7 @@ def sqlstate(error: BaseException) -> str | None:
 
 
 def has_sqlite_code(error: BaseException, code: int, text: str) -> bool:
-    """A primary code includes its extended codes. Before Python 3.11, an error has only its text."""
+    """A primary code includes its extended codes. A replacement for sqlite3 may give only the error's text."""
     found = getattr(error, "sqlite_errorcode", None)
     if found is None:
         return _is_sqlite(error) and text in str(error)

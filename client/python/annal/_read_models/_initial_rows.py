@@ -3,8 +3,6 @@
 The whole schema cannot run again in a rebuild's transaction, because it may commit, set pragmas or lock out queries.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The methods that a read model provides, and the errors that stop it whatever its failure policy."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from .._events import Event, Life

@@ -1,11 +1,10 @@
 """The transactions and tables of a read model in PostgreSQL. They keep no session state, for the sake of poolers."""
 
-from __future__ import annotations
-
 import inspect
 import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
+from string.templatelib import Template
 from typing import Any
 
 from .. import _clock
@@ -240,24 +239,24 @@ class _Postgres(Tables):
         yield "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED", ()
         return 0
 
-    def _template_parts(self, template: Any, values: list[Any]) -> Iterator[str]:
-        """Yield the text of a template string (Python 3.14) with placeholders, and add their values to the list."""
+    def _template_parts(self, template: Template, values: list[Any]) -> Iterator[str]:
+        """Yield the text of a template string with placeholders, and add their values to the list."""
         for part in template:
             if isinstance(part, str):
                 yield part.replace("%", "%%")
-            elif isinstance(part.value, type(template)):
+            elif isinstance(part.value, Template):
                 yield from self._template_parts(part.value, values)
             elif part.format_spec in ("", "s", "b", "t"):
                 values.append(part.value)
                 yield f"%{part.format_spec or 's'}"
             else:
-                yield self._psycopg.sql.as_string(type(template)(part)).replace("%", "%%")
+                yield self._psycopg.sql.as_string(Template(part)).replace("%", "%%")
 
     def blames_values(self, statement: Any) -> Script[bool]:
         """Plan the statement with NULL, which fits any type, and then with its values. The first plan's locks keep a
         migration from changing the tables in between. NULL * NULL is ambiguous, so also replace single values."""
         query, rows = statement
-        if hasattr(query, "interpolations"):
+        if isinstance(query, Template):
             rows = [[]]
             query = "".join(self._template_parts(query, rows[0]))
         sql = self._psycopg.sql

@@ -12,16 +12,14 @@ then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later
     UNFINISHED         a part of it was committed, so every instance stops until the model is rebuilt
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 import sys
-from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any
 
 from .. import _errors as errors
 from .._consumers._consumer import (
@@ -55,9 +53,7 @@ from ._removals import DELETIONS, Notice, Removal, Removals
 from ._sql_models import SqlModel
 from ._sql_tables import Script, Tables, full_name
 from ._threads import in_thread
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 __all__ = ["Projection", "ReadModel"]
 
@@ -342,7 +338,7 @@ class Projection(SingleConsumer):
                 if not self._has_worked:
                     raise
                 await self._failed(error, None, attempt)
-            except (Restart, Unfinished, InvalidTable, NeedsRebuild, OtherRelease, errors.AnnalError):
+            except Restart, Unfinished, InvalidTable, NeedsRebuild, OtherRelease, errors.AnnalError:
                 raise
             except Exception as error:
                 await self._failed(error, None, attempt)
@@ -552,7 +548,7 @@ class Projection(SingleConsumer):
             has_failed = False
             try:
                 await self._commit(partial(self._apply_some, events, batch.position))
-            except (Restart, Unfinished, InvalidTable):
+            except Restart, Unfinished, InvalidTable:
                 raise
             except Exception:
                 has_failed = True
@@ -580,7 +576,7 @@ class Projection(SingleConsumer):
 
         try:
             await self._commit(work)
-        except (Restart, Unfinished, InvalidTable):
+        except Restart, Unfinished, InvalidTable:
             raise
         except Exception:  # each deletion then gets its own transaction, under the failure policy
             return False
@@ -637,7 +633,7 @@ class Projection(SingleConsumer):
                 if self.done > position:
                     raise Restart  # a refill has overtaken the subscription
                 return
-            except (Restart, Unfinished):
+            except Restart, Unfinished:
                 raise
             except Exception as error:
                 failed = await self._find_event_at_fault()

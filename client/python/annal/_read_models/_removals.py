@@ -4,11 +4,9 @@ prepare() reads from the store before the transaction begins, and carry_out() ch
 the model has not declared gives way to the next one if the database rejects it: "rows", "replay", "refill".
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from .._consumers._consumer import Restart, describe, log
 from .._events import Event, Life
@@ -17,9 +15,7 @@ from . import _replay
 from ._database_errors import InvalidTable, violated_key
 from ._model_contract import NeedsRebuild
 from ._sql_tables import Tables, at_positions
-
-if TYPE_CHECKING:
-    from ._read_model import Projection
+lazy from ._read_model import Projection
 
 DELETIONS = ("truncated", "deleted", "tombstoned")
 REFILL_EVENTS = 1000  # that a refill holds in memory

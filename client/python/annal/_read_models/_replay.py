@@ -3,17 +3,13 @@
 Every read includes the notification at `position`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .. import _errors as errors
 from .._events import Event, Life
 from .._query import Query, matches
-
-if TYPE_CHECKING:
-    from .._client import AsyncClient
+lazy from .._client import AsyncClient
 
 NAMES_MAX = 1024  # in one query
 GAP_MAX = 50  # one read covers erased positions that are at most this far apart
@@ -73,7 +69,7 @@ async def has_events(store: AsyncClient, query: Query, name: str, position: int)
     """Return whether this text, which can be anything, names a readable stream with an event that matches the query."""
     try:
         return bool(position and await events_of(store, query, [name], position))
-    except (errors.InvalidArgument, errors.AccessDenied):
+    except errors.InvalidArgument, errors.AccessDenied:
         return False
 
 
@@ -81,7 +77,7 @@ async def is_stream(store: AsyncClient, name: str | None) -> bool:
     """Return whether a stream with this name has ever existed, among those that the client may read."""
     try:
         return bool(name and await store.stream_info(name))
-    except (errors.StreamNotFound, errors.InvalidArgument, errors.AccessDenied):
+    except errors.StreamNotFound, errors.InvalidArgument, errors.AccessDenied:
         return False
 
 

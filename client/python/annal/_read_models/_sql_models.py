@@ -1,20 +1,16 @@
 """The ready-made read models. Users subclass them, so their only private name is `_annal`, which does the work."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 from functools import cached_property
 from os import PathLike
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import sqlite3
 
 from .._events import Life
 from ._postgres_tables import AsyncPostgresTables, PostgresTables
 from ._sql_tables import inherited_connections
 from ._sqlite_tables import SqliteTables
-
-if TYPE_CHECKING:
-    import sqlite3
 
 
 class SqlModel:

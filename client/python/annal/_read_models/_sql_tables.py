@@ -4,13 +4,11 @@ Work that takes several statements is written as a script: a generator that yiel
 rows or its error. Blocking and asynchronous drivers run the same scripts.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import deque
 from collections.abc import Collection, Generator, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from .._connection._descriptors import process_lock
 from .._events import Life
@@ -20,9 +18,8 @@ from . import _bookmark
 from ._database_errors import InvalidTable, LostTables, MissingParent, UnusableTable, sqlstate
 from ._initial_rows import inserts_of
 
-Result = TypeVar("Result")
 Statement = tuple[str, Sequence[Any]]
-Script = Generator[Statement, Any, Result]
+type Script[Result] = Generator[Statement, Any, Result]
 """A statement's result is its rows or, if it selects nothing, the number of rows that it has changed."""
 
 STREAMS_MAX = 500  # in one statement

@@ -1,7 +1,5 @@
 """The transactions and tables of a read model in SQLite."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

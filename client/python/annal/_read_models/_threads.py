@@ -1,12 +1,11 @@
 """Calls blocking functions without blocking the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Callable
+from typing import Any
 
 
 async def in_thread(function: Callable[[], Any], interrupt: Callable[[], None]) -> Any:

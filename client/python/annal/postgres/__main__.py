@@ -1,7 +1,5 @@
 """The command line of `python -m annal.postgres`. See docs/guides/migrating.md."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -4,8 +4,6 @@ The importer lets PostgreSQL filter, join and convert the rows, and reads them i
 columns stream by stream, interprets them in Python, and looks each row up in annal. It shares only the column mapping
 and the derivation of IDs with the importer, and trusts neither its checkpoint nor its counts."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import itertools
@@ -13,7 +11,7 @@ import json
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -28,7 +26,7 @@ from ._source import Source
 CALL_SECONDS = 30.0
 CHUNK_ROWS = 1000  # the streams of these rows are read with one query, which can have 1,024 names
 STREAMS_SHOWN = 10
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 MISSING = "missing from annal"
 SKIPPED = "missing from annal, which has later events of the stream"
@@ -112,7 +110,7 @@ def _parse(text: str | bytes | None) -> Any:
     """Returns a JSON value without rounding numbers, or else the bytes. Empty metadata equals null and {}."""
     try:
         value = json.loads(text, parse_float=Decimal, parse_constant=str) if text else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text.encode() if isinstance(text, str) else text
     return {} if value is None else value
 
@@ -197,7 +195,7 @@ class _Reader:
             tags += self.tags.get((marten_tenant, position), []) + self.tags.get((None, position), [])
         created = row.get("created")
         if created is not None:
-            created = (created if created.tzinfo else created.replace(tzinfo=timezone.utc)) - EPOCH
+            created = (created if created.tzinfo else created.replace(tzinfo=UTC)) - EPOCH
             created = created // timedelta(microseconds=1) * 1000
         data, metadata = (
             row.get(name) if row.get(f"{name}_bytes") is None else row[f"{name}_bytes"] for name in ("data", "metadata")

@@ -10,15 +10,13 @@ enough, it reconciles: it validates the whole table, compares it with annal, and
 
 A contradiction that remains after reconciling stops the import."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json
 import time
 from collections.abc import Callable, Iterator
-from datetime import datetime, timezone
-from typing import Any, TypeVar
+from datetime import UTC, datetime
+from typing import Any
 from uuid import UUID
 
 from .. import _errors as errors
@@ -35,8 +33,6 @@ GIVE_UP_SECONDS = 120.0  # without a response from any node
 POLL_SECONDS = 0.5
 RECOUNT_SHARE = 0.02  # of the time can be spent counting old rows to find late ones
 VERIFY_ROUNDS = 3
-
-T = TypeVar("T")
 
 
 class Conflict(Failure):
@@ -307,7 +303,7 @@ class Importer:
             progress.end()
         return progress.done
 
-    def _until_undisturbed(self, work: Callable[[], T]) -> T:
+    def _until_undisturbed[T](self, work: Callable[[], T]) -> T:
         """Repeat the work whenever it had to make way for a schema change."""
         while True:
             try:
@@ -364,7 +360,7 @@ def print_plan(table: Table) -> None:
     events, streams, backward, *times = table.summary()
     period = ""
     if events and "created" in layout.columns:
-        first, last = (datetime.fromtimestamp(one // 10**6, timezone.utc) for one in times)
+        first, last = (datetime.fromtimestamp(one // 10**6, UTC) for one in times)
         period = f", from {first} to {last}"
     say(f"{layout.table} has {counted(events, 'event')} in {counted(streams, 'stream')}{period}")
     say("columns: " + ", ".join(f"{column} → {field}" for field, column in layout.columns.items()))

@@ -1,7 +1,5 @@
 """Finds the event table and decides what each of its columns means."""
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 from collections.abc import Mapping, Sequence
@@ -51,13 +49,13 @@ HIDING_FLAGS = ("is_archived", "is_skipped")
 
 class Options(NamedTuple):
     table: str | None = None
-    columns: Mapping[str, str] = {}
+    columns: Mapping[str, str] = frozendict()
     """Maps a column to a field, or to "" to ignore it."""
     keep: Sequence[str] = ()
     where: str = "true"
     category: str | None = None
-    types: Mapping[str, str] = {}
-    categories: Mapping[str, str] = {}
+    types: Mapping[str, str] = frozendict()
+    categories: Mapping[str, str] = frozendict()
     name: str | None = None
 
 

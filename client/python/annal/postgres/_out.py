@@ -1,11 +1,9 @@
 """Mirrors annal's events into a PostgreSQL table, and applies deletions and erasures to it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import groupby, islice
-from typing import TYPE_CHECKING, Any
+from typing import Any, LiteralString
 
 import psycopg
 from psycopg import sql
@@ -13,9 +11,6 @@ from psycopg import sql
 from .._client_blocking import Client
 from .._events import Event, Life
 from ._say import Failure, Progress, counted, say
-
-if TYPE_CHECKING:
-    from typing_extensions import LiteralString
 
 CALL_SECONDS = 30.0
 WRITE_EVENTS = 10000

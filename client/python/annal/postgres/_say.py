@@ -1,7 +1,5 @@
 """Messages and progress reports, written to stderr."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterable

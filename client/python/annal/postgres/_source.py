@@ -3,8 +3,6 @@
 Behind a connection pooler, other applications share the server session. Nothing here may therefore outlive a
 transaction: no session-level SET, no prepared statement, no held cursor and no temporary table."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Sequence

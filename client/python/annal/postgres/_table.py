@@ -1,7 +1,5 @@
 """The importer's view of the table: validates its rows and converts them to events."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time
