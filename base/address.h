@@ -3,7 +3,6 @@
 #define BASE_ADDRESS_H
 
 #include "base/error.h"
-#include <stdbool.h>
 #include <stdint.h>
 
 #define ADDRESS_HOST_BYTES 256

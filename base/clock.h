@@ -2,7 +2,6 @@
 #ifndef BASE_CLOCK_H
 #define BASE_CLOCK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 int64_t clock_realtime_ns(void);  /* since 1970 UTC; may jump */

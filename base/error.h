@@ -8,8 +8,6 @@
 #ifndef BASE_ERROR_H
 #define BASE_ERROR_H
 
-#include <stdbool.h>
-
 #define ERROR_MESSAGE_BYTES 512
 
 struct error {

@@ -7,7 +7,6 @@
 #ifndef BASE_FREE_LIST_H
 #define BASE_FREE_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

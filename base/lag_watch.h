@@ -6,7 +6,6 @@
 #ifndef BASE_LAG_WATCH_H
 #define BASE_LAG_WATCH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct lag_watch {

@@ -9,8 +9,6 @@
 
 #include "base/limits.h"
 
-#include <stdbool.h>
-
 #define MEMORY_FULL_BYTES (6 * GIB)
 /* A flush holds up to 512 MiB of changed pages. This is 1 GiB, less what a machine's kernel takes. */
 #define MEMORY_FULL_TAIL_BYTES (900 * MIB)

@@ -18,14 +18,14 @@ struct shape {
 	uint8_t form;
 	uint8_t length_size; /* 0 (within the first byte), 1, 2 or 4 bytes */
 	uint8_t fixed;
-	uint8_t type; /* enum mp_type */
+	enum mp_type type;
 };
 
 #define SHAPE(form_, length_size_, fixed_, type_)                                                  \
-	{                                                                                          \
-		.form = FORM_##form_, .length_size = (length_size_), .fixed = (fixed_),            \
-		.type = MP_TYPE_##type_                                                            \
-	}
+	{.form = FORM_##form_,                                                                     \
+	 .length_size = (length_size_),                                                            \
+	 .fixed = (fixed_),                                                                        \
+	 .type = MP_TYPE_##type_}
 
 static const struct shape shapes[256] = {
 	[0x00 ... 0x7f] = SHAPE(PLAIN, 0, 0, INT),

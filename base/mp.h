@@ -56,7 +56,7 @@ size_t mp_measure(struct span bytes, uint64_t *values);
 
 /* ---- reader ---- */
 
-enum mp_type {
+enum mp_type : uint8_t {
 	MP_TYPE_END, /* no bytes left */
 	MP_TYPE_NIL,
 	MP_TYPE_BOOL,

@@ -6,7 +6,6 @@
 #define BASE_THREAD_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 void thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg);

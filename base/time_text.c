@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -64,8 +65,7 @@ static int64_t take_term(const char **text)
 	}
 	int64_t unit_ms = take_unit(text);
 
-	if (unit_ms == 0 || __builtin_mul_overflow(number, unit_ms, &number) ||
-	    number % divisor != 0)
+	if (unit_ms == 0 || ckd_mul(&number, number, unit_ms) || number % divisor != 0)
 		return -1;
 	return number / divisor;
 }

@@ -2,7 +2,6 @@
 #ifndef BASE_TIME_TEXT_H
 #define BASE_TIME_TEXT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 void time_text_format(int64_t time_ns, char text[40]); /* RFC 3339, UTC, in microseconds */

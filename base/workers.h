@@ -8,7 +8,6 @@
 #ifndef BASE_WORKERS_H
 #define BASE_WORKERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

@@ -10,8 +10,6 @@
 
 #include "node/core/settings.h"
 
-#include <stdbool.h>
-
 struct node;
 struct reload;
 

@@ -10,8 +10,6 @@
 
 #include "base/error.h"
 
-#include <stdbool.h>
-
 struct node;
 struct reload_origin;
 struct signals;

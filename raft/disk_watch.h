@@ -17,7 +17,6 @@
 #ifndef RAFT_DISK_WATCH_H
 #define RAFT_DISK_WATCH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

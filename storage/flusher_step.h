@@ -2,8 +2,6 @@
 #ifndef STORAGE_FLUSHER_STEP_H
 #define STORAGE_FLUSHER_STEP_H
 
-#include <stdbool.h>
-
 enum flusher_step {
 	FLUSHER_STEP_REMOVE,  /* garbage collection and packing */
 	FLUSHER_STEP_REBUILD, /* a scrub or a compaction */

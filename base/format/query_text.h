@@ -18,7 +18,6 @@
 #include "base/error.h"
 #include "base/limits.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum query_text_part {

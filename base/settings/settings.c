@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include <ctype.h>
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -33,8 +34,7 @@ static bool parse_digits(const char *text, uint64_t *value, const char **rest)
 	const char *at = text;
 
 	for (; *at >= '0' && *at <= '9'; at++)
-		if (__builtin_mul_overflow(sum, 10u, &sum) ||
-		    __builtin_add_overflow(sum, (uint64_t)(*at - '0'), &sum))
+		if (ckd_mul(&sum, sum, 10u) || ckd_add(&sum, sum, *at - '0'))
 			return false;
 	*value = sum;
 	*rest = at;

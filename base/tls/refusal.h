@@ -3,7 +3,6 @@
 #define BASE_TLS_REFUSAL_H
 
 #include "base/tls/openssl.h"
-#include <stdbool.h>
 
 /*
  * Why this side refuses a certificate: `problem` is an X509_V_ERR_…, or X509_V_OK when it was expected by its

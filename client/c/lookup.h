@@ -10,7 +10,6 @@
 #include "base/error.h"
 
 #include <netdb.h>
-#include <stdbool.h>
 
 struct lookup;
 

@@ -6,7 +6,6 @@
 #define CLIENT_WAKE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct wake {
 	int fd; /* an eventfd for poll(2); -1: the process had no descriptor left */

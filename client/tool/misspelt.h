@@ -6,7 +6,6 @@
 #define CLIENT_TOOL_MISSPELT_H
 
 #include <argp.h>
-#include <stdbool.h>
 
 #define MISSPELT_LISTS 3
 

@@ -13,7 +13,6 @@
 #ifndef NODE_ACCOUNTS_ACCOUNT_CHECK_H
 #define NODE_ACCOUNTS_ACCOUNT_CHECK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct account_poll;

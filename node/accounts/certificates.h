@@ -7,7 +7,6 @@
 #define NODE_ACCOUNTS_CERTIFICATES_H
 
 #include "base/error.h"
-#include <stdbool.h>
 #include <stdint.h>
 
 struct certificates;

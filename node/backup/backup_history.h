@@ -11,7 +11,6 @@
 #include "base/error.h"
 #include "base/format/backup_file.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define BACKUPS_KNOWN 32u

@@ -27,7 +27,6 @@
 #ifndef NODE_CATCH_UP_H
 #define NODE_CATCH_UP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct catch_up;

@@ -5,8 +5,6 @@
 #ifndef NODE_CLUSTER_LEADER_CONTACT_H
 #define NODE_CLUSTER_LEADER_CONTACT_H
 
-#include <stdbool.h>
-
 struct leader_contact;
 struct node;
 

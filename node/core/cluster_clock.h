@@ -24,7 +24,6 @@
 #include "storage/format/clock_record.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Clocks that differ by no more than this count as equal. */

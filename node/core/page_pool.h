@@ -7,8 +7,6 @@
 
 #include "base/buffer.h"
 
-#include <stdbool.h>
-
 struct page_pool;
 
 struct page_pool *page_pool_new(void);

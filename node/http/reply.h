@@ -5,8 +5,6 @@
 #include "base/buffer.h"
 #include "base/format/status_code.h"
 
-#include <stdbool.h>
-
 #define HTTP_JSON "application/json"
 #define HTTP_TEXT "text/plain; charset=utf-8"
 

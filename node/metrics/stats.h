@@ -7,7 +7,6 @@
 
 #include "base/buffer.h"
 #include "node/core/counters.h"
-#include <stdbool.h>
 
 struct node;
 struct request;

@@ -16,7 +16,6 @@
 #ifndef NODE_CONNECTION_H
 #define NODE_CONNECTION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CONNECTION_SLOWEST          (64u * 1024u)

@@ -22,7 +22,6 @@
 #include "base/list.h"
 #include "base/memory_limit.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef NODE_PACE_H
 #define NODE_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* How much had moved at some time, to tell later whether more has. */

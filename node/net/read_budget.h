@@ -12,7 +12,6 @@
 #include "base/limits.h"
 #include "base/list.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define READ_BUDGET_BYTES (2 * MIB)

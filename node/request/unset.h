@@ -5,8 +5,6 @@
 #ifndef NODE_UNSET_H
 #define NODE_UNSET_H
 
-#include <stdbool.h>
-
 struct request;
 
 /*

@@ -14,7 +14,6 @@
 #ifndef NODE_NOTIFY_H
 #define NODE_NOTIFY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -7,7 +7,6 @@
 
 #include <errno.h>
 #include <raft.h>
-#include <stdbool.h>
 #include <uv.h>
 
 #define ZEROED_BYTES_MAX 8192u

@@ -6,7 +6,6 @@
 #include "base/span.h"
 
 #include <raft.h>
-#include <stdbool.h>
 
 /*
  * Whether the bytes are exactly as many as the configuration in them needs: libraft reads them without

@@ -12,7 +12,6 @@
 #include "base/error.h"
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum guard_row {

@@ -5,7 +5,6 @@
 #include "base/address.h"
 #include "base/error.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum member_role { MEMBER_VOTER, MEMBER_STANDBY, MEMBER_SPARE };

@@ -9,7 +9,6 @@
 #ifndef STORAGE_RATION_H
 #define STORAGE_RATION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Starts zeroed, apart from tail_bytes_max. */

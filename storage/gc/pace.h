@@ -11,7 +11,6 @@
 #ifndef STORAGE_GC_PACE_H
 #define STORAGE_GC_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* What a flush that waits means for the step. It only grows. */

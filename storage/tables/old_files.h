@@ -12,7 +12,6 @@
 
 #include "base/error.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define OLD_FILES_DIRECTORY "compact"

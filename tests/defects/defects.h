@@ -5,8 +5,6 @@
 #ifndef TESTS_DEFECTS_H
 #define TESTS_DEFECTS_H
 
-#include <stdbool.h>
-
 /* Switch it on. False: this build has no defect of that name, or none at all. */
 bool defect_plant(const char *name);
 

@@ -17,7 +17,6 @@
 #ifndef FAIL_FAIL_H
 #define FAIL_FAIL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FAIL_KINDS(X)                                                                              \

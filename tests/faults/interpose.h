@@ -30,7 +30,6 @@
 #ifndef FAULTS_INTERPOSE_H
 #define FAULTS_INTERPOSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

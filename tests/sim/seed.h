@@ -8,7 +8,6 @@
 #include "base/buffer.h"
 
 #include <argp.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

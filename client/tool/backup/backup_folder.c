@@ -5,7 +5,6 @@
 #include "base/memory.h"
 #include "client/tool/shared/tool.h"
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,6 @@
 
 #include <limits.h>
 #include <signal.h>
-#include <stdbool.h>
 
 struct tool_child {
 	const char *path;

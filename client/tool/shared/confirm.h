@@ -2,8 +2,6 @@
 #ifndef CLIENT_TOOL_CONFIRM_H
 #define CLIENT_TOOL_CONFIRM_H
 
-#include <stdbool.h>
-
 /* Returns true if a person can both see a question and reply to it: stdin and stderr are terminals. */
 bool tool_is_interactive(void);
 /* Asks the question. Returns true only if the reply is "yes" or "y". */

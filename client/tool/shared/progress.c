@@ -2,7 +2,6 @@
 #include "client/tool/shared/progress.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <unistd.h>
 

@@ -6,7 +6,6 @@
 #define CLIENT_TOOL_REPLACE_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 struct tool_replacement {

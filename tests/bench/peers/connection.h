@@ -4,8 +4,6 @@
 
 #include "base/buffer.h"
 
-#include <stdbool.h>
-
 struct connection;
 /* Something came, or the connection was lost (`lost` is set then). */
 typedef void connection_heard(struct connection *connection);

@@ -4,7 +4,6 @@
 
 #include "base/buffer.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct protobuf_field {

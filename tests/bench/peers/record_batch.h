@@ -4,7 +4,6 @@
 
 #include "base/buffer.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Who writes, and how many records he has written: so that the store knows what is sent again. */

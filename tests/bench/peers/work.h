@@ -15,7 +15,6 @@
 #include "tests/bench/peers/history.h"
 #include "tests/bench/peers/meter.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
