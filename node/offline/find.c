@@ -76,7 +76,7 @@ static bool contains(const char *path, struct span content, struct span text)
 
 struct tree_search {
 	struct span text;
-	uint64_t files; /* that contain it */
+	uint64_t files; /* the number of files that contain the text */
 };
 
 static int search_file(void *arg, const char *path, const struct stat *found, struct error *error)

@@ -6,9 +6,9 @@
 #include <errno.h>
 
 #define SEARCH_BLOCKS 16384 /* in one step; about a hundred leaf pages */
-#define WINDOW_PART   64    /* the window may grow by this fraction before the next search */
+#define WINDOW_PART   64    /* the window may grow by 1/64 of its size before the next search */
 #define RETRY_BYTES   (64 * MIB)
-#define SAMPLE_PART   8 /* of a block's records; about one frame */
+#define SAMPLE_PART   8 /* a trial compresses 1/8 of a block's records, which is about one frame */
 
 static uint64_t first_unpacked(const struct tables_state *state)
 {

@@ -33,7 +33,10 @@ static inline bool tagging_is_stream(struct span stream)
 
 void tagging_encode(const struct tagging *tagging, struct buffer *into);
 bool tagging_parse(struct span data, struct tagging *tagging);
-/* Adds an event, before it gains tags, to the `had` or `masked` of a tagging that starts at `from`. Positions must ascend. */
+/*
+ * Appends an event's position and its current number of tags to `had`, which is the `had` or `masked` list of a tagging that
+ * starts at `from`. Call it before the event gains tags, and in the order of positions.
+ */
 void tagging_note_had(struct buffer *had, uint64_t from, const struct record *event);
 /* Returns how many tags the event had before the tagging, or UINT32_MAX if it is not listed. */
 uint32_t tagging_find_had(const struct tagging *tagging, uint64_t position);

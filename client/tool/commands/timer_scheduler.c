@@ -19,8 +19,9 @@
 #define REST_MS    500u /* after a failure */
 #define POLL_MS    100  /* how soon a request to stop is noticed */
 #define LONG_GAP_S                                                                                 \
-	3600       /* beyond this, reading all timers can be cheaper than looking up each second */
-#define QUERY_S 64 /* the nodes' limit of items per query */
+	3600 /* beyond this, reading all timers can be cheaper than looking up each second */
+#define QUERY_ITEMS                                                                                \
+	64 /* a query has one item for each second, and a node accepts at most this many */
 
 struct scheduler {
 	const struct tool *tool;
@@ -279,13 +280,13 @@ static enum annal_code sweep_long_gap(struct scheduler *scheduler, int64_t now_s
 
 static enum annal_code sweep_seconds(struct scheduler *scheduler, int64_t now_s)
 {
-	struct annal_query_item items[QUERY_S];
-	char texts[QUERY_S][TIMER_TAG_BYTES];
-	const char *tags[QUERY_S];
+	struct annal_query_item items[QUERY_ITEMS];
+	char texts[QUERY_ITEMS][TIMER_TAG_BYTES];
+	const char *tags[QUERY_ITEMS];
 	int64_t second = scheduler->swept_s;
 	size_t count = 0;
 
-	for (; count < QUERY_S && second < now_s; count++) {
+	for (; count < QUERY_ITEMS && second < now_s; count++) {
 		timer_format_tag(++second, texts[count]);
 		tags[count] = texts[count];
 		items[count] = category_item(scheduler);
