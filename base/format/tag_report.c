@@ -120,7 +120,7 @@ void tag_report_encode(const struct tag_report *report, struct buffer *into)
 	for (uint32_t i = 0; i < report->count; i++) {
 		const struct tag_tally *tally = &report->rules[i];
 
-		mp_write_map(into, (report->lacks_reasons ? 6 : 9) + TAG_OUTCOMES - TAG_ERASED);
+		mp_write_map(into, 9 + TAG_OUTCOMES - TAG_ERASED);
 		mp_put_str(into, "field", buffer_span(&tally->field));
 		mp_put_str(into, "prefix", buffer_span(&tally->prefix));
 		for (int outcome = TAG_ERASED; outcome < TAG_OUTCOMES; outcome++)
@@ -129,8 +129,6 @@ void tag_report_encode(const struct tag_report *report, struct buffer *into)
 		put_names(into, "types", &tally->types);
 		put_names(into, "categories", &tally->categories);
 		put_misses(into, "misses", &tally->misses);
-		if (report->lacks_reasons)
-			continue;
 		put_misses(into, "reasons", &tally->reasons);
 		mp_put_u64(into, "masked", tally->masked);
 		mp_put_u64(into, "placeholders", tally->placeholders);
@@ -202,7 +200,6 @@ bool tag_report_merge(struct tag_report *report, struct span response)
 	if (count == 0 || count > LIMIT_TAG_RULES || (report->count > 0 && report->count != count))
 		return false;
 	report->count = count;
-	report->lacks_reasons |= mp_get(mp_at(rules, 0), "reasons") == NULL;
 	for (uint32_t i = 0; i < count; i++)
 		merge_rule(&report->rules[i], mp_at(rules, i));
 	return true;
@@ -229,7 +226,7 @@ void tag_report_print(const struct tag_report *report)
 		for (uint32_t k = 0; k < count_of(&tally->misses); k++)
 			printf("  position %" PRIu64 " (%s): %s\n", misses[k].position,
 			       misses[k].type, misses[k].reason);
-		for (uint32_t k = 0; !report->lacks_reasons && k < count_of(&tally->reasons); k++)
+		for (uint32_t k = 0; k < count_of(&tally->reasons); k++)
 			printf("  in total, %" PRIu64 " like position %" PRIu64 " (%s): %s\n",
 			       reasons[k].count, reasons[k].position, reasons[k].type,
 			       reasons[k].reason);

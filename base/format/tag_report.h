@@ -33,7 +33,6 @@ struct tag_tally {
 /* Starts zeroed. */
 struct tag_report {
 	uint32_t count;
-	bool lacks_reasons; /* a node of a release before 1.3 has contributed */
 	struct tag_tally rules[LIMIT_TAG_RULES];
 };
 

@@ -1,6 +1,5 @@
 #include "client/c/client.h"
 
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 static uint32_t count_events(const struct annal_append *append)
@@ -62,12 +61,6 @@ static struct call *new_append(struct annal_client *client, const struct annal_a
 	/* Every event has an id; checks and a checkpoint alone may be done twice. */
 	call->idempotent = !options->refuse_duplicate &&
 			   (append->writes_count > 0 || options->if_position == NULL);
-	call->needs = (options->refuse_duplicate ? FEATURE_ON_DUPLICATE : 0u) |
-		      (options->ack != NULL ? FEATURE_GROUPS : 0u) |
-		      (options->created_ns != 0 ? FEATURE_CREATED : 0u) |
-		      (options->each_created_ns != NULL || options->first_versions != NULL
-			       ? FEATURE_FIRST_VERSION
-			       : 0u);
 	call->has_ids = append->writes_count > 0 && !options->refuse_duplicate;
 	call->events = count_events(append);
 	call->one_write = append->writes_count == 1;

@@ -1,7 +1,6 @@
 /* Backups. A backup is asked for only once, of one node. */
 #include "client/c/client.h"
 
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 static struct call *new_once(struct annal_client *client, const char *method)
@@ -103,7 +102,7 @@ enum annal_code annal_backup_read(struct annal_client *client, uint64_t offset, 
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_BACKUP_READ;
+	call->reads_backup = true;
 	call->goes_on = offset > 0;
 	wire_write_number(&call->request.bytes, "offset", offset);
 	enum annal_code code = call_run(client, call, timeout_ms, &answer);

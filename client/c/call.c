@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/memory.h"
-#include "client/c/additions.h"
 #include <stdio.h>
 
 /* Pings wait behind a large request, so the notification [2, "progress", []] asks the node for signs of life meanwhile. */
@@ -63,7 +62,7 @@ struct call *call_new(struct annal_client *client)
 	call->has_ids = false;
 	call->events = 0;
 	call->one_write = false;
-	call->needs = 0;
+	call->reads_backup = false;
 	return call;
 }
 
@@ -202,7 +201,6 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 	if (call->msgid >= CLIENT_MSGID_CALLS)
 		call->msgid = call->slot;
 	wire_request_patch(&call->request, call->msgid, attempt_timeout_ms(client, call), forward);
-	wire_request_join(&call->request, (server->features & FEATURE_JOINED) != 0);
 	TAILQ_REMOVE(&client->waiting, call, entry);
 	server_asked(client, server);
 	TAILQ_INSERT_TAIL(&server->in_flight, call, entry);
@@ -210,7 +208,7 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 	call->attempts++;
 	if (call->once)
 		link_end_by_reset(&server->link);
-	if ((call->needs & FEATURE_BACKUP_READ) != 0)
+	if (call->reads_backup)
 		client->backup_source = server;
 	if (forward && call->route == CALL_ROUTE_LEADER && server != client->leader) {
 		client->forwarder = server;
@@ -220,17 +218,6 @@ static void send_call(struct annal_client *client, struct call *call, struct ser
 	if (call->request.bytes.size >= LARGE_REQUEST_BYTES)
 		link_write(&server->link, span_of_string(ASK_FOR_PROGRESS));
 	link_write(&server->link, buffer_span(&call->request.bytes));
-}
-
-/* Only blocking functions need something, so no code of the user runs here. */
-static void refuse_unknown(struct annal_client *client, struct call *call,
-			   const struct server *node)
-{
-	decode_error_set(&client->answer_error, ANNAL_UNKNOWN_METHOD,
-			 "the node at %s does not support '%s', so the request was not sent; "
-			 "upgrade that node",
-			 node->text, feature_name(call->needs & ~node->features));
-	call_fail(client, call);
 }
 
 /* The node would close the connection, which fails the other calls and leaves this one's outcome unknown. */
@@ -261,9 +248,7 @@ void call_dispatch(struct annal_client *client)
 		bool is_ready = server != NULL && server->greeted &&
 				!choice_would_overtake(client, call, server);
 
-		if (is_ready && (call->needs & ~server->features) != 0)
-			refuse_unknown(client, call, server);
-		else if (is_ready && call->request.bytes.size > server->max_message)
+		if (is_ready && call->request.bytes.size > server->max_message)
 			reject_oversized(client, call, server);
 		else if (is_ready)
 			send_call(client, call, server);
@@ -304,9 +289,6 @@ static bool may_try_again(const struct call *call, const struct annal_error *err
 		return !call->once;
 	case ANNAL_TIMEOUT:
 		return call->idempotent || !error->outcome_unknown;
-	case ANNAL_UNKNOWN_METHOD:
-		/* The node supports groups, but a new cluster raises its feature level only after its first election. */
-		return (call->needs & FEATURE_GROUPS) != 0;
 	default:
 		return false;
 	}
@@ -505,21 +487,25 @@ void call_refuse_waiting(struct annal_client *client, struct span refusal)
 	}
 }
 
-void call_end_without_trust(struct annal_client *client)
+void call_fail_waiting(struct annal_client *client, enum annal_code code, const char *message)
 {
 	size_t count = call_count(client); /* not those that callbacks start */
-	char problems[400];
 	struct call *call;
+
+	while (count-- > 0 && (call = TAILQ_FIRST(&client->waiting)) != NULL)
+		call_give_up(client, call, code, message);
+}
+
+void call_end_without_trust(struct annal_client *client)
+{
+	char problems[400], message[sizeof problems + 32];
 
 	for (uint32_t i = 0; i < client->servers_count; i++)
 		if (!client->servers[i].distrusted)
 			return;
 	server_describe_problems(client, problems, sizeof problems);
-	while (count-- > 0 && (call = TAILQ_FIRST(&client->waiting)) != NULL) {
-		decode_error_set(&client->answer_error, ANNAL_UNREACHABLE,
-				 "no node could be verified: %s", problems);
-		call_fail(client, call);
-	}
+	snprintf(message, sizeof message, "no node could be verified: %s", problems);
+	call_fail_waiting(client, ANNAL_UNREACHABLE, message);
 }
 
 /* ---- ends ---- */

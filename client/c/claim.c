@@ -1,7 +1,6 @@
 /* Claims of consumers, and checkpoints that go forwards alone or are waited for. */
 #include "client/c/client.h"
 
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 static struct call *begin(struct annal_client *client, const char *method, const char *consumer,
@@ -18,7 +17,6 @@ static struct call *begin(struct annal_client *client, const char *method, const
 
 	if (call == NULL)
 		return NULL;
-	call->needs = FEATURE_CLAIM;
 	wire_request_begin(&call->request, method, pairs, true);
 	wire_write_text(&call->request.bytes, "consumer", consumer);
 	wire_write_text(&call->request.bytes, "holder", holder);
@@ -91,7 +89,6 @@ enum annal_code annal_checkpoint_advance(struct annal_client *client,
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_ADVANCE;
 	wire_request_begin(&call->request, "checkpoint_put", wire_checkpoint_pairs(checkpoint) + 1,
 			   true);
 	wire_write_checkpoint(&call->request.bytes, checkpoint);
@@ -124,7 +121,6 @@ enum annal_code annal_checkpoint_wait(struct annal_client *client, const char *c
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_CHECKPOINT_WAIT;
 	wire_request_begin(&call->request, "checkpoint_wait", 2, false);
 	wire_write_text(&call->request.bytes, "consumer", consumer);
 	wire_write_number(&call->request.bytes, "position", position);

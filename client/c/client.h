@@ -65,9 +65,9 @@ struct call {
 	bool has_ids; /* its events have ids, by which a node recognizes an earlier attempt */
 	bool patient; /* a read without its own timeout: it outlasts its deadline during a download */
 	bool maybe_happened;
-	uint32_t events; /* in all writes of an append, to find their positions in the answer */
-	bool one_write;  /* the append has one write, so the answer has versions, too */
-	unsigned needs;  /* additions.h: it is not sent to a node that lacks one */
+	uint32_t events;   /* in all writes of an append, to find their positions in the answer */
+	bool one_write;    /* the append has one write, so the answer has versions, too */
+	bool reads_backup; /* its server becomes the client's backup_source */
 	struct server *server; /* NULL: waiting */
 	uint32_t slot, msgid;
 	uint32_t attempts;
@@ -93,7 +93,6 @@ struct server {
 	uint32_t turn;         /* selects the address that the next connection tries first */
 	struct link link;
 	bool greeted;
-	unsigned features;    /* additions.h */
 	uint64_t max_message; /* from its hello */
 	struct call_list in_flight;
 	uint32_t failures; /* in a row */
@@ -126,8 +125,7 @@ struct annal_client {
 	int64_t subscriptions_due_ms; /* when client_turn_for_call() serves them again */
 	bool skips_subscriptions;     /* during this turn */
 	bool keeps_cluster_id;        /* even an address of the URL must have cluster_id */
-	char cluster_id
-		[40]; /* from the last greeting; "": a node of the first release does not tell it */
+	char cluster_id[40];          /* from the last handshake; "": no node has reported one */
 	int64_t members_ms;    /* when to ask for the members again; 0: no node has listed them */
 	uint32_t current;      /* index of the server that is asked when there is a choice */
 	struct server *chosen; /* the last server other than the leader that a call was given */
@@ -161,9 +159,8 @@ struct annal_client {
 	struct buffer answer;                /* of the last blocking call */
 	bool wrote;                          /* the last blocking call was a write */
 	const struct marks *decision_erased; /* of the decision that is being made, or NULL */
-	int64_t checks_state_after_ms; /* until then, the leader is assumed to reject state checks */
-	bool warned_truncated;         /* annal_update() has reported a truncated stream */
-	struct server *answering;      /* whose answer a call_done is handling; NULL: no one's */
+	bool warned_truncated;               /* annal_update() has reported a truncated stream */
+	struct server *answering; /* whose answer a call_done is handling; NULL: no one's */
 	struct decode_versions versions;
 	struct marks stale;               /* of the last annal_group_ack() */
 	struct decode_events page_events; /* events of the page that a callback gets */
@@ -265,6 +262,8 @@ void call_repeat_unexecuted(struct annal_client *client, struct server *server,
 void call_refuse_waiting(struct annal_client *client, struct span refusal);
 /* A certificate was refused. When that is so with every server, the calls that wait end: it does not mend itself. */
 void call_end_without_trust(struct annal_client *client);
+/* Fails every call that waits for a node. */
+void call_fail_waiting(struct annal_client *client, enum annal_code code, const char *message);
 void call_expire(struct annal_client *client);
 /* Ends the call with the error that client->answer_error has. */
 void call_fail(struct annal_client *client, struct call *call);

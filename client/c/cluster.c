@@ -1,7 +1,6 @@
 /* annal_call() for any method, and functions for the methods about nodes and the cluster. */
 #include "client/c/client.h"
 
-#include "client/c/additions.h"
 #include "client/c/require.h"
 #include "client/c/session.h"
 
@@ -128,7 +127,6 @@ enum annal_code annal_last_event(struct annal_client *client, uint64_t *position
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_LAST_EVENT;
 	wire_request_begin(&call->request, "ping", 0, false);
 	enum annal_code code = call_run(client, call, 0, &answer);
 

@@ -15,10 +15,9 @@
 #include <stdio.h>
 #include <time.h>
 
-#define PAGE_EVENTS   10000u
-#define OLD_LEADER_MS 60000 /* before a leader that rejected a state check is sent another */
-#define BACKOFF_MAX   1024
-#define PAUSE_MS_MAX  999
+#define PAGE_EVENTS  10000u
+#define BACKOFF_MAX  1024
+#define PAUSE_MS_MAX 999
 
 struct decision {
 	struct annal_client *client;
@@ -104,7 +103,7 @@ static enum annal_code read_events(struct decision *decision)
 				  .from = 1,
 				  .limit = PAGE_EVENTS,
 				  .timeout_ms = decision->timeout_ms};
-	struct wire_read_more more = {.marks = true};
+	const struct wire_read_more more = {.marks = true};
 	struct page *page;
 
 	forget_events(decision);
@@ -115,10 +114,6 @@ static enum annal_code read_events(struct decision *decision)
 		enum annal_code code =
 			page_read(decision->client, &read, (struct span){0}, &more, page);
 
-		if (code == ANNAL_UNKNOWN_METHOD && more.marks) { /* that node cannot erase */
-			more.marks = false;
-			continue;
-		}
 		if (code != ANNAL_OK)
 			return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code;
 		if (page->narrowed)
@@ -177,17 +172,13 @@ static enum annal_code append_to_store(struct decision *decision, struct annal_a
 	return code;
 }
 
-/*
- * Adds a check of the stream's state, because a deletion and an undelete keep the version. Appends
- * without it if the leader rejects it, as releases up to 0.3 do.
- */
+/* Adds a check of the stream's state, because a deletion and an undelete keep the version. */
 static enum annal_code append_checked(struct decision *decision, const struct annal_append *append,
 				      struct annal_append_result *result)
 {
 	struct annal_client *client = decision->client;
-	const struct annal_error *error = annal_client_error(client);
 
-	if (decision->seen == 0 || clock_monotonic_ms() < client->checks_state_after_ms)
+	if (decision->seen == 0)
 		return annal_append(client, append, result);
 	struct annal_append checked = *append;
 	struct annal_check *checks =
@@ -199,15 +190,9 @@ static enum annal_code append_checked(struct decision *decision, const struct an
 							: ANNAL_EXPECT_STREAM_EXISTS}};
 	checked.checks = checks;
 	enum annal_code code = annal_append(client, &checked, result);
-	char argument[48];
 
 	memory_free(checks);
-	snprintf(argument, sizeof argument, "checks[%zu].stream", append->checks_count);
-	if (code != ANNAL_INVALID_ARGUMENT || error->outcome_unknown ||
-	    !span_equal_string(decode_span(error->argument), argument))
-		return code;
-	client->checks_state_after_ms = clock_monotonic_ms() + OLD_LEADER_MS;
-	return annal_append(client, append, result);
+	return code;
 }
 
 /* On condition that the stream is at the version that was seen, whether the append writes it or not. */

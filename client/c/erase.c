@@ -4,7 +4,6 @@
 #include "base/memory.h"
 #include "base/text.h"
 #include "base/uuid.h"
-#include "client/c/additions.h"
 #include "client/c/erase.h"
 #include "client/c/require.h"
 
@@ -195,7 +194,6 @@ static enum annal_code call_erase(struct annal_client *client, const struct anna
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = (erase->fields & ANNAL_ERASE_MASK) != 0 ? FEATURE_ERASE_MASK : FEATURE_ERASE;
 	buffer_init(&pairs);
 	uint32_t count = write_events(&pairs, erase);
 
@@ -444,7 +442,6 @@ enum annal_code annal_erasure_status(struct annal_client *client, uint64_t erasu
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_ERASE;
 	read_begin(client, call, "erasure_status", 0u + (erasure > 0) + (before > 0) + (limit > 0));
 	write_number_or_leave(&call->request.bytes, "erasure", erasure);
 	write_number_or_leave(&call->request.bytes, "before", before);

@@ -2,7 +2,6 @@
 #include "client/c/group.h"
 
 #include "base/memory.h"
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 #define PAGE_ITEMS_MAX 1000u
@@ -21,7 +20,6 @@ static struct call *new_call(struct annal_client *client, const char *method, ui
 
 	if (call == NULL)
 		return NULL;
-	call->needs = FEATURE_GROUPS;
 	wire_request_begin(&call->request, method, pairs, true);
 	return call;
 }
@@ -106,11 +104,10 @@ enum annal_code annal_group_put_with(struct annal_client *client, const struct a
 				     const struct annal_group_put_options *options)
 {
 	REQUIRE(client, group);
-	/* Programs that were built with release 0.4 pass a shorter struct. */
-	const size_t size_min = offsetof(struct annal_group_put_options, widen);
-	const char *problem = options != NULL && options->size < size_min
-				      ? "the size field of the options is not set"
-				      : definition_problem(group);
+	const char *problem =
+		options != NULL && options->size < sizeof *options
+			? "set the options' size field to sizeof(struct annal_group_put_options)"
+			: definition_problem(group);
 	struct annal_bytes warning = {0};
 	uint64_t revision = 0, position = 0, earlier_events = 0;
 	const struct decode_field fields[] = {{"revision", DECODE_U64, &revision},
@@ -123,8 +120,7 @@ enum annal_code annal_group_put_with(struct annal_client *client, const struct a
 	if (problem != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT, "invalid group: %s", problem);
 	bool has_delay = options != NULL && options->delay_ms != NULL;
-	bool is_complete = options != NULL && options->size >= sizeof *options;
-	bool widens = is_complete && options->widen != NULL;
+	bool widens = options != NULL && options->widen != NULL;
 
 	if (widens)
 		wire_write_text(&definition, "widen", options->widen);
@@ -138,10 +134,6 @@ enum annal_code annal_group_put_with(struct annal_client *client, const struct a
 
 	if (call != NULL)
 		buffer_append_span(&call->request.bytes, buffer_span(&definition));
-	if (call != NULL && has_delay)
-		call->needs |= FEATURE_DELAY;
-	if (call != NULL && widens)
-		call->needs |= FEATURE_WIDEN;
 	buffer_close(&definition);
 	if (call == NULL || call_run(client, call, 0, &answer) != ANNAL_OK)
 		return client->error.public.code;
@@ -152,7 +144,7 @@ enum annal_code annal_group_put_with(struct annal_client *client, const struct a
 		*group->revision = revision;
 	if (options != NULL && options->warning != NULL)
 		*options->warning = warning;
-	if (is_complete && options->earlier_events != NULL)
+	if (options != NULL && options->earlier_events != NULL)
 		*options->earlier_events = earlier_events;
 	return ANNAL_OK;
 }

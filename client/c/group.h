@@ -32,7 +32,7 @@ enum annal_code group_batch_fetch(struct annal_client *client,
 				  struct group_batch *batch);
 void group_batch_close(struct group_batch *batch);
 
-/* The parameters of group_ack that only workers send. Nodes of earlier releases reject them. */
+/* The parameters of group_ack that only workers send. */
 struct group_ack_extras {
 	uint64_t keep;       /* 0: none */
 	const char *stopped; /* NULL: none */

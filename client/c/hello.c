@@ -1,10 +1,12 @@
 #include "client/c/hello.h"
 
 #include "base/encoding.h"
+#include "base/format/feature_level.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
 
 #include <errno.h>
+#include <stdio.h>
 
 static void write_hello(struct annal_client *client, const char *token)
 {
@@ -26,7 +28,7 @@ static void write_hello(struct annal_client *client, const char *token)
 	for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++)
 		if (pairs[i].value[0] != '\0')
 			wire_write_text(&request.bytes, pairs[i].key, pairs[i].value);
-	/* Asks the node to reject unknown parameters. Release 0.1 ignores this. */
+	/* Asks the node to reject unknown parameters. */
 	mp_put_bool(&request.bytes, "strict", true);
 	mp_put_bool(&request.bytes, "read_ahead", true); /* timeouts count from the call */
 	wire_request_patch(&request, CLIENT_MSGID_HELLO, LIMIT_HANDSHAKE_MS, false);
@@ -65,6 +67,24 @@ int hello_prepare(struct annal_client *client, struct error *error)
 	buffer_close(&text);
 	buffer_close(&token);
 	return status;
+}
+
+bool hello_is_outdated(struct span response, const char *address, char problem[HELLO_PROBLEM_BYTES])
+{
+	MP_UNPACK(map, response);
+	struct span text = {0};
+	uint64_t level = 0;
+	char version[48];
+
+	if (mp_u64(mp_get(map, "max_level"), &level) && level >= LEVEL_LOWEST)
+		return false;
+	(void)mp_str(mp_get(map, "version"), &text);
+	text_copy_printable(text, version, sizeof version);
+	snprintf(problem, HELLO_PROBLEM_BYTES,
+		 "the node at %.100s runs annal %s, but this client requires 1.3 or later; upgrade "
+		 "the node",
+		 address, version);
+	return true;
 }
 
 bool hello_may_pass_later(const struct annal_client *client, struct span error, bool was_revoked)

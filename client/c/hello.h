@@ -12,4 +12,9 @@ int hello_prepare(struct annal_client *client, struct error *error);
  */
 bool hello_may_pass_later(const struct annal_client *client, struct span error, bool was_revoked);
 
+constexpr size_t HELLO_PROBLEM_BYTES = 256;
+/* Returns true, and describes the problem, if the response is from a node that is too old for this client. */
+bool hello_is_outdated(struct span response, const char *address,
+		       char problem[HELLO_PROBLEM_BYTES]);
+
 #endif

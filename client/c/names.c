@@ -2,7 +2,6 @@
 #include "client/c/client.h"
 
 #include "base/memory.h"
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 /* A page with the memory behind it. */
@@ -48,7 +47,6 @@ static void list_begin_with(struct annal_client *client, struct call *call, cons
 {
 	read_begin(client, call, method, list_pairs(list) + deleted);
 	if (deleted) {
-		call->needs = FEATURE_LIFE;
 		mp_put_bool(&call->request.bytes, "deleted", true);
 	}
 	list_write(&call->request.bytes, list);

@@ -2,7 +2,6 @@
 #include "client/c/client.h"
 
 #include "base/uuid.h"
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 #include <stdio.h>
@@ -45,7 +44,6 @@ enum annal_code annal_retention_put(struct annal_client *client, const char *str
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_RETENTION;
 	wire_request_begin(&call->request, "retention_put",
 			   2u + (retention->max_age_s > 0) + (retention->max_count > 0) +
 				   (if_revision != NULL),
@@ -95,7 +93,6 @@ enum annal_code annal_retention_get(struct annal_client *client, const char *str
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_RETENTION;
 	read_begin(client, call, "retention_get", 1);
 	write_whose(call, stream, category);
 	enum annal_code code = call_run(client, call, 0, &answer);

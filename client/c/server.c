@@ -6,7 +6,6 @@
 
 #include "base/assert.h"
 #include "base/random.h"
-#include "client/c/additions.h"
 #include "client/c/hello.h"
 #include "client/c/same_cluster.h"
 #include <errno.h>
@@ -23,8 +22,8 @@
 #define OUTAGE_MS_MIN  1500 /* the range of the delay after SERVER_OUTAGE_FAILURES */
 #define OUTAGE_MS_MAX  3500
 #define LOOKUP_MS      30000 /* how long an address that was looked up is used */
-#define STATUS_MS      1000 /* how often a connection in use asks for the node's state and members */
-#define PROBE_BYTES    10000 /* more than a jumbo frame */
+#define STATUS_MS   1000  /* how often a connection in use asks for the node's state and members */
+#define PROBE_BYTES 10000 /* more than a jumbo frame */
 
 static void server_check(const struct annal_client *client, const struct server *server)
 {
@@ -257,7 +256,7 @@ bool server_address_is_slow(const struct annal_client *client, const struct link
 
 static bool has_forwarder(const struct annal_client *client)
 {
-	return client->forwarder != NULL && (client->forwarder->features & FEATURE_ECHO) != 0;
+	return client->forwarder != NULL;
 }
 
 void server_failed(struct annal_client *client, struct server *server, const char *problem)
@@ -483,6 +482,21 @@ static bool refuse_other_cluster(struct annal_client *client, struct server *ser
 	return true;
 }
 
+/* Closes the connection and returns true if the node is too old. The waiting calls fail once no other node is left to try. */
+static bool refuse_outdated(struct annal_client *client, struct server *server, struct span hello)
+{
+	char problem[HELLO_PROBLEM_BYTES];
+
+	if (!hello_is_outdated(hello, server->text, problem))
+		return false;
+	server_failed(client, server, problem);
+	for (uint32_t i = 0; i < client->servers_count; i++)
+		if (client->servers[i].failures == 0)
+			return true;
+	call_fail_waiting(client, ANNAL_UNKNOWN_METHOD, problem);
+	return true;
+}
+
 /*
  * Notices that the store was restored or made anew. Positions that this client has seen in the
  * store before mean nothing in the new one, so reads must not wait for them. Subscriptions end with
@@ -530,14 +544,13 @@ void server_greeting(struct annal_client *client, struct server *server,
 {
 	struct annal_bytes product = {0}, cluster = {0}, cluster_id = {0};
 	uint64_t protocol = 0;
-	struct span features = {0}, limits = {0}, members = {0};
+	struct span limits = {0}, members = {0};
 	const struct decode_field limit_fields[] = {
 		{"max_message", DECODE_U64, &server->max_message}};
 	const struct decode_field fields[] = {
-		{"server", DECODE_TEXT, &product},   {"features", DECODE_RAW, &features},
-		{"cluster", DECODE_TEXT, &cluster},  {"cluster_id", DECODE_TEXT, &cluster_id},
-		{"protocol", DECODE_U64, &protocol}, {"other_members", DECODE_RAW, &members},
-		{"limits", DECODE_RAW, &limits}};
+		{"server", DECODE_TEXT, &product},        {"cluster", DECODE_TEXT, &cluster},
+		{"cluster_id", DECODE_TEXT, &cluster_id}, {"protocol", DECODE_U64, &protocol},
+		{"other_members", DECODE_RAW, &members},  {"limits", DECODE_RAW, &limits}};
 
 	server_check(client, server);
 	if (message->failed) {
@@ -553,12 +566,12 @@ void server_greeting(struct annal_client *client, struct server *server,
 		server_failed(client, server, "the node does not support protocol version 1");
 		return;
 	}
-	if (refuse_other_cluster(client, server, cluster, cluster_id))
+	if (refuse_outdated(client, server, message->body) ||
+	    refuse_other_cluster(client, server, cluster, cluster_id))
 		return;
 	note_store(client, cluster_id);
 	if (drop_useless_twin(client, server, message->body))
 		return;
-	server->features = features_decode(features);
 	server->max_message = LIMIT_MESSAGE_BYTES;
 	if (limits.size > 0)
 		(void)DECODE_FIELDS(limits, limit_fields);
@@ -567,7 +580,6 @@ void server_greeting(struct annal_client *client, struct server *server,
 	server->failures = 0;
 	server->problem[0] = '\0';
 	server->outsider = false;
-	server->doubted &= (server->features & FEATURE_ECHO) != 0;
 	server->status_ms = INT64_MAX;
 	if (members.size > 0 && !is_pinned(client))
 		server->status_ms = client->now_ms + (server->doubted ? 0 : STATUS_MS);

@@ -2,7 +2,6 @@
 #include "client/c/page.h"
 
 #include "base/memory.h"
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 /* What the user gets, with the memory that it points into. */
@@ -157,7 +156,6 @@ enum annal_code annal_load_with(struct annal_client *client, const char *stream,
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = more.marks ? FEATURE_ERASE : 0u;
 	read_begin(client, call, "load", 1u + more.marks);
 	wire_write_text(&call->request.bytes, "stream", stream);
 	if (more.marks) {

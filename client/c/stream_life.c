@@ -2,7 +2,6 @@
 #include "client/c/client.h"
 
 #include "base/uuid.h"
-#include "client/c/additions.h"
 #include "client/c/require.h"
 
 /* What one of the four methods is called with. */
@@ -31,7 +30,6 @@ static enum annal_code run(struct annal_client *client, const struct life *life,
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
-	call->needs = FEATURE_LIFE;
 	wire_request_begin(&call->request, life->method,
 			   2u + (life->before != NULL) + (life->expected_version != NULL), true);
 	wire_write_text(&call->request.bytes, "stream", life->stream);

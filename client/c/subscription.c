@@ -8,7 +8,6 @@
 
 #include "base/assert.h"
 #include "base/random.h"
-#include "client/c/additions.h"
 #include "client/c/hello.h"
 #include <errno.h>
 #include <poll.h>
@@ -39,8 +38,8 @@ static void subscription_check(const struct annal_subscription *subscription)
 static void move_to(struct annal_subscription *subscription, enum subscription_state next)
 {
 	static const bool allowed[][SUBSCRIPTION_ENDED + 1] = {
-		[SUBSCRIPTION_RESTING] =
-			{[SUBSCRIPTION_RESTING] = true, [SUBSCRIPTION_ASKING] = true},
+		[SUBSCRIPTION_RESTING] = {[SUBSCRIPTION_RESTING] = true,
+					  [SUBSCRIPTION_ASKING] = true},
 		[SUBSCRIPTION_ASKING] = {[SUBSCRIPTION_RESTING] = true,
 					 [SUBSCRIPTION_LIVE] = true,
 					 [SUBSCRIPTION_ENDED] = true},
@@ -168,13 +167,13 @@ static void refused(struct annal_subscription *subscription, struct span body)
 	}
 }
 
-static void write_request(struct annal_subscription *subscription, bool marks)
+static void write_request(struct annal_subscription *subscription)
 {
 	struct wire_request request;
 	bool need_leader = needs_leader(subscription);
 	/* "Caught up" means: with everything that this client has written or seen, too. */
 	uint64_t at_least = need_leader ? client_session_position(subscription->client) : 0;
-	uint32_t pairs = 3u + marks + need_leader + subscription->life + subscription->skip_erased +
+	uint32_t pairs = 4u + need_leader + subscription->life + subscription->skip_erased +
 			 wire_consistency_pairs(ANNAL_CONSISTENCY_SESSION, at_least);
 
 	subscription->takes_any = !need_leader;
@@ -192,9 +191,7 @@ static void write_request(struct annal_subscription *subscription, bool marks)
 	if (subscription->life) {
 		mp_put_bool(&request.bytes, "life", true);
 	}
-	if (marks) {
-		mp_put_bool(&request.bytes, "marks", true);
-	}
+	mp_put_bool(&request.bytes, "marks", true);
 	if (subscription->skip_erased)
 		wire_write_text(&request.bytes, "erased", "skip");
 	if (need_leader) {
@@ -262,21 +259,32 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 	move_to(subscription, SUBSCRIPTION_LIVE);
 }
 
-/*
- * Sends the request, unless the node lacks a feature or now serves another store, in which the
- * subscription's position means nothing. Nodes of the first release report no cluster ID.
- */
+/* Returns true if the node is too old. A subscription that has never worked ends once it has tried every node. */
+static bool refuse_outdated(struct annal_subscription *subscription, struct span hello)
+{
+	char problem[HELLO_PROBLEM_BYTES];
+
+	if (!hello_is_outdated(hello, subscription->server->text, problem))
+		return false;
+	if (subscription->was_accepted ||
+	    subscription->failures + 1 < subscription->client->servers_count) {
+		lose(subscription, problem);
+		return true;
+	}
+	decode_error_set(&subscription->end, ANNAL_UNKNOWN_METHOD, "%s", problem);
+	finish(subscription);
+	return true;
+}
+
+/* Sends the request, unless the node now serves another store, in which the subscription's position means nothing. */
 static void take_hello(struct annal_subscription *subscription, struct span hello)
 {
 	char *known = subscription->cluster_id;
 	struct annal_bytes id = {0}, cluster = {0};
-	struct span names = {0};
 	const struct decode_field fields[] = {{"cluster_id", DECODE_TEXT, &id},
-					      {"cluster", DECODE_TEXT, &cluster},
-					      {"features", DECODE_RAW, &names}};
+					      {"cluster", DECODE_TEXT, &cluster}};
 	bool has_id = DECODE_FIELDS(hello, fields) && id.size > 0 &&
 		      id.size < sizeof subscription->cluster_id;
-	unsigned features = features_decode(names);
 
 	if ((!server_is_of_cluster(subscription->client, cluster) && known[0] == '\0') ||
 	    !server_accept_store(subscription->client, subscription->server, id)) {
@@ -285,11 +293,7 @@ static void take_hello(struct annal_subscription *subscription, struct span hell
 	}
 	if (has_id && known[0] == '\0')
 		memcpy(known, id.data, id.size);
-	if (subscription->life && (features & FEATURE_SUBSCRIBE_LIFE) == 0) {
-		lose(subscription, "the node does not support lifecycle notifications; upgrade it");
-	} else if (subscription->skip_erased && (features & FEATURE_ERASE) == 0) {
-		lose(subscription, "the node does not support skipping erased events; upgrade it");
-	} else if (has_id && !span_equal_string(decode_span(id), known)) {
+	if (has_id && !span_equal_string(decode_span(id), known)) {
 		decode_error_set(
 			&subscription->end, ANNAL_OTHER_STORE,
 			"the store was restored or recreated: its cluster ID is now %.*s instead "
@@ -298,7 +302,7 @@ static void take_hello(struct annal_subscription *subscription, struct span hell
 		finish(subscription);
 	} else {
 		server_learn_members(subscription->client, hello);
-		write_request(subscription, (features & FEATURE_SUBSCRIBE_MARKS) != 0);
+		write_request(subscription);
 	}
 }
 
@@ -314,7 +318,7 @@ static void take_answer(struct annal_subscription *subscription, struct span byt
 		refused(subscription, message.body);
 	else if (message.msgid == MSGID_SUBSCRIBE)
 		accepted(subscription, message.body);
-	else
+	else if (!refuse_outdated(subscription, message.body))
 		take_hello(subscription, message.body);
 }
 

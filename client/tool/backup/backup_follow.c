@@ -70,7 +70,7 @@ static bool report(struct task *task, enum backup_outcome outcome)
 		task->reported_ms = 0;
 		return true;
 	}
-	if (outcome == BACKUP_TOO_OLD || outcome == BACKUP_REJECTED) {
+	if (outcome == BACKUP_REJECTED) {
 		tool_complain("backup: %s", task->source.error.message);
 		return false;
 	}

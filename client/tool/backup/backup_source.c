@@ -44,8 +44,7 @@ void backup_source_init(struct backup_source *source, const struct tool *tool)
 
 	*source = (struct backup_source){.tool = tool,
 					 .timeout_ms = tool->timeout_ms > 0 ? tool->timeout_ms
-									    : TIMEOUT_MS_FIRST,
-					 .may_list_members = true};
+									    : TIMEOUT_MS_FIRST};
 	while (tool_next_address(&addresses, address))
 		add_address(source, span_of_string(address));
 	source->in_url = source->count;
@@ -101,40 +100,16 @@ static void forget_members(struct backup_source *source)
 	}
 }
 
-/* Replaces the learned addresses with the members in a response to `hello`. Returns false if it has no such list. */
-static bool learn_from_hello(struct backup_source *source, struct span result)
+/* Replaces the learned addresses with the members in a response to `hello`. */
+static void learn_from_hello(struct backup_source *source, struct span result)
 {
 	MP_UNPACK(hello, result);
 	const msgpack_object *members = mp_get(hello, "other_members");
 	struct span address;
 
-	if (!mp_is(members, MSGPACK_OBJECT_ARRAY))
-		return false;
 	forget_members(source);
 	for (uint32_t i = 0; i < mp_count(members); i++)
 		if (mp_str(mp_at(members, i), &address))
-			add_address(source, address);
-	return true;
-}
-
-/* Older nodes list the members only in `cluster_status`, which requires the `operate` grant. */
-static void learn_from_status(struct backup_source *source)
-{
-	struct span result, address;
-	enum annal_code code =
-		call(source, "cluster_status", 0, span_of_string(""), source->timeout_ms, &result);
-
-	source->may_list_members = code != ANNAL_ACCESS_DENIED;
-	if (code != ANNAL_OK)
-		return;
-	MP_UNPACK(status, result);
-	const msgpack_object *nodes = mp_get(status, "nodes");
-
-	if (!mp_is(nodes, MSGPACK_OBJECT_ARRAY))
-		return;
-	forget_members(source);
-	for (uint32_t i = 0; i < mp_count(nodes); i++)
-		if (mp_str(mp_get(mp_at(nodes, i), "client_address"), &address))
 			add_address(source, address);
 }
 
@@ -142,16 +117,6 @@ static void format_id(const struct backup_source *source, char text[ID_TEXT_BYTE
 {
 	hex_format(span_of(source->cluster_id, sizeof source->cluster_id), text);
 	text[ID_TEXT_BYTES - 1] = '\0';
-}
-
-static bool can_follow(const msgpack_object *features)
-{
-	struct span name;
-
-	for (uint32_t i = 0; mp_is(features, MSGPACK_OBJECT_ARRAY) && i < mp_count(features); i++)
-		if (mp_str(mp_at(features, i), &name) && span_equal_string(name, "backup_follow"))
-			return true;
-	return false;
 }
 
 static enum backup_outcome check_hello(struct backup_source *source, struct span result)
@@ -175,12 +140,6 @@ static enum backup_outcome check_hello(struct backup_source *source, struct span
 	}
 	if (mp_str(mp_get(hello, "leader"), &leader))
 		add_address(source, leader);
-	if (!can_follow(mp_get(hello, "features"))) {
-		(void)error_set(&source->error, -ENOTSUP,
-				"the node's version does not support continuous backup; upgrade at "
-				"least one node");
-		return BACKUP_TOO_OLD;
-	}
 	if (!has_id) {
 		(void)error_set(&source->error, -EAGAIN, "the node has not joined a cluster yet");
 		return BACKUP_UNAVAILABLE;
@@ -206,9 +165,8 @@ static enum backup_outcome greet(struct backup_source *source)
 		return failed(source);
 	enum backup_outcome outcome = check_hello(source, result);
 
-	if ((outcome == BACKUP_DONE || outcome == BACKUP_TOO_OLD) &&
-	    !learn_from_hello(source, result) && source->may_list_members)
-		learn_from_status(source);
+	if (outcome == BACKUP_DONE)
+		learn_from_hello(source, result);
 	return outcome;
 }
 
@@ -238,7 +196,7 @@ enum backup_outcome backup_source_try(struct backup_source *source,
 {
 	enum backup_outcome worst = BACKUP_DONE;
 	struct error reason = {0};
-	uint32_t tried = 0, too_old = 0;
+	uint32_t tried = 0;
 
 	for (; tried < source->count && tried < 2 * BACKUP_SOURCE_NODES && !tool_interrupted;
 	     tried++) {
@@ -255,7 +213,6 @@ enum backup_outcome backup_source_try(struct backup_source *source,
 		/* A member's advertised address may lead to an unrelated node on this network. */
 		if (outcome == BACKUP_REJECTED && source->current >= source->in_url)
 			outcome = BACKUP_UNAVAILABLE;
-		too_old += outcome == BACKUP_TOO_OLD;
 		if (outcome > worst) {
 			worst = outcome;
 			reason = source->error;
@@ -266,9 +223,7 @@ enum backup_outcome backup_source_try(struct backup_source *source,
 	if (source->tool->timeout_ms == 0 && source->timeout_ms < TIMEOUT_MS_MAX)
 		source->timeout_ms *= 2;
 	source->error = reason;
-	return worst == BACKUP_REJECTED || (worst == BACKUP_TOO_OLD && too_old == tried)
-		       ? worst
-		       : BACKUP_UNAVAILABLE;
+	return worst == BACKUP_REJECTED ? worst : BACKUP_UNAVAILABLE;
 }
 
 /* ---- downloads ---- */
@@ -301,8 +256,6 @@ enum backup_outcome backup_source_confirm(struct backup_source *source, uint64_t
 	enum annal_code code =
 		call_read(source, 2 * source->timeout_ms, 2u + (name != NULL), &pairs, &result);
 
-	if (code == ANNAL_INVALID_ARGUMENT && name != NULL) /* release 0.3 has no names */
-		return backup_source_confirm(source, position, NULL);
 	return code == ANNAL_OK ? BACKUP_DONE : failed(source);
 }
 

@@ -15,7 +15,6 @@ enum backup_outcome {
 	BACKUP_DONE,
 	BACKUP_UNAVAILABLE,  /* another node, or a later attempt, may succeed */
 	BACKUP_CANNOT_WRITE, /* the destination failed, so another node would not help */
-	BACKUP_TOO_OLD,      /* the node's version cannot send increments */
 	BACKUP_REJECTED,     /* the credentials are invalid, or the node has another log */
 };
 
@@ -25,8 +24,7 @@ struct backup_source {
 	uint32_t count, in_url, current;
 	struct annal_client *client; /* of the current node, or NULL */
 	uint32_t timeout_ms;         /* grows while no node responds in time */
-	bool may_list_members;
-	bool has_cluster_id; /* otherwise the first node that responds sets it */
+	bool has_cluster_id;         /* otherwise the first node that responds sets it */
 	uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES];
 	/* Whether the leader confirmed that the current node had every acknowledged write when the attempt began. */
 	bool is_current;
@@ -40,8 +38,8 @@ void backup_source_disconnect(struct backup_source *source);
 
 /*
  * Call attempt() with one node after another until it succeeds on a node that is current. A node that cannot reach a leader
- * gets its attempt too, because its records may be the last that survive. Returns BACKUP_TOO_OLD only if all nodes are too old,
- * and BACKUP_REJECTED if a node in the URL rejected the backup and no other node succeeded.
+ * gets its attempt too, because its records may be the last that survive. Returns
+ * BACKUP_REJECTED if a node in the URL rejected the backup and no other node succeeded.
  */
 enum backup_outcome backup_source_try(struct backup_source *source,
 				      enum backup_outcome (*attempt)(void *arg,

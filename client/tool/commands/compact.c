@@ -161,12 +161,6 @@ static enum tool_exit run_on_node(struct target *target, bool cancel)
 {
 	enum annal_code code = call(target, "compact", cancel);
 
-	if (code == ANNAL_UNKNOWN_METHOD) {
-		tool_complain("%s: this version of annald cannot compact while it runs; upgrade "
-			      "the node, or stop it and run `annald compact DIR`",
-			      target->name);
-		return TOOL_REFUSED;
-	}
 	if (code == ANNAL_OK)
 		code = follow(target);
 	tool_progress_clear();

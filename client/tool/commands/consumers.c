@@ -130,9 +130,7 @@ static void add_claims(struct annal_client *client, const struct annal_checkpoin
 			add_claim(&calls[i], json_array_get(objects, i));
 		else if (!*unavailable)
 			tool_complain("note: the holders of claims are unknown: %s",
-				      error->code == ANNAL_UNKNOWN_METHOD
-					      ? "the cluster is not fully upgraded"
-					      : error->message);
+				      error->message);
 		*unavailable |= error->code != ANNAL_OK;
 	}
 	tool_calls_free(calls, count);
@@ -301,8 +299,7 @@ static enum annal_code print_groups(struct annal_client *client, struct annal_li
 		list.after = page->next; /* points into `last` */
 	}
 	annal_groups_free(last);
-	/* A cluster that is not fully upgraded has no groups. */
-	return code == ANNAL_UNKNOWN_METHOD ? ANNAL_OK : code;
+	return code;
 }
 
 static enum tool_exit report_error(struct annal_client *client)

@@ -257,7 +257,7 @@ static enum annal_code erase_all(struct tool *tool, struct annal_erase erase, st
 	return code;
 }
 
-/* Fetches the rest of the unverified snapshots. Sets more_unverified if a request fails or an older leader ignores the cursor. */
+/* Fetches the rest of the unverified snapshots. Sets more_unverified if a request fails. */
 static enum tool_exit list_unverified(struct tool *tool, const struct annal_erase *erase,
 				      struct sum *sum)
 {
@@ -465,7 +465,7 @@ static enum tool_exit choose(struct tool *tool, struct arguments *arguments)
 	if (arguments->positions > 0) {
 		erase->positions = arguments->numbers;
 	} else if (arguments->ids_count > 0) {
-		erase->ids = (const uint8_t(*)[ANNAL_ID_BYTES])arguments->ids;
+		erase->ids = (const uint8_t (*)[ANNAL_ID_BYTES])arguments->ids;
 	} else if (arguments->versions > 0) {
 		erase->stream = arguments->stream;
 		erase->versions = arguments->numbers;

@@ -81,15 +81,15 @@ static void print_page(struct exporter *exporter, struct annal_bytes result)
 	exporter->is_malformed = !valid;
 }
 
-/* Call a method with the next erasure's number under `key`. If `linearizable` is false, read at the head or later. */
-static enum annal_code fetch(const struct exporter *exporter, const char *method, const char *key,
-			     bool linearizable, struct annal_bytes *result)
+/* Fetches the list from the next erasure on. If `linearizable` is false, it reads at the head or later. */
+static enum annal_code fetch(const struct exporter *exporter, bool linearizable,
+			     struct annal_bytes *result)
 {
 	struct buffer params;
 
 	buffer_init(&params);
 	mp_write_map(&params, 1u + (linearizable ? 2 : exporter->head > 0));
-	mp_put_u64(&params, key, exporter->next);
+	mp_put_u64(&params, "from", exporter->next);
 	if (linearizable) {
 		mp_put_string(&params, "consistency", "linearizable");
 		mp_put_u64(&params, "timeout_ms", BARRIER_TIMEOUT_MS);
@@ -97,7 +97,7 @@ static enum annal_code fetch(const struct exporter *exporter, const char *method
 		mp_put_map(&params, "consistency", 1);
 		mp_put_u64(&params, "at_least", exporter->head);
 	}
-	enum annal_code code = annal_call(exporter->client, ANNAL_TARGET_READ, method,
+	enum annal_code code = annal_call(exporter->client, ANNAL_TARGET_READ, "erasure_list",
 					  (struct annal_bytes){params.data, params.size}, result);
 
 	buffer_close(&params);
@@ -111,12 +111,12 @@ static enum annal_code print_first_page(struct exporter *exporter)
 					      {"count", DECODE_U64, &exporter->count},
 					      {"anchors", DECODE_RAW, &anchors}};
 	struct annal_bytes result;
-	enum annal_code code = fetch(exporter, "erasure_list", "from", true, &result);
+	enum annal_code code = fetch(exporter, true, &result);
 
 	if (code == ANNAL_NO_LEADER || code == ANNAL_TIMEOUT || code == ANNAL_NOT_READY) {
 		tool_complain("erasures: warning: cannot confirm with the leader that this node is "
 			      "up to date, so the list may be missing the latest erasures");
-		code = fetch(exporter, "erasure_list", "from", false, &result);
+		code = fetch(exporter, false, &result);
 	}
 	if (code != ANNAL_OK)
 		return code;
@@ -128,36 +128,13 @@ static enum annal_code print_first_page(struct exporter *exporter)
 	return ANNAL_OK;
 }
 
-static enum annal_code print_header_of_older_node(struct exporter *exporter)
-{
-	struct annal_erasures *erasures;
-	struct annal_pong pong;
-	enum annal_code code = annal_ping(exporter->client, &pong);
-
-	if (code != ANNAL_OK)
-		return code;
-	exporter->head = pong.head;
-	annal_client_observe(exporter->client, pong.head);
-	code = annal_erasure_status(exporter->client, 0, 0, 1, &erasures);
-	if (code != ANNAL_OK)
-		return code;
-	exporter->count = erasures->count > 0 ? erasures->items[0].erasure : 0;
-	annal_erasures_free(erasures);
-	print_header(exporter, (struct span){0});
-	return ANNAL_OK;
-}
-
 static enum annal_code print_list(struct exporter *exporter)
 {
 	struct annal_bytes result;
 	enum annal_code code = print_first_page(exporter);
-	bool is_older_node = code == ANNAL_UNKNOWN_METHOD;
 
-	if (is_older_node)
-		code = print_header_of_older_node(exporter);
 	while (code == ANNAL_OK && !exporter->is_malformed && exporter->next <= exporter->count) {
-		code = is_older_node ? fetch(exporter, "erasure_status", "erasure", false, &result)
-				     : fetch(exporter, "erasure_list", "from", false, &result);
+		code = fetch(exporter, false, &result);
 		if (code == ANNAL_OK)
 			print_page(exporter, result);
 	}

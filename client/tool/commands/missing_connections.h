@@ -14,7 +14,7 @@ struct missing_connections {
 	} members[ANNAL_NODES_MAX];
 };
 
-/* Asks the node to which `client` is connected. Nodes of earlier releases report none. */
+/* Asks the node to which `client` is connected. */
 void missing_connections_ask(struct annal_client *client, struct missing_connections *missing);
 /* Returns the unreachable address of the member, or NULL. */
 const char *missing_connections_find(const struct missing_connections *missing, uint64_t id);

@@ -253,28 +253,11 @@ static int reserve_port(char address[ADDRESS_BYTES])
 	return fd;
 }
 
-/* Returns whether the node has reached the highest feature level that its settings allow. */
-static bool has_final_level(struct annal_client *client)
-{
-	uint64_t supported = UINT64_MAX, hold = UINT64_MAX;
-	struct annal_cluster_identity identity;
-	struct annal_bytes hello;
-
-	if (annal_cluster_identity(client, &identity) != ANNAL_OK ||
-	    annal_call(client, ANNAL_TARGET_LEADER, "hello", (struct annal_bytes){0}, &hello) !=
-		    ANNAL_OK)
-		return false;
-	MP_UNPACK(fields, span_of(hello.data, hello.size));
-
-	(void)mp_u64(mp_get(fields, "level_hold"), &hold);
-	(void)mp_u64(mp_get(fields, "max_level"), &supported);
-	return identity.level >= supported || identity.level >= hold;
-}
-
 /* Waits until the node is ready for the import, or has exited. */
 static bool await_node(const struct tool *tool, const struct preload *preload, pid_t node)
 {
 	struct annal_client *client = tool_connect(tool, preload->url, TOOL_ONE_NODE TOOL_SOON);
+	struct annal_bytes hello;
 	siginfo_t ended = {0};
 	bool is_ready = false;
 
@@ -282,7 +265,8 @@ static bool await_node(const struct tool *tool, const struct preload *preload, p
 	       waitid(P_PID, (id_t)node, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 &&
 	       ended.si_pid == 0) {
 		(void)poll(NULL, 0, WAIT_STEP_MS);
-		is_ready = has_final_level(client);
+		is_ready = annal_call(client, ANNAL_TARGET_LEADER, "hello", (struct annal_bytes){0},
+				      &hello) == ANNAL_OK;
 	}
 	annal_client_free(client);
 	return is_ready && !tool_interrupted;

@@ -3,7 +3,6 @@
 
 #include "base/time_text.h"
 #include "client/tool/shared/cell.h"
-#include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
@@ -136,8 +135,8 @@ static enum annal_code print_all(struct tool *tool, struct arguments *arguments,
 	struct annal_iterator *iterator;
 	const struct annal_event *event;
 	struct tool_printer printer;
-	enum annal_code code = tool_iterate_marked(tool->client, &arguments->read,
-						   arguments->skip_erased, &iterator, &event);
+	enum annal_code code = tool_iterate(tool->client, &arguments->read, arguments->skip_erased,
+					    &iterator, &event);
 
 	if (code == ANNAL_OK)
 		tool_printer_begin(&printer, tool_format(tool));

@@ -173,16 +173,10 @@ static enum tool_exit search_and_check(struct tool *tool, uint64_t id)
 			return report_not_ready(tool->client,
 						annal_client_error(tool->client)->code);
 		bool found = find_member(tool, hello, id, address);
-		bool lists_members = json_object_get(hello, "other_members") != NULL;
 
 		json_decref(hello);
 		if (found)
 			return check_address(tool, address);
-		if (!lists_members) {
-			tool_complain("not ready: --node requires the `operate` grant while the "
-				      "node in the URL runs release 0.3 or earlier");
-			return TOOL_REFUSED;
-		}
 		(void)poll(NULL, 0, SEARCH_STEP_MS);
 	} while (clock_monotonic_ms() < end_ms && !tool_interrupted);
 	tool_complain("not ready: node %" PRIu64 " does not respond, or is not a voter or standby",

@@ -4,7 +4,6 @@
 #include "base/time_text.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
-#include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
@@ -173,8 +172,8 @@ static enum annal_code next_event(struct loading *loading, const struct annal_ev
 	const struct annal_read read = {.stream = loading->tool->words[0], .from = aggregate->next};
 	enum annal_code code = loading->iterator != NULL
 				       ? annal_iterator_next(loading->iterator, event)
-				       : tool_iterate_marked(loading->tool->client, &read, false,
-							     &loading->iterator, event);
+				       : tool_iterate(loading->tool->client, &read, false,
+						      &loading->iterator, event);
 
 	loading->erased =
 		code == ANNAL_OK && *event != NULL && annal_iterator_is_erased(loading->iterator);
@@ -240,10 +239,11 @@ static enum annal_code print_loaded_json(struct loading *loading, bool *written)
 
 static enum tool_exit run_load(struct tool *tool)
 {
+	const struct annal_read_options marks = {.size = sizeof marks, .marks = true};
 	struct annal_aggregate *aggregate;
 	bool written = true;
 
-	if (tool_load_marked(tool->client, tool->words[0], &aggregate) != ANNAL_OK)
+	if (annal_load_with(tool->client, tool->words[0], &marks, &aggregate) != ANNAL_OK)
 		return tool_failed(tool->client, "load");
 	struct loading loading = {.tool = tool, .aggregate = aggregate};
 	enum annal_code code = tool_format(tool) == TOOL_FORMAT_TABLE

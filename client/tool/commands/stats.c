@@ -49,14 +49,8 @@ static void take_sample(struct target *target, enum tool_exit *outcome)
 	snprintf(name, sizeof name, "stats: node %" JSON_INTEGER_FORMAT, target->id);
 	target->sample = tool_ask(target->client, "account_stats");
 	target->sampled_ms = clock_monotonic_ms();
-	if (target->sample != NULL)
-		return;
-	if (annal_client_error(target->client)->code != ANNAL_UNKNOWN_METHOD) {
+	if (target->sample == NULL)
 		*outcome = tool_failed(target->client, name);
-		return;
-	}
-	tool_complain("%s: --accounts requires release 1.1 or later; upgrade the node", name);
-	*outcome = TOOL_REFUSED;
 }
 
 static const json_t *find_account(const json_t *sample, const char *name)

@@ -29,11 +29,6 @@ enum tool_exit tag_call(struct tool *tool, const char *method, struct buffer *pa
 	if (code == ANNAL_OK)
 		return TOOL_DONE;
 	tool_progress_clear();
-	if (code == ANNAL_UNKNOWN_METHOD && strcmp(method, "tag_add") == 0)
-		tool_complain("tag: every node must run release 1.1 or later, at feature level 19");
-	else if (code == ANNAL_UNKNOWN_METHOD)
-		tool_complain("tag: to keep rules, every node must run release 1.2 or later, at "
-			      "feature level 20");
 	return tool_failed(tool->client, "tag");
 }
 

@@ -2,7 +2,6 @@
 #include "client/tool/commands/commands.h"
 
 #include "base/clock.h"
-#include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/place.h"
 
@@ -161,7 +160,7 @@ static enum annal_code find_last(struct annal_client *client, uint64_t count, bo
 					.backward = true};
 	struct annal_iterator *iterator;
 	const struct annal_event *event;
-	enum annal_code code = tool_iterate_marked(client, &read, skip_erased, &iterator, &event);
+	enum annal_code code = tool_iterate(client, &read, skip_erased, &iterator, &event);
 
 	for (; code == ANNAL_OK && event != NULL; code = annal_iterator_next(iterator, &event)) {
 		subscribe->after =

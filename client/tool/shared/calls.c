@@ -19,7 +19,6 @@ void tool_call_read(struct tool_call *call, const struct annal_read *read)
 
 	prepare(call, NULL);
 	call->read = copy;
-	call->marks = true;
 }
 
 void tool_call_stream(struct tool_call *call, const char *method, const char *stream)
@@ -60,12 +59,6 @@ static void on_page(void *arg, enum annal_code code, const struct annal_page *pa
 {
 	struct tool_call *call = arg;
 
-	/* Nodes that have no marks have erased nothing. */
-	if (code == ANNAL_UNKNOWN_METHOD && call->marks) {
-		call->marks = false;
-		if (annal_read_async(call->client, &call->read, on_page, call) == ANNAL_OK)
-			return;
-	}
 	finish(call, error, (struct span){0});
 	if (code != ANNAL_OK)
 		return;
@@ -83,7 +76,7 @@ static void on_page(void *arg, enum annal_code code, const struct annal_page *pa
 /* libannal has no asynchronous form of annal_call(). Returns false with the client's error set. */
 static bool start(struct annal_client *client, struct tool_call *call)
 {
-	const struct annal_read_options options = {.size = sizeof options, .marks = call->marks};
+	const struct annal_read_options options = {.size = sizeof options, .marks = true};
 	uint32_t timeout_ms = 0;
 
 	call->client = client;

@@ -16,7 +16,6 @@ struct tool_call {
 	bool to_leader;
 	struct buffer params;
 	struct annal_read read;
-	bool marks;
 	/* If set after preparing a read, this receives the page, which is valid only meanwhile. */
 	void (*on_page)(struct tool_call *call, const struct annal_page *page);
 	void *arg;

@@ -264,3 +264,15 @@ struct annal_client *tool_connect_to(const struct tool *tool, const char *addres
 		client_keep_to_cluster_of(client, tool->client);
 	return client;
 }
+
+enum annal_code tool_iterate(struct annal_client *client, const struct annal_read *read,
+			     bool skip_erased, struct annal_iterator **iterator,
+			     const struct annal_event **event)
+{
+	const struct annal_read_options options = {
+		.size = sizeof options, .marks = true, .skip_erased = skip_erased};
+
+	*iterator = annal_iterate_with(client, read, &options);
+	return *iterator != NULL ? annal_iterator_next(*iterator, event)
+				 : annal_client_error(client)->code;
+}

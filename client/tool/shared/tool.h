@@ -113,4 +113,9 @@ struct span tool_url_addresses(const struct tool *tool);
 bool tool_next_address(struct span *addresses, char address[ANNAL_ADDRESS_BYTES]);
 enum tool_format tool_format(const struct tool *tool); /* never AUTO */
 
+/* Begins a read with erasure flags, and gets its first event, or NULL if there is none. Free the iterator even after an error. */
+enum annal_code tool_iterate(struct annal_client *client, const struct annal_read *read,
+			     bool skip_erased, struct annal_iterator **iterator,
+			     const struct annal_event **event);
+
 #endif

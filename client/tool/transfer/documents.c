@@ -1,6 +1,5 @@
 #include "client/tool/transfer/documents.h"
 
-#include "base/format/feature_level.h"
 #include "base/limits.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
@@ -43,12 +42,6 @@ static enum annal_code list_streams(struct annal_client *client, struct tool_doc
 enum annal_code tool_documents_find(struct annal_client *client, const char *stream,
 				    bool is_filtered, struct tool_documents *documents)
 {
-	struct annal_cluster_identity identity = {0};
-
-	/* If the level is unknown, the requests for the documents decide. */
-	if (annal_cluster_identity(client, &identity) == ANNAL_OK &&
-	    identity.level < LEVEL_METADATA)
-		return ANNAL_OK;
 	documents->is_filtered = is_filtered;
 	if (stream == NULL)
 		return list_streams(client, documents);

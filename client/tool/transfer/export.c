@@ -7,7 +7,6 @@
 #include "base/file.h"
 #include "base/limits.h"
 #include "base/memory.h"
-#include "client/tool/shared/marked.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/transfer/documents.h"
 #include <errno.h>
@@ -117,7 +116,7 @@ static enum annal_code write_events(struct annal_client *client, const struct an
 {
 	struct annal_iterator *iterator;
 	const struct annal_event *event;
-	enum annal_code code = tool_iterate_marked(client, read, false, &iterator, &event);
+	enum annal_code code = tool_iterate(client, read, false, &iterator, &event);
 
 	*written = true;
 	for (; !tool_interrupted && code == ANNAL_OK && event != NULL;

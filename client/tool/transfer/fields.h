@@ -39,7 +39,6 @@ extern const char *const tool_field_names[TOOL_FIELDS];
 
 /* What --map, --keep and --drop say. Zeroed: nothing. */
 struct tool_fields {
-	bool keeps_times;     /* "created" stays what it is, and need not be kept elsewhere */
 	bool takes_documents; /* stream metadata documents are accepted (documents.h) */
 	size_t count;
 	struct tool_field_rule {

@@ -15,9 +15,9 @@
 
 #define RATE_BATCHES_PER_SECOND 20u
 #define GIVE_UP_SECONDS         60u
-#define FIRST_PART_BYTES        (16 * MIB) /* a mistake in it stops the import before anything is stored */
-#define FIRST_PAUSE_MS          1000
-#define PAUSE_MS                20
+#define FIRST_PART_BYTES (16 * MIB) /* a mistake in it stops the import before anything is stored */
+#define FIRST_PAUSE_MS   1000
+#define PAUSE_MS         20
 
 #define OTHER_CAUSES                                                                               \
 	"the store had later events, erasures, kept tag rules or audit entries, or the file has "  \
@@ -302,9 +302,6 @@ static void free_import(struct import *import)
 
 static const char *cause_of_adjustments(const struct import *import)
 {
-	if (!import->fields.keeps_times)
-		return "this cluster cannot preserve them; --keep created,version saves the "
-		       "original values in the metadata";
 	if (import->adjusted <= import->check.unsorted)
 		return "the file is not sorted by time";
 	return import->check.unsorted > 0 ? "the file is not sorted by time, and also " OTHER_CAUSES

@@ -6,12 +6,9 @@
 #include "client/tool/transfer/import_inside.h"
 
 #include "base/clock.h"
-#include "base/format/feature_level.h"
 #include "client/tool/shared/json.h"
 #include "client/tool/transfer/rate_limit.h"
 #include <sys/param.h>
-
-#define LEVEL_WAIT_MS 3000 /* a new cluster raises its feature level soon after it starts */
 
 /* Returns the cluster's time minus this process's monotonic clock, or 0 if it is unknown. */
 static int64_t ask_clock(struct annal_client *client)
@@ -42,25 +39,11 @@ static bool keeps_time(const struct import *import, const struct tool_line *line
 void import_inspect_cluster(struct import *import)
 {
 	struct annal_client *client = import->tool->client;
-	int64_t deadline_ms = clock_monotonic_ms() + LEVEL_WAIT_MS;
 	struct annal_server server;
 
 	import->max_event =
 		annal_hello(client, &server) == ANNAL_OK ? server.max_event : LIMIT_EVENT_BYTES;
 	import->clock_ns = ask_clock(client);
-	do {
-		json_t *status = tool_ask(client, "cluster_status");
-		bool is_low = status != NULL &&
-			      json_integer_value(json_object_get(status, "level")) < LEVEL_HISTORY;
-
-		/* The level is unknown without the `operate` grant, and until the node has joined. The appends then decide. */
-		import->fields.keeps_times =
-			!is_low || json_is_null(json_object_get(status, "cluster_id"));
-		json_decref(status);
-		if (!is_low)
-			return;
-		annal_poll(client, 50);
-	} while (clock_monotonic_ms() < deadline_ms);
 }
 
 /* Returns the timestamp of the store's last event, or 0 if there is none or it cannot be read. */
@@ -226,7 +209,7 @@ static void add_event(struct import *import, uint32_t at)
 		append->writes[write - 1].events_count++;
 		return;
 	}
-	bool keeps_version = is_first && import->fields.keeps_times && !line->has_expect &&
+	bool keeps_version = is_first && !line->has_expect &&
 			     line->version <= LIMIT_FIRST_VERSION &&
 			     map_get(&import->renumbered, span_of_string(stream)) == NULL;
 
@@ -262,10 +245,8 @@ void import_append_start(struct import *import)
 		import->latest_ns = MAX(import->latest_ns, read_latest(client));
 		import->has_read_latest = true;
 	}
-	if (import->fields.keeps_times) {
-		options.each_created_ns = append->has_times ? append->created_ns : NULL;
-		options.first_versions = append->first_versions;
-	}
+	options.each_created_ns = append->has_times ? append->created_ns : NULL;
+	options.first_versions = append->first_versions;
 	const struct annal_append request = {.writes = append->writes,
 					     .writes_count = append->writes_count,
 					     .timeout_ms = import_timeout_ms(import)};

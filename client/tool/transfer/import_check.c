@@ -204,7 +204,7 @@ static int check_limits(struct import *import, const struct tool_line *line, str
 				 "TOO_LARGE: the event is larger than the node's max-event setting "
 				 "of %" PRIu64 " bytes",
 				 import->max_event);
-	if (!line->has_created || !import->fields.keeps_times)
+	if (!line->has_created)
 		return 0;
 	if (line->created_ns < 0)
 		return error_set(error, -EINVAL, "\"created\" is before 1970" TIME_ADVICE);
@@ -401,8 +401,7 @@ static void check_time_order(struct import *import, const struct batch_event *ev
 	struct import_check *check = &import->check;
 	const struct tool_line *line = &event->line;
 
-	if (!import->fields.keeps_times || line->is_document || !line->has_created ||
-	    line->created_ns == 0)
+	if (line->is_document || !line->has_created || line->created_ns == 0)
 		return;
 	if (check->first_ns == 0)
 		check->first_ns = line->created_ns;

@@ -109,7 +109,7 @@ struct import {
 	struct tool_source source;
 	struct buffer spool; /* the lines of a pipe's current part */
 	struct import_check check;
-	struct tool_fields fields; /* keeps_times: the cluster can preserve times and versions */
+	struct tool_fields fields;
 
 	struct batch batches[2];
 	struct batch *filling, *sending;
@@ -160,7 +160,7 @@ static inline bool batch_is_full(const struct batch *batch)
 
 /* ---- import_append.c ---- */
 
-/* Sets `fields.keeps_times`, `clock_ns` and `max_event`. */
+/* Sets `clock_ns` and `max_event`. */
 void import_inspect_cluster(struct import *import);
 /* Returns how far a timestamp is in the cluster's future, or 0 if it is not or that is unknown. */
 int64_t import_ahead_ns(const struct import *import, int64_t time_ns);

@@ -110,7 +110,7 @@ static void explain_absent(struct import *import)
 
 /*
  * If events differ, asks for the kept tag rules, which may explain their additional tags. Returns true if it got them;
- * those events must then be read again. A cluster below feature level 20 has no rules.
+ * those events must then be read again.
  */
 static bool refresh_rules(struct import *import)
 {

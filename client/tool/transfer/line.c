@@ -21,7 +21,8 @@ struct parts {
 	struct span values[TOOL_FIELDS];
 	struct span kept_names[KEPT_MAX], kept_values[KEPT_MAX];
 	size_t kept;
-	bool keeps_times, takes_documents;
+	bool keeps_times; /* an import does, an append does not */
+	bool takes_documents;
 	size_t settled; /* of position, version and created: those that are kept or dropped */
 	size_t unknown;
 	char first_unknown[64]; /* or the first that is a list: of events, perhaps */
@@ -615,7 +616,7 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 int tool_line_parse(struct span text, const struct tool_fields *fields, struct tool_line *line,
 		    struct buffer *bytes, struct error *error)
 {
-	struct parts parts = {.keeps_times = fields != NULL && fields->keeps_times,
+	struct parts parts = {.keeps_times = fields != NULL,
 			      .takes_documents = fields != NULL && fields->takes_documents};
 	size_t before = bytes->size;
 	int status = check_utf8(text, error);

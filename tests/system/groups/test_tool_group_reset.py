@@ -25,7 +25,7 @@ class FailingLeader(socketserver.BaseRequestHandler):
         if method == "group_put":
             self.server.puts += params
             return None, {"revision": 8, "position": 1}
-        return None, {"server": "annal", "protocol": 1, "cluster": "annal", "role": "leader", "features": ["groups"]}
+        return None, {"server": "annal", "protocol": 1, "cluster": "annal", "role": "leader", "max_level": 21}
 
 
 class UnreadableGroupTest(unittest.TestCase):

@@ -45,11 +45,11 @@ struct peers {
 	int accepted;
 	char addresses[PEER_NODES][32];
 	char url[256];
-	atomic_int leader;       /* that the greeting names; -1: none */
-	atomic_uint max_message; /* 0: the hello has no limits */
-	atomic_int stranger;     /* it greets as one of another cluster; -1: none does */
-	atomic_int store;        /* the cluster id that all greet with */
-	const char *feature;     /* set before the client is; NULL: they are of the first release */
+	atomic_int leader;         /* that the greeting names; -1: none */
+	atomic_uint max_message;   /* 0: the hello has no limits */
+	atomic_int stranger;       /* it greets as one of another cluster; -1: none does */
+	atomic_int store;          /* the cluster id that all greet with */
+	atomic_uint outdated;      /* a bit for each node of release 1.2 */
 	atomic_bool handles_hello; /* the handler also gets the greetings */
 	atomic_bool over;
 	peer_handler *handle;
@@ -150,15 +150,15 @@ static inline void peer_hello(struct peers *peers, struct peer_request *request)
 	int leader = atomic_load(&peers->leader);
 
 	peer_result(request);
-	mp_write_map(request->out, 7u + (peers->max_message > 0));
+	mp_write_map(request->out, 8u + (peers->max_message > 0));
 	if (peers->max_message > 0) {
 		mp_put_map(request->out, "limits", 1);
 		mp_put_u64(request->out, "max_message", peers->max_message);
 	}
-	mp_write_string(request->out, "features");
-	mp_write_array(request->out, peers->feature != NULL);
-	if (peers->feature != NULL)
-		mp_write_string(request->out, peers->feature);
+	const bool is_outdated = (peers->outdated >> request->node & 1) != 0;
+
+	mp_put_u64(request->out, "max_level", is_outdated ? 20 : 21);
+	wire_write_text(request->out, "version", is_outdated ? "1.2.0" : "1.3.0");
 	wire_write_text(request->out, "server", "annal");
 	wire_write_text(request->out, "cluster_id", atomic_load(&peers->store) == 0 ? "a" : "b");
 	wire_write_text(request->out, "cluster",

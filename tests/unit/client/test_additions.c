@@ -1,4 +1,4 @@
-/* What nodes have learned since the first release: asked of those that know it, and never sent to the others. */
+/* Claims, checkpoints, deletions and erasures: what libannal sends, and what it makes of the responses. */
 #include "tests/unit/client/idle_clock.h"
 #include "tests/unit/client/peer.h"
 
@@ -47,10 +47,9 @@ static void answer(struct peer_request *request)
 	wire_write_number(request->out, "log_position", 8);
 }
 
-static struct annal_client *begin(struct peers *peers, struct script *script, const char *feature)
+static struct annal_client *begin(struct peers *peers, struct script *script)
 {
 	peers_begin(peers, answer, script, "timeout_ms=10000");
-	peers->feature = feature;
 	return peers_client(peers);
 }
 
@@ -60,29 +59,12 @@ static void end(struct peers *peers, struct annal_client *client)
 	peers_end(peers);
 }
 
-static void an_older_node_is_not_asked(void **state)
-{
-	const struct annal_checkpoint checkpoint = {"me", 5, 0};
-	struct script script = {0};
-	struct annal_claim claim;
-	struct peers peers;
-	struct annal_client *client = begin(&peers, &script, NULL);
-
-	(void)state;
-	assert_int_equal(annal_claim(client, "me", "a", 1000, &claim), ANNAL_UNKNOWN_METHOD);
-	assert_non_null(strstr(annal_client_error(client)->message,
-			       "does not support 'claim', so the request was not sent"));
-	assert_int_equal(annal_checkpoint_advance(client, &checkpoint, NULL), ANNAL_UNKNOWN_METHOD);
-	assert_int_equal(script.requests, 0);
-	end(&peers, client);
-}
-
 static void a_claim_is_given_or_held(void **state)
 {
 	struct script script = {0};
 	struct annal_claim claim;
 	struct peers peers;
-	struct annal_client *client = begin(&peers, &script, "claim");
+	struct annal_client *client = begin(&peers, &script);
 
 	(void)state;
 	assert_int_equal(annal_claim(client, "me", "a", 1000, &claim), ANNAL_OK);
@@ -104,7 +86,7 @@ static void a_checkpoint_goes_forwards(void **state)
 	struct script script = {0};
 	uint64_t stored = 0;
 	struct peers peers;
-	struct annal_client *client = begin(&peers, &script, "advance");
+	struct annal_client *client = begin(&peers, &script);
 
 	(void)state;
 	assert_int_equal(annal_checkpoint_advance(client, &checkpoint, &stored), ANNAL_OK);
@@ -121,7 +103,7 @@ static void the_size_of_options_tells_their_version(void **state)
 	struct annal_append_options options = {.if_position = &before};
 	struct script script = {0};
 	struct peers peers;
-	struct annal_client *client = begin(&peers, &script, NULL);
+	struct annal_client *client = begin(&peers, &script);
 
 	(void)state;
 	assert_int_equal(annal_append_with(client, &append, &options, NULL),
@@ -165,7 +147,7 @@ static void a_lost_deletion_is_asked_for_again(void **state)
 	for (enum ending ending = TRUNCATE; ending < ENDINGS; ending++) {
 		struct script script = {.lose_first = true};
 		struct peers peers;
-		struct annal_client *client = begin(&peers, &script, "life");
+		struct annal_client *client = begin(&peers, &script);
 
 		assert_int_equal(end_stream(client, ending), ANNAL_OK);
 		end(&peers, client);
@@ -181,7 +163,7 @@ static void an_erasure_with_an_unset_part_is_not_sent(void **state)
 	const struct annal_strings unset[] = {{names, 2}, {names + 1, 1}, {NULL, 1}};
 	struct script script = {0};
 	struct peers peers;
-	struct annal_client *client = begin(&peers, &script, "erase");
+	struct annal_client *client = begin(&peers, &script);
 	struct annal_erasure erasure;
 
 	(void)state;
@@ -199,7 +181,6 @@ static void an_erasure_with_an_unset_part_is_not_sent(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(an_older_node_is_not_asked),
 		cmocka_unit_test(a_claim_is_given_or_held),
 		cmocka_unit_test(a_checkpoint_goes_forwards),
 		cmocka_unit_test(the_size_of_options_tells_their_version),

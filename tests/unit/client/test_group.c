@@ -123,10 +123,9 @@ static void count_warning(void *script, const char *message)
 	((struct script *)script)->warnings++;
 }
 
-static void begin(struct script *script, const char *feature)
+static void begin(struct script *script)
 {
 	peers_begin(&script->peers, answer, script, "timeout_ms=60000");
-	script->peers.feature = feature;
 	script->client = peers_client(&script->peers);
 }
 
@@ -142,7 +141,7 @@ static enum annal_code run(struct script *script)
 
 	if (script->lease_ms == 0)
 		script->lease_ms = LONG_MS;
-	begin(script, "groups");
+	begin(script);
 	enum annal_code code = annal_group_run_with(script->client, "g", handle, script, &options);
 
 	end(script);
@@ -186,38 +185,6 @@ static void a_blocked_handler_keeps_its_lease(void **state)
 	assert_true(script.acked[2]);
 }
 
-static void an_older_node_gets_no_group_request_and_no_ack(void **state)
-{
-	const uint64_t position = 1;
-	const struct annal_group_ack ack = {"g", "lease", &position, 1, NULL, 0, false, false};
-	const struct annal_append_options options = {.size = sizeof options, .ack = &ack};
-	struct script script = {0};
-	struct annal_append append;
-
-	(void)state;
-	ack_with_output(&append);
-	begin(&script, "erase");
-	assert_int_equal(annal_group_run(script.client, "g", handle, &script),
-			 ANNAL_UNKNOWN_METHOD);
-	assert_int_equal(annal_append_with(script.client, &append, &options, NULL),
-			 ANNAL_UNKNOWN_METHOD);
-	end(&script);
-	assert_int_equal(script.fetches, 0);
-	assert_false(script.acked_by_append[1]);
-}
-
-static void a_cluster_that_is_raising_its_level_is_asked_again(void **state)
-{
-	const struct annal_group_ack ack = {.group = "g", .lease = "lease", .renew = true};
-	struct script script = {.ack_error = "UNKNOWN_METHOD"};
-
-	(void)state;
-	begin(&script, "groups");
-	assert_int_equal(annal_group_ack(script.client, &ack, NULL), ANNAL_OK);
-	end(&script);
-	assert_int_equal(script.rejected_acks, 1);
-}
-
 static void answer_with_an_append_result(struct peer_request *request)
 {
 	peer_appended(request, 1);
@@ -232,7 +199,6 @@ static void responses_of_the_wrong_shape_are_errors(void **state)
 
 	(void)state;
 	peers_begin(&peers, answer_with_an_append_result, NULL, "timeout_ms=60000");
-	peers.feature = "groups";
 	struct annal_client *client = peers_client(&peers);
 
 	assert_int_equal(annal_group_put(client, &(struct annal_group){.name = "g"}),
@@ -419,8 +385,6 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_blocked_handler_keeps_its_lease),
-		cmocka_unit_test(an_older_node_gets_no_group_request_and_no_ack),
-		cmocka_unit_test(a_cluster_that_is_raising_its_level_is_asked_again),
 		cmocka_unit_test(responses_of_the_wrong_shape_are_errors),
 		cmocka_unit_test(an_ack_does_not_wait_for_the_next_handler),
 		cmocka_unit_test(an_unconfirmed_ack_is_not_repeated_in_an_append),
