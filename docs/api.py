@@ -69,18 +69,6 @@ class Api:
             return "`{" + ", ".join(marked(name, schema) for name in schema["properties"]) + "}`"
         return str(kind)
 
-    def feature_table(self) -> str:
-        features: dict[tuple[str, int], dict[str, list[str]]] = {}
-        for method, parameter, feature, level in self.additions:
-            parameters = features.setdefault((feature, level), {}).setdefault(method, [])
-            if parameter:
-                parameters.append(f"`{parameter}`")
-        table = "| Feature | Indicates support for | Level |\n|---|---|--:|\n"
-        for (feature, level), methods in sorted(features.items()):
-            parts = (f"{', '.join(names)} in `{one}`" if names else f"`{one}`" for one, names in methods.items())
-            table += f"| `{feature}` | {'; '.join(parts)} | {level if level > 1 else ''} |\n"
-        return table
-
     def rows(self, method: str) -> dict[str, str]:
         """Returns the type and description cells of each parameter."""
         return {
@@ -147,7 +135,6 @@ class Api:
         summaries = {
             "method index": self.index,
             "common parameters": self.shared_table,
-            "feature names": self.feature_table,
             "status codes": self.status_table,
         }
         page = SUMMARY.sub(lambda block: f"{block[1]}\n{summaries[block[2]]()}\n{block[3]}", page)

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
 
@@ -140,9 +141,9 @@ void replica_fill_instance_options(struct replica *replica, struct instance_opti
 
 uint32_t replica_level(const struct replica *replica)
 {
-	uint32_t level = store_level(replica->options.store);
+	uint32_t level = MAX(store_level(replica->options.store), LEVEL_LOWEST);
 
-	return replica->raised_level > level ? replica->raised_level : level;
+	return MAX(replica->raised_level, level);
 }
 
 /* Propose a term marker. Returns its index, or 0 when libraft refuses it. */

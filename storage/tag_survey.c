@@ -214,7 +214,7 @@ int tag_survey_run(struct tag_survey *survey, struct store *store, struct error 
 	struct walk walk = {.survey = survey,
 			    .store = store,
 			    .error = error,
-			    .tagger.has_priorities = survey->is_revised,
+			    .tagger.has_priorities = true,
 			    .last = MIN(survey->until, survey->from + TAGGING_POSITIONS_MAX - 1),
 			    .end_ms = clock_monotonic_ms() + READ_MS,
 			    .is_full = survey->from > survey->until};

@@ -17,7 +17,6 @@ struct tag_survey {
 	uint64_t from, until; /* `until` is not after the head */
 	uint64_t tags_max;
 	bool is_dry_run; /* it ignores tags_max, and covers more events */
-	bool is_revised; /* the cluster is at LEVEL_REVISED_TAGS */
 	bool includes_masked;
 
 	/* Output. */

@@ -90,8 +90,7 @@ bool access_may_read_record(const struct request *request, const uint8_t *record
 /* ---- forwarding ---- */
 
 /*
- * Writes the value of `forward_by` for a request whose session is authenticated: [who, fingerprint of the secret]. Leaders below
- * LEVEL_SCOPES expect a plain string in changes of accounts, and ignore the value in other methods.
+ * Writes the value of `forward_by` for a request whose session is authenticated. forwarded.c describes it.
  */
 void access_write_client(struct buffer *into, const struct request *request);
 /* Returns the name of the request's client, also if another node has forwarded the request. Empty if there is none. */

@@ -2,8 +2,7 @@
  * Removes from errors what the client may not read. Conditions and IDs are decided over all events, so the error of any write
  * can name a stream or a position outside the client's grants.
  *
- * This is one filter on the encoded error, just before it is sent. A follower has nothing else of an error that it relays, and a
- * leader of an older release sends its errors unfiltered.
+ * This is one filter on the encoded error, just before it is sent. A follower has nothing else of an error that it relays.
  */
 #include "node/access/access_inside.h"
 

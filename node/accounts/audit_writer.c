@@ -4,7 +4,6 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/access/audit.h"
@@ -159,7 +158,7 @@ static void send_events(struct audit_writer *writer)
 
 void audit_writer_flush(struct audit_writer *writer)
 {
-	if (writer == NULL || writer->asked || store_level(writer->node->store) < LEVEL_ACCESS)
+	if (writer == NULL || writer->asked)
 		return;
 	if (writer->events.size == 0)
 		take_events(writer);

@@ -9,7 +9,6 @@
  * that stream is still at the version that the worker saw, so two changes at once never lose one.
  */
 #include "base/assert.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/tls/secret.h"
 #include "node/access/access.h"
@@ -284,8 +283,7 @@ static struct account wanted_account(const struct change *change)
 
 	if (change->kind == CHANGE_PUT)
 		account.salt = span_of(change->salt, SECRET_SALT_BYTES);
-	if (!account.deleted || (change->account == ACCOUNT_TOKEN &&
-				 store_level(change->write.request->node->store) >= LEVEL_REVISED))
+	if (!account.deleted || change->account == ACCOUNT_TOKEN)
 		memcpy(account.limits, stored->limits, sizeof account.limits);
 	if (account.deleted || stored->deleted)
 		return account;

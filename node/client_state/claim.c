@@ -1,7 +1,6 @@
 #include "node/client_state/claim.h"
 
 #include "base/clock.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/map.h"
 #include "base/memory.h"
@@ -291,8 +290,7 @@ static void add_failure(const struct claim *claim, struct system_checkpoint *che
 {
 	const struct failure *failure = &state_of(claim)->failure;
 
-	if (store_level(claim->write.request->node->store) < LEVEL_REVISED ||
-	    !failure_applies(failure, claim->position))
+	if (!failure_applies(failure, claim->position))
 		return;
 	checkpoint->failure = reason_of(claim, failure);
 	checkpoint->failed_at = failure->position;

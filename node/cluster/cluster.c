@@ -297,7 +297,7 @@ static void write_own_metrics(struct buffer *into, const struct node *node,
 	mp_put_u64(into, "subscription_events", notifier.events);
 }
 
-/* Writes nil for whatever the member has not reported. The first release reports only its version. */
+/* Writes nil for whatever the member has not reported. */
 static void write_polled_metrics(struct buffer *into, const struct member_results *polled,
 				 uint64_t id)
 {

@@ -48,7 +48,7 @@ static struct voters count_voters(const struct disk_pressure *pressure,
 			continue;
 		voters.full += is_full;
 		voters.available += !is_full;
-		if (is_full || !report->is_current || !report->reports_disk)
+		if (is_full || !report->is_current)
 			continue;
 		voters.with_room++;
 		if (!report->is_corrupt &&

@@ -1,7 +1,6 @@
 #include "node/cluster/dispute_log.h"
 
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "node/core/core.h"
 #include "node/read/system_read.h"
@@ -47,8 +46,7 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 
 static void save(struct dispute_log *log)
 {
-	/* In a cluster with older members, the list lasts only as long as the term. */
-	if (log->is_saving || store_level(log->node->store) < LEVEL_DISPUTES)
+	if (log->is_saving)
 		return;
 	buffer_clear(&log->item);
 	clock_disputes_write_item(&log->node->clock.disputes, &log->item);

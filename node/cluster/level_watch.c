@@ -1,6 +1,5 @@
 #include "node/cluster/level_watch.h"
 
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/mp_tree.h"
 #include "node/cluster/member_monitor.h"
@@ -12,12 +11,8 @@ uint32_t level_watch_parse_hello(struct span hello)
 	MP_UNPACK(fields, hello);
 	uint64_t level;
 
-	if (hello.size == 0)
-		return 0;
-	/* The first release does not send max_level. */
-	if (!mp_u64(mp_get(fields, "max_level"), &level) || level > UINT32_MAX)
-		return LEVEL_FIRST;
-	return level_of(level);
+	return mp_u64(mp_get(fields, "max_level"), &level) && level <= UINT32_MAX ? (uint32_t)level
+										  : 0;
 }
 
 static uint32_t apply_hold(uint32_t supported, uint64_t hold)

@@ -18,7 +18,7 @@ struct node;
 void level_watch_check(struct node *node);
 /* Logs the effect of this node's max-feature-level, if it has one. */
 void level_watch_report_hold(struct node *node);
-/* Returns the highest level that a node supports, given its result for `hello`. Returns 0 if the result is empty. */
+/* Returns the highest level that a node supports, given its result for `hello`. Returns 0 if the result does not state it. */
 uint32_t level_watch_parse_hello(struct span hello);
 
 #endif

@@ -202,8 +202,7 @@ static void on_pong(struct peer_call *call, enum peer_result result, struct span
 	    !mp_u64(mp_get(pong, "head"), &report.head) ||
 	    is_of_other_cluster(member->monitor->node, pong))
 		return;
-	/* `last_event` and `disk_full` were added together; `disk_full` is present only when true. */
-	report.reports_disk = mp_get(pong, "last_event") != NULL;
+	/* These two fields are present only when true. */
 	report.disk_full = mp_get(pong, "disk_full") != NULL;
 	report.is_corrupt = mp_get(pong, "corrupt") != NULL;
 	if (mp_str(mp_get(pong, "stalled"), &stalled))

@@ -16,7 +16,6 @@
 #include "node/cluster/stall.h"
 #include "node/leader/peer_client.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MEMBER_MONITOR_ROUND_MS 1000
@@ -32,8 +31,7 @@ struct member_report {
 	bool is_current;     /* the latest ping succeeded and the connection is still open */
 	bool is_unreachable; /* its peer address responds, but for some seconds its client address has not */
 	uint64_t head;
-	uint64_t pace;     /* as in struct apply_load */
-	bool reports_disk; /* false for the first release, which never sets disk_full */
+	uint64_t pace; /* as in struct apply_load */
 	bool disk_full, is_corrupt;
 	enum stall stall;
 	/* How far the member's wall clock is at least ahead of this node's; negative if it is behind. */

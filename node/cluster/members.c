@@ -16,7 +16,6 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "node/cluster/join_check.h"
 #include "node/cluster/level_watch.h"
@@ -224,7 +223,7 @@ static void wait_for_member(struct promotion *promotion)
 static void on_promoted(void *arg, int status, const struct error *error)
 {
 	struct promotion *promotion = arg;
-	void (*here)(struct request * request) = promotion->here;
+	void (*here)(struct request *request) = promotion->here;
 	bool again = status == -ETIMEDOUT || (status == -EBUSY && promotion->changed);
 
 	if (again && !promotion->request->answered)
@@ -392,8 +391,7 @@ static void admit_here(struct request *request)
 		request_release(request);
 	else if (role == MEMBER_VOTER && is_there(request, id, peer, client)) /* it goes on */
 		promote(request, id, true, admit_here);
-	else if (node_replica_status(request->node)->level <= LEVEL_FIRST ||
-		 find_member(request, id) != NULL)
+	else if (find_member(request, id) != NULL)
 		add_here(request);
 	else
 		member_monitor_poll_address(request->node->member_monitor, &kind, request, client);

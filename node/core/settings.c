@@ -16,32 +16,52 @@
 /* A row may end with RELOADS. Components that copy such a setting are updated in node/reload.c. */
 #define RELOADS .reloads = true
 #define TEXT(section, name, field, default_value, placeholder, required, ...)                      \
-	{                                                                                          \
-		section, name, SETTING_TEXT, offsetof(struct node_settings, field), default_value, \
-			0, 0, placeholder, required, .help = __VA_ARGS__                           \
-	}
+	{section,                                                                                  \
+	 name,                                                                                     \
+	 SETTING_TEXT,                                                                             \
+	 offsetof(struct node_settings, field),                                                    \
+	 default_value,                                                                            \
+	 0,                                                                                        \
+	 0,                                                                                        \
+	 placeholder,                                                                              \
+	 required,                                                                                 \
+	 .help = __VA_ARGS__}
 /* For names under which earlier versions have made something, quotes and comments included: see judge_name. */
 #define LITERAL(section, name, field, default_value, placeholder, ...)                             \
-	{                                                                                          \
-		section, name, SETTING_LITERAL, offsetof(struct node_settings, field),             \
-			default_value, 0, 0, placeholder, true, .help = __VA_ARGS__                \
-	}
+	{section,                                                                                  \
+	 name,                                                                                     \
+	 SETTING_LITERAL,                                                                          \
+	 offsetof(struct node_settings, field),                                                    \
+	 default_value,                                                                            \
+	 0,                                                                                        \
+	 0,                                                                                        \
+	 placeholder,                                                                              \
+	 true,                                                                                     \
+	 .help = __VA_ARGS__}
 #define NUMBER(section, name, field, default_value, min, max, placeholder, ...)                    \
-	{                                                                                          \
-		section, name, SETTING_U64, offsetof(struct node_settings, field), default_value,  \
-			min, max, placeholder, false, .help = __VA_ARGS__                          \
-	}
+	{section,       name,                                                                      \
+	 SETTING_U64,   offsetof(struct node_settings, field),                                     \
+	 default_value, min,                                                                       \
+	 max,           placeholder,                                                               \
+	 false,         .help = __VA_ARGS__}
 #define BYTES(section, name, field, default_value, min, max, ...)                                  \
-	{                                                                                          \
-		section, name, SETTING_BYTES, offsetof(struct node_settings, field),               \
-			default_value, min, max, "BYTES", false, .help = __VA_ARGS__               \
-	}
+	{section,       name,                                                                      \
+	 SETTING_BYTES, offsetof(struct node_settings, field),                                     \
+	 default_value, min,                                                                       \
+	 max,           "BYTES",                                                                   \
+	 false,         .help = __VA_ARGS__}
 
 #define SWITCH(section, name, field, default_value, ...)                                           \
-	{                                                                                          \
-		section, name, SETTING_BOOL, offsetof(struct node_settings, field), default_value, \
-			0, 0, NULL, false, .help = __VA_ARGS__                                     \
-	}
+	{section,                                                                                  \
+	 name,                                                                                     \
+	 SETTING_BOOL,                                                                             \
+	 offsetof(struct node_settings, field),                                                    \
+	 default_value,                                                                            \
+	 0,                                                                                        \
+	 0,                                                                                        \
+	 NULL,                                                                                     \
+	 false,                                                                                    \
+	 .help = __VA_ARGS__}
 
 static const struct setting rows[] = {
 	NUMBER("node", "node-id", node_id, "1", 1, INT64_MAX, "ID",
@@ -60,8 +80,8 @@ static const struct setting rows[] = {
 	     "The log format: text (key=value) or json."),
 	NUMBER("node", "max-feature-level", max_feature_level, "0", 0, 255, "LEVEL",
 	       "Holds the cluster's feature level at or below this value while this node is a "
-	       "member, so that an upgrade can be rolled back. 0 sets no hold. The level is never "
-	       "lowered.",
+	       "member, so that an upgrade can be rolled back. 0 sets no hold, and the lowest hold "
+	       "is 21. The level is never lowered.",
 	       RELOADS),
 	TEXT("client", "client-listen", client_listen, "127.0.0.1:7001", "HOST:PORT", true,
 	     "The listen address for clients. Other nodes also use it to forward requests "
@@ -466,6 +486,13 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 	status = prepare_security(settings, error);
 	if (status != 0)
 		return status;
+	if (settings->max_feature_level != 0 && settings->max_feature_level < LEVEL_LOWEST)
+		return error_set(error, -EINVAL,
+				 "max-feature-level is %llu, but this version runs only at feature "
+				 "level %u or above; remove the setting, or set it to %u to keep a "
+				 "rollback to release 1.3 possible",
+				 (unsigned long long)settings->max_feature_level, LEVEL_LOWEST,
+				 LEVEL_LOWEST);
 	settings->level_highest = LEVEL_HIGHEST;
 	settings->simulated_token = NULL;
 	if (!log_level_parse(settings->log_level, &settings->level))

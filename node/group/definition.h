@@ -27,7 +27,7 @@ struct group_settings {
 	enum group_key_kind key_kind;
 	struct span key_prefix; /* for GROUP_KEY_TAG */
 	struct group_options options;
-	uint64_t delay_ms; /* other than 0 only from LEVEL_REVISED on */
+	uint64_t delay_ms;
 	struct span metadata;
 };
 

@@ -3,15 +3,14 @@
 
 #include "base/clock.h"
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "node/leader/route.h"
 #include "node/net/error_answer.h"
 
-#define TICK_MS             1000
-#define REVIEW_TICKS        600u /* between the reviews that find soft deletes to have become permanent */
-#define RETRY_SAVE_MS       5
+#define TICK_MS       1000
+#define REVIEW_TICKS  600u /* between the reviews that find soft deletes to have become permanent */
+#define RETRY_SAVE_MS 5
 #define IDLE_SAVE_POSITIONS 100000u /* how far an idle group's cursor moves before it is saved */
 
 static void on_step(uv_idle_t *idle);
@@ -242,8 +241,6 @@ static void step_group(struct group *group, int64_t now_ms)
 		return;
 	}
 	if (group->table != NULL) {
-		group->table->anchors_bookmarks =
-			store_level(group->groups->node->store) >= LEVEL_REVISED;
 		group_update_horizon(group);
 		group->counters.expired += group_leases_advance(group->table, now_ms);
 		group_serve_fetches(group, now_ms);
@@ -296,9 +293,6 @@ static void on_tick(uv_timer_t *timer)
 			group_purge_reasons(group, status.erased);
 			group_update_cursor(group);
 			group_table_release_passes(group->table);
-			if (group->journal.lacks_passes &&
-			    store_level(groups->node->store) >= LEVEL_WIDENING)
-				group->journal.needs_snapshot = group->table->must_save = true;
 			group_count_bytes(group);
 			if (group->table->cursor - group->journal.saved_cursor >=
 			    IDLE_SAVE_POSITIONS)

@@ -40,7 +40,7 @@
 /* Writing a snapshot or a delta resets the table's list of changes. A NULL table gives the record of a deleted group. */
 void group_journal_write_snapshot(struct group_table *table, struct buffer *into);
 void group_journal_write_delta(struct group_table *table, struct buffer *into);
-/* Continues a snapshot with the passes and the carried events. Requires LEVEL_WIDENING. */
+/* Continues a snapshot with the passes and the carried events. */
 void group_journal_write_passes(const struct group_table *table, struct buffer *into);
 /* Completes a snapshot or a delta with the table's stop reason, if there is one. */
 void group_journal_write_stopped(const struct group_table *table, struct buffer *into);

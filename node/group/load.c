@@ -6,7 +6,6 @@
 
 #include "base/clock.h"
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/access/access.h"
@@ -175,10 +174,6 @@ void groups_list(struct groups *groups)
 {
 	if (groups->is_listing)
 		return;
-	if (store_level(groups->node->store) < LEVEL_GROUPS) {
-		groups_listed(groups);
-		return;
-	}
 	struct listing *listing = memory_zeroed(1, sizeof *listing);
 
 	groups->is_listing = true;

@@ -8,7 +8,6 @@
 #include "node/group/group.h"
 
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
 
@@ -92,8 +91,7 @@ static void run_check(struct work *work)
 
 bool groups_allow_scrub(struct groups *groups, uint64_t erasure)
 {
-	/* Below this level, the leader may be of a release that writes no snapshot after an erasure. */
-	if (groups->clean_erasure >= erasure || store_level(groups->node->store) < LEVEL_REVISED)
+	if (groups->clean_erasure >= erasure)
 		return true;
 	if (groups->is_checking_reasons)
 		return false;

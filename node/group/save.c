@@ -2,7 +2,6 @@
 #include "node/group/group.h"
 
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/group/journal.h"
@@ -135,9 +134,7 @@ static void write_passes(struct group *group, struct buffer *snapshot)
 	bool has_passes = group->table != NULL && group->table->pass_count > 0;
 	size_t size = snapshot->size;
 
-	group->journal.lacks_passes =
-		has_passes && store_level(group->groups->node->store) < LEVEL_WIDENING;
-	if (!has_passes || group->journal.lacks_passes)
+	if (!has_passes)
 		return;
 	group_journal_write_passes(group->table, snapshot);
 	if (snapshot->size <= LIMIT_GROUP_RECORD_BYTES - STOPPED_BYTES)
@@ -192,8 +189,7 @@ bool group_save(struct group *group)
 	size_t offset = command_item_begin(&saving->item);
 
 	write_changes(group, &changes);
-	if (store_level(group->groups->node->store) >= LEVEL_REVISED)
-		group_journal_write_stopped(group->table, &changes);
+	group_journal_write_stopped(group->table, &changes);
 	const struct system_checkpoint record = {.position = journal->sequence + 1,
 						 .epoch = journal->epoch,
 						 .keep = journal->keep,

@@ -275,8 +275,6 @@ static void add_scanned(struct group *group, const struct scan *scan)
 
 	if (is_outdated(group, scan))
 		return;
-	/* A leader that loads no passes would repeat the events that are done, so it should not scan these positions again. */
-	table->must_save |= group->journal.lacks_passes && table->pass_count > 0;
 	/* Events beyond the first one that is not due are read in vain, so a page is about twice as long as the last useful one. */
 	group->pending_ns = 0;
 	for (group->page_events = 0; next_event(&records, &record); group->page_events += 2)

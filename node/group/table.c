@@ -4,13 +4,11 @@
 #include "base/memory.h"
 #include "node/group/lease.h"
 
-#define BOOKMARK_OVERHEAD_BYTES   16u /* in a snapshot, besides the stream's name */
 #define ALLOCATION_OVERHEAD_BYTES 32u /* the allocator's header, and a share of a hash table */
 
 const struct group_limits group_default_limits = {.entries = LIMIT_GROUP_ENTRIES,
 						  .suspended = LIMIT_GROUP_SUSPENDED,
 						  .bookmarks = LIMIT_GROUP_KEYS,
-						  .bookmark_bytes = LIMIT_GROUP_NOTE_BYTES,
 						  .reason_bytes = LIMIT_GROUP_NOTE_BYTES};
 
 /* ---- heaps of keys ---- */
@@ -467,11 +465,6 @@ bool group_table_unpark(struct group_table *table, uint64_t position, bool skip)
 
 /* ---- bookmarks ---- */
 
-static uint32_t bookmark_bytes_of(const struct group_key *key)
-{
-	return key->name_bytes + BOOKMARK_OVERHEAD_BYTES;
-}
-
 void group_key_move_bookmark(struct group_table *table, struct group_key *key, uint64_t position)
 {
 	table->bookmark_count += (uint32_t)((position != 0) - (key->bookmark != 0));
@@ -481,10 +474,6 @@ void group_key_move_bookmark(struct group_table *table, struct group_key *key, u
 			forget_move(table, key);
 		key->is_anchored = position != 0;
 	} else {
-		if (key->bookmark != 0)
-			table->bookmark_bytes -= bookmark_bytes_of(key);
-		if (position != 0)
-			table->bookmark_bytes += bookmark_bytes_of(key);
 		*map_put(&table->changed_bookmarks, group_key_name(key), 0) = position;
 	}
 	key->bookmark = position;
@@ -539,10 +528,7 @@ void group_table_end_refill(struct group_table *table, struct span stream, uint6
 static uint32_t replaceable(const struct group_table *table, const struct group_key *key)
 {
 	uint32_t kept = key->leased > 0 ? key->leased : 1;
-	bool fits = key->bookmark != 0 ||
-		    (table->bookmark_count < table->limits.bookmarks &&
-		     (table->anchors_bookmarks || table->bookmark_bytes + bookmark_bytes_of(key) <=
-							  table->limits.bookmark_bytes));
+	bool fits = key->bookmark != 0 || table->bookmark_count < table->limits.bookmarks;
 
 	if (table->definition->settings.key_kind != GROUP_KEY_STREAM)
 		return 0;
@@ -556,7 +542,7 @@ void group_key_bookmark(struct group_table *table, struct group_key *key)
 	if (count == 0)
 		return;
 	if (key->bookmark == 0) {
-		key->is_anchored = table->anchors_bookmarks;
+		key->is_anchored = true;
 		key->skipped = key->last->position;
 	}
 	key->last = key->first;
@@ -645,7 +631,7 @@ void group_table_clear(struct group_table *table)
 		free_key(table, key);
 		group_lease_end_if_empty(table, lease);
 	}
-	table->bookmark_count = table->bookmark_bytes = 0;
+	table->bookmark_count = 0;
 }
 
 void group_table_free(struct group_table *table)

@@ -97,7 +97,6 @@ struct group_lease {
 struct group_limits {
 	uint32_t entries; /* that are neither parked nor suspended */
 	uint32_t suspended, bookmarks;
-	uint32_t bookmark_bytes; /* of those that are not anchored */
 	uint32_t reason_bytes;
 };
 
@@ -156,10 +155,9 @@ struct group_table {
 	uint64_t last_lease_number;
 	uint32_t leased_count, parked_count;
 	uint32_t suspended_count; /* the entries of UNREVIEWED and SUSPENDED keys */
-	uint32_t bookmark_count, bookmark_bytes, reason_bytes;
+	uint32_t bookmark_count, reason_bytes;
 	uint64_t key_bytes, parked_bytes; /* memory used by all keys, and by the parked ones */
-	bool anchors_bookmarks; /* new bookmarks are anchored, which requires LEVEL_REVISED */
-	bool has_evicted;       /* a limit has removed events that could still be undeleted */
+	bool has_evicted; /* a limit has removed events that could still be undeleted */
 	/* What the journal does not have yet. */
 	struct buffer changed_positions; /* uint64_t */
 	struct map changed_bookmarks;    /* stream → position */

@@ -61,7 +61,6 @@ typedef void grpc_callback(struct grpc_call *call);
 struct grpc_method {
 	const char *path;     /* "/package.Service/Method" */
 	const char *features; /* announced to clients, separated by spaces; may be NULL */
-	uint32_t level;       /* the feature level that the cluster must have reached, or 0 */
 	unsigned flags;
 	size_t state_bytes; /* of grpc_state */
 	grpc_callback *begin;

@@ -1,7 +1,5 @@
 #include "node/http/health.h"
 
-#include "base/clock.h"
-#include "base/format/feature_level.h"
 #include "base/json/write.h"
 #include "node/cluster/stall.h"
 #include "node/core/core.h"
@@ -10,8 +8,6 @@
 
 #define REASON_BYTES       256
 #define ELECTIONS_OF_QUIET 3 /* election timeouts without a word: a member is taken to be away */
-/* How long /health/live waits for the feature level of a node that is otherwise ready. An older member or a hold can keep it low. */
-#define LEVEL_WAIT_MS 5000
 
 struct checks {
 	struct buffer *into;
@@ -198,12 +194,10 @@ bool health_write(struct buffer *into, struct node *node, bool write)
 
 bool health_has_started(struct node *node)
 {
-	static _Thread_local int64_t ready_since_ms;
+	static thread_local bool has_started;
 	struct buffer checks = {0};
 
-	if (ready_since_ms == 0 && health_write(&checks, node, false))
-		ready_since_ms = clock_monotonic_ms();
+	has_started = has_started || health_write(&checks, node, false);
 	buffer_close(&checks);
-	return ready_since_ms != 0 && (store_level(node->store) >= LEVEL_METADATA ||
-				       clock_monotonic_ms() - ready_since_ms >= LEVEL_WAIT_MS);
+	return has_started;
 }

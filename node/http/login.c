@@ -101,7 +101,7 @@ static struct span cookie_of(struct span cookies, const char *name)
 	return (struct span){0};
 }
 
-/* Schemes other than Bearer are meant for a proxy. Earlier versions set a cookie with the plain token, which is still accepted. */
+/* Schemes other than Bearer are meant for a proxy. A page can also set the cookie itself, to a plain token. */
 void http_login_token(const struct http_exchange *exchange, struct buffer *token)
 {
 	const struct http_request *request = &exchange->reader.request;
@@ -180,8 +180,6 @@ static void reply_with_cookie(struct http_exchange *exchange, struct span token)
 	}
 	write_cookie_name(request, name);
 	add_cookie(exchange, &headers, name, buffer_span(&value));
-	if (request->cookie_key.size > 0) /* an earlier version's web UI may have left this one */
-		add_cookie(exchange, &headers, COOKIE "=", span_of(NULL, 0));
 	buffer_append(&headers, "", 1);
 	http_exchange_reply(exchange, 204, NULL, &none, (const char *)headers.data);
 	buffer_close(&value);

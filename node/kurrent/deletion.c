@@ -1,5 +1,4 @@
 /* The calls Delete and Tombstone. */
-#include "base/format/feature_level.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/core/core.h"
@@ -12,8 +11,6 @@
 struct deletion {
 	struct buffer stream;
 	int64_t expected;
-	bool is_atomic;    /* the cluster has reached LEVEL_REVISED */
-	uint64_t position; /* 0: the stream had no events to delete */
 	struct kurrent_metadata_write *metadata;
 };
 
@@ -46,21 +43,7 @@ static bool read_request(struct grpc_call *call, struct span bytes)
 	}
 	if (deletion->expected == INT64_MAX)
 		deletion->expected--;
-	deletion->is_atomic = store_level(grpc_node(call)->store) >= LEVEL_REVISED;
 	return true;
-}
-
-static void end_stream(struct grpc_call *call, const char *method, int64_t expected,
-		       grpc_answered *answered)
-{
-	const struct deletion *deletion = grpc_state(call);
-	struct buffer params = {0};
-
-	mp_write_map(&params, 2);
-	mp_put_str(&params, "stream", buffer_span(&deletion->stream));
-	kurrent_put_expected(&params, expected);
-	grpc_invoke(call, method, buffer_span(&params), answered, NULL);
-	buffer_close(&params);
 }
 
 static uint64_t position_of(struct span result)
@@ -101,6 +84,14 @@ static void fail(struct grpc_call *call, struct span error)
 		kurrent_fail(call, error);
 }
 
+static void on_deleted(struct grpc_call *call, void *, bool failed, struct span answer)
+{
+	if (failed)
+		fail(call, answer);
+	else
+		reply(call, position_of(answer));
+}
+
 static void on_end(struct grpc_call *call)
 {
 	struct deletion *deletion = grpc_state(call);
@@ -111,46 +102,7 @@ static void on_end(struct grpc_call *call)
 
 /* ---- Delete ---- */
 
-/*
- * Below LEVEL_REVISED the events are deleted first, and the call has then succeeded even if its document could not be stored. For
- * a user who may not read, the stream then keeps its metadata, and does not exist without events.
- */
-static void on_document_stored(struct grpc_call *call, void *arg, bool failed, struct span answer)
-{
-	const struct deletion *deletion = grpc_state(call);
-
-	(void)arg;
-	if (deletion->position > 0)
-		reply(call, deletion->position);
-	else if (failed && !deletion->is_atomic &&
-		 kurrent_error_code(answer, NULL) == STATUS_ACCESS_DENIED)
-		kurrent_fail_wrong_version(call, buffer_span(&deletion->stream), deletion->expected,
-					   -1);
-	else if (failed)
-		fail(call, answer);
-	else
-		reply(call, position_of(answer));
-}
-
 /* KurrentDB replaces the metadata of a deleted stream. A stream that has only metadata can be deleted too. */
-static void on_deleted(struct grpc_call *call, void *arg, bool failed, struct span answer)
-{
-	struct deletion *deletion = grpc_state(call);
-	const struct kurrent_document document = {.stream = buffer_span(&deletion->stream),
-						  .expected = failed ? KURRENT_STREAM_EXISTS
-								     : KURRENT_ANY,
-						  .json = span_of_string(DELETED_DOCUMENT),
-						  .kind = KURRENT_DOCUMENT_DELETED};
-
-	(void)arg;
-	if (failed && kurrent_error_code(answer, NULL) != STATUS_STREAM_NOT_FOUND) {
-		fail(call, answer);
-		return;
-	}
-	deletion->position = failed ? 0 : position_of(answer);
-	deletion->metadata = kurrent_metadata_write(call, &document, on_document_stored, NULL);
-}
-
 static void on_delete(struct grpc_call *call, struct span bytes)
 {
 	struct deletion *deletion = grpc_state(call);
@@ -163,70 +115,43 @@ static void on_delete(struct grpc_call *call, struct span bytes)
 						  .expected_of_stream = deletion->expected,
 						  .json = span_of_string(DELETED_DOCUMENT)};
 
-	if (deletion->is_atomic)
-		deletion->metadata =
-			kurrent_metadata_write(call, &document, on_document_stored, NULL);
-	else
-		end_stream(call, "stream_delete", deletion->expected, on_deleted);
+	deletion->metadata = kurrent_metadata_write(call, &document, on_deleted, NULL);
 }
 
 const struct grpc_method kurrent_delete = {.path = KURRENT_STREAMS "Delete",
-					   .level = LEVEL_METADATA,
 					   .state_bytes = sizeof(struct deletion),
 					   .message = on_delete,
 					   .end = on_end};
 
 /* ---- Tombstone ---- */
 
-static void on_tombstoned(struct grpc_call *call, void *arg, bool failed, struct span answer);
-
-static void on_created(struct grpc_call *call, void *arg, bool failed, struct span answer)
-{
-	const struct deletion *deletion = grpc_state(call);
-	bool is_any = deletion->expected == KURRENT_ANY;
-
-	(void)arg;
-	if (!failed && deletion->is_atomic)
-		reply(call, position_of(answer));
-	else if (!failed ||
-		 (is_any && kurrent_error_code(answer, NULL) == STATUS_WRONG_EXPECTED_VERSION))
-		end_stream(call, "stream_tombstone", is_any ? KURRENT_ANY : 0, on_tombstoned);
-	else
-		fail(call, answer);
-}
-
-/* A stream that never existed gets a placeholder event. Below LEVEL_REVISED that is a separate append. */
-static void create_stream(struct grpc_call *call)
+/* KurrentDB can tombstone a stream that never existed, which annal does only on request. */
+static void on_tombstoned(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	const struct deletion *deletion = grpc_state(call);
 	struct buffer params = {0};
 
-	mp_write_map(&params, deletion->is_atomic ? 2 : 3);
-	mp_put_str(&params, "stream", buffer_span(&deletion->stream));
-	if (deletion->is_atomic) {
-		mp_put_bool(&params, "unwritten", true);
-		grpc_invoke(call, "stream_tombstone", buffer_span(&params), on_created, NULL);
-		buffer_close(&params);
+	if (!failed || kurrent_error_code(answer, NULL) != STATUS_STREAM_NOT_FOUND) {
+		on_deleted(call, arg, failed, answer);
 		return;
 	}
-	mp_put_u64(&params, "expected_version", 0);
-	mp_put_array(&params, "events", 1);
 	mp_write_map(&params, 2);
-	mp_put_string(&params, "type", "$streamDeleted");
-	mp_put_bin(&params, "data", span_of_string(""));
-	grpc_invoke(call, "append", buffer_span(&params), on_created, NULL);
+	mp_put_str(&params, "stream", buffer_span(&deletion->stream));
+	mp_put_bool(&params, "unwritten", true);
+	grpc_invoke(call, "stream_tombstone", buffer_span(&params), on_deleted, NULL);
 	buffer_close(&params);
 }
 
-static void on_tombstoned(struct grpc_call *call, void *arg, bool failed, struct span answer)
+static void tombstone(struct grpc_call *call)
 {
-	(void)arg;
-	if (!failed)
-		reply(call, position_of(answer));
-	else if (kurrent_error_code(answer, NULL) == STATUS_STREAM_NOT_FOUND)
-		create_stream(call);
-	else
-		fail(call, answer);
+	const struct deletion *deletion = grpc_state(call);
+	struct buffer params = {0};
+
+	mp_write_map(&params, 2);
+	mp_put_str(&params, "stream", buffer_span(&deletion->stream));
+	kurrent_put_expected(&params, deletion->expected);
+	grpc_invoke(call, "stream_tombstone", buffer_span(&params), on_tombstoned, NULL);
+	buffer_close(&params);
 }
 
 /* annal accepts a second tombstone, but KurrentDB's clients expect an error. */
@@ -239,7 +164,7 @@ static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct 
 	if (!failed && mp_equals(mp_get(info, "state"), "tombstoned"))
 		kurrent_fail_stream_deleted(call, buffer_span(&deletion->stream));
 	else
-		end_stream(call, "stream_tombstone", deletion->expected, on_tombstoned);
+		tombstone(call);
 }
 
 static void on_tombstone(struct grpc_call *call, struct span bytes)
@@ -257,7 +182,6 @@ static void on_tombstone(struct grpc_call *call, struct span bytes)
 }
 
 const struct grpc_method kurrent_tombstone = {.path = KURRENT_STREAMS "Tombstone",
-					      .level = LEVEL_LIFE,
 					      .state_bytes = sizeof(struct deletion),
 					      .message = on_tombstone,
 					      .end = on_end};

@@ -108,7 +108,7 @@ static enum kurrent_verdict test(const struct reader *reader, const struct recor
 {
 	if ((!reader->backward && place < reader->from) || record->created < reader->oldest_ns)
 		return KURRENT_REJECTED;
-	/* Below LEVEL_REVISED, Tombstone first appends this event to a stream that has none. A subscriber is told once, by the tombstone itself. */
+	/* In data of a level below LEVEL_REVISED, Tombstone first appended this event to a stream that has none. A subscriber is told once, by the tombstone itself. */
 	if (reader->subscribes && record->version == 1 && record->data.size == 0 &&
 	    span_equal_string(record->type, "$streamDeleted"))
 		return KURRENT_REJECTED;

@@ -1,7 +1,6 @@
 /* The calls that create, update and delete persistent subscriptions, and replay or discard their parked events. */
 #include "node/kurrent/dealer.h"
 
-#include "base/format/feature_level.h"
 #include "node/core/core.h"
 
 #define TICKS_PER_MS 10000
@@ -398,10 +397,11 @@ static void unpark(struct grpc_call *call, struct span bytes)
 }
 
 #define ADMIN_METHOD(name, handler)                                                                \
-	{                                                                                          \
-		.path = KURRENT_PERSISTENT name, .features = "stream all", .level = LEVEL_GROUPS,  \
-		.state_bytes = sizeof(struct admin), .message = (handler), .end = end              \
-	}
+	{.path = KURRENT_PERSISTENT name,                                                          \
+	 .features = "stream all",                                                                 \
+	 .state_bytes = sizeof(struct admin),                                                      \
+	 .message = (handler),                                                                     \
+	 .end = end}
 
 const struct grpc_method kurrent_group_create = ADMIN_METHOD("Create", create);
 const struct grpc_method kurrent_group_update = ADMIN_METHOD("Update", update);

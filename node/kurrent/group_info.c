@@ -5,7 +5,6 @@
  */
 #include "node/kurrent/dealer.h"
 
-#include "base/format/feature_level.h"
 #include "node/core/core.h"
 
 struct listing {
@@ -273,7 +272,6 @@ static void list(struct grpc_call *call, struct span bytes)
 const struct grpc_method kurrent_group_info = {
 	.path = KURRENT_PERSISTENT "GetInfo",
 	.features = "stream all",
-	.level = LEVEL_GROUPS,
 	.state_bytes = sizeof(struct listing),
 	.message = get_info,
 	.end = end,
@@ -281,7 +279,6 @@ const struct grpc_method kurrent_group_info = {
 const struct grpc_method kurrent_group_list = {
 	.path = KURRENT_PERSISTENT "List",
 	.features = "stream all",
-	.level = LEVEL_GROUPS,
 	.state_bytes = sizeof(struct listing),
 	.message = list,
 	.end = end,

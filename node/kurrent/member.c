@@ -1,7 +1,6 @@
 /* PersistentSubscriptions.Read: one member of a subscription, with the events that its dealer (dealer.h) has given to it. */
 #include "node/kurrent/dealer.h"
 
-#include "base/format/feature_level.h"
 #include "base/text.h"
 #include "node/access/quota.h"
 #include "node/access/session_expiry.h"
@@ -402,7 +401,6 @@ static void end(struct grpc_call *call)
 const struct grpc_method kurrent_group_read = {
 	.path = KURRENT_PERSISTENT "Read",
 	.features = "stream all",
-	.level = LEVEL_GROUPS,
 	.flags = GRPC_CLIENT_STREAM | GRPC_STATUS_AFTER_MESSAGE | GRPC_ACKNOWLEDGES,
 	.state_bytes = sizeof(struct dealer_member),
 	.begin = begin,

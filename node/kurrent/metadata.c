@@ -4,14 +4,12 @@
  *    │  └─ store the document of a recreation                    │
  *    └──────────── another writer has changed what was read ─────┘
  *
- * A write therefore requires the grant to read; only a deletion can begin at retention_get. Below LEVEL_REVISED, metadata_put cannot truncate or delete, so that is a second
- * step, which a retry repeats.
+ * A write therefore requires the grant to read; only a deletion can begin at retention_get.
  */
 #include "node/kurrent/metadata.h"
 
 #include "base/clock.h"
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/mp_tree.h"
 #include "node/core/core.h"
@@ -41,10 +39,8 @@ struct kurrent_metadata_write {
 	struct directives directives;
 	uint8_t id[UUID_BYTES];
 	int64_t expected, expected_of_stream;
-	struct deadline
-		deadline;      /* on the wheel while the write waits; at_ms is 0 if there is none */
-	bool has_own_deadline; /* the client has set it for this write */
-	bool is_atomic;        /* the cluster has reached LEVEL_REVISED */
+	struct deadline deadline; /* on the wheel while the write waits */
+	bool has_own_deadline;    /* the client has set it for this write */
 
 	/* Its place in a queue. */
 	struct grpc_call *call; /* NULL if it is in none */
@@ -55,7 +51,6 @@ struct kurrent_metadata_write {
 	struct buffer last_bytes;
 	struct record last; /* zeroed if there is no document */
 	uint64_t stream_version;
-	int64_t stream_updated;
 	bool is_deleted, is_revived, is_tombstoned;
 	bool is_blind; /* the user may read only the policy */
 
@@ -144,13 +139,11 @@ static struct span stream_of(const struct kurrent_metadata_write *write)
 
 static grpc_answered on_last_read;
 
-/* Returns 0 only if the write has no deadline. */
+/* Returns at least 1, because a timeout of 0 means the call's. */
 static int64_t time_left_ms(const struct kurrent_metadata_write *write)
 {
 	int64_t left_ms = write->deadline.at_ms - clock_monotonic_ms();
 
-	if (write->deadline.at_ms == 0)
-		return 0;
 	return left_ms > 0 ? left_ms : 1;
 }
 
@@ -162,7 +155,7 @@ static int64_t put_timeout_ms(const struct kurrent_metadata_write *write)
 
 static bool has_expired(const struct kurrent_metadata_write *write)
 {
-	return write->deadline.at_ms != 0 && clock_monotonic_ms() >= write->deadline.at_ms;
+	return clock_monotonic_ms() >= write->deadline.at_ms;
 }
 
 static void begin(struct grpc_call *call, struct kurrent_metadata_write *write)
@@ -174,9 +167,9 @@ static void begin(struct grpc_call *call, struct kurrent_metadata_write *write)
 static void put(struct grpc_call *call, struct kurrent_metadata_write *write, const struct put *put,
 		grpc_answered *answered)
 {
-	bool checks = write->is_atomic && put->expected_of_stream != KURRENT_ANY;
-	bool removes = write->is_atomic && put->truncate_before > 0;
-	bool checks_policy = write->is_atomic && put->policy_revision != NULL;
+	bool checks = put->expected_of_stream != KURRENT_ANY;
+	bool removes = put->truncate_before > 0;
+	bool checks_policy = put->policy_revision != NULL;
 	struct buffer params = {0};
 
 	mp_write_map(&params, 3u + (put->id != NULL) + checks + checks_policy + removes +
@@ -279,35 +272,11 @@ static bool end_soft_delete(struct grpc_call *call, struct kurrent_metadata_writ
 	return true;
 }
 
-static void remove_events(struct grpc_call *call, struct kurrent_metadata_write *write,
-			  int64_t expected)
-{
-	uint64_t before = write->directives.truncate_before;
-	struct buffer params = {0};
-
-	mp_write_map(&params, 2);
-	mp_put_str(&params, "stream", stream_of(write));
-	if (before == DOCUMENT_DELETES)
-		kurrent_put_expected(&params, expected);
-	else
-		mp_put_u64(&params, "before", before + 1);
-	invoke(call, before == DOCUMENT_DELETES ? "stream_delete" : "stream_truncate", &params,
-	       on_last_step, write);
-}
-
-static bool has_second_step(const struct kurrent_metadata_write *write)
-{
-	return !write->is_atomic && write->kind == KURRENT_DOCUMENT_GIVEN && !write->is_deleted &&
-	       write->directives.truncate_before > 0;
-}
-
 static void finish(struct grpc_call *call, struct kurrent_metadata_write *write)
 {
-	if (has_second_step(write))
-		remove_events(call, write, KURRENT_ANY);
-	else if (write->kind != KURRENT_DOCUMENT_GIVEN || !write->is_deleted ||
-		 !end_soft_delete(call, write, buffer_span(&write->json), write->version,
-				  write->stream_version, 0, on_last_step))
+	if (write->kind != KURRENT_DOCUMENT_GIVEN || !write->is_deleted ||
+	    !end_soft_delete(call, write, buffer_span(&write->json), write->version,
+			     write->stream_version, 0, on_last_step))
 		succeed(call, write);
 }
 
@@ -324,17 +293,11 @@ static void use_next_id(struct grpc_call *call, struct kurrent_metadata_write *w
 }
 
 /* Handles a stored document that has this write's ID. The write is a retry only if it expects that document's version. */
-static void take_duplicate(struct grpc_call *call, struct kurrent_metadata_write *write,
-			   bool is_in_effect)
+static void take_duplicate(struct grpc_call *call, struct kurrent_metadata_write *write)
 {
 	if (write->expected >= KURRENT_NO_STREAM &&
 	    write->version != (uint64_t)(write->expected + 1) + 1)
 		use_next_id(call, write);
-	/* A late retry must not delete events that were appended after the first attempt. */
-	else if (is_in_effect && has_second_step(write) &&
-		 (write->directives.truncate_before < DOCUMENT_DELETES ||
-		  write->stream_updated < write->last.created))
-		remove_events(call, write, (int64_t)write->stream_version - 1);
 	else
 		succeed(call, write);
 }
@@ -377,7 +340,7 @@ static void on_stored(struct grpc_call *call, void *arg, bool failed, struct spa
 		begin(call, write);
 	else if (is_duplicate || (code == STATUS_EVENT_ID_CONFLICT &&
 				  span_equal(stream, buffer_span(&write->name))))
-		take_duplicate(call, write, false);
+		take_duplicate(call, write);
 	else if (code == STATUS_EVENT_ID_CONFLICT)
 		use_next_id(call, write);
 	else if (failed)
@@ -394,9 +357,7 @@ static void plan_removal(struct kurrent_metadata_write *write)
 
 	plan->truncate_before = write->directives.truncate_before;
 	plan->expected_of_stream = write->expected_of_stream;
-	if (write->kind == KURRENT_DOCUMENT_DELETED) {
-		plan->truncate_before = 0;
-	} else if (write->kind == KURRENT_DOCUMENT_GIVEN) {
+	if (write->kind == KURRENT_DOCUMENT_GIVEN) {
 		if (!write->is_deleted &&
 		    (revision >= 0 || plan->truncate_before < DOCUMENT_DELETES))
 			return;
@@ -513,7 +474,6 @@ static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct 
 	}
 	write->stream_version = 0;
 	(void)mp_u64(mp_get(info, "version"), &write->stream_version);
-	(void)mp_signed(mp_get(info, "updated"), &write->stream_updated);
 	write->is_revived = mp_equals(state, "deleted") &&
 			    kurrent_is_revived(write->stream_version, last->data);
 	write->is_deleted = failed ? document_deletes(last->data)
@@ -527,7 +487,7 @@ static void on_inspected(struct grpc_call *call, void *arg, bool failed, struct 
 	} else if (last->version > 0 && memcmp(last->id, write->id, UUID_BYTES) == 0) {
 		write->version = last->version;
 		write->position = last->position;
-		take_duplicate(call, write, span_equal(last->data, buffer_span(&write->json)));
+		take_duplicate(call, write);
 	} else if (!mp_equals(state, "live") || !document_deletes(last->data) ||
 		   !end_soft_delete(call, write, last->data, last->version,
 				    kurrent_recreated_revision(info), put_timeout_ms(write),
@@ -597,8 +557,7 @@ static void enqueue(struct grpc_call *call, struct kurrent_metadata_write *write
 	hash_table_remove(queues, last);
 	write->previous = CONTAINER_OF(last, struct kurrent_metadata_write, in_queues);
 	write->previous->next = write;
-	if (write->deadline.at_ms != 0)
-		deadlines_add(grpc_node(call)->deadlines, &write->deadline);
+	deadlines_add(grpc_node(call)->deadlines, &write->deadline);
 }
 
 static void dequeue(struct kurrent_metadata_write *write)
@@ -670,11 +629,9 @@ struct kurrent_metadata_write *kurrent_metadata_write(struct grpc_call *call,
 	write->has_own_deadline = document->deadline_ms != 0;
 	write->deadline.at_ms = document->deadline_ms;
 	write->deadline.expired = on_expired_in_queue;
-	/* The document of a deletion that has already happened waits for as long as its call does. */
-	if (!write->has_own_deadline && write->kind != KURRENT_DOCUMENT_DELETED)
+	if (!write->has_own_deadline)
 		write->deadline.at_ms =
 			clock_monotonic_ms() + (int64_t)grpc_timeout_ms(call, "read_stream");
-	write->is_atomic = store_level(grpc_node(call)->store) >= LEVEL_REVISED;
 	system_stream_name(SYSTEM_METADATA_PREFIX, document->stream, &write->name);
 	buffer_append_span(&write->json, document->json);
 	if (directives.is_valid)

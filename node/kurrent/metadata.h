@@ -18,8 +18,7 @@ struct kurrent_metadata_write;
 
 enum kurrent_document_kind {
 	KURRENT_DOCUMENT_GIVEN,   /* by a client */
-	KURRENT_DOCUMENT_DELETES, /* of the call Delete, from LEVEL_REVISED on */
-	KURRENT_DOCUMENT_DELETED, /* of the call Delete at a lower level, after `stream_delete` */
+	KURRENT_DOCUMENT_DELETES, /* of the call Delete */
 };
 
 struct kurrent_document {

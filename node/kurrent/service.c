@@ -45,27 +45,11 @@ static const char *alternative_to(struct span path)
 	return "use annal's CLI, its client libraries or its HTTP API";
 }
 
-static bool is_available(const struct grpc_call *call, const struct grpc_method *method)
-{
-	return method->level == 0 || store_level(grpc_node(call)->store) >= method->level;
-}
-
-/* A new cluster reaches its feature level moments after it has elected a leader, so the client should retry. */
 static const struct grpc_method *route(struct grpc_call *call, struct span path)
 {
-	for (size_t i = 0; i < METHOD_COUNT; i++) {
-		if (!span_equal_string(path, methods[i]->path))
-			continue;
-		if (is_available(call, methods[i]))
+	for (size_t i = 0; i < METHOD_COUNT; i++)
+		if (span_equal_string(path, methods[i]->path))
 			return methods[i];
-		grpc_finish(
-			call, GRPC_UNAVAILABLE,
-			"%s requires feature level %u, which the cluster reaches once all of its "
-			"nodes are upgraded and running, and none holds it back with "
-			"max-feature-level",
-			methods[i]->path, methods[i]->level);
-		return NULL;
-	}
 	grpc_finish(call, GRPC_UNIMPLEMENTED, "annal does not implement %.*s: %s", (int)path.size,
 		    path.size > 0 ? (const char *)path.data : "", alternative_to(path));
 	return NULL;
@@ -112,7 +96,6 @@ static void add_feature(struct buffer *list, const struct grpc_method *method)
 	buffer_close(&features);
 }
 
-/* Clients keep this list, so it includes the calls that the feature level does not allow yet. */
 static void list_features(struct grpc_call *call, struct span request)
 {
 	struct buffer list = {0};

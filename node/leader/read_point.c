@@ -380,12 +380,11 @@ static void answered_elsewhere(struct peer_call *call, enum peer_result result, 
 	if (read_points == NULL)
 		return;
 	if (result != PEER_ANSWERED || error.size > 0 ||
-	    !mp_whole(mp_get(point, "position"), &position)) {
+	    !mp_whole(mp_get(point, "position"), &position) ||
+	    !mp_whole(mp_get(point, "accounts"), &accounts)) {
 		question_failed(read_points);
 		return;
 	}
-	if (!mp_whole(mp_get(point, "accounts"), &accounts)) /* an older leader */
-		accounts = position;
 	question_answered(read_points, position, accounts);
 }
 

@@ -1,7 +1,6 @@
 #include "node/lifecycle/erasure_plan.h"
 
 #include "base/assert.h"
-#include "base/format/feature_level.h"
 #include "base/mp_tree.h"
 #include "node/lifecycle/listed_tags.h"
 #include "node/lifecycle/state_loss.h"
@@ -120,9 +119,7 @@ static void add_term(struct erasure_plan *plan, uint32_t item, enum scope_kind k
 	struct scope_term term = scope_term_of(plan->scope.salt, kind, name, number);
 
 	term.item = (uint16_t)item;
-	if (plan->has_scope)
-		scope_term_encode(&term,
-				  kind == SCOPE_SNAPSHOTS ? &plan->snapshot_terms : &plan->terms);
+	scope_term_encode(&term, kind == SCOPE_SNAPSHOTS ? &plan->snapshot_terms : &plan->terms);
 }
 
 /* ---- snapshots ---- */
@@ -710,7 +707,6 @@ static int begin(struct erasure_plan *plan, struct store *store, struct error *e
 		plan->scan = (struct erasure_scan){.query = &plan->query,
 						   .prefix = SYSTEM_METADATA_PREFIX,
 						   .whole_streams = true};
-	plan->has_scope = store_level(store) >= LEVEL_SCOPES;
 	plan->scope = (struct erasure_scope){
 		.with_snapshots = !plan->keeps_snapshots, .from = plan->from, .until = plan->until};
 	if (rc == 0)

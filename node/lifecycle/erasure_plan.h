@@ -5,7 +5,7 @@
  *   a query, up to a position ────────────┴─► sorted positions; streams with snapshots; the scope; the names that remain
  *
  * Truncated and deleted events are listed too, until they are garbage-collected. Collected events may still be in backups, so
- * from LEVEL_SCOPES on the plan describes them in a scope (storage/format/erasure_scope.h). The scope has terms only if the
+ * the plan describes them in a scope (storage/format/erasure_scope.h). The scope has terms only if the
  * request may cover such events, because a digest allows a guessed name to be confirmed.
  *
  * A query that selects whole streams also covers their metadata documents. Nothing links a collected event to the snapshots that
@@ -67,7 +67,6 @@ struct erasure_plan {
 	bool is_resumed;
 	uint64_t node, first_node; /* this node, and the one that began the list */
 	struct erasure_scope scope;
-	bool has_scope;               /* the feature level allows one */
 	bool may_have_collected;      /* the cluster may have garbage-collected events */
 	struct buffer terms;          /* of the scope: those that match events */
 	struct buffer snapshot_terms; /* of the scope: SCOPE_SNAPSHOTS */

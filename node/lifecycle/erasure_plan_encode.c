@@ -7,11 +7,9 @@ void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into)
 
 	buffer_init(&snapshots);
 	buffer_init(&scope);
-	if (plan->has_scope) {
-		erasure_scope_encode(&plan->scope, &scope);
-		buffer_append_span(&scope, buffer_span(&plan->terms));
-		buffer_append_span(&scope, buffer_span(&plan->snapshot_terms));
-	}
+	erasure_scope_encode(&plan->scope, &scope);
+	buffer_append_span(&scope, buffer_span(&plan->terms));
+	buffer_append_span(&scope, buffer_span(&plan->snapshot_terms));
 	for (uint32_t i = 0; i < plan->snapshots.count; i++) {
 		struct span stream = map_key(&plan->snapshots, &plan->snapshots.entries[i]);
 

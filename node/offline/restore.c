@@ -125,11 +125,6 @@ static void print_erasures(const struct restore *restore)
 			"backup up to position %" PRIu64 ". If they split after that, it lacks the "
 			"erasures of the cluster that made the backup\n",
 			newer->path, newer->proven);
-	if (restore->header.level < backup_erased_level(restore->survey.erased))
-		fprintf(stderr,
-			"annald: warning: erasures raise the feature level from %" PRIu64
-			" to %" PRIu32 "\n",
-			restore->header.level, backup_erased_level(restore->survey.erased));
 	if (newer->lacks_count)
 		fprintf(stderr,
 			"annald: warning: %s was written by an earlier version and does not state "
@@ -620,7 +615,6 @@ static uint64_t node_memory(const struct node_settings *settings)
 static int survey(struct restore *restore, struct error *error)
 {
 	struct backup_survey *survey = &restore->survey;
-	const uint64_t hold = restore->settings.max_feature_level;
 	const char *newer = survey->newer.path;
 	const int is_directory = newer != NULL ? file_is_directory(newer, error) : 0;
 	int status = 0;
@@ -644,14 +638,6 @@ static int survey(struct restore *restore, struct error *error)
 		restore_consumers_close(&restore->consumers);
 		status = make_plan(restore, error);
 	}
-	const uint32_t level = backup_erased_level(survey->erased);
-
-	if (status == 0 && hold != 0 && hold < level && restore->header.level < level)
-		return error_set(error, -EINVAL,
-				 "erasures require feature level %" PRIu32
-				 ", but max-feature-level is %" PRIu64
-				 "; raise or remove that setting",
-				 level, hold);
 	return status;
 }
 

@@ -16,6 +16,54 @@ static const struct row {
 	METHODS_AND_FEATURES(X, SINCE){.method = ""}};
 #define ROW_COUNT (sizeof rows / sizeof rows[0])
 
+/* The features of LEVEL_LOWEST. The clients of release 1.3 reject a call unless `hello` names its feature. */
+static const char *const base_features[] = {"strict",
+					    "account_stats",
+					    "advance",
+					    "alias",
+					    "at_end",
+					    "backup_follow",
+					    "backup_read",
+					    "checkpoint_wait",
+					    "claim",
+					    "claim_status",
+					    "created",
+					    "delay_ms",
+					    "echo",
+					    "erase",
+					    "erase_mask",
+					    "expected_stream_version",
+					    "first_version",
+					    "groups",
+					    "include_masked",
+					    "joined",
+					    "keep",
+					    "last_event",
+					    "life",
+					    "limit_put",
+					    "live",
+					    "metadata",
+					    "metadata_delete",
+					    "metadata_if_revision",
+					    "on_duplicate",
+					    "positions",
+					    "retention",
+					    "retention_own",
+					    "stopped",
+					    "subscribe_from",
+					    "subscribe_life",
+					    "subscribe_marks",
+					    "tag_add",
+					    "tag_keep",
+					    "text",
+					    "to",
+					    "truncate_before",
+					    "unverified_from",
+					    "unwritten",
+					    "users",
+					    "widen"};
+#define BASE_FEATURE_COUNT (sizeof base_features / sizeof base_features[0])
+
 /* The level counts once it is applied here: one that is only proposed may be taken back. */
 #define WHEN                                                                                       \
 	"level %u, but the cluster is at level %u: the level is raised once all nodes run a "      \
@@ -46,38 +94,22 @@ static bool defer_while_behind(struct request *request, uint32_t level)
 	return true;
 }
 
-bool request_refuse_level(struct request *request, const char *name, uint32_t level)
+/* Responds that an argument, or the method if `name` is NULL, requires the level. Returns false. */
+static bool refuse_level(struct request *request, const char *name, uint32_t level)
 {
 	const char *method = request->method->name;
 	uint32_t now = store_level(request->node->store);
 	char message[256];
 
-	if (name != NULL)
-		return request_refuse_value(request, name, name, level);
 	if (defer_while_behind(request, level))
 		return false;
+	if (name != NULL) {
+		request_answer_invalid(request, name, "%s requires " WHEN, name, level, now);
+		return false;
+	}
 	snprintf(message, sizeof message, "'%s' requires " WHEN, method, level, now);
 	request_answer_error_about(request, STATUS_UNKNOWN_METHOD, message, "method",
 				   span_of_string(method));
-	return false;
-}
-
-/* Released clients send a `delay_ms` of 0 at any level, and an older leader is right to ignore it. */
-static bool is_used(const struct request *request, const char *name)
-{
-	uint64_t value;
-
-	if (strcmp(name, "delay_ms") == 0 && arguments_find_u64(&request->arguments, name, &value))
-		return value != 0;
-	return arguments_given(&request->arguments, name);
-}
-
-bool request_refuse_value(struct request *request, const char *name, const char *what,
-			  uint32_t level)
-{
-	if (!defer_while_behind(request, level))
-		request_answer_invalid(request, name, "%s requires " WHEN, what, level,
-				       store_level(request->node->store));
 	return false;
 }
 
@@ -92,21 +124,21 @@ bool request_check_levels(struct request *request)
 		row++;
 	while ((++row)->feature != NULL) {
 		if (row->level > now && row->arguments[0] == NULL)
-			return request_refuse_level(request, NULL, row->level);
+			return refuse_level(request, NULL, row->level);
 		for (const char *const *name = row->arguments; row->level > now && *name != NULL;
 		     name++)
-			if (is_used(request, *name))
-				return request_refuse_level(request, *name, row->level);
+			if (arguments_given(&request->arguments, *name))
+				return refuse_level(request, *name, row->level);
 	}
 	return true;
 }
 
 void features_write(struct buffer *into)
 {
-	/* These belong to no row: the handshake itself, a validation rule, a result field and a value of `fields`. */
-	const char *names[4 + ROW_COUNT] = {"strict", "positions", "last_event", "erase_mask"};
-	uint32_t count = 4;
+	const char *names[BASE_FEATURE_COUNT + ROW_COUNT];
+	uint32_t count = BASE_FEATURE_COUNT;
 
+	memcpy(names, base_features, sizeof base_features);
 	for (size_t i = 0; i < ROW_COUNT; i++) {
 		bool is_new = rows[i].feature != NULL;
 

@@ -9,11 +9,6 @@
 
 /* Returns false, after responding, if the method or one of the given arguments requires a higher level. */
 bool request_check_levels(struct request *request);
-/* Responds that an argument, or the method if `name` is NULL, requires the level. Returns false. */
-bool request_refuse_level(struct request *request, const char *name, uint32_t level);
-/* The same for one value of an argument, which the message calls `what`. */
-bool request_refuse_value(struct request *request, const char *name, const char *what,
-			  uint32_t level);
 /* Writes the pair `features` of the response to `hello`. */
 void features_write(struct buffer *into);
 

@@ -22,7 +22,6 @@
 #include "node/write/append.h"
 
 #include "base/assert.h"
-#include "base/format/feature_level.h"
 #include "base/format/seal.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -32,7 +31,6 @@
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
 #include "node/write/append_decode.h"
-#include "node/write/append_history.h"
 #include "node/write/write_line.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -88,10 +86,7 @@ void method_append(struct request *request)
 	};
 
 	ASSERT(request->references == 1);
-	if (store_level(request->node->store) < LEVEL_HISTORY && !append_history_is_known(request))
-		request_release(request);
-	else
-		write_route(request, &kind);
+	write_route(request, &kind);
 }
 
 static void answer_problem(struct request *request, const struct append_problem *problem)
@@ -113,10 +108,6 @@ static bool make_item(struct pending_write *write)
 	struct buffer *item = &write->item;
 	struct append_problem problem;
 
-	uint32_t level = store_level(request->node->store);
-
-	request->node->appends->decoder.salts.wanted = level >= LEVEL_ENDS;
-	request->node->appends->decoder.salts.dates = level >= LEVEL_SCOPES;
 	/* Records name their stream and have blanks: mostly less than a quarter more than was sent. */
 	buffer_reserve(item, request->params.size + request->params.size / 4 + 256);
 	if (append_decode(&request->node->appends->decoder, &request->arguments, item,
@@ -450,10 +441,7 @@ struct append_service *append_service_new(struct node *node)
 
 void append_add_record(struct node *node, struct buffer *item, const struct record_fields *fields)
 {
-	struct salts *salts = &node->appends->decoder.salts;
-
-	salts->wanted = store_level(node->store) >= LEVEL_ENDS;
-	salts_add_record(salts, item, fields);
+	salts_add_record(&node->appends->decoder.salts, item, fields);
 }
 
 struct write_lines *append_lines(struct node *node)

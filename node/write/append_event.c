@@ -189,17 +189,13 @@ static bool count_bytes(struct decode *decode, const struct record_fields *field
 static void add_sealed(struct salts *salts, struct buffer *item, const struct record_fields *fields,
 		       int64_t date)
 {
-	if (!salts->wanted) {
-		command_item_add_record(item, fields);
-		return;
-	}
 	if (salts->left == 0) {
 		random_bytes(salts->drawn, sizeof salts->drawn);
 		salts->left = SALTS_DRAWN;
 	}
 	uint64_t *salt = &salts->drawn[--salts->left];
 
-	command_item_add_dated(item, fields, *salt, salts->dates ? date : 0);
+	command_item_add_dated(item, fields, *salt, date);
 	*salt = 0; /* it is to be in the log alone */
 }
 

@@ -1,13 +1,8 @@
 /* Events that are moved in, with the versions and times that they had: the arguments `first_version` and `created`. */
-#include "node/write/append_history.h"
-
-#include "base/clock.h"
-#include "base/format/feature_level.h"
-#include "node/core/core.h"
-#include "node/request/needs_level.h"
 #include "node/write/append_decoding.h"
 
-/* ---- from the arguments to the item ---- */
+#include "base/clock.h"
+#include "node/core/core.h"
 
 bool decode_first_version(struct decode *decode, struct span raw, struct expectation *expectation)
 {
@@ -71,31 +66,4 @@ bool decode_check_times(struct decode *decode)
 	return decode->times == decode->form->event_count ||
 	       decode_refuse(decode, "created", "has %u timestamps for %u events", decode->times,
 			     decode->form->event_count);
-}
-
-/* ---- levels: an older leader would pass over it in silence ---- */
-
-static bool has_first_versions(const struct request *request)
-{
-	struct argument_maps writes = arguments_maps(&request->arguments, "writes");
-	struct arguments write;
-
-	while (arguments_next_map(&writes, &write))
-		if (arguments_given(&write, "first_version"))
-			return true;
-	return false;
-}
-
-static bool has_times(const struct request *request)
-{
-	struct mp_reader reader = arguments_reader(&request->arguments, "created");
-
-	return mp_read_type(&reader) == MP_TYPE_ARRAY;
-}
-
-bool append_history_is_known(struct request *request)
-{
-	if (has_first_versions(request))
-		return request_refuse_level(request, "writes[].first_version", LEVEL_HISTORY);
-	return !has_times(request) || request_refuse_level(request, "created", LEVEL_HISTORY);
 }

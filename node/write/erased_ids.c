@@ -2,7 +2,6 @@
 #include "node/write/erased_ids.h"
 
 #include "base/container_of.h"
-#include "base/format/feature_level.h"
 #include "base/format/seal.h"
 #include "base/hash.h"
 #include "base/log.h"
@@ -167,7 +166,7 @@ bool erased_ids_check(struct erased_ids *ids, struct span item, struct erased_re
 
 	if (retry->is_resolved)
 		return true;
-	if (item.size >= LARGE_WRITE_BYTES && store_level(ids->node->store) >= LEVEL_ENDS) {
+	if (item.size >= LARGE_WRITE_BYTES) {
 		retry->id = erased_ids_first(item);
 		if (retry->id != NULL && !look_up(ids->node->store, retry, false))
 			return false;

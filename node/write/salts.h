@@ -7,13 +7,11 @@
 #define SALTS_DRAWN 128u
 
 struct salts {
-	bool wanted; /* all members read level LEVEL_ENDS */
-	bool dates;  /* all members read level LEVEL_SCOPES */
 	uint32_t left;
 	uint64_t drawn[SALTS_DRAWN];
 };
 
-/* Add a record to an item, with a salt if they are wanted (append_event.c). */
+/* Adds a record to an item, with a salt (append_event.c). */
 void salts_add_record(struct salts *salts, struct buffer *item, const struct record_fields *fields);
 
 #endif

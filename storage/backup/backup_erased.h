@@ -28,8 +28,6 @@ void backup_erased_add_tagging(struct backup_erased *erased, const struct record
  * many erasures follow `end`.
  */
 uint32_t backup_erased_prepare(struct backup_erased *erased, uint64_t applied, uint64_t end);
-/* Returns the feature level that the erasures after `end` require, or 0 if there are none. Accepts NULL. */
-uint32_t backup_erased_level(const struct backup_erased *erased);
 /* Returns up to which number the cluster's own erasures are known without a gap, if the full backup has `applied` of them. */
 uint64_t backup_erased_count(const struct backup_erased *erased, uint64_t applied);
 

@@ -1,7 +1,5 @@
 #include "storage/decide/checkpoint.h"
 
-#include "base/format/feature_level.h"
-
 /* Somebody else has claimed the consumer since the leader looked: it looks again. */
 static bool is_claimed_since(const struct checkpoint_ask *ask)
 {
@@ -11,7 +9,7 @@ static bool is_claimed_since(const struct checkpoint_ask *ask)
 /* A claim that creates the checkpoint can choose its position. */
 static void fill_claim(const struct checkpoint_ask *ask, struct system_checkpoint *value)
 {
-	if (!ask->stored->deleted || ask->level < LEVEL_REVISED)
+	if (!ask->stored->deleted || !ask->claim_sets_position)
 		value->position = ask->stored->position;
 	value->epoch = value->holder.size > 0 ? ask->position : ask->stored->epoch;
 }

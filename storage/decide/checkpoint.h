@@ -15,8 +15,8 @@ struct checkpoint_ask {
 	const struct checkpoint_section *section;
 	const struct system_checkpoint *stored; /* none: deleted */
 	struct span consumer;
-	uint64_t position; /* of the record, if it is written */
-	uint32_t level;
+	uint64_t position;        /* of the record, if it is written */
+	bool claim_sets_position; /* rules.claim_sets_first_position */
 };
 
 enum checkpoint_verdict {

@@ -60,7 +60,7 @@ static int find_id(struct machine *machine, const uint8_t *id, uint64_t *positio
 	bool forgotten = false;
 	int rc = machine->view.find_id(machine->view.arg, id, position, error);
 
-	if (rc == 0 && *position != 0 && machine->level >= LEVEL_ENDS)
+	if (rc == 0 && *position != 0 && machine->rules.forgets_ids)
 		rc = machine->view.is_forgotten(machine->view.arg, *position, &forgotten, error);
 	if (forgotten)
 		*position = 0;

@@ -169,7 +169,7 @@ static int add_condition(struct machine *machine, struct span content, struct er
 static int add_write(struct machine *machine, struct span content, uint8_t *bytes,
 		     struct error *error)
 {
-	uint32_t seal = machine->level >= LEVEL_ENDS ? seal_size(content) : 0;
+	uint32_t seal = machine->rules.has_seals ? seal_size(content) : 0;
 	struct span bare = span_of(content.data + seal, content.size - seal);
 	struct record record;
 
@@ -281,7 +281,7 @@ static int add_life(struct machine *machine, struct span content, struct error *
 	buffer_clear(&machine->life_name);
 	buffer_append_string(&machine->life_name,
 			     life->asked.action == LIFE_TRUNCATE &&
-					     machine->level >= LEVEL_TRUNCATIONS
+					     machine->rules.separates_truncations
 				     ? LIFE_TRUNCATIONS_PREFIX
 				     : LIFE_PREFIX);
 	buffer_append_span(&machine->life_name, life->asked.stream);
@@ -407,7 +407,7 @@ static bool checks_tombstoned_version(const struct machine *machine,
 				      const struct stream_facts *facts)
 {
 	return facts->state == STREAM_TOMBSTONED && expectation->kind == EXPECTATION_VERSION &&
-	       machine->level >= LEVEL_SCOPES && !machine->life.present;
+	       machine->rules.tombstone_fails_checks && !machine->life.present;
 }
 
 static bool find_violations(struct machine *machine, struct outcome *outcome)
@@ -448,8 +448,8 @@ static struct match_budget make_budget(const struct machine *machine)
 		names += query_name_count(&queries[i]);
 	return (struct match_budget){.looks = LIMIT_CONDITION_SCAN,
 				     .depth = LIMIT_CONDITION_SEEKS / (names > 0 ? names : 1),
-				     .counts_all = machine->level < LEVEL_ENDS,
-				     .events_only = machine->level >= LEVEL_SCOPES};
+				     .counts_all = !machine->rules.conditions_skip_hidden,
+				     .events_only = machine->rules.conditions_count_events};
 }
 
 /* Rule 6. */
@@ -463,7 +463,7 @@ static int decide_conditions(struct machine *machine, struct outcome *outcome, b
 
 	for (uint32_t i = 0; i < count; i++) {
 		uint64_t after = conditions[i].after, position = 0;
-		bool beyond = machine->level >= LEVEL_POSITIONS && after > machine->head;
+		bool beyond = machine->rules.rejects_after_beyond_head && after > machine->head;
 		int rc = machine->view.find_match(machine->view.arg, &queries[i], after, &budget,
 						  &position, error);
 
@@ -584,7 +584,7 @@ static int decide_rules(struct machine *machine, struct outcome *outcome, bool *
 			find_tombstone(machine, outcome) || machine_find_repeated(machine, outcome);
 	if (rc == 0 && !*decided)
 		rc = machine_decide_stored(machine, outcome, decided, error);
-	if (rc == 0 && !*decided && machine->life.present && machine->level >= LEVEL_ENDS)
+	if (rc == 0 && !*decided && machine->life.present && machine->rules.retries_life_by_id)
 		rc = machine_decide_stored_life(machine, outcome, decided, error);
 	if (rc == 0 && !*decided)
 		*decided = find_violations(machine, outcome);
@@ -640,6 +640,12 @@ static int find_no_stream(void *arg, struct span name, struct stream_facts *fact
 	return 0;
 }
 
+static void set_level(struct machine *machine, uint32_t level)
+{
+	machine->level = level;
+	machine->rules = rules_of_level(level);
+}
+
 /* Reads no stream, because the result must be the same on a node whose tables are corrupt. */
 bool machine_is_malformed(struct machine *machine, struct span sections, uint8_t *memory,
 			  uint32_t level)
@@ -648,7 +654,7 @@ bool machine_is_malformed(struct machine *machine, struct span sections, uint8_t
 	struct error ignored;
 
 	machine_clear(machine);
-	machine->level = level;
+	set_level(machine, level);
 	machine->view.find_stream = find_no_stream;
 	int rc = read_item(machine, sections, memory, &ignored);
 
@@ -664,7 +670,7 @@ int machine_decide(struct machine *machine, struct span sections, uint8_t *memor
 	bool decided;
 
 	machine_clear(machine);
-	machine->level = level;
+	set_level(machine, level);
 	machine->head = before->position;
 	machine->now = before->created > created ? before->created : created;
 	int rc = read_item(machine, sections, memory, error);

@@ -5,6 +5,7 @@
 #include "base/map.h"
 #include "storage/decide/life.h"
 #include "storage/decide/machine.h"
+#include "storage/decide/rules.h"
 #include "storage/format/system_record.h"
 #include "storage/tags/tagger.h"
 
@@ -31,6 +32,7 @@ struct pending_life {
 struct machine {
 	struct machine_view view;
 	uint32_t level;             /* of the command */
+	struct rules rules;         /* of that level */
 	uint64_t head;              /* before the item */
 	int64_t now;                /* the time of the item, if it comes to records */
 	struct buffer targets;      /* struct machine_target */

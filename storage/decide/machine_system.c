@@ -60,12 +60,12 @@ int machine_decide_checkpoint(struct machine *machine, struct outcome *outcome, 
 	struct checkpoint_ask ask = {
 		.section = &checkpoint->asked,
 		.stored = &stored,
-		.level = machine->level,
+		.claim_sets_position = machine->rules.claim_sets_first_position,
 		.consumer = system_name(target->name, SYSTEM_CHECKPOINT_PREFIX),
 		.position = machine->head + COUNT(machine->writes, struct machine_write) + 1};
 
 	/* An unconditional record of a group replaces a journal that may be corrupt, so it must not read it. */
-	if (machine->level >= LEVEL_REVISED && checkpoint->value.group.size > 0 &&
+	if (machine->rules.replaces_journal_unread && checkpoint->value.group.size > 0 &&
 	    !checkpoint->asked.has_if_position) {
 		*decided = false;
 		return 0;
@@ -238,7 +238,7 @@ int machine_decide_life(struct machine *machine, struct outcome *outcome, bool *
 				     .facts = &facts,
 				     .last = &last,
 				     .created = machine->now,
-				     .by_id = machine->level >= LEVEL_ENDS};
+				     .by_id = machine->rules.retries_life_by_id};
 
 	*decided = !life_decide(&ask, &record, outcome);
 	outcome->first_position = outcome->position = machine->head;

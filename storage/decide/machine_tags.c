@@ -6,7 +6,6 @@
  */
 #include "storage/decide/machine_inside.h"
 
-#include "base/format/feature_level.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "storage/tags/tagging.h"
@@ -112,7 +111,7 @@ static bool tag_events(struct machine *machine, struct machine_decision *made)
 	struct tagger *tagger = &machine->tagger;
 	uint64_t bytes = 0;
 
-	tagger->has_priorities = machine->level >= LEVEL_REVISED_TAGS;
+	tagger->has_priorities = machine->rules.tag_rules_have_priorities;
 	tagger->strict_rules = 0;
 	for (uint32_t i = 0; i < set->rules.count; i++)
 		tagger->strict_rules |= (uint64_t)set->kept[i].is_strict << i;

@@ -283,13 +283,13 @@ class Cluster:
         return self
 
     def _wait_level(self, timeout=60):
-        """Until each node takes all methods: some begin with a level, which a new cluster comes to within moments."""
+        """Waits until each node has applied the entry that sets its highest level. Release 1.3 starts at level 1."""
         deadline = time.monotonic() + timeout
         for node in self.nodes.values():
             with node.connect() as connection:
                 hello = connection.call("hello")
-                wanted = min(hello.get("max_level", 1), hello.get("level_hold", float("inf")))
-                while connection.call("cluster_status").get("level", 1) < wanted:
+                wanted = min(hello["max_level"], hello.get("level_hold", float("inf")))
+                while connection.call("cluster_status")["level"] < wanted:
                     if time.monotonic() > deadline:
                         raise ClusterError(f"node {node.number} comes to no higher level within {timeout} s")
                     time.sleep(0.05)

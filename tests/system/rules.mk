@@ -15,7 +15,7 @@ $(FULL_DISK): $(B)/tests/system/mutant/full_disk.o
 	@echo "  LINK  $@"
 	@$(LINK) -shared -o $@ $^
 
-SYSTEM_PROGRAMS := all $(MUTANT_ANNALD) $(FULL_DISK) $(B)/model/shifted_clock.so
+SYSTEM_PROGRAMS := all $(MUTANT_ANNALD) $(NEXT_LEVEL)/annald $(FULL_DISK) $(B)/model/shifted_clock.so
 
 # What the suites of tests/check.sh share. It includes the releases, which the tests otherwise build when they need them.
 test-programs: $(SYSTEM_PROGRAMS) $(UNIT_TESTS)

@@ -463,7 +463,6 @@ void client_release(struct whole_client *client, const char *holder, uint64_t ep
 
 /* Returns whether faults explain this code. */
 bool whole_is_transient(enum annal_code code);
-bool whole_is_below_level(const struct annal_error *error);
 void client_connect(struct whole_client *client);
 void client_reconnect_sometimes(struct whole_client *client);
 struct annal_client *client_handle(struct whole_client *client); /* any of its two */

@@ -3,7 +3,6 @@
  * and many in flight; what has no outcome is sent again with the same ids, often through another node;
  * what was acknowledged is sent again now and then, and must be answered as before.
  */
-#include "base/format/feature_level.h"
 #include "tests/sim/whole/whole.h"
 
 #include <string.h>
@@ -309,18 +308,6 @@ static void keep_unsure(struct whole_client *client, uint32_t number)
 		client->unsure[client->unsure_count++] = number;
 }
 
-/* A leader that has not applied its log yet may not know that the cluster has the level for an argument. */
-bool whole_is_below_level(const struct annal_error *error)
-{
-	struct span argument = span_of(error->argument.data, error->argument.size);
-
-	return error->code == ANNAL_INVALID_ARGUMENT &&
-	       (span_equal_string(argument, "created") || span_equal_string(argument, "ack") ||
-		span_equal_string(argument, "on_duplicate") ||
-		span_equal_string(argument, "fields") || span_equal_string(argument, "delete") ||
-		span_equal_string(argument, "truncate_before"));
-}
-
 /* No answer of the store: whether it happened, the client says. */
 static void failed(struct whole_client *client, uint32_t number, const struct annal_error *error)
 {
@@ -328,7 +315,7 @@ static void failed(struct whole_client *client, uint32_t number, const struct an
 
 	if (strstr(error->message, "too little free space") != NULL)
 		whole_saw(WHOLE_SEEN_NO_SPACE);
-	if (!whole_is_transient(error->code) && !whole_is_below_level(error))
+	if (!whole_is_transient(error->code))
 		os_violation("append %u failed with %s: %.200s", number,
 			     annal_code_name(error->code), error->message);
 	if (append->result == WHOLE_OK)
@@ -405,12 +392,6 @@ static void run_once(struct whole_client *client, uint32_t number, bool refuse_d
 		run_once(client, number, false);
 		return;
 	}
-	if (refuse_duplicate && code != ANNAL_OK &&
-	    whole_is_below_level(annal_client_error(handle))) {
-		model.appends[number].once_unknown |= annal_client_error(handle)->outcome_unknown;
-		run_once(client, number, false);
-		return;
-	}
 	if (refuse_duplicate && code == ANNAL_OK && result.duplicate)
 		os_violation("append %u asked for an error, and got that it is a duplicate",
 			     number);
@@ -449,7 +430,7 @@ void client_append(struct whole_client *client)
 	}
 	uint32_t number = client_draw_append(client);
 
-	if (model.level >= LEVEL_SCOPES && os_chance((unsigned)whole.limits.imports))
+	if (os_chance((unsigned)whole.limits.imports))
 		model.appends[number].created = model.latest_ns - 2 * WHOLE_HOUR_NS;
 	run_append(client, number);
 	if (model.appends[number].result == WHOLE_OK && os_chance(30))

@@ -136,8 +136,6 @@ static bool run(struct call *call, enum annal_target target)
 	call->result = span_of(result.data, result.size);
 	call->error = annal_client_error(handle);
 	call->unknown = call->code != ANNAL_OK && call->error->outcome_unknown;
-	if (call->code == ANNAL_UNKNOWN_METHOD && (!call->client->final || whole.first_level != 0))
-		return false; /* the node is not yet at the level of this method */
 	if (whole_is_transient(call->code) && call->client->final)
 		os_violation("%s fails without any fault: %.200s", call->method,
 			     call->error->message);

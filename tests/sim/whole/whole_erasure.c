@@ -4,7 +4,6 @@
  * The model works out from the request what an erasure covers. The erasure's record must list everything covered that can
  * still be read or restored by an undelete, and nothing else. whole_scrub.c checks that the rest leaves the disks too.
  */
-#include "base/format/feature_level.h"
 #include "storage/format/erasure.h"
 #include "tests/sim/whole/whole_call.h"
 
@@ -26,8 +25,7 @@ struct erase_request {
 	uint64_t from, until;
 	uint64_t named[NAMED_MAX]; /* positions */
 	uint32_t named_count;
-	uint32_t level; /* when it was first sent */
-	uint64_t floor; /* likewise */
+	uint64_t floor; /* when it was first sent */
 	bool keep_snapshots;
 	bool rejected; /* its program was told that it did not take effect */
 	/* Once it is stored. */
@@ -69,13 +67,6 @@ static bool may_cover(const struct erase_request *request, uint64_t position)
 	return covers(request, position, request->floor) ||
 	       (model.records[position].tagged_at > request->floor &&
 		covers(request, position, model.records[position].tagged_at));
-}
-
-/* Below LEVEL_SCOPES an erasure takes only what the leader still has. */
-static bool must_cover(const struct erase_request *request, uint64_t position)
-{
-	return covers(request, position, model.head) &&
-	       (request->level >= LEVEL_SCOPES || !model_is_collectable(position, model.head));
 }
 
 static void set_once(uint64_t *field, uint64_t value)
@@ -145,7 +136,7 @@ static struct reach reach_of(const struct erase_request *request, uint32_t strea
 		bool removable = model_is_collectable(position, model.head);
 
 		/* Only a request that names the stream leads from a removed event to its snapshots. */
-		if (must_cover(request, position) && (!removable || names_stream))
+		if (covers(request, position, model.head) && (!removable || names_stream))
 			reach.must = version;
 		/* Nobody can tell whether a removed event matched a query. */
 		if (may_cover(request, position) || (in_query && removable))
@@ -199,7 +190,7 @@ static void take_snapshot(const struct erase_request *request, const struct eras
 			     model.streams[snapshot->stream].name, snapshot->position);
 	if (is_listed)
 		snapshot->erased_at = model.head;
-	if (is_listed || (is_covered && request->level >= LEVEL_SCOPES))
+	if (is_listed || is_covered)
 		set_once(&snapshot->erasure, request->number);
 }
 
@@ -277,7 +268,8 @@ static void check_response(const struct call *call, const struct erase_request *
 		return;
 	}
 	for (uint64_t position = 1; position <= request->floor; position++)
-		if (must_cover(request, position) && covers(request, position, request->floor))
+		if (covers(request, position, model.head) &&
+		    covers(request, position, request->floor))
 			os_violation("erase finds nothing to erase, but covers position %" PRIu64,
 				     position);
 }
@@ -295,8 +287,7 @@ static bool send_request(struct whole_client *client, struct erase_request *requ
 		erasure_write_fields(call_add(&call, "fields"), request->fields);
 	if ((request->fields & ERASE_MASK) != 0)
 		call_add_text(&call, "replacement", WHOLE_MASK);
-	if (call_write(&call) &&
-	    !((request->fields & ERASE_MASK) != 0 && whole_is_below_level(call.error)))
+	if (call_write(&call))
 		check_response(&call, request);
 	request->rejected = call.code != ANNAL_OK && !call.unknown && !is_retry;
 	if (request->rejected && request->position != 0)
@@ -386,10 +377,9 @@ void client_erase(struct whole_client *client)
 	annal_new_id(request->id);
 	request->stream = stream;
 	request->floor = model.floor;
-	request->level = model.level;
 	request->fields =
 		(unsigned)WHOLE_PICK(ERASE_ALL, ERASE_ALL, ERASE_ALL, ERASE_DATA, ERASE_TAGS);
-	if (model.level >= LEVEL_MASKS && os_chance(300))
+	if (os_chance(300))
 		request->fields = ERASE_MASK | (request->fields & ERASE_TAGS);
 	request->keep_snapshots = os_chance(150);
 	if (takes_collected)

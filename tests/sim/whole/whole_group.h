@@ -132,7 +132,7 @@ struct whole_group {
 		uint32_t receipt_lease;
 		uint32_t ended_lease; /* that held the event when a widening carried it */
 		uint64_t receipt_at;  /* the position of its last receipt, or 0 */
-	} * events;                   /* by position */
+	} *events;                    /* by position */
 	bool *skip_sent;              /* by position */
 	bool unpark_sent;
 };
@@ -154,7 +154,7 @@ bool group_is_absent(const struct call *call);
 void group_create(struct whole_client *client, uint32_t group, bool resets);
 /* Resets the lease's group to the lease's first event, so that the same positions are in two epochs. */
 void group_rewind(struct whole_client *client, const struct whole_lease *lease);
-/* Adds an item to the query, and delivers or skips the earlier events. Does nothing below LEVEL_WIDENING. */
+/* Adds an item to the query, and delivers or skips the earlier events. */
 void group_widen(struct whole_client *client, uint32_t number);
 void group_unpark_all(struct whole_client *client, uint32_t group);
 

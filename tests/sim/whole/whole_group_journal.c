@@ -1,6 +1,5 @@
 /* Decodes the journal of a consumer group, from the description in node/group/journal.h and without the node's code. */
 #include "base/checksum.h"
-#include "base/format/feature_level.h"
 #include "tests/sim/whole/whole_group.h"
 
 #include <string.h>
@@ -259,8 +258,7 @@ static void read_operation(struct decoder *decoder)
 	} else if (operation == OP_ANCHOR) {
 		read_anchor(decoder);
 	} else if (operation == OP_STOPPED) {
-		require(span_equal_string(read_bytes(decoder), "stopped") &&
-			model.level >= LEVEL_REVISED);
+		require(span_equal_string(read_bytes(decoder), "stopped"));
 	} else if (operation >= OP_SKIP && operation <= OP_CARRIED) {
 		read_widening(decoder, operation);
 	} else {

@@ -5,10 +5,9 @@
 
 #include <errno.h>
 
-#define BOOKMARK_BYTES_MAX 24u /* for the longest name of a stream */
-#define REASON_BYTES       40u
-#define JOURNAL_BYTES_MAX  (4 * MIB)
-#define STALLED_NS         (100 * OS_SECOND)
+#define REASON_BYTES      40u
+#define JOURNAL_BYTES_MAX (4 * MIB)
+#define STALLED_NS        (100 * OS_SECOND)
 
 /* ---- limits ---- */
 
@@ -18,12 +17,10 @@ struct groups *wrap_groups_new(struct node *node, groups_clock *read_clock)
 {
 	struct groups *groups = real_groups_new(node, read_clock);
 
-	groups->limits = (struct group_limits){
-		.entries = (uint32_t)whole.limits.group_entries,
-		.suspended = WHOLE_SUSPENDED_MAX,
-		.bookmarks = (uint32_t)whole.limits.group_bookmarks,
-		.bookmark_bytes = (uint32_t)whole.limits.group_bookmarks * BOOKMARK_BYTES_MAX,
-		.reason_bytes = REASON_BYTES};
+	groups->limits = (struct group_limits){.entries = (uint32_t)whole.limits.group_entries,
+					       .suspended = WHOLE_SUSPENDED_MAX,
+					       .bookmarks = (uint32_t)whole.limits.group_bookmarks,
+					       .reason_bytes = REASON_BYTES};
 	return groups;
 }
 

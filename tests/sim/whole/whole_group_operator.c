@@ -1,5 +1,4 @@
 /* Creates, changes, widens, resets, deletes and inspects consumer groups, and retries and skips their parked events. */
-#include "base/format/feature_level.h"
 #include "tests/sim/whole/whole_group.h"
 
 #include <string.h>
@@ -131,7 +130,7 @@ void group_widen(struct whole_client *client, uint32_t number)
 	struct whole_part part = draw_part(false);
 	struct call call;
 
-	if (!group->table.exists || plan.count == WHOLE_PARTS_MAX || model.level < LEVEL_WIDENING)
+	if (!group->table.exists || plan.count == WHOLE_PARTS_MAX)
 		return;
 	plan.skips = os_chance(400);
 	part.after = plan.skips && group->table.delay_ms == 0 ? model.acknowledged : 0;

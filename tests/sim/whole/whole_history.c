@@ -60,12 +60,11 @@ static bool expectation_holds(const struct annal_expect *expect, const struct wh
 	}
 }
 
-static bool check_holds(const struct whole_write *check, uint64_t head, uint32_t level)
+static bool check_holds(const struct whole_write *check, uint64_t head)
 {
 	const struct whole_state *state = model_state(check->stream, head);
 
-	if (level >= LEVEL_SCOPES && state->life == WHOLE_TOMBSTONED &&
-	    check->expect.kind == ANNAL_EXPECT_VERSION)
+	if (state->life == WHOLE_TOMBSTONED && check->expect.kind == ANNAL_EXPECT_VERSION)
 		return false;
 	return expectation_holds(&check->expect, state);
 }
@@ -89,11 +88,11 @@ static uint32_t remembered_ids(const struct whole_append *append, uint64_t head)
 	return count;
 }
 
-static struct verdict decide(const struct whole_append *append, uint64_t head, uint32_t level)
+static struct verdict decide(const struct whole_append *append, uint64_t head)
 {
 	struct verdict verdict = {0};
 	uint32_t remembered = remembered_ids(append, head);
-	bool expectations_hold = check_holds(&append->check, head, level);
+	bool expectations_hold = check_holds(&append->check, head);
 
 	for (uint32_t i = 0; i < append->writes_count; i++) {
 		const struct whole_state *state = model_state(append->writes[i].stream, head);
@@ -109,16 +108,16 @@ static struct verdict decide(const struct whole_append *append, uint64_t head, u
 	if (!expectations_hold)
 		return (struct verdict){.code = STATUS_WRONG_EXPECTED_VERSION};
 	if (append->query != 0)
-		verdict.code = model_decide_condition(append, head, level, &verdict.position);
+		verdict.code = model_decide_condition(append, head, &verdict.position);
 	if (verdict.code == STATUS_OK)
 		verdict.position = head + 1;
 	return verdict;
 }
 
 static void check_decision(struct whole_append *append, bool is_stripped, uint64_t head,
-			   uint32_t level, const struct outcome *outcome)
+			   const struct outcome *outcome)
 {
-	struct verdict wanted = decide(append, head, level);
+	struct verdict wanted = decide(append, head);
 	struct verdict made = {.code = outcome->code, .duplicate = outcome->duplicate};
 
 	/* A stripped retry whose IDs have expired must store nothing. */
@@ -337,12 +336,12 @@ int wrap_machine_decide(struct machine *machine, struct span sections, uint8_t *
 	bool is_stripped = false;
 	struct whole_append *append = append_of(sections, &is_stripped);
 
-	if (level > model.level)
-		model.level = level;
+	if (level < LEVEL_LOWEST)
+		os_violation("a command is decided at feature level %" PRIu32, level);
 	if (created > model.latest_ns)
 		model.latest_ns = created;
 	if (append != NULL)
-		check_decision(append, is_stripped, head, level, &decision->outcome);
+		check_decision(append, is_stripped, head, &decision->outcome);
 	if (append != NULL && decision->outcome.duplicate)
 		retry_check_item(sections, head);
 	take_writes(append, head, created, decision);

@@ -9,7 +9,6 @@
  * - If the leader dies or stalls in the middle of sending the event, a follower gives it up as early as it would in an idle
  *   cluster, counted from the last byte that was already under way.
  */
-#include "base/format/feature_level.h"
 #include "tests/sim/whole/whole.h"
 
 #include <string.h>
@@ -251,8 +250,7 @@ static void *run(void *unused)
 		append_without_election(os_chance(500), false);
 	if (!os.violated)
 		append_without_election(os_chance(500), true);
-	/* At the first release's feature level, a retry keeps its data. */
-	if (!os.violated && whole.first_level != LEVEL_FIRST)
+	if (!os.violated)
 		append_on_crawling_links();
 	if (!os.violated)
 		append_while_leader_fails();

@@ -2,7 +2,6 @@
  * Truncates, deletes, undeletes and tombstones the streams that the other programs use. A request whose outcome is unknown is
  * retried with the same id, and must take effect at most once.
  */
-#include "base/format/feature_level.h"
 #include "node/lifecycle/stream_lifecycle.h"
 #include "storage/format/life.h"
 #include "tests/sim/whole/whole_call.h"
@@ -271,10 +270,9 @@ static bool send_change(struct whole_client *client, struct change *change, bool
 	(change->has_document ? add_document_arguments : add_arguments)(&call, change);
 	bool decided = call_write(&call);
 
-	/* A node that has not applied its log yet may not know that the cluster has the level. */
 	if (decided && call.code == ANNAL_OK)
 		(change->has_document ? check_document : check_result)(&call, change);
-	else if (decided && !(change->has_document && whole_is_below_level(call.error)))
+	else if (decided)
 		call_check_rejection(&call, is_rejected, change);
 	change->rejected = call.code != ANNAL_OK && !call.unknown && !is_retry;
 	if (change->rejected && is_remembered(change))
@@ -319,8 +317,7 @@ void client_change_lifecycle(struct whole_client *client)
 	change->before = os_between(1, version + 1 + version / 4);
 	change->expected = change->action != LIFE_UNDELETE && os_chance(200) ? version : 0;
 	change->floor = model.floor;
-	change->has_document =
-		change->action <= LIFE_DELETE && model.level >= LEVEL_REVISED && os_chance(300);
+	change->has_document = change->action <= LIFE_DELETE && os_chance(300);
 	for (unsigned i = 0; i < ATTEMPTS && !os.violated; i++)
 		if (send_change(client, change, i > 0) && (change->rejected || os_chance(900)))
 			return;

@@ -125,7 +125,6 @@ struct whole_model {
 
 	struct whole_record *records; /* by position */
 	uint64_t head;
-	uint32_t level;    /* the highest of any decision */
 	int64_t latest_ns; /* the latest time of any decision */
 	uint64_t erasures; /* how many the log has */
 	uint32_t
@@ -229,7 +228,7 @@ uint64_t model_whole_streams(unsigned kind, uint32_t name);
 void model_draw_condition(struct whole_append *append, uint64_t known_head);
 /* Returns OK, CONDITION_FAILED with the first match in *match, or INVALID_ARGUMENT if it costs too much. */
 enum status_code model_decide_condition(const struct whole_append *append, uint64_t head,
-					uint32_t level, uint64_t *match);
+					uint64_t *match);
 
 /* ---- whole_history.c: the decisions of all nodes ---- */
 

@@ -4,7 +4,6 @@
  * The real limits need tens of thousands of events, so each run replaces them with small ones. Conditions then reach the
  * limit hundreds of times in a run, over ranges in which each node has removed different records.
  */
-#include "base/format/feature_level.h"
 #include "storage/store/store_inside.h"
 #include "tests/sim/whole/whole.h"
 
@@ -182,17 +181,15 @@ uint64_t model_whole_streams(unsigned kind, uint32_t name)
 /* The search for a match after `after` and up to `last`, in the log as it is at `head`. */
 struct search {
 	uint64_t after, last, head;
-	uint32_t level;
 	uint64_t scans_left;
 	uint64_t match; /* 0: none yet */
 };
 
-/* Only readable events cost a scan, because every node has those. Before removal existed, system records did too. */
+/* Only readable events cost a scan, because every node has those. */
 static bool costs_a_scan(const struct search *search, const struct item *item, uint64_t position)
 {
-	if (model_is_visible(position, search->head))
-		return is_in(item->candidates, &model.records[position]);
-	return search->level < LEVEL_ENDS && item->candidates == ALL_STREAMS;
+	return model_is_visible(position, search->head) &&
+	       is_in(item->candidates, &model.records[position]);
 }
 
 /* Returns false if the item costs too much. */
@@ -229,13 +226,12 @@ static bool search_item(struct search *search, const struct item *item)
 }
 
 enum status_code model_decide_condition(const struct whole_append *append, uint64_t head,
-					uint32_t level, uint64_t *match)
+					uint64_t *match)
 {
 	const struct model_query *query = query_of(append->query, append->query_name);
 	struct search search = {.after = append->query_after,
 				.last = head,
 				.head = head,
-				.level = level,
 				.scans_left = whole.limits.condition_scans};
 
 	while (search.last > 0 && model.records[search.last].event == NULL)
@@ -280,11 +276,6 @@ void model_draw_condition(struct whole_append *append, uint64_t known_head)
 
 	append->query = os_chance(300) ? WHOLE_QUERY_STREAM_OR_SCAN
 				       : (unsigned)os_between(1, WHOLE_QUERIES - 1);
-	/* From level 7 to 9 the cost of a scan over all records depends on the node, as it did in that release. */
-	if (whole.first_level != LEVEL_FIRST && model.level < LEVEL_SCOPES &&
-	    (append->query == WHOLE_QUERY_SHORT_PREFIX ||
-	     append->query == WHOLE_QUERY_STREAM_OR_SCAN))
-		append->query = WHOLE_QUERY_LONG_PREFIX;
 	append->query_name = model_draw_query_name(append->query);
 	append->query_after = os_chance(800) ? model.floor : known_head;
 	if (os_chance(300))

@@ -139,7 +139,7 @@ static void make_processes(void)
 		whole.plain[i] = make_process(number++, "plain", i);
 	for (unsigned i = 0; i < WHOLE_WORKERS; i++)
 		whole.workers[i] = make_process(number++, "worker", i);
-	whole.operator= make_process(number++, "operator", 0);
+	whole.operator = make_process(number++, "operator", 0);
 	whole.window = make_process(number++, "window", 0);
 	for (unsigned i = 0; i < WHOLE_SUBSCRIBERS; i++)
 		whole.subscribers[i] = make_process(number++, "sub", i);
@@ -414,10 +414,8 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 	if (scenario != WHOLE_FAULT_COUNT)
 		outcome->planned[scenario] = 1;
 	whole.login = options->seed % 3 == 0;
-	if (options->seed % 7 == 2)
-		whole.first_level = LEVEL_FIRST;
-	if (options->seed % 7 == 5)
-		whole.first_level = LEVEL_FULL_PAGES;
+	if (options->seed % 7 == 2 || options->seed % 7 == 5)
+		whole.first_level = LEVEL_LOWEST;
 	log_set_level(LOG_LEVEL_INFO);
 	os_begin(options->seed * 8 + options->nodes, options->trace);
 	prepare_libuv();

@@ -2,7 +2,6 @@
  * Adds their stream's owner tag to stored events. Other events have that tag from the start, and reads, conditions, subscriptions
  * and erasures select by it.
  */
-#include "base/format/feature_level.h"
 #include "storage/store/store_tag.h"
 #include "tests/sim/whole/whole_call.h"
 
@@ -61,7 +60,7 @@ static uint64_t find_masked(void)
 
 void client_add_tags(struct whole_client *client)
 {
-	const bool includes_masked = model.level >= LEVEL_REVISED_TAGS && os_chance(500);
+	const bool includes_masked = os_chance(500);
 	const uint64_t masked = includes_masked ? find_masked() : 0;
 	const uint64_t any = os_chance(500) ? model.floor : os_between(0, model.floor);
 	const uint64_t until = masked != 0 ? masked : any;
@@ -77,7 +76,7 @@ void client_add_tags(struct whole_client *client)
 	call_add_number(&call, "until", until);
 	call_add_number(&call, "limit", WHOLE_PICK(1, 10, 1000));
 	mp_write_bool(call_add(&call, "allow_missed"), true);
-	if (!call_write(&call) || (includes_masked && whole_is_below_level(call.error)))
+	if (!call_write(&call))
 		return;
 	if (call.code != ANNAL_OK)
 		os_violation("tag_add fails: %.200s", call.error->message);

@@ -7,14 +7,13 @@ import shutil
 import subprocess
 import time
 
-from annal_rpc import Connection, RpcError, event
-from case import Case, OwnCase
+from annal_rpc import Connection, RpcError
+from case import Case
 from cluster import SMALL_SEGMENTS, Cluster, program
 from follower import Follower, files
 from stored import files_with
 from test_backup import USAGE, annald
 from test_backup_follow import FollowCase
-from test_level import LEVEL, level_of, wait_level
 
 
 def utc(seconds):
@@ -231,63 +230,6 @@ class RestoreTest(RestoreCase):
         self.restore(self.path("old"))
         self.assertEqual((self.call("hello")["cluster"], name), ("local", "local"))
         self.assertIn("need_restart=0", node.reload())
-
-
-class HoldTest(RestoreCase):
-    settings = ("max-feature-level=9",)
-
-    def test_erasures_keep_the_level_and_still_reach_snapshots_through_a_second_list(self):
-        self.add("Customer-1", b"<secret>")
-        self.call("snapshot_put", stream="Customer-1", version=1, data=b"<secret>")
-        self.backup(self.cluster[1], "old")
-        self.call("erase", stream="Customer-1", versions=[1])
-        for _ in range(2):
-            self.export_erasures("list")
-            self.restore(self.path("old"), "--erasures", self.path("list"), absent=[b"<secret>"])
-            self.add("Order-1")
-            self.assertEqual(level_of(self.cluster[1]), 9)
-
-
-class LowHoldTest(RestoreCase):
-    def test_a_hold_that_allows_no_erasures_fails_the_restore(self):
-        other = Cluster(1, (*SMALL_SEGMENTS, "max-feature-level=6"))
-        self.addCleanup(other.close)
-        other.start()[1].call("append", {"stream": "Customer-1", "events": [event()]})
-        self.backup(other[1], "old")
-        self.restore(self.path("old"))
-        wait_level(self.cluster[1], LEVEL)
-        self.call("erase", stream="Customer-1", versions=[1])
-        self.export_erasures("list")
-        options = ("old", "--erasures", self.path("list"))
-        self.assertEqual(self.try_restore(*options, "--max-feature-level", "6")[0], USAGE)
-        code, output = self.try_restore(*options)
-        self.assertEqual((code, "warning" in output), (0, True), output)
-
-
-class AutoJoinHoldTest(OwnCase):
-    settings = ("auto-join=yes", "max-feature-level=9")
-
-    def test_the_hold_of_a_member_that_is_being_replaced_stays_in_force(self):
-        self.cluster.stop()
-        flags = pathlib.Path(self.cluster.folder, "cluster")  # they would override the configuration files
-        flags.write_text(flags.read_text("ascii").replace("set=max-feature-level=9\n", ""), "ascii")
-        for node in self.cluster.nodes.values():
-            node.configure("node", "max-feature-level", 9)
-        self.cluster.start()
-        leader, (other, held) = self.cluster.leader(), self.cluster.followers()
-        held.kill()
-        for node in (leader, other):
-            node.configure("node", "max-feature-level", None)
-            self.assertIn("setting=max-feature-level", node.reload())
-        leader.call("cluster_remove", {"id": held.number})  # the first step of auto-join
-        for node in (leader, other):
-            node.reload()  # polls the members' levels at once
-        shutil.rmtree(held.data)
-        process = held.launch("--log-level", "error")
-        self.addCleanup(process.communicate)
-        self.addCleanup(process.kill)
-        self.until(lambda: [one["role"] for one in leader.call("cluster_status")["nodes"]] == ["voter"] * 3)
-        self.assertEqual(level_of(leader), 9)
 
 
 class AccountTest(Case):

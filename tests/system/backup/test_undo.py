@@ -561,22 +561,6 @@ class CurrentTest(FollowCase):
         self.assertEqual(self.check(follower.directory), (1, []))
 
 
-class EarlyLevelTest(FollowCase):
-    settings = ("max-feature-level=7",)
-
-    def test_truncations_and_deletions_that_share_a_stream_are_undone_together_or_not_at_all(self):
-        self.add("Log-1", count=3)
-        follower = self.follow()
-        undo = (follower.directory, "--since", str(self.catch_up(follower) + 1), "--undo", "truncation:Log")
-        self.call("stream_truncate", stream="Log-1", before=2)
-        self.call("stream_delete", stream="Log-1")
-        self.assertEqual(follower.stop(), 0)
-        code, output = annald("restore", *undo, "--data", self.path("rejected"))
-        self.assertEqual((code, "together" in output, os.path.exists(self.path("rejected"))), (USAGE, True, False))
-        self.restore(*undo, "--undo", "deletion:Log")
-        self.assertEqual(len(self.data_of("Log-1")), 3)
-
-
 class Totals:
     """A read model of the orders."""
 

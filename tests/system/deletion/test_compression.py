@@ -8,7 +8,7 @@ from typing import Any
 
 from annal_rpc import event
 from case import OwnCase
-from cluster import SMALL_SEGMENTS, Cluster, Node, program
+from cluster import Node, program
 from stored import files_with
 from test_backup import BackupCase
 
@@ -81,24 +81,6 @@ class ConversionTest(CompressionCase):
         self.restart_with(node, "uncompressed-bytes", "0")
         self.compact()
         self.assertLess(database(node).stat().st_size, plain_bytes / 3)
-
-
-class HeldLevelTest(CompressionCase):
-    def setUp(self) -> None:
-        self.cluster = Cluster(1, (*SMALL_SEGMENTS, "uncompressed-bytes=0"), patient=True)
-        self.addCleanup(lambda: self.cluster.close(failed=self.has_failed()))
-        self.cluster.environment = {**os.environ, "ANNAL_MAX_FEATURE_LEVEL": "13"}
-        self.cluster.start()
-
-    def test_nothing_is_compressed_until_the_hold_is_lifted(self) -> None:
-        node = self.cluster[1]
-        self.fill(10)
-        self.compact()
-        node.stop()
-        self.assertNotIn(b"ANB3", database(node).read_bytes())
-        self.cluster.environment = None
-        node.restart()
-        self.wait_compressed(node)
 
 
 class RestoreTest(CompressionCase, BackupCase):

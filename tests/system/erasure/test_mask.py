@@ -10,7 +10,7 @@ from cluster import ROOT
 from follower import Follower
 from http_client import Http
 from stored import files_with
-from test_backup import BackupCase, annald
+from test_backup import BackupCase
 from test_tool import REFUSED, USAGE, ToolCase
 
 sys.path.insert(0, str(pathlib.Path(ROOT, "client", "python")))
@@ -216,30 +216,3 @@ class RestoreTest(BackupCase):
         follower.stop()
         expected = json.dumps(invoice | {"name": None, "a": [2] * 600, "b": [long] * 600}).encode()
         self.assertTrue(self.data() == self.restored(self.path("directory")) == [expected])
-
-
-class LevelTest(BackupCase):
-    nodes = 1
-    settings = ("max-feature-level=17",)
-
-    def test_a_hold_prevents_a_mask_and_its_restore(self):
-        node = self.cluster[1]
-        position = node.call("append", {"stream": "Invoice-1", "events": [event(data=INVOICE)]})["position"]
-        request = masking(NAME, positions=[position])
-        self.assert_error("INVALID_ARGUMENT", self.connect(), "erase", request, argument="fields")
-        self.backup(node, "old")
-        flags = pathlib.Path(self.cluster.folder, "cluster")
-        flags.write_text(flags.read_text("ascii").replace("set=max-feature-level=17\n", ""), "ascii")
-        node.stop()
-        node.restart()
-        self.until(lambda: node.call("cluster_status")["level"] >= 18)
-        node.call("erase", request)
-        self.backup(node, "new")
-        restore = ("restore", self.path("old"), "--erasures", self.path("new"), "--data", self.path("x"))
-        code, output = annald(*restore, "--max-feature-level=17")
-        self.assertEqual((code, "max-feature-level" in output), (1, True), output)
-        node.stop()
-        self.replace_data(node, *restore[1:4])
-        node.configure("node", "max-feature-level", "17")  # so that only the restore can have raised the level
-        node.restart()
-        self.assertEqual(node.call("cluster_status")["level"], 18)

@@ -237,18 +237,6 @@ class ClockTest(DelayCalls, OwnCase):
         self.assertEqual(self.take(2), [pending, out_of_order])
 
 
-class HeldLevelTest(DelayCalls, OwnCase):
-    nodes = 1
-    settings = ("max-feature-level=13",)
-
-    def test_a_cluster_that_can_still_go_back_to_release_0_3_rejects_a_delay(self) -> None:
-        self.client = self.connect(self.cluster.leader())
-        self.name_group()
-        self.put(delay_ms=0)
-        self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "delay_ms"}, delay_ms=1)
-        self.assertEqual(self.call("group_get")["revision"], 1)
-
-
 class ToolTest(DelayCalls, OwnCase):
     nodes = 1
 

@@ -375,17 +375,3 @@ class WidenManyTest(WideningCalls, OwnCase):
         self.until(lambda: self.drain() == other)  # only after the first stream has been bookmarked
         self.call("group_unpark")
         self.assertEqual(self.drain(), earlier)
-
-
-class WidenDuringUpgradeTest(WideningCalls, OwnCase):
-    settings = ("max-feature-level=14",)
-
-    def test_a_widening_is_rejected_until_the_journal_can_store_it(self):
-        self.client = self.connect()
-        self.name_group()
-        self.start()
-        self.write("a", type="New")
-        wider = self.of_types("Old", "New")
-        for widen in ("skip", "deliver"):
-            self.rejected("INVALID_ARGUMENT", "group_put", {"argument": "widen"}, query=wider, widen=widen)
-        self.assertEqual(self.drain(), [])

@@ -1,7 +1,5 @@
 """A widening forgets no acknowledgment and no pending event, whichever node finishes it."""
 
-import pathlib
-
 from annal_rpc import RpcError
 from case import STEADY_LEADER, OwnCase
 from test_group_widen import WideningCalls
@@ -78,28 +76,3 @@ class WidenFailoverTest(FailoverCalls, OwnCase):
         self.call("group_put", retry_ms=1)  # the next leader loads this leader's snapshot
         self.change_leader()
         self.assertEqual(sorted(self.drain()), earlier + blocked + limited)
-
-
-class WidenBeforeUpgradeTest(FailoverCalls, OwnCase):
-    nodes = 1
-    settings = ("max-feature-level=15",)
-
-    def test_an_unfinished_widening_is_stored_when_the_level_rises(self) -> None:
-        node = self.cluster[1]
-        flags = pathlib.Path(self.cluster.folder, "cluster")  # they would override the configuration file
-        flags.write_text(flags.read_text("ascii").replace("set=max-feature-level=15\n", ""), "ascii")
-        node.configure("node", "max-feature-level", 15)
-        self.change_leader()
-        self.name_group()
-        self.start()
-        pending = self.write_backlog("a", "New") + self.write("b", type="Old")
-        done = self.write("c", type="Old")
-        self.ack(self.fetch()[0], done)
-        self.widen("deliver")
-        self.until(lambda: self.call("group_get", details=True)["details"]["full"])
-        saved = self.call("group_put")["log_position"]
-        node.configure("node", "max-feature-level", None)
-        node.reload()
-        self.until(lambda: self.call("group_put")["log_position"] > saved)
-        self.change_leader()
-        self.assertEqual(sorted(self.drain()), pending)

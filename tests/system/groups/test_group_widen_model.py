@@ -41,7 +41,6 @@ class WideningModelTest(OwnCase):
     nodes = 1
     seed = int(os.environ.get("WIDEN_SEED", "1"))
     rounds, group_count, batch_sizes = 12, 16, (1, 1, 2, 3)
-    stores_passes = True
 
     def call(self, method, **params):
         return self.client.call(method, params)
@@ -149,9 +148,6 @@ class WideningModelTest(OwnCase):
         self.cluster[1].restart()
         self.cluster.wait_writable()
         self.client = self.connect()
-        if not self.stores_passes:
-            for group in self.groups:
-                group.may_repeat |= group.ahead
 
     def restore(self):
         """Takes a backup, continues, and goes back to the backup."""
@@ -221,8 +217,3 @@ class WideningBacklogModelTest(WideningModelTest):
         if self.random.random() < 0.5:
             self.cluster[1].kill()
             self.restart()
-
-
-class WideningAtLevel15ModelTest(WideningModelTest):
-    settings = ("max-feature-level=15",)
-    rounds, stores_passes = 6, False

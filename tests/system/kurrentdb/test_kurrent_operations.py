@@ -79,7 +79,6 @@ class OperationsTest(Calls, test_tool.Tool, OwnCase):
         subprocess.run(restore, check=True, capture_output=True)
         self.restart()
         self.cluster.wait_writable()
-        self.until(lambda: self.node.call("cluster_status")["level"] >= 12)
 
         self.assertEqual(self.written(self.stream, events, "no_stream"), result)
         self.assertEqual(self.documents(self.stream), documents)

@@ -81,7 +81,6 @@ class PersistentCase(GrpcCase):
 
     def setUp(self):
         super().setUp()
-        self.until(lambda: self.client.call("cluster_status", {}, 60)["level"] >= 11)
         self.stream = self.new_stream()
         self.category = "C" + self.stream.replace("-", "")
 

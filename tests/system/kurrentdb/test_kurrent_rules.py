@@ -1,10 +1,8 @@
 """Rules of KurrentDB's server that applications depend on: metadata, soft deletes, $all and filters."""
 
 import json
-import os
 import random
 import re
-import signal
 import time
 
 from annal_rpc import CREATED, VERSION
@@ -346,47 +344,3 @@ class NewStoreTest(OwnNodeCase):
         results = [self.written(*copy) for copy in copies]
         self.client.call("stream_truncate", {"stream": inbox, "before": 3})
         self.assertEqual([self.written(*copy) for copy in copies], results)
-
-
-class OlderLevelTest(OwnNodeCase):
-    settings = ("max-feature-level=13",)
-
-    def test_metadata_and_deletions_work_during_an_upgrade(self):
-        self.until(lambda: self.client.call("cluster_status")["level"] == 13)
-        self.written(self.stream, [proposed(), proposed()])
-        self.describe({"$tb": 1})
-        self.assertEqual(revisions(self.fetch(self.stream)), [1])
-        self.end("Delete", expected=1)
-        self.assertEqual(
-            (kind(self.fetch(self.stream)[0]), self.metadata()), ("stream_not_found", ({"$tb": DELETES}, 1))
-        )
-        self.end("Tombstone", self.new_stream())
-        self.assert_error("INVALID_ARGUMENT", self.client, "metadata_put", {"stream": self.stream, "delete": True})
-
-
-class RisingLevelTest(OwnCase):
-    settings = ("max-feature-level=13",)
-
-    def test_appends_succeed_while_the_level_is_proposed_but_not_applied(self):
-        for node in self.cluster.nodes.values():
-            node.configure("node", "max-feature-level", 13)
-        self.cluster.stop()
-        self.cluster.run("start", "--set", "log-level=info")  # without the hold that overrides the files
-        self.cluster.wait_writable()
-        leader = self.cluster.leader()
-        for node in self.cluster.nodes.values():
-            node.configure("node", "max-feature-level", None)
-            if node is not leader:
-                node.reload()
-        channel = Channel.to(leader)
-        self.addCleanup(channel.close)
-        calls = [channel.call(STREAMS + "Append", "AppendReq", "AppendResp", PATIENT) for _ in range(300)]
-        for call in calls:
-            call.send({"options": write_options("Order-1")})
-            call.send({"proposed_message": proposed()})
-        os.kill(leader.pid(), signal.SIGHUP)
-        for call in calls:
-            call.finish()
-            os.sched_yield()
-        self.assertEqual({kind(call.result()) for call in calls}, {"success"})
-        self.until(lambda: leader.call("cluster_status")["level"] >= 14)

@@ -1,126 +1,166 @@
-"""The feature level of a cluster rises when all nodes support it. tests/compat checks it with released nodes."""
+"""A cluster starts at the lowest level that this version proposes, and rises when all members allow a higher one.
+
+The higher level is that of a build with one level more (next_level.mk). tests/compat upgrades released nodes.
+"""
 
 import json
 import os
-import re
+import shutil
 import subprocess
-import sys
-import time
-from pathlib import Path
-from typing import Any
 
-from annal_rpc import RpcError, event
-from case import OwnCase
-from cluster import ROOT, Node, program
+from annal_rpc import event
+from case import Case, OwnCase
+from cluster import SMALL_SEGMENTS, Cluster, program
 
-sys.path.insert(0, os.path.join(ROOT, "docs"))
-from method_table import read_additions  # noqa: E402
-
-with open(os.path.join(ROOT, "base", "format", "feature_level.h"), encoding="utf-8") as header:
-    LEVEL = max(map(int, re.findall(r"LEVEL_\w+[\s\\]+UINT32_C\((\d+)\)", header.read())))  # that this version reads
-BEYOND = 1 << 40  # no log of these tests comes that far
+LOWEST = 21
+# An append whose condition names a position that the log does not have. The rules of level 1 accept it.
+BEYOND_THE_LOG = {"stream": "Seat-1", "events": [event()], "condition": {"fail_if": "all", "after": 1 << 40}}
 
 
-def level_of(node: Node) -> int:
-    return int(node.call("cluster_status").get("level", 1))
+def level_of(node):
+    return node.call("cluster_status")["level"]
 
 
-def wait_level(node: Node, level: int, timeout: float = 60) -> None:
-    deadline = time.monotonic() + timeout
-    while level_of(node) < level:
-        if time.monotonic() > deadline:
-            raise AssertionError(f"node {node.number} is at level {level_of(node)}, not {level}, after {timeout} s")
-        time.sleep(0.05)
-
-
-def append_beyond(stream: str) -> dict[str, Any]:
-    """An append whose condition speaks of a position that the log does not have."""
-    return {"stream": stream, "events": [event()], "condition": {"fail_if": "all", "after": BEYOND}}
-
-
-class LevelTest(OwnCase):
-    def test_a_new_cluster_comes_to_the_highest_level(self) -> None:
-        leader = self.cluster.leader()
+class NewClusterTest(Case):
+    def launch(self, nodes, *flags):
+        """Starts the nodes of a new cluster, without waiting for them."""
+        self.cluster = Cluster(nodes, SMALL_SEGMENTS, patient=True)
+        self.addCleanup(self.cluster.close)
+        self.cluster.start().stop()
+        processes = []
         for node in self.cluster.nodes.values():
-            wait_level(node, LEVEL)
-        connection = self.connect(leader)
-        self.assert_error("INVALID_ARGUMENT", connection, "append", append_beyond("Seat-1"), argument="condition")
+            shutil.rmtree(node.data)
+            processes.append(node.launch("--log-level", "error", *flags))
+            self.addCleanup(processes[-1].communicate)
+            self.addCleanup(processes[-1].kill)
+        return processes
 
-    def test_it_outlives_a_restart_of_all_nodes(self) -> None:
-        for node in self.cluster.nodes.values():
-            wait_level(node, LEVEL)
+    def connect_at_once(self):
+        connections = []
+
+        def is_connected():
+            try:
+                connections.append(self.cluster[1].connect())
+            except ConnectionRefusedError:
+                return False
+            return True
+
+        self.until(is_connected)
+        self.addCleanup(connections[0].close)
+        return connections[0]
+
+    def test_an_append_that_waits_for_the_first_election_is_decided_by_the_current_rules(self):
+        for nodes in (1, 3):
+            with self.subTest(nodes=nodes):
+                self.launch(nodes)
+                connection = self.connect_at_once()
+                self.assert_error("INVALID_ARGUMENT", connection, "append", BEYOND_THE_LOG, argument="condition")
+                self.assertGreaterEqual(connection.call("cluster_status")["level"], LOWEST)
+
+    def test_a_hold_below_the_lowest_level_is_rejected_at_the_start(self):
+        for level in (1, LOWEST - 1):
+            with self.subTest(level=level):
+                (process,) = self.launch(1, "--max-feature-level", str(level))
+                self.assertEqual(process.wait(60), 2)
+                self.assertIn("remove the setting", process.stdout.read())
+                self.assertFalse(os.path.exists(self.cluster[1].data))
+
+
+class UpgradeCase(OwnCase):
+    def setUp(self):
+        super().setUp()
+        self.current = self.cluster[1].call("hello")["max_level"]
+        self.next_level = os.path.join(os.path.dirname(program("annald")), "next-level")
+
+    def upgrade(self, *nodes, hold=None):
+        """Restarts the nodes with the next level's build."""
+        self.cluster.environment = {**os.environ, "ANNAL_BIN_DIR": self.next_level}
+        for node in nodes:
+            node.stop()
+            node.configure("node", "max-feature-level", hold)
+            node.restart()
+        self.cluster.wait_writable()
+
+    def hold(self, node, level):
+        node.configure("node", "max-feature-level", level)
+        return node.reload()
+
+    def wait_for_level(self, level):
+        self.until(lambda: all(level_of(node) == level for node in self.cluster.nodes.values()))
+
+
+class UpgradeTest(UpgradeCase):
+    def test_the_level_and_its_features_begin_with_the_last_upgrade(self):
+        first, second, last = self.cluster.nodes.values()
+        self.upgrade(first, second)
+        first.call("cluster_transfer", {"id": first.number})
+        self.cluster.wait_converged()
+        connection = self.connect(first)
+        self.assertEqual(connection.call("hello")["features"].count("next"), 1)
+        self.assertIn("max-feature-level", self.assert_error("UNKNOWN_METHOD", connection, "count", {})["message"])
+        self.assert_error("INVALID_ARGUMENT", connection, "stream_list", {"limit": 1}, argument="limit")
+        connection.call("stream_list")
+        self.assertEqual(level_of(first), self.current)
+
+        self.upgrade(last)
+        self.wait_for_level(self.current + 1)
+        connection.call("count")
+        connection.call("stream_list", {"limit": 1})
         self.cluster.stop()
         self.cluster.start()
-        for node in self.cluster.nodes.values():
-            self.assertEqual(level_of(node), LEVEL)
+        self.wait_for_level(self.current + 1)
 
-    def test_a_node_that_does_not_know_the_level_asks_for_a_retry(self) -> None:
-        connection = self.connect(self.cluster.add(4))
-        self.assert_error("NO_LEADER", connection, "stream_delete", {"stream": "Order-1"})
-        history = {"stream": "Order-1", "events": [event()], "first_version": 5}
-        self.assert_error("NO_LEADER", connection, "append", history)
+    def test_a_node_that_does_not_know_the_level_asks_for_a_retry(self):
+        self.upgrade()
+        self.assert_error("NO_LEADER", self.connect(self.cluster.add(4)), "count", {})
 
-
-class MethodTableTest(OwnCase):
-    nodes = 1
-    settings = ("max-feature-level=1",)
-
-    def test_each_feature_is_announced_and_rejected_exactly_below_its_level(self) -> None:
-        node = self.cluster[1]
-        additions = read_additions(Path(ROOT))
-        features = node.call("hello")["features"]
-        self.assertEqual(len(features), len(set(features)))
-        self.assertLessEqual({"truncate_before", "expected_stream_version"}, set(features))
-        self.assertLessEqual({one.feature for one in additions}, set(features))
-        for level in range(1, LEVEL + 1):
-            self.cluster.stop()
-            self.cluster.run("start", "--set", f"max-feature-level={level}")
-            wait_level(node, level)
-            self.cluster.wait_writable()
-            connection = self.connect()
-            for method, parameter, _, needed in (one for one in additions if one.level > 1):
-                with self.subTest(level=level, method=method, parameter=parameter):
-                    try:
-                        connection.call(method, {parameter: 1} if parameter else {})
-                        message = ""
-                    except RpcError as error:
-                        message = str(error)
-                    self.assertEqual("requires level" in message, level < needed, message)
+    def test_a_node_of_a_lower_level_cannot_be_added(self):
+        new = self.cluster.add(4)
+        self.upgrade(*(self.cluster[number] for number in (1, 2, 3)))
+        self.until(lambda: level_of(self.cluster.leader()) == self.current + 1)
+        addition = {"id": 4, "peer_address": new.peer_address, "client_address": new.address}
+        self.assert_error("INVALID_ARGUMENT", self.connect(), "cluster_add", addition, argument="id")
 
 
-class HoldTest(OwnCase):
-    settings = ("max-feature-level=9", "election-timeout-ms=1500")
+class HoldTest(UpgradeCase):
+    settings = ("log-level=info",)
 
-    def hold(self, number: int, level: int | None) -> str:
-        self.cluster[number].configure("node", "max-feature-level", level)
-        return str(self.cluster[number].reload())
-
-    def test_the_lowest_hold_of_any_member_applies(self) -> None:
-        nodes = self.cluster.nodes.values()
-        self.assertEqual([level_of(node) for node in nodes], [9, 9, 9])
-        error = self.assert_error("UNKNOWN_METHOD", self.connect(), "group_put", {"group": "held", "query": "all"})
-        self.assertIn("max-feature-level", error["message"])
-
-        # From here on the holds are in the files, and only a standby has one.
+    def test_the_hold_of_any_member_applies(self):
         standby = self.cluster.add(4)
         addresses = {"peer_address": standby.peer_address, "client_address": standby.address}
         self.cluster.leader().call("cluster_add", {"id": 4, "role": "standby", "timeout_ms": 30000, **addresses})
-        standby.configure("node", "max-feature-level", 10)
-        self.cluster.stop()
-        self.cluster.run("start", "--set", "log-level=info")
-        for node in (*nodes, standby):
-            wait_level(node, 10)
-        self.cluster.wait_writable()
+        self.upgrade(standby, hold=self.current)
+        self.upgrade(*(self.cluster[number] for number in (1, 2, 3)))
+        self.cluster.leader().reload()  # polls the members' levels at once
         stats = standby.call("stats")
         names = ("feature_level", "feature_level_hold", "feature_level_supported")
-        self.assertEqual([stats[name] for name in names], [10, 10, LEVEL])
+        self.assertEqual([stats[name] for name in names], [self.current, self.current, self.current + 1])
         command = [program("annal"), "status", "--url", self.cluster.url(), "--timeout", "30000"]
         status = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
-        self.assertEqual({one["id"]: one["level_hold"] for one in status["nodes"]}, {1: None, 2: None, 3: None, 4: 10})
+        holds = {one["id"]: one["level_hold"] for one in status["nodes"]}
+        self.assertEqual((status["level"], holds), (self.current, {1: None, 2: None, 3: None, 4: self.current}))
 
-        self.assertIn("cannot be lowered", self.hold(4, 3))
-        self.cluster.wait_writable()
-        self.assertEqual({level_of(node) for node in nodes}, {10})
-        self.hold(4, None)
-        for node in nodes:
-            wait_level(node, LEVEL)
+        self.assertRegex(self.hold(standby, LOWEST - 1), "cannot reload.*max-feature-level")
+        self.hold(standby, None)
+        self.wait_for_level(self.current + 1)
+        self.assertIn("cannot be lowered", self.hold(standby, self.current))
+
+
+class AutoJoinHoldTest(UpgradeCase):
+    settings = ("auto-join=yes",)
+
+    def test_the_hold_of_a_member_that_is_being_replaced_stays_in_force(self):
+        self.upgrade(*self.cluster.nodes.values(), hold=self.current)
+        leader, (other, held) = self.cluster.leader(), self.cluster.followers()
+        held.kill()
+        for node in (leader, other):
+            self.assertIn("setting=max-feature-level", self.hold(node, None))
+        leader.call("cluster_remove", {"id": held.number})  # the first step of auto-join
+        for node in (leader, other):
+            node.reload()  # polls the members' levels at once
+        shutil.rmtree(held.data)
+        process = held.launch("--log-level", "error")
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        self.until(lambda: [one["role"] for one in leader.call("cluster_status")["nodes"]] == ["voter"] * 3)
+        self.assertEqual(level_of(leader), self.current)

@@ -50,11 +50,12 @@ class ReloadTest(OwnCase):
         self.cluster.wait_writable()
 
     def test_the_log_level_changes(self):
-        for level, is_logged in (("error", False), ("warn", True)):
+        for level, is_logged in (("error", False), ("info", True)):
             self.node.configure("node", "log-level", level)
             self.assertIn("setting=log-level", self.node.reload())
-            self.node.configure("node", "max-feature-level", 1)
-            self.assertEqual("cannot be lowered" in self.node.reload(), is_logged)
+            start = len(self.node.log_text())
+            self.node.call("backup", {"path": os.path.join(self.cluster.parent, f"{level}.annal")})
+            self.assertEqual("level=info" in self.node.log_text()[start:], is_logged)
 
     def test_a_setting_that_needs_a_restart_is_named_and_keeps_its_value(self):
         self.node.configure("limits", "max-message", "32M")

@@ -6,16 +6,11 @@ from typing import Any
 
 from annal_rpc import Connection, ConnectionLost, NoAnswer, RpcError, event
 from case import OwnCase, SharedCase
-from test_level import wait_level
-
-CLAIM_LEVEL = 3
-REVISED_LEVEL = 14
 
 
 class ClaimTest(SharedCase):
     def setUp(self) -> None:
         super().setUp()
-        wait_level(self.leader, CLAIM_LEVEL)
         self.consumer = self.new_stream("consumer")
 
     def claim(self, holder: str, ttl_ms: int = 60_000, connection: Connection | None = None) -> dict[str, Any]:
@@ -63,7 +58,6 @@ class ClaimTest(SharedCase):
         self.assertGreater(self.claim("b")["epoch"], first["epoch"])
 
     def test_at_end_places_only_a_checkpoint_that_the_claim_creates(self) -> None:
-        wait_level(self.leader, REVISED_LEVEL)
         claim = {"consumer": self.consumer, "holder": "a", "ttl_ms": 600_000, "at_end": True}
         last = self.append(self.client, self.new_stream())[0]["position"]
         first = self.client.call("claim", claim)
@@ -154,7 +148,7 @@ class LeaderChangeTest(OwnCase):
             except RpcError as error:
                 self.refusals.add(error.code)
                 time.sleep(0.02)
-            except (OSError, ConnectionLost, NoAnswer):
+            except OSError, ConnectionLost, NoAnswer:
                 if connection is not None:
                     connection.close()
                 connection = None
@@ -162,7 +156,6 @@ class LeaderChangeTest(OwnCase):
             connection.close()
 
     def test_never_two_holders_of_one_epoch(self) -> None:
-        wait_level(self.cluster.leader(), CLAIM_LEVEL)
         self.given: list[tuple[int, str]] = []
         self.refusals: set[str] = set()
         over = threading.Event()
@@ -190,7 +183,6 @@ class LeaderChangeTest(OwnCase):
 
     def test_the_failure_of_a_released_claim_outlives_its_leader(self) -> None:
         leader, named = self.cluster.leader(), {"consumer": "work", "holder": "a"}
-        wait_level(leader, REVISED_LEVEL)
         failure = {"position": 9, "reason": "K" * 200}
         leader.call("claim", {**named, "ttl_ms": 600_000})
         leader.call("claim_fail", {**named, **failure})
@@ -202,7 +194,6 @@ class LeaderChangeTest(OwnCase):
         self.assertNotIn("failure", connection.call("claim_get", {"consumer": "work"}))
 
     def test_a_claim_outlives_its_leader(self) -> None:
-        wait_level(self.cluster.leader(), CLAIM_LEVEL)
         claim = {"consumer": "work", "holder": "a", "ttl_ms": 600_000}
         epoch = self.cluster.leader().call("claim", claim)["epoch"]
         self.cluster.leader().kill()

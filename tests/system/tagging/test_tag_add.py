@@ -81,14 +81,6 @@ class CommandTest(TagCase):
         self.assertEqual([(found[DATA], found[TAGS]) for found in read(self.node)], rows)
 
 
-class LevelTest(TagCase):
-    settings = ("max-feature-level=18",)
-
-    def test_it_is_rejected_below_its_level(self):
-        sell(self.node, "S-1", 1)
-        self.assert_exit(self.tag([RULE], "--yes"), 1, "level 19")
-
-
 class AccessTest(TagCase):
     secure = True
 

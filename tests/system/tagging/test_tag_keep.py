@@ -359,16 +359,6 @@ class RestoreTest(KeepCase):
         self.assertEqual(len(read(node, query=by("u:1"))), 3)
 
 
-class LevelTest(KeepCase):
-    settings = ("max-feature-level=19",)
-
-    def test_it_is_rejected_below_its_level(self):
-        sell(self.node, "S-1", 1)
-        self.assert_exit(self.tag([RULE], "--keep", "--yes"), 1, "level 20")
-        self.assertEqual(self.good("tag", "list").json(), {"rules": []})
-        self.assert_exit(self.tag([RULE], "--yes"), 0)
-
-
 class AccessTest(KeepCase):
     secure = True
 

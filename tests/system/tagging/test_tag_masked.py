@@ -208,17 +208,6 @@ class CollectedTest(TagCase):
         self.stop_and_verify(node)
 
 
-class LevelTest(TagCase):
-    settings = ("max-feature-level=20",)
-
-    def test_the_flag_is_rejected_below_its_level(self):
-        mask(self.node, store(self.node))
-        result = self.tag([RULE], "--yes", "--include-masked")
-        self.assertNotEqual(result.code, 0)
-        self.assertIn("level 21", result.err)
-        self.assertEqual(tags_of(self.node), [[]])
-
-
 class CopiesTest(TagCase):
     """Copies are taken at each point of one history, so that they show its erasures early or late."""
 

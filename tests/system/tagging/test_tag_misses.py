@@ -44,16 +44,6 @@ class PriorityTest(KeepCase):
             self.assertEqual(read(node)[0][TAGS], ["u:1", *numbered("v:", 31)])
 
 
-class Level20Test(KeepCase):
-    settings = ("max-feature-level=20",)
-
-    def test_the_order_of_the_rules_decides(self):
-        append(self.node, order(40))
-        self.assert_exit(self.tag([ARRAY, RULE], "--yes", "--keep", "--allow-missed"), 0)
-        append(self.node, order(40))
-        self.assertEqual([one[TAGS] for one in read(self.node)], [numbered("v:", 32)] * 2)
-
-
 class LogTest(KeepCase):
     secure = True
 

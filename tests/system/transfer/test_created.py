@@ -9,11 +9,8 @@ from annal_rpc import RpcError, event
 from case import OwnCase
 from cluster import Node
 from test_backup import BackupCase, annald
-from test_claim import CLAIM_LEVEL
 from test_cluster_life import SMALL_LOG
-from test_level import wait_level
 
-HISTORY_LEVEL, SCOPES_LEVEL = 4, 10
 YEAR = 365 * 24 * 3600 * 10**9
 CREATED, METADATA = 2, 7
 
@@ -22,7 +19,6 @@ class CreatedTest(OwnCase):
     nodes = 1
 
     def test_history_keeps_its_times(self) -> None:
-        wait_level(self.cluster.leader(), CLAIM_LEVEL)
         client = self.connect()
         begin = time.time_ns() - YEAR
         given = [
@@ -57,7 +53,6 @@ class CreatedTest(OwnCase):
         self.assertEqual(again, stored)
 
     def test_an_imported_event_is_not_stored_twice_after_it_was_truncated(self) -> None:
-        wait_level(self.cluster.leader(), SCOPES_LEVEL)
         client = self.connect()
         old = {"stream": "Price-1", "events": [{**event(), "id": uuid.uuid4().bytes}], "created": time.time_ns() - YEAR}
         client.call("append", old)
@@ -79,7 +74,6 @@ class HistoryTest(BackupCase):
 
     def test_versions_are_kept_on_all_nodes_and_by_backups(self) -> None:
         leader, (one, other) = self.cluster.leader(), self.cluster.followers()
-        wait_level(one, HISTORY_LEVEL)
         begin = time.time_ns() - YEAR
         times = [begin, begin + 7, begin + 7]
         answer = self.append_old(one, 42, 3, created=times)
@@ -126,7 +120,6 @@ class HistoryTest(BackupCase):
             self.assertEqual([one[1] for one in following.events(2004)], versions)
 
     def test_what_makes_no_sense_is_refused(self) -> None:
-        wait_level(self.cluster.leader(), HISTORY_LEVEL)
         client = self.connect()
         one = [event()]
         for argument, params in (

@@ -56,11 +56,6 @@ class ImportErasedTest(Tool, LoginCase):
         self.assertEqual(self.marks(), [True, True])
         self.assertIn("b'state'", repr(self.cluster[1].call("snapshot_get", {"stream": "Order-1"})))
 
-    def test_a_cluster_without_erasure_fails_the_marking(self):
-        old = Cluster(1, ["max-feature-level=1"])
-        self.addCleanup(old.close)
-        self.bad(REFUSED, ["cannot mark", "level"], *IMPORT, self.file_of(erased()), url=old.start().url())
-
     def test_a_history_in_several_files_keeps_its_timestamps(self):
         plain = Cluster(1)
         self.addCleanup(plain.close)

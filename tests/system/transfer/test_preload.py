@@ -125,21 +125,10 @@ class PreloadTest(Tool, LoginCase):
         with open(self.first.conf, "a", encoding="utf-8") as conf:
             conf.write(f"\n{text}\n")
 
-    def test_the_level_hold_applies_to_the_import(self):
-        self.configure("[node]\nmax-feature-level = 14")
-        self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
-        self.assert_has_history()
-        self.assertEqual(self.connect(self.first).call("cluster_status")["level"], 14)
-
     def test_the_temporary_node_leaves_out_the_providers(self):
         self.configure(f"[security]\nproviders-file = {self.file('{}')}")
         self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
         self.assertTrue(os.path.exists(self.first.data))
-
-    def test_a_level_that_cannot_keep_timestamps_fails_the_import(self):
-        self.configure("[node]\nmax-feature-level = 1")
-        self.bad(REFUSED, "would be lost", *self.preload, "--config", self.first.conf, "--", *self.importing)
-        self.assert_nothing_is_left()
 
     def test_the_size_limits_apply_to_the_import(self):
         self.configure("[limits]\nmax-event = 1K")

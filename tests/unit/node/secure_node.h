@@ -6,7 +6,6 @@
 
 #include "tests/unit/unit.h"
 
-#include "base/format/feature_level.h"
 #include "base/tls/identity.h"
 #include "node/access/access_inside.h"
 #include "node/accounts/admission.h"
@@ -180,19 +179,6 @@ static inline void settle_for(struct world *world, struct fake_client *client, c
 		usleep(1000);
 	}
 	fail_msg("'%s' did not come", wanted);
-}
-
-static inline void raise_level(struct world *world)
-{
-	uint8_t *body = memory_alloc(COMMAND_HEADER_BYTES);
-	struct apply_result result;
-	struct error error;
-
-	command_header_write(body, COMMAND_TERM, 0, 1);
-	command_header_set_level(body, LEVEL_HIGHEST);
-	assert_int_equal(store_apply(world->whole.node.store, ++world->whole.index, body,
-				     COMMAND_HEADER_BYTES, NULL, &result, &error),
-			 0);
 }
 
 #endif

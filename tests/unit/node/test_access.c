@@ -309,7 +309,6 @@ static void conditions_hold_for_all_events_and_tell_no_foreign_place(void **stat
 	struct fake_client *admin = first_admin(world), *anna;
 
 	(void)state;
-	raise_level(world);
 	call(world, admin, "user_put",
 	     "{user: 'anna', password: 'long enough', grants: ['writer:Order-*']}");
 	call(world, admin, "append",
@@ -357,7 +356,6 @@ static void redaction_depends_on_the_failed_condition_and_the_missed_events(void
 	struct fake_client *admin = first_admin(world), *anna;
 
 	(void)state;
-	raise_level(world);
 	call(world, admin, "user_put",
 	     "{user: 'anna', password: 'long enough', grants: ['writer:Order-*', 'append:Log-*']}");
 	call(world, admin, "append", "{stream: 'Log-1', events: [{type: 'Secret', data: ''}]}");
@@ -396,7 +394,6 @@ static void subscriptions_end_with_their_rights(void **state)
 	struct fake_client *admin = first_admin(world), *anna;
 
 	(void)state;
-	raise_level(world);
 	call(world, admin, "user_put",
 	     "{user: 'anna', password: 'long enough', grants: ['read:Order-*', 'read:Bill-*']}");
 	anna = log_in(world, "{user: 'anna', password: 'long enough'}");

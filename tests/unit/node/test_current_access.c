@@ -33,7 +33,6 @@ static void open_fixture(struct fixture *fixture, const char *grants)
 
 	fixture->world = open_world();
 	fixture->admin = first_admin(fixture->world);
-	raise_level(fixture->world);
 	make_token(fixture, grants);
 	snprintf(arguments, sizeof arguments, "{token: '%s'}", fixture->token);
 	fixture->client = log_in(fixture->world, arguments);
@@ -91,6 +90,22 @@ static void the_leader_authorizes_forwarded_requests(void **state)
 	assert_says(forward(&fixture, fingerprint, APPEND), "UNAUTHENTICATED");
 	make_token(&fixture, "grants: ['append:Order-*']");
 	assert_says(forward(&fixture, fingerprint, APPEND), "UNAUTHENTICATED");
+	close_fixture(&fixture);
+}
+
+/* Ignoring the name would let the request pass with a node's own permissions. */
+static void a_forwarded_request_with_only_a_name_is_rejected(void **)
+{
+	struct fixture fixture;
+
+	open_fixture(&fixture, "grants: ['append:Order-*']");
+	struct fake_client *peer = connect_client(fixture.world);
+
+	session_set_peer(peer->session);
+	assert_says(call(fixture.world, peer, "append",
+			 "{" APPEND ", forward: false, forward_by: 'token shop'}"),
+		    "did not identify its client");
+	disconnect(peer);
 	close_fixture(&fixture);
 }
 
@@ -599,6 +614,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_leader_authorizes_forwarded_requests),
+		cmocka_unit_test(a_forwarded_request_with_only_a_name_is_rejected),
 		cmocka_unit_test(a_new_leader_writes_only_after_applying_its_log),
 		cmocka_unit_test(a_waiting_read_is_checked_against_narrowed_grants),
 		cmocka_unit_test(a_subscription_is_told_that_its_token_has_expired),

@@ -12,7 +12,6 @@ static void a_fetch_waits_until_the_leader_has_applied_a_deletion(void **state)
 
 	(void)state;
 	whole_node_init(&whole);
-	whole_node_raise_level(&whole);
 	whole.has_barriers = true;
 	whole.node.settings.timeout_ms = 60000;
 	whole.node.replica = (struct replica *)&whole; /* the fake ignores it, unless it is NULL */

@@ -29,7 +29,6 @@ void wrap_check_start(struct account_check *check, struct node *node)
 static void open_group(uint32_t voters)
 {
 	whole_node_init(&whole);
-	whole_node_raise_level(&whole);
 	whole.node.append_acks = &groups_append_acks;
 	whole.has_barriers = true;
 	whole.node.settings.timeout_ms = 60000;

@@ -16,7 +16,7 @@
 #define DEMANDS 3u
 
 static const struct group_limits limits = {
-	.entries = 8, .suspended = 8, .bookmarks = 4, .bookmark_bytes = 60, .reason_bytes = 40};
+	.entries = 8, .suspended = 8, .bookmarks = 4, .reason_bytes = 40};
 static const char *const stream_names[STREAMS] = {"a", "b", "c", "d", "e"};
 
 struct world {
@@ -163,7 +163,6 @@ static void save(struct world *world)
 	assert_int_equal(loaded->cursor, world->table->cursor);
 	assert_int_equal(loaded->entries.count, world->table->entries.count);
 	assert_int_equal(loaded->bookmark_count, world->table->bookmark_count);
-	assert_int_equal(loaded->bookmark_bytes, world->table->bookmark_bytes);
 	for (uint64_t position = 1; position <= EVENTS; position++)
 		if (group_table_find(world->table, position) != NULL)
 			assert_same_entry(group_table_find(world->table, position),
@@ -352,6 +351,19 @@ static void review(struct world *world)
 	buffer_close(&found);
 }
 
+/* Replaces each anchored bookmark with a named one, as a journal of a level below LEVEL_REVISED stores it. */
+static void name_bookmarks(struct group_table *table)
+{
+	for (size_t i = 0; i < STREAMS; i++) {
+		const uint64_t bookmark = bookmark_of(table, stream_names[i]);
+
+		if (bookmark == 0)
+			continue;
+		group_table_set_bookmark(table, span_of_string(stream_names[i]), 0);
+		group_table_set_bookmark(table, span_of_string(stream_names[i]), bookmark);
+	}
+}
+
 static void run_seed(uint64_t seed)
 {
 	static void (*const operations[])(struct world *) = {
@@ -373,7 +385,8 @@ static void run_seed(uint64_t seed)
 	save(world);
 	/* The journal's capacity ends the run if the group stops making progress. */
 	while (world->table->cursor < EVENTS || !TAILQ_EMPTY(&world->table->keys)) {
-		world->table->anchors_bookmarks = world->table->cursor > seed % 3 * EVENTS / 2;
+		if (world->table->cursor <= seed % 3 * EVENTS / 2)
+			name_bookmarks(world->table);
 		world->not_due = draw(world, 4) == 0 ? draw(world, EVENTS) : 0;
 		operations[draw(world, COUNT_OF(operations))](world);
 		check_against_model(world);
@@ -483,7 +496,6 @@ static void a_bookmark_ends_with_its_collected_anchor_on_later_leaders_too(void 
 	(void)state;
 	settings.query = span_of(all_events, sizeof all_events);
 	world->table = group_table_new(group_definition_new(&settings, 1), &limits, 0);
-	world->table->anchors_bookmarks = true;
 	scan(world);
 	assert_true(group_table_bookmark_blocked(world->table));
 	group_journal_write_snapshot(world->table, next_record(world));

@@ -53,8 +53,6 @@ static void the_first_token_ends_with_the_first_administrator(void **state)
 	char arguments[160];
 
 	(void)state;
-	assert_says(call(world, first, "user_put", "{}"), "requires level");
-	raise_level(world);
 	assert_says(call(world, first, "user_put",
 			 "{user: 'bob', password: 'long enough', grants: ['reader:*']}"),
 		    "log_position");
@@ -82,7 +80,6 @@ static void tokens_are_told_once_and_can_be_revoked(void **state)
 	char arguments[256], token[160], cut[160];
 
 	(void)state;
-	raise_level(world);
 	const char *made =
 		call(world, admin, "token_make", "{token: 'shop', grants: ['append:Order-*']}");
 	const char *at = strstr(made, "shop.");
@@ -211,7 +208,6 @@ static void a_password_is_known_for_a_while(void **state)
 	struct fake_client *admin = first_admin(world);
 
 	(void)state;
-	raise_level(world);
 	call(world, admin, "user_put", "{user: 'anna', password: 'long enough', grants: []}");
 	disconnect(log_in(world, "{user: 'anna', password: 'long enough'}"));
 	assert_true(is_known_at_once(world, hello));
@@ -232,7 +228,6 @@ static void a_password_is_known_even_if_its_client_gave_up(void **state)
 	struct buffer bytes = {0};
 
 	(void)state;
-	raise_level(world);
 	call(world, admin, "user_put", "{user: 'anna', password: 'long enough', grants: []}");
 	notation_append(&bytes, hello);
 	session_receive(impatient->session, bytes.data, bytes.size);
@@ -293,7 +288,6 @@ static void a_repeated_password_shares_the_pending_check(void **state)
 	(void)state;
 	real_scrypt = openssl.EVP_PBE_scrypt;
 	openssl.EVP_PBE_scrypt = cheap_scrypt;
-	raise_level(world);
 	call(world, admin, "user_put", "{user: 'anna', password: 'long enough', grants: []}");
 	workers_free(access->workers);
 	access->workers = workers_new(1, "test");
@@ -330,7 +324,6 @@ static void the_audit_tells_logins_changes_and_refusals(void **state)
 	const char *audit = "";
 
 	(void)state;
-	raise_level(world);
 	call(world, admin, "user_put",
 	     "{user: 'anna', password: 'long enough', grants: ['read:Order-*']}");
 	anna = log_in(world, "{user: 'anna', password: 'long enough'}");
@@ -398,7 +391,6 @@ static void the_first_token_ends_with_its_key(void **state)
 	struct fake_client *old = first_admin(world), *new;
 
 	(void)state;
-	raise_level(world);
 	assert_says(call(world, old, "subscribe", "{query: 'all'}"), "subscription");
 	tls_identity_replace(world->whole.node.identity, make_identity());
 	world->key = tls_identity_key(world->whole.node.identity);

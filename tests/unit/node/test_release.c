@@ -13,7 +13,6 @@ static void check_release(bool has_quorum, const char *request, const char *code
 	struct buffer in = {0};
 
 	whole_node_init(&whole);
-	whole_node_raise_level(&whole);
 	whole.has_barriers = true;
 	whole.holds_barriers = !has_quorum;
 	fake_client_open(&client, &whole);

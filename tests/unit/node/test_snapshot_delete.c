@@ -11,7 +11,6 @@ static int begin(void **state)
 {
 	(void)state;
 	whole_node_init(&whole);
-	whole_node_raise_level(&whole);
 	whole.has_barriers = true;
 	whole.node.settings.timeout_ms = LIMIT_TIMEOUT_MS_MAX;
 	fake_client_open(&client, &whole);

@@ -27,7 +27,6 @@ static void a_search_from_before_an_erasure_is_repeated(void **state)
 
 	(void)state;
 	whole_node_init(&whole);
-	whole_node_raise_level(&whole);
 	assert_int_equal(0, store_set_identity(whole.node.store, &identity, &error));
 	whole.has_barriers = true;
 	whole.node.settings.timeout_ms = 60000;

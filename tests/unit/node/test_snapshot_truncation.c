@@ -41,7 +41,6 @@ static void a_snapshot_is_replaced_between_two_steps(void **state)
 
 	(void)state;
 	whole_node_init(&whole);
-	whole_node_raise_level(&whole);
 	workers_free(whole.node.workers);
 	whole.node.workers = workers_new(2, "test"); /* the second serves the writer */
 	whole.has_barriers = true;

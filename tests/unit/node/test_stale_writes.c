@@ -112,7 +112,6 @@ static void a_write_that_has_waited_for_a_worker_does_not_start_either(void **st
 	(void)state;
 	whole_node_init(&whole);
 	assert_int_equal(store_set_identity(whole.node.store, &identity, &error), 0);
-	whole_node_raise_level(&whole);
 	whole.has_barriers = true;
 	whole.node.claims = claims_new();
 	whole.node.settings.timeout_ms = LIMIT_TIMEOUT_MS_MAX;

@@ -336,6 +336,21 @@ static void whole_applied(void *arg, uint64_t first, uint64_t last)
 	notifier_applied(node->notifier, first, last);
 }
 
+/* Applies a leader's first entry, which sets the store's feature level. */
+static inline void whole_node_begin_term(struct whole_node *whole)
+{
+	uint8_t *body = memory_alloc(COMMAND_HEADER_BYTES);
+	struct apply_result result;
+	struct error error;
+
+	command_header_write(body, COMMAND_TERM, 0, 1);
+	command_header_set_level(body, LEVEL_HIGHEST);
+	int status = store_apply(whole->node.store, ++whole->index, body, COMMAND_HEADER_BYTES,
+				 NULL, &result, &error);
+
+	ASSERT(status == 0);
+}
+
 static inline void whole_node_init(struct whole_node *whole)
 {
 	struct store_options options = {.tail_bytes_max = LIMIT_TAIL_BYTES};
@@ -349,6 +364,7 @@ static inline void whole_node_init(struct whole_node *whole)
 	int status = store_open(&whole->node.store, &options, &error);
 
 	ASSERT(status == 0);
+	whole_node_begin_term(whole);
 	uv_loop_init(&whole->loop);
 	uv_async_init(&whole->loop, &whole->async, whole_node_on_async);
 	whole->async.data = whole;
@@ -379,20 +395,6 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->node.notifier = notifier_new(&whole->node);
 	whole->node.catch_up = catch_up_new(&whole->node);
 	whole->node.groups = groups_new(&whole->node, NULL); /* no group here has a delay */
-}
-
-static inline void whole_node_raise_level(struct whole_node *whole)
-{
-	uint8_t *body = memory_alloc(COMMAND_HEADER_BYTES);
-	struct apply_result result;
-	struct error error;
-
-	command_header_write(body, COMMAND_TERM, 0, 1);
-	command_header_set_level(body, LEVEL_HIGHEST);
-	int status = store_apply(whole->node.store, ++whole->index, body, COMMAND_HEADER_BYTES,
-				 NULL, &result, &error);
-
-	ASSERT(status == 0);
 }
 
 /* Sessions are gone. */
