@@ -15,9 +15,10 @@ $(ARM64)/.complete: tests/arm64/fetch-toolchain.sh tests/arm64/rules.mk | deps-b
 	@touch $@
 
 # The fuzzers and benchmarks are compiled but not linked. Left out are the programs that tests/compat builds with a
-# release's headers, and the benchmark that needs PostgreSQL's.
+# release's headers, the benchmark that needs PostgreSQL's, and the coverage counters, which need GCC's.
 EVERY_SOURCE = $(SYSTEM_PROGRAMS) $(UNIT_TESTS) $(addprefix $(B)/,sim sim-whole faults/interpose.so fail/fail.so client-c) \
-               $(patsubst %.c,$(B)/%.o,$(shell find tests -name '*.c' ! -path 'tests/compat/*' ! -name store_postgres.c))
+               $(patsubst %.c,$(B)/%.o,$(shell find tests -name '*.c' ! -path 'tests/compat/*' ! -name store_postgres.c \
+                   ! -name counters.c))
 
 ifeq ($(PART),build)
 check-arm64: $(ARM64)/.complete
