@@ -190,6 +190,7 @@ $(B)/unit/storage/test_expiry: LIBS_storage += -Wl,--wrap=store_read_version
 $(B)/unit/node/test_divergence: LIBS_node += -Wl,--wrap=store_get_status,--wrap=store_get_identity,--wrap=data_dir_mark_diverged \
                                              -Wl,--wrap=member_monitor_report,--wrap=member_monitor_call
 $(B)/unit/node/test_slow_standby: LIBS_node += -Wl,--wrap=store_head,--wrap=store_is_full,--wrap=member_monitor_report,--wrap=notifier_cut_off
+$(B)/unit/node/test_session $(B)/fuzz/node/fuzz_session: LIBS_node += -Wl,--wrap=member_monitor_poll_address
 $(B)/unit/node/test_group_leader: LIBS_node += -Wl,--wrap=account_check_start
 $(B)/unit/node/test_snapshot_truncation: LIBS_node += -Wl,--wrap=snapshot_find
 .SECONDARY:

@@ -3,6 +3,7 @@
  * every record, condition and checkpoint parses, each written stream has its expectation before.
  */
 #include "base/assert.h"
+#include "base/format/seal.h"
 #include "node/request/methods.h"
 #include "node/write/append_decode.h"
 #include "storage/format/system_record.h"
@@ -36,10 +37,13 @@ static void check_checkpoint(struct span content)
 	ASSERT(system_checkpoint_parse(&record, &checkpoint) == 0);
 }
 
-static void check_record(struct span content)
+static void check_record(struct span sealed)
 {
+	const uint32_t seal = seal_size(sealed);
+	const struct span content = span_of(sealed.data + seal, sealed.size - seal);
 	struct record record;
 
+	ASSERT(seal >= SEAL_SALT_BYTES);
 	ASSERT(record_parse(content, &record) == 0);
 	ASSERT(record.bytes.size == content.size);
 	ASSERT(!record_is_system(content.data));

@@ -49,7 +49,7 @@ static bool carry(struct end *from, struct end *to, size_t piece)
 
 static void talk(struct end *a, struct end *b, size_t piece)
 {
-	while (carry(a, b, piece) | carry(b, a, piece))
+	while (carry(a, b, piece) + carry(b, a, piece) > 0)
 		;
 }
 

@@ -16,10 +16,11 @@ static void serve(struct peer_request *request)
 	}
 	/* This response fits hello, ping and the test's own call. */
 	peer_result(request);
-	mp_write_map(request->out, 7);
+	mp_write_map(request->out, 8);
 	wire_write_text(request->out, "server", "annal");
 	wire_write_number(request->out, "protocol", 1);
 	wire_write_number(request->out, "max_level", 21);
+	wire_write_text(request->out, "echo", "");
 	wire_write_text(request->out, "cluster", "orders");
 	wire_write_text(request->out, "cluster_id",
 			!is_first && target == RESTORED_NODE ? "restored" : "old");

@@ -50,8 +50,7 @@ static void json_is_what_the_grammar_says(void **state)
 		"NaN",
 		"1 2",
 		"\"\xff\"",
-		"\xef\xbb\xbf"
-		"1",
+		"\357\273\2771",
 		"[1]//",
 		"{\"a\" 1}",
 		"\f1",

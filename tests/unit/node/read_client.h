@@ -48,7 +48,7 @@ static inline void peer_answer(enum peer_result result, uint64_t position)
 	assert_non_null(call);
 	peer_asked = NULL;
 	buffer_init(&value);
-	params_format(&value, "{su", 1, "position", position);
+	params_format(&value, "{susu", 2, "position", position, "accounts", position);
 	call->done(call, result, (struct span){0},
 		   result == PEER_ANSWERED ? buffer_span(&value) : (struct span){0});
 	buffer_close(&value);

@@ -1,6 +1,7 @@
 /* Arguments of append: what is taken becomes the item that was meant, what is wrong is named. */
 #include "tests/unit/unit.h"
 
+#include "base/format/seal.h"
 #include "node/leader/forward.h"
 #include "node/request/methods.h"
 #include "node/write/append_decode.h"
@@ -472,6 +473,15 @@ static void events_are_counted_over_all_writes(void **state)
 
 /* ---- what is taken is what was meant ---- */
 
+/* Returns the record that follows the seal, which every decoded event must have. */
+static struct span without_salt(struct span sealed)
+{
+	const uint32_t seal = seal_size(sealed);
+
+	assert_true(seal >= SEAL_SALT_BYTES);
+	return span_of(sealed.data + seal, sealed.size - seal);
+}
+
 static void describe_condition(struct span content, char *text, size_t size)
 {
 	struct condition condition;
@@ -538,7 +548,7 @@ static void describe(const struct buffer *item, char *text, size_t size)
 			at += strlen(text + at);
 			continue;
 		}
-		assert_int_equal(record_parse(section.content, &record), 0);
+		assert_int_equal(record_parse(without_salt(section.content), &record), 0);
 		at += (size_t)snprintf(text + at, size - at, "%.*s:%.*s:%.*s:%.*s:%u ",
 				       (int)record.stream.size, (const char *)record.stream.data,
 				       (int)record.type.size, (const char *)record.type.data,
@@ -630,7 +640,7 @@ static void check_ids(const char *text)
 	assert_true(command_next_item(&items, &sections));
 	while (command_next_section(&sections, &section))
 		if (section.tag == COMMAND_RECORD)
-			ids[count++] = record_id(section.content.data);
+			ids[count++] = record_id(without_salt(section.content).data);
 	assert_int_equal(count, 2);
 	assert_memory_equal(ids[0], given, UUID_BYTES);
 	assert_int_equal(ids[1][6] >> 4, 7); /* version 7 */
