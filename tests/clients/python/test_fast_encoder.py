@@ -20,7 +20,7 @@ from typing import Annotated, Any, Callable, Literal, NewType, Union
 from unittest import mock
 from uuid import UUID
 
-import pydantic
+import pydantic  # type: ignore[import-not-found]
 
 from annal import Event, _registry
 
