@@ -18,7 +18,8 @@ export type ToErase =
   | { ids: readonly string[] }
   | { stream: string; versions: readonly number[] };
 
-export type ErasedField = "data" | "metadata" | "tags";
+/** An erasure's status lists "mask" if it has a mask. To erase with a mask, use the option `mask`. */
+export type ErasedField = "data" | "metadata" | "tags" | "mask";
 
 export interface HowToErase {
   /** The fields to erase. The default is data, metadata and tags, or none with a mask. */
@@ -88,7 +89,7 @@ export interface ErasureStatus {
   createdNs: bigint;
   events: number;
   snapshots: number;
-  fields: (ErasedField | "mask")[];
+  fields: ErasedField[];
   reason: string;
   nodes: ErasureNode[];
   /** Known backups that still contain the erased data. */

@@ -135,9 +135,9 @@ export async function timers() {
   store.onTimer("Closing", () => {}, { delayMs: 1 });
 }
 
-/** Programs that predate masks still compile, also if they build these results in their tests. */
+/** A test can build an erasure without `masked`, and a status can list a mask. */
 export function erasures(status: ErasureStatus, erasure: Omit<Erasure, "masked">) {
   const stub: Erasure = erasure;
   const fields: ErasedField[] = [status].flatMap((each) => each.fields);
-  return [stub, fields, (status.fields as string[]).includes("mask")];
+  return [stub, fields, status.fields.includes("mask")];
 }
