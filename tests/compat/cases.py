@@ -478,7 +478,7 @@ SETTINGS: dict[str, tuple[str, str]] = {
     "reset-login": ("yes", "perhaps"),
     "undelete-seconds": ("3600", "soon"),
     "audit-days": ("30", "none"),
-    "max-feature-level": ("13", "none"),
+    "max-feature-level": ("21", "none"),
     "auto-join": ("no", "perhaps"),  # the node of the tests is the only member
     "allow-tls12": ("yes", "perhaps"),
     "kurrent-acl": ("ignore", "perhaps"),

@@ -87,24 +87,14 @@ class Destroyer(Persistent):
     def __init__(self, world: Any, number: int) -> None:
         super().__init__(world, number)
         self.done: dict[str, str] = {}
-        self.repeats_erasures = False
 
     def change(self, method: str, **params: Any) -> Any:
         return self.must(method, id=annal_rpc.new_id(), **params)
 
-    def erase(self, name: str, **params: Any) -> None:
-        """A leader of cc85f2b that has not applied its log misses the events or the snapshot of the stream `name`.
-
-        Only with that release, and only if the response shows it, is the erasure sent again.
-        """
-        for _ in range(100 if self.repeats_erasures else 1):
-            attempt = self.request("erase", id=annal_rpc.new_id(), **params)
-            if attempt.outcome == "ok" and attempt.answer["events"] > 0:
-                if attempt.answer["snapshots"] > 0:
-                    return
-                params = {"stream": name, "versions": [1]}  # erased events no longer have their tags
-            time.sleep(0.1)
-        raise AssertionError(f"erase {params}: {attempt}")
+    def erase(self, **params: Any) -> None:
+        erased = self.change("erase", **params)
+        if erased["events"] == 0 or erased["snapshots"] == 0:
+            raise AssertionError(f"erase {params} missed the events or the snapshot: {erased}")
 
     def one_turn(self) -> None:
         stream = f"{CATEGORY}-{len(self.done)}"
@@ -115,9 +105,9 @@ class Destroyer(Persistent):
         if action in ("delete", "undelete", "erase while deleted"):
             self.change("stream_delete", stream=stream)
         if action == "erase by version":
-            self.erase(stream, stream=stream, versions=[1])
+            self.erase(stream=stream, versions=[1])
         elif action in ("erase by tag", "erase while deleted"):
-            self.erase(stream, query=[{"tags": [stream]}], until=until)
+            self.erase(query=[{"tags": [stream]}], until=until)
         elif action == "truncate":
             self.change("stream_truncate", stream=stream, before=3)
         elif action == "tombstone":

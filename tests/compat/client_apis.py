@@ -5,10 +5,8 @@ from __future__ import annotations
 import functools
 import json
 import os
-import shutil
 import subprocess
 import sys
-import unittest
 from typing import Any
 
 from nodes import HERE, ROOT
@@ -28,8 +26,6 @@ def output_of(*command: str, **environment: str) -> str:
 @functools.cache
 def typescript_modules(source: str) -> str:
     """Returns a node_modules directory with @annal/client, compiled from the source tree `source`."""
-    if shutil.which("npm") is None:
-        raise unittest.SkipTest("the TypeScript client requires npm")
     build_script = os.path.join(ROOT, "tests", "clients", "typescript", "build.sh")
     if source == ROOT:
         output_of(build_script)

@@ -12,7 +12,6 @@ from typing import Any
 from churn import Persistent
 from nodes import annal_rpc
 
-LEVEL = 11  # the first feature level with consumer groups
 GROUP = "receipts"
 SOURCE = [{"categories": ["Shared"]}]  # the streams for which the failover clients contend
 RECEIPTS = [{"categories": ["Receipt"]}]

@@ -100,7 +100,7 @@ def write_data(release: Release, build: str, work: str) -> None:
         cluster.followers()[0].kill()
         filler.append("Last-2", filler.event("Last", b"one node never heard of it"))
         digest = filler.call("digest")
-        level = filler.call("hello").get("max_level", 1)
+        level = filler.call("hello")["max_level"]
         leader = cluster.leader().address
         exported = run_tool(build, "export", "-", url=f"annal://{leader}")
         erasures = run_tool(build, "erasures", "--export", url=f"annal://{leader}")
@@ -119,7 +119,6 @@ def write_data(release: Release, build: str, work: str) -> None:
         "position": digest["position"],
         "hash": digest["hash"],
         "commit": commit_of(release.name),
-        # What its nodes can read of what others write. The first release does not say.
         "level": level,
     }
     release.write("about.json", {**about, "backup": {"position": backup["position"], "hash": backup_hash}})

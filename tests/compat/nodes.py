@@ -17,7 +17,7 @@ from typing import Any
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
-sys.path.append(os.path.join(ROOT, "tests", "system"))  # last, because both directories have a test_backup_follow
+sys.path.append(os.path.join(ROOT, "tests", "system"))  # last, so that this directory's test modules come first
 
 
 def system_module(name: str) -> Any:
@@ -31,6 +31,7 @@ cluster_module = system_module("cluster")
 HOSTS = "127.73.4"
 BASE_PORT = 18400
 PORTS_WAIT_SECONDS = 600  # another checkout may be running its upgrade tests
+LEVEL_LOWEST = 21  # of a running cluster
 PASSING = (OSError, annal_rpc.ConnectionLost, annal_rpc.NoAnswer, annal_rpc.RpcError)
 
 
@@ -73,6 +74,11 @@ def make_cluster(folder: str, numbers: tuple[int, ...] = (1, 2, 3), settings: tu
 def use_build(cluster: Any, folder: str) -> None:
     """Nodes that start from now on are of that build."""
     cluster.environment = {**os.environ, "ANNAL_BIN_DIR": folder}
+
+
+def level_of(node: Any) -> int:
+    """Returns the cluster's feature level as the node knows it."""
+    return int(node.call("cluster_status")["level"])
 
 
 def digest_at(node: Any, position: int, timeout: float = 60) -> str:

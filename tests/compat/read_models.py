@@ -15,7 +15,7 @@ from typing import Any
 from client_apis import NODE_TOOLS, output_of, typescript_modules
 from contents import Filler
 from nodes import HERE, ROOT, cluster_module, make_cluster
-from release import Release, releases_with
+from release import BASELINE, Release, releases_with
 from release_build import source_of
 from released_case import ReleasedCase
 
@@ -93,8 +93,9 @@ class BookmarksTest(ReleasedCase):
                         with closing(sqlite3.connect(databases["sqlite"])) as connection:
                             names = [name for (name,) in connection.execute(select)]
                     self.assertEqual(names, ["Ada", "Di", "Eve"])
-            last = register(filler, "Guest-6", "Fay")
-            for model in MODELS:
-                with self.subTest(f"{release.name} continues after a rollback", model=model):
-                    self.assertEqual(run_model(source_of(release), cluster.url(), databases, model, last), [last])
+            if release.name == BASELINE.name:
+                last = register(filler, "Guest-6", "Fay")
+                for model in MODELS:
+                    with self.subTest(f"{release.name} continues after a rollback", model=model):
+                        self.assertEqual(run_model(source_of(release), cluster.url(), databases, model, last), [last])
             cluster.stop()

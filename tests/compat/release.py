@@ -18,6 +18,11 @@ timers.json        the timers that are due or pending, and the running hash
 compressed.ndjson.zst  a read of the compressed records
 models.tar.zst     the data directory of a node that four read models have followed
 databases.tar.zst  their tables and bookmarks: an SQLite file and a PostgreSQL dump
+held-LEVEL.tar.zst the data directories of three nodes that were killed while held at that feature level
+held.ndjson        their records and running hashes
+
+From release 1.3 on, these files describe the interface:
+
 annal.h            the C header
 python.ndjson      the Python API
 typescript.ndjson  the TypeScript API
@@ -35,21 +40,31 @@ import glob
 import json
 import os
 import subprocess
+import tarfile
 from collections.abc import Iterable
+from compression import zstd
+from pathlib import Path
 from typing import Any
 
 from nodes import HERE, cluster_module, make_cluster
 
 RELEASES = os.path.join(HERE, "releases")
 PLACE = "@FOLDER@"  # of the cluster, in configuration files
+# The long window finds what the nodes of a cluster have in common.
+COMPRESSION: dict[int, int] = {
+    zstd.CompressionParameter.compression_level: 19,
+    zstd.CompressionParameter.enable_long_distance_matching: 1,
+    zstd.CompressionParameter.window_log: 27,
+    zstd.CompressionParameter.checksum_flag: 1,
+}
 
 
 def compressed(source: bytes) -> bytes:
-    return subprocess.run(["zstd", "-qc", "-19"], input=source, check=True, capture_output=True).stdout
+    return zstd.compress(source, options=COMPRESSION)
 
 
 def expanded(path: str) -> bytes:
-    return subprocess.run(["zstd", "-qdc", path], check=True, capture_output=True).stdout
+    return zstd.decompress(Path(path).read_bytes())
 
 
 def replace_in(path: str, old: str, new: str) -> None:
@@ -94,24 +109,14 @@ class Release:
         """The folder of a cluster whose nodes have ended."""
         for path in glob.glob(f"{folder}/node-*/annald.conf"):
             replace_in(path, folder, PLACE)
-        command = ["tar", "--create", "--file", self.path(name), "--directory", folder]
-        command += [
-            "--sparse",
-            "--sort=name",
-            "--owner=0",
-            "--group=0",
-            "--numeric-owner",
-            "--mtime=@0",
-        ]
-        command += [
-            "--use-compress-program=zstd -q --ultra -22 --long=27 -T1",
-            "--exclude=annald.log",
-        ]
-        subprocess.run([*command, "--exclude=annald.pid", "."], check=True)
+        command = ["tar", "--create", "--directory", folder, "--sparse", "--sort=name", "--mtime=@0"]
+        command += ["--owner=0", "--group=0", "--numeric-owner", "--exclude=annald.log", "--exclude=annald.pid", "."]
+        archive = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
+        Path(self.path(name)).write_bytes(compressed(archive))
 
     def unpack(self, name: str, folder: str) -> None:
-        command = ["tar", "--extract", "--file", self.path(name), "--directory", folder]
-        subprocess.run([*command, "--no-same-owner", "--use-compress-program=zstd -q --long=27"], check=True)
+        with tarfile.open(self.path(name), "r:zst") as archive:
+            archive.extractall(folder, filter="data")
 
     def unpack_cluster(self, parent: str, name: str = "cluster.tar.zst") -> Any:
         """The cluster of then in a folder below `parent`. It does not run yet."""
@@ -124,6 +129,10 @@ class Release:
             file.write(f"set={cluster_module.LONG_TIMEOUT}\n")
         numbers = sorted(int(path.rpartition("-")[2]) for path in glob.glob(f"{folder}/node-*"))
         return make_cluster(parent, tuple(numbers))
+
+
+# Release 1.3, the oldest release whose programs keep working, and whose nodes can run beside this version's.
+BASELINE = Release("58fee1f")
 
 
 def all_releases() -> list[Release]:

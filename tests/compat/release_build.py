@@ -1,4 +1,4 @@
-"""Builds a release from the repository, to run its nodes and clients next to the current ones."""
+"""Builds release 1.3 from the repository, to run its nodes and clients next to the current ones."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import unity
 from nodes import ROOT
-from release import Release, all_releases, releases_with
+from release import BASELINE, Release
 
 # Newer compilers may have new warnings, and an unoptimized build takes a fraction of the time.
 # CFLAGS and LDFLAGS name the pinned libraft, so a release need not download its own.
@@ -68,21 +68,6 @@ def build_of(release: Release) -> str:
     return os.path.join(folder, "build", "release")
 
 
-def commits_in(release: Release) -> int:
-    """Returns the length of the release's history, or 0 if the clone lacks it."""
-    command = ["git", "-C", ROOT, "rev-list", "--count", release.read("about.json")["commit"]]
-    return int(subprocess.run(command, capture_output=True, text=True, check=False).stdout or 0)
-
-
-def upgrade_sources(releases: list[Release]) -> list[Release]:
-    """Returns the oldest and the newest of the releases, or all of them if UPGRADE_FROM is `all`."""
-    choice = os.environ.get("UPGRADE_FROM", "")
-    if choice not in ("", "all"):
-        raise ValueError(f"UPGRADE_FROM must be `all` or empty, not {choice!r}")
-    ordered = sorted(releases, key=commits_in)
-    return ordered if choice or len(ordered) <= 2 else [ordered[0], ordered[-1]]
-
-
 def compile_program(path: str, *arguments: str) -> None:
     """Compiles and links a program that uses libannal."""
     command = [*os.environ.get("CC", "gcc").split(), "-std=c11", "-Wall", "-Wextra", "-Werror", "-o", path, *arguments]
@@ -124,9 +109,6 @@ def make(folder: str) -> None:
 
 
 if __name__ == "__main__":
-    # The first release has no client libraries, so their tests start from the second.
-    sources = upgrade_sources(all_releases()) + upgrade_sources(releases_with("python.ndjson"))
-    for one in {release.name: release for release in sources}.values():
-        with contextlib.suppress(NoSource):  # the tests report it
-            print(f"  BUILD release {one.name}", flush=True)
-            build_of(one)
+    with contextlib.suppress(NoSource):  # the tests report it
+        print(f"  BUILD release {BASELINE.name}", flush=True)
+        build_of(BASELINE)

@@ -1,4 +1,4 @@
-"""While max-feature-level holds the level of a release, a fully upgraded cluster can return to that release."""
+"""While max-feature-level holds the level of release 1.3, a fully upgraded cluster can return to that release."""
 
 from __future__ import annotations
 
@@ -10,11 +10,8 @@ import time
 import unittest
 from typing import Any
 
-import churn
-from nodes import BUILD, annal_rpc, run_tool
-from release import releases_with
-from release_build import build_of, upgrade_sources
-from upgrade import GROUP, Upgrade, level_of
+from nodes import BUILD, annal_rpc, level_of, run_tool
+from upgrade import Upgrade
 
 grpc_client: Any = importlib.import_module("grpc_client")
 kurrent_case: Any = importlib.import_module("kurrent_case")
@@ -28,21 +25,11 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
     upgrade: Upgrade
 
     def test_a_held_cluster_returns_to_the_release(self) -> None:
-        for release in upgrade_sources(releases_with("secure.json")):
-            with self.subTest(release.name):
-                self.upgrade = Upgrade(release, build_of(release), BUILD, seed=2)
-                wrong = ["the test did not finish"]
-                try:
-                    self.upgrade_and_roll_back()
-                    wrong = self.upgrade.end()
-                finally:
-                    self.upgrade.close(failed=bool(wrong))
-                self.assertFalse(wrong, self.upgrade.verdict(wrong))
+        with Upgrade(seed=2) as self.upgrade:
+            self.upgrade_and_roll_back()
 
     def upgrade_and_roll_back(self) -> None:
         upgrade = self.upgrade
-        if not upgrade.has_groups:  # online compaction came with the same release
-            self.bad_tool("upgrade the node", "compact")
         for number in NODES:
             upgrade.replace(number, "new", hold=True)
         self.use_new_version()
@@ -73,9 +60,7 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
         self.upgrade.wait_for_churn()
         self.back_up()
         self.good_tool("compact")
-        self.upgrade.wait_for_workers()
-        if not self.upgrade.has_groups:
-            self.assertIsNotNone(churn.error_of(self.upgrade.cluster.leader().call, "group_put", GROUP))
+        self.upgrade.wait_for_progress()
 
     def append_with_grpc(self) -> None:
         self.grpc = grpc_client.Channel.to(self.upgrade.cluster.leader())
@@ -121,11 +106,6 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
         done = run_tool(BUILD, *arguments, *PATIENT, url=self.upgrade.url(), stdin=stdin)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
-
-    def bad_tool(self, words: str, *arguments: str) -> None:
-        done = run_tool(BUILD, *arguments, *PATIENT, url=self.upgrade.url())
-        self.assertEqual(done.returncode, 1, done.stderr)
-        self.assertIn(words, done.stderr.decode())
 
     def run_old(self, name: str, *arguments: str) -> None:
         command = [os.path.join(self.upgrade.builds["old"], name), *arguments]

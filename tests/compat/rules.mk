@@ -1,15 +1,13 @@
-# compat: what was released keeps working: its data, programs, commands, settings, and nodes beside new ones.
+# compat: the data of every release opens, and release 1.3's programs, commands, settings and nodes work with this build.
 #         TESTS='test_data test_upgrade.UpgradeTest' runs these alone.
-#         UPGRADE_FROM=all runs the nodes and clients of every release, instead of the oldest and the newest. check-long does that.
 #         PART=rollback rolls an upgrade with max-feature-level back under load, and PART=read_models continues the
 #         releases' read models in SQLite and PostgreSQL. check-integration runs both.
 #
-# The first release reads its settings with inih, and MessagePack with msgpack-c.
 # Handed on: what a program of a user, and the release itself, are built with.
 COMPAT_CFLAGS  = $(CFLAGS) $(if $(LIBRAFT),-isystem $(abspath $(LIBRAFT))/include)
 COMPAT_LDFLAGS = $(LDFLAGS) $(if $(LIBRAFT),-L$(abspath $(LIBRAFT))/lib)
 COMPAT_PYTHON = ANNAL_BIN_DIR=$(abspath $(B)) CC="$(CC)" CFLAGS="$(strip $(COMPAT_CFLAGS))" \
-                LDFLAGS="$(strip $(COMPAT_LDFLAGS))" LIBS_base="$(LIBS_base) -linih" LIBS_library="$(LIBS_library)" \
+                LDFLAGS="$(strip $(COMPAT_LDFLAGS))" LIBS_base="$(LIBS_base)" LIBS_library="$(LIBS_library)" \
                 $(PYTHON)
 INTEGRATION_SUITES += compat.rollback compat.read_models
 INTEGRATION_SETUP  += build/typescript/drivers/.complete

@@ -1,4 +1,4 @@
-"""The Python and TypeScript APIs of releases still exist, and clients work with nodes of the other version."""
+"""The Python and TypeScript APIs of release 1.3 still exist, and clients work with nodes of the other version."""
 
 from __future__ import annotations
 
@@ -13,20 +13,17 @@ from concurrent.futures import ThreadPoolExecutor
 import python_api
 from client_apis import NODE_TOOLS, TSC, output_of, python_api_of, typescript_api_of, typescript_modules
 from nodes import BUILD, HERE, ROOT
-from release import Release, releases_with
-from release_build import build_of, commits_in, compile_program, source_of, upgrade_sources
+from release import BASELINE
+from release_build import build_of, compile_program, source_of
 
 
 class ApiTest(unittest.TestCase):
     def test_python_calls_stay_valid(self) -> None:
         now = python_api_of(ROOT)
-        for release in releases_with("python.ndjson"):
-            with self.subTest(release.name):
-                self.assertEqual(python_api.breaks(dict(release.lines("python.ndjson")), now), [])
+        self.assertEqual(python_api.breaks(dict(BASELINE.lines("python.ndjson")), now), [])
 
     def test_named_tuples_keep_their_length_and_order(self) -> None:
-        newest = max(releases_with("python.ndjson"), key=commits_in)
-        then = {name for name in python_api_of(source_of(newest)) if " unpacks to " in name}
+        then = {name for name, _ in BASELINE.lines("python.ndjson") if " unpacks to " in name}
         self.assertGreaterEqual(len(then), 20)
         self.assertEqual(then - python_api_of(ROOT).keys(), set())
 
@@ -39,42 +36,51 @@ class ApiTest(unittest.TestCase):
 
     def test_typescript_names_stay_and_require_no_more_arguments(self) -> None:
         now = typescript_api_of(ROOT)
-        for release in releases_with("typescript.ndjson"):
-            with self.subTest(release.name):
-                then = release.lines("typescript.ndjson")
-                self.assertEqual([name for name, required in then if name not in now or now[name] > required], [])
+        then = BASELINE.lines("typescript.ndjson")
+        self.assertEqual([name for name, required in then if name not in now or now[name] > required], [])
 
     def test_a_released_typescript_program_still_compiles(self) -> None:
-        for release in releases_with("typescript.ndjson"):
-            with self.subTest(release.name), tempfile.TemporaryDirectory(prefix="annal-compat-") as work:
-                os.symlink(typescript_modules(ROOT), os.path.join(work, "node_modules"))
-                program = shutil.copy(os.path.join(source_of(release), "tests/clients/typescript/types.ts"), work)
-                options = ["--noEmit", "--strict", "--skipLibCheck", "--module", "node16", "--target", "es2022"]
-                options += ["--lib", "es2022"]  # without the browser's declarations, which are slow to load
-                output_of(TSC, *options, "--typeRoots", os.path.join(NODE_TOOLS, "@types"), "--types", "node", program)
+        with tempfile.TemporaryDirectory(prefix="annal-compat-") as work:
+            os.symlink(typescript_modules(ROOT), os.path.join(work, "node_modules"))
+            program = shutil.copy(os.path.join(source_of(BASELINE), "tests/clients/typescript/types.ts"), work)
+            options = ["--noEmit", "--strict", "--skipLibCheck", "--module", "node16", "--target", "es2022"]
+            options += ["--lib", "es2022"]  # without the browser's declarations, which are slow to load
+            output_of(TSC, *options, "--typeRoots", os.path.join(NODE_TOOLS, "@types"), "--types", "node", program)
+
+
+def compile_go_driver(path: str, source: str, libraries: str) -> None:
+    """Compiles the Go driver of the source tree `source` with the client of the source tree `libraries`."""
+    module = shutil.copytree(os.path.join(source, "tests", "clients", "go"), f"{path}-source")
+    go = (os.path.join(ROOT, "tests", "clients", "go", "go.sh"), "go", "-C", module)
+    output_of(*go, "mod", "edit", f"-replace=annal={libraries}/client/go")
+    output_of(*go, "build", "-mod=mod", "-o", path, "./driver")
 
 
 class MixedClientsTest(unittest.TestCase):
     extent = "quick"
 
     def test_released_clients_with_new_nodes(self) -> None:
-        for release in upgrade_sources(releases_with("python.ndjson")):
-            self.check_cases(release, source_of(release), clients=build_of(release), nodes=BUILD)
+        self.check_cases(source_of(BASELINE), clients=build_of(BASELINE), nodes=BUILD)
 
     def test_new_clients_with_released_nodes(self) -> None:
-        for release in upgrade_sources(releases_with("python.ndjson")):
-            self.check_cases(release, ROOT, clients=BUILD, nodes=build_of(release))
+        self.check_cases(ROOT, clients=BUILD, nodes=build_of(BASELINE))
 
-    def check_cases(self, release: Release, libraries: str, clients: str, nodes: str) -> None:
-        """`libraries` is the source tree of the Python and TypeScript clients; `clients` and `nodes` are builds."""
-        source = source_of(release)
+    def check_cases(self, libraries: str, clients: str, nodes: str) -> None:
+        """`libraries` is the source tree of the Go, Python and TypeScript clients; `clients` and `nodes` are builds."""
+        source = source_of(BASELINE)
         programs = self.enterContext(tempfile.TemporaryDirectory(prefix="annal-compat-"))
         os.symlink(os.path.join(nodes, "annald"), os.path.join(programs, "annald"))
         os.symlink(os.path.join(clients, "annal"), os.path.join(programs, "annal"))
-        driver = [*glob.glob(f"{source}/tests/clients/c/*.c"), "-D_GNU_SOURCE", "-I", source, "-I", release.folder]
-        linked = [os.path.join(clients, "libannal.a"), os.path.join(build_of(release), "base.a"), "-ljansson", "-lzstd"]
+        driver = [*glob.glob(f"{source}/tests/clients/c/*.c"), "-D_GNU_SOURCE", "-I", source, "-I", BASELINE.folder]
+        linked = [
+            os.path.join(clients, "libannal.a"),
+            os.path.join(build_of(BASELINE), "base.a"),
+            "-ljansson",
+            "-lzstd",
+        ]
         linked += os.environ.get("LIBS_base", "").split()
         compile_program(os.path.join(programs, "client-c"), *driver, *linked)
+        compile_go_driver(os.path.join(programs, "client-go"), source, libraries)
 
         def run(client: str) -> str:
             return output_of(
@@ -86,7 +92,7 @@ class MixedClientsTest(unittest.TestCase):
 
         # Each client has its own nodes, and mostly waits for them.
         with ThreadPoolExecutor(3) as pool:
-            runs = {client: pool.submit(run, client) for client in ("typescript", "python", "c", "tool", "http")}
+            runs = {client: pool.submit(run, client) for client in ("typescript", "python", "go", "c", "tool", "http")}
         for client, done in runs.items():
-            with self.subTest(release.name, client=client):
+            with self.subTest(client=client):
                 done.result()

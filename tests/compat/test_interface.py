@@ -1,4 +1,4 @@
-"""Programs, scripts and configuration files that were written for a release still work."""
+"""Programs, scripts and configuration files that were written for release 1.3 still work."""
 
 from __future__ import annotations
 
@@ -14,57 +14,47 @@ import cases
 import http_cases
 from kept import from_json
 from nodes import BUILD, HERE, ROOT, program, use_build
-from release import Release, all_releases
-from release_build import build_of, compile_program, upgrade_sources
+from release import BASELINE
+from release_build import build_of, compile_program
 from released_case import ReleasedCase
 from shape import differences
 
 # All options that a URL could have.
 ALLOWED = ("timeout_ms=20000", "read_from=any", "session=on", "follow=on", "client=uses%20all")
 URL_OPTIONS = "?" + "&".join([*ALLOWED, "user=u", "password=p", "token=t"])
-# The C programs, each with the feature level of the first release that can compile it.
-PROGRAMS = {"uses_all": 1, "uses_level_9": 9, "uses_level_13": 13, "uses_level_14": 14}
-
-
-def programs_of(release: Release) -> list[str]:
-    return [name for name, level in PROGRAMS.items() if level <= release.read("about.json")["level"]]
+PROGRAMS = ("uses_all", "uses_level_9", "uses_level_13", "uses_level_14")
 
 
 class InterfaceTest(ReleasedCase):
     """Each test starts on the release's data, as it was when the responses were recorded."""
 
     def test_new_clients_with_new_nodes(self) -> None:
-        for release in all_releases():
-            cluster, folder = self.start(release, BUILD)
-            self.check_commands(release, BUILD, cluster, folder)
-            with cluster.leader().connect() as connection:
-                for case in release.lines("methods.ndjson"):
-                    with self.subTest(release.name, method=case["method"], params=str(case["params"])[:200]):
-                        self.check_method(case, connection, folder)
-            if release.has("http.ndjson"):
-                self.check_http(release, http_cases.prepare(cluster, folder))
-            self.check_programs(release, cluster, 6, os.path.join(BUILD, "libannal.so"))
-            self.check_programs(release, cluster, 7, os.path.join(BUILD, "libannal.a"))
-            (timed,) = (case for case in release.lines("tool.ndjson") if case["annal"].startswith(cases.TIMED_COMMAND))
-            self.check_command(release, BUILD, cluster, folder, timed)
-            cluster.stop()
+        cluster, folder = self.start(BUILD)
+        self.check_commands(BUILD, cluster, folder)
+        with cluster.leader().connect() as connection:
+            for case in BASELINE.lines("methods.ndjson"):
+                with self.subTest(method=case["method"], params=str(case["params"])[:200]):
+                    self.check_method(case, connection, folder)
+        self.check_http(http_cases.prepare(cluster, folder))
+        self.check_programs(cluster, 6, os.path.join(BUILD, "libannal.so"))
+        self.check_programs(cluster, 7, os.path.join(BUILD, "libannal.a"))
+        (timed,) = (case for case in BASELINE.lines("tool.ndjson") if case["annal"].startswith(cases.TIMED_COMMAND))
+        self.check_command(BUILD, cluster, folder, timed)
+        cluster.stop()
 
     def test_released_clients_with_new_nodes(self) -> None:
-        for release in upgrade_sources(all_releases()):
-            self.check_mixed(release, clients=build_of(release), nodes=BUILD)
+        self.check_mixed(clients=build_of(BASELINE), nodes=BUILD)
 
     def test_new_clients_with_released_nodes(self) -> None:
-        for release in upgrade_sources(all_releases()):
-            self.check_mixed(release, clients=BUILD, nodes=build_of(release))
+        self.check_mixed(clients=BUILD, nodes=build_of(BASELINE))
 
-    def test_the_last_released_cli_reads_the_backups_of_new_nodes_that_hold_its_level(self) -> None:
-        release = max(all_releases(), key=lambda one: int(one.read("about.json")["level"]))
-        cluster, folder = self.start(release, BUILD, hold=release.read("about.json")["level"])
+    def test_the_released_cli_reads_the_backups_of_new_nodes_that_hold_its_level(self) -> None:
+        cluster, folder = self.start(BUILD, hold=BASELINE.read("about.json")["level"])
         # The status was recorded without a hold, and check_mixed compares it.
-        self.check_commands(release, build_of(release), cluster, folder, skipped=("status", "cluster status"))
+        self.check_commands(build_of(BASELINE), cluster, folder, skipped=("status", "cluster status"))
 
-    def start(self, release: Release, nodes: str, hold: int | None = None) -> tuple[Any, str]:
-        cluster = self.of_release(release)
+    def start(self, nodes: str, hold: int | None = None) -> tuple[Any, str]:
+        cluster = self.of_release(BASELINE)
         use_build(cluster, nodes)
         for node in cluster.nodes.values() if hold else ():
             node.configure("node", "max-feature-level", hold)
@@ -72,36 +62,34 @@ class InterfaceTest(ReleasedCase):
         cluster.add(5)
         return cluster, tempfile.mkdtemp(dir=self.work)
 
-    def check_mixed(self, release: Release, clients: str, nodes: str) -> None:
-        cluster, folder = self.start(release, nodes)
+    def check_mixed(self, clients: str, nodes: str) -> None:
+        cluster, folder = self.start(nodes)
         # A CLI cannot read a backup of a feature level that it does not know.
         reads_backups = () if clients == BUILD else ("verify {dir}/tool.annal", "verify {dir} --current", "backup --to")
-        self.check_commands(release, clients, cluster, folder, skipped=reads_backups)
+        self.check_commands(clients, cluster, folder, skipped=reads_backups)
         cluster.leader().call("cluster_remove", {"id": 5, "timeout_ms": 30000}, 40)
-        self.check_programs(release, cluster, 6, os.path.join(clients, "libannal.a"))
+        self.check_programs(cluster, 6, os.path.join(clients, "libannal.a"))
         cluster.stop()
 
-    def check_commands(
-        self, release: Release, build: str, cluster: Any, folder: str, skipped: tuple[str, ...] = ()
-    ) -> None:
-        for case in release.lines("tool.ndjson"):
+    def check_commands(self, build: str, cluster: Any, folder: str, skipped: tuple[str, ...] = ()) -> None:
+        for case in BASELINE.lines("tool.ndjson"):
             if not case["annal"].startswith((cases.TIMED_COMMAND, *skipped)):
-                self.check_command(release, build, cluster, folder, case)
+                self.check_command(build, cluster, folder, case)
 
-    def check_command(self, release: Release, build: str, cluster: Any, folder: str, case: dict[str, Any]) -> None:
-        with self.subTest(release.name, annal=case["annal"]):
+    def check_command(self, build: str, cluster: Any, folder: str, case: dict[str, Any]) -> None:
+        with self.subTest(annal=case["annal"]):
             now = cases.ask_tool(build, cluster.url(), case["annal"], case["stdin"], folder)
             self.assertEqual(now["code"], case["code"])
             self.assertEqual(differences(case["prints"], now["prints"]), [])
 
-    def check_http(self, release: Release, address: str) -> None:
-        for case in release.lines("http.ndjson"):
-            with self.subTest(release.name, request=case["request"]):
+    def check_http(self, address: str) -> None:
+        for case in BASELINE.lines("http.ndjson"):
+            with self.subTest(request=case["request"]):
                 then, now = case["response"], http_cases.ask(address, *case["request"])
                 self.assertEqual((now["status"], now["type"]), (then["status"], then["type"]))
                 self.assertEqual(differences(then["body"], now["body"]), [])
-        with self.subTest(release.name, part="metrics"):
-            expected, deadline = set(release.read("metrics.json")), time.monotonic() + 60
+        with self.subTest(part="metrics"):
+            expected, deadline = set(BASELINE.read("metrics.json")), time.monotonic() + 60
             # Some metrics come from a survey that runs in the background.
             while (missing := expected - http_cases.metrics_of(address)) and time.monotonic() < deadline:
                 time.sleep(0.2)
@@ -113,20 +101,18 @@ class InterfaceTest(ReleasedCase):
             self.assertIn(part, now)
             self.assertEqual(differences(then, now[part]), [])
 
-    def check_programs(self, release: Release, cluster: Any, number: int, library: str) -> None:
+    def check_programs(self, cluster: Any, number: int, library: str) -> None:
         """Compiles the C programs with the release's header, and runs them with `library`."""
         folder = tempfile.mkdtemp(dir=self.work)
         linked, url, new = [library], cluster.url(), cluster.add(number)
-        if not library.startswith(BUILD):  # the first release's library has more dependencies
-            linked += os.environ.get("LIBS_base", "-linih").split()
         if library.endswith(".so"):
             os.symlink(library, os.path.join(folder, "libannal.so.0"))
             linked.append(f"-Wl,-rpath,{folder}")
             url += URL_OPTIONS
-        for name in programs_of(release):
-            with self.subTest(release.name, program=name, library=library):
+        for name in PROGRAMS:
+            with self.subTest(program=name, library=library):
                 path = os.path.join(folder, name)
-                compile_program(path, "-iquote", ROOT, "-I", release.folder, os.path.join(HERE, f"{name}.c"), *linked)
+                compile_program(path, "-iquote", ROOT, "-I", BASELINE.folder, os.path.join(HERE, f"{name}.c"), *linked)
                 more = [folder, str(number), new.peer_address, new.address] if name == "uses_all" else []
                 self.run_well([path, url, *more])
 
@@ -135,23 +121,21 @@ class InterfaceTest(ReleasedCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     def test_program_uses_every_function(self) -> None:
-        for release in all_releases():
-            sources = ["uses.h", *(f"{name}.c" for name in programs_of(release))]
-            text = "".join(Path(HERE, name).read_text(encoding="utf-8") for name in sources)
-            with open(release.path("annal.h"), encoding="utf-8") as file:
-                functions = re.findall(r"^ANNAL_API [^;]*?\b(annal_\w+)\(", file.read(), re.MULTILINE)
-            self.assertGreater(len(functions), 50)
-            self.assertEqual([one for one in functions if one + "(" not in text], [])
+        sources = ["uses.h", *(f"{name}.c" for name in PROGRAMS)]
+        text = "".join(Path(HERE, name).read_text(encoding="utf-8") for name in sources)
+        with open(BASELINE.path("annal.h"), encoding="utf-8") as file:
+            functions = re.findall(r"^ANNAL_API [^;]*?\b(annal_\w+)\(", file.read(), re.MULTILINE)
+        self.assertGreater(len(functions), 50)
+        self.assertEqual([one for one in functions if one + "(" not in text], [])
 
     def test_node_says_what_it_is(self) -> None:
         for flag in ("--version", "--help", "--print-settings-markdown", "--print-stats-markdown"):
             self.run_well([program("annald"), flag])
 
     def test_flags(self) -> None:
-        for release in all_releases():
-            now = cases.options_of(BUILD)
-            for command, flags in release.read("options.json").items():
-                with self.subTest(release.name, command=command):
-                    offered = now.get(command, [])
-                    long_forms = ["  " + flag[2:] for flag in offered]  # a flag may gain a short form
-                    self.assertEqual([flag for flag in flags if flag not in offered + long_forms], [])
+        now = cases.options_of(BUILD)
+        for command, flags in BASELINE.read("options.json").items():
+            with self.subTest(command=command):
+                offered = now.get(command, [])
+                long_forms = ["  " + flag[2:] for flag in offered]  # a flag may gain a short form
+                self.assertEqual([flag for flag in flags if flag not in offered + long_forms], [])

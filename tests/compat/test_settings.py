@@ -1,5 +1,4 @@
-"""The settings of released nodes are taken from a configuration file, from the environment and as
-flags."""
+"""The settings of release 1.3 are taken from a configuration file, from the environment and as flags."""
 
 from __future__ import annotations
 
@@ -11,7 +10,7 @@ import time
 from typing import Any
 
 from nodes import PASSING, annal_rpc, cluster_module, program
-from release import Release, all_releases
+from release import BASELINE
 from released_case import ReleasedCase
 
 USAGE = 1
@@ -55,22 +54,20 @@ class SettingsTest(ReleasedCase):
             "client-listen": ("client", f"127.0.0.1:{base + 1}"),
             "peer-listen": ("peer", f"127.0.0.1:{base + 101}"),
         }
-        for release in all_releases():
-            for name, (section, _, wrong) in release.read("settings.json").items():
-                for source in SOURCES if wrong else ():
-                    with self.subTest(release.name, setting=name, source=source):
-                        process = self.launch(source, {**right, name: (section, wrong)})
-                        said = self.ended(process)
-                        self.assertEqual(process.returncode, USAGE, said)
-                        self.assertIn(wrong, said)
+        for name, (section, _, wrong) in BASELINE.read("settings.json").items():
+            for source in SOURCES if wrong else ():
+                with self.subTest(setting=name, source=source):
+                    process = self.launch(source, {**right, name: (section, wrong)})
+                    said = self.ended(process)
+                    self.assertEqual(process.returncode, USAGE, said)
+                    self.assertIn(wrong, said)
 
     def test_a_node_starts_with_all_of_them(self) -> None:
-        for release in all_releases():
-            for source in SOURCES:
-                with self.subTest(release.name, source=source):
-                    self.check_node(release, source)
+        for source in SOURCES:
+            with self.subTest(source=source):
+                self.check_node(source)
 
-    def check_node(self, release: Release, source: str) -> None:
+    def check_node(self, source: str) -> None:
         folder = tempfile.mkdtemp(dir=self.work)
         key = os.path.join(folder, "cluster.key")
         subprocess.run([program("annald"), "--make-cluster-key", key], check=True, capture_output=True)
@@ -78,7 +75,7 @@ class SettingsTest(ReleasedCase):
             file.write("[]")
         settings = {
             name: (section, value.format(dir=folder, key=key))
-            for name, (section, value, _) in release.read("settings.json").items()
+            for name, (section, value, _) in BASELINE.read("settings.json").items()
         }
         process = self.launch(source, settings)
         try:

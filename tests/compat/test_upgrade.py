@@ -1,13 +1,10 @@
-"""A cluster goes from a release to today's version node by node, and back, and serves all the
-while."""
-
-from __future__ import annotations
+"""A cluster goes from release 1.3 to this version node by node, and back, and stays available."""
 
 import unittest
 
-from nodes import BUILD, digest_at, use_build
-from release import Release, all_releases
-from release_build import build_of, upgrade_sources
+from nodes import BUILD, LEVEL_LOWEST, digest_at, level_of, use_build
+from release import BASELINE
+from release_build import build_of
 from released_case import ReleasedCase
 from upgrade import APPENDS_MIN, Upgrade
 
@@ -23,14 +20,7 @@ MIXTURES = {
 
 class UpgradeTest(unittest.TestCase):
     def test_node_by_node_and_back(self) -> None:
-        for release in upgrade_sources(all_releases()):
-            with self.subTest(release.name):
-                self.check_upgrade(release)
-
-    def check_upgrade(self, release: Release) -> None:
-        upgrade = Upgrade(release, build_of(release), BUILD, seed=1)
-        wrong = ["it did not come to its end"]
-        try:
+        with Upgrade(seed=1) as upgrade:
             for number, version in STEPS:
                 upgrade.replace(number, version)
                 upgrade.lead_by_each_version()
@@ -41,32 +31,36 @@ class UpgradeTest(unittest.TestCase):
             if upgrade.may_go_back():
                 for number in (1, 2, 3):
                     upgrade.replace(number, "old")
-            wrong = upgrade.end()
-            print(f"    {release.name}: {upgrade.report()}", flush=True)
-        finally:
-            upgrade.close(failed=bool(wrong))
-        if wrong:
-            self.fail(upgrade.verdict(wrong))
+        self.assert_covered(upgrade)
+
+    def test_node_by_node_from_a_cluster_that_is_held_at_level_20(self) -> None:
+        """Each node loses its hold when it is upgraded. The first upgraded leader raises the level."""
+        with Upgrade(seed=3, hold=20) as upgrade:
+            self.assertEqual({level_of(node) for node in upgrade.cluster.nodes.values()}, {20})
+            for number in (1, 2, 3):
+                upgrade.replace(number, "new")
+                upgrade.wait_for_churn()  # at first with a new follower at level 20
+                upgrade.lead_by_each_version()
+                self.assertGreaterEqual(level_of(upgrade.cluster.leader()), LEVEL_LOWEST)
+            upgrade.wait_for_new_level()
+        self.assert_covered(upgrade)
+
+    def assert_covered(self, upgrade: Upgrade) -> None:
         self.assertLessEqual(MIXTURES, upgrade.led)
         self.assertGreater(upgrade.world.counts["ok"], APPENDS_MIN)
 
 
 class PullTest(ReleasedCase):
-    """A node that joins has no log to begin with: it pulls all records from nodes of another
-    version."""
+    """A new member copies all records from nodes of the other version."""
 
     def test_from_released_nodes(self) -> None:
-        for release in upgrade_sources(all_releases()):
-            with self.subTest(release.name):
-                self.check_pull(release, build_of(release), BUILD)
+        self.check_pull(build_of(BASELINE), BUILD)
 
     def test_from_new_nodes(self) -> None:
-        for release in upgrade_sources(all_releases()):
-            with self.subTest(release.name):
-                self.check_pull(release, BUILD, build_of(release))
+        self.check_pull(BUILD, build_of(BASELINE))
 
-    def check_pull(self, release: Release, serving: str, joining: str) -> None:
-        about, cluster = release.read("about.json"), self.of_release(release)
+    def check_pull(self, serving: str, joining: str) -> None:
+        about, cluster = BASELINE.read("about.json"), self.of_release(BASELINE)
         use_build(cluster, serving)
         for node in cluster.nodes.values() if serving == BUILD else ():
             node.configure("node", "max-feature-level", about["level"])

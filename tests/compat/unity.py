@@ -1,4 +1,4 @@
-"""Combines C files into larger translation units (a unity build), to build earlier releases quickly.
+"""Combines C files into larger translation units (a unity build), to build release 1.3 quickly.
 
 Without optimization, about half of a compiler's time goes into starting up and parsing the same headers again. Files
 share a unit if they are in the same directory and no private name of one is visible in another. If a unit does not

@@ -5,24 +5,25 @@ Clients and subscribers are those of the failover runs, and their checker decide
 was lost, doubled or misplaced. Beside them `annal import` of the release and of today store events
 without a break; the library in them tries again, so none of their appends may fail.
 
-If the release has authentication, the cluster is secure, and the clients of churn.py erase, delete and change tokens.
-If it has consumer groups, the workers of group_workers.py run too.
+The cluster is secure. The clients of churn.py erase, delete and change tokens, the workers of group_workers.py share
+a consumer group, and the applications of counters.py use the release's Python and TypeScript clients.
 """
 
 from __future__ import annotations
 
 import importlib
-import itertools
 import json
 import threading
 import time
 import uuid
-from typing import Any
+from typing import Any, Self
 
 import churn
+import counters
 import group_workers
-from nodes import PASSING, annal_rpc, cluster_module, run_tool, use_build
-from release import Release
+from nodes import BUILD, PASSING, annal_rpc, cluster_module, level_of, run_tool, use_build
+from release import BASELINE
+from release_build import build_of
 from secure import url_with, use_token
 
 checker: Any = importlib.import_module("checker")
@@ -33,21 +34,14 @@ APPENDS_MIN = 100  # a run with fewer acknowledged appends shows nothing
 CHUNK = 10  # events of one import
 IMPORT_PAUSE_SECONDS = 0.1
 LEAD_SECONDS = 0.3  # of load with one leader
-GROUP = {"group": "upgraded", "query": "all"}
-
 
 # The categories that the failover checker knows. It cannot judge streams that lose events.
 CHECKED = [{"categories": ["Shared", "Fresh", "Lock", "Work", "Import"]}]
 
 
 def max_level_of(node: Any) -> int:
-    """Returns the highest feature level that the node supports. The first release reports none."""
-    return int(node.call("hello").get("max_level", 1))
-
-
-def level_of(node: Any) -> int:
-    """Returns the cluster's feature level as the node knows it."""
-    return int(node.call("cluster_status").get("level", 1))
+    """Returns the highest feature level that the node supports."""
+    return int(node.call("hello")["max_level"])
 
 
 def is_checked(record: list[Any]) -> bool:
@@ -93,19 +87,23 @@ class Importer(threading.Thread):
 
 
 class Upgrade:
-    """A cluster whose nodes are all of the release at first."""
+    """A cluster under load whose nodes all run release 1.3 at first, with `hold` as their max-feature-level.
 
-    def __init__(self, release: Release, old: str, new: str, seed: int) -> None:
-        self.builds = {"old": old, "new": new}
-        self.level = release.read("about.json")["level"]
-        self.has_groups = self.level >= group_workers.LEVEL
-        self.cluster = cluster_module.Cluster(3, [cluster_module.LONG_TIMEOUT], secure=release.has("secure.json"))
-        use_build(self.cluster, old)
+    At the end of its `with` block, it stops the load, and raises AssertionError if anything was lost or has failed.
+    """
+
+    def __init__(self, seed: int, hold: int | None = None) -> None:
+        self.builds = {"old": build_of(BASELINE), "new": BUILD}
+        self.level = BASELINE.read("about.json")["level"]
+        libraries = counters.released_libraries()
+        self.cluster = cluster_module.Cluster(3, [cluster_module.LONG_TIMEOUT], secure=True)
+        use_build(self.cluster, self.builds["old"])
+        if hold:  # the configuration files do not exist before the first start
+            self.cluster.environment["ANNAL_MAX_FEATURE_LEVEL"] = str(hold)
         try:
             self.cluster.start()
-            url = self.create_tokens() if self.cluster.secure else self.cluster.url()
-            if self.has_groups:
-                group_workers.create_group(self.cluster.leader())
+            url = self.create_tokens()
+            group_workers.create_group(self.cluster.leader())
         except BaseException:
             self.cluster.close(failed=True)
             raise
@@ -113,16 +111,27 @@ class Upgrade:
         self.led: set[tuple[str, str]] = set()  # (versions of all nodes, that of the leader)
         self.world = workload.World(self.cluster, seed)
         self.importers = [Importer(name, build, url) for name, build in self.builds.items()]
-        query = CHECKED if self.cluster.secure else None
-        self.subscribers = [workload.Subscriber(self.world, number, query=query) for number in self.cluster.nodes]
-        kinds = [churn.Destroyer, churn.Administrator] if self.cluster.secure else []
-        self.churners = [kind(self.world, 0) for kind in kinds]
-        if self.churners:
-            self.churners[0].repeats_erasures = release.name == "cc85f2b"
-        self.workers = [group_workers.Worker(self.world, number) for number in range(3 if self.has_groups else 0)]
-        self.clients = [*self.some_clients(), *self.churners, *self.workers]
-        for thread in [*self.importers, *self.subscribers, *self.clients]:
+        self.counters = [counters.Counter(language, self.url(), libraries) for language in counters.PROGRAMS]
+        self.subscribers = [workload.Subscriber(self.world, number, query=CHECKED) for number in self.cluster.nodes]
+        self.destroyer, self.administrator = churn.Destroyer(self.world, 0), churn.Administrator(self.world, 0)
+        self.workers = [group_workers.Worker(self.world, number) for number in range(3)]
+        self.clients = [*self.some_clients(), self.destroyer, self.administrator, *self.workers]
+        for thread in [*self.importers, *self.counters, *self.subscribers, *self.clients]:
             thread.start()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        has_failed = True
+        try:
+            if kind is None:
+                if wrong := self.end():
+                    raise AssertionError(f"{len(wrong)} faults:\n" + "\n".join(one[:500] for one in wrong[:20]))
+                print(f"    {self.report()}", flush=True)
+                has_failed = False
+        finally:
+            self.close(has_failed)
 
     def create_tokens(self) -> str:
         """Replaces the bootstrap token with a stored one. Returns the URL for importers, with a narrow token."""
@@ -136,7 +145,7 @@ class Upgrade:
 
     def url(self) -> str:
         """Returns an administrator's URL."""
-        return url_with(self.cluster, self.cluster.token()) if self.cluster.secure else str(self.cluster.url())
+        return url_with(self.cluster, self.cluster.token())
 
     def some_clients(self) -> list[Any]:
         """Several that contend for the same locks: nodes of two versions must decide alike. The
@@ -193,7 +202,7 @@ class Upgrade:
                     raise
         self.led.add((" ".join(sorted(self.versions.values())), self.versions[number]))
         time.sleep(LEAD_SECONDS)
-        self.wait_for_workers()
+        self.wait_for_progress()
 
     def lead_by_each_version(self) -> None:
         """Leadership goes from one version to the other, and back."""
@@ -207,9 +216,6 @@ class Upgrade:
         levels = {node.number: level_of(node) for node in self.cluster.running()}
         if max(levels.values()) > self.level:
             self.world.problem("level-raised-early", f"levels {levels} with versions {self.versions}")
-        for node in [] if self.has_groups else self.cluster.running():
-            if churn.error_of(node.call, "group_put", GROUP) is None:
-                self.world.problem("group-created-early", f"node {node.number} with versions {self.versions}")
 
     def wait_for_new_level(self) -> None:
         """Waits until every node has reached the new version's level. The load continues meanwhile."""
@@ -219,27 +225,25 @@ class Upgrade:
                 if time.monotonic() > deadline:
                     raise AssertionError(f"node {node.number} stays at level {level_of(node)}")
                 time.sleep(0.05)
-        while (error := churn.error_of(self.cluster.leader().call, "group_put", GROUP)) is not None:
-            if time.monotonic() > deadline:
-                raise AssertionError(f"cannot create a consumer group after the upgrade: {error}")
-            time.sleep(0.05)
 
     def wait_for_churn(self) -> None:
         """Waits until each kind of erasure and deletion has been done once more."""
-        if not self.churners:
-            return
-        destroyer = self.churners[0]
-        wanted = len(destroyer.done) + len(churn.OUTCOMES)
-        while len(destroyer.done) < wanted and destroyer.is_alive():
+        wanted = len(self.destroyer.done) + len(churn.OUTCOMES)
+        while len(self.destroyer.done) < wanted and self.destroyer.is_alive():
             time.sleep(0.05)
 
-    def wait_for_workers(self) -> None:
-        """Waits until the group has handled another event."""
-        before, deadline = self.handled(), time.monotonic() + 120
-        while self.workers and self.handled() == before:
+    def wait_for_progress(self) -> None:
+        """Waits until the group and each counter have handled another event."""
+        before, deadline = self.progress(), time.monotonic() + 120
+        while stuck := [name for name, count in self.progress().items() if count == before[name]]:
+            for counter in self.counters:
+                counter.check_is_running()
             if time.monotonic() > deadline:
-                raise AssertionError(f"the group makes no progress with versions {self.versions}")
+                raise AssertionError(f"no progress of {stuck} with versions {self.versions}")
             time.sleep(0.05)
+
+    def progress(self) -> dict[str, int]:
+        return {"group": self.handled()} | {counter.name: counter.count for counter in self.counters}
 
     def handled(self) -> int:
         return sum(worker.handled for worker in self.workers)
@@ -255,24 +259,27 @@ class Upgrade:
         deadline = time.monotonic() + 60
         while self.world.counts["ok"] <= APPENDS_MIN and time.monotonic() < deadline:
             time.sleep(0.05)
+        self.wait_for_progress()
+        for counter in self.counters:
+            counter.stop()
         for importer in self.importers:
             importer.stopping.set()
         self.world.stop_clients.set()
         for thread in [*self.importers, *self.clients]:
             thread.join(120)
-        totals = group_workers.finish(self.world) if self.workers else []
+        totals = group_workers.finish(self.world)
         logs, digests = workload.collect(self.world, self.subscribers)
         contenders.read_last_checkpoints(self.world)
         histories = workload.histories(self.world, self.subscribers)
-        if self.churners:
-            logs = {number: list(filter(is_checked, log)) for number, log in logs.items()}
-            histories["reads"] = [read for read in histories["reads"] if read.stream is not None]
+        logs = {number: list(filter(is_checked, log)) for number, log in logs.items()}
+        histories["reads"] = [read for read in histories["reads"] if read.stream is not None]
         found = checker.check(self.world.appends, logs, digests, **histories)
-        found = [one for one in found if not self.churners or one.kind != "position-gap"]
+        found = [one for one in found if one.kind != "position-gap"]
         wrong = [f"{kind}: {detail}" for kind, detail in self.world.problems]
         wrong += [str(violation) for violation in found] + totals
-        for churner, node in itertools.product(self.churners, self.cluster.nodes.values()):
-            wrong += churner.verify(node)
+        for client in (self.destroyer, self.administrator, *self.counters):
+            for node in self.cluster.nodes.values():
+                wrong += client.verify(node)
         return wrong + self.lost_imports(next(iter(logs.values()), []))
 
     def lost_imports(self, log: list[Any]) -> list[str]:
@@ -283,23 +290,20 @@ class Upgrade:
             wrong += [f"{importer.name}: {len(lost)} events are lost, as {lost[0]}"] if lost else []
         return wrong
 
-    def verdict(self, wrong: list[str]) -> str:
-        return f"{len(wrong)} things are wrong:\n" + "\n".join(one[:500] for one in wrong[:20])
-
     def report(self) -> str:
         counts = " ".join(f"{name} {count}" for name, count in self.world.counts.items())
         imported = ", ".join(f"{len(one.ids)} by {one.name}" for one in self.importers)
-        if self.churners:
-            imported += (
-                f"; {len(self.churners[0].done)} streams erased or deleted, {len(self.churners[1].tokens)} tokens"
-            )
-        if self.workers:
-            imported += f"; {self.handled()} events handled by a group"
-        return f"appends: {counts}; longest gap {self.world.longest_gap:.2f} s; imported {imported}"
+        handled = ", ".join(f"{count} by the {name}" for name, count in self.progress().items())
+        return (
+            f"appends: {counts}; longest gap {self.world.longest_gap:.2f} s; imported {imported}; handled {handled}; "
+            f"{len(self.destroyer.done)} streams erased or deleted, {len(self.administrator.tokens)} tokens"
+        )
 
     def close(self, failed: bool) -> None:
         self.world.stop_clients.set()
         self.world.stop_all.set()
+        for counter in self.counters:
+            counter.stop()
         for importer in self.importers:
             importer.stopping.set()
         self.cluster.close(failed=failed)

@@ -1,4 +1,4 @@
-"""Runs seeded pairs of a service and a job. Fails if the service has faults on this build, but none on a release."""
+"""Runs seeded pairs of a service and a job. Fails if the service has faults on this build, but none on release 1.3."""
 
 import argparse
 import contextlib
@@ -124,22 +124,20 @@ def faults_on(build, pair):
         return faults.value
 
 
-def is_regression(pair, build, releases):
+def is_regression(pair, build, release):
     for _ in range(RUNS):
         print(" this build", faults := faults_on(build, pair), end=";", flush=True)
         if faults == 0:
             return False
-        for release in list(releases):
-            print(f" {release.split(os.sep)[-3]}", faults := faults_on(release, pair), end=";", flush=True)
-            releases = [one for one in releases if one != release or faults == 0]
-        if not releases:
+        print(" release", faults := faults_on(release, pair), end=";", flush=True)
+        if faults > 0:
             return False
     return True
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("releases", nargs="+", type=os.path.abspath, help="directories with a release's programs")
+    parser.add_argument("release", type=os.path.abspath, help="the directory with the release's programs")
     parser.add_argument("--only", nargs="+", default=[], metavar="TRAIT=VALUE", help="replaces traits of each pair")
     parser.add_argument("--seeds", default="1-20", metavar="FIRST-LAST")
     options = parser.parse_args()
@@ -150,8 +148,8 @@ def main():
         print(
             f"seed {seed}:", *(f"{name}={value}" for name, value in vars(pair).items()), "- faults:", end="", flush=True
         )
-        is_worse = is_regression(pair, os.path.dirname(program("annald")), options.releases)
-        print(" WORSE THAN A RELEASE" if is_worse else " ok")
+        is_worse = is_regression(pair, os.path.dirname(program("annald")), options.release)
+        print(" WORSE THAN THE RELEASE" if is_worse else " ok")
         failed += is_worse
     print(f"{len(seeds) - failed} passed, {failed} failed")
     return int(failed > 0)

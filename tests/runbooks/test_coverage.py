@@ -18,7 +18,7 @@ NOT_FOLLOWED = {
     "reference/membership.md#With auto-join": "needs a container runtime; check-containers follows it",
     "tagging-by-restore.md#Procedure": "needs the guide's example service; test_changing follows it",
     "tls.md#Encrypt the data directory": "its commands are cryptsetup's own, and need a disk and the device mapper",
-    "reference/older-upgrades.md#Erasures during a catch-up, up to release 1.1": "needs data that a race left behind",
+    "reference/older-upgrades.md#Stop, upgrade and start": "needs older releases' data; make compat follows it",
 }
 
 

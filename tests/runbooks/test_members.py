@@ -8,7 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from pages import ROOT
-from runbook_case import DATA, PRIMARY, RunbookCase, follows
+from runbook_case import DATA, PRIMARY, RunbookCase, follows, rows
 
 # isort: split
 import cluster  # noqa: F401 (makes the system tests importable)
@@ -73,11 +73,13 @@ class MembersTest(RunbookCase):
         self.start_all(lambda host: self.configure(host, section, {name: level}))
         self.assertIn(f'"level":{level},', hold.step())
         self.restart_in_turn()
-        self.assertIn(f'"level":{level},', hold.step())
+        (status,) = rows(hold.step())
+        self.assertEqual(status["level"], int(level))
+        self.assertEqual([member["level_hold"] for member in status["nodes"]], [int(level)] * 3)
         for host in PRIMARY:
             self.configure(host, section, {name: None})
         reload.finish(on=PRIMARY)
-        self.until(lambda: f'"level":{level},' not in self.shell("db1", "annal status"))
+        self.until(lambda: not any(member.get("level_hold") for member in self.status()["nodes"]))
 
         compact.step()
         self.shell("db2", "systemctl stop annald")

@@ -70,7 +70,7 @@ class SecurityTest(RunbookCase):
         self.assert_rejected(re.sub("@.*[?]", "@db1:7001?follow=off&", self.variables["BOOTSTRAP"]), "token")
         self.check_totals()
 
-    @follows("reference/older-upgrades.md#Upgrading from release 0.1", "tls.md#Enable TLS on a running cluster")
+    @follows("reference/older-upgrades.md#Members and salts of release 0.1", "tls.md#Enable TLS on a running cluster")
     def test_enable_and_disable_tls(self, compare_members, enable):
         self.deploy(lambda host: self.configure(host, "security", {"cluster-key-file": None}))
         self.variables["ANNAL_URL"] = plain = "annal://db1:7001,db2:7001,db3:7001"
