@@ -10,6 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 FROZEN = "tests/compat/releases/"  # copies of released files, which never change
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.M | re.S)
+CODE_SPAN = re.compile(r"`[^`\n]+`")
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 PAGE_PATH = re.compile(r"(?<![\w/.])docs/[\w/-]+\.(?:md|svg|png)\b")
 
@@ -43,7 +44,7 @@ def anchors(page):
 
 def links(page):
     """Yields (link, target file, anchor) for each relative link of a page."""
-    for link in LINK.findall(prose(page)):
+    for link in LINK.findall(CODE_SPAN.sub("", prose(page))):
         if not re.match(r"[a-z]+:", link):
             path, _, anchor = link.partition("#")
             yield link, Path(os.path.normpath(page.parent / path)) if path else page, anchor
