@@ -461,6 +461,18 @@ static int prepare_security(struct node_settings *settings, struct error *error)
 	return 0;
 }
 
+static int check_hold(const struct node_settings *settings, struct error *error)
+{
+	if (settings->max_feature_level != 0 && settings->max_feature_level < LEVEL_LOWEST)
+		return error_set(error, -EINVAL,
+				 "max-feature-level is %llu, but this version runs only at feature "
+				 "level %u or above; remove the setting, or set it to %u to keep a "
+				 "rollback to release 1.3 possible",
+				 (unsigned long long)settings->max_feature_level, LEVEL_LOWEST,
+				 LEVEL_LOWEST);
+	return 0;
+}
+
 int node_settings_prepare(struct node_settings *settings, struct error *error)
 {
 	char *name = settings->cluster_name;
@@ -481,18 +493,12 @@ int node_settings_prepare(struct node_settings *settings, struct error *error)
 	if (status == 0)
 		status = judge_name("cluster-name", settings->cluster_name,
 				    is_name_of_data(settings) || joins(settings), error);
+	if (status == 0)
+		status = check_hold(settings, error);
+	if (status == 0)
+		status = prepare_security(settings, error);
 	if (status != 0)
 		return status;
-	status = prepare_security(settings, error);
-	if (status != 0)
-		return status;
-	if (settings->max_feature_level != 0 && settings->max_feature_level < LEVEL_LOWEST)
-		return error_set(error, -EINVAL,
-				 "max-feature-level is %llu, but this version runs only at feature "
-				 "level %u or above; remove the setting, or set it to %u to keep a "
-				 "rollback to release 1.3 possible",
-				 (unsigned long long)settings->max_feature_level, LEVEL_LOWEST,
-				 LEVEL_LOWEST);
 	settings->level_highest = LEVEL_HIGHEST;
 	settings->simulated_token = NULL;
 	if (!log_level_parse(settings->log_level, &settings->level))

@@ -4,7 +4,6 @@
  * own that holds a few events. The first byte of the input says where the cut is.
  */
 #include "client/c/wire.h"
-#include "tests/unit/node/new_member.h"
 #include "tests/unit/node/whole_node.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -61,7 +61,7 @@ class NewClusterTest(Case):
         for level in (1, LOWEST - 1):
             with self.subTest(level=level):
                 (process,) = self.launch(1, "--max-feature-level", str(level))
-                self.assertEqual(process.wait(60), 2)
+                self.assertEqual(process.wait(60), 1)
                 self.assertIn("remove the setting", process.stdout.read())
                 self.assertFalse(os.path.exists(self.cluster[1].data))
 

@@ -55,7 +55,7 @@ class ReloadTest(OwnCase):
             self.assertIn("setting=log-level", self.node.reload())
             start = len(self.node.log_text())
             self.node.call("backup", {"path": os.path.join(self.cluster.parent, f"{level}.annal")})
-            self.assertEqual("level=info" in self.node.log_text()[start:], is_logged)
+            self.assertEqual("backup started" in self.node.log_text()[start:], is_logged)
 
     def test_a_setting_that_needs_a_restart_is_named_and_keeps_its_value(self):
         self.node.configure("limits", "max-message", "32M")

@@ -1,5 +1,4 @@
 /* Bytes in, bytes out: whole messages, split at every byte, garbage, deep, long, lying. */
-#include "tests/unit/node/new_member.h"
 #include "tests/unit/node/notation.h"
 #include "tests/unit/node/whole_node.h"
 #include "tests/unit/unit.h"

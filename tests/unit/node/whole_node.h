@@ -31,6 +31,7 @@
 #include "node/write/pending_write.h"
 #include "tests/kv/kv_memory.h"
 #include "tests/unit/node/notation.h"
+#include "tests/unit/node/new_member.h"
 
 #include <errno.h>
 #include <stdio.h>
