@@ -5,6 +5,6 @@
 
 /* Returns the struct of `type` whose `member` is at `pointer`. */
 #define CONTAINER_OF(pointer, type, member)                                                        \
-	((type *)(void *)((char *)(pointer)-offsetof(type, member)))
+	((type *)(void *)((char *)(pointer) - offsetof(type, member)))
 
 #endif

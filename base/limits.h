@@ -17,41 +17,41 @@
 #define LIMIT_MESSAGE_BYTES  (16 * MIB)
 #define LIMIT_MESSAGE_VALUES 5000000u /* MessagePack values, including keys, arrays and maps */
 #define LIMIT_PROTOBUF_VARINT_BYTES                                                                \
-	2000000u /* of one message; they dominate the time to decode it */
-#define LIMIT_TREE_VALUES           600000u /* of a response or parameter that is unpacked (mp_tree.h) */
-#define LIMIT_TREE_BYTES            (16 * MIB)
-#define LIMIT_APPEND_BYTES          (8 * MIB)
-#define LIMIT_EVENT_BYTES           (4 * MIB)
-#define LIMIT_APPEND_EVENTS         10000u
-#define LIMIT_DEPTH                 16u
-#define LIMIT_MAP_PAIRS             64u /* of params, and of what is listed in them */
-#define LIMIT_STREAM_NAME_BYTES     1024u
-#define LIMIT_TYPE_BYTES            255u
-#define LIMIT_TAG_BYTES             255u
-#define LIMIT_TAG_RULES             64u        /* in one file, and kept by a cluster */
-#define LIMIT_TAG_WORK_BYTES        (80 * MIB) /* of the kept rules for one append */
-#define LIMIT_TAG_RULE_KEYS         8u         /* in the field of a rule */
-#define LIMIT_TAGS                  32u        /* different ones ... */
-#define LIMIT_TAGS_GIVEN            64u        /* ... of so many, duplicates included */
-#define LIMIT_QUERY_ITEMS           64u        /* of one query ... */
-#define LIMIT_QUERY_NAMES           1024u /* ... and in all of them together; of an append's too */
-#define LIMIT_CONDITIONS            64u   /* of one append */
-#define LIMIT_CONSUMER_BYTES        1024u /* name of a consumer, see storage/format/system_record.h */
-#define LIMIT_HOLDER_BYTES          255u   /* who holds a consumer */
-#define LIMIT_CLAIMS                65536u /* whose end the leader remembers at once */
+	2000000u                    /* of one message; they dominate the time to decode it */
+#define LIMIT_TREE_VALUES   600000u /* of a response or parameter that is unpacked (mp_tree.h) */
+#define LIMIT_TREE_BYTES    (16 * MIB)
+#define LIMIT_APPEND_BYTES  (8 * MIB)
+#define LIMIT_EVENT_BYTES   (4 * MIB)
+#define LIMIT_APPEND_EVENTS 10000u
+#define LIMIT_DEPTH         16u
+#define LIMIT_MAP_PAIRS     64u /* of params, and of what is listed in them */
+#define LIMIT_STREAM_NAME_BYTES 1024u
+#define LIMIT_TYPE_BYTES        255u
+#define LIMIT_TAG_BYTES         255u
+#define LIMIT_TAG_RULES         64u        /* in one file, and kept by a cluster */
+#define LIMIT_TAG_WORK_BYTES    (80 * MIB) /* of the kept rules for one append */
+#define LIMIT_TAG_RULE_KEYS     8u         /* in the field of a rule */
+#define LIMIT_TAGS              32u        /* different ones ... */
+#define LIMIT_TAGS_GIVEN        64u        /* ... of so many, duplicates included */
+#define LIMIT_QUERY_ITEMS       64u        /* of one query ... */
+#define LIMIT_QUERY_NAMES       1024u      /* ... and in all of them together; of an append's too */
+#define LIMIT_CONDITIONS        64u        /* of one append */
+#define LIMIT_CONSUMER_BYTES    1024u  /* name of a consumer, see storage/format/system_record.h */
+#define LIMIT_HOLDER_BYTES      255u   /* who holds a consumer */
+#define LIMIT_CLAIMS            65536u /* whose end the leader remembers at once */
 #define LIMIT_STREAM_METADATA_BYTES (64 * KIB)
 #define LIMIT_ACCOUNT_NAME_BYTES    64u /* of a user or token */
 #define LIMIT_PASSWORD_BYTES        1024u
 #define LIMIT_GRANTS                64u        /* of one user or token: they fit on a screen ... */
 #define LIMIT_GRANTS_BYTES          (16 * KIB) /* ... and into a page of the list */
-#define LIMIT_QUOTA_MAX             UINT64_C(1000000000000) /* the largest limit of a user or token */
-#define LIMIT_METHOD_NAME_BYTES     64u
-#define LIMIT_TIMEOUT_MS_DEFAULT    5000u
-#define LIMIT_TIMEOUT_MS_MAX        (3600u * 1000u)
-#define LIMIT_READ_EVENTS_DEFAULT   1000u
-#define LIMIT_READ_EVENTS           10000u
-#define LIMIT_READ_BYTES_DEFAULT    (4 * MIB)
-#define LIMIT_CONFLICT_BYTES        (64 * KIB)
+#define LIMIT_QUOTA_MAX           UINT64_C(1000000000000) /* the largest limit of a user or token */
+#define LIMIT_METHOD_NAME_BYTES   64u
+#define LIMIT_TIMEOUT_MS_DEFAULT  5000u
+#define LIMIT_TIMEOUT_MS_MAX      (3600u * 1000u)
+#define LIMIT_READ_EVENTS_DEFAULT 1000u
+#define LIMIT_READ_EVENTS         10000u
+#define LIMIT_READ_BYTES_DEFAULT  (4 * MIB)
+#define LIMIT_CONFLICT_BYTES      (64 * KIB)
 
 /* Connections. */
 #define LIMIT_CONNECTIONS     4096u
@@ -109,7 +109,7 @@
 #define LIMIT_SUBSCRIPTION_PAGES         16u /* pages of history that a node reads at once */
 /* Unsent bytes of a session, above which its subscriptions return to history. */
 #define LIMIT_SUBSCRIPTION_UNSENT_BYTES (4 * MIB)
-#define LIMIT_FOLLOWED_BYTES            (64 * MIB) /* memory for the queries of all subscriptions of a node */
+#define LIMIT_FOLLOWED_BYTES (64 * MIB) /* memory for the queries of all subscriptions of a node */
 /* Positions without a match, after which a subscriber is told how far it is. */
 #define LIMIT_CHECKPOINT_POSITIONS 1000u
 #define LIMIT_PULLS_IN_FLIGHT      4u    /* pages asked for ahead while catching up */
@@ -136,13 +136,13 @@
 #define LIMIT_TRANSFER_DRAIN_MS 4000 /* how long a planned change of leader waits for the queue */
 #define LIMIT_WRITE_NS_MIN      2000 /* about what the event loop spends on any request */
 #define LIMIT_LIGHT_WRITE_BYTES (4 * KIB) /* larger writes may fill only half of the peers' links */
-#define LIMIT_WRITES_HELD       32u /* of a connection, behind a deletion; they enter the log together */
+#define LIMIT_WRITES_HELD 32u /* of a connection, behind a deletion; they enter the log together */
 #define LIMIT_WRITES_KEPT                                                                          \
 	65536u /* that outlast their deadline, or exceed LIMIT_REQUESTS_IN_FLIGHT */
-#define LIMIT_RETRY_WAIT_MS      2000 /* for which a write without IDs holds up its connection */
-#define LIMIT_AT_RISK_WEIGHT     7
-#define LIMIT_AT_RISK_PARTS      10 /* a write is at risk after one such part of its timeout */
-#define LIMIT_OVERDUE_PARTS      8 /* a write is overdue when one such part of its timeout is left */
+#define LIMIT_RETRY_WAIT_MS  2000 /* for which a write without IDs holds up its connection */
+#define LIMIT_AT_RISK_WEIGHT 7
+#define LIMIT_AT_RISK_PARTS  10 /* a write is at risk after one such part of its timeout */
+#define LIMIT_OVERDUE_PARTS  8  /* a write is overdue when one such part of its timeout is left */
 #define LIMIT_OVERLOAD_MEMORY_MS 3000      /* how long a share, and an overload, are remembered */
 #define LIMIT_PACE_BYTES_MIN     (8 * KIB) /* per second */
 #define LIMIT_PACE_RESERVE_WINDOWS                                                                 \
@@ -193,11 +193,11 @@
 #define LIMIT_GROUP_KEYS      (LIMIT_GROUP_ENTRIES + LIMIT_GROUP_PARKED + LIMIT_GROUP_SUSPENDED)
 #define LIMIT_GROUP_LEASES                                                                         \
 	2048u /* and waiting fetches; also the fetches that a follower forwards */
-#define LIMIT_GROUP_DELAY_MS       (UINT64_C(3653) * 24 * 3600 * 1000) /* any ten years */
-#define LIMIT_GROUP_FETCH_EVENTS   1000u
-#define LIMIT_GROUP_LABEL_BYTES    64u /* the name of a lease or member */
-#define LIMIT_GROUP_REASON_BYTES   200u
-#define LIMIT_GROUP_NOTE_BYTES     (256 * KIB) /* all named bookmarks of a group, and all its reasons */
+#define LIMIT_GROUP_DELAY_MS     (UINT64_C(3653) * 24 * 3600 * 1000) /* any ten years */
+#define LIMIT_GROUP_FETCH_EVENTS 1000u
+#define LIMIT_GROUP_LABEL_BYTES  64u /* the name of a lease or member */
+#define LIMIT_GROUP_REASON_BYTES 200u
+#define LIMIT_GROUP_NOTE_BYTES (256 * KIB) /* all named bookmarks of a group, and all its reasons */
 #define LIMIT_GROUP_QUERY_BYTES    (64 * KIB)
 #define LIMIT_GROUP_METADATA_BYTES (4 * KIB)
 #define LIMIT_GROUP_RECORD_BYTES   (4 * MIB)

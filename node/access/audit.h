@@ -21,12 +21,12 @@ struct access;
 
 struct audit_window {
 	int64_t since_ms;
-	uint32_t refusals; /* recorded in this minute */
-	uint64_t omitted;  /* rejections that no entry mentions yet */
-	struct map logins; /* hash of identity and address → when its next login is recorded */
-	uint32_t count;    /* entries that wait */
-	uint32_t promised; /* audited requests without a response */
-	uint64_t noted;    /* entries since the start */
+	uint32_t refusals;     /* recorded in this minute */
+	uint64_t omitted;      /* rejections that no entry mentions yet */
+	struct map logins;     /* hash of identity and address → when its next login is recorded */
+	uint32_t count;        /* entries that wait */
+	uint32_t promised;     /* audited requests without a response */
+	uint64_t noted;        /* entries since the start */
 	struct buffer entries; /* one map each: {id, type, data}, like the events of an append */
 	TAILQ_HEAD(, provisional) provisionals; /* one for each promised entry, oldest first */
 	uint64_t begun;                         /* provisional entries since the start */

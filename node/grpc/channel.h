@@ -16,10 +16,10 @@
 #include "node/grpc/call.h"
 #include "node/net/translator.h"
 
-#define GRPC_CALLS                   16384u /* of one connection; each subscription takes one */
-#define GRPC_SESSIONS                16u    /* different credentials in use on one connection */
-#define GRPC_PROXY_SESSIONS          1024u /* pairs of credentials and address from a trusted proxy */
-#define GRPC_CALL_WINDOW_BYTES       (1 * MIB)
+#define GRPC_CALLS             16384u /* of one connection; each subscription takes one */
+#define GRPC_SESSIONS          16u    /* different credentials in use on one connection */
+#define GRPC_PROXY_SESSIONS    1024u  /* pairs of credentials and address from a trusted proxy */
+#define GRPC_CALL_WINDOW_BYTES (1 * MIB)
 #define GRPC_CONNECTION_WINDOW_BYTES (16 * MIB)
 #define GRPC_STRANGER_WINDOW_BYTES   (256 * KIB) /* of a connection that must still authenticate */
 #define GRPC_INPUT_BYTES             (80 * MIB)  /* of one connection */

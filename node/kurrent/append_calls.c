@@ -270,7 +270,7 @@ static void put_expected(struct buffer *into, int64_t expected)
 	else
 		put_empty(into,
 			  expected == KURRENT_NO_STREAM ? kurrent_BatchAppendResp_no_stream_tag
-			  : expected == KURRENT_ANY     ? kurrent_BatchAppendResp_any_tag
+			  : expected == KURRENT_ANY ? kurrent_BatchAppendResp_any_tag
 						    : kurrent_BatchAppendResp_stream_exists_tag);
 }
 

@@ -12,7 +12,7 @@
 
 #define TICK_MS        10000
 #define CLOCK_RETRY_MS 100
-#define IDLE_LOOKS     30u /* without a write, after which the log's time is advanced if necessary */
+#define IDLE_LOOKS 30u /* without a write, after which the log's time is advanced if necessary */
 #define EVENTS_AT_ONCE 4096u /* that go by proposals which are one entry of the log */
 
 struct expiring {

@@ -287,7 +287,7 @@ static void start(struct sampler *sampler)
 static void end_wait(struct request *request)
 {
 	struct sampler_waiter *waiter = request->handler;
-	void (*respond)(struct request * request) = waiter->respond;
+	void (*respond)(struct request *request) = waiter->respond;
 
 	LIST_REMOVE(waiter, entry);
 	memory_free(waiter);

@@ -19,7 +19,7 @@
 #define BACKLOG        1024
 #define ACCEPT_AT_ONCE 64 /* then the loop handles what else there is */
 #define PAUSE_MS       100
-#define RESERVED       64u /* connections beyond max-connections; they use the files that are kept back */
+#define RESERVED 64u /* connections beyond max-connections; they use the files that are kept back */
 
 struct listener {
 	struct node *node;

@@ -19,8 +19,8 @@
 /* Unless the whole database is cached, the next commands may need the disk although the last ones did not. */
 #define UNCACHED_ASSUMED_NS 125.0 /* per byte, like the next two */
 #define UNCACHED_NS_MIN     4.0
-#define SAMPLE_NS_MAX       100000u /* one large deletion says nothing about the commands after it */
-#define TRUSTED_BYTES       (256.0 * KIB)
+#define SAMPLE_NS_MAX 100000u /* one large deletion says nothing about the commands after it */
+#define TRUSTED_BYTES (256.0 * KIB)
 /* A node that has been busy this long, and has as much work left, asks for a pace at which its backlog settles at BACKLOG_MS. */
 #define BUSY_MS    300
 #define BACKLOG_MS 200.0

@@ -26,7 +26,7 @@
 #define CAMPAIGN_FIRST_MS 10 /* at least: by then every node has heard of the leader's end */
 #define CAMPAIGN_ATTEMPTS 4  /* after these libraft's own timeout counts again */
 #define STALL_TIMEOUTS    6  /* election timeouts that a leader's write may take … */
-#define LAG_TIMEOUTS      2 /* … and that it may take when a majority has stored it without the leader */
+#define LAG_TIMEOUTS 2 /* … and that it may take when a majority has stored it without the leader */
 
 static raft_time now_ms(const struct guard *guard)
 {

@@ -15,8 +15,8 @@
 #define HEAD_BYTES    (8 + 8 + 8 + CLUSTER_ID_BYTES + 4 + 4 + 4 + 4)
 #define INITIAL_BYTES 16
 #define RECORD_BYTES  24
-#define FILE_BYTES    (HEAD_BYTES + LIMIT_MEMBERS * INITIAL_BYTES + PEERS_RECORDS * RECORD_BYTES + 8)
-#define PATH_BYTES    4096
+#define FILE_BYTES (HEAD_BYTES + LIMIT_MEMBERS * INITIAL_BYTES + PEERS_RECORDS * RECORD_BYTES + 8)
+#define PATH_BYTES 4096
 
 static void put_u32(struct buffer *into, uint32_t value)
 {

@@ -25,7 +25,7 @@ static bool truncate_before(const struct life_ask *ask, struct life_record *reco
 	return first > stream_first_kept(ask->facts);
 }
 
-static bool delete (const struct life_ask *ask, struct life_record *record)
+static bool delete(const struct life_ask *ask, struct life_record *record)
 {
 	int64_t left = INT64_MAX - (ask->created > 0 ? ask->created : 0);
 	uint64_t wanted = ask->section->number;
@@ -66,7 +66,7 @@ static bool decide_on(const struct life_ask *ask, struct life_record *record,
 		refuse(ask, STATUS_STREAM_DELETED, "is deleted and cannot be truncated", outcome);
 		return false;
 	case LIFE_DELETE:
-		return delete (ask, record);
+		return delete(ask, record);
 	case LIFE_UNDELETE:
 		return undelete(ask, outcome);
 	case LIFE_TOMBSTONE:

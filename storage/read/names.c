@@ -14,7 +14,7 @@
 #include <stdlib.h>
 
 #define TAIL_STEPS 4096u /* names looked at while the tail's lock is held */
-#define SPARE      1024u /* so many names are gathered beyond the page before the highest are dropped */
+#define SPARE 1024u /* so many names are gathered beyond the page before the highest are dropped */
 
 enum source { IN_TABLES, IN_FROZEN, IN_ACTIVE, SOURCES };
 

@@ -324,7 +324,7 @@ static inline int kv_delete(struct kv_txn *txn, enum kv_table table, struct span
 {
 	if (txn->kv->renewal != NULL)
 		kv_renewal_note(txn->kv, table, key, NULL, false);
-	return txn->kv->operations->delete (txn, table, key, error);
+	return txn->kv->operations->delete(txn, table, key, error);
 }
 
 /* Read transactions only. */

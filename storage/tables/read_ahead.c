@@ -9,7 +9,7 @@
 #define WINDOW_PAGES 128u /* the most that is requested beyond what the caller reads */
 /* The kernel shortens each request to the device's read-ahead size, which is at least this by default. */
 #define REQUEST_BYTES (128 * KIB)
-#define QUIET_MS      1000 /* after this long without a disk read, the pages in use count as cached */
+#define QUIET_MS 1000 /* after this long without a disk read, the pages in use count as cached */
 
 struct span read_ahead_plan(struct read_ahead *ahead, struct span bytes)
 {

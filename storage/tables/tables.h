@@ -87,9 +87,9 @@ struct tables_state {
 	bool ingesting;
 	uint64_t last_record;        /* its position; a hole may follow while ingesting */
 	uint64_t checkpoint_streams; /* how many streams have checkpoints … */
-	uint64_t superseded; /* … and how many records they have beside the last of each */
-	uint64_t horizon;    /* records up to here superseded all dropped ones */
-	uint64_t last_event; /* position of the last record outside of system streams */
+	uint64_t superseded;         /* … and how many records they have beside the last of each */
+	uint64_t horizon;            /* records up to here superseded all dropped ones */
+	uint64_t last_event;         /* position of the last record outside of system streams */
 	uint32_t level; /* base/format/feature_level.h; a key of its own, absent at the first */
 	uint64_t
 		erased; /* the last erasure that is out of the tables; a key of its own, from the first on */

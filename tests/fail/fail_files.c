@@ -201,7 +201,7 @@ static int open_unless_failed(const char *name, int folder, const char *path, in
 
 #define OPEN_MODE(flags, mode)                                                                     \
 	mode_t mode = 0;                                                                           \
-	if (((flags)&O_CREAT) != 0 || ((flags)&O_TMPFILE) == O_TMPFILE) {                          \
+	if (((flags) & O_CREAT) != 0 || ((flags) & O_TMPFILE) == O_TMPFILE) {                      \
 		va_list list;                                                                      \
 		va_start(list, flags);                                                             \
 		mode = va_arg(list, mode_t);                                                       \

@@ -16,18 +16,18 @@
 	64 /* behind them as many of snapshots, those of checkpoints, of what was done to streams, of retentions */
 #define SIM_CONSUMERS  3
 #define SIM_CATEGORIES 4
-#define SIM_ERASURES   (4 * SIM_STREAMS + SIM_CONSUMERS + SIM_CATEGORIES) /* the stream of erasures */
-#define SIM_DOCUMENTS  (SIM_ERASURES + 1 + SIM_STREAMS) /* before it those of truncations */
-#define SIM_TAGGINGS   (SIM_DOCUMENTS + SIM_STREAMS)
-#define SIM_TAG_RULES  (SIM_TAGGINGS + 1)
-#define SIM_NAMES      (SIM_TAG_RULES + 1)
-#define SIM_TYPES      4 /* behind them those of system records */
-#define SIM_TAGS       5
-#define SIM_ADDED_TAG  3 /* "user:1" */
-#define SIM_EVENTS     6 /* of one append */
-#define SIM_EXPECTED   8
-#define SIM_ITEMS      3 /* of one command */
-#define SIM_ERASED     4 /* events of one erasure, at most */
+#define SIM_ERASURES (4 * SIM_STREAMS + SIM_CONSUMERS + SIM_CATEGORIES) /* the stream of erasures */
+#define SIM_DOCUMENTS (SIM_ERASURES + 1 + SIM_STREAMS) /* before it those of truncations */
+#define SIM_TAGGINGS  (SIM_DOCUMENTS + SIM_STREAMS)
+#define SIM_TAG_RULES (SIM_TAGGINGS + 1)
+#define SIM_NAMES     (SIM_TAG_RULES + 1)
+#define SIM_TYPES     4 /* behind them those of system records */
+#define SIM_TAGS      5
+#define SIM_ADDED_TAG 3 /* "user:1" */
+#define SIM_EVENTS    6 /* of one append */
+#define SIM_EXPECTED  8
+#define SIM_ITEMS     3 /* of one command */
+#define SIM_ERASED    4 /* events of one erasure, at most */
 
 enum sim_type {
 	SIM_TYPE_SNAPSHOT = SIM_TYPES,

@@ -248,7 +248,7 @@ static leader_change next_step(const struct sim_node *leader, const struct sim_n
 	const struct raft_server *new = find_server(leader->raft, successor->number);
 	bool first = (lost->number + leader->sim->options.seed) % 2 == 0;
 
-	if (old != NULL && (first || (new != NULL &&new->role == RAFT_VOTER)))
+	if (old != NULL && (first || (new != NULL && new->role == RAFT_VOTER)))
 		return remove_lost;
 	return promotion(new);
 }

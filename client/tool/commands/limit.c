@@ -53,7 +53,7 @@ static void check(struct argp_state *state, struct arguments *arguments)
 
 #define LIMIT(i)                                                                                   \
 	TOOL_NUMBER(values[i], 1, LIMIT_QUOTA_MAX), TOOL_GIVEN(given[i]), .zero = "none",          \
-									  .verbs = "put"
+		.verbs = "put"
 
 static const struct tool_option options[] = {
 	{"connections", 0, "N", "The maximum number of connections", LIMIT(0)},

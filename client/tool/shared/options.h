@@ -58,14 +58,14 @@ struct tool_option {
 // NOLINTBEGIN(bugprone-macro-parentheses): the parameters are members and types
 #define TOOL_MEMBER(field) (((struct arguments *)0)->field)
 #define TOOL_OFFSET(field, ctype)                                                                  \
-	_Generic(TOOL_MEMBER(field), ctype : offsetof(struct arguments, field))
+	_Generic(TOOL_MEMBER(field), ctype: offsetof(struct arguments, field))
 #define TOOL_RANGE(field, least, most)                                                             \
-	.offset = _Generic(TOOL_MEMBER(field), uint32_t : 0, uint64_t : 0) +                       \
+	.offset = _Generic(TOOL_MEMBER(field), uint32_t: 0, uint64_t: 0) +                         \
 		  offsetof(struct arguments, field),                                               \
 	.size = sizeof TOOL_MEMBER(field), .min = (least), .max = (most)
 
-#define TOOL_FLAG(field)                .type = TOOL_TYPE_FLAG, .offset = TOOL_OFFSET(field, bool)
-#define TOOL_TEXT(field)                .type = TOOL_TYPE_TEXT, .offset = TOOL_OFFSET(field, const char *)
+#define TOOL_FLAG(field) .type = TOOL_TYPE_FLAG, .offset = TOOL_OFFSET(field, bool)
+#define TOOL_TEXT(field) .type = TOOL_TYPE_TEXT, .offset = TOOL_OFFSET(field, const char *)
 #define TOOL_NUMBER(field, least, most) .type = TOOL_TYPE_NUMBER, TOOL_RANGE(field, least, most)
 #define TOOL_MS(field, means, least, most)                                                         \
 	.type = TOOL_TYPE_DURATION, .unit_ms = 1, .bare = (means), TOOL_RANGE(field, least, most)

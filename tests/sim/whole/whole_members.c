@@ -34,9 +34,9 @@ static struct {
 
 static void put_task(enum task_kind kind, unsigned node, const char *role)
 {
-	ASSERT(operator.tasks_count<sizeof operator.tasks / sizeof operator.tasks[0]);
-	operator.tasks[operator.tasks_count++] =(struct task){
-		.kind = kind, .node = node, .role = role};
+	ASSERT(operator.tasks_count < sizeof operator.tasks / sizeof operator.tasks[0]);
+	operator.tasks[operator.tasks_count++] =
+		(struct task){.kind = kind, .node = node, .role = role};
 }
 
 /* Each member votes: who is without one node more still has a majority. One of those that a client knows from the
@@ -44,7 +44,7 @@ static void put_task(enum task_kind kind, unsigned node, const char *role)
 static bool may_replace(const struct whole_node *node, bool lost)
 {
 	return whole_members_settled() && whole_raft_voters() == whole.options.nodes &&
-					  operator.replaced[lost]<(whole.options.nodes - 1) / 2 &&
+	       operator.replaced[lost] < (whole.options.nodes - 1) / 2 &&
 	       whole.nodes_count < WHOLE_NODES_MAX && whole_node_in_use(node) &&
 	       node->process->starts > 0;
 }
@@ -176,7 +176,7 @@ static void restore_votes(void)
 	for (unsigned node = 1; node <= whole.nodes_count && whole_members_settled(); node++) {
 		if (!whole_raft_lacks_vote(&whole.nodes[node - 1]))
 			continue;
-		if ((operator.doubted>> node & 1) == 0)
+		if ((operator.doubted >> node & 1) == 0)
 			os_violation(
 				"node %u has lost its vote, although no request for that is open",
 				node);

@@ -53,7 +53,7 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
 
 static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf)
 {
-	const uv_buf_t answer = uv_buf_init((char *)(uintptr_t) "\x94\x01\x00\xc0\x2a", 5);
+	const uv_buf_t answer = uv_buf_init((char *)(uintptr_t)"\x94\x01\x00\xc0\x2a", 5);
 
 	if (size < 0)
 		uv_close((uv_handle_t *)stream, on_closed);

@@ -184,7 +184,7 @@ static void with_each_kind_of_account(void **state)
 
 #define PAIR(name)                                                                                 \
 	{                                                                                          \
-#name, with_each_kind_of_account, NULL, NULL, &(void (*)(void))                    \
+		#name, with_each_kind_of_account, NULL, NULL, &(void (*)(void))                    \
 		{                                                                                  \
 			name                                                                       \
 		}                                                                                  \

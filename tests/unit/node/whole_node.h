@@ -30,8 +30,8 @@
 #include "node/write/append.h"
 #include "node/write/pending_write.h"
 #include "tests/kv/kv_memory.h"
-#include "tests/unit/node/notation.h"
 #include "tests/unit/node/new_member.h"
+#include "tests/unit/node/notation.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -59,7 +59,7 @@ FAILING_CALL(int, uv_fileno, (const uv_handle_t *handle, uv_os_fd_t *file), (han
 /* When the other one is to fail, the socket takes only a part of each message at once, which leaves it the rest. */
 int uv_try_write(uv_stream_t *stream, const uv_buf_t buffers[], unsigned int count)
 {
-	static int (*next)(uv_stream_t * stream, const uv_buf_t buffers[], unsigned int count);
+	static int (*next)(uv_stream_t *stream, const uv_buf_t buffers[], unsigned int count);
 	uv_buf_t part = buffers[0];
 
 	if (next == NULL)
@@ -75,7 +75,7 @@ int uv_try_write(uv_stream_t *stream, const uv_buf_t buffers[], unsigned int cou
 /* libuv accepts no other connection before this one is taken from it. */
 int uv_accept(uv_stream_t *server, uv_stream_t *client)
 {
-	static int (*next)(uv_stream_t * server, uv_stream_t * client);
+	static int (*next)(uv_stream_t *server, uv_stream_t *client);
 
 	if (next == NULL)
 		*(void **)&next = failing_calls_next("uv_accept");

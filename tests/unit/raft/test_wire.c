@@ -138,7 +138,7 @@ struct forgery {
 	const char *said;
 };
 
-#define ENTRY(number) (WIRE_APPEND_META_BYTES + (number)*WIRE_ENTRY_META_BYTES)
+#define ENTRY(number) (WIRE_APPEND_META_BYTES + (number) * WIRE_ENTRY_META_BYTES)
 
 static void forged_entries_are_refused(void **state)
 {

@@ -49,7 +49,7 @@ static inline void model_install(struct model *model, uint64_t index)
 }
 
 /* A macro, because unit tests are not optimized and this is computed for every byte. */
-#define MODEL_BYTE(index, term, at) ((uint8_t)((index)*7 + (term)*13 + (at)*31 + ((at) >> 8)))
+#define MODEL_BYTE(index, term, at) ((uint8_t)((index) * 7 + (term) * 13 + (at) * 31 + ((at) >> 8)))
 
 /* With memory of its own, of raft_malloc. */
 static inline struct raft_entry model_entry(uint64_t index, uint64_t term, size_t bytes)

@@ -46,7 +46,7 @@ FAILING_CALL(int, mdb_get, (MDB_txn * txn, MDB_dbi table, MDB_val *key, MDB_val 
 /* Whatever it answers, the transaction is over. */
 int mdb_txn_commit(MDB_txn *txn)
 {
-	static int (*next)(MDB_txn * txn);
+	static int (*next)(MDB_txn *txn);
 
 	if (next == NULL)
 		*(void **)&next = failing_calls_next("mdb_txn_commit");

@@ -205,8 +205,8 @@ static void make_block(struct buffer *value)
 	block_builder_close(&builder);
 }
 
-#define ROW_AT(row)   (BLOCK_HEADER_BYTES + (row)*BLOCK_TABLE_ROW_BYTES)
-#define HOLE_AT(hole) (ROW_AT(5) + (hole)*BLOCK_HOLE_ROW_BYTES)
+#define ROW_AT(row)   (BLOCK_HEADER_BYTES + (row) * BLOCK_TABLE_ROW_BYTES)
+#define HOLE_AT(hole) (ROW_AT(5) + (hole) * BLOCK_HOLE_ROW_BYTES)
 
 static void reseal(struct buffer *value)
 {
