@@ -67,7 +67,8 @@ class Example(unittest.TestCase):
             example.send_signal(signal.SIGCONT)
             printed, _ = example.communicate(timeout=SECONDS)
             self.assertEqual(store.call("count", {"consistency": "linearizable"})["count"], 100)
-        self.assertEqual(printed, "sold: 100 refused: 100 income: 1200\n")
+        emmetts = r"Starting processor income-.*\nProcessor income-.* starting from: BEGINNING\n"  # Emmett's own log
+        self.assertRegex(printed, rf"\A{emmetts}sold: 100 refused: 100 income: 1200\n\Z")
 
 
 if __name__ == "__main__":
