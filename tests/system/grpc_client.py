@@ -41,18 +41,17 @@ SCHEMA_DIRECTORY = os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 
 @functools.cache
-def _factory():
+def _pool():
     command = ["protoc", "-I", SCHEMA_DIRECTORY, "-o", "/dev/stdout", "kurrent.proto"]
     compiled = descriptor_pb2.FileDescriptorSet.FromString(subprocess.check_output(command))
     pool = descriptor_pool.DescriptorPool()
     pool.Add(compiled.file[0])
-    return message_factory.MessageFactory(pool)
+    return pool
 
 
 @functools.cache
 def message_type(name):
-    class_of = getattr(message_factory, "GetMessageClass", None) or _factory().GetPrototype  # before protobuf 4.22
-    return class_of(_factory().pool.FindMessageTypeByName("kurrent." + name))
+    return message_factory.GetMessageClass(_pool().FindMessageTypeByName("kurrent." + name))
 
 
 def _converted(field, value):
