@@ -159,7 +159,13 @@ class Requests:
         versions = ",".join(map(str, request["versions"]))
         return self.run("erase", request["stream"], "--version", versions, "--yes")[0]
 
+    def stop_tail(self) -> None:
+        if self.tail is not None:
+            with self.tail:
+                self.tail.kill()
+
     def follow(self, request: Request) -> None:
+        self.stop_tail()
         options = ["--life"] if request.get("life") else []
         command = [self.command[0], "tail", *self.command[1:], *target(request), *options]
         self.tail = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
@@ -213,8 +219,7 @@ def main() -> None:
         except Refused as refused:
             answer = {"error": error_of(str(refused))}
         print(json.dumps(answer), flush=True)
-    if requests.tail is not None:
-        requests.tail.kill()
+    requests.stop_tail()
 
 
 if __name__ == "__main__":
