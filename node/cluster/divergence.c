@@ -204,7 +204,7 @@ static void compare(struct compared *member, const msgpack_object *digest)
 	    !mp_str(mp_get(digest, "hash"), &hash) || hash.size != HASH_TEXT_BYTES - 1)
 		return;
 	snprintf(own_hash, sizeof own_hash, "%016" PRIx64, mark->hash);
-	/* Releases up to level 9 do not report their applied index. */
+	/* A node that is catching up does not report its applied index. */
 	bool has_index = mp_u64(mp_get(digest, "applied_index"), &index) &&
 			 mp_u64(mp_get(digest, "applied_position"), &applied_position);
 

@@ -29,8 +29,6 @@ class Group:
     def __init__(self, name, key, delay, types):
         self.name, self.key, self.delay, self.types = name, key, delay, types
         self.pending, self.done = set(), set()
-        self.ahead = set()  # done ahead of an older event when the query was widened
-        self.may_repeat = set()  # those of `ahead` that a new leader may repeat, below level 17
 
     def definition(self):
         delay_ms = max(0, self.delay * HOUR - HOUR // 2) * 1000
@@ -81,7 +79,7 @@ class WideningModelTest(OwnCase):
         for lease in map(str, itertools.islice(self.leases, self.random.randrange(4))):
             for one in self.call("group_fetch", group=group.name, lease=lease, limit=1)["events"]:
                 at = one[POSITION]
-                self.assertTrue(at in group.pending or at in group.may_repeat, f"{group.name} delivered {at}")
+                self.assertIn(at, group.pending, f"{group.name} delivered {at}")
                 ack = {"group": group.name, "lease": lease, "positions": [at]}
                 outputs.append({"stream": "Output", "events": [event()], "ack": ack})
         return outputs
@@ -93,7 +91,6 @@ class WideningModelTest(OwnCase):
         earlier = {at for at in added if self.is_due(group, at)}
         group.types.append(name)
         outputs = self.lease_outputs(group)
-        oldest = min(group.pending | group.may_repeat, default=float("inf"))
         requests = [("append", output) for output in outputs]
         place = self.random.randint(0, len(requests))
         requests.insert(place, ("group_put", {**group.definition(), "widen": widen}))
@@ -108,7 +105,6 @@ class WideningModelTest(OwnCase):
                 group.done.update(output["ack"]["positions"])
                 group.pending.difference_update(output["ack"]["positions"])
         self.assertEqual(result["earlier_events"], len(earlier), group.name)
-        group.ahead |= {at for at in group.done if at >= oldest}
         group.pending |= added if widen == "deliver" else added - earlier
 
     def work(self, group, streams):
@@ -123,7 +119,7 @@ class WideningModelTest(OwnCase):
             for at in (one[POSITION] for one in result["events"]):
                 stream = self.log[at].stream
                 key = stream if group.key == "stream" else at
-                self.assertTrue(at in group.pending or at in group.may_repeat, f"{group.name} delivered {at}")
+                self.assertIn(at, group.pending, f"{group.name} delivered {at}")
                 self.assertTrue(self.is_due(group, at) and stream not in self.deleted, f"{group.name}: {at} is early")
                 self.assertGreater(at, last.get(key, 0), group.name)
                 last[key] = at
@@ -133,8 +129,7 @@ class WideningModelTest(OwnCase):
                     failed.setdefault(key, {"position": at, "park": True})
             self.call("group_ack", group=group.name, lease=lease, positions=done, failed=list(failed.values()))
             group.done.update(done)
-            for positions in (group.pending, group.may_repeat, group.ahead):
-                positions.difference_update(done)
+            group.pending.difference_update(done)
         readable = set(streams) - self.deleted
         missed = [at for at in group.pending if self.log[at].stream in readable and self.is_due(group, at)]
         self.assertEqual(missed, [], group.name)

@@ -21,7 +21,7 @@ NOT_OURS |= {"CLUSTER_SIZE", "RUN_PROJECTIONS", "MEM_DB"}
 NOT_OURS |= {"PERMISSION_DENIED", "--insecure", "--node-port", "auto-initialize"}
 # Names of nginx, message-db, Marten, Linux and libraft.
 NOT_OURS |= {"client_body_timeout", "grpc_pass", "get_category_messages", "get_last_stream_message"}
-NOT_OURS |= {"mt_event_tag_student", "io_submit", "io_uring", "raft_recover"}
+NOT_OURS |= {"mt_event_tag_student", "io_submit", "io_uring", "raft_recover", "memset_explicit"}
 # PHP's.
 NOT_OURS |= {"JSON_FORCE_OBJECT"}
 # Names of gunicorn, Celery and uWSGI.

@@ -21,7 +21,7 @@ export interface Group {
   lease_ms: number;
   max_attempts: number;
   max_parked: number;
-  delay_ms?: number; // a leader of release 0.3 reports neither
+  delay_ms?: number;
   next_due?: unknown;
   floor: number;
   lag_ms: number;
