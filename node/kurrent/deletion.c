@@ -125,6 +125,21 @@ const struct grpc_method kurrent_delete = {.path = KURRENT_STREAMS "Delete",
 
 /* ---- Tombstone ---- */
 
+static void tombstone(struct grpc_call *call);
+
+/* If the stream got its first event meanwhile, a call that expects any revision tombstones it as usual. */
+static void on_unwritten_tombstoned(struct grpc_call *call, void *arg, bool failed,
+				    struct span answer)
+{
+	const struct deletion *deletion = grpc_state(call);
+
+	if (failed && deletion->expected == KURRENT_ANY &&
+	    kurrent_error_code(answer, NULL) == STATUS_WRONG_EXPECTED_VERSION)
+		tombstone(call);
+	else
+		on_deleted(call, arg, failed, answer);
+}
+
 /* KurrentDB can tombstone a stream that never existed, which annal does only on request. */
 static void on_tombstoned(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
@@ -138,7 +153,7 @@ static void on_tombstoned(struct grpc_call *call, void *arg, bool failed, struct
 	mp_write_map(&params, 2);
 	mp_put_str(&params, "stream", buffer_span(&deletion->stream));
 	mp_put_bool(&params, "unwritten", true);
-	grpc_invoke(call, "stream_tombstone", buffer_span(&params), on_deleted, NULL);
+	grpc_invoke(call, "stream_tombstone", buffer_span(&params), on_unwritten_tombstoned, NULL);
 	buffer_close(&params);
 }
 

@@ -1,6 +1,9 @@
 """KurrentDB's calls Delete and Tombstone."""
 
-from annal_rpc import DATA, VERSION
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from annal_rpc import DATA, VERSION, RpcError, event
 from grpc_client import STREAMS, GrpcError
 from test_grpc import GrpcCase
 
@@ -47,6 +50,20 @@ class DeletionTest(GrpcCase):
         self.assertEqual(self.state(), "tombstoned")
         for method in ("Tombstone", "Delete"):
             self.assertEqual(self.assert_fails("stream-deleted", method)["stream-name"], self.stream)
+
+    def test_a_tombstone_for_any_revision_succeeds_beside_the_first_append(self):
+        channel = self.channel(self.cluster.leader())
+        with ThreadPoolExecutor(1) as pool:
+            for number in range(100):
+                stream = self.new_stream()
+                request = {"options": {"stream_identifier": {"stream_name": stream}, "any": {}}}
+                tombstone = pool.submit(channel.unary, STREAMS + "Tombstone", "DeleteReq", request, "DeleteResp")
+                time.sleep(number % 20 * 0.0002)  # moves the append across the steps of the call
+                try:
+                    self.client.call("append", {"stream": stream, "events": [event()]})
+                except RpcError as error:
+                    self.assertEqual(error.code, "STREAM_TOMBSTONED")
+                tombstone.result()
 
     def test_reserved_streams_cannot_be_deleted(self):
         for method in ("Tombstone", "Delete"):
