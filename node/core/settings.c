@@ -467,7 +467,8 @@ static int check_hold(const struct node_settings *settings, struct error *error)
 		return error_set(error, -EINVAL,
 				 "max-feature-level is %llu, but this version runs only at feature "
 				 "level %u or above; remove the setting, or set it to %u to keep a "
-				 "rollback to release 1.3 possible",
+				 "rollback to release 1.3 possible. In a rolling upgrade, first do "
+				 "that on every node, and reload them",
 				 (unsigned long long)settings->max_feature_level, LEVEL_LOWEST,
 				 LEVEL_LOWEST);
 	return 0;
