@@ -15,13 +15,13 @@ END
 	exit
 fi
 
-ID='' VERSION_ID='' UBUNTU_CODENAME=''
+ID='' VERSION_ID='' VERSION_CODENAME='' DEBIAN_CODENAME='' UBUNTU_CODENAME=''
 # shellcheck source=/dev/null
 [ ! -r "$1" ] || . "$1"
 
-# The default clang of these systems is older. Version 19 is the first with #embed.
-case "$ID $VERSION_ID $UBUNTU_CODENAME" in
-'debian 12 ')
+# The default clang of these systems and their derivatives is older. Version 19 is the first with #embed.
+case "$ID $VERSION_ID ${UBUNTU_CODENAME:-${DEBIAN_CODENAME:-$VERSION_CODENAME}}" in
+'debian 12 '* | *' bookworm' | *' daedalus')
 	# Only the security archive has clang-22, and a system from debootstrap does not use that archive.
 	if apt-get indextargets --no-release-info 2>/dev/null | grep -q bookworm-security; then
 		echo clang-22
@@ -29,7 +29,7 @@ case "$ID $VERSION_ID $UBUNTU_CODENAME" in
 		echo clang-19
 	fi
 	;;
-'debian 13 ') echo clang-22 ;;
+'debian 13 '*) echo clang-22 ;;
 *' noble') echo clang-19 ;;
 *) echo clang ;;
 esac

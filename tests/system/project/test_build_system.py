@@ -73,6 +73,8 @@ class BuildSystemTest(unittest.TestCase):
             ('ID=debian\nVERSION_ID="12"', "bookworm", 1, "clang-19"),
             ('ID=debian\nVERSION_ID="13"', "trixie", 1, "clang-22"),
             (UBUNTU, "noble", 1, "clang-19"),
+            ("ID=linuxmint\nID_LIKE=debian\nVERSION_ID=6\nDEBIAN_CODENAME=bookworm", "bookworm", 1, "clang-19"),
+            ("ID=raspbian\nID_LIKE=debian\nVERSION_CODENAME=bookworm", "bookworm", 1, "clang-19"),
             ("ID=debian\nVERSION_CODENAME=sid", "sid", 1, "clang"),
         ):
             with self.subTest(release=release, compiler=compiler):
