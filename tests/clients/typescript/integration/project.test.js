@@ -54,8 +54,8 @@ before(async () => {
   await run(project, join(BUILD, "package", "node_modules", ".bin", "tsc"), [
     ...options,
     "typed.ts",
-    "sqlite.ts",
-    "postgres.ts",
+    "sqlite.mts",
+    "postgres.mts",
   ]);
 });
 after(() => fs.rmSync(work, { recursive: true }));
@@ -119,7 +119,7 @@ for (const [example, { target, query }] of Object.entries(DATABASES)) {
     const entry = (account, type, amount) => ({ stream: `Account-${account}`, type, data: { amount } });
 
     function start(context, env) {
-      const worker = spawn(process.execPath, [`${example}.js`, target], {
+      const worker = spawn(process.execPath, [`${example}.mts`, target], {
         cwd: project,
         env: { ...process.env, ...env },
       });
@@ -151,7 +151,7 @@ for (const [example, { target, query }] of Object.entries(DATABASES)) {
       const exit = await once(start(context, env), "exit", { signal: AbortSignal.timeout(60_000) });
       assert.deepEqual(exit, [1, null]);
       await owes("Account-1=12,Account-2=1");
-      await run(project, process.execPath, [`${example}.js`, target, "--rebuild"], env);
+      await run(project, process.execPath, [`${example}.mts`, target, "--rebuild"], env);
       start(context, env);
       await store.checkpointWait("owed", position);
       await owes("Account-3=7");

@@ -1,4 +1,4 @@
-/** A read model in PostgreSQL: what each customer owes. Run it with `node postgres.ts DATABASE-URL [--rebuild]`. */
+/** A read model in PostgreSQL: what each customer owes. Run it with `node postgres.mts DATABASE-URL [--rebuild]`. */
 
 import { connect, postgresModel } from "@annal/client";
 import pg from "pg";

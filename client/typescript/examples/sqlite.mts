@@ -1,5 +1,5 @@
 /**
- * A read model in SQLite: what each customer owes. Run it with `node sqlite.ts FILE [--rebuild]`.
+ * A read model in SQLite: what each customer owes. Run it with `node sqlite.mts FILE [--rebuild]`.
  *
  * It uses the package `libsql`. better-sqlite3 has the same API.
  */
