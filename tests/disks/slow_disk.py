@@ -95,7 +95,7 @@ class SlowDisk:
         file, self.path = home / "disk", home / "mount"
         file.touch()
         self.path.mkdir()
-        with open(os.memfd_create("control"), "r+b") as control:
+        with tempfile.TemporaryFile(dir="/dev/shm") as control:
             control.truncate(mmap.PAGESIZE)
             self.control = mmap.mmap(control.fileno(), 0)
             # In its own session, the disk survives Ctrl-C until it is unmounted.

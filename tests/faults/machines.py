@@ -19,6 +19,7 @@ from fabric import PREFIX, Fabric, enter_network_of_our_own
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests" / "system"))
 
+from pidfd import pidfd_open, pidfd_send_signal  # noqa: E402
 from systemd_unit import Unit  # noqa: E402
 
 ENTER = (
@@ -115,8 +116,8 @@ def load(name):
 def process_of(home, name):
     """Returns a descriptor of the unit's process, or None if the unit is not running."""
     try:
-        process = os.pidfd_open(int((home / f"{name}.pid").read_text()))
-    except (FileNotFoundError, ProcessLookupError):
+        process = pidfd_open(int((home / f"{name}.pid").read_text()))
+    except FileNotFoundError, ProcessLookupError:
         return None
     if select.select([process], [], [], 0)[0]:
         os.close(process)
@@ -146,7 +147,7 @@ def start(home, name):
         (home / f"{name}.pid").write_text(str(service.pid))
         if kind == "exec" or (kind == "oneshot" and service.wait() == 0):
             return
-        process = os.pidfd_open(service.pid) if kind == "notify" else None
+        process = pidfd_open(service.pid) if kind == "notify" else None
         while process and notices in select.select([notices, process], [], [], WAIT_SECONDS)[0]:
             if b"READY=1" in notices.recv(4096):
                 return
@@ -155,7 +156,7 @@ def start(home, name):
 
 def stop(home, name, how=signal.SIGTERM):
     if (process := process_of(home, name)) is not None:
-        signal.pidfd_send_signal(process, how)
+        pidfd_send_signal(process, how)
         if not select.select([process], [], [], WAIT_SECONDS)[0]:
             sys.exit(f"{name} did not stop")
         os.close(process)
@@ -163,7 +164,7 @@ def stop(home, name, how=signal.SIGTERM):
 
 
 def reload(home, name):
-    signal.pidfd_send_signal(process_of(home, name), signal.SIGHUP)
+    pidfd_send_signal(process_of(home, name), signal.SIGHUP)
 
 
 def main(program, *arguments):

@@ -15,6 +15,7 @@ from cluster import NODES_MAX
 from draw import TIME_STEP
 from expect import require
 from outcome import Outcome
+from pidfd import pidfd_open, pidfd_send_signal
 from rules import CONDITION_SCAN_MAX
 from session import DAY_S, HOUR_S
 from state import SECOND
@@ -202,12 +203,12 @@ def kill_in_flight(session):
     for _ in range(3):
         session.tick()
         leader, delay_s = bed.leader(), session.random.uniform(0, 0.003)
-        process = os.pidfd_open(leader.pid())
+        process = pidfd_open(leader.pid())
         bed.up.remove(leader)
 
         def kill(process=process, delay_s=delay_s):
             time.sleep(delay_s)
-            signal.pidfd_send_signal(process, signal.SIGKILL)
+            pidfd_send_signal(process, signal.SIGKILL)
 
         session.note(f"killing node {leader.number} during the next write")
         session.write(*(draw.erase() if draw.chance(0.3) else draw.any_write()), fault=kill)

@@ -5,6 +5,8 @@ import os
 import struct
 from pathlib import Path
 
+from pidfd import pidfd_open
+
 PAGE = os.sysconf("SC_PAGE_SIZE")
 SYS_PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
 GIB = 1 << 30
@@ -13,7 +15,7 @@ GIB = 1 << 30
 def evict(path: Path, pid: int) -> None:
     """Removes the file from the maps of the process, and from the page cache."""
     libc = ctypes.CDLL(None, use_errno=True)
-    process = os.pidfd_open(pid)
+    process = pidfd_open(pid)
     for line in Path(f"/proc/{pid}/maps").read_text(encoding="utf-8").splitlines():
         if line.endswith(str(path)):
             start, end = (int(address, 16) for address in line.split()[0].split("-"))

@@ -11,8 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from annal_rpc import ConnectionLost, RpcError, event
+from case import OwnCase
 from cluster import Node
-from test_backup import BackupCase
+from pidfd import pidfd_open, pidfd_send_signal
 
 TRANSIENT = ("NO_LEADER", "NOT_READY", "TIMEOUT", "OVERLOADED")
 
@@ -30,20 +31,18 @@ def erase_stream(node: Node, stream: str, until: int) -> Any:
         time.sleep(0.002)
 
 
-class ElectionTest(BackupCase):
+class ElectionTest(OwnCase):
     def test_an_erasure_during_an_election_finds_the_last_events(self) -> None:
         nodes = list(self.cluster.nodes.values())
         self.cluster.leader().call("append", {"stream": "Other-1", "events": [event()]})
         self.cluster.wait_converged()
-        for node in nodes:  # a backup makes the feature level durable, so `erase` is known right after a crash
-            self.backup(node, f"backup-{node.number}")
         streams = [f"Customer-{node.number}" for node in nodes]
         writes = [{"stream": "Other-1", "events": [event() for _ in range(9000)]}]  # slow to apply
         writes += [{"stream": stream, "events": [event(data=b"Anna")]} for stream in streams]
-        processes = [os.pidfd_open(node.pid()) for node in nodes]
+        processes = [pidfd_open(node.pid()) for node in nodes]
         until = self.cluster.leader().call("append", {"writes": writes}, 30)["position"]
         for process in processes:
-            signal.pidfd_send_signal(process, signal.SIGKILL)
+            pidfd_send_signal(process, signal.SIGKILL)
         for process in processes:
             select.select([process], [], [])  # its ports are free only when its last thread has exited
             os.close(process)
