@@ -17,7 +17,7 @@ install_python() {
 		base=$fetched/bin/python
 	fi
 	"$base" -m venv "$directory"
-	"$directory/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement tests/versions/requirements.txt
+	"$directory/bin/pip" install --quiet --disable-pip-version-check --requirement tests/versions/requirements.txt
 }
 
 install_node() {
