@@ -245,7 +245,7 @@ def _time_decoder(kind: Any) -> Upcast:
             if data is None:
                 return None
             _expect(data, str, kind)
-        return kind.fromisoformat(data)
+        return kind.fromisoformat(data.replace("Z", "+00:00"))  # a Z can also follow a date without a time
 
     return decode
 

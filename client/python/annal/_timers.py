@@ -86,7 +86,7 @@ def due_of(event: Event) -> int | None:
     if event.stored_type != SET or len(texts) != 1 or not _SPELLING.fullmatch(texts[0]):
         return None
     try:
-        return second_of(datetime.fromisoformat(texts[0][:-1] + "+00:00"))
+        return second_of(datetime.fromisoformat(texts[0]))
     except ValueError:
         return None
 
