@@ -26,7 +26,7 @@ class Calls:
     _machine: Machine
     _io: Io
     _registry: Registry
-    _tracing: Tracing | None
+    _tracing: "Tracing | None"  # noqa: UP037 - unquoted, reading the annotations would raise NameError
 
     def _left(self, timeout: float | None) -> tuple[float, float]:
         """Seconds, and when they are over."""
