@@ -254,16 +254,11 @@ bool server_address_is_slow(const struct annal_client *client, const struct link
 	       link->trying->ai_next != NULL && client->now_ms - link->heard_ms > CONNECT_MS;
 }
 
-static bool has_forwarder(const struct annal_client *client)
-{
-	return client->forwarder != NULL;
-}
-
 void server_failed(struct annal_client *client, struct server *server, const char *problem)
 {
 	uint32_t doublings = server->failures < 6 ? server->failures : 6;
 	uint32_t delay = RETRY_MS_FIRST << doublings;
-	bool is_probe = !server->greeted && has_forwarder(client);
+	bool is_probe = !server->greeted && client->forwarder != NULL;
 
 	ASSERT(problem != server->problem);
 	server_check(client, server);
@@ -299,7 +294,7 @@ static void fail_for_silence(struct annal_client *client, struct server *server,
 	if (is_busy)
 		spare(client, server);
 	/* A failed probe must not interrupt forwarding. The forwarding node's pings will name any new leader. */
-	if (TAILQ_EMPTY(&server->in_flight) && has_forwarder(client))
+	if (TAILQ_EMPTY(&server->in_flight) && client->forwarder != NULL)
 		client->leader = leader;
 }
 

@@ -7,8 +7,8 @@
  * A leader that has applied the entries of earlier terms has every acknowledged change, unless a later leader exists. If a
  * majority of the voters is still in the leader's term, no later leader had been elected when the check started.
  *
- * A check fails if there is no such leader, if the members' client ports are unreachable, or if members run a release without
- * these methods. The caller then falls back to a read barrier. Loop thread.
+ * A check fails if there is no such leader, or if the members' client ports are unreachable.
+ * The caller then falls back to a read barrier. Loop thread.
  */
 #ifndef NODE_ACCOUNTS_ACCOUNT_CHECK_H
 #define NODE_ACCOUNTS_ACCOUNT_CHECK_H

@@ -18,7 +18,7 @@ struct request;
 
 /*
  * Takes the reference to the request, and either responds with an error or hands it to passed(). `pong` is the new node's response
- * to `ping`, and may be empty. Releases up to 1.1 report only their head.
+ * to `ping`, and may be empty. A node that is not joining reports only its head.
  */
 void join_check_history(struct request *request, struct span pong,
 			void (*passed)(struct request *request));

@@ -466,9 +466,10 @@ static int check_hold(const struct node_settings *settings, struct error *error)
 	if (settings->max_feature_level != 0 && settings->max_feature_level < LEVEL_LOWEST)
 		return error_set(error, -EINVAL,
 				 "max-feature-level is %llu, but this version runs only at feature "
-				 "level %u or above; remove the setting, or set it to %u to keep a "
-				 "rollback to release 1.3 possible. In a rolling upgrade, first do "
-				 "that on every node, and reload them",
+				 "level %u or above. On release 1.3, remove the setting or set it "
+				 "to %u on every node, and reload them before you upgrade. A "
+				 "cluster of an earlier release must stop all nodes, and then "
+				 "remove the setting (docs/reference/older-upgrades.md)",
 				 (unsigned long long)settings->max_feature_level, LEVEL_LOWEST,
 				 LEVEL_LOWEST);
 	return 0;

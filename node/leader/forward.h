@@ -31,7 +31,7 @@ void forward_write(struct buffer *into, const struct request *request, uint64_t 
 		   uint64_t term);
 uint64_t forward_epoch_of(const struct request *request); /* 0: none */
 uint64_t forward_term_of(const struct request *request);  /* 0: any */
-/* Returns the number of the client's session on the forwarding node, or 0 if that node does not send it. */
+/* Returns the number of the client's session on the forwarding node, or 0 if the request has none. */
 uint64_t forward_origin_of(const struct request *request);
 enum forward_verdict forward_verdict_of(struct span error);
 

@@ -157,7 +157,7 @@ struct sum {
 	json_t *masked; /* an object from paths to counts */
 	uint64_t unmatched, tags_in_metadata;
 	bool lacks_types;     /* a response has listed only some */
-	bool lacks_unmatched; /* it is no mask, or the leader is too old to count */
+	bool lacks_unmatched; /* the erasure is not a mask */
 	json_t *losing_state; /* an object whose keys are stream names */
 };
 
@@ -314,7 +314,7 @@ static void warn_of_snapshots(const struct sum *sum)
 		      "unverified_snapshots%s. Check each one with annal snapshot get STREAM, and "
 		      "erase its snapshots with annal erase STREAM --versions 1",
 		      sum->more_unverified ? ", but the list is incomplete; repeat the command "
-					     "when all nodes are available and upgraded"
+					     "when all nodes are available"
 					   : "");
 }
 
