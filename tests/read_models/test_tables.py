@@ -429,7 +429,8 @@ class SqliteFiles:
         self.database.close()
         self.run_release()
         # Connections of one process share their locks, so the other reader needs its own process.
-        program = "import sqlite3, sys; sqlite3.connect(sys.argv[1], float(sys.argv[2])).execute('SELECT * FROM notes')"
+        program = "import sqlite3, sys; sqlite3.connect(sys.argv[1], timeout=float(sys.argv[2]))"
+        program += ".execute('SELECT * FROM notes')"
 
         def can_read(seconds):
             command = [sys.executable, "-c", program, self.surroundings.target, str(seconds)]

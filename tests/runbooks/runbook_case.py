@@ -281,7 +281,7 @@ class RunbookCase(unittest.TestCase):
         return [event["data"]["amount"] for event in self.annal(f"read --all --category {category} --linearizable")]
 
     def modeled(self):
-        with contextlib.closing(sqlite3.connect(self.path("app", "payments.db"), WAIT_SECONDS)) as database:
+        with contextlib.closing(sqlite3.connect(self.path("app", "payments.db"), timeout=WAIT_SECONDS)) as database:
             if not database.execute("SELECT name FROM sqlite_master WHERE name = 'paid'").fetchall():
                 return []
             return [amount for (amount,) in database.execute("SELECT amount FROM paid ORDER BY position")]

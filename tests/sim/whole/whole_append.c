@@ -430,7 +430,7 @@ void client_append(struct whole_client *client)
 	}
 	uint32_t number = client_draw_append(client);
 
-	if (os_chance((unsigned)whole.limits.imports))
+	if (model.latest_ns > 0 && os_chance((unsigned)whole.limits.imports))
 		model.appends[number].created = model.latest_ns - 2 * WHOLE_HOUR_NS;
 	run_append(client, number);
 	if (model.appends[number].result == WHOLE_OK && os_chance(30))
