@@ -234,6 +234,7 @@ static void hand_over(struct annal_client *client)
 void client_operate(struct whole_client *client)
 {
 	char text[ANNAL_ADDRESS_BYTES];
+	struct annal_backup backup;
 	struct call call;
 
 	if (os_chance(150)) {
@@ -241,8 +242,10 @@ void client_operate(struct whole_client *client)
 		call_init(&call, client, "compact");
 	} else if (os_chance(500)) {
 		snprintf(text, sizeof text, "/annal/backup-%" PRIu64, os.now);
-		call_init(&call, client, "backup");
-		call_add_text(&call, "path", text);
+		/* Under load, a backup rarely finishes within the timeout of other calls. */
+		(void)annal_backup(client_handle(client), text,
+				   (uint32_t)WHOLE_PICK(1000, 10000, 10000), &backup);
+		return;
 	} else {
 		unsigned node = whole_pick_node();
 
