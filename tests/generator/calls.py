@@ -192,7 +192,7 @@ def mutate(values, descriptor, message):
 
     if old is not None and values.chance(0.1):
         return {key: value for key, value in message.items() if key != field.name}
-    if field.label != field.LABEL_REPEATED:
+    if not field.is_repeated:
         return {**message, field.name: changed(old)}
     elements = list(old or [None])
     index = values.randrange(len(elements))
