@@ -8,6 +8,7 @@
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -97,4 +98,13 @@ int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
 
 	real.tv_sec -= offset_s(real.tv_sec >= WALL_CLOCK_MIN_S ? CLOCK_REALTIME : CLOCK_MONOTONIC);
 	return real_timedwait(cond, mutex, &real);
+}
+
+/* Some builds of Python wait for their locks in this way. */
+int sem_timedwait(sem_t *sem, const struct timespec *abstime)
+{
+	struct timespec real = *abstime;
+
+	real.tv_sec -= offset_s(CLOCK_REALTIME);
+	return sem_clockwait(sem, CLOCK_REALTIME, &real);
 }
