@@ -10,7 +10,10 @@ import uuid
 try:
     import msgpack
 except ImportError:
-    sys.exit(f"{sys.executable} has no msgpack; install it with pip, or use Debian's python3 with python3-msgpack")
+    sys.exit(
+        f"{sys.executable} has no msgpack; run: {sys.executable} -m pip install msgpack"
+        " (for Debian's own Python: apt-get install python3-msgpack)"
+    )
 
 TRY_AGAIN = {"NO_LEADER", "NOT_READY", "OVERLOADED", "SHUTTING_DOWN", "TIMEOUT"}
 

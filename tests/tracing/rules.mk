@@ -3,12 +3,13 @@
 INTEGRATION_SUITES += check-tracing
 # Inside the TypeScript client's directory, so that Node.js finds both the client and the SDK.
 TRACING := build/typescript/user/tracing
+# The latest sdk-trace-node accepts no newer API than 1.9.
 
 $(TRACING)/.complete: tests/tracing/rules.mk | $(TYPESCRIPT_PACKAGE)
 	@echo "  FETCH OpenTelemetry's SDKs into $(@D)"
 	@$(PYTHON) -m venv --clear $(@D) && $(@D)/bin/pip install --quiet --no-compile msgpack opentelemetry-sdk==1.46.2
 	@npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error \
-	    @opentelemetry/api@1.10.0 @opentelemetry/sdk-trace-node@2.12.2
+	    @opentelemetry/api@1.9.1 @opentelemetry/sdk-trace-node@2.12.2
 	@touch $@
 
 check-tracing: all $(TRACING)/.complete
