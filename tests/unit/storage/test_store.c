@@ -525,7 +525,10 @@ static void check_read_at_once(struct model *model, struct span name,
 		assert_int_equal(page.next, wanted->next);
 		assert_int_equal(page.end, wanted->end);
 		assert_int_equal(page.head, wanted->head);
-		assert_memory_equal(&status, wanted_status, sizeof status);
+		/* The padding after `state` has no defined value. */
+		assert_int_equal(status.state, wanted_status->state);
+		assert_memory_equal(&status.version, &wanted_status->version,
+				    sizeof status - offsetof(struct stream_status, version));
 	} else {
 		model->not_at_once++;
 	}
