@@ -243,8 +243,12 @@ void client_operate(struct whole_client *client)
 	} else if (os_chance(500)) {
 		snprintf(text, sizeof text, "/annal/backup-%" PRIu64, os.now);
 		/* Under load, a backup rarely finishes within the timeout of other calls. */
-		(void)annal_backup(client_handle(client), text,
-				   (uint32_t)WHOLE_PICK(1000, 10000, 10000), &backup);
+		struct annal_client *handle = client_handle(client);
+		const uint32_t timeout_ms = (uint32_t)WHOLE_PICK(1000, 10000, 10000);
+		const uint64_t began = os.now;
+
+		(void)annal_backup(handle, text, timeout_ms, &backup);
+		whole_check_time("backup", began, timeout_ms);
 		return;
 	} else {
 		unsigned node = whole_pick_node();
