@@ -170,6 +170,11 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 			"https:// URL (run `annald --print-connection` to get the URL)");
 		return true;
 	}
+	if (replica_has_rival(request->node->replica)) {
+		request_answer_retry(request, STATUS_NO_LEADER, NODE_FORMING_REASON,
+				     NODE_RIVAL_MESSAGE);
+		return true;
+	}
 	request->method = method_find(method);
 	if (request->method == NULL) {
 		answer_unknown_method(request, method);

@@ -8,7 +8,6 @@
 #include "base/log.h"
 
 #include <arpa/inet.h>
-#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -31,42 +30,16 @@ static bool is_elsewhere(const char *known, const char *here)
 	       (strcmp(one.host, other.host) != 0 && is_number(one.host) == is_number(other.host));
 }
 
-/*
- * Who answers at the address that this node had, under its id and in its cluster, has the data folder of which this one is a
- * copy: two of them would vote, and neither knows what the other one has promised.
- */
-void replica_meet_itself(struct replica *replica, const struct handshake *welcome,
-			 const char *endpoint)
-{
-	struct error error;
-
-	/* With the endpoint of this run, this node has answered itself. */
-	if (strcmp(welcome->endpoint, replica->founding.endpoint) == 0 ||
-	    welcome->from != replica->options.node_id ||
-	    memcmp(welcome->cluster_id, replica->peers.cluster_id, CLUSTER_ID_BYTES) != 0)
-		return;
-	error_set(
-		&error, -EEXIST,
-		"node %" PRIu64
-		" of this cluster is already running at %s, and this data directory appears to be "
-		"a copy of that node's; start each new node with its own ID and an empty directory",
-		welcome->from, endpoint);
-	replica_fail(replica, &error);
-}
-
 void replica_compare_address(struct replica *replica)
 {
 	const struct replica_options *options = &replica->options;
 	const struct raft_configuration *configuration = &replica->instance->raft.configuration;
-	char text[ENDPOINT_TEXT_BYTES];
 	struct endpoint known;
 
 	if (!founding_find_member(configuration, options->node_id, &known) ||
 	    (!is_elsewhere(known.peer, options->peer_advertise) &&
 	     !is_elsewhere(known.client, options->client_advertise)))
 		return;
-	endpoint_format(&known, text);
-	transport_ask(replica->transport, options->node_id, text);
 	replica->moves_itself = configuration->n == 1 && options->initial_members[0] == '\0';
 	log_warn(
 		"replica",

@@ -151,6 +151,7 @@ void replica_review(struct replica *replica)
 	replica_step_repair(replica);
 	replica_step_lead(replica);
 	replica_step_move(replica);
+	replica_step_ask_itself(replica);
 	if (!replica->abandoned) /* otherwise the caller may have closed the store */
 		members_step(&replica->members, replica->instance, replica->propose.unsettled == 0,
 			     store_head(replica->options.store));
@@ -358,6 +359,8 @@ void replica_get_status(struct replica *replica, struct replica_status *status)
 	status->state = replica->state;
 	status->removed = replica->removed;
 	status->joining = replica->state == REPLICA_FORMING || replica->joining;
+	status->awaits_addition =
+		replica->state == REPLICA_FORMING && founding_is_joining(&replica->founding);
 	status->disk_full = replica->disk.low;
 	status->disk_free_bytes = replica->disk.free_bytes;
 	status->disk_size_bytes = replica->disk.size_bytes;

@@ -42,6 +42,7 @@ struct replica_status {
 	bool removed; /* this node is no member any more, so no leader will send it anything */
 	/* This node is FORMING, or is being added and has not yet applied the log up to its addition. */
 	bool joining;
+	bool awaits_addition; /* this node is new and no initial member, so only a command can add it */
 	bool awaits_repair; /* the log's last write was discarded (raft/guard/guard_repair.c) */
 	bool ready; /* as a leader: everything of earlier terms is applied, so appends are decided at once */
 	bool has_applied_term; /* an entry of the current leader was applied since Raft started here */
@@ -80,6 +81,7 @@ struct replica_options {
 	char client_advertise[ADDRESS_TEXT_BYTES];
 	/* "1=host:peer/host:client,2=…"; "" with one node: itself. */
 	char initial_members[MEMBERS_TEXT_BYTES];
+	uint16_t first_level; /* the highest feature level at which a new cluster may start */
 	bool auto_join; /* a new node whose ID has lost its data keeps waiting instead of failing */
 	bool joins_as_voter; /* this node is joining until it is a voter */
 	uint64_t election_timeout_ms, heartbeat_ms;
@@ -146,6 +148,11 @@ static inline uint64_t replica_stall_ms(uint64_t election_timeout_ms)
 }
 
 bool replica_is_leader(const struct replica *replica); /* cheap */
+/*
+ * Returns true while this node is a cluster of one at an address that belongs to another running cluster of its name. That cluster's
+ * clients would reach a second history here, so the node must serve no request. Cheap.
+ */
+bool replica_has_rival(const struct replica *replica);
 /* Returns replica_status.ready without collecting the whole status. */
 bool replica_is_ready(const struct replica *replica);
 /* The term that raft is in; 0: raft does not run. */

@@ -29,7 +29,10 @@
 /* What an entry counts for beside its body, because it takes a block on disk. */
 #define REPLICA_ENTRY_BYTES 1024
 #define REPLICA_MISSING_MS  5000 /* between lines in the log that name missing initial members */
-#define REPLICA_ASK_MS      200  /* between questions to a member that has not answered yet */
+#define REPLICA_SELF_MS 5000 /* between questions to its own address, while a node has no leader */
+#define REPLICA_RIVAL_MS                                                                           \
+	5000 /* after the last handshake of a rival cluster, until requests are served again */
+#define REPLICA_ASK_MS 200 /* between questions to a member that has not answered yet */
 /* Until a pull that gets nothing makes a witness; doubles each time. */
 #define WITNESS_AFTER_MS        1500
 #define WITNESS_AFTER_MAX_MS    24000
@@ -136,6 +139,8 @@ struct replica {
 	bool saving, save_wanted;
 	int64_t kept_ms;    /* when replica_keep_connected did its work last */
 	int64_t missing_ms; /* when missing initial members were logged last */
+	int64_t self_ms;    /* when this node last asked its own address, or had a leader */
+	int64_t rival_ms;   /* when replica_has_rival() ends; 0: never began */
 	int64_t asked_ms;   /* when a member that has not answered yet was asked last */
 
 	uint64_t leading_term;  /* the term in which this node leads; 0: none */
@@ -250,8 +255,14 @@ int witness_end_wait(struct replica *replica, struct error *error);
 /* moved.c */
 void replica_compare_address(struct replica *replica); /* at a start */
 void replica_step_move(struct replica *replica);
+
+/* impostor.c */
+void replica_ask_itself(struct replica *replica);
+void replica_step_ask_itself(struct replica *replica);
 void replica_meet_itself(struct replica *replica, const struct handshake *welcome,
 			 const char *endpoint);
+/* Call when a hello has had the effect FOUNDING_RIVAL. */
+void replica_meet_rival(struct replica *replica, const struct handshake *hello);
 
 /* replica_stop.c */
 void replica_step_stop(struct replica *replica);

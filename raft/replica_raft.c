@@ -162,6 +162,15 @@ static uint64_t propose_marker(struct replica *replica)
 	return 0;
 }
 
+/* Returns whether no command has been applied, and the initial members are still the only ones. */
+static bool is_new_cluster(const struct replica *replica)
+{
+	const struct raft *raft = &replica->instance->raft;
+
+	return store_level(replica->options.store) < LEVEL_LOWEST &&
+	       raft->configuration_index == 1 && raft->configuration_uncommitted_index == 0;
+}
+
 /*
  * Proposes a leader's first marker. Once that is applied, so is every earlier entry. The marker is identified by its index,
  * because a sole voter can lead again in the same term, whose earlier markers are still in the log.
@@ -170,6 +179,8 @@ static void begin_term(struct replica *replica)
 {
 	propose_drop(&replica->propose);
 	barrier_drop(&replica->barrier);
+	if (is_new_cluster(replica))
+		replica->raised_level = founding_level(&replica->founding);
 	uint64_t index = propose_marker(replica);
 
 	if (index == 0)
@@ -389,6 +400,8 @@ static void on_judge(void *arg, const struct handshake *hello, struct handshake 
 	replica_look_at_configuration(replica);
 	unsigned effects = founding_judge(&replica->founding, hello, welcome);
 
+	if (effects & FOUNDING_RIVAL)
+		replica_meet_rival(replica, hello);
 	act_on(replica, effects, welcome->reason);
 }
 

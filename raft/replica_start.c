@@ -288,6 +288,7 @@ static int leave_forming(struct replica *replica, struct error *error)
 
 	if (replica->peers.stage == PEERS_NEW) {
 		founding_finish(&replica->founding);
+		replica->peers.formed_alone = replica->peers.initial_count == 1;
 		initial = true;
 	}
 	status = save_peers_now(replica, error);
@@ -484,10 +485,30 @@ static int start_or_form(struct replica *replica, struct error *error)
 	return 0;
 }
 
+/*
+ * Only an empty node reads initial-members. Nodes that each ran once before the list was set would be separate clusters behind one
+ * URL. With auto-join, the other nodes join this one instead.
+ */
+static int check_roster_is_used(const struct replica *replica, const struct roster *roster,
+				struct error *error)
+{
+	if (!replica->peers.formed_alone || !peers_is_alone(&replica->peers) ||
+	    replica->options.auto_join ||
+	    (roster->count == 1 && roster->members[0].id == replica->options.node_id))
+		return 0;
+	return error_set(error, -EEXIST,
+			 "initial-members lists other nodes, but this node has already formed a "
+			 "cluster of its own in %s. To discard its events and use the list, empty "
+			 "that directory. To keep them, remove the setting until `annal cluster "
+			 "add` has added another node",
+			 replica->data_dir);
+}
+
 static int open_parts(struct replica *replica, struct error *error)
 {
 	struct transport_options transport = {.loop = replica->options.loop,
 					      .listen = replica->options.peer_listen,
+					      .node_id = replica->options.node_id,
 					      .heartbeat_ms = replica->options.heartbeat_ms,
 					      .identity = replica->options.identity};
 	struct roster roster;
@@ -497,10 +518,14 @@ static int open_parts(struct replica *replica, struct error *error)
 		status = lock_directory(replica, error);
 	if (status == 0)
 		status = load_peers(replica, error);
+	if (status == 0)
+		status = check_roster_is_used(replica, &roster, error);
 	if (status < 0)
 		return status;
 	founding_init(&replica->founding, replica->options.node_id, replica->cluster_name, &roster,
 		      &replica->peers);
+	replica->founding.level = replica->options.first_level;
+	replica->founding.run = random_u64();
 	own_endpoint(replica, replica->founding.endpoint);
 	replica_fill_transport_options(replica, &transport);
 	return transport_open(&replica->transport, &transport, error);
@@ -538,6 +563,8 @@ int replica_start(struct replica **into, const struct replica_options *options, 
 		free_unstarted(replica);
 		return status;
 	}
+	bool was_started = replica->peers.stage == PEERS_STARTED;
+
 	replica_open_handles(replica);
 	replica->starting = true;
 	status = start_or_form(replica, error);
@@ -552,6 +579,8 @@ int replica_start(struct replica **into, const struct replica_options *options, 
 	}
 	if (replica->instance != NULL)
 		replica_compare_address(replica);
+	if (replica->instance != NULL && was_started)
+		replica_ask_itself(replica);
 	*into = replica;
 	return 0;
 }

@@ -67,6 +67,24 @@ static enum annal_code call_plain(struct annal_client *client, const char *metho
 	return code;
 }
 
+/* A node that is not in a cluster yet lists no members, so the other addresses are asked too. */
+static enum annal_code call_status(struct annal_client *client, struct span *answer)
+{
+	for (uint32_t asked = 1;; asked++) {
+		enum annal_code code = call_plain(client, "cluster_status", answer);
+
+		if (code != ANNAL_OK || asked >= client->servers_count || client->chosen == NULL)
+			return code;
+		MP_UNPACK(status, *answer);
+		const msgpack_object *nodes = mp_get(status, "nodes");
+
+		if (nodes == NULL || nodes->type != MSGPACK_OBJECT_ARRAY ||
+		    nodes->via.array.size > 0)
+			return code;
+		server_prefer_another(client, client->chosen);
+	}
+}
+
 enum annal_code annal_hello(struct annal_client *client, struct annal_server *server)
 {
 	REQUIRE(client, server);
@@ -267,7 +285,7 @@ enum annal_code annal_cluster_status(struct annal_client *client,
 		{"commit_index", DECODE_U64, &status->commit_index},
 		{"applied_index", DECODE_U64, &status->applied_index},
 	};
-	enum annal_code code = call_plain(client, "cluster_status", &answer);
+	enum annal_code code = call_status(client, &answer);
 
 	if (code != ANNAL_OK)
 		return code;
@@ -285,7 +303,7 @@ enum annal_code annal_cluster_identity(struct annal_client *client,
 	const struct decode_field fields[] = {{"cluster_id", DECODE_TEXT, &decoded.id},
 					      {"level", DECODE_U64, &decoded.level}};
 	struct span answer;
-	enum annal_code code = call_plain(client, "cluster_status", &answer);
+	enum annal_code code = call_status(client, &answer);
 
 	if (code != ANNAL_OK)
 		return code;

@@ -20,13 +20,12 @@ static uint32_t apply_hold(uint32_t supported, uint64_t hold)
 	return hold != 0 && hold < supported ? (uint32_t)hold : supported;
 }
 
-/* Returns the highest level that this node lets the cluster reach. */
-static uint32_t allowed_here(const struct node *node)
+uint32_t level_watch_allowed_here(const struct node *node)
 {
 	return apply_hold(node->settings.level_highest, node->settings.max_feature_level);
 }
 
-/* Returns the same for another member, given its result for `hello`. */
+/* Returns the highest level that another member allows, given its result for `hello`. */
 static uint32_t allowed_by(struct span hello)
 {
 	MP_UNPACK(fields, hello);
@@ -38,7 +37,7 @@ static uint32_t allowed_by(struct span hello)
 
 void level_watch_report_hold(struct node *node)
 {
-	uint32_t level = store_level(node->store), allowed = allowed_here(node);
+	uint32_t level = store_level(node->store), allowed = level_watch_allowed_here(node);
 
 	if (allowed < level)
 		log_warn("settings",
@@ -67,7 +66,7 @@ static bool level_might_rise(struct node *node)
 	const struct replica_status *status = node_replica_status(node);
 
 	return status->role == REPLICA_LEADER && status->ready && !node->stopping &&
-	       status->level < allowed_here(node) &&
+	       status->level < level_watch_allowed_here(node) &&
 	       !awaits_replacement(node, status->member_count);
 }
 
@@ -75,7 +74,7 @@ static void on_polled(const struct member_results *results)
 {
 	struct node *node = results->node;
 	const struct replica_status *status = node_replica_status(node);
-	uint32_t lowest = allowed_here(node);
+	uint32_t lowest = level_watch_allowed_here(node);
 
 	node->is_polling_levels = false;
 	if (!level_might_rise(node) || status->member_count != results->count)

@@ -16,6 +16,8 @@ struct node;
 
 /* Starts a poll if the level might rise and none is running. Call it periodically, and when the role or the members change. */
 void level_watch_check(struct node *node);
+/* Returns the highest level that this node lets the cluster reach. */
+uint32_t level_watch_allowed_here(const struct node *node);
 /* Logs the effect of this node's max-feature-level, if it has one. */
 void level_watch_report_hold(struct node *node);
 /* Returns the highest level that a node supports, given its result for `hello`. Returns 0 if the result does not state it. */

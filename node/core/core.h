@@ -180,6 +180,9 @@ const struct replica_status *node_replica_status(struct node *node);
 #define NODE_REMOVED_MESSAGE                                                                       \
 	"this node was removed from the cluster: connect to one of its members, and stop this "    \
 	"node"
+#define NODE_RIVAL_MESSAGE                                                                         \
+	"another running cluster with this name has a member at this node's address; if this "     \
+	"node has lost its data, replace it under a new ID, and otherwise stop the other cluster"
 #define NODE_FORMING_MESSAGE                                                                       \
 	"this node is not in a cluster yet: it is being added, or is waiting for the other "       \
 	"initial "                                                                                 \

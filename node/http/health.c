@@ -35,9 +35,12 @@ static void check_running(struct checks *checks, const struct node *node)
 			   : "this node is not stopping");
 }
 
-static void check_member(struct checks *checks, const struct replica_status *status)
+static void check_member(struct checks *checks, const struct node *node,
+			 const struct replica_status *status)
 {
-	if (status->removed)
+	if (replica_has_rival(node->replica))
+		add(checks, "member", false, NODE_RIVAL_MESSAGE);
+	else if (status->removed)
 		add(checks, "member", false, NODE_REMOVED_MESSAGE);
 	else if (status->joining)
 		add(checks, "member", false, NODE_FORMING_MESSAGE);
@@ -90,6 +93,11 @@ static void check_applied(struct checks *checks, struct node *node,
 				 ? ": catching up from other members"
 				 : "; no other member has reported its position");
 		add(checks, "applied", false, reason);
+		return;
+	}
+	/* The first entry sets the feature level, and is no record. */
+	if (store.applied_index == 0) {
+		add(checks, "applied", false, "waiting for the new cluster's first entry");
 		return;
 	}
 	uint64_t furthest = stall_furthest_head(node, store.head);
@@ -172,7 +180,7 @@ bool health_write(struct buffer *into, struct node *node, bool write)
 	check_running(&checks, node);
 	if (store_is_corrupt(node->store))
 		add(&checks, "store", false, "this node's store is corrupt; replace the node");
-	check_member(&checks, status);
+	check_member(&checks, node, status);
 	check_leader(&checks, node, status);
 	check_applied(&checks, node, status);
 	/* While no node can write, this one still has every event, and readers would gain nothing elsewhere. */

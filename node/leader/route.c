@@ -602,11 +602,9 @@ static void pump(struct router *router)
 	router->pumping = true;
 	const struct replica_status *status = node_replica_status(router->node);
 
-	/*
-	 * A node that was removed finds no leader any more; and where none is heard, a client had better ask
-	 * another node.
-	 */
-	if (status->removed || (router->node->leaderless && status->leader_id == 0))
+	/* A node that is no member has no leader to wait for. After a long silence, another node is more promising too. */
+	if (status->removed || status->awaits_addition ||
+	    (router->node->leaderless && status->leader_id == 0))
 		end_all(router, reject_no_leader);
 	else if (replica_is_leader(router->node->replica))
 		pump_here(router);

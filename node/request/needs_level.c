@@ -76,7 +76,9 @@ static const char *const base_features[] = {"strict",
 static bool defer_while_behind(struct request *request, uint32_t level)
 {
 	const struct replica_status *status = node_replica_status(request->node);
-	bool is_replaying = !status->has_applied_term && status->applied_index < status->last_index;
+	bool is_replaying =
+		!status->has_applied_term &&
+		(status->applied_index < status->last_index || status->applied_index == 0);
 	const char *reason = status->joining ? NODE_FORMING_REASON : NULL;
 
 	if (status->removed || status->leader_id == 0)

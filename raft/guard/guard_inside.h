@@ -182,6 +182,8 @@ void guard_receive(struct raft_io *inner, struct raft_message *message);
 /* guard_repair.c */
 /* Records a write that the load has discarded after index `last`. Durable on return. */
 void guard_repair_loaded(struct guard *guard, raft_index last);
+/* Makes the leader probe this node's log if its heartbeat shows that the log lacks entries. */
+void guard_repair_compare(struct guard *guard, const struct raft_message *message);
 /* Call these two only while guard_awaits_repair(). The second returns whether libraft may see the message. */
 void guard_repair_step(struct guard *guard);
 bool guard_repair_admits(struct guard *guard, const struct raft_message *message);

@@ -226,6 +226,7 @@ void guard_receive(struct raft_io *inner, struct raft_message *message)
 		drop(guard, message);
 		return;
 	}
+	guard_repair_compare(guard, message);
 	if (guard_awaits_repair(guard) && !guard_repair_admits(guard, message)) {
 		drop(guard, message);
 		return;

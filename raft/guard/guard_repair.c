@@ -14,6 +14,9 @@
  *     then, so waiting cannot help. This covers a single voter, and a write that every voter tore.
  *   - The operator accepts the loss, because a voter will not return.
  *
+ * A node can also lose acknowledged entries without knowing it, if its disk is reverted to a snapshot. Every node therefore compares
+ * each heartbeat with its log, so that an idle leader sends the missing entries again.
+ *
  * Only existing Raft messages are used, so the other nodes can run any release.
  */
 #include "raft/guard/guard_inside.h"
@@ -154,7 +157,7 @@ void guard_repair_step(struct guard *guard)
 }
 
 /*
- * A leader that still counts the discarded entries as stored here takes a rejection of them for a stale message. A rejection of
+ * A leader that still counts the lost entries as stored here takes a rejection of them for a stale message. A rejection of
  * the next index makes it probe this node's log again.
  */
 static void request_probe(struct guard *guard, const struct raft_message *heartbeat)
@@ -172,26 +175,35 @@ static void request_probe(struct guard *guard, const struct raft_message *heartb
 }
 
 /* A leader sends a message without entries only from the end of its log. A message that is still arriving does not count. */
-static void note_heartbeat(struct guard *guard, const struct raft_message *message)
+static bool is_heartbeat(const struct guard *guard, const struct raft_message *message)
+{
+	const struct raft_append_entries *append = &message->append_entries;
+
+	return message->type == RAFT_IO_APPEND_ENTRIES && append->n_entries == 0 &&
+	       append->leader_commit != WIRE_ENTRIES_OMITTED &&
+	       append->term == guard->raft->current_term && !guard->installing;
+}
+
+void guard_repair_compare(struct guard *guard, const struct raft_message *message)
 {
 	const struct raft_append_entries *append = &message->append_entries;
 	const struct raft *raft = guard->raft;
 
-	if (append->n_entries > 0 || append->leader_commit == WIRE_ENTRIES_OMITTED ||
-	    append->term != raft->current_term || guard->installing)
+	if (!is_heartbeat(guard, message))
 		return;
-	if (guard_term_at(raft, append->prev_log_index) != append->prev_log_term)
-		request_probe(guard, message);
-	else if (append->prev_log_index <= raft->last_stored)
+	if (guard_term_at(raft, append->prev_log_index) != append->prev_log_term) {
+		/* An entry before the snapshot is not missing. */
+		if (guard_awaits_repair(guard) || append->prev_log_index > raft->commit_index)
+			request_probe(guard, message);
+	} else if (guard_awaits_repair(guard) && append->prev_log_index <= raft->last_stored) {
 		end_with_leader(guard);
+	}
 }
 
 bool guard_repair_admits(struct guard *guard, const struct raft_message *message)
 {
 	struct log_end own = stored_end(guard), end = own;
 
-	if (message->type == RAFT_IO_APPEND_ENTRIES)
-		note_heartbeat(guard, message);
 	if (message->type == RAFT_IO_REQUEST_VOTE)
 		end = (struct log_end){message->request_vote.last_log_term,
 				       message->request_vote.last_log_index};

@@ -65,6 +65,16 @@ bool founding_is_complete(const struct founding *founding)
 	return !founding_is_joining(founding);
 }
 
+uint16_t founding_level(const struct founding *founding)
+{
+	uint16_t level = founding_is_joining(founding) ? 0 : founding->level;
+
+	for (uint32_t i = 0; i < founding->roster.count; i++)
+		if (founding->found[i].id != founding->node_id && founding->levels[i] < level)
+			level = founding->levels[i];
+	return level;
+}
+
 static uint64_t initial_nonce(const struct founding *founding, uint64_t id)
 {
 	uint64_t nonce = checksum64_seeded(founding->peers->cluster_id, CLUSTER_ID_BYTES, id);
@@ -135,7 +145,10 @@ static void introduce(const struct founding *founding, uint64_t peer, struct han
 	handshake->from = founding->node_id;
 	handshake->to = peer;
 	handshake->instance = founding->peers->instance;
-	handshake->members_hash = roster_hash(&founding->roster);
+	handshake->level = founding->level;
+	handshake->leads = founding->leads;
+	handshake->members_hash =
+		peer == founding->node_id ? founding->run : roster_hash(&founding->roster);
 	memcpy(handshake->cluster_id, founding->peers->cluster_id, CLUSTER_ID_BYTES);
 	snprintf(handshake->cluster_name, sizeof handshake->cluster_name, "%s",
 		 founding->cluster_name);
@@ -215,6 +228,15 @@ static unsigned judge_other_instance(const struct founding *founding, const stru
 	return FOUNDING_DATA_LOST;
 }
 
+/* Returns whether a member of another cluster with this name has sent the hello to this node's ID. */
+static bool is_from_namesake(const struct founding *founding, const struct handshake *hello)
+{
+	return strcmp(hello->cluster_name, founding->cluster_name) == 0 &&
+	       hello->to == founding->node_id && knows_cluster(founding->peers->cluster_id) &&
+	       knows_cluster(hello->cluster_id) &&
+	       memcmp(founding->peers->cluster_id, hello->cluster_id, CLUSTER_ID_BYTES) != 0;
+}
+
 /* The checks that hold for every purpose. True: the verdict is given. */
 static bool judge_basics(const struct founding *founding, const struct handshake *hello,
 			 struct handshake *welcome)
@@ -226,6 +248,9 @@ static bool judge_basics(const struct founding *founding, const struct handshake
 			"node %" PRIu64
 			" belongs to another cluster: its cluster-name is '%s', not '%s'",
 			hello->from, hello->cluster_name, founding->cluster_name);
+	else if (hello->from == founding->node_id && hello->purpose == HANDSHAKE_FORMING &&
+		 hello->members_hash == founding->run)
+		verdict(welcome, HANDSHAKE_LATER, 0, "this node has reached itself");
 	else if (hello->from == founding->node_id)
 		verdict(welcome, HANDSHAKE_MISMATCH, 0, "two nodes have the ID %" PRIu64,
 			founding->node_id);
@@ -234,8 +259,7 @@ static bool judge_basics(const struct founding *founding, const struct handshake
 			"node %" PRIu64 " expected node %" PRIu64 ", but node %" PRIu64
 			" is at this address",
 			hello->from, hello->to, founding->node_id);
-	else if (knows_cluster(founding->peers->cluster_id) && knows_cluster(hello->cluster_id) &&
-		 memcmp(founding->peers->cluster_id, hello->cluster_id, CLUSTER_ID_BYTES) != 0)
+	else if (is_from_namesake(founding, hello))
 		verdict(welcome, HANDSHAKE_MISMATCH, 0,
 			"node %" PRIu64 " belongs to another cluster with the same name '%s' as "
 			"the cluster of node %" PRIu64
@@ -256,7 +280,7 @@ static void set_confirmations(struct founding *founding, enum founding_confirmat
 
 /* Notes that a member is empty. Only a response can confirm that, because the member's own question may be old. */
 static unsigned note_found(struct founding *founding, uint64_t id, uint64_t instance,
-			   bool is_response)
+			   uint16_t level, bool is_response)
 {
 	for (uint32_t i = 0; i < founding->roster.count; i++) {
 		if (founding->found[i].id != id || id == founding->node_id)
@@ -264,6 +288,7 @@ static unsigned note_found(struct founding *founding, uint64_t id, uint64_t inst
 		if (founding->found[i].instance != instance)
 			set_confirmations(founding, FOUNDING_UNASKED);
 		founding->found[i].instance = instance;
+		founding->levels[i] = level;
 		if (is_response && founding->confirmations[i] == FOUNDING_ASKED)
 			founding->confirmations[i] = FOUNDING_CONFIRMED;
 	}
@@ -298,6 +323,7 @@ static unsigned judge_late_forming(const struct founding *founding, const struct
 			       founding->cluster_name, hello->from);
 	if (known != hello->instance)
 		return verdict_data_lost(founding, welcome, hello->from, 0);
+	welcome->level = founding_level(founding);
 	welcome->instance_count = peers->initial_count;
 	memcpy(welcome->instances, peers->initial, sizeof welcome->instances);
 	return verdict(welcome, HANDSHAKE_ACCEPTED, 0, "%s", "");
@@ -326,7 +352,8 @@ static unsigned judge_forming(struct founding *founding, const struct handshake 
 			       hello->from, founding->node_id);
 	/* The node that asks has told its own instance, too. */
 	return verdict(welcome, HANDSHAKE_ACCEPTED,
-		       note_found(founding, hello->from, hello->instance, false), "%s", "");
+		       note_found(founding, hello->from, hello->instance, hello->level, false),
+		       "%s", "");
 }
 
 static unsigned judge_joining(struct founding *founding, const struct handshake *hello,
@@ -465,7 +492,10 @@ static unsigned judge(struct founding *founding, const struct handshake *hello,
 		      struct handshake *welcome)
 {
 	if (judge_basics(founding, hello, welcome))
-		return FOUNDING_NOTHING;
+		return hello->purpose == HANDSHAKE_RAFT && is_from_namesake(founding, hello) &&
+				       peers_is_alone(founding->peers)
+			       ? FOUNDING_RIVAL
+			       : FOUNDING_NOTHING;
 	if (hello->purpose == HANDSHAKE_FORMING)
 		return judge_forming(founding, hello, welcome);
 	if (founding->peers->stage == PEERS_NEW)
@@ -534,7 +564,7 @@ static unsigned take_list(struct founding *founding, const struct handshake *wel
 				   founding->cluster_name, founding->node_id);
 	for (uint32_t i = 0; i < welcome->instance_count; i++)
 		note_found(founding, welcome->instances[i].id, welcome->instances[i].instance,
-			   false);
+			   welcome->level, false);
 	/* The node that formed has confirmed this list. */
 	if (has_found_all(founding))
 		set_confirmations(founding, FOUNDING_CONFIRMED);
@@ -549,7 +579,7 @@ static unsigned welcomed_forming(struct founding *founding, uint64_t peer,
 		return FOUNDING_NOTHING;
 	if (welcome->instance_count > 0)
 		return take_list(founding, welcome, problem);
-	return note_found(founding, peer, welcome->instance, true);
+	return note_found(founding, peer, welcome->instance, welcome->level, true);
 }
 
 static unsigned welcomed_member(struct founding *founding, uint64_t peer,

@@ -12,6 +12,9 @@
  * are known, each member must confirm its instance in response to a new question. An instance never becomes empty again, so all
  * of them were empty between the two rounds. Any other instance restarts the second round.
  *
+ * The initial members also state the feature level that they allow, so that a new cluster's first entry already has the highest
+ * level that is common to all of them.
+ *
  * Joining. A new node that is no initial member waits until a member of a cluster of its name, which has
  * it in its configuration, connects; it takes over the cluster id from there.
  *
@@ -43,7 +46,10 @@ struct founding {
 	/* In the roster's order; instance 0: not found yet. */
 	struct handshake_instance found[LIMIT_MEMBERS];
 	enum founding_confirmation confirmations[LIMIT_MEMBERS]; /* of `found` */
+	uint16_t levels[LIMIT_MEMBERS];                          /* of `found`; 0: unknown */
 	/* Set by the replica. */
+	uint16_t level; /* the highest that this node allows */
+	uint64_t run;   /* random, to tell this process from one on a copy of its data */
 	bool leads;
 	bool running;                                   /* raft runs on this node */
 	const struct raft_configuration *configuration; /* NULL while raft does not run */
@@ -63,6 +69,8 @@ enum founding_effect {
 	FOUNDING_REMOVED = 1 << 4,   /* this node was removed */
 	FOUNDING_USE = 1 << 5,       /* welcomed: the connection may be used */
 	FOUNDING_CONFIRM = 1 << 6,   /* every initial member is found: ask them again now */
+	/* This node has always been alone, and another cluster of its name has a member at its address. */
+	FOUNDING_RIVAL = 1 << 7,
 };
 
 void founding_init(struct founding *founding, uint64_t node_id, const char *cluster_name,
@@ -75,6 +83,8 @@ bool founding_must_ask(const struct founding *founding, uint32_t place);
 void founding_forget(struct founding *founding);
 /* Cluster id, initial members, their records and the stage FORMED, into peers. */
 void founding_finish(struct founding *founding);
+/* Returns the highest feature level that all initial members allow, or 0 if this process has not heard it from all. */
+uint16_t founding_level(const struct founding *founding);
 /* The first configuration, the same on every initial member; the caller closes it. */
 void founding_first_configuration(const struct founding *founding,
 				  struct raft_configuration *configuration);

@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #define NUMBERS_BYTES (8 + 7 * 8 + CLUSTER_ID_BYTES)
+#define FLAG_LEADS    1u
 
 static void put_text(struct buffer *into, const char *text, size_t size_bytes)
 {
@@ -25,6 +26,8 @@ static void put_numbers(const struct handshake *handshake, struct buffer *into)
 	bytes_set_le16(head, handshake->version);
 	head[2] = (uint8_t)handshake->purpose;
 	head[3] = (uint8_t)handshake->verdict;
+	bytes_set_le16(head + 4, handshake->level);
+	head[6] = handshake->leads ? FLAG_LEADS : 0;
 	buffer_append(into, head, sizeof head);
 	buffer_append_le64(into, handshake->from);
 	buffer_append_le64(into, handshake->to);
@@ -91,6 +94,8 @@ static void take_numbers(const uint8_t *at, struct handshake *handshake)
 {
 	handshake->purpose = at[2];
 	handshake->verdict = at[3];
+	handshake->level = bytes_le16(at + 4);
+	handshake->leads = (at[6] & FLAG_LEADS) != 0;
 	handshake->from = bytes_le64(at + 8);
 	handshake->to = bytes_le64(at + 16);
 	handshake->instance = bytes_le64(at + 24);

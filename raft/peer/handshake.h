@@ -2,13 +2,14 @@
  * The first frame of each side of a peer connection (raft/peer/wire.h frames it). Pure functions.
  * Little-endian; all that follows the version may change with it.
  *
- *   u16 version (1); u8 purpose; u8 verdict; u32 zero
+ *   u16 version (1); u8 purpose; u8 verdict; u16 feature level; u8 flags (1: the sender leads); u8 zero
+ *     (releases up to 1.3 write 0 as the level and the flags, and ignore them)
  *   u64 from id; u64 to id; u64 instance of the sender's data directory (0 in a
  *     refusal)
  *   u64 nonce of the sender; u64 nonce of the receiver, as the sender knows them (0: not known)
  *   u64 instance of the receiver, as the sender has recorded it (0: none)
- *   u64, by purpose: FORMING: hash of the initial members (roster_hash); RAFT: log index of the
- *     configuration that has the sender (0: none that it knows)
+ *   u64, by purpose: FORMING: hash of the initial members (roster_hash), or the random number of the process if
+ *     a node asks its own address; RAFT: log index of the configuration that has the sender (0: none that it knows)
  *   16 bytes cluster id (zeros: not known yet)
  *   u8 size + cluster name; u16 size + endpoint text of the sender; u16 size + reason
  *   u8 count, then for each initial member of a formed cluster: u64 id, u64 instance
@@ -50,6 +51,9 @@ struct handshake {
 	enum handshake_purpose purpose;
 	enum handshake_verdict verdict;
 	uint64_t from, to, instance, from_nonce, to_nonce, to_instance;
+	/* FORMING: the highest level that the sender allows; with `instances`, that all of them allow. 0: unknown. */
+	uint16_t level;
+	bool leads;
 	uint64_t members_hash;        /* FORMING */
 	uint64_t configuration_index; /* RAFT */
 	uint8_t cluster_id[CLUSTER_ID_BYTES];

@@ -10,11 +10,12 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define MAGIC         "ANPEERS1"
-#define FLAG_REMOVED  1u /* the first release writes 0 and does not look */
-#define HEAD_BYTES    (8 + 8 + 8 + CLUSTER_ID_BYTES + 4 + 4 + 4 + 4)
-#define INITIAL_BYTES 16
-#define RECORD_BYTES  24
+#define MAGIC             "ANPEERS1"
+#define FLAG_REMOVED      1u /* the first release writes 0 and does not look */
+#define FLAG_FORMED_ALONE 2u
+#define HEAD_BYTES        (8 + 8 + 8 + CLUSTER_ID_BYTES + 4 + 4 + 4 + 4)
+#define INITIAL_BYTES     16
+#define RECORD_BYTES      24
 #define FILE_BYTES (HEAD_BYTES + LIMIT_MEMBERS * INITIAL_BYTES + PEERS_RECORDS * RECORD_BYTES + 8)
 #define PATH_BYTES 4096
 
@@ -33,6 +34,11 @@ static void put_records(const struct peers *peers, bool is_tentative, struct buf
 		buffer_append_le64(into, peers->records[i].nonce);
 		buffer_append_le64(into, peers->records[i].instance);
 	}
+}
+
+bool peers_is_alone(const struct peers *peers)
+{
+	return peers->initial_count == 1 && peers->record_count == 1;
 }
 
 uint32_t peers_count_tentative(const struct peers *peers)
@@ -56,7 +62,9 @@ void peers_encode(const struct peers *peers, struct buffer *into)
 	put_u32(into, (uint32_t)peers->stage);
 	put_u32(into, peers->initial_count);
 	put_u32(into, peers->record_count);
-	put_u32(into, (peers->removed ? FLAG_REMOVED : 0) | peers_count_tentative(peers) << 16);
+	put_u32(into, (peers->removed ? FLAG_REMOVED : 0) |
+			      (peers->formed_alone ? FLAG_FORMED_ALONE : 0) |
+			      peers_count_tentative(peers) << 16);
 	for (uint32_t i = 0; i < peers->initial_count; i++) {
 		buffer_append_le64(into, peers->initial[i].id);
 		buffer_append_le64(into, peers->initial[i].instance);
@@ -91,6 +99,7 @@ static int peers_decode(struct span bytes, struct peers *peers, struct error *er
 	taken.initial_count = bytes_le32(bytes.data + 44);
 	taken.record_count = bytes_le32(bytes.data + 48);
 	taken.removed = (bytes_le32(bytes.data + 52) & FLAG_REMOVED) != 0;
+	taken.formed_alone = (bytes_le32(bytes.data + 52) & FLAG_FORMED_ALONE) != 0;
 	uint32_t tentative_count = bytes_le32(bytes.data + 52) >> 16;
 
 	if (taken.stage > PEERS_STARTED || taken.initial_count > LIMIT_MEMBERS ||

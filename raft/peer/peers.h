@@ -6,7 +6,7 @@
  * The file is replaced as a whole (written aside, synced, renamed). Little-endian:
  *
  *   "ANPEERS1"; u64 node id; u64 instance; 16 bytes cluster id; u8 stage; 3 zero bytes;
- *   u32 initial members; u32 records; u16 flags (1: removed);
+ *   u32 initial members; u32 records; u16 flags (1: removed, 2: formed alone);
  *   u16 tentative records, which are the last ones (releases up to 0.3 write 0 and ignore it)
  *   each initial member: u64 id, u64 instance
  *   each record: u64 id, u64 nonce, u64 instance
@@ -37,7 +37,8 @@ struct peers {
 	uint64_t instance;
 	uint8_t cluster_id[CLUSTER_ID_BYTES];
 	enum peers_stage stage;
-	bool removed;           /* a member has said that this node is no member any more */
+	bool removed; /* a member has said that this node is no member any more */
+	bool formed_alone; /* it began empty as a cluster of one; false if an earlier release formed it */
 	uint32_t initial_count; /* 0: this node joined later */
 	struct handshake_instance initial[LIMIT_MEMBERS];
 	uint32_t record_count;
@@ -54,6 +55,8 @@ int peers_save(const char *path, const struct peers *peers, struct error *error)
 uint64_t peers_instance_of(const struct peers *peers, uint64_t id, uint64_t nonce);
 /* Whether this instance is recorded for this id, whatever its nonce. */
 bool peers_has(const struct peers *peers, uint64_t id, uint64_t instance);
+/* Returns whether this node began as a cluster of one, and has never met another member. */
+bool peers_is_alone(const struct peers *peers);
 uint32_t peers_count_tentative(const struct peers *peers);
 /* Records the instance, unless there is one for this id and nonce. True: it was recorded, so save the file. */
 bool peers_record(struct peers *peers, uint64_t id, uint64_t nonce, uint64_t instance);

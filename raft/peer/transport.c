@@ -199,7 +199,9 @@ void transport_link_fail(struct link *link)
 		link->turned_ms = clock_monotonic_ms();
 	}
 	if (link->purpose == HANDSHAKE_FORMING) {
-		transport_note_failed_ask(link);
+		/* A node need not be able to reach its own advertised address. */
+		if (link->peer != link->transport->options.node_id)
+			transport_note_failed_ask(link);
 		transport_link_close(link);
 		return;
 	}

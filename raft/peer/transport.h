@@ -50,6 +50,7 @@ struct transport;
 struct transport_options {
 	struct uv_loop_s *loop;
 	struct address listen;
+	uint64_t node_id;
 	/*
 	 * Both sides of each connection encrypt, and show the certificate of the cluster. NULL: none does. It must outlive
 	 * the transport.

@@ -127,6 +127,12 @@ const char *replica_role_name(enum replica_role role)
 	return names[role];
 }
 
+bool replica_has_rival(const struct replica *replica)
+{
+	(void)replica;
+	return false;
+}
+
 bool replica_is_leader(const struct replica *replica)
 {
 	(void)replica;
