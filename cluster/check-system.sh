@@ -26,7 +26,7 @@ if [ $support = no ]; then
 annal cannot be built on $PRETTY_NAME. The build requires Debian 12 or 13, or Ubuntu 24.04. Alternatives:
   - With Docker or Podman, \`make demo\`, \`make failover\` and \`make test\` run in a container.
   - Build the container image, and run a single node (with Podman, replace docker):
-      make image && docker run -p 127.0.0.1:7001:7001 localhost/annal
+      make image && docker run -p 127.0.0.1:7001:7001 -e ANNAL_ALLOW_PLAIN=yes localhost/annal
   - Run \`make wheel\` or \`make tarball\` on Debian 12, for example in a container or a virtual machine.
     Both results run without a compiler on Linux with glibc 2.34 or later.
   - To connect to an existing cluster, install only a client: pip install ./client/python

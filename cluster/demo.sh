@@ -141,7 +141,7 @@ make_way() {
 # ---- the storm ----
 
 start_cluster() {
-	url=$("$local_sh" start --dir "$dir" --base-port "$port" ${container:+--listen 0.0.0.0}) ||
+	url=$("$local_sh" start --dir "$dir" --base-port "$port" ${container:+--listen 0.0.0.0 --set allow-plain=yes}) ||
 		fail "the cluster did not start. To use other ports: ANNAL_DEMO_PORT=7400 make demo"
 }
 

@@ -38,7 +38,7 @@ Options:
   --base-port P    node N serves clients on port P+N and peers on port P+100+N (default 7000)
   --hosts A.B.C    node N listens on the address A.B.C.N (default: all on 127.0.0.1)
   --listen HOST    accept clients on this address, such as 0.0.0.0 in a container; the nodes
-                   still advertise their own addresses
+                   still advertise their own addresses. Requires --secure or --set allow-plain=yes
   --secure         create the cluster with a cluster key, which enables TLS and authentication
   --set NAME=VALUE an annald setting for all nodes, kept for later starts; can be repeated
   -h, --help       show this help

@@ -17,6 +17,7 @@
 #include "base/tls/identity.h"
 #include "base/version.h"
 #include "node/access/access.h"
+#include "node/access/accounts.h"
 #include "node/access/providers.h"
 #include "node/accounts/admission.h"
 #include "node/accounts/audit_writer.h"
@@ -332,7 +333,29 @@ static void on_rights_changed(struct node *node)
 	notifier_rights_changed(node->notifier);
 }
 
-/* With a cluster key, clients have to log in. */
+static void note_account(void *has_accounts, struct span bytes)
+{
+	struct account account;
+	struct record record;
+
+	*(bool *)has_accounts |= record_parse(bytes, &record) != 0 ||
+				 account_parse(&record, &account) != 0 || !account.deleted;
+}
+
+/* Returns -ENOSYS if the store has accounts, which a node without a cluster key would ignore. */
+static int check_has_no_accounts(struct node *node, struct error *error)
+{
+	bool has_accounts = false;
+	int status = accounts_visit(node->store, note_account, &has_accounts, error);
+
+	if (status != 0 || !has_accounts)
+		return status;
+	return error_set(error, -ENOSYS,
+			 "the store has users or tokens, but this node has no cluster key, so it "
+			 "would require no login. " CERTIFICATES_REMEDY);
+}
+
+/* With a cluster key, clients must authenticate. */
 static int start_access(struct node *node, struct error *error)
 {
 	const struct access_options options = {.open = node->settings.allow_plain,
@@ -341,7 +364,9 @@ static int start_access(struct node *node, struct error *error)
 					       .changed = on_rights_changed};
 
 	if (node->identity == NULL && node->settings.simulated_token == NULL)
-		return 0;
+		return certificates_may_be_open(&node->settings)
+			       ? 0
+			       : check_has_no_accounts(node, error);
 	int status = access_new(&node->access, node, &options, error);
 
 	if (status != 0)
@@ -368,6 +393,7 @@ static int start_replica(struct node *node, struct error *error)
 		.node_id = settings->node_id,
 		.peer_listen = settings->peer_address,
 		.identity = node->identity,
+		.first_level = (uint16_t)level_watch_allowed_here(node),
 		.auto_join = settings->auto_join,
 		.joins_as_voter = is_joining > 0,
 		.election_timeout_ms = settings->election_timeout_ms,
@@ -455,6 +481,7 @@ enum node_exit node_start(struct node **node, const struct node_settings *settin
 
 	if (auto_join_check(settings, error) != 0 ||
 	    certificates_read(settings, &identity, error) != 0 ||
+	    certificates_check(settings, error) != 0 ||
 	    !read_providers(settings, &providers, error))
 		return NODE_EXIT_USAGE;
 	int status = data_dir_check(settings->data_dir, settings->cluster_name, &lock_fd, error);

@@ -150,13 +150,24 @@ static void free_unused_principals(struct access *access, int64_t now_ms)
 
 const char *access_bootstrap_problem(const struct access *access)
 {
-	int64_t until = access->accounts.admin_until;
-
-	if (access->options.first_again || until == 0 ||
-	    until <= cluster_clock_ns(&access->node->clock))
+	if (access->options.first_again || access->accounts.admin_count == 0)
 		return NULL;
 	return "is disabled because there is an administrator: authenticate as an administrator, "
 	       "or start the node with --reset-login";
+}
+
+bool access_is_last_admin(struct access *access, enum account_kind kind, struct span name)
+{
+	char who[ACCOUNT_WHO_BYTES];
+
+	if (access == NULL || access->options.first_again)
+		return false;
+	access_applied(access);
+	account_write_who(kind, name, who);
+	const struct account_entry *entry =
+		account_table_find(&access->accounts, span_of_string(who));
+
+	return entry != NULL && entry->is_admin && access->accounts.admin_count == 1;
 }
 
 static void end_bootstrap_principals(struct access *access)
@@ -175,7 +186,7 @@ void access_account_changed(void *arg, struct account_entry *entry)
 	struct principal *principal = entry->principal;
 
 	throttle_update(arg, entry);
-	if (entry->admin_until != 0)
+	if (entry->is_admin)
 		end_bootstrap_principals(arg);
 	if (principal == NULL)
 		return;

@@ -21,6 +21,7 @@
 #include "node/access/jwt.h"
 #include "node/request/methods.h"
 #include "node/request/request.h"
+#include "storage/format/access_record.h"
 #include "storage/format/query.h"
 
 struct access;
@@ -50,6 +51,10 @@ void access_reload(struct access *access);
 void access_end_session(struct session *session);
 /* Returns whether the session must authenticate and has no valid identity. */
 bool access_is_stranger(const struct access *access, const struct session *session);
+/*
+ * Returns whether this account alone keeps the bootstrap token disabled. Returns false with reset-login, and if `access` is NULL.
+ */
+bool access_is_last_admin(struct access *access, enum account_kind kind, struct span name);
 /* Returns the position of the newest account record that this node has applied, or 0. */
 uint64_t access_position(struct access *access);
 

@@ -53,40 +53,23 @@ struct account_entry *account_table_add(struct account_table *table, const char 
 	return entry;
 }
 
-static int64_t admin_until(const struct account *account)
+bool account_grants_are_admin(struct span text)
 {
 	struct grants grants;
 	struct error error;
 
-	if (account->deleted || grants_parse(&grants, account->grants, &error) != 0)
-		return 0;
-	bool admin = grants_have(&grants, NEEDS_USERS);
+	if (grants_parse(&grants, text, &error) != 0)
+		return false;
+	bool is_admin = grants_have(&grants, NEEDS_USERS);
 
 	grants_close(&grants);
-	if (!admin)
-		return 0;
-	return account->expires != 0 ? account->expires : INT64_MAX;
-}
-
-static int64_t latest_admin_until(const struct account_table *table)
-{
-	int64_t latest = 0;
-
-	for (size_t i = 0; i < table->entries.slots_count && latest < INT64_MAX; i++)
-		for (struct hash_table_link *link = table->entries.slots[i]; link != NULL;
-		     link = link->next) {
-			int64_t until = CONTAINER_OF(link, struct account_entry, link)->admin_until;
-
-			latest = until > latest ? until : latest;
-		}
-	return latest;
+	return is_admin;
 }
 
 /* Makes the record its account's current state. An account whose record cannot be parsed counts as deleted. */
 static struct account_entry *put_record(struct account_table *table, struct span bytes)
 {
 	struct account_entry *entry = entry_of_stream(table, record_stream(bytes.data));
-	int64_t before = entry->admin_until;
 	struct record record;
 
 	buffer_clear(&entry->record);
@@ -103,11 +86,10 @@ static struct account_entry *put_record(struct account_table *table, struct span
 		memset(entry->account.limits, 0, sizeof entry->account.limits);
 	if (record_position(bytes.data) > table->position)
 		table->position = record_position(bytes.data);
-	entry->admin_until = admin_until(&entry->account);
-	if (entry->admin_until > table->admin_until)
-		table->admin_until = entry->admin_until;
-	else if (entry->admin_until < before)
-		table->admin_until = latest_admin_until(table);
+	table->admin_count -= entry->is_admin;
+	entry->is_admin =
+		!entry->account.deleted && account_grants_are_admin(entry->account.grants);
+	table->admin_count += entry->is_admin;
 	return entry;
 }
 

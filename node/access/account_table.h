@@ -27,7 +27,7 @@ struct account_entry {
 	struct buffer record;
 	struct account account;      /* points into `record`, or into the current providers */
 	bool keeps_sessions;         /* they outlive their JWTs */
-	int64_t admin_until;         /* ns since 1970; 0 if the account lacks the grant `users` */
+	bool is_admin;               /* it has the grant `users`, even if it has expired */
 	struct principal *principal; /* maintained by access.c; NULL if there is none */
 	struct throttle *throttle; /* one allocation; NULL if the write rate has not been limited */
 	int64_t report_again_ms[ACCOUNT_LIMITS]; /* when reaching a limit is logged again */
@@ -37,8 +37,8 @@ struct account_table {
 	struct store *store;
 	struct hash_table entries;
 	struct mailbox queue;
-	uint64_t position;   /* of the newest account record; 0 if there is none */
-	int64_t admin_until; /* the latest of all entries */
+	uint64_t position; /* of the newest account record; 0 if there is none */
+	uint64_t admin_count;
 };
 
 /* Loads the table. Nothing may be applied meanwhile. Returns 0 or a negative errno; close the table in both cases. */
@@ -51,6 +51,8 @@ void account_table_update(struct account_table *table,
 struct account_entry *account_table_find(const struct account_table *table, struct span who);
 /* Returns the entry with that name, which is created empty if there is none. */
 struct account_entry *account_table_add(struct account_table *table, const char *who);
+/* Returns whether these grants, a MessagePack array, make an administrator. */
+bool account_grants_are_admin(struct span grants);
 void account_write_who(enum account_kind kind, struct span name, char who[ACCOUNT_WHO_BYTES]);
 
 #endif

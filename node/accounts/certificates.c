@@ -6,7 +6,9 @@
 #include "base/memory.h"
 #include "base/tls/identity.h"
 #include "node/access/token_expiry.h"
+#include "node/core/container.h"
 #include "node/core/core.h"
+#include <errno.h>
 #include <inttypes.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -45,6 +47,40 @@ static struct tls_files files_of(const struct node_settings *settings)
 				  .allow_tls12 = settings->allow_tls12};
 }
 
+static bool is_local(const struct node_settings *settings)
+{
+	return address_is_loopback(&settings->client_address) &&
+	       address_is_loopback(&settings->peer_address);
+}
+
+bool certificates_may_be_open(const struct node_settings *settings)
+{
+	return settings->allow_plain || container_replaces_kurrentdb();
+}
+
+int certificates_check(const struct node_settings *settings, struct error *error)
+{
+	const char *key = settings->cluster_key_file;
+	struct stat status;
+	const bool has_login = key[0] != '\0' || settings->simulated_token != NULL;
+
+	if (!has_login && !certificates_may_be_open(settings) && !is_local(settings))
+		return error_set(
+			error, -EINVAL,
+			"this node has no cluster key, so anyone who can reach %.60s could read "
+			"and erase every event. " CERTIFICATES_REMEDY,
+			address_is_loopback(&settings->client_address) ? settings->peer_listen
+								       : settings->client_listen);
+	if (key[0] != '\0' && stat(key, &status) == 0 && (status.st_mode & S_IROTH) != 0)
+		return error_set(
+			error, -EINVAL,
+			"every user of this machine can read the cluster key %.200s, which gives "
+			"full access to the cluster; give the file to the user that runs annald, "
+			"and run `chmod o-r` on it",
+			key);
+	return 0;
+}
+
 int certificates_read(const struct node_settings *settings, struct tls_identity **identity,
 		      struct error *error)
 {
@@ -60,11 +96,7 @@ int certificates_read(const struct node_settings *settings, struct tls_identity 
 
 static bool is_insecure(const struct node *node)
 {
-	const struct node_settings *settings = &node->settings;
-
-	return (node->identity == NULL || settings->allow_plain) &&
-	       !(address_is_loopback(&settings->client_address) &&
-		 address_is_loopback(&settings->peer_address));
+	return (node->identity == NULL || node->settings.allow_plain) && !is_local(&node->settings);
 }
 
 static int64_t days_left(const struct node *node)
@@ -109,18 +141,6 @@ static void remind(struct certificates *certificates)
 			now_ms + (token_expiry_warn(node->access) ? REMIND_DAY_MS : REMIND_MS);
 }
 
-static void warn_of_open_key(const char *path)
-{
-	struct stat status;
-
-	if (stat(path, &status) == 0 && (status.st_mode & S_IROTH) != 0)
-		log_warn("encryption",
-			 "every user of this machine can read the cluster key, which gives full "
-			 "access to the cluster; make the file readable only by the user that runs "
-			 "annald",
-			 "file=%s", path);
-}
-
 void certificates_tell(struct certificates *certificates)
 {
 	const struct node *node = certificates->node;
@@ -131,8 +151,6 @@ void certificates_tell(struct certificates *certificates)
 			 "URL for clients",
 			 "certificate=%s",
 			 cluster_key_fingerprint(tls_identity_key(node->identity), 0));
-	if (node->identity != NULL)
-		warn_of_open_key(node->settings.cluster_key_file);
 	if (node->identity != NULL && node->settings.reset_login)
 		log_warn("encryption",
 			 "reset-login is set, so the bootstrap token has full access; after you "

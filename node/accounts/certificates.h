@@ -9,6 +9,12 @@
 #include "base/error.h"
 #include <stdint.h>
 
+#define CERTIFICATES_REMEDY                                                                        \
+	"To secure the cluster, run `annald --make-cluster-key FILE`, give every node that "       \
+	"cluster-key-file, and get the clients' URL from `annald --print-connection`. To leave "   \
+	"it "                                                                                      \
+	"open, set allow-plain = yes (ANNAL_ALLOW_PLAIN=yes)"
+
 struct certificates;
 struct node;
 struct node_settings;
@@ -23,6 +29,10 @@ struct certificates_status {
 /* *identity is NULL when the settings name no cluster key. -errno, -EINVAL, -ENOSYS. */
 int certificates_read(const struct node_settings *settings, struct tls_identity **identity,
 		      struct error *error);
+/* Returns whether the operator has asked for a node without a login, with allow-plain or KurrentDB's INSECURE. */
+bool certificates_may_be_open(const struct node_settings *settings);
+/* Returns -EINVAL if these settings would let other machines or users in, although the operator has not asked for that. */
+int certificates_check(const struct node_settings *settings, struct error *error);
 struct certificates *certificates_new(struct node *node);
 /* Says in the log how clients connect, or what is wrong with that. */
 void certificates_tell(struct certificates *certificates);

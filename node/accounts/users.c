@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "base/tls/secret.h"
 #include "node/access/access.h"
-#include "node/access/accounts.h"
+#include "node/access/account_table.h"
 #include "node/access/grants.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
@@ -237,13 +237,29 @@ static void run_look(struct work *work)
 
 /* ---- the proposal ---- */
 
-/* Sets what the answer will be; true: a record is to be written. */
+static bool removes_last_admin(const struct change *change)
+{
+	bool takes_grant = change->kind == CHANGE_DELETE ||
+			   (change->kind == CHANGE_PUT && change->grants.data != NULL &&
+			    !account_grants_are_admin(change->grants));
+
+	return takes_grant && !change->found.account.deleted &&
+	       access_is_last_admin(change->write.request->node->access, change->account,
+				    change->name);
+}
+
+/* Sets the refusal, if there is one. Returns true if a record is to be written. */
 static bool judge(struct change *change)
 {
 	bool there = !change->found.account.deleted;
 
 	change->refusal = change->refused_argument = NULL;
-	if (change->kind == CHANGE_DELETE || change->kind == CHANGE_LIMITS) {
+	if (removes_last_admin(change)) {
+		change->refusal =
+			"this is the last administrator, without which the bootstrap token "
+			"would have full access again; create another administrator first";
+		change->refused_argument = name_key(change->account);
+	} else if (change->kind == CHANGE_DELETE || change->kind == CHANGE_LIMITS) {
 		change->refusal = there ? NULL : "there is no user or token with that name";
 	} else if (change->kind == CHANGE_MAKE && there) {
 		change->refusal = "token already exists: revoke it first, or choose another name";

@@ -51,11 +51,13 @@ int container_check(const struct node_settings *settings, struct error *error)
 	/* The image has neither directory, so one that exists was mounted. */
 	for (size_t i = 0; i < sizeof volumes / sizeof *volumes; i++)
 		if (access(volumes[i], F_OK) == 0 && strstr(settings->data_dir, volumes[i]) == NULL)
-			log_warn(
-				"settings",
-				"a KurrentDB volume is unused; mount it at data-dir to keep events",
-				"volume=%s data_dir=%s", volumes[i], settings->data_dir);
-	return kurrent_variables_check(error);
+			return error_set(
+				error, -EINVAL,
+				"a volume is mounted at %s, but annal stores events in %.200s, so "
+				"they "
+				"would be lost with the container; mount the volume there instead",
+				volumes[i], settings->data_dir);
+	return kurrent_variables_check(settings, error);
 }
 
 bool container_replaces_kurrentdb(void)

@@ -52,7 +52,7 @@ static const struct option {
 	{"ENABLEATOMPUBOVERHTTP", "false", "annal has no AtomPub API"},
 	{"ENABLEEXTERNALTCP", "false", "annal does not serve KurrentDB's TCP protocol"},
 	{"MEMDB", "false", "annal always stores events in data-dir"},
-	{"DB", NULL, "annal stores events in data-dir, and cannot read KurrentDB's files"},
+	{.name = "DB"},
 };
 
 /* Kubernetes and Docker set such variables for a service named kurrentdb or eventstore. */
@@ -216,8 +216,7 @@ static int check_variable(const struct variable *variable, struct error *error)
 		return error_set(error, -EINVAL,
 				 "%.100s requires KURRENTDB_INSECURE=true; " USE_TLS,
 				 variable->name);
-	if (option->lack != NULL &&
-	    (option->harmless == NULL || strcasecmp(variable->value, option->harmless) != 0))
+	if (option->lack != NULL && strcasecmp(variable->value, option->harmless) != 0)
 		report(variable, option->lack);
 	return 0;
 }
@@ -239,9 +238,19 @@ int kurrent_variables_check_addresses(struct error *error)
 	return visit_each(check_address, error);
 }
 
-int kurrent_variables_check(struct error *error)
+int kurrent_variables_check(const struct node_settings *settings, struct error *error)
 {
-	return visit_each(check_variable, error);
+	const char *directory = value_of("DB", settings->data_dir);
+
+	if (visit_each(check_variable, error) != 0)
+		return -EINVAL;
+	if (strcmp(directory, settings->data_dir) == 0)
+		return 0;
+	return error_set(
+		error, -EINVAL,
+		"KurrentDB's option DB names %.100s, but annal stores events in %.100s, and "
+		"cannot read KurrentDB's files; remove the option, and mount the volume there",
+		directory, settings->data_dir);
 }
 
 /* ---- other spellings ---- */

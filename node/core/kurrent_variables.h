@@ -22,6 +22,6 @@ int kurrent_variables_check_addresses(struct error *error);
  * Logs a warning for each variable that has no effect. Returns -EINVAL, and names the variable, if the variables ask for
  * security or for a cluster. KurrentDB is secure by default, so its server options without INSECURE ask for security too.
  */
-int kurrent_variables_check(struct error *error);
+int kurrent_variables_check(const struct node_settings *settings, struct error *error);
 
 #endif

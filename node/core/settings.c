@@ -139,8 +139,10 @@ static const struct setting rows[] = {
 	       "Whether clients may use TLS 1.2, which .NET requires on macOS and older Windows. "
 	       "Nodes always use TLS 1.3 with each other."),
 	SWITCH("security", "allow-plain", allow_plain, "no",
-	       "Whether to accept plaintext connections and unauthenticated clients despite "
-	       "cluster-key-file. Use it only while enabling or disabling TLS."),
+	       "Whether to accept plaintext connections and unauthenticated clients, which gives "
+	       "them full access. Without cluster-key-file, a node requires it to listen on a "
+	       "network "
+	       "address, or to serve a store that has accounts."),
 	TEXT("security", "kurrent-acl", kurrent_acl, "refuse", "MODE", true,
 	     "What to do when a KurrentDB client writes stream metadata that contains $acl, which "
 	     "annal does not enforce: refuse the write, or ignore the ACL."),

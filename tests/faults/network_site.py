@@ -141,6 +141,8 @@ class Site(contextlib.ExitStack):
             settings += [f"{kind}-listen={wildcard}:{port}", f"{kind}-advertise=db{number}:{port}"]
         if self.secure:
             settings += [f"cluster-key-file={self.key}", f"tls-cert-file={self.directory}/node.pem"]
+        else:
+            settings.append("allow-plain=yes")
         return [word for setting in settings for word in f"--{setting}".split("=", 1)]
 
     def spawn(self, host, name, command, stdout=None):

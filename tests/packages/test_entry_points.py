@@ -109,8 +109,8 @@ class ImageTest(Case):
     def client_address(self, url):
         return json.loads(self.annal("status", "--output", "json", url=url))["nodes"][0]["address"]
 
-    def test_a_node_needs_no_settings(self):
-        node = self.add(Container(self.work / "node"))
+    def test_a_node_needs_only_the_permission_to_be_open(self):
+        node = self.add(Container(self.work / "node", {"ANNAL_ALLOW_PLAIN": "yes"}))
         node.start()
         self.wait_until_healthy(node)
         self.append(f"annal://{namespaces.NETWORK}.1:7001")
@@ -118,7 +118,8 @@ class ImageTest(Case):
         self.assertTrue((node.volume / "store").exists())
 
     def test_a_mounted_file_overrides_the_image_and_a_variable_overrides_the_file(self):
-        node = self.add(Container(self.work / "node", {"ANNAL_CLUSTER_NAME": "of-variable"}))
+        variables = {"ANNAL_CLUSTER_NAME": "of-variable", "ANNAL_ALLOW_PLAIN": "yes"}
+        node = self.add(Container(self.work / "node", variables))
         settings = (
             "[client]\nclient-listen = 0.0.0.0:8001\n[node]\ndata-dir = /var/lib/annal/own\ncluster-name = of-file\n"
         )

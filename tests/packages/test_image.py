@@ -32,6 +32,7 @@ with container.waiting_for(HttpWaitStrategy(2113, "/health/live").for_status_cod
     subprocess.run([*client, f"{container.get_container_host_ip()}:{container.get_exposed_port(2113)}"], check=True)
 """
 # What KurrentDB's samples set for an insecure single node.
+OPEN = "--env=ANNAL_ALLOW_PLAIN=yes"
 KURRENT_SAMPLE = {
     "CLUSTER_SIZE": "1",
     "RUN_PROJECTIONS": "All",
@@ -98,7 +99,7 @@ class NodeTest(Case):
 
     def test_a_volume_keeps_events_through_a_clean_stop_and_a_kill(self):
         options = ["--volume", "events:/var/lib/annal", "--cap-drop", "ALL", "--read-only"]
-        url = self.start(7001, *options)
+        url = self.start(7001, OPEN, *options)
         status = Path(f"/proc/{inspect('node')['State']['Pid']}/status").read_text()
         self.assertRegex(status, r"Uid:\s+701\s+701\s[^\n]*\nGid:\s+701\s+701\s")
         stored = []
@@ -108,11 +109,11 @@ class NodeTest(Case):
             podman(*command, "node")
             self.assertEqual(podman("wait", "node"), str(code), self.logs())
             podman("rm", "node")
-            url = self.start(7001, *options)
+            url = self.start(7001, OPEN, *options)
             self.assertEqual(self.types(url), stored)
 
     def test_the_image_runs_a_timer_scheduler(self):
-        url = self.start(7001)
+        url = self.start(7001, OPEN)
         options = ["--network", "container:node", "--env", "ANNAL_URL=annal://127.0.0.1:7001"]
         options += ["--entrypoint", "annal", "--no-healthcheck"]
         podman("run", "--detach", "--name", "scheduler", *options, self.image, "timers", "run", "Order")
@@ -123,7 +124,7 @@ class NodeTest(Case):
         podman("rm", "scheduler")
 
     def test_a_node_finds_its_memory_limit_and_serves_slow_subscribers_within_it(self):
-        url = self.start(7001, "--memory", "512m", "--memory-swap", "512m")
+        url = self.start(7001, OPEN, "--memory", "512m", "--memory-swap", "512m")
         events = self.work / "events.ndjson"
         events.write_text((json.dumps({"stream": "Order-1", "type": "Placed", "data": "x" * 1_000_000}) + "\n") * 20)
         self.annal(url, "import", events)
@@ -150,12 +151,19 @@ class NodeTest(Case):
 
     def test_the_image_replaces_kurrentdbs_behind_a_mapped_port(self):
         variables = [f"--env=KURRENTDB_{name}={value}" for name, value in KURRENT_SAMPLE.items()]
-        address = self.start(2113, *variables, "--volume", "unused:/var/lib/kurrentdb")
+        address = self.start(2113, *variables, "--volume", "events:/var/lib/annal")
         self.annal(address, "ready", "--write")
         self.assertEqual(run(KURRENT_PYTHON, "-c", USE_KURRENT_CLIENT, address).stdout, "Placed Order-1\n")
         reported = set(re.findall(r" warn .* name=KURRENTDB_(\w+)", log_of("node")))
         self.assertEqual(reported, {"RUN_PROJECTIONS", "ENABLE_ATOM_PUB_OVER_HTTP"})
-        self.assertEqual(re.findall(r" warn .* volume=(\S+)", log_of("node")), ["/var/lib/kurrentdb"])
+
+    def test_a_node_does_not_start_open_or_beside_an_unused_volume(self):
+        for options, remedy in (
+            ([], "ANNAL_ALLOW_PLAIN=yes"),
+            (["--env=KURRENTDB_INSECURE=true", "--volume", "unused:/var/lib/kurrentdb"], "/var/lib/annal"),
+        ):
+            result = run("podman", "run", "--rm", "--network", "none", *options, self.image, check=False)
+            self.assertEqual((result.returncode, remedy in result.stderr), (2, True), result)
 
     def test_fixtures_can_pass_insecure_wait_for_the_leader_and_check_with_curl(self):
         podman(
@@ -166,7 +174,7 @@ class NodeTest(Case):
         podman("exec", "node", "sh", "-c", "curl -f http://localhost:2113/health/live || exit 1")
 
     def test_a_backup_can_be_brought_in_as_kubectl_cp_does(self):
-        url = self.start(7001)
+        url = self.start(7001, OPEN)
         self.append(url, "Saved")
         self.annal(url, "backup", "/tmp/events.annal")
         podman("cp", "node:/tmp/events.annal", self.work)
@@ -182,7 +190,7 @@ class NodeTest(Case):
 
     def test_the_health_check_and_the_cli_find_the_nodes_port(self):
         for name, arguments in {
-            "argument": [self.image, "--client-listen", "0.0.0.0:8001"],
+            "argument": [OPEN, self.image, "--client-listen", "0.0.0.0:8001"],
             "kurrent": ["--env=KURRENTDB_INSECURE=true", self.image],
         }.items():
             podman("run", "--detach", "--name", name, "--network", "none", "--read-only", *arguments)

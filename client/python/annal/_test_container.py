@@ -49,6 +49,7 @@ def running(
     """Run a node that the host reaches at `address`, and yield the engine's process. `output` and `log` are files."""
     port = address.rpartition(":")[2]
     wanted = {"cluster-name": "testing", "client-listen": f"0.0.0.0:{port}", "client-advertise": address}
+    wanted["allow-plain"] = "yes"  # the port is published only on 127.0.0.1
     copies = {}
     for name, value in settings.items():
         if name in HOST_SETTINGS:

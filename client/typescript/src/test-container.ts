@@ -56,6 +56,7 @@ export async function runContainer(
   const wanted: Record<string, string> = {
     "cluster-name": "testing",
     "client-listen": `0.0.0.0:${port}`,
+    "allow-plain": "yes", // the port is published only on 127.0.0.1
     "client-advertise": address,
   };
   const copies: Record<string, string> = {};

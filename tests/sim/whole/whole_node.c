@@ -106,6 +106,7 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	if (status != 0)
 		os_violation("settings of a node: %s", error.message);
 	settings->segment_bytes = limits->segment_bytes; /* smaller than a setting may be */
+	settings->allow_plain = !whole.login;
 	settings->simulated_token = whole.login ? WHOLE_TOKEN : NULL;
 	/* In some runs the first nodes are an older release, until they are upgraded at a restart. */
 	if (whole.first_level != 0 && node->process->number <= whole.options.nodes &&

@@ -1,0 +1,66 @@
+"""No one gets in without a login, unless the operator has asked for that."""
+
+import os
+import time
+
+from annal_rpc import Connection
+from case import OwnCase
+from test_backup import USAGE
+
+
+class OpenNodeTest(OwnCase):
+    nodes = 1
+    secure = True
+
+    def assert_rejected(self, remedy, *flags):
+        process = self.cluster[1].launch(*flags)
+        self.addCleanup(process.kill)
+        output = process.communicate(timeout=60)[0]
+        self.assertEqual((process.returncode, remedy in output), (USAGE, True), output)
+
+    def with_token(self, token):
+        connection = self.enterContext(Connection(self.cluster[1].address, certificate=self.cluster.key))
+        connection.call("hello", {"token": token})
+        return connection
+
+    def test_a_node_without_a_key_does_not_listen_on_a_network_address(self):
+        self.cluster[1].stop()
+        for setting in "client-listen", "peer-listen":
+            self.assert_rejected("allow-plain = yes", "--cluster-key-file=", f"--{setting}=192.0.2.1:7001")
+
+    def test_a_store_with_accounts_is_served_without_a_key_only_on_request(self):
+        node = self.cluster[1]
+        node.call("token_make", {"token": "reader", "grants": ["read:*"]})
+        node.stop()
+        self.assert_rejected("allow-plain = yes", "--cluster-key-file=")
+        node.configure("security", "cluster-key-file", None)
+        node.configure("security", "allow-plain", "yes")
+        node.restart()
+        with Connection(node.address) as connection:
+            self.assertEqual([token["token"] for token in connection.call("token_list")["tokens"]], ["reader"])
+
+    def test_a_key_that_all_users_can_read_is_rejected(self):
+        self.cluster[1].stop()
+        os.chmod(self.cluster.key, 0o644)
+        self.assert_rejected("chmod")
+        os.chmod(self.cluster.key, 0o440)
+        self.cluster[1].restart()
+
+    def test_the_last_administrator_cannot_be_removed(self):
+        first = self.cluster[1].call("token_make", {"token": "first", "grants": ["admin"]})["token"]
+        admin = self.with_token(first)
+        self.assert_error("INVALID_ARGUMENT", admin, "token_revoke", {"token": "first"}, argument="token")
+        admin.call("user_put", {"user": "anna", "password": "a password", "grants": ["admin"]})
+        admin.call("token_revoke", {"token": "first"})
+        with Connection(self.cluster[1].address, certificate=self.cluster.key) as anna:
+            anna.call("hello", {"user": "anna", "password": "a password"})
+            for method, more in ("user_delete", {}), ("user_put", {"grants": ["read:*"]}):
+                self.assert_error("INVALID_ARGUMENT", anna, method, {"user": "anna", **more}, argument="user")
+            anna.call("user_put", {"user": "anna", "grants": ["users"]})
+
+    def test_the_bootstrap_token_stays_disabled_when_the_administrator_expires(self):
+        bootstrap, expires = self.cluster.token(), time.time_ns() + 3 * 10**9
+        self.cluster[1].call("token_make", {"token": "admin", "grants": ["admin"], "expires": expires})
+        self.until(lambda: time.time_ns() > expires)
+        with Connection(self.cluster[1].address, certificate=self.cluster.key) as connection:
+            self.assert_error("UNAUTHENTICATED", connection, "hello", {"token": bootstrap})
