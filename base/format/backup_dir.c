@@ -252,6 +252,14 @@ static void take_header(struct backup_entry *entry, const struct backup_header *
 	memcpy(entry->cluster_id, header->cluster_id, sizeof entry->cluster_id);
 }
 
+/* Returns false for a dangling link, a directory, and anything else that is known not to be a regular file. */
+static bool may_be_file(const char *path)
+{
+	struct stat status;
+
+	return stat(path, &status) == 0 ? S_ISREG(status.st_mode) : errno != ENOENT;
+}
+
 void backup_dir_inspect(const struct backup_dir *dir, struct backup_entry *entry)
 {
 	struct backup_header header = {0};
@@ -261,6 +269,12 @@ void backup_dir_inspect(const struct backup_dir *dir, struct backup_entry *entry
 	if (entry->state != BACKUP_ENTRY_UNREAD)
 		return;
 	backup_dir_path(dir, entry, path);
+	if (entry->name != NULL && !may_be_file(path)) {
+		(void)error_set(&error, -EINVAL, "%s is foreign: it is not a file, and is ignored",
+				path);
+		backup_entry_reject(entry, BACKUP_ENTRY_UNRELATED, error.message);
+		return;
+	}
 	int rc = backup_file_peek(path, &header, &error);
 
 	take_header(entry, &header);
@@ -376,6 +390,38 @@ int backup_dir_list(struct backup_dir *dir, const char *path, struct error *erro
 	if (!is_original(path))
 		backup_dir_fit_state(dir);
 	return 0;
+}
+
+int backup_dir_list_later(struct backup_dir *dir, const char *path,
+			  const struct backup_header *header, struct error *error)
+{
+	*dir = (struct backup_dir){.path = path};
+	if (strlen(path) > BACKUP_DIR_PATH_BYTES_MAX)
+		return error_set(error, -EINVAL, "the path of the backup directory is too long");
+	/* The directory can be any, with an unrelated file named `state`. */
+	if (load_state(path, &dir->state, &dir->has_state, error) != 0 ||
+	    memcmp(dir->state.cluster_id, header->cluster_id, sizeof header->cluster_id) != 0) {
+		dir->has_state = false;
+		dir->state = (struct backup_dir_state){0};
+		memcpy(dir->state.cluster_id, header->cluster_id, sizeof header->cluster_id);
+	}
+	int rc = read_names(dir, error);
+	size_t kept = 0;
+
+	for (size_t i = 0; i < dir->count; i++) {
+		struct backup_entry *entry = &dir->entries[i];
+
+		backup_dir_inspect(dir, entry);
+		if (entry->position > header->position &&
+		    memcmp(entry->cluster_id, header->cluster_id, sizeof header->cluster_id) == 0) {
+			dir->entries[kept++] = *entry;
+		} else {
+			memory_free(entry->name);
+			memory_free(entry->problem);
+		}
+	}
+	dir->count = kept;
+	return rc;
 }
 
 void backup_dir_of_file(struct backup_dir *dir, const char *path,

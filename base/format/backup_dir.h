@@ -74,6 +74,9 @@ struct backup_dir {
 
 /* List the directory, which a follower may be writing to. Opens only files with other names. Close it in any case. */
 int backup_dir_list(struct backup_dir *dir, const char *path, struct error *error);
+/* Lists and inspects only the files of this header's cluster that end after it. Close the listing in any case. */
+int backup_dir_list_later(struct backup_dir *dir, const char *path,
+			  const struct backup_header *header, struct error *error);
 /* Makes a listing whose only entry is the file with this header. */
 void backup_dir_of_file(struct backup_dir *dir, const char *path,
 			const struct backup_header *header);

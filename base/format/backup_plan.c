@@ -76,10 +76,8 @@ void backup_dir_fit_state(struct backup_dir *dir)
 	if (first == NULL || (first->position == named.first && last->position >= named.last))
 		return;
 	dir->state.first = first->position;
-	if (last->position < named.last) {
+	if (last->position < named.last)
 		dir->state.last = last->position;
-		dir->state.erasures = 0; /* the headers of the files count them too */
-	}
 	(void)error_set(
 		&warning, -ENODATA,
 		"%s is a copy that covers positions %" PRIu64 " to %" PRIu64

@@ -6,7 +6,6 @@
 #include "base/format/feature_level.h"
 #include "base/format/seal.h"
 #include "base/memory_limit.h"
-#include "base/mp_tree.h"
 #include "base/time_text.h"
 #include "node/cluster/auto_join.h"
 #include "node/core/data_dir.h"
@@ -14,221 +13,15 @@
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
 #include "storage/backup/backup.h"
-#include "storage/format/retention_record.h"
 #include "storage/format/system_record.h"
 #include "storage/tables/kv.h"
 #include <errno.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
-#include <time.h>
 #include <unistd.h>
-
-#define PROGRESS_MS 1000
-
-static void print_header(const struct restore *restore)
-{
-	const struct backup_header *header = &restore->header;
-	char cluster[CLUSTER_ID_TEXT_BYTES], made[32];
-	time_t seconds = (time_t)(header->created / 1000000000);
-	struct tm utc;
-
-	cluster_id_format(header->cluster_id, cluster);
-	strftime(made, sizeof made, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&seconds, &utc));
-	printf("%s: made %s by node %" PRIu64 " of cluster %s, position %" PRIu64
-	       ", hash %016" PRIx64 "\n",
-	       restore->file, made, header->node_id, cluster, header->position, header->hash);
-	file_flush_stdout();
-}
-
-static void print_plan(const struct restore *restore)
-{
-	const struct backup_plan *plan = &restore->plan;
-	char cluster[CLUSTER_ID_TEXT_BYTES], time[40];
-
-	cluster_id_format(restore->header.cluster_id, cluster);
-	time_text_format(plan->time_ns, time);
-	printf("%s: restoring cluster %s to position %" PRIu64 " at %s, hash %016" PRIx64 "\n",
-	       restore->file, cluster, restore->header.position, time, restore->header.hash);
-	printf("%s: using the full backup at position %" PRIu64 " and %" PRIu64 " %s\n",
-	       restore->file, plan->full->position, plan->increments,
-	       plan->increments == 1 ? "increment" : "increments");
-	file_flush_stdout();
-	/* A date without dashes, or a Unix time, would otherwise restore the very mistake that it should precede. */
-	if (restore->until.position != UINT64_MAX &&
-	    restore->until.position > backup_dir_last_position(&restore->dir))
-		fprintf(stderr,
-			"annald: warning: --until %" PRIu64
-			" is a position beyond the end of the backup, so everything is restored; "
-			"write a time as 2026-01-31T12:00:00Z\n",
-			restore->until.position);
-}
-
-/* Restoring to a point after a mistaken policy would let the new cluster delete the same events again. */
-static void warn_of_age_limits(const struct restore *restore)
-{
-	const struct map *ages = &restore->survey.policy_ages;
-	uint64_t count = 0, shortest_s = 0;
-	struct span stream = {0}, name;
-	enum retention_kind kind;
-	char age[32];
-
-	for (uint32_t i = 0; i < ages->count; i++) {
-		uint64_t age_s = ages->entries[i].value;
-
-		if (age_s == 0 || (count++ > 0 && age_s >= shortest_s))
-			continue;
-		shortest_s = age_s;
-		stream = map_key(ages, &ages->entries[i]);
-	}
-	if (count == 0 || !retention_is_stream(stream, &kind, &name))
-		return;
-	uint64_t position = *map_get(&restore->survey.policy_positions, stream);
-
-	time_text_format_duration(shortest_s * 1000, age);
-	fprintf(stderr,
-		"annald: warning: retention policies with an age limit are restored too (%" PRIu64
-		"), and delete expired events as soon as the node starts. The shortest limit is "
-		"%s, for %s %.*s. If that policy is a mistake, restore ",
-		count, age, kind == RETENTION_CATEGORY ? "category" : "stream", (int)name.size,
-		(const char *)name.data);
-	/* --until would drop the later events that an undo is meant to keep. */
-	if (restore->dir.is_file)
-		fprintf(stderr, "a backup from before position %" PRIu64 " instead\n", position);
-	else if (restore->undo.count > 0)
-		fprintf(stderr, "with --undo retention:%.*s --since %" PRIu64 " instead\n",
-			(int)name.size, (const char *)name.data, position);
-	else
-		fprintf(stderr, "with --until %" PRIu64 " instead\n", position - 1);
-}
-
-static void print_erasures(const struct restore *restore)
-{
-	const struct backup_newer *newer = &restore->survey.newer;
-	const bool is_older = newer->is_list && newer->position < restore->header.position;
-
-	printf("%s: erasures made after the %s: %" PRIu32 "\n",
-	       restore->dir.is_file ? newer->path : restore->file,
-	       restore->dir.is_file ? "backup" : "restore point", restore->survey.missed);
-	file_flush_stdout();
-	if (is_older)
-		fprintf(stderr,
-			"annald: warning: %s is older than the backup. If anything was erased "
-			"after "
-			"the backup, restore again with a newer list\n",
-			newer->path);
-	if (newer->is_foreign && !is_older && newer->proven < restore->header.position)
-		fprintf(stderr,
-			"annald: warning: %s is from another cluster, whose log is proven to equal "
-			"the "
-			"backup up to position %" PRIu64 ". If they split after that, it lacks the "
-			"erasures of the cluster that made the backup\n",
-			newer->path, newer->proven);
-	if (newer->lacks_count)
-		fprintf(stderr,
-			"annald: warning: %s was written by an earlier version and does not state "
-			"its "
-			"length, so missing lines at its end cannot be detected\n",
-			newer->path);
-}
-
-/* Only the filled store can tell which streams are affected, so a dry run has the warning but no list. */
-static void print_unverified(const struct restore *restore)
-{
-	const struct backup_erased *erased = restore->survey.erased;
-
-	if (erased == NULL || !backup_erased_is_unsure(erased) || !restore->has_snapshots)
-		return;
-	struct span left = backup_erased_unverified(erased), stream;
-
-	if (left.size == 0 && !restore->lacks_records)
-		return;
-	while (mp_next_bin(&left, &stream))
-		printf("unverified snapshots: %.*s\n", (int)stream.size, (const char *)stream.data);
-	file_flush_stdout();
-	fprintf(stderr,
-		"annald: warning: a snapshot of events that the backup lacks can contain erased "
-		"data. If there are such snapshots, the restore lists their streams as unverified, "
-		"but a dry run does not. For each listed stream that an erasure concerns, run "
-		"`annal erase STREAM --versions 1` after the node has started\n");
-}
-
-static void warn_of_unrecorded_erasures(const struct backup_erased *erased)
-{
-	const uint64_t wanted = erased != NULL ? backup_erased_wanted_memory(erased) : 0;
-
-	if (wanted > 0)
-		fprintf(stderr,
-			"annald: warning: nodes may have too little memory to record the erasures "
-			"of the events that --undo brings back. These are erased, but not flagged, "
-			"and other nodes and later restores can show erased tags or replacements "
-			"again. Restore again with --memory-bytes %" PRIu64
-			"MiB, and give every node at least that much\n",
-			(uint64_t)((wanted + MIB - 1) / MIB));
-}
-
-static void warn_of_tags(const struct restore *restore)
-{
-	const struct backup_survey *survey = &restore->survey;
-
-	if (survey->is_tagged_later)
-		fprintf(stderr, "annald: warning: tags were added after the restore point, so "
-				"conditions and queries now overlook events. Add the tags again. "
-				"Events that were erased since then cannot get them back\n");
-	if (survey->is_tagged_later && survey->missed > 0)
-		fprintf(stderr, "annald: warning: an erasure by such a tag misses the events that "
-				"the cluster had already garbage-collected; repeat those erasures "
-				"once the tags are back\n");
-	if (survey->has_later_rules)
-		fprintf(stderr, "annald: warning: the kept tag rules changed after the restore "
-				"point. Check `annal tag list`, and repeat `annal tag add --keep` "
-				"before applications rely on the tags\n");
-	else if (survey->has_tag_rules && restore->undo.count > 0)
-		fprintf(stderr, "annald: warning: the events that --undo brings back can lack the "
-				"tags of the kept rules; repeat `annal tag add --keep`\n");
-}
-
-static void report_contents(const struct restore *restore)
-{
-	const struct buffer *accounts = &restore->survey.accounts.report;
-
-	file_flush_stdout();
-	warn_of_tags(restore);
-	print_unverified(restore);
-	warn_of_unrecorded_erasures(restore->survey.erased);
-	warn_of_age_limits(restore);
-	if (accounts->size > 0)
-		printf("%.*s", (int)accounts->size, (const char *)accounts->data);
-	file_flush_stdout();
-	if (restore->survey.has_accounts && !restore->survey.knows_accounts)
-		fprintf(stderr,
-			"annald: warning: later changes to users and tokens are missing from the "
-			"backup, so revoked tokens and old passwords may be valid again; check "
-			"`annal "
-			"token list` and `annal user list`\n");
-	if ((restore->survey.has_accounts || restore->survey.has_audit) &&
-	    (restore->settings.cluster_key_file[0] == '\0' || restore->settings.allow_plain))
-		fprintf(stderr,
-			"annald: warning: the backup is of a cluster with authentication, but with "
-			"these settings the node requires no login: anyone who can connect can "
-			"read "
-			"and change everything. Start it with cluster-key-file, and without "
-			"allow-plain\n");
-}
-
-void restore_print_progress(struct restore *restore, const char *what, uint64_t done,
-			    uint64_t total)
-{
-	int64_t now = clock_monotonic_ms();
-
-	if (now - restore->printed_ms < PROGRESS_MS)
-		return;
-	restore->printed_ms = now;
-	printf("%s %" PRIu64 " of %" PRIu64 " (%" PRIu64 " %%)\n", what, done, total,
-	       total == 0 ? 100 : done * 100 / total);
-	file_flush_stdout();
-}
 
 static void count_progress(struct restore *restore, const char *what,
 			   const struct backup_item *item)
@@ -336,6 +129,21 @@ static int finish(struct restore *restore, struct error *error)
 	return offline_make_joining(&options, restore->manifest.cluster_id, error);
 }
 
+/* Without their records, other nodes and later restores could show erased tags or replacements again. */
+static int check_erasures_fit(const struct backup_erased *erased, struct error *error)
+{
+	const uint64_t wanted = erased != NULL ? backup_erased_wanted_memory(erased) : 0;
+
+	if (wanted == 0)
+		return 0;
+	return error_set(
+		error, -EINVAL,
+		"nodes may have too little memory to record the erasures of the events that "
+		"--undo brings back. Restore again with --memory-bytes %" PRIu64
+		"MiB, and give every node at least that much",
+		(uint64_t)((wanted + MIB - 1) / MIB));
+}
+
 static int fill(struct restore *restore, struct error *error)
 {
 	struct backup_reader *reader = NULL;
@@ -349,8 +157,10 @@ static int fill(struct restore *restore, struct error *error)
 	if (status == 0)
 		status = backup_restore(restore->store, reader, &restore->manifest,
 					&restore->survey, on_restored, restore, error);
+	if (status == 0)
+		status = check_erasures_fit(restore->survey.erased, error);
 	if (status == 0 && !restore->join)
-		report_contents(restore);
+		restore_print_contents(restore);
 	if (status == 0)
 		status = finish(restore, error);
 	if (reader != NULL)
@@ -380,36 +190,6 @@ static int make(struct restore *restore, struct error *error)
 	if (lock_fd >= 0)
 		close(lock_fd);
 	return status;
-}
-
-void restore_print_done(const struct restore *restore, bool is_in_place)
-{
-	const struct node_settings *settings = &restore->settings;
-	char cluster[CLUSTER_ID_TEXT_BYTES];
-
-	cluster_id_format(restore->manifest.cluster_id, cluster);
-	printf("%s contains all records up to position %" PRIu64 " (%.1f s)\n", settings->data_dir,
-	       restore->manifest.position,
-	       (double)(clock_monotonic_ms() - restore->began_ms) / 1000);
-	if (restore->joins_itself)
-		printf("start the node with this directory and auto-join: it joins by itself as "
-		       "node %" PRIu64 ", and replaces the member that had its peer address\n",
-		       settings->node_id);
-	else if (restore->join)
-		printf("start node %" PRIu64
-		       " with this directory, then run: annal cluster add %" PRIu64 " %s %s\n",
-		       settings->node_id, settings->node_id, settings->peer_advertise,
-		       settings->client_advertise);
-	else
-		printf("start node %" PRIu64 " with this directory: it is the only member of "
-		       "cluster %s, at %s (peers: %s; cluster-name: %s)\n",
-		       settings->node_id, cluster, settings->client_advertise,
-		       settings->peer_advertise, settings->cluster_name);
-	if (restore->join && settings->auto_join && !auto_join_is_random_id(settings->node_id))
-		fprintf(stderr,
-			"annald: if node %" PRIu64 " is or was a member, its ID cannot be reused: "
-			"%srepeat the restore with --replace\n",
-			settings->node_id, is_in_place ? "" : "empty the data directory, and ");
 }
 
 static void explain_range(const struct restore *restore, struct error *error)
@@ -458,13 +238,7 @@ static void warn_of_files(struct backup_dir *dir)
 
 		if (entry->problem == NULL || entry->is_reported)
 			continue;
-		/* A continuous backup counts its erasures, so the restore knows if it lacks any. */
-		const bool may_hide_erasures = !dir->has_state && entry->state == BACKUP_ENTRY_BAD;
-
-		fprintf(stderr, "annald: warning: %s%s\n", entry->problem,
-			may_hide_erasures ? "; erasures and revocations that only this file has "
-					    "are not applied"
-					  : "");
+		fprintf(stderr, "annald: warning: %s\n", entry->problem);
 		entry->is_reported = true;
 	}
 }
@@ -481,6 +255,30 @@ static int check_headers(const struct backup_dir *dir, struct error *error)
 					 "move it away, or pass the file that you want to restore "
 					 "instead of the directory",
 					 entry->problem);
+	}
+	return 0;
+}
+
+/*
+ * A continuous backup counts its erasures, so the survey knows if it lacks any. Among plain files, an unreadable one may have
+ * erasures and revocations that no readable file has.
+ */
+static int check_newest_is_readable(const struct backup_dir *dir, struct error *error)
+{
+	for (size_t i = dir->count; !dir->has_state && i > 0; i--) {
+		const struct backup_entry *entry = &dir->entries[i - 1];
+
+		if (entry->state == BACKUP_ENTRY_GOOD)
+			break;
+		if (entry->state == BACKUP_ENTRY_BAD && !entry->is_increment &&
+		    (backup_dir_newest(dir, false) == NULL ||
+		     entry->position > backup_dir_newest(dir, false)->position))
+			return error_set(
+				error, -EBADMSG,
+				"%s; it is newer, so it may have erasures that the restore must "
+				"apply. "
+				"Pass a list of them with --erasures, or move the file away",
+				entry->problem);
 	}
 	return 0;
 }
@@ -516,6 +314,27 @@ static int list_directory(struct restore *restore, struct error *error)
 			 oldest->position + 1);
 }
 
+/* The cluster's later files beside a single one have erasures and revocations that must stay in force. */
+static int list_later_files(struct restore *restore, struct error *error)
+{
+	char copy[PATH_MAX];
+
+	snprintf(copy, sizeof copy, "%s", restore->file);
+	snprintf(restore->later_path, sizeof restore->later_path, "%s", dirname(copy));
+	int status = backup_dir_list_later(&restore->later, restore->later_path, &restore->header,
+					   error);
+
+	/* A user may have access to the file alone. */
+	return status == -EACCES ? 0 : status;
+}
+
+/* Returns the files that can have later erasures and revocations. */
+static struct backup_dir *files_to_survey(struct restore *restore)
+{
+	return restore->later.count > 0 || restore->later.has_state ? &restore->later
+								    : &restore->dir;
+}
+
 static int list_file(struct restore *restore, struct error *error)
 {
 	int status = read_header(restore->file, &restore->header, error);
@@ -524,7 +343,7 @@ static int list_file(struct restore *restore, struct error *error)
 		return status;
 	backup_dir_of_file(&restore->dir, restore->file, &restore->header);
 	if (!restore->header.is_increment)
-		return 0;
+		return restore->join ? 0 : list_later_files(restore, error);
 	return error_set(error, -EINVAL,
 			 "%s is an increment, which cannot be restored by itself; pass its "
 			 "directory, with --until %" PRIu64,
@@ -534,8 +353,17 @@ static int list_file(struct restore *restore, struct error *error)
 static int make_plan(struct restore *restore, struct error *error)
 {
 	char path[PATH_MAX];
+	const uint64_t last = backup_dir_last_position(&restore->dir);
 	int status = backup_plan_make(&restore->plan, &restore->dir, &restore->until, error);
 
+	/* A date without dashes, or a Unix time, would otherwise restore the very mistake that it should precede. */
+	if (status == 0 && restore->until.position != UINT64_MAX && restore->until.position > last)
+		return error_set(
+			error, -EINVAL,
+			"--until %" PRIu64 " is a position beyond the end of the backup, which is "
+			"%" PRIu64 ". Write a time as 2026-01-31T12:00:00Z, or omit --until to "
+			"restore everything",
+			restore->until.position, last);
 	if (status == -ERANGE)
 		explain_range(restore, error);
 	if (status != 0)
@@ -549,7 +377,7 @@ static int make_plan(struct restore *restore, struct error *error)
 				 "choose a node ID that has never been used in it",
 				 restore->settings.node_id);
 	if (status == 0)
-		(restore->dir.is_file ? print_header : print_plan)(restore);
+		restore_print_plan(restore);
 	return status;
 }
 
@@ -617,12 +445,13 @@ static int survey(struct restore *restore, struct error *error)
 	struct backup_survey *survey = &restore->survey;
 	const char *newer = survey->newer.path;
 	const int is_directory = newer != NULL ? file_is_directory(newer, error) : 0;
+	struct backup_dir *files = files_to_survey(restore);
 	int status = 0;
 
 	if (is_directory < 0)
 		return is_directory;
 	/* A joining node must have the cluster's log unchanged. It applies the erasures in that log itself. */
-	if (!restore->join && (newer != NULL || !restore->dir.is_file))
+	if (!restore->join && (newer != NULL || !files->is_file))
 		survey->erased = backup_erased_new(node_memory(&restore->settings));
 	if (is_directory)
 		status = survey_newer_directory(survey, error) == 0 ? 0 : -EINVAL;
@@ -630,21 +459,30 @@ static int survey(struct restore *restore, struct error *error)
 		status = backup_survey_newer(survey, NULL, error);
 	if (status != 0)
 		return restore->dir.is_file ? -EINVAL : status;
-	restore->is_surveyed = restore->is_dry_run || newer != NULL || !restore->dir.is_file ||
-			       restore->tags != NULL;
+	restore->is_surveyed =
+		restore->is_dry_run || newer != NULL || !files->is_file || restore->tags != NULL;
 	while (status == 0 && restore->is_surveyed &&
-	       (status = backup_survey_run(survey, &restore->dir, error)) != 0 &&
+	       (status = backup_survey_run(survey, files, error)) != 0 &&
 	       falls_back(survey, &restore->dir, &restore->plan, error)) {
 		restore_consumers_close(&restore->consumers);
 		status = make_plan(restore, error);
 	}
-	return status;
+	if (restore->join || newer != NULL || (status != 0 && files != &restore->later))
+		return status;
+	return check_newest_is_readable(files, error) != 0 ? -EBADMSG : status;
 }
 
 static int try_tags(struct restore *restore, struct error *error)
 {
 	struct backup_reader *reader = NULL;
 
+	/* A rule could copy a value into a tag that the erasure does not cover. */
+	if (restore->survey.missed > 0)
+		return error_set(
+			error, -EINVAL,
+			"%s has a later backup with erasures, which --tags cannot apply; restore "
+			"the newest backup instead",
+			restore->later_path);
 	if (restore->header.level < LEVEL_ENDS)
 		return error_set(
 			error, -EINVAL,
@@ -671,11 +509,14 @@ static int choose_cluster_name(struct restore *restore, struct error *error)
 
 	if (status != 0 && error->code == 0)
 		return status;
-	if (strcmp(setting, UNNAMED) == 0)
+	if (strcmp(setting, UNNAMED) == 0) {
 		snprintf(setting, SETTING_TEXT_BYTES, "%s",
 			 name[0] != '\0' ? name : NODE_CLUSTER_NAME);
-	else if (name[0] != '\0' && strcmp(name, setting) != 0)
-		printf("%s: cluster-name changes from %s to %s\n", restore->file, name, setting);
+	} else if (name[0] != '\0' && strcmp(name, setting) != 0) {
+		restore->survey.accounts.removes_all = !restore->join;
+		printf("%s: cluster-name changes from %s to %s%s\n", restore->file, name, setting,
+		       restore->join ? "" : ", so no user or token is restored");
+	}
 	return 0;
 }
 
@@ -718,7 +559,7 @@ int restore_run(struct restore *restore)
 	if (status == 0)
 		warn_of_files(&restore->dir);
 	if (status == 0 && restore->survey.erased != NULL)
-		print_erasures(restore);
+		restore_print_erasures(restore);
 	if (status == 0 && restore->undo.count > 0)
 		status = restore_undo_report(&restore->undo, &restore->plan, &error);
 	if (status == 0 && restore->tags != NULL)
@@ -731,7 +572,7 @@ int restore_run(struct restore *restore)
 		return reject(restore, status, &error);
 	if (restore->is_dry_run) {
 		if (!restore->join)
-			report_contents(restore);
+			restore_print_contents(restore);
 		printf("dry run: nothing was created\n");
 		return NODE_EXIT_OK;
 	}

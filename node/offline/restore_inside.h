@@ -14,6 +14,9 @@ struct restore {
 	const char *file;
 	bool is_directory;     /* `file` is one */
 	struct backup_dir dir; /* a single file is its only entry */
+	/* For a single file: the cluster's later files in the same directory. */
+	struct backup_dir later;
+	char later_path[PATH_MAX];
 	struct backup_until until;
 	struct backup_plan plan;
 	bool join, is_dry_run;
@@ -35,6 +38,11 @@ struct restore {
 
 /* Returns the exit code. */
 int restore_run(struct restore *restore);
+
+/* restore_report.c */
+void restore_print_plan(const struct restore *restore);
+void restore_print_erasures(const struct restore *restore);
+void restore_print_contents(const struct restore *restore);
 /* Prints at most one line per second. */
 void restore_print_progress(struct restore *restore, const char *what, uint64_t done,
 			    uint64_t total);

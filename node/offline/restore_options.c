@@ -182,5 +182,6 @@ int restore_command(int argc, char **argv)
 	restore_consumers_close(&restore.consumers);
 	restore_tags_free(restore.tags);
 	backup_dir_close(&restore.dir);
+	backup_dir_close(&restore.later);
 	return code;
 }

@@ -50,7 +50,7 @@ struct backup_survey {
 	bool knows_accounts;  /* no later change to an account can be in a missing file */
 	bool is_tagged_later; /* events were tagged after the restore point */
 	bool has_later_rules; /* the kept tag rules changed after it */
-	bool has_accounts, has_audit, has_tag_rules;
+	bool has_audit, has_tag_rules;
 	struct map policy_ages, policy_positions; /* of each retention stream's last record */
 };
 
@@ -58,7 +58,7 @@ struct backup_survey {
 int backup_survey_newer(struct backup_survey *survey, struct backup_plan *plan,
 			struct error *error);
 /*
- * Surveys the plan, whose directory is `dir`. Returns -EINVAL if the history of `newer` is different or unproven, and -ENODATA if
+ * Surveys the plan. `dir` is its directory, or lists the later files beside a single one. Returns -EINVAL if the history of `newer` is different or unproven, and -ENODATA if
  * an erasure is in a missing or corrupt file. If the full backup is unreadable, it can be called again with another plan.
  */
 int backup_survey_run(struct backup_survey *survey, struct backup_dir *dir, struct error *error);

@@ -35,6 +35,12 @@ void later_accounts_note(struct later_accounts *accounts, const struct record *r
 	buffer_append_span(&accounts->records, record->bytes);
 }
 
+void later_accounts_note_restored(struct later_accounts *accounts, const struct record *record)
+{
+	if (system_is_access_stream(record->stream))
+		(void)map_put(&accounts->restored, record->stream, 0);
+}
+
 /* Sets *version to that of the account's stream, or to 0 if the account does not exist or is deleted. */
 static int find_account(struct store *store, struct span stream, uint64_t *version,
 			struct error *error)
@@ -56,24 +62,45 @@ static int find_account(struct store *store, struct span stream, uint64_t *versi
 	return rc;
 }
 
-static void add_line(struct buffer *report, enum account_kind kind, struct span name,
-		     const char *what)
+static enum account_kind kind_of(struct span stream)
 {
-	buffer_append_span(report, span_of_string(kind == ACCOUNT_USER ? "user " : "token "));
-	buffer_append_span(report, name);
+	return span_extends(stream, SYSTEM_USER_PREFIX) ? ACCOUNT_USER : ACCOUNT_TOKEN;
+}
+
+static struct span name_of(struct span stream)
+{
+	return system_name(stream, account_stream_prefix(kind_of(stream)));
+}
+
+static void add_line(struct buffer *report, struct span stream, const char *what)
+{
+	buffer_append_span(report,
+			   span_of_string(kind_of(stream) == ACCOUNT_USER ? "user " : "token "));
+	buffer_append_span(report, name_of(stream));
 	buffer_append_span(report, span_of_string(what));
+}
+
+static int append_account(struct span stream, const struct account *account, uint64_t version,
+			  struct store *store, struct manifest *manifest, struct error *error)
+{
+	struct buffer text = {0}, sealed = {0};
+	struct record_fields fields;
+	uint8_t id[UUID_BYTES];
+
+	account_fields(kind_of(stream), name_of(stream), account, id, &text, &fields);
+	backup_item_append(&fields, version, manifest, &sealed);
+	int rc = store_ingest(store, buffer_span(&sealed), error);
+
+	buffer_close(&text);
+	buffer_close(&sealed);
+	return rc;
 }
 
 static int apply_record(const struct record *record, struct store *store, struct manifest *manifest,
 			struct buffer *report, struct error *error)
 {
-	const enum account_kind kind =
-		span_extends(record->stream, SYSTEM_USER_PREFIX) ? ACCOUNT_USER : ACCOUNT_TOKEN;
-	const struct span name = system_name(record->stream, account_stream_prefix(kind));
-	struct buffer text = {0}, sealed = {0};
-	struct record_fields fields;
+	const struct span name = name_of(record->stream);
 	struct account account;
-	uint8_t id[UUID_BYTES];
 	uint64_t version;
 
 	if (account_parse(record, &account) != 0)
@@ -82,20 +109,37 @@ static int apply_record(const struct record *record, struct store *store, struct
 	int rc = find_account(store, record->stream, &version, error);
 
 	if (rc == 0 && version == 0 && !account.deleted)
-		add_line(report, kind, name, " was created later, and is not restored\n");
+		add_line(report, record->stream, " was created later, and is not restored\n");
 	if (rc != 0 || version == 0)
 		return rc;
-	add_line(report, kind, name,
+	add_line(report, record->stream,
 		 account.deleted ? " was removed later, and stays removed\n"
 				 : " was changed later, and keeps that change\n");
 	/* A restore does not raise the level. */
 	if (manifest->level < (account.deleted ? LEVEL_REVISED : LEVEL_LIMITS))
 		memset(account.limits, 0, sizeof account.limits);
-	account_fields(kind, name, &account, id, &text, &fields);
-	backup_item_append(&fields, version + 1, manifest, &sealed);
-	rc = store_ingest(store, buffer_span(&sealed), error);
-	buffer_close(&text);
-	buffer_close(&sealed);
+	return append_account(record->stream, &account, version + 1, store, manifest, error);
+}
+
+static int remove_all(struct later_accounts *accounts, struct store *store,
+		      struct manifest *manifest, struct error *error)
+{
+	const struct account removed = {.deleted = true,
+					.made_by = span_of_string("annald restore")};
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < accounts->restored.count; i++) {
+		const struct span stream =
+			map_key(&accounts->restored, &accounts->restored.entries[i]);
+		uint64_t version;
+
+		rc = find_account(store, stream, &version, error);
+		if (rc != 0 || version == 0)
+			continue;
+		add_line(&accounts->report, stream,
+			 " is removed, because the cluster's name changes\n");
+		rc = append_account(stream, &removed, version + 1, store, manifest, error);
+	}
 	return rc;
 }
 
@@ -104,6 +148,8 @@ int later_accounts_apply(struct later_accounts *accounts, struct store *store,
 {
 	int rc = 0;
 
+	if (accounts->removes_all)
+		return remove_all(accounts, store, manifest, error);
 	for (uint32_t i = 0; rc == 0 && i < accounts->latest.count; i++) {
 		const struct record record = record_at(accounts, accounts->latest.entries[i].value);
 
@@ -114,6 +160,7 @@ int later_accounts_apply(struct later_accounts *accounts, struct store *store,
 
 void later_accounts_close(struct later_accounts *accounts)
 {
+	map_close(&accounts->restored);
 	map_close(&accounts->latest);
 	buffer_close(&accounts->records);
 	buffer_close(&accounts->report);

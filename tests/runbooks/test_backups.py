@@ -146,7 +146,7 @@ class BackupsTest(BackupsCase):
         self.check_totals(voters=voters)
 
     @follows("backup-restore.md#Restore into a staging cluster")
-    def test_productions_accounts_work_in_staging_until_they_are_removed(self, staging):
+    def test_productions_accounts_do_not_work_in_staging(self, staging):
         self.start_all()
         report = self.token("report", "'read:*'")
         self.shell("db1", "annal backup - >orders.annal; scp orders.annal db4:")
@@ -156,17 +156,16 @@ class BackupsTest(BackupsCase):
         node = self.spawn("db4", f"exec annald {settings}", stderr=subprocess.DEVNULL)
         self.addCleanup(node.wait)
         self.addCleanup(node.kill)
-        place = self.shell("db4", f"annald --print-connection {settings}").strip().partition("@")[2]
-        production = self.variables["ANNAL_URL"]
+        bootstrap = self.shell("db4", f"annald --print-connection {settings}").strip()
+        place, production = bootstrap.partition("@")[2], self.variables["ANNAL_URL"]
 
         def as_account(login, command, code=0):
             return self.shell("db4", f"annal {command} --url 'annals://{login}@{place}'", code=code)
 
-        as_account(report, "ready --timeout 2m")
-        self.variables["ANNAL_URL"] = f"{production.partition('@')[0]}@{place}"
+        self.variables["ANNAL_URL"] = bootstrap
+        self.shell("db4", "annal ready --timeout 2m")
         self.shell("db4", staging.take()[1], typing=PASSWORD)
-        self.variables["ANNAL_URL"] = f"annals://staging:{PASSWORD}@{place}"
-        staging.finish({"checkout": "report"}, on=["db4"])
+        as_account(f"staging:{PASSWORD}", "count")
         as_account(report, "count", code=1)
         as_account(f"anna:{PASSWORD}", "count", code=1)
         self.variables["ANNAL_URL"] = production

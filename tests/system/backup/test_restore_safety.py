@@ -136,6 +136,47 @@ class RestoreTest(RestoreCase):
         output = self.restore(self.path("old"), "--erasures", self.path("chain"), absent=[b"<secret>"])
         self.assertIn("trying an older full backup", output)
 
+    def test_a_file_gets_the_erasures_of_the_later_files_beside_it(self):
+        node, position = self.cluster[1], self.add("Customer-1", b"<secret>")
+        os.mkdir(self.path("nightly"))
+        self.backup(node, "nightly/monday.annal")
+        self.call("erase", positions=[position])
+        self.backup(node, "nightly/tuesday.annal")
+        os.mkfifo(self.path("nightly/pipe.annal"))
+        os.symlink("gone", self.path("nightly/latest.annal"))
+        os.mkdir(self.path("nightly/old.annal"))
+        for source in "nightly/monday.annal", "nightly":
+            code, output = self.try_restore(source)
+            self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
+        pathlib.Path(self.path("rules")).write_text('[{"categories": ["Customer"], "field": "data.a", "prefix": "a:"}]')
+        output = self.try_restore("nightly/monday.annal", "--tags", self.path("rules"))[1]
+        self.assertIn("later backup with erasures", output)
+
+        self.export_erasures("list")
+        tuesday = pathlib.Path(self.path("nightly/tuesday.annal"))
+        intact = tuesday.read_bytes()
+        for damaged in intact[:-1], intact[:150] + bytes([intact[150] ^ 1]) + intact[151:]:
+            tuesday.write_bytes(damaged)
+            for source in ["nightly/monday.annal"], ["nightly", "--until", str(position)]:
+                code, output = self.try_restore(*source)
+                self.assertEqual((code != 0, "tuesday.annal" in output), (True, True), output)
+                self.assertFalse(os.path.exists(self.path("restored")))
+                code, output = self.try_restore(*source, "--erasures", self.path("list"))
+                self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
+
+    def test_a_copy_that_lacks_a_counted_erasure_or_the_requested_position_is_rejected(self):
+        position = self.add("Customer-1", b"<secret>")
+        follower = self.follow()
+        self.catch_up(follower)
+        self.call("erase", positions=[position])
+        self.assertEqual(follower.stop(), 0)
+        code, output = self.try_restore("chain", "--until", str(int(time.time())))
+        self.assertEqual((code, "beyond the end" in output), (USAGE, True), output)
+        shutil.copytree(self.path("chain"), self.path("copy"), ignore=shutil.ignore_patterns("increment-*"))
+        for source in "copy", os.path.relpath(files(self.path("copy"), "full")[0][1], self.path("")):
+            code, output = self.try_restore(source)
+            self.assertEqual((code != 0, "cannot apply erasure 1" in output), (True, True), output)
+
     def test_a_list_that_cannot_prove_its_history_needs_an_option(self):
         node = self.cluster[1]
         self.add("Filler-1", count=921)  # the list has a running hash for this position
@@ -250,6 +291,21 @@ class AccountTest(Case):
     def make_token(self, name):
         return self.node.call("token_make", {"token": name, "grants": ["read:*"]})["token"]
 
+    def test_a_copy_under_another_name_has_no_credentials_of_the_original(self):
+        node, token, path = self.node, self.make_token("reader"), os.path.join(self.cluster.parent, "all.annal")
+        node.call("user_put", {"user": "anna", "password": "a password", "grants": ["read:*"]})
+        node.call("backup", {"path": path})
+        for name, is_valid in ("local", True), ("staging", False):
+            node.stop()
+            shutil.rmtree(node.data)
+            node.configure("node", "cluster-name", name)
+            code, output = annald("restore", path, "--data", node.data, "--config", node.conf)
+            self.assertEqual(code, 0, output)
+            node.restart()
+            self.cluster.wait_writable()
+            self.assertEqual(self.logs_in(token=token), is_valid)
+            self.assertEqual(self.logs_in(user="anna", password="a password"), is_valid)
+
     def test_later_revocations_and_passwords_stay_in_force(self):
         node, directory = self.node, os.path.join(self.cluster.parent, "chain")
         tokens = {name: self.make_token(name) for name in ("kept", "revoked", "replaced")}
@@ -293,5 +349,7 @@ class AccountTest(Case):
         self.assertEqual(
             [self.logs_in(user="anna", password=f"{age} password") for age in ("old", "new")], [False, True]
         )
-        for output in (annald("restore", full, "--dry-run")[1], restore(full)):
-            self.assertEqual(("may be valid again" in output, "requires no login" in output), (True, True), output)
+        self.assertNotIn("may be valid again", restore(full))  # the later files lie beside it
+        alone = shutil.copy(full, self.cluster.parent)
+        for output in (annald("restore", alone, "--dry-run")[1], restore(alone)):
+            self.assertEqual(("may be valid again" in output, "To require a login" in output), (True, True), output)
