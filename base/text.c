@@ -231,8 +231,12 @@ void text_copy_name(struct span name, char *into, size_t size)
 	bool is_whole = name.size < size;
 	size_t copied = whole_characters(name, is_whole ? name.size : size - sizeof more);
 
-	for (size_t i = 0; i < copied; i++)
+	for (size_t i = 0; i < copied; i++) {
 		into[i] = name.data[i] < 0x20 || name.data[i] == 0x7f ? '?' : (char)name.data[i];
+		if (i > 0 && name.data[i - 1] == 0xc2 &&
+		    name.data[i] < 0xa0) /* a C1 control character */
+			into[i - 1] = into[i] = '?';
+	}
 	memcpy(into + copied, is_whole ? "" : more, is_whole ? 1 : sizeof more);
 }
 

@@ -398,7 +398,7 @@ static void refused(struct annal_client *client, struct call *call)
 		call->maybe_happened = true;
 	uint64_t delay = learn_from_refusal(client, server);
 
-	if (!may_try_again(call, error)) {
+	if (!may_try_again(call, error) || client->answer_error.is_lasting) {
 		if (call->has_ids && is_final(error))
 			call->maybe_happened = false;
 		call_fail(client, call);

@@ -83,6 +83,9 @@ func (e *Error) Is(target error) bool {
 func (e *Error) Unwrap() error { return e.cause }
 
 func (e *Error) isTransient() bool {
+	if e.Fields["reason"] == "groups" { // waiting does not lift that limit
+		return false
+	}
 	switch e.Code {
 	case ErrUnreachable, ErrTimeout, ErrNoLeader, ErrNotLeader, ErrNotReady, ErrOverloaded, ErrShuttingDown:
 		return true

@@ -124,7 +124,7 @@ url=$("$local_sh" start --nodes 3 --dir "$dir" --base-port "$base_port" "${setti
 	die "the cluster does not start"
 describe_machine
 printf -v quoted '%q' "$dir"
-bench=("$ANNAL_BIN_DIR/annal" bench --url "$url" --cluster-dir "$dir" --seconds "$seconds"
+bench=("$ANNAL_BIN_DIR/annal" bench --yes --url "$url" --cluster-dir "$dir" --seconds "$seconds"
 	--times "$times" --kill "$local_sh kill --dir $quoted"
 	--restart "$local_sh restart --dir $quoted")
 [[ -n $file ]] && bench+=(--file "$file")

@@ -66,7 +66,7 @@ class Bench(Task):
     refused = 0  # turns that a frozen node may have ended
 
     def turn(self):
-        command = [program("annal"), "bench", "--url", self.cluster.url(), "--rows", self.row, "--seconds", "10"]
+        command = [program("annal"), "bench", "--yes", "--url", self.cluster.url(), "--rows", self.row, "--seconds=10"]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
             while process.poll() is None and not self.stopping.wait(0.1):
                 pass

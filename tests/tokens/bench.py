@@ -33,7 +33,7 @@ class Bench(test_tokens.TokenCase):
                     self.url(f"token={tokens[name]}"),
                 )
                 before = self.usage()
-                done = self.execute(program("annal"), "bench", *options)
+                done = self.execute(program("annal"), "bench", "--yes", *options)
                 self.assertEqual(done.returncode, 0, done.stderr)
                 rates[name].append(json.loads(done.stdout)["rows"][0]["events_per_second"])
                 cpu, count = (new - old for new, old in zip(self.usage(), before, strict=True))

@@ -9,7 +9,6 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#define CANCEL_SECONDS 10u
 #define CLEANUP                                                                                    \
 	"To delete them, run `annal retention put --category Bench --max-age 1s`, and remove "     \
 	"that policy before the next benchmark."
@@ -74,7 +73,7 @@ static const struct tool_option options[] = {
 	 TOOL_SECONDS(bench.seconds, TOOL_BARE_SECONDS, 1, 3600), .preset = 5},
 	{"streams", 0, "N", "Number of streams for single appends",
 	 TOOL_NUMBER(bench.streams, 512, 10000000), .preset = 10000},
-	{"yes", 0, NULL, "Start at once, even on a terminal", TOOL_FLAG(yes)},
+	{"yes", 0, NULL, "Run although the store has other events", TOOL_FLAG(yes)},
 	{"file", 0, "FILE", "With `import`: the file to import", TOOL_TEXT(bench.file)},
 	{"cluster-dir", 0, "DIR",
 	 "Measure the memory and disk writes of the local nodes in DIR/node-N",
@@ -288,33 +287,29 @@ static bool write_json(const char *path, json_t *results)
 	return is_written;
 }
 
-/* Returns true also if the events cannot be counted. */
-static bool may_have_other_events(struct annal_client *client)
+/* The benchmark's events stay, and consumers of all events would receive them. */
+static enum tool_exit check_unused(const struct tool *tool)
 {
 	const struct annal_query_item item = {
 		.categories = {.items = (const char *const[]){"Bench"}, .count = 1}};
 	const struct annal_query query = {.items = &item, .count = 1};
-	uint64_t all, own;
+	const struct annal_read first = {.limit = 1, .consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
+	struct annal_page *page = NULL;
+	uint64_t all = 0, own = 0;
+	enum annal_code code = annal_read(tool->client, &first, &page);
+	const bool sees_all = code == ANNAL_OK && !annal_page_is_narrowed(page);
 
-	return annal_count(client, NULL, &all) != ANNAL_OK ||
-	       annal_count(client, &query, &own) != ANNAL_OK || all > own;
-}
-
-/* Gives a person time to cancel. A question would block a script that runs on a terminal. */
-static void warn_and_pause(const struct tool *tool)
-{
-	const struct arguments *arguments = tool->arguments;
-
-	tool_complain("bench: warning: this can append millions of events with random data to the "
-		      "category Bench. They stay, and consumers of all events or of types such as "
-		      "Measured receive them. " CLEANUP);
-	if (arguments->yes || !tool_is_interactive() || isatty(STDOUT_FILENO) != 1 ||
-	    !may_have_other_events(tool->client))
-		return;
-	tool_complain("bench: this store may be in use; starting in %u seconds, unless you press "
-		      "Ctrl-C",
-		      CANCEL_SECONDS);
-	(void)sleep(CANCEL_SECONDS);
+	annal_page_free(page);
+	if (tool_exit_for(code) == TOOL_UNREACHABLE ||
+	    (sees_all && (annal_count(tool->client, NULL, &all) != ANNAL_OK ||
+			  annal_count(tool->client, &query, &own) != ANNAL_OK)))
+		return tool_failed(tool->client, "bench");
+	if (sees_all && all <= own)
+		return TOOL_DONE;
+	tool_complain("bench: this store %s events of its own, and the benchmark can add millions, "
+		      "which its consumers would receive. Use a new cluster, or run: %s --yes",
+		      sees_all ? "has" : "may have", tool->typed);
+	return TOOL_REFUSED;
 }
 
 static enum tool_exit run(struct tool *tool)
@@ -324,7 +319,12 @@ static enum tool_exit run(struct tool *tool)
 
 	if (!check_rows(bench.options))
 		return TOOL_USAGE;
-	warn_and_pause(tool);
+	const struct arguments *arguments = tool->arguments;
+	enum tool_exit unused = arguments->yes ? TOOL_DONE : check_unused(tool);
+
+	if (unused != TOOL_DONE)
+		return unused;
+	tool_complain("bench: note: the events in the category Bench stay. " CLEANUP);
 	json_t *results = json_array();
 	uint8_t *much_data = memory_alloc(BENCH_MUCH_BYTES);
 

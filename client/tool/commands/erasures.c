@@ -10,7 +10,7 @@ enum stage { HIDDEN, REMOVED, SCRUBBED };
 struct arguments {
 	uint64_t erasure, before;
 	uint32_t limit;
-	bool exports;
+	bool exports, allow_stale;
 };
 
 static void check(struct argp_state *state, struct arguments *arguments)
@@ -19,6 +19,8 @@ static void check(struct argp_state *state, struct arguments *arguments)
 	    (arguments->erasure > 0 || arguments->before > 0 || arguments->limit > 0))
 		argp_error(state, "--export cannot be combined with other arguments, because it "
 				  "always exports all erasures");
+	if (arguments->allow_stale && !arguments->exports)
+		argp_error(state, "--allow-stale requires --export");
 }
 
 static const struct tool_option options[] = {
@@ -31,6 +33,9 @@ static const struct tool_option options[] = {
 	 "Write all erasures as a list for `annald restore --erasures`. It contains positions and "
 	 "hashes, but no names or tags",
 	 TOOL_FLAG(exports)},
+	{"allow-stale", 0, NULL,
+	 "With --export: accept a node that cannot reach a leader; erasures may be missing",
+	 TOOL_FLAG(allow_stale)},
 	{0},
 };
 
@@ -138,7 +143,7 @@ static enum tool_exit run(struct tool *tool)
 	struct tool_rows rows;
 
 	if (arguments->exports)
-		return erasures_export(tool);
+		return erasures_export(tool, arguments->allow_stale);
 	if (annal_erasure_status(tool->client, arguments->erasure, arguments->before,
 				 arguments->limit, &erasures) != ANNAL_OK)
 		return tool_failed(tool->client, "erasures");

@@ -17,7 +17,7 @@ struct exporter {
 	uint64_t head;
 	uint64_t count; /* of all erasures up to the head */
 	uint64_t next;  /* number of the next erasure to print */
-	bool is_malformed;
+	bool allows_stale, is_malformed;
 };
 
 static void print_line(json_t *object)
@@ -88,11 +88,13 @@ static enum annal_code fetch(const struct exporter *exporter, bool linearizable,
 	struct buffer params;
 
 	buffer_init(&params);
-	mp_write_map(&params, 1u + (linearizable ? 2 : exporter->head > 0));
+	mp_write_map(&params,
+		     1u + (linearizable ? 1u + exporter->allows_stale : exporter->head > 0));
 	mp_put_u64(&params, "from", exporter->next);
 	if (linearizable) {
 		mp_put_string(&params, "consistency", "linearizable");
-		mp_put_u64(&params, "timeout_ms", BARRIER_TIMEOUT_MS);
+		if (exporter->allows_stale)
+			mp_put_u64(&params, "timeout_ms", BARRIER_TIMEOUT_MS);
 	} else if (exporter->head > 0) {
 		mp_put_map(&params, "consistency", 1);
 		mp_put_u64(&params, "at_least", exporter->head);
@@ -113,7 +115,7 @@ static enum annal_code print_first_page(struct exporter *exporter)
 	struct annal_bytes result;
 	enum annal_code code = fetch(exporter, true, &result);
 
-	if (code == ANNAL_NO_LEADER || code == ANNAL_TIMEOUT || code == ANNAL_NOT_READY) {
+	if (tool_exit_for(code) == TOOL_UNREACHABLE && exporter->allows_stale) {
 		tool_complain("erasures: warning: cannot confirm with the leader that this node is "
 			      "up to date, so the list may be missing the latest erasures");
 		code = fetch(exporter, false, &result);
@@ -141,9 +143,10 @@ static enum annal_code print_list(struct exporter *exporter)
 	return code;
 }
 
-enum tool_exit erasures_export(struct tool *tool)
+enum tool_exit erasures_export(struct tool *tool, bool allows_stale)
 {
-	struct exporter exporter = {.client = tool->client, .next = 1};
+	struct exporter exporter = {
+		.client = tool->client, .next = 1, .allows_stale = allows_stale};
 	/* Unlike `cluster_status`, `hello` reports the cluster's ID without the `operate` grant. */
 	json_t *hello = tool_ask(tool->client, "hello");
 
@@ -153,6 +156,11 @@ enum tool_exit erasures_export(struct tool *tool)
 	enum annal_code code = print_list(&exporter);
 
 	json_decref(hello);
+	if (tool_exit_for(code) == TOOL_UNREACHABLE && !allows_stale)
+		tool_complain(
+			"erasures: no leader confirms that the list is complete. To export what "
+			"the node has, which may lack the latest erasures, run: %s --allow-stale",
+			tool->typed);
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, "erasures");
 	if (!exporter.is_malformed)

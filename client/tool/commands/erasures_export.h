@@ -4,6 +4,6 @@
 
 #include "client/tool/commands/commands.h"
 
-enum tool_exit erasures_export(struct tool *tool);
+enum tool_exit erasures_export(struct tool *tool, bool allows_stale);
 
 #endif

@@ -11,7 +11,8 @@
 /* Without json-parse, JSON in the column `data` would be stored as a text. */
 #define TABLE(separator)                                                                           \
 	"looks like CSV, not JSON: " WANTED "; mlr --icsv " separator                              \
-	"--ojsonl json-parse -f data FILE | annal import - converts it (use --map to assign "      \
+	"--ojsonl put 'if (is_empty($data)) {unset $data}' then json-parse -f data FILE | annal "  \
+	"import - converts it (use --map to assign "                                               \
 	"columns to fields)"
 #define TAR_MARK_AT 257u
 

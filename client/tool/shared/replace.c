@@ -71,8 +71,7 @@ FILE *tool_replace_open(struct tool_replacement *replacement, const char *path)
 		     replacement->target, random_u64()) >= PATH_MAX ||
 	    (exists && access(path, W_OK) != 0))
 		return NULL;
-	int part = open(replacement->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC,
-			exists ? 0600 : 0666);
+	int part = open(replacement->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
 	return part < 0 ? NULL : fdopen(part, "w");
 }

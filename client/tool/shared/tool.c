@@ -122,8 +122,7 @@ void tool_explain(const struct annal_error *error)
 			      " with epoch %" PRIu64,
 			      error->position, error->epoch);
 	if (error->outcome_unknown)
-		tool_complain("  the outcome is unknown and the write may still happen; it is safe "
-			      "to retry an append with the same event IDs");
+		tool_complain("  the outcome is unknown, and the request may still take effect");
 }
 
 enum tool_exit tool_failed(struct annal_client *client, const char *what)

@@ -32,6 +32,7 @@ struct tool_verb {
 
 struct tool {
 	const struct tool_command *command;
+	const char *typed; /* the command line, quoted for a shell and without credentials */
 	const char *url;
 	uint32_t timeout_ms; /* 0: not given */
 	enum tool_format format;

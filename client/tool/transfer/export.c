@@ -23,6 +23,7 @@ struct arguments {
 	const char *path; /* NULL: stdout */
 	struct tool_place from;
 	const char *stream;
+	bool allow_stale;
 };
 
 static void check(struct argp_state *state, struct arguments *arguments)
@@ -38,6 +39,9 @@ static const struct tool_option options[] = {
 	 "The first position (with --stream: version), or a TIME as for `annal at`",
 	 TOOL_PLACE(from)},
 	{"stream", 's', "NAME", "Export only this stream", TOOL_TEXT(stream)},
+	{"allow-stale", 0, NULL,
+	 "Export from a node that cannot reach a leader; acknowledged events may be missing",
+	 TOOL_FLAG(allow_stale)},
 	{0},
 };
 
@@ -203,19 +207,42 @@ static enum annal_code find_begin(struct annal_client *client, const struct argu
 	return code == ANNAL_OK ? tool_place_find(client, &arguments->from, &read->from) : code;
 }
 
-/* A lagging node would omit acknowledged events. Without a quorum, its events are still worth saving. */
-static enum annal_consistency choose_consistency(struct annal_client *client)
+/* Fails if the export could lack events, because the node may lag or the account may read only some of them. */
+static enum tool_exit check_complete(const struct tool *tool, struct annal_read *read)
 {
-	const struct annal_read read = {.limit = 1, .consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
+	const struct arguments *arguments = tool->arguments;
+	struct annal_read first = {.query = arguments->stream == NULL ? read->query : NULL,
+				   .stream = arguments->stream,
+				   .limit = 1,
+				   .consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
 	struct annal_page *page = NULL;
-	enum annal_code code = annal_read(client, &read, &page);
+	enum annal_code code = annal_read(tool->client, &first, &page);
+
+	if (tool_exit_for(code) == TOOL_UNREACHABLE && arguments->allow_stale) {
+		tool_complain(
+			"export: cannot reach the leader (%s), so recent events may be missing",
+			annal_code_name(code));
+		first.consistency = ANNAL_CONSISTENCY_SESSION;
+		code = annal_read(tool->client, &first, &page);
+	}
+	const bool is_narrowed = code == ANNAL_OK && annal_page_is_narrowed(page);
 
 	annal_page_free(page);
-	if (tool_exit_for(code) != TOOL_UNREACHABLE)
-		return ANNAL_CONSISTENCY_LINEARIZABLE;
-	tool_complain("export: cannot reach the leader (%s), so recent events may be missing",
-		      annal_code_name(code));
-	return ANNAL_CONSISTENCY_SESSION;
+	read->consistency = first.consistency;
+	if (is_narrowed) {
+		tool_complain(
+			"export: this account may read only some of the selected events, so "
+			"the export would be incomplete. Select what it may read, for example with "
+			"--category or --prefix, or use an account with `read:*`");
+		return TOOL_REFUSED;
+	}
+	enum tool_exit outcome = code == ANNAL_OK ? TOOL_DONE : tool_failed(tool->client, "export");
+
+	if (outcome == TOOL_UNREACHABLE && !arguments->allow_stale)
+		tool_complain("export: nothing was written. To export what a node without a leader "
+			      "has, which may lack acknowledged events, run: %s --allow-stale",
+			      tool->typed);
+	return outcome;
 }
 
 static enum tool_exit run(struct tool *tool)
@@ -226,18 +253,18 @@ static enum tool_exit run(struct tool *tool)
 				  .limit = LIMIT_READ_EVENTS};
 	struct tool_stream_query of_stream;
 	struct sink sink = {0};
-	enum tool_exit outcome = TOOL_DONE;
 	uint64_t count = 0;
 	bool written = true;
 
+	tool_catch_interruption();
+	enum tool_exit outcome = check_complete(tool, &read);
+
+	if (outcome != TOOL_DONE)
+		return tool_interrupted ? TOOL_INTERRUPTED : outcome;
 	if (find_begin(tool->client, arguments, &of_stream, &read) != ANNAL_OK)
 		return tool_failed(tool->client, "export");
 	if (!open_sink(&sink, arguments->path))
 		return TOOL_USAGE;
-	if (arguments->stream == NULL)
-		tool_tell_narrowed(tool);
-	tool_catch_interruption();
-	read.consistency = choose_consistency(tool->client);
 	enum annal_code code =
 		tool_documents_find(tool->client, arguments->stream,
 				    !tool_query_is_empty(tool->query), &sink.documents);

@@ -7,7 +7,6 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
-#include "base/mp_tree.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
@@ -18,10 +17,6 @@
 #define FIRST_PART_BYTES (16 * MIB) /* a mistake in it stops the import before anything is stored */
 #define FIRST_PAUSE_MS   1000
 #define PAUSE_MS         20
-
-#define OTHER_CAUSES                                                                               \
-	"the store had later events, erasures, kept tag rules or audit entries, or the file has "  \
-	"future timestamps, skips versions or counts them from 0"
 
 static void take_map(struct argp_state *state, struct arguments *arguments, char *text)
 {
@@ -71,7 +66,9 @@ static const struct tool_option options[] = {
 	{"drop", 0, "NAME,...", "Ignore these fields", .take = take_drop, .adds_up = true},
 	{"source", 0, "NAME", "Treat events without IDs as new, and store them once per NAME",
 	 TOOL_TEXT(from)},
-	{"mark-erased", 0, NULL, "Restore erasure flags, once all files are imported",
+	{"shift-times", 0, NULL, "Accept that events get later timestamps than the file has",
+	 TOOL_FLAG(shifts_times)},
+	{"mark-erased", 0, NULL, "Import erased events, and restore their flags with an erasure",
 	 TOOL_FLAG(marks_erased)},
 	{"give-up", 'g', "DURATION", "Stop if nothing is acknowledged for this long",
 	 TOOL_SECONDS(give_up_seconds, TOOL_BARE_SECONDS, 1, 86400), .preset = GIVE_UP_SECONDS},
@@ -170,68 +167,15 @@ static void store_file(struct import *import)
 		import_fail(import, error.message);
 }
 
-static void warn_of_order(const struct import *import, bool has_more)
-{
-	tool_complain("import: warning: %s is not sorted by time, so %s%" PRIu64
-		      " event(s) cannot keep their timestamps (first at line %" PRIu64
-		      "). To keep them, sort the file by \"created\", for example with ORDER BY "
-		      "created, version, and import it into an empty store",
-		      import->source.name, has_more ? "at least " : "", import->check.unsorted,
-		      import->check.first_unsorted_line);
-}
-
-/* Returns when the kept tag rules last changed, or 0 if they never did or that cannot be read. */
-static int64_t read_rules_changed_ns(struct annal_client *client)
-{
-	struct buffer params = {0};
-	struct annal_bytes result;
-	int64_t changed_ns = 0;
-
-	mp_write_map(&params, 2);
-	mp_put_string(&params, "stream", "$tag-rules");
-	mp_put_string(&params, "consistency", "linearizable");
-	if (annal_call(client, ANNAL_TARGET_READ, "stream_info",
-		       (struct annal_bytes){params.data, params.size}, &result) == ANNAL_OK) {
-		MP_UNPACK(info, span_of(result.data, result.size));
-
-		(void)mp_i64(mp_get(info, "updated"), &changed_ns);
-	}
-	buffer_close(&params);
-	return changed_ns;
-}
-
-/* A store that has only kept rules looks empty, but no event can be older than their record. */
-static void warn_of_kept_rules(const struct import *import)
-{
-	const struct annal_read last = {.backward = true, .limit = 1};
-	struct annal_client *client = import->tool->client;
-	struct annal_page *page = NULL;
-
-	if (import->check.is_store_empty || import->check.first_ns == 0 ||
-	    import->check.first_ns >= read_rules_changed_ns(client))
-		return;
-	if (annal_read(client, &last, &page) == ANNAL_OK && page->count == 0)
-		tool_complain(
-			"import: warning: this store has kept tag rules, and no event can be "
-			"older than they are, so earlier events will lose their timestamps. To "
-			"preserve them, import into a new cluster, and keep the rules afterward");
-	annal_page_free(page);
-}
-
 static void import_parts(struct import *import)
 {
 	for (bool has_more = true; has_more && !import->stop; import->check.part++) {
-		const bool was_sorted = import->check.unsorted == 0;
-
 		has_more = check_part(import);
 		while (!import->stop && import_ahead_ns(import, import->check.latest_ns) > 0)
 			import_poll(import, 1);
 		if (import->stop)
 			return;
-		if (was_sorted && import->check.unsorted > 0)
-			warn_of_order(import, has_more);
 		if (import->check.part == 0) {
-			warn_of_kept_rules(import);
 			import->longest_gap_ns = 0;
 			import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
 		}
@@ -300,14 +244,6 @@ static void free_import(struct import *import)
 	memory_free(import);
 }
 
-static const char *cause_of_adjustments(const struct import *import)
-{
-	if (import->adjusted <= import->check.unsorted)
-		return "the file is not sorted by time";
-	return import->check.unsorted > 0 ? "the file is not sorted by time, and also " OTHER_CAUSES
-					  : OTHER_CAUSES;
-}
-
 /* Reports what the numbers of the summary do not show. */
 static void tell_notes(const struct import *import)
 {
@@ -333,11 +269,8 @@ static void tell_notes(const struct import *import)
 	if (import->unmarked > 0)
 		tool_complain("import: %" PRIu64
 			      " events were imported without some of their fields, and are not "
-			      "marked as erased; once all files are imported, repeat this import "
-			      "with --mark-erased and the grants `read` and `erase`. With `annal "
-			      "preload --tags`, start over and pass --mark-erased to the imports "
-			      "inside the preload, or these events can get tags. Kept tag rules "
-			      "also tag them, so keep rules only after --mark-erased",
+			      "marked as erased; repeat this import with --mark-erased and the "
+			      "grants `read` and `erase`",
 			      import->unmarked);
 	if (import->unreadable_marks > 0)
 		tool_complain("import: %" PRIu64
@@ -352,8 +285,11 @@ static void tell_notes(const struct import *import)
 			      import->unmarkable);
 	if (import->adjusted > 0)
 		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64
-			      " events was not preserved, because %s",
-			      import->adjusted, cause_of_adjustments(import));
+			      " events was not preserved, because the store had later records, or "
+			      "the file "
+			      "is not sorted by time, has future timestamps, skips versions or "
+			      "counts them from 0",
+			      import->adjusted);
 	if (import->outcome == TOOL_INTERRUPTED && import->lines[IMPORT_STORING] == 0)
 		tool_complain("import: interrupted; nothing was stored");
 	else if (import->outcome == TOOL_INTERRUPTED)
@@ -408,7 +344,7 @@ static enum tool_exit import_all(struct tool *tool, const struct arguments *argu
 enum tool_exit tool_import_file(struct tool *tool, const char *path, struct import_summary *summary)
 {
 	const struct arguments arguments = {
-		.path = path, .give_up_seconds = GIVE_UP_SECONDS, .from = ""};
+		.path = path, .give_up_seconds = GIVE_UP_SECONDS, .from = "", .shifts_times = true};
 
 	return import_all(tool, &arguments, summary);
 }

@@ -6,6 +6,7 @@
 #include "client/tool/transfer/import_inside.h"
 
 #include "base/clock.h"
+#include "client/c/client.h"
 #include "client/tool/shared/json.h"
 #include "client/tool/transfer/rate_limit.h"
 #include <sys/param.h>
@@ -22,6 +23,12 @@ static int64_t ask_clock(struct annal_client *client)
 	return time_ns > 0 ? time_ns - clock_monotonic_ns() : 0;
 }
 
+int64_t import_now_ns(const struct import *import)
+{
+	return import->clock_ns != 0 ? import->clock_ns + clock_monotonic_ns()
+				     : clock_realtime_ns();
+}
+
 int64_t import_ahead_ns(const struct import *import, int64_t time_ns)
 {
 	int64_t now_ns = import->clock_ns + clock_monotonic_ns();
@@ -30,10 +37,25 @@ int64_t import_ahead_ns(const struct import *import, int64_t time_ns)
 }
 
 /* A store whose clock was ahead exports future timestamps. Such events get the current time. */
-static bool keeps_time(const struct import *import, const struct tool_line *line)
+bool import_keeps_time(const struct import *import, const struct tool_line *line)
 {
 	return line->has_created &&
 	       !(line->exported && import_ahead_ns(import, line->created_ns) > 0);
+}
+
+/* Returns the timestamp of the log's last record, or 0 if there is none or it cannot be read. */
+static int64_t read_latest(struct annal_client *client)
+{
+	const struct annal_read last = {.backward = true,
+					.system = true,
+					.limit = 1,
+					.consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
+	struct annal_page *page = NULL;
+	bool found = annal_read(client, &last, &page) == ANNAL_OK && page->count > 0;
+	int64_t latest_ns = found ? page->events[0].created_ns : 0;
+
+	annal_page_free(page);
+	return latest_ns;
 }
 
 void import_inspect_cluster(struct import *import)
@@ -44,18 +66,8 @@ void import_inspect_cluster(struct import *import)
 	import->max_event =
 		annal_hello(client, &server) == ANNAL_OK ? server.max_event : LIMIT_EVENT_BYTES;
 	import->clock_ns = ask_clock(client);
-}
-
-/* Returns the timestamp of the store's last event, or 0 if there is none or it cannot be read. */
-static int64_t read_latest(struct annal_client *client)
-{
-	const struct annal_read last = {.backward = true, .limit = 1};
-	struct annal_page *page = NULL;
-	bool found = annal_read(client, &last, &page) == ANNAL_OK && page->count > 0;
-	int64_t latest_ns = found ? page->events[0].created_ns : 0;
-
-	annal_page_free(page);
-	return latest_ns;
+	/* A secure cluster is about to record this login in its log, if it has not yet. */
+	import->latest_ns = client->trust != NULL ? import_now_ns(import) : read_latest(client);
 }
 
 static void note_appended(struct import *import, const struct annal_append_result *result)
@@ -170,7 +182,7 @@ static bool try_to_fit(struct import *import, uint32_t index)
 
 	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
 	       event->original == NULL && !event->line.is_document &&
-	       keeps_time(import, &event->line) == append->has_times &&
+	       import_keeps_time(import, &event->line) == append->has_times &&
 	       merge_expectation(append, event->line.expect, batch_stream(import->sending, index));
 }
 
@@ -231,7 +243,7 @@ void import_append_start(struct import *import)
 
 	append->count = append->writes_count = 0;
 	append->retry = false;
-	append->has_times = keeps_time(import, &batch->events[batch->done].line);
+	append->has_times = import_keeps_time(import, &batch->events[batch->done].line);
 	map_clear(&append->streams);
 	add_event(import, batch->done);
 	for (uint32_t at = batch->done + 1; at < batch->count; at++) {
@@ -240,10 +252,6 @@ void import_append_start(struct import *import)
 		if (!try_to_fit(import, at))
 			break;
 		add_event(import, at);
-	}
-	if (append->has_times && !import->has_read_latest) {
-		import->latest_ns = MAX(import->latest_ns, read_latest(client));
-		import->has_read_latest = true;
 	}
 	options.each_created_ns = append->has_times ? append->created_ns : NULL;
 	options.first_versions = append->first_versions;

@@ -2,7 +2,8 @@
  * The validator of `annal import`. It sees every line before the line is stored: all of a file, or
  * one part of a pipe at a time. Probes tell it which IDs are stored, and it keeps one state per
  * stream. It rejects a line that is no event, that the cluster rejects, that reuses an ID, or that
- * would leave its stream in another order than the input has.
+ * would leave its stream in another order than the input has. It also stops before a line would lose
+ * its timestamp or its erasure flag, or apply a retention policy to events that are not the file's.
  *
  * The ID of an event without one is derived from its content and its number in its stream, so an
  * unchanged or extended file finds its events again. If a stream has only some of these events, and
@@ -14,6 +15,7 @@
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/clock.h"
+#include "base/time_text.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
 #include <inttypes.h>
@@ -23,6 +25,9 @@
 #define IDS_KEPT 200000u
 /* The import waits for a timestamp that is this close, because it knows the cluster's time only roughly. */
 #define AHEAD_NS_MAX 1000000000
+
+/* The times of concurrent writers are rarely in exact order. */
+#define SHIFT_NS_MAX INT64_C(60000000000)
 
 #define TIME_ADVICE "; correct it, or set it to 1970-01-01T00:00:00Z if it is unknown"
 
@@ -76,6 +81,7 @@ void import_check_begin(struct import *import)
 	annal_page_free(page);
 	if (check->is_store_empty || import->arguments->from[0] != '\0')
 		check->derivation = DERIVE_FROM_CONTENT;
+	check->newest_ns = import->latest_ns;
 	check->progress_ms = clock_monotonic_ms() + tool_progress_ms();
 }
 
@@ -169,7 +175,7 @@ static void choose_derivation(struct import *import, uint32_t most)
 			memcpy(batch->events[i].line.id, batch->events[i].line_id, ANNAL_ID_BYTES);
 }
 
-/* The versions of stored events are needed only if some of those events have no ID. */
+/* Versions are needed only for stored events without IDs, and for the streams that get a retention policy. */
 static void probe_batch(struct import *import)
 {
 	const struct batch *batch = import->filling;
@@ -178,8 +184,13 @@ static void probe_batch(struct import *import)
 	choose_derivation(import, 1);
 	choose_derivation(import, BATCH_EVENTS);
 	for (uint32_t i = 0; i < batch->count; i++) {
-		import->probes[i] = (struct tool_probe){.stream = batch_stream(batch, i),
-							.id = batch->events[i].line.id};
+		const bool is_document = batch->events[i].line.is_document;
+
+		import->probes[i] = (struct tool_probe){
+			.stream = batch_stream(batch, i) +
+				  (is_document ? strlen(TOOL_DOCUMENT_PREFIX) : 0),
+			.id = batch->events[i].line.id};
+		needs_versions |= is_document;
 		lacks_ids |= !batch->events[i].line.has_id;
 	}
 	if (import->stop)
@@ -261,6 +272,41 @@ static void reject_edited(struct import *import, uint64_t number, const char *na
 	import_stop(import, TOOL_REFUSED);
 }
 
+static void reject_other_file(struct import *import, uint64_t number)
+{
+	import_tell_bad(
+		import, number,
+		"this event has no id and equals a stored one, but line %" PRIu64
+		" is new, so this is not an interrupted import. If it is a different file, "
+		"store all of its events with: %s --source NAME. If it is an edited copy of an "
+		"imported file, import only the new lines, with --source",
+		import->check.first_new_line, import->tool->typed);
+	import_stop(import, TOOL_REFUSED);
+}
+
+static void reject_shifted(struct import *import, const struct batch_event *event)
+{
+	const bool is_unsorted = import->check.newest_ns > import->latest_ns;
+	char time[40];
+
+	time_text_format(import->check.newest_ns, time);
+	import_tell_bad(
+		import, event->number,
+		"this event would get the timestamp %s, because timestamps never decrease, and %s",
+		time,
+		is_unsorted ? "an earlier line has that time"
+			    : "the cluster's log has reached that time");
+	tool_complain(
+		"import: to keep the timestamps, %s",
+		is_unsorted
+			? "sort the file by \"created\", for example with ORDER BY created, version"
+			: "create a new cluster from the file: annal preload --data DIR --config "
+			  "annald.conf -- annal import FILE");
+	tool_complain("import: to accept later timestamps, run: %s --shift-times",
+		      import->tool->typed);
+	import_stop(import, TOOL_REFUSED);
+}
+
 void import_check_reject_held(struct import *import, uint64_t number, const char *name)
 {
 	uint64_t successor = find_stream(&import->check, name)->successor_line;
@@ -288,6 +334,10 @@ static bool check_stored(struct import *import, struct stream *stream,
 		reject_edited(import, event->number, probe->stream);
 		return false;
 	}
+	if (!event->line.has_id && import->check.first_new_line != 0 && stream->new_line == 0) {
+		reject_other_file(import, event->number);
+		return false;
+	}
 	if (stream->new_line != 0) {
 		stream->successor_index = event->index;
 		stream->successor_line = event->number;
@@ -310,16 +360,62 @@ static bool check_stored(struct import *import, struct stream *stream,
 	return !import->stop;
 }
 
+/* A timestamp of 0 stands for an unknown time, which no order can preserve. */
+static void check_time(struct import *import, const struct batch_event *event)
+{
+	struct import_check *check = &import->check;
+	const struct tool_line *line = &event->line;
+	const bool keeps_time = import_keeps_time(import, line);
+
+	if (keeps_time && line->created_ns != 0 && !import->arguments->shifts_times &&
+	    line->created_ns < check->newest_ns - SHIFT_NS_MAX)
+		reject_shifted(import, event);
+	check->newest_ns =
+		MAX(check->newest_ns, keeps_time ? line->created_ns : import_now_ns(import));
+}
+
 static void check_new(struct import *import, struct stream *stream, const struct batch_event *event,
 		      const struct tool_probe *probe)
 {
 	if (!event->line.has_id && stream->must_continue && probe->version > stream->version)
 		reject_edited(import, event->number, probe->stream);
+	if (event->line.erased && !import->arguments->marks_erased && !import->stop) {
+		import_tell_bad(import, event->number,
+				"this event is erased, but would be stored as an ordinary one. To "
+				"mark such "
+				"events, which requires the grants `read` and `erase`, run: %s "
+				"--mark-erased",
+				import->tool->typed);
+		import_stop(import, TOOL_REFUSED);
+	}
+	if (!import->stop)
+		check_time(import, event);
+	if (import->check.first_new_line == 0)
+		import->check.first_new_line = event->number;
 	stream->must_continue = false;
 	stream->has_new_without_id |= !event->line.has_id;
 	if (stream->new_line == 0)
 		stream->new_line = event->number;
 	stream->new_part = import->check.part;
+}
+
+/* Returns false if the document's retention policy could delete events that are not the file's. */
+static bool check_policy(struct import *import, const struct batch_event *document,
+			 const struct tool_probe *probe)
+{
+	const struct stream *stream = find_stream(&import->check, probe->stream);
+
+	/* If an earlier run or part has stored some of the file's events, the stream's version proves nothing. */
+	if (probe->version == 0 || stream->position > 0 ||
+	    (stream->new_line != 0 && stream->new_part < import->check.part))
+		return true;
+	import_tell_bad(
+		import, document->number,
+		"this line's retention policy could delete the other events that the store has in "
+		"the stream %s. Use --skip-bad to import the rest, and set the policy with `annal "
+		"retention put` if you want it",
+		probe->stream);
+	return false;
 }
 
 /* Returns false if the line is rejected. */
@@ -382,8 +478,9 @@ void import_check_flush(struct import *import)
 		probe_batch(import);
 	for (uint32_t i = 0; i < batch->count && !import->stop; i++) {
 		unprobed.stream = batch_stream(batch, i);
-		if (!check_event(import, &batch->events[i],
-				 check->is_store_empty ? &unprobed : &import->probes[i]))
+		if (!(batch->events[i].line.is_document ? check_policy : check_event)(
+			    import, &batch->events[i],
+			    check->is_store_empty ? &unprobed : &import->probes[i]))
 			set_add(&check->skipped, batch->events[i].index);
 	}
 	batch->count = 0;
@@ -395,22 +492,6 @@ void import_check_flush(struct import *import)
 	}
 }
 
-/* A timestamp of 0 stands for an unknown time, which no order can preserve. */
-static void check_time_order(struct import *import, const struct batch_event *event)
-{
-	struct import_check *check = &import->check;
-	const struct tool_line *line = &event->line;
-
-	if (line->is_document || !line->has_created || line->created_ns == 0)
-		return;
-	if (check->first_ns == 0)
-		check->first_ns = line->created_ns;
-	if (line->created_ns >= check->newest_ns)
-		check->newest_ns = line->created_ns;
-	else if (check->unsorted++ == 0)
-		check->first_unsorted_line = event->number;
-}
-
 void import_check_line(struct import *import, struct span text, uint64_t number)
 {
 	struct batch *batch = import->filling;
@@ -419,10 +500,10 @@ void import_check_line(struct import *import, struct span text, uint64_t number)
 
 	if (event != NULL && check_limits(import, &event->line, &error) != 0)
 		event = NULL;
-	if (event != NULL)
-		check_time_order(import, event);
-	/* The node checks the order of metadata documents. */
-	batch->count += event != NULL && !event->line.is_document;
+	/* The node checks the order of metadata documents, so only their policies are checked here. */
+	batch->count +=
+		event != NULL && (!event->line.is_document ||
+				  import_document_has_limit(&event->line, batch->bytes.data));
 	if (batch_is_full(batch) || (event == NULL && !import->arguments->skip_bad))
 		import_check_flush(import);
 	if (event == NULL && !import->stop) {

@@ -39,6 +39,13 @@ const char *import_document_problem(const struct tool_line *line, const uint8_t 
 	return NULL;
 }
 
+bool import_document_has_limit(const struct tool_line *line, const uint8_t *bytes)
+{
+	struct policy policy = {0};
+
+	return read_policy(line, bytes, &policy) && (policy.max_age_s > 0 || policy.max_count > 0);
+}
+
 /* The expected version keeps an old document from replacing one that the store got in another way. */
 static void write_params(const struct tool_line *line, const uint8_t *bytes, struct buffer *params)
 {

@@ -80,7 +80,7 @@ struct arguments {
 	const char *path;
 	uint64_t rate; /* events per second; 0: unlimited */
 	uint64_t give_up_seconds;
-	bool skip_bad, marks_erased;
+	bool skip_bad, marks_erased, shifts_times;
 	struct tool_fields fields;
 	const char *from; /* --source, or "" */
 };
@@ -98,9 +98,8 @@ struct import_check {
 	bool found_without_id; /* an event without an ID was already stored */
 	int64_t latest_ns;   /* the highest timestamp that must have passed before storing begins */
 	int64_t progress_ms; /* when progress is shown next */
-	/* Events that are older than one before them, and so cannot keep their timestamps. */
-	uint64_t unsorted, first_unsorted_line;
-	int64_t first_ns, newest_ns; /* of the events that have a timestamp; 0: none has */
+	int64_t newest_ns;   /* the log's last timestamp once the lines so far are stored */
+	uint64_t first_new_line; /* the first line that is not stored, or 0 */
 };
 
 struct import {
@@ -124,9 +123,8 @@ struct import {
 	uint64_t first_appended; /* the position of the first event that was appended, or 0 */
 	int64_t clock_ns;        /* the cluster's time minus the monotonic clock; 0: unknown */
 	int64_t latest_ns;       /* the log's last timestamp, as far as it is known */
-	bool has_read_latest;
-	uint64_t max_event;     /* the node's setting */
-	struct buffer tag_list; /* that method's result, once a stored event has differed */
+	uint64_t max_event;      /* the node's setting */
+	struct buffer tag_list;  /* that method's result, once a stored event has differed */
 
 	struct buffer marks;     /* the events to mark as erased */
 	struct map mark_streams; /* their stream names */
@@ -160,8 +158,12 @@ static inline bool batch_is_full(const struct batch *batch)
 
 /* ---- import_append.c ---- */
 
-/* Sets `clock_ns` and `max_event`. */
+/* Sets `clock_ns`, `latest_ns` and `max_event`. */
 void import_inspect_cluster(struct import *import);
+/* Returns the cluster's time, or this machine's if that is unknown. */
+int64_t import_now_ns(const struct import *import);
+/* Returns whether the line's timestamp is sent. Otherwise the event gets the current time. */
+bool import_keeps_time(const struct import *import, const struct tool_line *line);
 /* Returns how far a timestamp is in the cluster's future, or 0 if it is not or that is unknown. */
 int64_t import_ahead_ns(const struct import *import, int64_t time_ns);
 /*
@@ -213,6 +215,8 @@ void import_check_reject_held(struct import *import, uint64_t number, const char
 
 /* Returns why no node would accept this metadata document, or NULL. */
 const char *import_document_problem(const struct tool_line *line, const uint8_t *bytes);
+/* Returns whether the document carries a retention policy with a limit. */
+bool import_document_has_limit(const struct tool_line *line, const uint8_t *bytes);
 /* Settles the next metadata document of `sending`, and those of other streams that follow it. */
 void import_documents(struct import *import);
 

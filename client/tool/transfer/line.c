@@ -10,6 +10,7 @@
 #include "base/time_text.h"
 #include "client/tool/shared/json.h"
 #include "client/tool/shared/tool.h"
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 
@@ -25,8 +26,8 @@ struct parts {
 	bool takes_documents;
 	size_t settled; /* of position, version and created: those that are kept or dropped */
 	size_t unknown;
-	char first_unknown[64]; /* or the first that is a list: of events, perhaps */
-	bool unknown_list;
+	char first_unknown[64]; /* or the longest list among them, which may hold the events */
+	size_t unknown_list_bytes;
 	char map[200]; /* what --map would make of the unknown ones */
 };
 
@@ -52,9 +53,10 @@ static void note_unknown(struct parts *parts, struct span name, struct span valu
 	size_t used = strlen(parts->map), left = sizeof parts->map - used;
 
 	bool list = guess == TOOL_FIELD_UNKNOWN && value.data[0] == '[' && value.size > 2 &&
-		    !parts->unknown_list;
+		    value.size > parts->unknown_list_bytes;
 
-	parts->unknown_list = parts->unknown_list || list;
+	if (list)
+		parts->unknown_list_bytes = value.size;
 	if (parts->unknown++ == 0 || list)
 		snprintf(parts->first_unknown, sizeof parts->first_unknown, "%.*s",
 			 (int)(name.size < 60 ? name.size : 60), (const char *)name.data);
@@ -112,7 +114,7 @@ static int refuse_unknown(const struct parts *parts, struct error *error)
 
 	if (parts->unknown == 0)
 		return 0;
-	if (parts->unknown_list && parts->values[TOOL_FIELD_STREAM].data == NULL)
+	if (parts->unknown_list_bytes > 0 && parts->values[TOOL_FIELD_STREAM].data == NULL)
 		return error_set(
 			error, -EINVAL,
 			"the JSON object is not an event, but its \"%s\" field may contain events; "
@@ -540,6 +542,12 @@ static int take_place(const struct parts *parts, struct tool_line *line, struct 
 	if (line->exported && is_given(position) && !read_number(position, &line->position))
 		return wrong(error, "position", "is not an integer of 0 or more");
 	line->has_created = (line->exported || parts->keeps_times) && is_given(created);
+	if (line->has_created && isdigit(created.data[0]))
+		return error_set(
+			error, -EINVAL,
+			"\"created\" is a number, whose unit is unknown. Write it as text, such as "
+			"2026-01-31T12:00:00.123Z, or use --keep created to move it into the "
+			"metadata and give the event the current time");
 	if (line->has_created && !read_created(created, &line->created_ns))
 		return wrong(error, "created", "is not a time such as 2026-01-31T12:00:00Z");
 	if (line->has_created && is_given(rest) && !add_rest(rest, &line->created_ns))

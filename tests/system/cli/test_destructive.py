@@ -168,9 +168,9 @@ class ConfirmationTest(Tool, SharedCase):
 
         stream, before = self.filled(1), left()
         bench = ("bench", "--rows", "append-1", "--seconds", 1, "--streams", 512)
-        for options, shows_output, pauses in ([], True, True), (["--yes"], True, False), ([], False, False):
-            code, shown = self.on_terminal(*bench, *options, shows_output=shows_output)
-            self.assertEqual((code, "Ctrl-C" in shown), (DONE, pauses))
+        refused = self.bad(REFUSED, "--yes", *bench)
+        self.assertEqual(left(), before)
+        shown = self.good(*re.search("run: annal (.*)", refused.err)[1].split()).err
         self.assertGreater(left(), before)
         self.good(*re.search("`annal (.*?)`", shown)[1].split())
         self.until(lambda: left() == 0)

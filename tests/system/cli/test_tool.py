@@ -620,7 +620,7 @@ class WholeStoreTest(Tool, OwnCase):
         path = os.path.join(self.folder(), "bench.json")
         rows = "condition,condition-and,read-tag,read-type,linearizable,backup"
         self.good(
-            *["bench", "--rows", rows, "--seconds", 1, "--tagged", 10000, "--streams", 1000],
+            *["bench", "--yes", "--rows", rows, "--seconds", 1, "--tagged", 10000, "--streams", 1000],
             *["--backup-dir", self.folder(), "--json", path],
             timeout=180,
         )

@@ -180,7 +180,9 @@ class FieldsTest(ImportCase):
     def test_times_are_kept_where_an_event_has_no_later_one_before_it(self) -> None:
         stream, events = self.events("A", created="2019-05-01T10:00:00Z", metadata={"user": 7})
         self.event(self.new_stream())
-        self.assertIn('timestamp ("created") or version', self.good("import", self.file(lines_of(*events))).err)
+        self.refuse(lines_of(*events), ["annal preload", "--shift-times"])
+        shifted = self.good("import", self.file(lines_of(*events)), "--shift-times")
+        self.assertIn('timestamp ("created") or version', shifted.err)
         (event,) = self.good("read", stream).lines()
         self.assertEqual(event["metadata"], {"original_created": 1556704800000000000, "user": 7})
         again = self.good("import", self.file(lines_of(*events)))

@@ -56,15 +56,14 @@ class ImportErasedTest(Tool, LoginCase):
         self.assertEqual(self.marks(), [True, True])
         self.assertIn("b'state'", repr(self.cluster[1].call("snapshot_get", {"stream": "Order-1"})))
 
-    def test_a_history_in_several_files_keeps_its_timestamps(self):
+    def test_erased_events_are_stored_only_with_their_marks(self):
         plain = Cluster(1)
         self.addCleanup(plain.close)
         url, times = plain.start().url(), [f"{year}-01-01T00:00:00.000000Z" for year in (2020, 2021)]
-        paths = [self.file_of(erased(created=time)) for time in times]
-        for path in paths:
-            self.assertIn("--mark-erased", self.good("import", path, url=url).err)
-        for path in paths:
-            self.good(*IMPORT, path, url=url)
+        path = self.file_of(*(erased(created=time) for time in times))
+        self.bad(REFUSED, f"annal import {path} --mark-erased", "import", path, url=url)
+        self.assertEqual(self.good("export", url=url).lines(), [])
+        self.good(*IMPORT, path, url=url)
         stored = [(line["created"], line["erased"]) for line in self.good("export", url=url).lines()]
         self.assertEqual(stored, [(time, True) for time in times])
 
@@ -83,7 +82,7 @@ class ImportErasedTest(Tool, LoginCase):
 
     def test_events_that_cannot_be_read_fail_the_marking(self):
         path = self.file_of(erased())
-        self.good("import", path)
+        self.bad(REFUSED, "ACCESS_DENIED", *IMPORT, path, url=self.url_for("writer:*"))
         self.bad(REFUSED, "not marked", *IMPORT, path, url=self.url_for("append:*", "erase:*", "read:Other-*"))
         self.good("stream", "delete", "Order-1")
         self.bad(REFUSED, "not marked", *IMPORT, path)

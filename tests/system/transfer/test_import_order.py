@@ -6,6 +6,7 @@ import os
 import random
 import re
 import resource
+import shlex
 import subprocess
 import time
 import unittest
@@ -49,7 +50,7 @@ class OrderTest(ImportCase):
             event["expected_version"] = "any"
         for event in events[::1201]:
             event["created"] = "2020-01-01T00:00:00Z"
-        self.take(lines_of(*events))
+        self.take(lines_of(*events), "--shift-times")
         self.assertEqual(self.log(prefix), list(range(5000)))
 
     def test_rejected_and_stored_events_do_not_disturb_the_order(self):
@@ -75,7 +76,7 @@ class OrderTest(ImportCase):
                 _, events = self.events("A", "B", created="2020-01-01T00:00:00Z")
                 for event, version, position in zip(events, versions, positions):
                     event.update(version=version, position=position)
-                self.refuse(lines_of(*events), [":2: ", f"version {versions[1]} of"])
+                self.refuse(lines_of(*events), [":2: ", f"version {versions[1]} of"], "--shift-times")
 
     def large(self):
         """Returns events of another stream that fill the first part of a pipe."""
@@ -250,14 +251,19 @@ class OrderTest(ImportCase):
             self.assertEqual(os.listdir(os.path.dirname(path)), [name])
             self.assertEqual(os.path.getsize(path), len("before"))
 
-    def test_an_export_without_a_leader_warns_and_saves_what_the_node_has(self):
+    def test_an_export_without_a_leader_saves_what_the_node_has_only_on_request(self):
         cluster = Cluster(2)
         self.addCleanup(cluster.close)
         cluster.start()
         self.good("append", "Order-1", "--type", "Placed", url=cluster.url())
         url = "annal://" + cluster.leader().address
         cluster.followers()[0].kill()
-        result = self.good("export", "-", "--timeout", 1000, url=url)
+        path = self.file("before")
+        for command in ["export", path], ["erasures", "--export"]:
+            self.assertEqual(self.bad(3, "--allow-stale", *command, "--timeout", 1000, url=url).raw, b"")
+        with open(path, encoding="ascii") as file:
+            self.assertEqual(file.read(), "before")
+        result = self.good("export", "-", "--allow-stale", "--timeout", 1000, url=url)
         self.assertIn("may be missing", result.err)
         self.assertEqual([event["type"] for event in result.lines()], ["Placed"])
 
@@ -277,25 +283,53 @@ class FailoverTest(test_tool.Tool, OwnCase):
 class TimeOrderTest(ImportCase):
     nodes = 1
 
-    def test_a_file_that_is_not_sorted_by_time_is_accepted_with_a_warning(self):
+    def test_a_file_that_is_not_sorted_by_time_is_stored_only_on_request(self):
         events = [
             {"stream": f"Case-{case}", "type": "Step", "created": f"2024-0{month}-0{case}T08:00:00Z", "data": {}}
             for case in (1, 2, 3)
             for month in (1, 5, 9)
         ]
 
-        def import_into_empty_store(lines):
+        def empty_store():
             cluster = Cluster(1)
             self.addCleanup(cluster.close)
-            cluster.start()
-            result = self.good("import", self.file(lines_of(*lines)), "--url", cluster.url())
-            self.assertEqual(result.json()["new"], 9)
-            return result.err
+            return cluster.start().url()
 
-        warning, note = import_into_empty_store(events).splitlines()
-        self.assertRegex(warning, r"not sorted by time, so 4 event.*first at line 4\).*ORDER BY created")
-        self.assertRegex(note, r"of 4 events was not preserved, because the file is not sorted by time$")
-        self.assertEqual(import_into_empty_store(sorted(events, key=lambda event: event["created"])), "")
+        url, path = empty_store(), self.file(lines_of(*events), "two words.ndjson")
+        refused = self.bad(REFUSED, [":4: ", "ORDER BY created"], "import", path, url=url)
+        self.assertEqual(self.good("export", url=url).lines(), [])
+        shifted = self.good(*shlex.split(re.search("run: annal (.*)", refused.err)[1]), url=url)
+        self.assertEqual((shifted.json()["new"], "of 4 events was not preserved" in shifted.err), (9, True))
+        path = self.file(lines_of(*sorted(events, key=lambda event: event["created"])))
+        self.assertEqual(self.good("import", path, url=empty_store()).err, "")
+
+    def test_a_secure_cluster_does_not_replace_the_timestamps_unasked(self):
+        cluster = Cluster(1, secure=True)
+        self.addCleanup(cluster.close)
+        url = cluster.start().url()
+        path = self.file(lines_of({"stream": "Order-1", "type": "Placed", "created": "2024-01-01T12:00:00Z"}))
+        self.assertNotIn(cluster.token(), self.bad(REFUSED, "annal preload", "import", path, "--url", url).err)
+        self.assertEqual(self.good("export", url=url).lines(), [])
+
+    def test_another_file_without_ids_does_not_lose_an_equal_event(self):
+        first, second, third = ({"stream": self.new_stream(), "type": "Deposited", "data": 50} for _ in range(3))
+        self.take(lines_of(first, second))
+        self.refuse(lines_of(third, second), [":2: ", "--source NAME"])
+        self.assertEqual(self.take(lines_of(third, second), "--source", "tuesday")["new"], 2)
+
+    def test_a_policy_does_not_delete_events_that_the_file_lacks(self):
+        stream, events = self.events("New")
+        self.take(lines_of({"stream": stream, "type": "Old"}), "--source", "earlier")
+        document = {"stream": f"$${stream}", "type": "$metadata", "id": str(uuid.uuid4()), "version": 1, "data": {}}
+        lines = lines_of(*events, {**document, "metadata": {"max_age_s": 0, "max_count": 1}})
+        self.refuse(lines, [":2: ", "retention policy"])
+        self.bad(REFUSED, ":2: ", "import", self.file(lines), "--skip-bad")
+        self.assertEqual(self.types(stream), "Old New")
+
+    def test_a_new_export_is_private(self):
+        path = self.file("") + ".new"
+        self.good("export", path)
+        self.assertEqual(os.stat(path).st_mode & 0o777, 0o600)
 
 
 class RoundTripTest(ImportCase):

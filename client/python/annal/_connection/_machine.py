@@ -426,7 +426,7 @@ class Machine:
         if code == "NOT_LEADER":
             self.learn_leader(error.fields.get("leader"))
         may_retry = code in RETRIED or (code == "TIMEOUT" and (call.repeatable or not error.outcome_unknown))
-        if not may_retry:
+        if not may_retry or error.fields.get("reason") == "groups":  # waiting does not lift that limit
             if call.maybe_happened and call.has_ids and is_final(error):
                 call.maybe_happened = False
             elif call.maybe_happened:

@@ -75,6 +75,7 @@ def parser() -> argparse.ArgumentParser:
     add("--rename-type", type=pairs, default={}, metavar="OLD=NEW,...", help="rename event types")
     add("--rename-category", type=pairs, default={}, metavar="OLD=NEW,...", help="rename stream categories")
     add("--name", help="the name of the progress checkpoint (default: DATABASE.SCHEMA.TABLE)")
+    add("--shift-times", action="store_true", help="accept that events get later timestamps than the table has")
     add("--digests", metavar="FILE", help="write each stream's source and destination digests to this file")
     out.add_argument("--table", default="events", help="the table to write (default: events)")
     return top
@@ -122,7 +123,8 @@ def run_import(connection: psycopg.Connection[Any], options: argparse.Namespace)
             return 0
     with connect_to(options.url) as store:
         importer = _in.Importer(table, store)
-        importer.warn_of_kept_rules()
+        if not options.shift_times:
+            importer.check_timestamps((options.url or os.environ.get("ANNAL_URL", "")).lower().startswith("annals:"))
 
         def stop(_signal: int, _frame: FrameType | None) -> None:
             signal.signal(signal.SIGINT, signal.default_int_handler)  # a second Ctrl-C exits immediately

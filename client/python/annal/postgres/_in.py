@@ -10,9 +10,9 @@ enough, it reconciles: it validates the whole table, compares it with annal, and
 
 A contradiction that remains after reconciling stops the import."""
 
-import contextlib
 import itertools
 import json
+import re
 import time
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
@@ -32,6 +32,7 @@ EVENT_OVERHEAD_BYTES = 64
 GIVE_UP_SECONDS = 120.0  # without a response from any node
 POLL_SECONDS = 0.5
 RECOUNT_SHARE = 0.02  # of the time can be spent counting old rows to find late ones
+SHIFT_SECONDS = 60  # by which a timestamp may move, because concurrent transactions are rarely in exact order
 VERIFY_ROUNDS = 3
 
 
@@ -99,18 +100,28 @@ class Importer:
         stored = self.store.checkpoint_get(self.consumer, consistency="linearizable")
         return stored.position if stored else None
 
-    def warn_of_kept_rules(self) -> None:
-        """A store that has only kept rules looks empty, but no event can be older than their record."""
+    def check_timestamps(self, is_secure: bool) -> None:
+        """Stop before the first append if rows would lose their timestamps, which never decrease in the log."""
         if "created" not in self.layout.columns or self._checkpoint is not None:
             return
-        with contextlib.suppress(errors.StreamNotFound, errors.AccessDenied):
-            self.store.call("stream_info", {"stream": "$tag-rules", "consistency": "linearizable"})
-            if not self.store.call("read_all", {"direction": "backward", "limit": 1})["events"]:
-                say(
-                    "warning: this store has kept tag rules, and no event can be older than they are, so earlier"
-                    " events will lose their timestamps. To preserve them, import into a new cluster, and keep the"
-                    " rules afterward"
-                )
+        if is_secure:  # the cluster is about to record this login in its log, if it has not yet
+            latest = int(self.store.call("ping")["time"])
+        else:
+            last = {"direction": "backward", "limit": 1, "system": True, "consistency": "linearizable"}
+            latest = max((created for _, _, created, *_ in self.store.call("read_all", last)["events"]), default=0)
+        with self.table.source.snapshot():
+            older, unsorted = self.table.count_shifted(latest // 1000, SHIFT_SECONDS * 10**6)
+        if older:
+            raise Failure(
+                f"{counted(older, 'event')} would get a later timestamp, because the cluster's log has newer records."
+                " To keep the timestamps, run this command inside `annal preload`, which creates a new cluster."
+                " To accept later ones, add --shift-times"
+            )
+        if unsorted:
+            raise Failure(
+                f"{counted(unsorted, 'event')} would get a later timestamp, because earlier rows have newer ones."
+                " To accept that, and save the originals in the metadata, add --shift-times"
+            )
 
     # ---- one append ----
 
@@ -422,4 +433,5 @@ def print_samples(table: Table, count: int = 3) -> None:
                 "metadata": _shown(row.metadata),
                 "tags": row.tags or None,
             }
-            print(json.dumps({name: value for name, value in event.items() if value is not None}, ensure_ascii=False))
+            line = json.dumps({name: value for name, value in event.items() if value is not None}, ensure_ascii=False)
+            print(re.sub("[\x7f-\x9f]", lambda control: f"\\u{ord(control[0]):04x}", line))

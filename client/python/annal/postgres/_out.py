@@ -47,6 +47,7 @@ class Exporter:
     def __init__(self, connection: psycopg.Connection[Any], store: Client, table: str) -> None:
         self.connection = connection
         self.table = sql.Identifier(*table.split("."))
+        self._table_among_parameters = sql.Identifier(*table.replace("%", "%%").split("."))
         self.name = table
         self.store = store
         self.position = self._open(str(store.call("hello")["cluster_id"]))
@@ -117,7 +118,7 @@ class Exporter:
             self._copy(events, {value for value in payloads if value and not self._is_jsonb(value)})
 
     def _delete(self, where: LiteralString, *values: Any) -> None:
-        self.connection.execute(sql.SQL("DELETE FROM {} WHERE " + where).format(self.table), values)
+        self.connection.execute(sql.SQL("DELETE FROM {} WHERE " + where).format(self._table_among_parameters), values)
 
     def _refresh(self, positions: Collection[int]) -> None:
         """Replace the rows at these positions with what annal returns now."""
@@ -150,7 +151,7 @@ class Exporter:
             request = {"from": start, "to": self.position, "limit": WRITE_EVENTS, "consistency": "linearizable"}
             page = self.store.call("read_all", {**request, "marks": True}, timeout=CALL_SECONDS)
             end = self.position if page["end"] else page["next"] - 1
-            rows = dict(self.connection.execute(query.format(self.table), [start, end]).fetchall())
+            rows = dict(self.connection.execute(query.format(self._table_among_parameters), [start, end]).fetchall())
             missing = set()
             for position, _, _, id, *_ in page["events"]:
                 if position not in rows:

@@ -417,7 +417,8 @@ export class Machine {
     if (code === "NO_LEADER" || code === "NOT_READY") node.stalled = this.nodes.some((other) => other.stalled);
     if (code === "NOT_LEADER") this.learnLeader(error.fields.leader);
     const mayRetry = RETRIED.includes(code) || (code === "TIMEOUT" && (call.repeatable || !error.outcomeUnknown));
-    if (!mayRetry) {
+    // Waiting does not lift the limit on groups.
+    if (!mayRetry || error.fields.reason === "groups") {
       if (call.maybeHappened && call.hasIds && isFinal(error)) call.maybeHappened = false;
       else if (call.maybeHappened) error.message += "; the outcome of an earlier attempt is unknown";
       call.fail(error);
