@@ -159,7 +159,6 @@ struct annal_client {
 	struct buffer answer;                /* of the last blocking call */
 	bool wrote;                          /* the last blocking call was a write */
 	const struct marks *decision_erased; /* of the decision that is being made, or NULL */
-	bool warned_truncated;               /* annal_update() has reported a truncated stream */
 	struct server *answering; /* whose answer a call_done is handling; NULL: no one's */
 	struct decode_versions versions;
 	struct marks stale;               /* of the last annal_group_ack() */

@@ -3,6 +3,8 @@
  * event matches. After a conflict, it reads everything again, because events from the previous
  * attempt may have been deleted or erased since. No attempt starts after the timeout, but each
  * request gets the full timeout, so that a slow decision is not sent without time for its response.
+ *
+ * A decision that appends nothing has no condition, so a linearizable read checks its input instead.
  */
 #include "client/c/page.h"
 
@@ -12,7 +14,6 @@
 #include "base/text.h"
 #include "client/c/require.h"
 #include <inttypes.h>
-#include <stdio.h>
 #include <time.h>
 
 #define PAGE_EVENTS  10000u
@@ -24,6 +25,8 @@ struct decision {
 	const char *stream; /* NULL: use the query */
 	const struct annal_query *query;
 	uint32_t timeout_ms;
+	bool accepts_partial;
+	enum annal_consistency consistency; /* linearizable once a read has proved stale */
 	uint64_t seen;   /* `events` is complete up to this version of the stream, or position */
 	bool is_deleted; /* the stream was deleted or tombstoned when it was read */
 	struct buffer events; /* struct annal_event */
@@ -58,42 +61,77 @@ static void drop_before(struct decision *decision, uint64_t first_version)
 }
 
 /*
- * Warns once per client if a stream lacks events, other than those from before it was recreated.
- * The callback may get the missing part from a snapshot, so this is not an error.
+ * Fails if a stream lacks events, other than those from before it was recreated. `first_version` is
+ * that of the page that was read, or 0 to take the current one.
  */
-static enum annal_code warn_if_truncated(struct decision *decision, const struct annal_page *page)
+static enum annal_code check_complete(struct decision *decision, const char *stream,
+				      uint64_t first_version)
 {
 	struct annal_client *client = decision->client;
-	uint64_t recreated = 1;
-	const struct decode_field fields[] = {{"recreated_version", DECODE_U64, &recreated}};
-	struct span info;
-
-	if (client->warned_truncated || page->first_version <= 1 ||
-	    !span_equal_string(decode_span(page->state), "live"))
-		return ANNAL_OK;
+	uint64_t recreated = 1, current = 1;
+	struct annal_bytes state = {0};
+	const struct decode_field fields[] = {{"recreated_version", DECODE_U64, &recreated},
+					      {"first_version", DECODE_U64, &current},
+					      {"state", DECODE_TEXT, &state}};
 	struct call *call = call_new_read(client);
+	struct span info;
+	char name[128];
 
 	if (call == NULL)
 		return ANNAL_MISUSE;
 	read_begin(client, call, "stream_info", 1);
-	wire_write_text(&call->request.bytes, "stream", decision->stream);
+	wire_write_text(&call->request.bytes, "stream", stream);
 	enum annal_code code = call_run(client, call, decision->timeout_ms, &info);
 
 	if (code != ANNAL_OK)
-		return code;
+		return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code;
 	if (!DECODE_FIELDS(info, fields))
 		return call_bad_answer(client, "stream_info");
-	if (recreated >= page->first_version)
+	if (first_version == 0)
+		first_version = span_equal_string(decode_span(state), "live") ? current : 1;
+	if (recreated >= first_version)
 		return ANNAL_OK;
-	char name[128];
+	text_copy_printable(span_of_string(stream), name, sizeof name);
+	return client_fail(client, ANNAL_STREAM_TRUNCATED,
+			   "the events of %s before version %" PRIu64 " were truncated; if the "
+			   "decision does not need them, set `partial` in annal_decide_options",
+			   name, first_version);
+}
 
-	text_copy_printable(span_of_string(decision->stream), name, sizeof name);
-	fprintf(stderr,
-		"annal: annal_update() of the truncated stream %s: the decision does not get the "
-		"events before %" PRIu64 "\n",
-		name, page->first_version);
-	client->warned_truncated = true;
-	return ANNAL_OK;
+/* A page is read at one moment, so a stream whose first event it has was complete then. */
+static bool has_first_event(const struct annal_page *page, const char *stream)
+{
+	for (size_t i = 0; i < page->count; i++)
+		if (page->events[i].version == 1 &&
+		    span_equal_string(decode_span(page->events[i].stream), stream))
+			return true;
+	return false;
+}
+
+/* Checks the streams that the decision names. `last` is the last page that it has read. */
+static enum annal_code check_streams(struct decision *decision, const struct annal_page *last)
+{
+	const struct annal_query *query = decision->query;
+	enum annal_code code = ANNAL_OK;
+
+	if (decision->stream != NULL)
+		return last->first_version > 1 &&
+				       span_equal_string(decode_span(last->state), "live")
+			       ? check_complete(decision, decision->stream, last->first_version)
+			       : ANNAL_OK;
+	for (size_t i = 0; query != NULL && i < query->count; i++) {
+		const struct annal_strings *streams = &query->items[i].streams;
+
+		for (size_t k = 0; code == ANNAL_OK && k < streams->count; k++)
+			if (!has_first_event(last, streams->items[k]))
+				code = check_complete(decision, streams->items[k], 0);
+	}
+	return code;
+}
+
+static bool is_deleted(const struct annal_page *page)
+{
+	return page->state.size > 0 && !span_equal_string(decode_span(page->state), "live");
 }
 
 static enum annal_code read_events(struct decision *decision)
@@ -102,12 +140,14 @@ static enum annal_code read_events(struct decision *decision)
 				  .query = decision->query,
 				  .from = 1,
 				  .limit = PAGE_EVENTS,
+				  .consistency = decision->consistency,
 				  .timeout_ms = decision->timeout_ms};
 	const struct wire_read_more more = {.marks = true};
 	struct page *page;
 
 	forget_events(decision);
 	decision->seen = 0;
+	decision->is_deleted = false;
 	do {
 		page = page_new();
 		buffer_append(&decision->pages, &page, sizeof(struct page *));
@@ -130,9 +170,36 @@ static enum annal_code read_events(struct decision *decision)
 		read.from = page->public.next;
 	} while (!page->public.end);
 	decision->seen = decision->stream != NULL ? page->public.version : page->public.head;
-	decision->is_deleted = page->public.state.size > 0 &&
-			       !span_equal_string(decode_span(page->public.state), "live");
-	return decision->stream != NULL ? warn_if_truncated(decision, &page->public) : ANNAL_OK;
+	decision->is_deleted = is_deleted(&page->public);
+	return decision->accepts_partial ? ANNAL_OK : check_streams(decision, &page->public);
+}
+
+/*
+ * Sets *is_stale if the events that were read lack an acknowledged change, as they can on a follower
+ * or a deposed leader. The next attempt's read is then linearizable, so it needs no such check.
+ */
+static enum annal_code check_current(struct decision *decision, bool *is_stale)
+{
+	const struct annal_read read = {.stream = decision->stream,
+					.query = decision->query,
+					.from = decision->seen + 1,
+					.limit = 1,
+					.consistency = ANNAL_CONSISTENCY_LINEARIZABLE,
+					.timeout_ms = decision->timeout_ms};
+
+	if (decision->consistency == ANNAL_CONSISTENCY_LINEARIZABLE)
+		return ANNAL_OK;
+	struct page *page = page_new();
+	const struct annal_page *newer = &page->public;
+	enum annal_code code = page_read(decision->client, &read, (struct span){0}, NULL, page);
+
+	*is_stale = code == ANNAL_OK &&
+		    (newer->count > 0 || !newer->end || is_deleted(newer) != decision->is_deleted ||
+		     (decision->stream != NULL && newer->version != decision->seen));
+	page_free(page);
+	if (*is_stale)
+		decision->consistency = ANNAL_CONSISTENCY_LINEARIZABLE;
+	return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code;
 }
 
 bool annal_decision_is_erased(const struct annal_client *client, uint64_t position)
@@ -251,14 +318,15 @@ static void observe_conflict(const struct decision *decision)
 }
 
 static enum annal_code decide_once(struct decision *decision, annal_decision *decide_now, void *arg,
-				   struct annal_append_result *result, bool *overtaken)
+				   struct annal_append_result *result, bool *overtaken,
+				   bool *is_stale)
 {
 	struct annal_client *client = decision->client;
 	const struct marks *outer = client->decision_erased; /* the callback may decide too */
 	struct annal_append append = {0};
 	enum annal_code code = read_events(decision);
 
-	*overtaken = false;
+	*overtaken = *is_stale = false;
 	if (code != ANNAL_OK)
 		return code;
 	client->decision_erased = &decision->erased;
@@ -268,7 +336,7 @@ static enum annal_code decide_once(struct decision *decision, annal_decision *de
 	if (append.writes_count == 0 && append.checks_count == 0 && append.checkpoint == NULL) {
 		if (result != NULL)
 			*result = (struct annal_append_result){0};
-		return ANNAL_OK;
+		return check_current(decision, is_stale);
 	}
 	const char *problem = wire_append_problem(&append);
 	size_t conditions = append.conditions_count;
@@ -303,11 +371,17 @@ static void back_off(const struct decision *decision, int64_t longest_ms, int64_
 }
 
 static enum annal_code decide(struct decision decision, annal_decision *decide_now, void *arg,
+			      const struct annal_decide_options *options,
 			      struct annal_append_result *result)
 {
 	enum annal_code code;
-	bool overtaken;
+	bool overtaken, is_stale;
 
+	if (options != NULL && options->size < sizeof *options)
+		return client_fail(decision.client, ANNAL_INVALID_ARGUMENT,
+				   "set annal_decide_options.size to the size of the struct");
+	decision.accepts_partial = options != NULL && options->partial;
+	decision.timeout_ms = options != NULL ? options->timeout_ms : 0;
 	if (decision.timeout_ms == 0)
 		decision.timeout_ms = decision.client->options.timeout_ms;
 	int64_t deadline_ms = clock_monotonic_ms() + decision.timeout_ms;
@@ -316,7 +390,9 @@ static enum annal_code decide(struct decision decision, annal_decision *decide_n
 	for (int64_t backoff = 1;; backoff = backoff < BACKOFF_MAX ? 4 * backoff : backoff) {
 		int64_t begun_ms = clock_monotonic_ms();
 
-		code = decide_once(&decision, decide_now, arg, result, &overtaken);
+		code = decide_once(&decision, decide_now, arg, result, &overtaken, &is_stale);
+		if (is_stale)
+			continue;
 		if (!overtaken)
 			break;
 		observe_conflict(&decision);
@@ -332,24 +408,43 @@ static enum annal_code decide(struct decision decision, annal_decision *decide_n
 	return code;
 }
 
+enum annal_code annal_decide_with(struct annal_client *client, const struct annal_query *query,
+				  annal_decision *decide_now, void *arg,
+				  const struct annal_decide_options *options,
+				  struct annal_append_result *result)
+{
+	REQUIRE(client, decide_now);
+	return decide((struct decision){.client = client, .query = query}, decide_now, arg, options,
+		      result);
+}
+
+enum annal_code annal_update_with(struct annal_client *client, const char *stream,
+				  annal_decision *decide_now, void *arg,
+				  const struct annal_decide_options *options,
+				  struct annal_append_result *result)
+{
+	REQUIRE(client, decide_now);
+	if (stream == NULL)
+		return client_fail(client, ANNAL_INVALID_ARGUMENT,
+				   "annal_update requires a stream name");
+	return decide((struct decision){.client = client, .stream = stream}, decide_now, arg,
+		      options, result);
+}
+
 enum annal_code annal_decide(struct annal_client *client, const struct annal_query *query,
 			     annal_decision *decide_now, void *arg, uint32_t timeout_ms,
 			     struct annal_append_result *result)
 {
-	REQUIRE(client, decide_now);
-	return decide((struct decision){.client = client, .query = query, .timeout_ms = timeout_ms},
-		      decide_now, arg, result);
+	const struct annal_decide_options options = {sizeof options, timeout_ms, false};
+
+	return annal_decide_with(client, query, decide_now, arg, &options, result);
 }
 
 enum annal_code annal_update(struct annal_client *client, const char *stream,
 			     annal_decision *decide_now, void *arg, uint32_t timeout_ms,
 			     struct annal_append_result *result)
 {
-	REQUIRE(client, decide_now);
-	if (stream == NULL)
-		return client_fail(client, ANNAL_INVALID_ARGUMENT,
-				   "annal_update requires a stream name");
-	return decide(
-		(struct decision){.client = client, .stream = stream, .timeout_ms = timeout_ms},
-		decide_now, arg, result);
+	const struct annal_decide_options options = {sizeof options, timeout_ms, false};
+
+	return annal_update_with(client, stream, decide_now, arg, &options, result);
 }

@@ -28,7 +28,8 @@ class Client:
 
     def __init__(self, url: str | None = None, *, upcast: Mapping[str, Upcast] = frozendict(), types: EventTypes = (),
                  metadata: MetadataHook | None = None, renamed: Mapping[str, Renamed] = frozendict(),
-                 strict_types: bool | Names = False, tags: DeclaredTags = frozendict(), tracing: bool = False) -> None:
+                 strict_types: bool | Names | None = None, tags: DeclaredTags = frozendict(),
+                 tracing: bool = False) -> None:
         """{init}"""
         self._client = AsyncClient(url, upcast=upcast, types=types, metadata=metadata, renamed=renamed,
                                    strict_types=strict_types, tags=tags, tracing=tracing, _io=BlockingIo)

@@ -308,6 +308,7 @@ void http_exchange_call(struct http_exchange *exchange, struct span method, stru
 	see_to_session(exchange);
 	/* People write this JSON by hand: a name that would be passed over is a mistake of theirs. */
 	session_set_strict(exchange->session, true);
+	session_set_http(exchange->session);
 	if (exchange->state == EXCHANGE_CALLING && !exchange->logging_in)
 		send_call(exchange);
 }

@@ -61,13 +61,34 @@ static bool read_consistency(const msgpack_object *value, struct consistency *co
 	return true;
 }
 
+bool consistency_needs_barrier(struct node *node)
+{
+	const struct replica_status *status = node_replica_status(node);
+
+	return status->role != REPLICA_LEADER || !status->has_applied_term;
+}
+
+/* A node outside the cluster rejects a local read at once, and says why. */
+static enum consistency_kind default_kind(const struct request *request)
+{
+	const struct replica_status *status = node_replica_status(request->node);
+
+	if (request->session == NULL || !session_is_http(request->session) || status->joining ||
+	    status->removed)
+		return CONSISTENCY_LOCAL;
+	return consistency_needs_barrier(request->node) ? CONSISTENCY_LINEARIZABLE
+							: CONSISTENCY_LOCAL;
+}
+
 bool consistency_from_request(struct request *request, struct consistency *consistency)
 {
 	struct span raw = {0};
 
 	*consistency = (struct consistency){.kind = CONSISTENCY_LOCAL};
-	if (!arguments_find(&request->arguments, "consistency", &raw))
+	if (!arguments_find(&request->arguments, "consistency", &raw)) {
+		consistency->kind = default_kind(request);
 		return true;
+	}
 	MP_UNPACK(value, raw);
 
 	if (misspelled_in_consistency(request, value))

@@ -39,7 +39,16 @@ struct consistency {
 		position; /* AT_LEAST; with ACCOUNTS, a position other than 0 replaces the barrier */
 };
 
-/* From the argument `consistency`; without one it is local. False: it is wrong, and the request has been answered. */
+/*
+ * Returns whether a read needs a barrier to include every acknowledged write. A leader that has applied its term has
+ * them all, unless it was deposed and has not noticed yet.
+ */
+bool consistency_needs_barrier(struct node *node);
+
+/*
+ * Reads the argument `consistency`. The default is local, except over HTTP, where no client library tracks the caller's
+ * writes. Returns false after rejecting an invalid value.
+ */
 bool consistency_from_request(struct request *request, struct consistency *consistency);
 
 /* Embedded in whatever waits. It must live until done() or read_points_give_up() is called. */

@@ -63,6 +63,16 @@ bool session_is_internal(const struct session *session)
 	return session->usage.is_internal;
 }
 
+void session_set_http(struct session *session)
+{
+	session->is_http = true;
+}
+
+bool session_is_http(const struct session *session)
+{
+	return session->is_http;
+}
+
 bool session_has_failed(const struct session *session)
 {
 	return session->failed;

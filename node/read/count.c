@@ -4,6 +4,7 @@
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
 #include "node/request/query_decode.h"
+#include "node/request/unset.h"
 
 /* More than any of their results comes to. */
 #define RESULT_BYTES 256u
@@ -36,7 +37,8 @@ void method_count(struct request *request)
 	bool given;
 
 	job->range.bytes_max = RESULT_BYTES;
-	read_job_begin(job, query_from_request(request, &job->query, &given) &&
+	read_job_begin(job, !unset_rejects_read(request) &&
+				    query_from_request(request, &job->query, &given) &&
 				    access_narrow(request, &job->query, &job->narrowed));
 }
 

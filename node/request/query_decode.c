@@ -205,6 +205,22 @@ static bool check_keys(struct decode *decode, const msgpack_object *item)
 	return refuse(decode, "has the key %s, which %s", unknown.name, unknown.message);
 }
 
+/* A nil usually comes from an unset variable, and ignoring its part would match more events. */
+static bool check_not_nil(struct decode *decode, const msgpack_object *item, const char *key)
+{
+	for (uint32_t i = 0; i < mp_pairs(item); i++) {
+		const msgpack_object_kv *pair = &item->via.map.ptr[i];
+
+		if (pair->val.type == MSGPACK_OBJECT_NIL && mp_equals(&pair->key, key)) {
+			decode->key = key;
+			return refuse(decode,
+				      "must not be null, because the query would match more "
+				      "events; specify a value, or omit the key");
+		}
+	}
+	return true;
+}
+
 static bool read_item(struct decode *decode, const msgpack_object *item)
 {
 	const msgpack_object *prefix = mp_get(item, PREFIX_KEY);
@@ -215,13 +231,14 @@ static bool read_item(struct decode *decode, const msgpack_object *item)
 	if (mp_pairs(item) > LIMIT_MAP_PAIRS)
 		return refuse(decode, "must be a map of at most %u pairs, not %u", LIMIT_MAP_PAIRS,
 			      mp_pairs(item));
-	if (!check_keys(decode, item))
+	if (!check_keys(decode, item) || !check_not_nil(decode, item, PREFIX_KEY))
 		return false;
 	query_add_item(decode->query);
 	for (int part = 0; part < QUERY_PARTS; part++) {
 		const msgpack_object *names = mp_get(item, part_keys[part]);
 
-		if (names != NULL && !read_part(decode, (enum query_part)part, names))
+		if (!check_not_nil(decode, item, part_keys[part]) ||
+		    (names != NULL && !read_part(decode, (enum query_part)part, names)))
 			return false;
 	}
 	if (prefix != NULL)

@@ -551,11 +551,15 @@ bool request_arg_id(struct request *request, uint8_t id[UUID_BYTES])
 		uuid7_generate(id);
 		return true;
 	}
-	if (arguments_read_id(raw, id))
+	if (!arguments_read_id(raw, id))
+		request_answer_invalid(
+			request, "id",
+			"the 'id' parameter must be 16 bytes of binary data or a UUID string");
+	else if (uuid_compare(id, (const uint8_t[UUID_BYTES]){0}) == 0)
+		request_answer_invalid(request, "id",
+				       "id must not be the zero UUID; generate an ID, or omit it");
+	else
 		return true;
-	request_answer_invalid(
-		request, "id",
-		"the 'id' parameter must be 16 bytes of binary data or a UUID string");
 	return false;
 }
 

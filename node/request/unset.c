@@ -18,19 +18,16 @@ static bool rejects_item(struct request *request, uint32_t number, const msgpack
 
 	for (uint32_t i = 0; i < mp_pairs(item); i++) {
 		struct span name = span_of_string("");
-		bool known = mp_bytes(&item->via.map.ptr[i].key, &name) && is_query_part(name);
 
-		if (known && item->via.map.ptr[i].val.type != MSGPACK_OBJECT_NIL)
+		if (mp_bytes(&item->via.map.ptr[i].key, &name) && is_query_part(name))
 			continue;
 		text_copy_printable(name, key, sizeof key);
 		snprintf(place, sizeof place, "query[%u].%s", number, key);
 		request_answer_invalid(
-			request, place, "%s %s", place,
-			known ? "must not be nil, because that would widen the erasure to more "
-				"events; specify a value, or omit the key"
-			      : "is unknown, and ignoring it would widen the "
-				"erasure: use types, tags, categories, streams or "
-				"stream_prefix");
+			request, place,
+			"%s is unknown, and ignoring it would widen the erasure: use "
+			"types, tags, categories, streams or stream_prefix",
+			place);
 		return true;
 	}
 	return false;
@@ -49,18 +46,33 @@ static bool rejects_query(struct request *request)
 	return false;
 }
 
+static bool is_nil(const struct arguments *arguments, const char *key)
+{
+	for (uint32_t i = 0; i < arguments->indexed; i++)
+		if (arguments->places[i].value_size == 0 &&
+		    span_equal_string(arguments_key(arguments, i), key))
+			return true;
+	return false;
+}
+
 bool unset_rejects_erasure(struct request *request)
 {
-	const struct arguments *arguments = &request->arguments;
+	if (!is_nil(&request->arguments, "fields"))
+		return rejects_query(request);
+	request_answer_invalid(
+		request, "fields",
+		"'fields' must not be nil: list the fields to erase, or omit the key "
+		"to erase data, metadata and tags");
+	return true;
+}
 
-	for (uint32_t i = 0; i < arguments->indexed; i++) {
-		if (arguments->places[i].value_size > 0 ||
-		    !span_equal_string(arguments_key(arguments, i), "fields"))
-			continue;
-		request_answer_invalid(request, "fields",
-				       "'fields' must not be nil: list the fields to erase, or "
-				       "omit the key to erase data, metadata and tags");
-		return true;
-	}
-	return rejects_query(request);
+bool unset_rejects_read(struct request *request)
+{
+	if (!is_nil(&request->arguments, "query"))
+		return false;
+	request_answer_invalid(
+		request, "query",
+		"query must not be null, because it would match every event; specify "
+		"a query, or \"all\"");
+	return true;
 }

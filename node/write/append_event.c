@@ -110,6 +110,10 @@ static bool read_id(struct decode *decode, struct span raw, uint8_t id[UUID_BYTE
 	}
 	if (!arguments_read_id(raw, id))
 		return refuse_id(decode, raw);
+	/* An unset UUID is zero in many languages. A second event with it would look like a retry. */
+	if (uuid_compare(id, (const uint8_t[UUID_BYTES]){0}) == 0)
+		return decode_refuse(decode, "id",
+				     "must not be the zero UUID; generate an ID, or omit it");
 	if (decode->ids++ == 0) { /* most appends have one event, and need no map */
 		memcpy(decode->first_id, id, UUID_BYTES);
 		return true;

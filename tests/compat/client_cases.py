@@ -19,6 +19,14 @@ from pathlib import Path
 from typing import Any
 
 SLOW = {"fault", "within_ms", "sleep_ms"}
+# The release's cases that the current libraries reject on purpose. The changelog has their upgrade steps.
+REJECTED_BY_NEW_LIBRARIES = {
+    "a retried decision sees truncations and erasures": {"c", "python", "typescript"},
+    "a snapshot that is denied does not fail the update": {"python", "typescript"},
+    "an update does not load the snapshot of another fold": {"python", "typescript"},
+    "an update fails if only an unusable snapshot has the truncated events": {"python", "typescript"},
+    "an update of a truncated stream keeps using an untyped snapshot": {"python", "typescript"},
+}
 
 
 def is_quick(case: dict[str, Any]) -> bool:
@@ -36,6 +44,8 @@ def main(source: str, extent: str, *clients: str) -> int:
     runner.PYTHON_PATH["PYTHONPATH"] = os.environ["CLIENT_PYTHON"]
     runner.NODE_PATH["NODE_PATH"] = os.environ["CLIENT_NODE"]
     runner.CLIENTS["go"] = ([os.path.join(os.environ["ANNAL_BIN_DIR"], "client-go")], {})
+    has_new_libraries = not Path(os.environ["CLIENT_PYTHON"]).is_relative_to(source)
+    rejected = REJECTED_BY_NEW_LIBRARIES if has_new_libraries else {}
     results = []
     for path in sorted(Path(source, "tests", "clients", "cases").glob("*.json")):  # each file gets new clusters
         suite = unittest.TestSuite(
@@ -43,6 +53,7 @@ def main(source: str, extent: str, *clients: str) -> int:
             for client in clients
             for case in json.loads(path.read_text(encoding="utf-8"))
             if client in case.get("clients", runner.LIBRARIES) and (extent == "all" or is_quick(case))
+            if client not in rejected.get(case["case"], ())
         )
         try:
             results.append(unittest.TextTestRunner().run(suite))

@@ -62,6 +62,13 @@ class Pydantic(NodeCase):
         self.assertEqual([event.data for event in store.read(self.stream)], [placed])
         self.assertEqual(set(next(self.store.read(self.stream)).data), {"total", "placedAt"})
 
+    def test_a_decimal_gets_all_digits_of_a_json_number(self):
+        kind, digits = pydantic.create_model("T", total=(Decimal, ...), rate=(float, ...)), "1234567890123456789.01"
+        self.store.append(new(self.stream, "T", f'{{"total": {digits}, "rate": {digits}}}'.encode()))
+        for options in {}, {"upcast": {"T": dict}}:
+            data = next(self.connect(types=[kind], **options).read(self.stream)).data
+            self.assertEqual((data.total, data.rate), (Decimal(digits), float(digits)))
+
     def test_a_model_that_would_be_read_back_changed_is_rejected(self):
         def append(annotation, value, field=..., **config):
             kind = pydantic.create_model("T", value=(annotation, field), __config__=config)
@@ -97,7 +104,7 @@ class Pydantic(NodeCase):
         def decision(show):
             return None if seat in getattr(show, field) else new(self.stream, "Sold", seat)
 
-        return self.store.update(self.stream, fold, decision, Show(), snapshot_every=1) is not None
+        return self.store.update(self.stream, fold, decision, Show(), snapshot_every=1, snapshot_type="v1") is not None
 
     def test_a_model_is_the_codec_of_its_snapshots(self):
         self.assertEqual([self.sell(seat, "sold") for seat in (1, 2, 3, 1)], [True, True, True, False])

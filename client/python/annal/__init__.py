@@ -68,7 +68,7 @@ def connect(
     types: EventTypes = (),
     metadata: MetadataHook | None = None,
     renamed: Mapping[str, Renamed] = frozendict(),
-    strict_types: bool | Names = False,
+    strict_types: bool | Names | None = None,
     tags: DeclaredTags = frozendict(),
     tracing: bool = False,
 ) -> Client:
@@ -78,9 +78,9 @@ def connect(
     convert old data to its current form. `types` registers the classes that `event.data` returns. `metadata` is called
     for each append, and returns keys to add to the events' metadata.
 
-    `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With `strict_types`,
-    update(), decide() and the consumers raise UnknownEventType for an event whose type is not registered. It is True,
-    or a list of further known types.
+    `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. Once
+    `types` are registered, update(), decide() and the consumers raise UnknownEventType for an event of another type.
+    `strict_types` lists further known types, or is False to accept all.
 
     `tags` declares the tags that every event of a type gets, as {"SeatSold": Tag("data.seat", "seat:")}. `tracing`
     creates OpenTelemetry spans, and stores their context in the events' metadata."""

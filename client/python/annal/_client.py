@@ -40,12 +40,14 @@ from ._events import (
     Snapshot,
     StreamInfo,
     condition_list,
+    conditions_of,
     event_list,
     to_nanoseconds,
     whole_number,
 )
 from ._group_calls import GroupCalls
 from ._group_types import Ack, GroupKey, Widen
+from ._kept_rules import KeptRules
 from ._lifecycle_calls import LifecycleCalls
 from ._listing import Listing
 from ._query import Names, Query, check_query, name_list
@@ -53,7 +55,7 @@ from ._read_models._read_model import Projection, ReadModel
 from ._registry import Registry, Renamed
 from ._tags import DeclaredTags
 from ._turns import Queues
-from ._writes import expect_of, to_writes
+from ._writes import check_queried_tags, expect_of, refund_ids, spend_ids, to_writes
 
 URL_DEFAULT = "annal://127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
 type Consistency = str | int
@@ -95,7 +97,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         types: EventTypes = (),
         metadata: MetadataHook | None = None,
         renamed: Mapping[str, Renamed] = frozendict(),
-        strict_types: bool | Names = False,
+        strict_types: bool | Names | None = None,
         tags: DeclaredTags = frozendict(),
         tracing: bool = False,
         _io: Callable[[Machine], Io] | None = None,
@@ -104,9 +106,9 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         maps event types to functions that convert old data to its current form. `types` registers the classes that
         `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata.
 
-        `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With
-        `strict_types`, update(), decide() and the consumers raise UnknownEventType for an event whose type is not
-        registered. It is True, or a list of further known types.
+        `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. Once
+        `types` are registered, update(), decide() and the consumers raise UnknownEventType for an event of another
+        type. `strict_types` lists further known types, or is False to accept all.
 
         `tags` declares the tags that every event of a type gets, as {"SeatSold": Tag("data.seat", "seat:")}. `tracing`
         creates OpenTelemetry spans, and stores their context in the events' metadata."""
@@ -128,6 +130,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
             self._tracing = _tracing.Tracing(address.nodes[0])
         self._queues = Queues()
+        self._kept_rules = KeptRules(self._registry.all_names)
         self._metadata = metadata
         self._machine = Machine(address, self._registry.decoders)
         self._io = (_io or AsyncioIo)(self._machine)
@@ -241,7 +244,15 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             raise TypeError(f"invalid checkpoint {checkpoint!r}: expected a Checkpoint(consumer, position)")
         writes = self._encode(events)
         unwritten = expect_of(writes, expect) if expect is not None else []
-        return await self._write(writes, [*unwritten, *checks], condition, checkpoint, timeout, store, ack, expected)
+        if condition is not None and self._registry.tag_rules:
+            condition = conditions_of(condition)
+            check_queried_tags(self._registry, (one.fail_if for one in condition), events, writes)
+        checks, spent = [*unwritten, *checks], spend_ids(events)
+        try:
+            return await self._write(writes, checks, condition, checkpoint, timeout, store, ack, expected)
+        except BaseException:
+            refund_ids(spent)
+            raise
 
     def _encode(self, events: Sequence[NewEvent]) -> list[dict[str, Any]]:
         metadata = self._metadata() if self._metadata is not None and events else None
@@ -272,6 +283,8 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         request["on_conflict"] = "events"
         if ack is not None:
             request["ack"] = ack._asdict()
+        if writes and self._registry.all_names:
+            await self._kept_rules.check(self, writes, timeout)
         for consumer in tuple(self._unplaced):
             await consumer.place_before_append(timeout)
         send = partial(self._tracing.append, self._call, expected) if self._tracing else self._call
@@ -303,6 +316,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         query: Query,
         decision: Callable[[list[Event]], MaybeAwaitable[Made]],
         *,
+        partial: bool = False,
         timeout: float | None = None,
     ) -> Appended | None:
         """Read the matching events, pass them to `decision`, and append its result on the condition that no new event
@@ -311,9 +325,12 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
         conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
         None if `decision` returns no event. Calls of this client that conflict take turns. The wait for a turn does
-        not count toward the timeout."""
+        not count toward the timeout.
+
+        If the query's `streams` name a truncated stream, the call fails with the code STREAM_TRUNCATED. Set `partial`
+        to decide on the remaining events."""
         check_query(query)
-        work = _decisions.decide(self, self._registry.expand(query), decision, timeout)
+        work = _decisions.decide(self, self._registry.expand(query), decision, partial, timeout)
         return await (self._tracing.decision("decide", None, work) if self._tracing else work)
 
     async def update[State](
@@ -326,6 +343,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         snapshot_every: int = 0,
         snapshot_type: str | None = None,
         snapshot_codec: Any = None,
+        partial: bool = False,
         timeout: float | None = None,
     ) -> Appended | None:
         """Like decide(), for one stream. `fold` computes the state from the stream's events, and `decision` returns new
@@ -333,12 +351,12 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         events for other streams.
 
         With `snapshot_every`, the state is stored as a JSON snapshot after that many events, and later updates start
-        from it. Snapshots of another `snapshot_type` are ignored, which is an error if their events were truncated.
-        The default type is derived from `fold`. If you set one, change it whenever you change `fold`.
+        from it. That requires a `snapshot_type`, such as "wallet-v1". Snapshots of other types are ignored, so change
+        it with any code that affects the state. Truncated events that no snapshot covers fail the call, as in decide().
 
         `snapshot_codec` is the state's type, such as a dataclass or dict[int, str], or a Codec. It defaults to the type
         of `initial`. If a snapshot would change the state, TypeError is raised before anything is appended."""
-        update = _decisions.Update(self, stream, fold, initial, snapshot_every, snapshot_type, snapshot_codec)
+        update = _decisions.Update(self, stream, fold, initial, snapshot_every, snapshot_type, snapshot_codec, partial)
         work = update.run(decision, timeout)
         return await (self._tracing.decision("update", stream, work) if self._tracing else work)
 

@@ -49,7 +49,7 @@ class Client:
         types: EventTypes = (),
         metadata: MetadataHook | None = None,
         renamed: Mapping[str, Renamed] = frozendict(),
-        strict_types: bool | Names = False,
+        strict_types: bool | Names | None = None,
         tags: DeclaredTags = frozendict(),
         tracing: bool = False,
     ) -> None:
@@ -57,9 +57,9 @@ class Client:
         maps event types to functions that convert old data to its current form. `types` registers the classes that
         `event.data` returns. `metadata` is called for each append, and returns keys to add to the events' metadata.
 
-        `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. With
-        `strict_types`, update(), decide() and the consumers raise UnknownEventType for an event whose type is not
-        registered. It is True, or a list of further known types.
+        `renamed` gives types their former names, as {"Current": Renamed(former="Old", write="Old")}. Once
+        `types` are registered, update(), decide() and the consumers raise UnknownEventType for an event of another
+        type. `strict_types` lists further known types, or is False to accept all.
 
         `tags` declares the tags that every event of a type gets, as {"SeatSold": Tag("data.seat", "seat:")}. `tracing`
         creates OpenTelemetry spans, and stores their context in the events' metadata."""
@@ -141,7 +141,12 @@ class Client:
         return run(self._client.unique(tags, *events, timeout=timeout))
 
     def decide(
-        self, query: Query, decision: Callable[[list[Event]], Made], *, timeout: float | None = None
+        self,
+        query: Query,
+        decision: Callable[[list[Event]], Made],
+        *,
+        partial: bool = False,
+        timeout: float | None = None,
     ) -> Appended | None:
         """Read the matching events, pass them to `decision`, and append its result on the condition that no new event
         matches.
@@ -149,8 +154,11 @@ class Client:
         After a conflict, the events are read again and `decision` is called again. ConditionFailed is raised if the
         conflicts continue until the timeout. The append has a timeout of its own, however long `decision` took. Returns
         None if `decision` returns no event. Calls of this client that conflict take turns. The wait for a turn does
-        not count toward the timeout."""
-        return run(self._client.decide(query, decision, timeout=timeout))
+        not count toward the timeout.
+
+        If the query's `streams` name a truncated stream, the call fails with the code STREAM_TRUNCATED. Set `partial`
+        to decide on the remaining events."""
+        return run(self._client.decide(query, decision, partial=partial, timeout=timeout))
 
     def update[State](
         self,
@@ -162,6 +170,7 @@ class Client:
         snapshot_every: int = 0,
         snapshot_type: str | None = None,
         snapshot_codec: Any = None,
+        partial: bool = False,
         timeout: float | None = None,
     ) -> Appended | None:
         """Like decide(), for one stream. `fold` computes the state from the stream's events, and `decision` returns new
@@ -169,8 +178,8 @@ class Client:
         events for other streams.
 
         With `snapshot_every`, the state is stored as a JSON snapshot after that many events, and later updates start
-        from it. Snapshots of another `snapshot_type` are ignored, which is an error if their events were truncated.
-        The default type is derived from `fold`. If you set one, change it whenever you change `fold`.
+        from it. That requires a `snapshot_type`, such as "wallet-v1". Snapshots of other types are ignored, so change
+        it with any code that affects the state. Truncated events that no snapshot covers fail the call, as in decide().
 
         `snapshot_codec` is the state's type, such as a dataclass or dict[int, str], or a Codec. It defaults to the type
         of `initial`. If a snapshot would change the state, TypeError is raised before anything is appended."""
@@ -183,6 +192,7 @@ class Client:
                 snapshot_every=snapshot_every,
                 snapshot_type=snapshot_type,
                 snapshot_codec=snapshot_codec,
+                partial=partial,
                 timeout=timeout,
             )
         )

@@ -7,11 +7,13 @@ import dataclasses
 import inspect
 import json
 from abc import ABCMeta
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence, Set
 from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum, EnumMeta
 from functools import cache, partial
+from itertools import count
+from types import FunctionType
 from typing import Any, Literal, NamedTuple, TypeAliasType, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
@@ -56,7 +58,7 @@ def to_json(value: Any) -> Any:
         return to_json(value.value)
     if isinstance(value, JSON_SCALARS):
         return value
-    if isinstance(value, dict):
+    if isinstance(value, dict) or (isinstance(value, Mapping) and not is_model(kind)):
         return {to_json(key): to_json(part) for key, part in value.items()}
     if isinstance(value, (list, tuple)):
         return [to_json(part) for part in value]
@@ -107,6 +109,56 @@ def from_bytes(value: bytes, owner: object, what: str) -> Any:
         return json.loads(value)
     except ValueError:
         raise ValueError(f"the {what} of {owner} is not JSON; read its bytes instead") from None
+
+
+def leaves(value: Any) -> Iterator[Any]:
+    """Yield the values inside collections, dataclasses and pydantic models."""
+    kind: type = type(value)
+    names = _field_names(kind)
+    if names is not None:
+        parts: Iterable[Any] = (getattr(value, name, None) for name in names)
+    elif isinstance(value, (Mapping, list, tuple, Set)):
+        parts = value.values() if isinstance(value, Mapping) else value
+    else:
+        yield value
+        return
+    for part in parts:
+        yield from leaves(part)
+
+
+# ---- numbers that a float cannot hold ----
+
+_DIGITS_AS_ZERO = bytes.maketrans(b"123456789.", b"0000000000")
+
+
+def has_long_number(payload: bytes) -> bool:
+    """Return whether the payload may have a number of 16 digits. A float keeps any 15."""
+    return payload.translate(_DIGITS_AS_ZERO).find(b"0000000000000000") >= 0
+
+
+def with_exact_decimals(value: Any, payload: bytes, decode: Upcast) -> Any:
+    """Return `value`, which decode() has made of the payload. If a Decimal in it was rounded on its way through a
+    float, decode the payload again with that number as a Decimal."""
+
+    def decimals(decoded: Any) -> list[Decimal]:
+        return [one for one in leaves(decoded) if isinstance(one, Decimal) and not one.is_nan()]
+
+    def decode_exactly(chosen: Container[int]) -> Any:
+        index = count()
+        return decode(json.loads(payload, parse_float=lambda text: (Decimal if next(index) in chosen else float)(text)))
+
+    texts: list[str] = []
+    json.loads(payload, parse_float=texts.append)
+    rounded = {at: near for at, text in enumerate(texts) if (near := Decimal(repr(float(text)))) != Decimal(text)}
+    found = decimals(value) if rounded else []
+    suspects = {at for at, near in rounded.items() if near in found}
+    if not suspects:
+        return value
+    exact = decode_exactly(suspects)
+    if len(decimals(exact)) == len(found):
+        return exact
+    # A field that is declared as a float has the same value, and must remain a float.
+    return decode_exactly({at for at in suspects if len(decimals(decode_exactly({at}))) == len(found)})
 
 
 # ---- decoding ----
@@ -163,6 +215,9 @@ def decode(data):
 """
 
 
+_FIRST_USE: Any = eval("lambda data: generate()(data)")
+
+
 def _positional_decoder(kind: Any, names: tuple[str, ...], by_keyword: Upcast) -> Upcast:
     """Generate a decoder without a loop over the fields. It passes data that lacks a field to by_keyword()."""
 
@@ -172,11 +227,16 @@ def _positional_decoder(kind: Any, names: tuple[str, ...], by_keyword: Upcast) -
             scope[f"decode{at}"] = None if decoders[name] is _unchanged else decoders[name]
         scope["is_resolved"] = True
 
+    def generate() -> Upcast:  # on the first use, because compiling takes a millisecond for each class
+        loads = "; ".join(f"x{at} = data[{name!r}]" for at, name in enumerate(names))
+        arguments = ", ".join(f"x{at} if decode{at} is None else decode{at}(x{at})" for at in range(len(names)))
+        exec(_POSITIONAL_DECODER.format(loads=loads, arguments=arguments), scope)
+        decode.__code__ = scope["decode"].__code__  # so that its callers pay for no further call
+        return decode
+
     scope: dict[str, Any] = {"kind": kind, "by_keyword": by_keyword, "resolve": resolve, "is_resolved": False}
-    loads = "; ".join(f"x{at} = data[{name!r}]" for at, name in enumerate(names))
-    arguments = ", ".join(f"x{at} if decode{at} is None else decode{at}(x{at})" for at in range(len(names)))
-    exec(_POSITIONAL_DECODER.format(loads=loads, arguments=arguments), scope)
-    decode: Upcast = scope["decode"]
+    scope["generate"] = generate
+    decode = FunctionType(_FIRST_USE.__code__, scope)
     return decode
 
 
@@ -348,7 +408,7 @@ def decoder_for(annotation: Any) -> Upcast:
 
 def _class_decoder(kind: Any, arguments: tuple[Any, ...]) -> Upcast:
     if hasattr(kind, "model_validate_json"):
-        return lambda data: kind.model_validate_json(json.dumps(data))
+        return lambda data: kind.model_validate_json(json.dumps(data, default=to_json))
     if is_model(kind):
         return _dataclass_decoder(kind)
     if issubclass(kind, Enum):
@@ -379,7 +439,7 @@ def is_same(a: Any, b: Any) -> bool:
     if isinstance(a, (dict, list, set)) or dataclasses.is_dataclass(a):
         if hasattr(a, "__dict__") and not is_same(vars(a), vars(b)):  # attributes that are not fields or items
             return False
-    if isinstance(a, dict):
+    if isinstance(a, (dict, frozendict)):
         keys = {(type(key), key) for key in a} == {(type(key), key) for key in b}
         return keys and all(is_same(a[key], b[key]) for key in a)
     if isinstance(a, (list, tuple)):
@@ -423,7 +483,7 @@ def _with_lists(annotation: Any, value: Any) -> Any:
             value = _with_lists(member, value)
     elif kind in (list, Sequence, Collection, Iterable) and type(value) in (list, tuple):
         return [_with_lists(arguments[0], part) for part in value]
-    elif kind in (dict, Mapping) and isinstance(value, dict):
+    elif kind in (dict, frozendict, Mapping) and isinstance(value, Mapping):
         return {key: _with_lists(arguments[-1], part) for key, part in value.items()}
     return value
 
@@ -453,7 +513,7 @@ def _is_parsed_form(given: Any, decoded: Any) -> bool:
         return Decimal(str(given)) == decoded
     if type(given) is str and isinstance(decoded, (UUID, date, time)):  # these have several spellings
         return bool(decoder_for(type(decoded))(given) == decoded)
-    if type(given) is dict and is_model(type(decoded)):
+    if type(given) in (dict, frozendict) and is_model(type(decoded)):
         return all(_difference(part, getattr(decoded, str(key), ...)) is None for key, part in given.items())
     return type(given) in JSON_SCALARS and isinstance(decoded, (Decimal, Enum)) and to_json(decoded) == given
 
@@ -465,7 +525,7 @@ def _difference(given: Any, decoded: Any) -> str | None:
     if names is not None:
         if kind is type(decoded):
             return _field_difference(given, decoded, names)
-    elif isinstance(given, dict) and isinstance(decoded, dict):
+    elif isinstance(given, Mapping) and isinstance(decoded, Mapping):
         if given.keys() != decoded.keys():
             return " would be read back with other keys"
         return _part_difference((part, decoded[key]) for key, part in given.items())

@@ -2,6 +2,10 @@
 
 Each attempt reads from scratch, because events can be deleted or erased between attempts. Whatever can fail is done
 before the append, so that a stored decision is never reported as a failure.
+
+A decision that returns no event, or raises an error, has no append to check its input, which a follower or a deposed
+leader may have served. A linearizable read checks that input instead. If it was stale, the next attempt reads
+linearizably, and so needs no check, however busy the stream is.
 """
 
 import copy
@@ -13,17 +17,16 @@ from typing import Any
 
 from . import _errors as errors
 from ._codecs import JSON_SCALARS, Codec, codec_of, from_bytes, is_same, to_bytes
-from ._events import Appended, Condition, Event, event_list
-from ._fold_type import bytecode_fold_type, fold_type, is_default
+from ._events import Appended, Condition, Event, NewEvent, event_list
 from ._query import Query, matches
 from ._turns import Turn
-from ._writes import expect_of
+from ._writes import check_queried_tags, expect_of, refund_ids, spend_ids
 lazy from ._client import AsyncClient
 
 LAST_ATTEMPT = 0.1  # no new attempt starts with less than this share of the timeout left
 BACKOFF_SHARE = 0.1  # of the timeout: the longest pause between two attempts
 BACKOFF_MAX = 1024
-NOTES_MAX = 4096
+RECREATED_MAX = 4096  # streams that a client remembers as recreated
 # Ends a snapshot whose state lacks truncated events. It is JSON white space, so any parser accepts it.
 PARTIAL_MARK = b"\t \t "
 
@@ -35,9 +38,9 @@ async def _retry(
     store: AsyncClient,
     target: str | Query,
     timeout: float | None,
-    attempt: Callable[[float], Awaitable[Appended | None]],
+    attempt: Callable[[_Reads], Awaitable[Appended | None]],
 ) -> Appended | None:
-    """Call attempt(deadline) until it ends without a conflict. `target` is the stream or the query that it reads."""
+    """Call attempt() until it ends without a conflict. `target` is the stream or the query that it reads."""
     io = store._io
     seconds, deadline = store._left(timeout)
     last_start = deadline - seconds * LAST_ATTEMPT
@@ -45,6 +48,7 @@ async def _retry(
     turn = Turn(store._queues, io)
     key = turn.contended(_queue_keys(target))
     appended: Appended | None = None
+    consistency: str | None = None
     backoff = 1.0  # in multiples of the time that an attempt takes
     try:
         while True:
@@ -54,8 +58,11 @@ async def _retry(
                 waited = io.now() - begun
                 deadline, last_start, begun = deadline + waited, last_start + waited, begun + waited
             try:
-                appended = await turn.run(attempt(deadline))
+                appended = await turn.run(attempt(_Reads(store, deadline, timeout, consistency)))
                 return appended
+            except _Stale:
+                consistency, deadline = "linearizable", io.now() + seconds
+                continue
             except _Conflict as conflict:
                 error = conflict.error
             store.observe(max([error.fields.get("position", 0), *(event.position for event in error.events)]))
@@ -87,36 +94,111 @@ class _Conflict(Exception):
         self.error = error
 
 
+class _Stale(Exception):
+    """A decision without an append has missed an acknowledged write."""
+
+
 def _is_conflict(error: Exception) -> bool:
     """Return whether to decide again. After an unknown outcome, a second decision could be stored beside the first."""
     return isinstance(error, (errors.ConditionFailed, errors.WrongExpectedVersion)) and not error.outcome_unknown
 
 
 async def _append(
-    store: AsyncClient, result: Any, expect: Any, condition: Any, checks: Sequence[Any], timeout: float | None
-) -> Any:
+    store: AsyncClient,
+    events: Sequence[NewEvent],
+    expect: dict[str, int],
+    condition: Condition | None,
+    checks: Sequence[Any],
+    timeout: float | None,
+) -> Appended:
     """The append gets a full timeout. With only what a slow decision left over, its outcome would be unknown."""
-    events = event_list(await store._result_of(result))
-    if not events:
-        return None
     writes = store._encode(events)
-    for stream in expect or ():  # only update() expects a version
+    for stream in expect:  # only update() expects a version
         store._registry.check_update(stream, writes)
-    unwritten = expect_of(writes, expect or {})
+    if condition is not None and store._registry.tag_rules:
+        check_queried_tags(store._registry, [condition.fail_if], events, writes)
+    checks, spent = [*expect_of(writes, expect), *checks], spend_ids(events)
     try:
-        return await store._write(writes, [*unwritten, *checks], condition, None, timeout, "", None, _is_conflict)
-    except errors.Refused as error:
-        if not _is_conflict(error):
+        return await store._write(writes, checks, condition, None, timeout, "", None, _is_conflict)
+    except BaseException as error:
+        refund_ids(spent)
+        if isinstance(error, errors.Refused) and _is_conflict(error):
+            raise _Conflict(error) from None
+        raise
+
+
+class _Reads:
+    """The reads of one attempt."""
+
+    def __init__(self, store: AsyncClient, deadline: float, timeout: float | None, consistency: str | None) -> None:
+        self.store = store
+        self.deadline = deadline
+        self.timeout = timeout
+        self.consistency = consistency
+
+    async def page(self, method: str, request: dict[str, Any]) -> Any:
+        return await self.store._read(
+            method, request, self.consistency, max(self.deadline - self.store._io.now(), 0.001)
+        )
+
+    async def first_remaining(self, stream: str, page: dict[str, Any] | None = None) -> int:
+        """Return the first version of a truncated stream, as of the page or of now, and otherwise 0. Events from before
+        the stream was deleted and recreated are not part of its history."""
+        recreated = self.store._machine.recreated
+        if page and (
+            page["state"] != "live" or page["first_version"] == 1 or (stream, page["first_version"]) in recreated
+        ):
+            return 0
+        try:
+            info = await self.page("stream_info", {"stream": stream})
+        except errors.StreamNotFound:
+            return 0
+        first_version: int = (page or info)["first_version"]
+        if (page or info)["state"] == "live" and info.get("recreated_version", 1) < first_version:
+            return first_version
+        if page:
+            if len(recreated) >= RECREATED_MAX:
+                recreated.clear()
+            recreated.add((stream, first_version))
+        return 0
+
+    async def decided(
+        self, decide: Callable[[], Any], method: str, after: dict[str, Any], state: Any
+    ) -> list[NewEvent]:
+        """Return the events of a decision. Without any, raises _Stale if its input was stale. `after` requests the
+        events that follow the input, and `state` is the stream's version and state, or None."""
+        try:
+            events = event_list(await self.store._result_of(decide()))
+        except errors.AnnalError:  # of a call that the decision has made, so it is no verdict on the input
             raise
-        raise _Conflict(error) from None
+        except Exception:
+            await self._check_current(method, after, state)
+            raise
+        if not events:
+            await self._check_current(method, after, state)
+        return events
+
+    async def _check_current(self, method: str, after: dict[str, Any], state: Any) -> None:
+        if self.consistency is not None:
+            return
+        try:
+            page = await self.store._read(method, {**after, "limit": 1}, "linearizable", self.timeout)
+        except errors.StreamNotFound:
+            return
+        if page["events"] or not page["end"] or (state and state != (page["version"], page["state"] == "live")):
+            raise _Stale
 
 
-async def _read_page(store: AsyncClient, method: str, request: dict[str, Any], deadline: float) -> Any:
-    return await store._read(method, request, None, max(deadline - store._io.now(), 0.001))
+def _truncated(stream: str, first_version: int, fix: str = "", **fields: Any) -> errors.AnnalError:
+    return errors.AnnalError(
+        f"the events of {stream} before version {first_version} were truncated{fix}; if the decision does not need"
+        " them, pass partial=True",
+        {"code": "STREAM_TRUNCATED", "stream": stream, **fields},
+    )
 
 
 def known_events(store: AsyncClient, page: dict[str, Any]) -> list[Event]:
-    """Return the events of a page. With strict_types, raises UnknownEventType unless all their types are registered."""
+    """Return the events of a page. If types are strict, raises UnknownEventType for one that is not registered."""
     events = store._events(page)
     for event in events if store._registry.is_strict else ():
         store._registry.check_known(event)
@@ -124,19 +206,28 @@ def known_events(store: AsyncClient, page: dict[str, Any]) -> list[Event]:
 
 
 async def decide(
-    store: AsyncClient, query: Query, decision: Callable[[list[Event]], Any], timeout: float | None
+    store: AsyncClient, query: Query, decision: Callable[[list[Event]], Any], partial: bool, timeout: float | None
 ) -> Appended | None:
-    async def attempt(deadline: float) -> Any:
+    named = [] if partial else list(dict.fromkeys(name for item in query.items for name in item.get("streams", ())))
+
+    async def attempt(reads: _Reads) -> Appended | None:
         events: list[Event] = []
         request: dict[str, Any] = {"query": query.to_wire()}
         while True:
-            page = await _read_page(store, "read_all", request, deadline)
+            page = await reads.page("read_all", request)
             if page.get("narrowed"):
                 raise errors.narrowed("decide()")
-            events += known_events(store, page)
+            events += (last := known_events(store, page))
             if page["end"]:
-                return await _append(store, decision(events), None, Condition(query, page["head"]), (), timeout)
+                break
             request["from"] = page["next"]
+        # A page is read at one moment, so a stream whose first event it has was complete then.
+        complete = {event.stream for event in last if event.version == 1} if named else set()
+        for stream in named:
+            if stream not in complete and (first_version := await reads.first_remaining(stream)):
+                raise _truncated(stream, first_version)
+        made = await reads.decided(lambda: decision(events), "read_all", {**request, "from": page["head"] + 1}, None)
+        return await _append(store, made, {}, Condition(query, page["head"]), (), timeout) if made else None
 
     return await _retry(store, query, timeout, attempt)
 
@@ -162,62 +253,65 @@ class Update:
         snapshot_every: int,
         snapshot_type: str | None,
         snapshot_codec: Any,
+        partial: bool,
     ) -> None:
+        if snapshot_every and snapshot_type is None:
+            raise TypeError(
+                'snapshot_every requires a snapshot_type: pass one such as snapshot_type="v1", and change it with any'
+                " code that affects the state"
+            )
         self.store = store
-        self.notes = store._machine.stream_notes
         self.stream = stream
         self.fold = fold
         self.initial = initial
         self.snapshot_every = snapshot_every
-        self.has_default_type = snapshot_type is None
         self.snapshot_type = snapshot_type or ""
-        self.prefix = store._registry.snapshot_prefix
-        if snapshot_type is None and snapshot_every:
-            self.snapshot_type = fold_type(fold, self.prefix, store._registry.upcasters_text)
+        self.accepts_partial = partial
         if snapshot_codec is None and type(initial) in (*JSON_SCALARS, list, dict):
             snapshot_codec = Codec(lambda state: state, lambda data: data)
         self.codec = codec_of(type(initial) if snapshot_codec is None else snapshot_codec, "snapshot_codec")
 
     async def run(self, decision: Callable[[Any], Any], timeout: float | None) -> Appended | None:
-        async def attempt(deadline: float) -> Any:
-            while not await self._load(deadline):
+        async def attempt(reads: _Reads) -> Appended | None:
+            while not await self._load(reads):
                 pass
-            due = self.snapshot_every and self.folded - self.restored >= self.snapshot_every
+            due = self.snapshot_every and self.may_store and self.folded - self.restored >= self.snapshot_every
             snapshot = self._encode() if due else None  # before the decision, which can change the state
+            after, seen = {"stream": self.stream, "from": self.version + 1}, (self.version, self.is_live)
+            made = await reads.decided(lambda: decision(self.state), "read_stream", after, seen)
+            if not made:
+                return None
             # A deletion and an undelete keep the version, so the stream's state is checked too.
             state = {"stream": self.stream, "expected_version": "stream_exists" if self.is_live else "no_stream"}
             expect, checks = {self.stream: self.version}, [state] if self.version else []
-            appended = await _append(self.store, decision(self.state), expect, None, checks, timeout)
-            if appended is not None and snapshot is not None:
+            appended = await _append(self.store, made, expect, None, checks, timeout)
+            if snapshot is not None:
                 await self._store_snapshot(snapshot, timeout)
             return appended
 
         return await _retry(self.store, self.stream, timeout, attempt)
 
-    async def _load(self, deadline: float) -> bool:
+    async def _load(self, reads: _Reads) -> bool:
         """Compute the state. Returns False if events were deleted between two pages."""
         self.state = copy.deepcopy(self.initial)
         self.version = self.folded = self.restored = 0  # of the stream, of the last event folded, of the snapshot
-        self.is_live, self.type_to_store = False, self.snapshot_type
-        self.is_partial = False
+        self.is_live, self.is_partial, self.may_store = False, False, True
         request: dict[str, Any] = {"stream": self.stream}
         try:
-            page = await _read_page(self.store, "load" if self.snapshot_every else "read_stream", request, deadline)
+            page = await reads.page("load" if self.snapshot_every else "read_stream", request)
         except errors.StreamNotFound:
             return True
-        self.is_live, first_version = page["state"] == "live", page["first_version"]
+        self.is_live, first_version, self.head = page["state"] == "live", page["first_version"], page["head"]
         snapshot = page.get("snapshot")
-        if not snapshot:
-            must_know = self.snapshot_every or (self.stream, "partial") not in self.notes
-            if must_know and await self._is_truncated(first_version, deadline):
-                self.is_partial = True
-                self._warn("partial", f"no snapshot was loaded, so the state lacks the events before {first_version}")
-        elif not self._is_own(snapshot["type"]) or not self._restore(snapshot):
-            # A snapshot without a type was stored by the application or an earlier release, for any default fold.
-            if await self._is_truncated(first_version, deadline):
-                self._restore_unverified(snapshot, first_version)
-            elif not (not snapshot["type"] and self._is_default("") and self._restore(snapshot)):
-                page = await _read_page(self.store, "read_stream", request, deadline)
+        if snapshot and snapshot["type"] == self.snapshot_type and self._restore(snapshot):
+            if self.is_partial and not self.accepts_partial:
+                fix = ", and its snapshot was computed without them; store the correct state with snapshot_put()"
+                raise _truncated(self.stream, first_version, fix)
+        else:
+            if (self.snapshot_every or not self.accepts_partial) and await reads.first_remaining(self.stream, page):
+                self._accept_truncated(first_version, snapshot)
+            if snapshot:
+                page = await reads.page("read_stream", request)
                 if page["first_version"] != first_version:
                     return False
         while True:
@@ -229,54 +323,23 @@ class Update:
                 self.version = page["version"]
                 return True
             request["from"] = page["next"]
-            page = await _read_page(self.store, "read_stream", request, deadline)
+            page = await reads.page("read_stream", request)
             if page["first_version"] > request["from"]:
                 return False
 
-    async def _is_truncated(self, first_version: int, deadline: float) -> bool:
-        """Events from before a stream was deleted and recreated are not part of its state."""
-        if not self.is_live or first_version == 1 or (self.stream, first_version) in self.notes:
-            return False
-        info = await _read_page(self.store, "stream_info", {"stream": self.stream}, deadline)
-        if info.get("recreated_version", 1) < first_version:
-            return True
-        self._note(first_version)
-        return False
-
-    def _note(self, fact: str | int) -> None:
-        if len(self.notes) >= NOTES_MAX:
-            self.notes.clear()
-        self.notes.add((self.stream, fact))
-
-    def _warn(self, kind: str, problem: str) -> None:
-        if (self.stream, kind) not in self.notes:
-            self._note(kind)
-            log.warning("update() of the truncated stream %s: %s", self.stream, problem)
-
-    def _restore_unverified(self, snapshot: dict[str, Any], first_version: int) -> None:
-        """Start from a snapshot that may be of an earlier version of this fold, because its events are gone."""
-        found = snapshot["type"]
-        if not (self._is_default(found) and self._restore(snapshot)):
-            raise errors.AnnalError(
-                f"the state of {self.stream} cannot be computed: its events before version {first_version} were "
-                f"truncated, and this fold cannot use its snapshot of type {found!r}; store a converted snapshot "
-                f"of type {self.snapshot_type!r} with snapshot_put(), or pass snapshot_type={found!r} if it still fits",
-                {"code": "STREAM_TRUNCATED", "stream": self.stream},
+    def _accept_truncated(self, first_version: int, snapshot: dict[str, Any] | None) -> None:
+        """Raise an error unless the caller accepts a partial state. `snapshot` is one that this fold cannot use."""
+        if self.accepts_partial:
+            self.is_partial, self.may_store = True, not snapshot  # that snapshot is all that is left of the events
+        elif not snapshot:
+            raise _truncated(self.stream, first_version, ", and no snapshot was loaded")
+        else:
+            found = snapshot["type"]
+            fix = (
+                f", and this fold cannot use its snapshot of type {found!r}; pass snapshot_type={found!r} if it still"
+                f" fits, or store a converted snapshot of type {self.snapshot_type!r} with snapshot_put()"
             )
-        self.type_to_store = found
-        self._warn("unverified", f"its snapshot may be of another fold; if it is not, pass snapshot_type={found!r}")
-
-    def _is_default(self, snapshot_type: str) -> bool:
-        """Return whether both types are defaults, of clients that give events the same names."""
-        return self.has_default_type and is_default(snapshot_type, self.prefix)
-
-    def _is_own(self, snapshot_type: str) -> bool:
-        """Also accept a stored type that is a hash of bytecode, unless there are upcasters, which it omits."""
-        return snapshot_type == self.snapshot_type or (
-            self._is_default(snapshot_type)
-            and not self.store._registry.upcasters_text
-            and snapshot_type == bytecode_fold_type(self.fold)
-        )
+            raise _truncated(self.stream, first_version, fix, snapshot_type=found)
 
     def _restore(self, snapshot: dict[str, Any]) -> bool:
         try:
@@ -293,11 +356,6 @@ class Update:
         self.state = state
         self.folded = self.restored = snapshot["version"]
         self.is_partial = stored.endswith(PARTIAL_MARK)
-        if self.is_partial:
-            fix = "store the correct state with snapshot_put()"
-            self._warn(
-                "partial", f"its snapshot was computed without the truncated events, so the state lacks them; {fix}"
-            )
         return True
 
     def _decode(self, data: bytes) -> Any:
@@ -317,9 +375,17 @@ class Update:
         return (data or b"null") + PARTIAL_MARK if self.is_partial else data
 
     async def _store_snapshot(self, data: bytes, timeout: float | None) -> None:
+        """With `head`, the node rejects the snapshot if an erasure has followed the read that the state comes from."""
+        request = {"stream": self.stream, "version": self.folded, "data": data, "type": self.snapshot_type or None}
         try:
-            await self.store.snapshot_put(self.stream, self.folded, data, self.type_to_store, timeout=timeout)
-        except errors.StreamDeleted, errors.WrongExpectedVersion:
-            pass  # the stream was deleted after the append
+            try:
+                await self.store._call("snapshot_put", {**request, "head": self.head}, timeout, writes=True)
+            except errors.InvalidArgument as error:
+                if error.argument != "head":
+                    raise
+                # A node of release 1.3 lacks that check. Without snapshots, retention could destroy the state.
+                await self.store._call("snapshot_put", request, timeout, writes=True)
+        except errors.StreamDeleted, errors.WrongExpectedVersion, errors.ConditionFailed:
+            pass  # the stream was deleted after the append, or the next update stores a state without the erased data
         except (errors.AnnalError, TypeError, ValueError) as error:
             log.warning("the events of %s were stored, but its snapshot was not: %s", self.stream, error)

@@ -230,7 +230,7 @@ class OtherStore(AnnalError):
 
 
 class UnknownEventType(AnnalError):
-    """With strict_types, a decision or a consumer has met an event whose type is not registered."""
+    """A decision or a consumer has met an event whose type is not registered."""
 
     code = "UNKNOWN_EVENT_TYPE"
 

@@ -5,12 +5,11 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 from uuid import UUID, uuid7
 
-from ._codecs import Upcast, from_bytes, is_model, to_json
+from ._codecs import Upcast, from_bytes, has_long_number, is_model, to_json, with_exact_decimals
 from ._codecs import to_bytes as to_bytes
-from ._log import log
 from ._query import Names, Query, check_query, name_list
 from ._registry import Decoder, Envelope, MetadataErased, Mismatch, ModelDecoder, Registry
 
@@ -19,7 +18,6 @@ type Expected = int | str
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _WITH_VERSION = bytes(byte & 0x0F | 0x70 for byte in range(256))  # of a UUID, for bytes.translate()
 _WITH_VARIANT = bytes(byte & 0x3F | 0x80 for byte in range(256))
-_unconverted_types: set[str] = set()  # for which a warning was logged
 
 
 # ---- read ----
@@ -121,7 +119,8 @@ class Event:
 
     @property
     def data(self) -> Any:
-        """The data, parsed as JSON and passed through the type's upcaster and codec. None if it was erased."""
+        """The data, parsed as JSON and passed through the type's upcaster and codec. None if it was erased. Raises an
+        error if they reject it, as they may the placeholder of a mask."""
         if self._data is not ...:
             return self._data
         raw = self._raw
@@ -129,39 +128,40 @@ class Event:
         if type(decode) is ModelDecoder and raw[6][:1] == b"{":
             try:
                 if decode.is_wrapped:
-                    value = self._data = decode.model.model_validate_json(raw[6])
+                    value = decode.model.model_validate_json(raw[6])
                 else:  # what that method does, without its overhead
-                    value = self._data = decode.model.__pydantic_validator__.validate_json(raw[6])
+                    value = decode.model.__pydantic_validator__.validate_json(raw[6])
+                if decode.has_decimal and has_long_number(raw[6]):
+                    value = with_exact_decimals(value, raw[6], decode)
+                self._data = value
                 return value
             except Exception as error:
                 decode = partial(decode.after_failure, raw[6], error)
         value = from_bytes(raw[6], self, "data")
         if decode is not None and not (value is None and self.erased):
+            if type(decode) is Decoder:
+                decode = partial(decode, envelope=Envelope(raw[5], raw[7], self.erased))
             try:
-                value = (
-                    decode(value, Envelope(raw[5], raw[7], self.erased)) if type(decode) is Decoder else decode(value)
-                )
+                value = decode(value)
+                if has_long_number(raw[6]):
+                    value = with_exact_decimals(value, raw[6], decode)
             except Exception as error:
-                # Replacement data need not fit the type, and empty data may be erased without a flag that says so.
-                if isinstance(error, MetadataErased) or (value is not None and not self.erased):
-                    if not isinstance(error, (Mismatch, MetadataErased)):
-                        raise
-                    where = f"at position {self.position} (stream {self.stream}, version {self.version})"
-                    raise ValueError(f"cannot decode the data of {self.type} {where}: {error}") from error.__cause__
-                if value is not None:
-                    self._warn_unconverted()
+                # Empty data may be erased without a flag that says so.
+                if value is not None or isinstance(error, MetadataErased):
+                    self._reject(error)
         self._data = value
         return value
 
-    def _warn_unconverted(self) -> None:
-        if self.type not in _unconverted_types:
-            _unconverted_types.add(self.type)
-            log.warning(
-                "the upcaster or codec of %r rejects the erased event at position %d, so such events are returned as"
-                " plain JSON; make it accept their placeholders",
-                self.type,
-                self.position,
-            )
+    def _reject(self, error: Exception) -> NoReturn:
+        """Raise the error of the upcaster or codec."""
+        where = f"at position {self.position} (stream {self.stream}, version {self.version})"
+        problem = f"cannot decode the data of {self.type} {where}"
+        if self.erased and not isinstance(error, MetadataErased):
+            fix = "make its upcaster and codec accept the erasure's placeholder, or check event.erased first"
+            raise ValueError(f"{problem}, which was erased: {error}; {fix}") from error
+        if isinstance(error, (Mismatch, MetadataErased)):
+            raise ValueError(f"{problem}: {error}") from error.__cause__
+        raise error
 
     @property
     def data_bytes(self) -> bytes:
@@ -282,10 +282,10 @@ def new_ids(count: int) -> list[bytes]:
 
 
 class NewEvent:
-    """An event to append, created by new(). It gets its ID when it is first appended, so appending the same object
-    again stores it only once."""
+    """An event to append, created by new(). Without an `id`, it gets one when it is first appended. If that append
+    fails, you can append the same object again, and it is stored once. After a success, that raises ValueError."""
 
-    __slots__ = ("_class", "_id", "_stream", "data", "metadata", "tags", "type")
+    __slots__ = ("_class", "_id", "_is_drawn", "_is_spent", "_stream", "data", "metadata", "tags", "type")
 
     def __init__(
         self,
@@ -311,6 +311,13 @@ class NewEvent:
         if id is not None and not isinstance(id, UUID):
             raise TypeError(f"invalid id {id!r}: expected a uuid.UUID")
         self._id: UUID | bytes | None = id  # a generated ID stays bytes until the application asks for it
+        self._is_drawn = False  # the ID is generated
+        self._is_spent = False  # an append with the generated ID has succeeded, or is in flight
+
+    def __setstate__(self, state: tuple[dict[str, Any] | None, dict[str, Any]]) -> None:
+        """A pickle of release 1.3 lacks the flags."""
+        for name, value in {"_is_drawn": False, "_is_spent": False, **(state[0] or {}), **state[1]}.items():
+            setattr(self, name, value)
 
     @property
     def id(self) -> UUID | None:
@@ -321,7 +328,8 @@ class NewEvent:
 
     @id.setter
     def id(self, id: UUID | None) -> None:
-        self._id = id
+        if id != self.id:
+            self._id, self._is_drawn, self._is_spent = id, False, False
 
     @property
     def stream(self) -> str:
@@ -330,9 +338,11 @@ class NewEvent:
         return self._stream
 
     def drawn_id(self) -> UUID:
-        if self.id is None:
-            self.id = new_id()
-        return self.id
+        id = self.id
+        if id is None:
+            id = self._id = new_id()
+            self._is_drawn = True
+        return id
 
     def __repr__(self) -> str:
         return f"new({self.stream!r}, {self.type!r}, {self.data!r}, {self.tags!r})"
@@ -354,6 +364,7 @@ class NewEvent:
             name, data = registry.encode(name, self.data, encoded or b"")
         if spare_id and self._id is None:
             id = self._id = spare_id
+            self._is_drawn = True
         else:
             id = self.drawn_id().bytes
         event: dict[str, Any] = {"type": name, "data": data, "id": id}
@@ -368,7 +379,7 @@ def with_defaults(metadata: Any, defaults: Mapping[str, Any]) -> Any:
     """Return the metadata with the keys that it lacks. Metadata that is not a JSON object is returned unchanged."""
     if is_model(type(metadata)):
         metadata = to_json(metadata)
-    return {**defaults, **(metadata or {})} if metadata is None or isinstance(metadata, dict) else metadata
+    return {**defaults, **(metadata or {})} if metadata is None or isinstance(metadata, Mapping) else metadata
 
 
 def new(
@@ -420,15 +431,19 @@ class Condition(NamedTuple):
 type Conditions = Query | Condition | Iterable[Query | Condition]
 
 
-def condition_list(conditions: Conditions, registry: Registry) -> list[dict[str, Any]]:
+def conditions_of(conditions: Conditions) -> list[Condition]:
     if isinstance(conditions, (Query, Condition, Mapping)) or not isinstance(conditions, Iterable):
         conditions = [conditions]  # type: ignore[list-item]
     conditions = list(conditions)
     for one in conditions:
         if not isinstance(one, (Query, Condition)):
             raise TypeError(f"{one!r} is not a condition: expected a query() or Condition(query, after)")
-    listed = [Condition(one) if isinstance(one, Query) else one for one in conditions]
-    return [Condition(registry.expand(one.fail_if), one.after).to_wire() for one in listed]
+        check_query(one if isinstance(one, Query) else one.fail_if)
+    return [Condition(one) if isinstance(one, Query) else one for one in conditions]
+
+
+def condition_list(conditions: Conditions, registry: Registry) -> list[dict[str, Any]]:
+    return [Condition(registry.expand(one.fail_if), one.after).to_wire() for one in conditions_of(conditions)]
 
 
 class Appended(NamedTuple):

@@ -13,6 +13,7 @@ from ._errors import EventIdConflict
 from ._events import Appended, Event, NewEvent, NewEvents, event_list
 from ._query import Query, check_query, matches
 from ._tags import add_tags
+from ._writes import check_queried_tags
 
 
 class _History:
@@ -62,7 +63,8 @@ class _History:
         made = event_list(await self._store._result_of(decision(known_events(self._store, page))))
         first = len(self._log)
         appended = self._duplicate(made) or self._append(made, time.time_ns())
-        writes = ({"stream": raw[4], "events": [{"type": raw[5]}]} for raw in self._log[first:])
+        writes = [{"stream": raw[4], "events": [{"type": raw[5], "tags": raw[8]}]} for raw in self._log[first:]]
+        check_queried_tags(self._store._registry, [query], made, writes)
         self._store._registry.check_update(updated, writes)
         return appended
 

@@ -20,7 +20,7 @@ from ._errors import AccessDenied, AnnalError, NotFound
 from ._events import Retention, new_id
 from ._log import log
 from ._placeholders import breaks_decoding
-from ._query import Query, check_erasable
+from ._query import Query
 
 
 class LifecycleCalls(Calls):
@@ -124,7 +124,6 @@ class LifecycleCalls(Calls):
         lists = {"positions": positions, "versions": versions, "fields": fields}
         request: dict[str, Any] = {name: list(each) for name, each in lists.items() if each is not None}
         if query is not None:
-            check_erasable(query)
             request["query"] = self._registry.expand(query).to_wire()
         if ids is not None:
             request["ids"] = [event_id.bytes if isinstance(event_id, UUID) else event_id for event_id in ids]

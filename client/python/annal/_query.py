@@ -24,17 +24,16 @@ def name_list(names: Names, what: str) -> list[str]:
 class Query:
     """A query, created by query(). `a | b` matches the events that match either one."""
 
-    __slots__ = ("_unset", "items")
+    __slots__ = ("items",)
 
-    def __init__(self, items: tuple[dict[str, Any], ...], _unset: tuple[str, ...] = ()) -> None:
-        self._unset = _unset  # the parts that were given as None
+    def __init__(self, items: tuple[dict[str, Any], ...]) -> None:
         self.items = items
         """As on the wire; without any, all events match."""
 
     def __or__(self, other: Query) -> Query:
         if not isinstance(other, Query):
             return NotImplemented
-        return Query(self.items + other.items if self.items and other.items else (), self._unset + other._unset)
+        return Query(self.items + other.items if self.items and other.items else ())
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Query) and self.items == other.items
@@ -66,32 +65,27 @@ def check_query(given: object) -> None:
         raise TypeError(f"{given!r} is not a query: create one with query(types=…, tags=…, streams=…)")
 
 
-def check_erasable(given: Query) -> None:
-    """Raises ValueError if a part was given as None. A read ignores such a part, but it would widen an erasure."""
-    if given._unset:
-        raise ValueError(
-            f"{given._unset[0]} is None, so the erasure would match more events; specify a value, or omit the filter"
-        )
-
-
 def query(
     *,
-    types: Names | None = OMITTED,
-    tags: Names | None = OMITTED,
-    categories: Names | None = OMITTED,
-    streams: Names | None = OMITTED,
-    stream_prefix: str | None = OMITTED,
+    types: Names = OMITTED,
+    tags: Names = OMITTED,
+    categories: Names = OMITTED,
+    streams: Names = OMITTED,
+    stream_prefix: str = OMITTED,
 ) -> Query:
     """Create a query for the events that satisfy all given arguments: the type is one of `types`, the event has all
     `tags`, the category is one of `categories`, the stream is one of `streams`, and its name starts with
-    `stream_prefix`. Without arguments, the query matches all events."""
+    `stream_prefix`. Without arguments, the query matches all events. None raises ValueError."""
     parts = {"types": types, "tags": tags, "categories": categories, "streams": streams, "stream_prefix": stream_prefix}
     given = {name: names for name, names in parts.items() if names is not OMITTED}
-    item: dict[str, Any] = {name: name_list(names, name) for name, names in given.items() if names is not None}
+    for name, names in given.items():
+        if names is None:
+            raise ValueError(f"{name} is None, so the query would match more events; specify a value, or omit {name}")
+    item: dict[str, Any] = {name: name_list(names, name) for name, names in given.items()}
     if "stream_prefix" in item:
         if len(item["stream_prefix"]) > 1:
             raise TypeError(
                 f"invalid stream_prefix {stream_prefix!r}: expected a single string; combine queries with |"
             )
         item["stream_prefix"] = item["stream_prefix"][0]
-    return Query((item,) if item else (), tuple(name for name, names in given.items() if names is None))
+    return Query((item,) if item else ())

@@ -7,7 +7,6 @@ from typing import Any, NamedTuple
 from ._codecs import Codec, EventTypes, Upcast, check_unchanged, codec_of, from_bytes, is_model, to_bytes
 from ._errors import UnknownEventType
 from ._fast_encoder import FastEncoder, compile_encoder
-from ._fold_type import describe_upcasters, prefix_for
 from ._log import log, visible
 from ._query import Names, Query, name_list
 from ._tags import DeclaredTags, Tag, TagRule
@@ -93,12 +92,15 @@ def _decode_event(decode: Upcast, data: Any) -> Any:
 class ModelDecoder:
     """Decodes a pydantic model that has no upcaster, so that pydantic can parse the stored bytes itself."""
 
-    __slots__ = ("decode", "is_wrapped", "model")
-
     def __init__(self, decode: Upcast, model: Any) -> None:
         self.decode = decode
         self.model = model
         self.is_wrapped = hasattr(model.model_validate_json, "__wrapped__")
+
+    @cached_property
+    def has_decimal(self) -> bool:
+        """Whether the model may have a Decimal field, into which pydantic parses a JSON number through a float."""
+        return "decimal" in repr(self.model.__pydantic_core_schema__).lower()
 
     def __call__(self, data: Any) -> Any:
         return self.decode(data)
@@ -142,7 +144,7 @@ class Registry:
         given: EventTypes,
         upcast: Mapping[str, Upcast],
         renamed: Mapping[str, Renamed] = frozendict(),
-        strict: bool | Names = False,
+        strict: bool | Names | None = None,
         tags: DeclaredTags = frozendict(),
     ) -> None:
         self.codecs: dict[str, Codec] = {}
@@ -153,9 +155,10 @@ class Registry:
         self._parsers: dict[str, Callable[[bytes], Any]] = {}  # for the types that decode bytes directly
         self._uncompiled: dict[str, type] = {}  # the classes without an upcaster, until their first valid event
         self._fast_encoders: dict[str, FastEncoder | None] = {}
-        self._all_names: dict[str, list[str]] = {}  # by each name of a renamed type
+        self.all_names: dict[str, list[str]] = {}
+        """By each name of a renamed type, all of its names. The current one comes first."""
         self._decoders = dict(upcast)
-        self._upcasters = {name: one.upcast if isinstance(one, Decoder) else one for name, one in upcast.items()}
+        self._upcast_types = frozenset(upcast)
         self._add_types(given, upcast)
         if not isinstance(renamed, Mapping):
             raise TypeError(f"invalid renamed {renamed!r}: expected {{type: annal.Renamed(former, write)}}")
@@ -163,7 +166,7 @@ class Registry:
             self._add_former_names(name, other_names)
         self.decoders: Mapping[str, Upcast] = self._decoders if self.codecs or renamed else upcast
         """By stored type, the function that turns parsed JSON into `event.data`."""
-        self.snapshot_prefix = prefix_for({one: names[0] for one, names in self._all_names.items()})
+        strict = bool(self.codecs) if strict is None else strict
         self.is_strict = strict is not False
         self._known = {*self.codecs, *renamed, *(() if isinstance(strict, bool) else name_list(strict, "strict_types"))}
         self._warned_types: set[str] = set()
@@ -172,11 +175,6 @@ class Registry:
         self.tag_rules: dict[str, list[TagRule]] = {}
         """By stored type."""
         self._add_tags(tags)
-
-    @cached_property
-    def upcasters_text(self) -> str:
-        """The upcasters' part of a default snapshot type. Empty if there are none."""
-        return describe_upcasters(self._upcasters)
 
     def _add_types(self, given: EventTypes, upcast: Mapping[str, Upcast]) -> None:
         if not isinstance(given, Iterable) or isinstance(given, str):
@@ -215,9 +213,9 @@ class Registry:
         if renamed.write not in names:
             raise ValueError(f"invalid renamed[{name!r}].write {renamed.write!r}: expected one of {names}")
         for one in names:
-            if one in self._all_names:
+            if one in self.all_names:
                 raise ValueError(f"{one} occurs twice in 'renamed'; list all former names under the current name")
-            self._all_names[one] = names
+            self.all_names[one] = names
         self.written[name] = renamed.write
         current = self._decoders.get(name)
         upcast, decode = (current.upcast, current.decode) if isinstance(current, Decoder) else (None, current)
@@ -233,7 +231,7 @@ class Registry:
             name = self.names.get(kind, kind.__name__) if is_model(kind) else kind
             if not isinstance(name, str) or not name:
                 raise TypeError(f"invalid key {kind!r} in 'tags': expected the name or the class of an event type")
-            names = self._all_names.get(name, [name])
+            names = self.all_names.get(name, [name])
             if name != names[0]:
                 raise ValueError(f"{name} is a former name of {names[0]}; declare its tags as {names[0]}")
             if self.is_strict and name not in self._known:
@@ -245,33 +243,34 @@ class Registry:
 
     def expand(self, query: Query) -> Query:
         """Return a query that lists all names of each renamed type. An invalid argument is left to its caller."""
-        if not self._all_names or not isinstance(query, Query):
+        if not self.all_names or not isinstance(query, Query):
             return query
         items = [dict(item) for item in query.items]
         for item in items:
             if "types" in item:
-                names = (one for name in item["types"] for one in self._all_names.get(name, (name,)))
+                names = (one for name in item["types"] for one in self.all_names.get(name, (name,)))
                 item["types"] = list(dict.fromkeys(names))
-        return Query(tuple(items), query._unset)
+        return Query(tuple(items))
 
     def check_known(self, event: Event) -> None:
-        """With strict_types, raise UnknownEventType unless the event's type is registered."""
+        """If types are strict, raise UnknownEventType unless the event's type is registered."""
         if self.is_strict and event.type not in self._known:
             raise UnknownEventType(
                 visible(
                     f"the type {event.type} of the event at position {event.position} (stream {event.stream}, version"
-                    f" {event.version}) is not registered; add it to 'types', 'renamed' or 'strict_types'"
+                    f" {event.version}) is not registered; add it to 'types' or 'renamed', or pass"
+                    f" strict_types=[{event.type!r}] to connect()"
                 ),
                 {"type": event.type, "position": event.position, "stream": event.stream},
             )
 
     def check_update(self, stream: str, writes: Iterable[Mapping[str, Any]]) -> None:
-        """With strict_types, warn once of each type with which update() would block the next update of its stream."""
+        """If types are strict, warn once of each type with which update() would block the next update of its stream."""
         if not self.is_strict:
             return
         for name in (event["type"] for write in writes if write["stream"] == stream for event in write["events"]):
             name = name.decode(errors="replace") if isinstance(name, bytes) else name
-            if not (name in self._known or name in self._all_names or name in self._warned_types):
+            if not (name in self._known or name in self.all_names or name in self._warned_types):
                 self._warned_types.add(name)
                 problem = f"the type {name} is not registered, so any later update() of {stream} will fail"
                 log.warning("%s; add it to 'types', 'renamed' or 'strict_types'", problem)
@@ -307,11 +306,11 @@ class Registry:
                 return stored, fast_encoder(data).encode()
             except TypeError, ValueError, LookupError, ArithmeticError, AttributeError:  # not a signal handler's
                 pass  # the general path below encodes the value, or reports why it cannot
-        given, name = name, self._all_names[name][0] if name in self._all_names else name
+        given, name = name, self.all_names[name][0] if name in self.all_names else name
         codec = self.codecs.get(name)
         if isinstance(data, (bytes, bytearray, memoryview)):
             return stored, to_bytes(data)
-        has_former_form = given != name and name in self._upcasters
+        has_former_form = given != name and name in self._upcast_types
         encoded = to_bytes(data if has_former_form or codec is None else codec.encode(data))
         if stored != given:
             self._check_former_name(name, stored, encoded, metadata)

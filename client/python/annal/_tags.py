@@ -6,11 +6,11 @@ the event's stream, because a retry is only a duplicate in its original stream.
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, time
 from typing import Any, NamedTuple
 
-from ._codecs import to_bytes
+from ._codecs import leaves, to_bytes, to_json
 
 TAG_BYTES_MAX = 255
 KEYS_MAX = 8
@@ -117,9 +117,31 @@ def tag_of(prefix: str, value: object) -> str:
         raise ValueError(f"cannot form a tag of {value!r}: {error}") from None
 
 
+def type_of(event: Mapping[str, Any]) -> str:
+    """Return the type of an encoded event."""
+    return event["type"].decode(errors="replace") if isinstance(event["type"], bytes) else str(event["type"])
+
+
+def check_spelling(rules: Sequence[TagRule], queried: Collection[str], tags: Collection[str], payloads: Any) -> None:
+    """Raise ValueError if a queried tag has a value of an event as Python prints it, which no declared tag has."""
+    for prefix in {rule.tag.prefix for rule in rules}:
+        missed = {tag for tag in queried if tag.startswith(prefix) and tag not in tags}
+        for value in leaves(payloads) if missed else ():
+            if value is None or type(value) in (str, int, float, bytes):
+                continue
+            for tag in missed & {f"{prefix}{value}", f"{prefix}{value!s}", f"{prefix}{value!r}"}:
+                stored = to_json(value)
+                right = prefix + (stored if isinstance(stored, str) else json.dumps(stored))
+                if right not in queried:
+                    raise ValueError(
+                        f"the query has the tag {tag!r}, but the declared tag spells that value as JSON does, so the"
+                        f" query would miss such events; form the tag with tag_of({prefix!r}, value)"
+                    )
+
+
 def add_tags(rules: Mapping[str, Sequence[TagRule]], event: dict[str, Any], allow_missed: bool = False) -> None:
     """Add the declared tags to an encoded event, after its own."""
-    name = event["type"].decode(errors="replace") if isinstance(event["type"], bytes) else event["type"]
+    name = type_of(event)
     payloads: dict[str, Any] = {}
     for rule in rules.get(name, ()):
         try:

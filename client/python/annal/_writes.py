@@ -1,11 +1,12 @@
 """Events on their way out: grouped into writes, with what is expected of their streams."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ._events import Expected, NewEvent, new_ids
+from ._query import Query
 from ._registry import Registry
-from ._tags import add_tags
+from ._tags import add_tags, check_spelling, type_of
 
 EXPECTATIONS = ("any", "no_stream", "stream_exists")
 
@@ -18,6 +19,30 @@ def _checked(value: Any, stream: str) -> Expected:
     )
 
 
+def _reused(event: NewEvent) -> ValueError:
+    return ValueError(
+        f"this {event.type} event for {event.stream} was appended already; call new() for each event, or pass it an"
+        " `id` to make the repetition a retry"
+    )
+
+
+def spend_ids(events: Sequence[NewEvent]) -> list[NewEvent]:
+    """Mark and return the encoded events with a generated ID, which a node would drop if they were appended again."""
+    drawn = [event for event in events if event._is_drawn]
+    for index, event in enumerate(drawn):
+        if event._is_spent:
+            refund_ids(drawn[:index])
+            raise _reused(event)
+        event._is_spent = True
+    return drawn
+
+
+def refund_ids(events: Sequence[NewEvent]) -> None:
+    """Allow the events of a failed append to be appended again."""
+    for event in events:
+        event._is_spent = False
+
+
 def to_writes(
     events: Sequence[NewEvent], registry: Registry | None = None, metadata: Mapping[str, Any] | None = None
 ) -> list[dict[str, Any]]:
@@ -26,6 +51,8 @@ def to_writes(
     stream = ""
     encoded_events: list[dict[str, Any]] = []
     for event, spare_id in zip(events, new_ids(len(events))):
+        if event._is_spent:
+            raise _reused(event)
         if not writes or stream != event.stream:
             stream, encoded_events = event.stream, []
             writes.append({"stream": stream, "events": encoded_events})
@@ -38,6 +65,16 @@ def to_writes(
             for encoded in write["events"]:
                 add_tags(registry.tag_rules, encoded)
     return writes
+
+
+def check_queried_tags(
+    registry: Registry, queries: Iterable[Query], events: Sequence[NewEvent], writes: Sequence[Mapping[str, Any]]
+) -> None:
+    """Raise ValueError if a query that guards the events spells one of their declared tags differently."""
+    queried = {tag for one in queries for item in one.items for tag in item.get("tags", ())}
+    for event, wire in zip(events, (wire for write in writes for wire in write["events"])) if queried else ():
+        rules = registry.tag_rules.get(type_of(wire), ())
+        check_spelling(rules, queried, wire.get("tags", ()), (event.data, event.metadata))
 
 
 def expect_of(writes: list[dict[str, Any]], expect: Expected | Mapping[str, Expected]) -> list[dict[str, Any]]:

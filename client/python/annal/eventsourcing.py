@@ -36,7 +36,7 @@ from . import _errors as errors
 from ._client_blocking import Client
 from ._connection._blocking import run
 from ._events import Checkpoint, Condition, Event, NewEvent, new
-from ._query import Query, query
+from ._query import OMITTED, Query, query
 from ._writes import to_writes
 
 FIRST = 1  # the version of the event with originator version 0
@@ -425,7 +425,7 @@ class AnnalDCBRecorder(AnnalRecorder, DCBRecorder):
 
     def _query(self, wanted: DCBQuery | None) -> Query:
         found = [
-            query(categories=self.category, types=item.types or None, tags=item.tags or None)
+            query(categories=self.category, types=item.types or OMITTED, tags=item.tags or OMITTED)
             for item in (wanted.items if wanted else ())
         ]
         return Query(tuple(part for one in found for part in one.items)) if found else query(categories=self.category)

@@ -19,12 +19,13 @@ import {
 } from "./events.js";
 import { type Ack, ackToWire } from "./groups.js";
 import { idFromBytes, idToBytes, newIdBytes } from "./ids.js";
+import { KeptRules } from "./kept-rules.js";
 import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
 import { isBytes, serializable, toBytes } from "./payload.js";
-import { nameList, queryToWire } from "./query.js";
+import { nameList, type Query, queryToWire } from "./query.js";
 import { checkReadBack, keepsValues } from "./read-back.js";
 import type { Registry } from "./registry.js";
-import { addTags } from "./tags.js";
+import { addTags, checkSpelling } from "./tags.js";
 
 const EXPECTATIONS: readonly unknown[] = ["any", "no_stream", "stream_exists"];
 const EVENT_FIELDS = ["stream", "type", "data", "tags", "metadata", "id"];
@@ -90,7 +91,9 @@ export function eventList(events: Made): readonly NewEvent[] {
 export function withDefaults(metadata: unknown, defaults: object | null | undefined): unknown {
   if (!defaults) return metadata;
   if (metadata === undefined || metadata === null) return defaults;
-  return isRecord(metadata) && !("toJSON" in metadata) ? { ...defaults, ...metadata } : metadata;
+  const { toJSON } = metadata as { toJSON?: unknown };
+  const stored = typeof toJSON === "function" && !isBytes(metadata) ? toJSON.call(metadata, "") : metadata;
+  return isRecord(stored) ? { ...defaults, ...stored } : metadata;
 }
 
 /**
@@ -220,6 +223,7 @@ export class Appender {
   readonly preparations: ((timeoutMs: number | undefined) => Promise<void>)[] = [];
   private preparing: Promise<void> | undefined;
   private validated = Promise.resolve();
+  private readonly keptRules: KeptRules;
   readonly registry: Registry;
 
   constructor(
@@ -229,6 +233,8 @@ export class Appender {
     if (hook !== undefined && typeof hook !== "function")
       throw new TypeError("invalid metadata hook: expected a function");
     this.registry = requests.machine.reader.registry;
+    this.keptRules = new KeptRules(requests);
+    if (this.registry.hasFormerNames) this.preparations.push((timeoutMs) => this.keptRules.read(timeoutMs));
   }
 
   private sharedMetadata(): object | undefined {
@@ -270,6 +276,15 @@ export class Appender {
     const { tagRules } = this.registry;
     if (tagRules.size > 0) for (const { wire } of ready) addTags(tagRules, wire, allowMissed);
     return ready;
+  }
+
+  /** Throws if a query that guards the events spells one of their declared tags differently. */
+  checkQueriedTags(queries: readonly Query[], events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
+    const queried = queries.flat().flatMap(({ tags }) => (tags === undefined ? [] : nameList(tags, "tags")));
+    for (const [index, { wire }] of queried.length > 0 ? ready.entries() : []) {
+      const { data, metadata } = events[index] as NewEvent;
+      checkSpelling(this.registry.tagRules.get(wire.type) ?? [], queried, wire.tags ?? [], [data, metadata]);
+    }
   }
 
   /** Decodes the data as a reader would, so that no event is stored that would be read back differently. */
@@ -314,6 +329,12 @@ export class Appender {
     if (updated) this.registry.checkUpdate(updated, ready);
     const encoded = encodedOf(ready, options.expect);
     const request = requestOf(encoded, options, this.registry);
+    if (options.condition && this.registry.tagRules.size > 0)
+      this.checkQueriedTags(
+        [options.condition].flat().map(({ failIf }) => failIf),
+        events,
+        ready,
+      );
     if (checks) request.checks = [...encoded.checks, ...checks];
     if (this.registry.codecs.size > 0) await this.inOrder(this.validate(events, ready));
     try {
@@ -336,6 +357,11 @@ export class Appender {
     const { store } = sender;
     const writes = request.writes as Write[] | undefined;
     if (this.preparations.length > 0) await this.runPreparations(options);
+    if (this.keptRules.problemOf(writes)) {
+      await this.keptRules.read(options.timeoutMs);
+      const problem = this.keptRules.problemOf(writes);
+      if (problem) throw problem;
+    }
     const how = { toLeader: true, hasIds: writes !== undefined, store };
     const send = (params: Params, observe?: Observer) =>
       this.requests.send("append", params, options, observe ? { ...how, observe } : how);

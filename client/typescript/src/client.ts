@@ -22,7 +22,7 @@ import { RenewalThread } from "./consumers/renewal-thread.js";
 import { type ConsumerStatus, Consumers } from "./consumers/runner.js";
 import { TimerScheduler } from "./consumers/timer-scheduler.js";
 import { TIMER_OPTIONS, type TimerOptions, TimerWorker } from "./consumers/timer-worker.js";
-import { decide, type Fold, update } from "./decisions.js";
+import { type DecideOptions, decide, type Fold, update } from "./decisions.js";
 import {
   type Erasure,
   type ErasureStatus,
@@ -192,9 +192,9 @@ export class Client<Events = AnyEvents> {
   async decide<const Asking extends Query<TypeOf<Events>>>(
     query: Asking,
     decision: (events: StoredEvent<Events, Asked<Events, Asking>>[]) => Made<Events> | Promise<Made<Events>>,
-    options: Options = {},
+    options: DecideOptions = {},
   ): Promise<Appended | null> {
-    refuseUnknown(options, EACH, "decide()");
+    refuseUnknown(options, [...EACH, "partial"], "decide()");
     const work = () => decide(this.appender, this.registry.expand(query), decision as never, options);
     return this.requests.tracing?.decision("decide", undefined, work) ?? work();
   }
@@ -208,9 +208,9 @@ export class Client<Events = AnyEvents> {
     stream: string,
     how: Fold<State, StoredEvent<Events>>,
     decision: (state: State) => Made<Events> | Promise<Made<Events>>,
-    options: Options = {},
+    options: DecideOptions = {},
   ): Promise<Appended | null> {
-    refuseUnknown(options, EACH, "update()");
+    refuseUnknown(options, [...EACH, "partial"], "update()");
     const work = () => update(this.appender, stream, how as never, decision as never, options);
     return this.requests.tracing?.decision("update", stream, work) ?? work();
   }
@@ -742,8 +742,8 @@ export interface ConnectOptions<Events = AnyEvents> {
   /** Gives types their former names. Events under those names are read as the current type, and match its queries. */
   renamed?: { [Type in TypeOf<Events>]?: Renamed } | undefined;
   /**
-   * Makes update(), decide() and the consumers throw UnknownEventType for an event whose type is not in `types` or
-   * `renamed`. It is true, or a list of further known types.
+   * Once `types` are registered, update(), decide() and the consumers throw UnknownEventType for an event whose type
+   * is not in `types` or `renamed`. This lists further known types, or is false to accept all.
    */
   strictTypes?: boolean | readonly string[] | undefined;
   /** Declares the tags that every event of a type gets, as { SeatSold: { field: "data.seat", prefix: "seat:" } }. */

@@ -3,28 +3,36 @@
  *
  * After a conflict, everything is read again, because events may have been deleted or erased as well as added. Once the
  * append has succeeded, nothing can make the call fail.
+ *
+ * A decision that returns no event, or throws, has no append to check its input, which a follower or a deposed leader
+ * may have served. A linearizable read checks that input instead. If it was stale, the next attempt reads linearizably,
+ * and so needs no check, however busy the stream is.
  */
 
-import { createHash } from "node:crypto";
 import { types } from "node:util";
 import { type Appender, type AppendOptions, eventList } from "./append.js";
 import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
 import { type Answer, type Options, type Params, type Requests, unlessMissing } from "./connection/requests.js";
-import { AccessDenied, AnnalError, ConditionFailed, StreamDeleted, WrongExpectedVersion } from "./errors.js";
-import type { Appended, Made, StoredEvent } from "./events.js";
+import {
+  AccessDenied,
+  AnnalError,
+  ConditionFailed,
+  InvalidArgument,
+  StreamDeleted,
+  WrongExpectedVersion,
+} from "./errors.js";
+import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
-import { matches, type Query, queryToWire } from "./query.js";
-import { inThisRealm, isSameData } from "./realms.js";
-import type { Registry } from "./registry.js";
+import { matches, nameList, type Query, queryToWire } from "./query.js";
+import { contains, inThisRealm, isSameData, isTemporal } from "./realms.js";
 import { Turn } from "./turns.js";
 import { reasonOf, warn } from "./warnings.js";
 
 const NARROWED = "decide() needs all matching events, but this account is not allowed to read some of them";
 const BACKOFF_SHARE = 0.1; // of the timeout: the longest pause between two attempts
 const BACKOFF_MAX = 1024;
-const NOTES_MAX = 4096;
-const DEFAULT_TYPE_PREFIX = "fold:";
+const RECREATED_MAX = 4096; // streams that a client remembers as recreated
 /** Ends a snapshot whose state lacks truncated events. It is JSON white space, so the snapshot stays valid JSON. */
 const PARTIAL_MARK = Buffer.from("\t \t ");
 
@@ -35,15 +43,36 @@ export interface Fold<State, Event> {
   /** Stores the state as a JSON snapshot after this many events. Later updates start from it. */
   snapshotEvery?: number | undefined;
   /**
-   * Snapshots of other types are ignored, which is an error if their events were truncated. The default is derived from
-   * the name and source text of `fold`. If you set a type, change it whenever you change `fold`.
+   * Names the state's snapshots, such as "wallet-v1", and is required with `snapshotEvery`. Snapshots of other types
+   * are ignored, so change it with any code that affects the state.
    */
   snapshotType?: string | undefined;
   /** Converts a state that JSON would change, such as one with a Date, a Set or a class instance. */
   snapshotCodec?: Codec<State> | undefined;
 }
 
-type Decision<Input> = (input: Input) => Made | Promise<Made>;
+export interface DecideOptions extends Options {
+  /**
+   * Decides on the remaining events of a truncated stream. Otherwise, the call fails with the code STREAM_TRUNCATED if
+   * it names such a stream, unless a snapshot covers the missing events.
+   */
+  partial?: boolean | undefined;
+}
+
+/** What an attempt has read. */
+interface Input {
+  decide: () => Made | Promise<Made>;
+  /** These fail the append if the input has changed. */
+  guard: AppendOptions;
+  checks?: Params[] | undefined;
+  /** The read for the events that follow the input. */
+  after: [method: string, params: Params];
+  stream?: { version: number; isLive: boolean };
+}
+
+/** Sends a read of one attempt. */
+type Read = (method: string, params: Params) => Promise<Answer>;
+type Decision<Given> = (input: Given) => Made | Promise<Made>;
 type AnyFold = Fold<unknown, StoredEvent>;
 
 /** Returns whether to decide again. After an unknown outcome, a second decision could be stored beside the first. */
@@ -58,23 +87,51 @@ function queueKeys(target: string | Query, conflict?: StoredEvent): string[] {
   return items.map((item) => JSON.stringify(queryToWire(item)));
 }
 
+async function isStale(
+  requests: Requests,
+  { after: [method, params], stream }: Input,
+  options: Options,
+): Promise<boolean> {
+  const page = await unlessMissing(
+    requests.query(method, { ...params, limit: 1 }, { ...options, consistency: "linearizable" }),
+  );
+  if (page === null) return false;
+  if (stream && (stream.version !== page.version || stream.isLive !== (page.state === "live"))) return true;
+  return page.events.length > 0 || !page.end;
+}
+
+/** Returns the events of a decision, or undefined if it has none and its input was stale. */
+async function decided(input: Input, wasStale: () => Promise<boolean>): Promise<readonly NewEvent[] | undefined> {
+  let events: readonly NewEvent[];
+  try {
+    events = eventList(await input.decide());
+  } catch (error) {
+    // An AnnalError comes from a call that the decision has made, so it is no verdict on the input.
+    if (error instanceof AnnalError || !(await wasStale())) throw error;
+    return undefined;
+  }
+  return events.length === 0 && (await wasStale()) ? undefined : events;
+}
+
 /**
- * Runs `attempt` until its append does not conflict, or the timeout has passed. `attempt` reads `target`, which is a
- * stream or a query, until `deadline`.
+ * Decides until an append does not conflict, or the timeout has passed. `load` reads `target`, which is a stream or a
+ * query.
  */
 async function untilStored(
   appender: Appender,
   target: string | Query,
   options: Options,
-  attempt: (deadline: number) => Promise<[made: Made, guard: AppendOptions, checks?: Params[]]>,
+  load: (read: Read) => Promise<Input>,
 ): Promise<Appended | null> {
-  const { io, machine } = appender.requests;
-  let [ms, deadline] = appender.requests.deadlineOf(options);
-  const turn = new Turn(appender.requests, options.signal);
+  const { requests } = appender;
+  const { io, machine } = requests;
+  let [ms, deadline] = requests.deadlineOf(options);
+  const turn = new Turn(requests, options.signal);
   let key = turn.contended(() => queueKeys(target));
   const updated = typeof target === "string" ? target : undefined;
   let appended: Appended | null = null;
   let conflict: AnnalError | undefined;
+  let consistency: "linearizable" | undefined;
   let backoff = 1; // in multiples of the time that an attempt takes
   try {
     for (;;) {
@@ -84,8 +141,16 @@ async function untilStored(
         deadline += io.now() - queuedAt;
       }
       const begunAt = io.now();
-      const [made, guard, checks] = await turn.run(() => attempt(begunAt + ms));
-      const events = eventList(made);
+      const read: Read = (method, params) =>
+        requests.query(method, params, { ...requests.left(options, begunAt + ms), consistency });
+      const [{ guard, checks }, events] = await turn.run(async () => {
+        const input = await load(read);
+        return [input, await decided(input, async () => !consistency && isStale(requests, input, options))] as const;
+      });
+      if (events === undefined) {
+        consistency = "linearizable";
+        continue;
+      }
       if (events.length === 0) return null;
       try {
         // The append gets a full timeout. With only the remainder, it could be stored but not confirmed.
@@ -110,30 +175,74 @@ async function untilStored(
   }
 }
 
-/** Returns the events of a page. With `strictTypes`, throws UnknownEventType unless all their types are registered. */
+/** Returns the events of a page. If types are strict, throws UnknownEventType for one that is not registered. */
 export async function knownEvents(requests: Requests, page: Answer): Promise<StoredEvent[]> {
   const events = await requests.events(page);
   for (const event of events) requests.machine.reader.registry.checkKnown(event);
   return events;
 }
 
+/**
+ * Returns the first version of a truncated stream, as of the page or of now, and otherwise 0. Events from before the
+ * stream was deleted and recreated are not part of its history.
+ */
+async function firstRemaining(
+  { machine: { recreated } }: Requests,
+  read: Read,
+  stream: string,
+  page?: Answer,
+): Promise<number> {
+  const key = `${page?.first_version} ${stream}`;
+  if (page && (page.state !== "live" || !(page.first_version > 1) || recreated.has(key))) return 0;
+  const info = await unlessMissing(read("stream_info", { stream }));
+  if (info === null) return 0;
+  const { state, first_version: firstVersion } = page ?? info;
+  if (state === "live" && (info.recreated_version ?? 1) < firstVersion) return firstVersion;
+  if (recreated.size >= RECREATED_MAX) recreated.clear();
+  if (page) recreated.add(key);
+  return 0;
+}
+
+function truncated(stream: string, firstVersion: number, fix = "", fields: Params = {}): AnnalError {
+  return new AnnalError(
+    `the events of '${stream}' before version ${firstVersion} were truncated${fix}; if the decision does not need them, pass { partial: true }`,
+    { code: "STREAM_TRUNCATED", stream, ...fields },
+  );
+}
+
 export function decide(
   appender: Appender,
   query: Query,
   decision: Decision<StoredEvent[]>,
-  options: Options,
+  { partial, ...options }: DecideOptions,
 ): Promise<Appended | null> {
   const { requests } = appender;
-  return untilStored(appender, query, options, async (deadline) => {
+  return untilStored(appender, query, options, async (read) => {
     const request: Params = { query: queryToWire(query) };
+    const named = partial ? [] : [query].flat().flatMap(({ streams }) => (streams ? nameList(streams, "streams") : []));
     const events: StoredEvent[] = [];
     for (;;) {
-      const page = await requests.query("read_all", request, requests.left(options, deadline));
+      const page = await read("read_all", request);
       if (page.narrowed) throw new AccessDenied(NARROWED, { needs: "read" });
-      for (const event of await knownEvents(requests, page)) events.push(event);
-      if (page.end)
-        return [await decision(events), { condition: { failIf: query, after: exact(page.head, "the head") } }];
-      request.from = wholeNumber(page.next, "next");
+      const last = await knownEvents(requests, page);
+      for (const event of last) events.push(event);
+      if (!page.end) {
+        request.from = wholeNumber(page.next, "next");
+        continue;
+      }
+      // A page is read at one moment, so a stream whose first event it has was complete then.
+      const unsure = new Set(named);
+      for (const { stream, version } of last) if (version === 1) unsure.delete(stream);
+      for (const stream of unsure) {
+        const firstVersion = await firstRemaining(requests, read, stream);
+        if (firstVersion > 0) throw truncated(stream, firstVersion);
+      }
+      const head = exact(page.head, "the head");
+      return {
+        decide: () => decision(events),
+        guard: { condition: { failIf: query, after: head } },
+        after: ["read_all", { ...request, from: wholeNumber(head + 1, "from") }],
+      };
     }
   });
 }
@@ -147,10 +256,12 @@ interface Folded {
   /** The version of the snapshot that the state started from, or 0. */
   restored: number;
   isLive: boolean;
+  /** The position at which the first response was read. */
+  head: number;
   /** Whether the state lacks truncated events. */
   isPartial?: boolean;
-  /** The type for the next snapshot. */
-  type: string;
+  /** Whether another fold's snapshot is all that is left of truncated events, and must not be superseded. */
+  keepsSnapshot?: boolean;
 }
 
 /** Copies the initial state, which `fold` may modify. Only a codec can copy a class instance. */
@@ -163,6 +274,10 @@ export async function initialState({ initial, snapshotCodec: codec }: AnyFold): 
       // The initial state is never stored, so the codec does not have to accept it.
     }
   }
+  if (contains(initial, isTemporal))
+    return inThisRealm(initial, (part) =>
+      isTemporal(part) ? part : contains(part, isTemporal) ? undefined : inThisRealm(structuredClone(part)),
+    );
   const copy = structuredClone(initial);
   return copy instanceof Object ? copy : inThisRealm(copy);
 }
@@ -175,52 +290,6 @@ async function decodeSnapshot(stored: Uint8Array, codec: Codec | undefined): Pro
   throw new TypeError("the snapshot does not match the expected state; use a separate snapshotType for each fold");
 }
 
-const digest = (text: string) => createHash("sha256").update(text).digest("hex").slice(0, 16);
-
-/** A client's default snapshot types, which depend on the fold, the upcasters and the former names. */
-class DefaultTypes {
-  private static readonly byRegistry = new WeakMap<Registry, DefaultTypes>();
-  private readonly byFold = new WeakMap<object, string>();
-  private readonly prefix: string;
-  private readonly upcasters: string;
-
-  private constructor(registry: Registry) {
-    const { names, upcasters } = registry.describeInput();
-    [this.prefix, this.upcasters] = [names ? `renamed:${digest(names)}:` : DEFAULT_TYPE_PREFIX, upcasters];
-  }
-
-  static of({ machine: { reader } }: Requests): DefaultTypes {
-    return DefaultTypes.byRegistry.getOrInsertComputed(reader.registry, (registry) => new DefaultTypes(registry));
-  }
-
-  typeOf(fold: AnyFold["fold"]): string {
-    return this.byFold.getOrInsertComputed(fold, () => this.prefix + digest(`${fold.name} ${fold}${this.upcasters}`));
-  }
-
-  /** Returns whether a type is the default in a client that gives events the same names. "" counts as a default. */
-  includes(type: string): boolean {
-    return (type || DEFAULT_TYPE_PREFIX).startsWith(this.prefix);
-  }
-}
-
-/** Remembers a fact about a stream. Returns false if it was known. */
-function note({ machine: { streamNotes } }: Requests, key: string): boolean {
-  if (streamNotes.has(key)) return false;
-  if (streamNotes.size >= NOTES_MAX) streamNotes.clear();
-  streamNotes.add(key);
-  return true;
-}
-
-/** Events from before a stream was deleted and recreated are not part of its state. */
-async function isTruncated(requests: Requests, stream: string, page: Answer, options: Options): Promise<boolean> {
-  const recreated = `${page.first_version} ${stream}`;
-  if (page.state !== "live" || !(page.first_version > 1) || requests.machine.streamNotes.has(recreated)) return false;
-  const info = await requests.query("stream_info", { stream }, options);
-  if ((info.recreated_version ?? 1) < page.first_version) return true;
-  note(requests, recreated);
-  return false;
-}
-
 /** Starts the result from a snapshot. Returns false if the snapshot cannot be decoded. */
 async function restore(result: Folded, stream: string, snapshot: Answer, codec: Codec | undefined): Promise<boolean> {
   try {
@@ -230,71 +299,48 @@ async function restore(result: Folded, stream: string, snapshot: Answer, codec: 
     return false;
   }
   result.folded = result.restored = snapshot.version;
+  result.isPartial = PARTIAL_MARK.equals(snapshot.data.subarray(-PARTIAL_MARK.length));
   return true;
 }
 
-/** Starts from a snapshot that may be of an earlier version of this fold, because its events are gone. */
-async function restoreUnverified(
-  result: Folded,
-  stream: string,
-  page: Answer,
-  how: AnyFold,
-  isDefault: boolean,
-): Promise<void> {
-  const found: string = page.snapshot.type;
-  if (isDefault && (await restore(result, stream, page.snapshot, how.snapshotCodec))) return;
-  throw new AnnalError(
-    `the state of '${stream}' cannot be computed: its events before version ${page.first_version} were truncated, and this fold cannot use its snapshot of type '${found}'; store a converted snapshot of type '${result.type}' with snapshotPut(), or pass snapshotType: "${found}" if it still fits`,
-    { code: "STREAM_TRUNCATED", stream },
-  );
+/** Returns the error for a truncated stream whose snapshot, if it has one, this fold cannot use. */
+function uncovered(stream: string, { first_version: firstVersion, snapshot }: Answer, type: string): AnnalError {
+  if (!snapshot) return truncated(stream, firstVersion, ", and no snapshot was loaded");
+  const fix = `, and this fold cannot use its snapshot of type '${snapshot.type}'; pass snapshotType: "${snapshot.type}" if it still fits, or store a converted snapshot of type '${type}' with snapshotPut()`;
+  return truncated(stream, firstVersion, fix, { snapshot_type: snapshot.type });
 }
 
 /** Computes a stream's state. Returns null if events were deleted between two pages. */
 async function foldStream(
   requests: Requests,
+  read: Read,
   stream: string,
   how: AnyFold,
-  options: () => Options,
+  partial: boolean,
 ): Promise<Folded | null> {
-  const { fold, snapshotEvery = 0, snapshotCodec } = how;
-  const type = how.snapshotType ?? (snapshotEvery > 0 ? DefaultTypes.of(requests).typeOf(fold) : "");
-  const warnOnce = (kind: string, problem: string) => {
-    if (note(requests, `${kind} ${stream}`)) warn(`update() of the truncated stream '${stream}': ${problem}`);
-  };
-  const read = (from: number) => requests.query("read_stream", { stream, from: wholeNumber(from, "from") }, options());
-  const result: Folded = { state: await initialState(how), version: 0, folded: 0, restored: 0, isLive: false, type };
-  let page = await unlessMissing(snapshotEvery > 0 ? requests.query("load", { stream }, options()) : read(1));
+  const { fold, snapshotEvery = 0, snapshotType: type = "", snapshotCodec } = how;
+  const readFrom = (from: number) => read("read_stream", { stream, from: wholeNumber(from, "from") });
+  const result: Folded = { state: await initialState(how), version: 0, folded: 0, restored: 0, isLive: false, head: 0 };
+  let page = await unlessMissing(snapshotEvery > 0 ? read("load", { stream }) : readFrom(1));
   if (page === null) return result;
   const { snapshot, first_version: firstVersion } = page;
-  result.isLive = page.state === "live";
-  if (!snapshot) {
-    const mustKnow = firstVersion > 1 && (snapshotEvery > 0 || !requests.machine.streamNotes.has(`partial ${stream}`));
-    result.isPartial = mustKnow && (await isTruncated(requests, stream, page, options()));
-    if (result.isPartial)
-      warnOnce("partial", `no snapshot was loaded, so the state lacks the events before ${firstVersion}`);
-  } else if (snapshot.type !== type || !(await restore(result, stream, snapshot, snapshotCodec))) {
-    const isDefault = how.snapshotType === undefined && DefaultTypes.of(requests).includes(snapshot.type);
-    // A snapshot without a type was stored by the application or an earlier release, for any default fold.
-    const isForAnyFold = isDefault && snapshot.type === "";
-    if (await isTruncated(requests, stream, page, options())) {
-      await restoreUnverified(result, stream, page, how, isDefault);
-      result.type = snapshot.type;
-      warnOnce("unverified", `its snapshot may be of another fold; if it is not, pass snapshotType: "${result.type}"`);
-    } else if (!(isForAnyFold && (await restore(result, stream, snapshot, snapshotCodec)))) {
-      page = await read(1);
-      if (page.first_version !== firstVersion) return null;
+  [result.isLive, result.head] = [page.state === "live", page.head];
+  if (snapshot?.type === type && (await restore(result, stream, snapshot, snapshotCodec))) {
+    const fix = ", and its snapshot was computed without them; store the correct state with snapshotPut()";
+    if (result.isPartial && !partial) throw truncated(stream, firstVersion, fix);
+  } else {
+    if ((snapshotEvery > 0 || !partial) && (await firstRemaining(requests, read, stream, page)) > 0) {
+      if (!partial) throw uncovered(stream, page, type);
+      [result.isPartial, result.keepsSnapshot] = [true, !!snapshot];
     }
-  }
-  if (result.restored > 0 && PARTIAL_MARK.equals(snapshot.data.subarray(-PARTIAL_MARK.length))) {
-    result.isPartial = true;
-    const fix = "store the correct state with snapshotPut()";
-    warnOnce("partial", `its snapshot was computed without the truncated events, so the state lacks them; ${fix}`);
+    if (snapshot) page = await readFrom(1);
+    if (page.first_version !== firstVersion) return null;
   }
   for (;;) {
     for (const event of await knownEvents(requests, page))
       [result.state, result.folded] = [fold(result.state, event), event.version];
     if (page.end) return { ...result, version: exact(page.version, "the version") };
-    page = await read(page.next);
+    page = await readFrom(page.next);
     if (page.first_version !== firstVersion) return null;
   }
 }
@@ -310,7 +356,7 @@ function normalized(value: unknown): unknown {
 
 /** Counts the references to mutable objects that are also referenced elsewhere in the value. */
 function sharedReferences(value: unknown, seen = new Set<object>()): number {
-  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return 0;
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || isTemporal(value)) return 0;
   if (seen.has(value)) return Object.isFrozen(value) ? 0 : 1;
   seen.add(value);
   const parts = types.isMap(value) || types.isSet(value) ? [...value.values()] : Object.values(value);
@@ -342,36 +388,58 @@ async function encodeSnapshot(stream: string, state: unknown, codec: Codec | und
   );
 }
 
+/** With `head`, the node rejects the snapshot if an erasure has followed the read that the state comes from. */
+async function storeSnapshot(requests: Requests, snapshot: Params, options: Options): Promise<void> {
+  try {
+    await requests.send("snapshot_put", snapshot, options, { toLeader: true });
+  } catch (error) {
+    const { head, ...unchecked } = snapshot;
+    // A node of release 1.3 lacks that check. Without snapshots, retention could destroy the state.
+    if (head !== undefined && error instanceof InvalidArgument && error.fields.argument === "head")
+      return storeSnapshot(requests, unchecked, options);
+    // The stream was deleted after the append, or the next update stores a state without the erased data.
+    if ([StreamDeleted, WrongExpectedVersion, ConditionFailed].some((kind) => error instanceof kind)) return;
+    warn(`the events of '${snapshot.stream}' were stored, but its snapshot was not: ${reasonOf(error)}`);
+  }
+}
+
 export async function update(
   appender: Appender,
   stream: string,
   how: AnyFold,
   decision: Decision<unknown>,
-  options: Options,
+  { partial = false, ...options }: DecideOptions,
 ): Promise<Appended | null> {
   refuseUnknown(how, ["initial", "fold", "snapshotEvery", "snapshotType", "snapshotCodec"], "update()");
   const { requests } = appender;
-  const { snapshotEvery = 0, snapshotCodec } = how;
+  const { snapshotEvery = 0, snapshotType: type, snapshotCodec } = how;
+  if (snapshotEvery > 0 && typeof type !== "string") {
+    const fix = 'pass one such as snapshotType: "v1", and change it with any code that affects the state';
+    throw new TypeError(`snapshotEvery requires a snapshotType: ${fix}`);
+  }
   if (snapshotCodec !== undefined) checkCodec(snapshotCodec, "snapshotCodec");
   let snapshot: Params | undefined;
-  const appended = await untilStored(appender, stream, options, async (deadline) => {
+  const appended = await untilStored(appender, stream, options, async (read) => {
     let found: Folded | null = null;
-    while (found === null) found = await foldStream(requests, stream, how, () => requests.left(options, deadline));
-    const { state, version, folded, restored, isLive, type } = found;
+    while (found === null) found = await foldStream(requests, read, stream, how, partial);
+    const { state, version, folded, restored, isLive, head } = found;
     // The state is encoded first, because the decision may modify it.
-    const due = snapshotEvery > 0 && folded - restored >= snapshotEvery;
+    const due = snapshotEvery > 0 && !found.keepsSnapshot && folded - restored >= snapshotEvery;
     let data = due ? await encodeSnapshot(stream, state, snapshotCodec) : null;
     if (data && found.isPartial) data = Buffer.concat([data.length > 0 ? data : Buffer.from("null"), PARTIAL_MARK]);
-    snapshot = data ? { stream, version: wholeNumber(folded, "version"), data, type } : undefined;
+    snapshot = data
+      ? { stream, version: wholeNumber(folded, "version"), data, type, head: wholeNumber(head, "head") }
+      : undefined;
     // A deletion and an undelete keep the version, so the stream's state is checked too.
     const checks = version > 0 ? [{ stream, expected_version: isLive ? "stream_exists" : "no_stream" }] : undefined;
-    return [await decision(state), { expect: { [stream]: version } }, checks];
+    return {
+      decide: () => decision(state),
+      guard: { expect: { [stream]: version } },
+      checks,
+      after: ["read_stream", { stream, from: wholeNumber(version + 1, "from") }],
+      stream: { version, isLive },
+    };
   });
-  if (appended && snapshot) {
-    await requests.send("snapshot_put", snapshot, options, { toLeader: true }).catch((error) => {
-      const deleted = error instanceof StreamDeleted || error instanceof WrongExpectedVersion;
-      if (!deleted) warn(`the events of '${stream}' were stored, but its snapshot was not: ${reasonOf(error)}`);
-    });
-  }
+  if (appended && snapshot) await storeSnapshot(requests, snapshot, options);
   return appended;
 }

@@ -72,6 +72,19 @@ export class Store implements AnnalEventStore {
     }
   }
 
+  /** Throws if events since `from` were truncated. Those from before the stream was recreated do not count. */
+  private async checkComplete(stream: string, from: number): Promise<void> {
+    const {
+      state,
+      first_version: first,
+      recreated_version: recreated,
+    } = await this.client.call("stream_info", { stream });
+    if (state !== "live" || first <= Math.max(from, recreated ?? 1)) return;
+    const fix = `if the state does not need them, pass read: { from: ${first}n }`;
+    const message = `the events of '${stream}' before version ${first} were truncated; ${fix}`;
+    throw new AnnalError(message, { code: "STREAM_TRUNCATED", stream });
+  }
+
   private async scan<EventType extends Event, Payload extends Event>(
     stream: string,
     options: Reading<EventType, Payload>,
@@ -111,10 +124,14 @@ export class Store implements AnnalEventStore {
     options: AggregateStreamOptions<State, EventType, Metadata, EventPayloadType>,
   ): Promise<AggregateStreamResult<State>> => {
     const evolve = options.evolve as (state: State, event: ReadEvent<EventType, Metadata>) => State;
+    const from = Math.max(Number(options.read?.from ?? 1), 1);
     let state = options.initialState();
+    let count = 0;
     const found = await this.scan<EventType, EventPayloadType>(streamName, options.read ?? {}, (event) => {
       state = evolve(state, event);
+      count++;
     });
+    if (found.streamExists && from + count - 1 < found.currentStreamVersion) await this.checkComplete(streamName, from);
     return { ...found, state };
   };
 

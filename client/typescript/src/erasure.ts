@@ -5,7 +5,7 @@ import { InvalidArgument } from "./errors.js";
 import { idFromBytes, idToBytes } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
 import { serializable, toBytes } from "./payload.js";
-import { checkErasable, type Query, queryParam } from "./query.js";
+import { type Query, queryParam } from "./query.js";
 import { warn } from "./warnings.js";
 
 /**
@@ -137,7 +137,6 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   const what = "mask" in how ? maskToWire(how) : { fields, replacement };
   const request = { ...what, reason, keep_snapshots: keepSnapshots, dry_run: dryRun };
   if ("query" in which) {
-    checkErasable(which.query);
     const until = which.until === undefined ? undefined : wholeNumber(which.until, "until");
     return { ...request, ...queryParam(which.query), until };
   }

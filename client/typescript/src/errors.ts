@@ -215,7 +215,7 @@ export class OtherStore extends AnnalError {
   static override readonly code: string = "OTHER_STORE";
 }
 
-/** With `strictTypes`, a decision or a consumer has met an event whose type is not registered. */
+/** A decision or a consumer has met an event whose type is not registered. */
 export class UnknownEventType extends AnnalError {
   /** @internal */
   static override readonly code: string = "UNKNOWN_EVENT_TYPE";

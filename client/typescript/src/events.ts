@@ -51,7 +51,10 @@ export interface EventOf<Type extends string, Data> {
   readonly type: Type;
   /** The name under which the event is stored. Copies omit it. */
   readonly storedType?: string;
-  /** The data, parsed as JSON and passed through the type's upcaster and codec. null if it is empty. */
+  /**
+   * The data, parsed as JSON and passed through the type's upcaster and codec. null if it is empty.
+   * An integer beyond the safe range is a bigint.
+   */
   readonly data: Data;
   /** The data as stored. It shares memory with the rest of its page, so copy it if you keep it for long. */
   readonly dataBytes: Uint8Array;

@@ -9,7 +9,7 @@ export { type GroupOptions, type Handled, type Output, Park } from "./consumers/
 export type { ProcessOptions } from "./consumers/process.js";
 export type { ConsumerStatus } from "./consumers/runner.js";
 export type { TimerOptions } from "./consumers/timer-worker.js";
-export type { Fold } from "./decisions.js";
+export type { DecideOptions, Fold } from "./decisions.js";
 export type {
   ErasedField,
   Erasure,

@@ -4,6 +4,8 @@ import { types } from "node:util";
 import { kindOf } from "./options.js";
 
 const NO_BYTES = new Uint8Array(0);
+const LONG_INTEGER = /(?:^|[\s:,[-])\d{16}/; // a number keeps any 15 digits
+const INTEGER = /^-?\d+$/;
 const ALWAYS_LOST = ["Map", "Set", "Promise", "Error", "RegExp"];
 
 export function isBytes(value: unknown): value is ArrayBufferView | ArrayBufferLike {
@@ -18,8 +20,14 @@ function isOpaque(value: object): boolean {
   return Object.keys(value).length === 0 && (kind !== "Object" || Symbol.iterator in value);
 }
 
-/** A replacer that throws for the values that JSON.stringify() silently writes as null or {}. */
-function rejectLost(this: Record<string, unknown>, name: string, value: unknown): unknown {
+/** Returns what JSON.stringify() writes as a bigint's digits, or any other value unchanged. */
+function writable(value: unknown): unknown {
+  return typeof value === "bigint" ? (JSON as JSON & { rawJSON(text: string): unknown }).rawJSON(`${value}`) : value;
+}
+
+/** A replacer that writes a bigint as a number, and throws for what JSON.stringify() would write as null or {}. */
+function keepOrReject(this: Record<string, unknown>, name: string, value: unknown): unknown {
+  if (typeof value === "bigint") return writable(value);
   if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be encoded as JSON`);
   if (value === null && types.isDate(this[name])) throw new TypeError("an invalid Date cannot be encoded as JSON");
   if (typeof value === "object" && value !== null && isOpaque(value)) {
@@ -37,9 +45,15 @@ export function toBytes(value: unknown): Uint8Array {
   if (value === undefined || value === null) return NO_BYTES;
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   if (types.isAnyArrayBuffer(value)) return new Uint8Array(value);
-  const text = JSON.stringify(value);
+  let text: string | undefined;
+  try {
+    text = JSON.stringify(value);
+  } catch {
+    // A replacer is slow, so it is used only now. It accepts a bigint, and any other error is thrown again.
+    return Buffer.from(JSON.stringify(value, keepOrReject));
+  }
   if (text === undefined) throw new TypeError(`a ${typeof value} cannot be encoded as JSON`);
-  if (text.includes("null") || text.includes("{}")) JSON.stringify(value, rejectLost);
+  if (text.includes("null") || text.includes("{}")) JSON.stringify(value, keepOrReject);
   return Buffer.from(text);
 }
 
@@ -50,14 +64,32 @@ const byteSet = (characters: string) =>
 const JSON_FIRST = byteSet('{["-0123456789tfn \t\r\n');
 const JSON_LAST = byteSet('}]"0123456789el \t\r\n');
 
-/** Returns the parsed payload, null if it is empty, or NOT_JSON. */
+/** Lets JSON.stringify() write the bigint members of a parsed object or array as they are stored. */
+const BIGINTS_AS_NUMBERS: PropertyDescriptor = {
+  writable: true,
+  configurable: true,
+  value(this: object) {
+    if (Array.isArray(this)) return this.map(writable);
+    return Object.fromEntries(Object.entries(this).map(([name, value]) => [name, writable(value)]));
+  },
+};
+
+/** A reviver that returns a bigint for an integer that a number cannot be trusted to hold. */
+function keepInteger(this: object, _name: string, value: unknown, { source = "" }: { source?: string } = {}): unknown {
+  if (typeof value !== "number" || Number.isSafeInteger(value) || !INTEGER.test(source)) return value;
+  if (!Object.hasOwn(this, "toJSON")) Object.defineProperty(this, "toJSON", BIGINTS_AS_NUMBERS);
+  return BigInt(source);
+}
+
+/** Returns the parsed payload, null if it is empty, or NOT_JSON. Integers beyond the safe range become bigint. */
 export function parseJson(bytes: Uint8Array): unknown {
   if (bytes.length === 0) return null;
   // Exceptions are slow, so most binary payloads are recognized without one.
   if (!JSON_FIRST[bytes[0] as number] || !JSON_LAST[bytes[bytes.length - 1] as number]) return NOT_JSON;
   const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   try {
-    return JSON.parse(buffer.toString());
+    const text = buffer.toString();
+    return LONG_INTEGER.test(text) ? JSON.parse(text, keepInteger) : JSON.parse(text);
   } catch {
     return NOT_JSON;
   }

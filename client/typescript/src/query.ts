@@ -6,16 +6,16 @@ import { refuseUnknown } from "./options.js";
 /** One name, or several. */
 export type Names<Name extends string = string> = Name | readonly Name[];
 
-/** Matches the events that satisfy all given fields. An empty item matches all events. */
+/** Matches the events that satisfy all given fields. An empty item matches all events. No field can be undefined. */
 export interface QueryItem<Type extends string = string> {
   /** The type is one of these. */
-  types?: Names<Type> | undefined;
+  types?: Names<Type>;
   /** The event has all of these tags. */
-  tags?: Names | undefined;
+  tags?: Names;
   /** The category (the stream name before the first "-") is one of these. */
-  categories?: Names | undefined;
-  streams?: Names | undefined;
-  streamPrefix?: string | undefined;
+  categories?: Names;
+  streams?: Names;
+  streamPrefix?: string;
 }
 
 /** One query item, or several of which any can match. */
@@ -43,6 +43,11 @@ function itemToWire(item: QueryItem): Record<string, unknown> {
     throw new TypeError(`${JSON.stringify(item)} is not a query: expected { types, tags, streams }`);
   }
   refuseUnknown(item, PARTS, "a query");
+  const unset = PARTS.find((name) => name in item && item[name] === undefined);
+  if (unset !== undefined)
+    throw new TypeError(
+      `${unset} is undefined, so the query would match more events; specify a value, or omit the key`,
+    );
   const { types, tags, categories, streams, streamPrefix } = item;
   const lists = { types, tags, categories, streams };
   const wire: Record<string, unknown> = {};
@@ -64,21 +69,6 @@ export function queryToWire(query: Query): "all" | Record<string, unknown>[] {
 export function queryFromWire(wire: "all" | (QueryItem & { stream_prefix?: string })[]): QueryItem[] {
   if (wire === "all") return [{}];
   return wire.map(({ stream_prefix: streamPrefix, ...item }) => (streamPrefix ? { ...item, streamPrefix } : item));
-}
-
-/**
- * Throws if a part is present but undefined. A read ignores such a part, but it would widen an erasure.
- * @internal
- */
-export function checkErasable(query: Query): void {
-  for (const item of [query].flat()) {
-    const unset = PARTS.find((name) => name in Object(item) && item[name] === undefined);
-    if (unset !== undefined) {
-      throw new TypeError(
-        `${unset} is undefined, so the erasure would match more events; specify a value, or omit the filter`,
-      );
-    }
-  }
 }
 
 /** @internal */
@@ -118,5 +108,5 @@ export function withinStream(query: Query, stream: string): QueryItem[] {
     .flat()
     .filter((item) => allows(item.streams, stream) && allows(item.categories, category))
     .filter((item) => stream.startsWith(item.streamPrefix ?? ""))
-    .map(({ types, tags }) => ({ types, tags, streams: stream }));
+    .map(({ types, tags }) => ({ ...(types && { types }), ...(tags && { tags }), streams: stream }));
 }

@@ -58,7 +58,10 @@ function compare(a: unknown, b: unknown, path: Path = [], found?: Differences): 
 }
 
 const isScalar = (value: unknown) =>
-  value === null || typeof value === "string" || typeof value === "number" || typeof value === "boolean";
+  value === null ||
+  typeof value === "string" ||
+  typeof value === "boolean" ||
+  (typeof value === "number" && Math.abs(value) <= Number.MAX_SAFE_INTEGER);
 
 /**
  * Describes the keys that a schema has added or dropped, which is "" for none. Returns undefined if JSON may have changed

@@ -11,7 +11,7 @@ import { idFromBytes } from "./ids.js";
 import { exact } from "./options.js";
 import { NOT_JSON, notJson, parseJson } from "./payload.js";
 import { MetadataErased, Registry } from "./registry.js";
-import { warn } from "./warnings.js";
+import { reasonOf } from "./warnings.js";
 
 /**
  * The fields are own properties, so copies have them. `createdNs` is inherited, because JSON.stringify() would reject a
@@ -95,7 +95,6 @@ export class EventReader {
   private readonly converts: boolean;
   /** The validations of asynchronous schemas, by event. */
   private validations: WeakMap<object, Promise<void>> | undefined;
-  private readonly unconvertedTypes = new Set<string>();
   // Neighboring events usually share these.
   private stream = "";
   private category = "";
@@ -168,22 +167,16 @@ export class EventReader {
     }
   }
 
-  private warnUnconverted({ type, position }: Event): void {
-    if (this.unconvertedTypes.has(type)) return;
-    this.unconvertedTypes.add(type);
-    warn(
-      `the upcaster or codec of '${type}' rejects the erased event at position ${position}, so such events are ` +
-        "returned as plain JSON; make it accept their placeholders",
-    );
-  }
-
-  private reject(event: Event, error: unknown): void {
-    // Empty data and an erasure's replacement need not have the type's shape.
+  private reject(event: Event, cause: unknown): void {
+    let error = cause;
     if (error instanceof MetadataErased) error.message = `cannot decode the data of ${event}: ${error.message}`;
-    else if (event.erased || event.dataBytes.length === 0) {
-      event.data = parseJson(event.dataBytes);
-      if (event.data !== null) this.warnUnconverted(event);
+    else if ((event.erased || event.dataBytes.length === 0) && parseJson(event.dataBytes) === null) {
+      event.data = null; // empty data may be erased without a flag that says so
       return;
+    } else if (event.erased) {
+      const fix = "make its upcaster and codec accept the erasure's placeholder, or check event.erased first";
+      const problem = `cannot decode the data of ${event}, which was erased: ${reasonOf(error)}`;
+      error = new TypeError(`${problem}; ${fix}`, { cause });
     }
     Object.defineProperty(event, "data", {
       get() {

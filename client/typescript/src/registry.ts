@@ -32,10 +32,10 @@ export interface Envelope {
 /** An upcaster needs metadata that an erasure may have removed, so the meaning of the data is unknown. */
 export class MetadataErased extends TypeError {}
 
-type Upcaster = ((data: unknown, envelope?: Envelope) => unknown) & { [WRAPPED]?: { name: string } };
+type Upcaster = ((data: unknown, envelope?: Envelope) => unknown) & { [WRAPPED]?: true };
 
-// The property in which a result of withEnvelope() has the application's function. Other upcasters get no second
-// argument, because they may have an optional parameter with another meaning.
+// Marks a result of withEnvelope(). Other upcasters get no second argument, because they may have an optional
+// parameter with another meaning.
 const WRAPPED = Symbol.for("@annal/client withEnvelope");
 
 /** Returns an upcaster that receives (data, envelope), and so can tell versions apart by their type and metadata. */
@@ -45,7 +45,7 @@ export function withEnvelope<Data>(upcast: (data: any, envelope: Envelope) => Da
     throw new TypeError(`invalid upcaster ${inspect(upcast)}: expected a function of (data, envelope)`);
   const upcaster = (data: unknown, envelope: Envelope = { type: "", erased: false, metadata: null }) =>
     upcast(data, envelope);
-  return Object.defineProperty(upcaster, WRAPPED, { value: upcast });
+  return Object.defineProperty(upcaster, WRAPPED, { value: true });
 }
 
 interface RegistryOptions {
@@ -65,16 +65,17 @@ export class Registry {
   /** By each name of a renamed type, all of its names. The current one comes first. */
   private readonly allNames = new Map<string, readonly [string, ...string[]]>();
   private readonly written = new Map<string, string>();
-  /** Undefined without `strictTypes`. */
+  /** Undefined unless types are strict. */
   private readonly known: ReadonlySet<string> | undefined;
   private readonly warnedTypes = new Set<string>();
 
-  constructor({ upcast = {}, types = {}, renamed = {}, strictTypes = false, tags = {} }: RegistryOptions) {
+  constructor({ upcast = {}, types = {}, renamed = {}, strictTypes: strict, tags = {} }: RegistryOptions) {
     this.upcasters = new Map(entriesOf<Upcaster>(upcast, "upcast"));
     this.codecs = new Map(entriesOf<Codec>(types, "types"));
     for (const [type, codec] of this.codecs) checkCodec(codec, `types.${type}`);
     for (const [type, names] of entriesOf<Renamed>(renamed, "renamed")) this.addFormerNames(type, names);
     for (const [type, declared] of entriesOf<Tag | Tag[] | undefined>(tags, "tags")) this.addTags(type, declared);
+    const strictTypes = strict ?? this.codecs.size > 0;
     if (strictTypes === false) return;
     const listed = strictTypes === true ? [] : nameList(strictTypes, "strictTypes");
     this.known = new Set([...this.codecs.keys(), ...this.written.keys(), ...listed]);
@@ -114,14 +115,13 @@ export class Registry {
     return this.upcasters.size + this.codecs.size + this.allNames.size === 0;
   }
 
-  /** Describes the former names and the upcasters, which shape a fold's input. A text is empty if there are none. */
-  describeInput(): { names: string; upcasters: string } {
-    const names = Array.from(this.allNames, ([name, [current]]) => JSON.stringify([name, current]));
-    const upcasters = Array.from(this.upcasters, ([type, one]) => {
-      const source = one && (one[WRAPPED] ?? one);
-      return source ? JSON.stringify([type, source.name, `${source}`]) : "";
-    });
-    return { names: names.sort().join(""), upcasters: upcasters.sort().join("") };
+  get hasFormerNames(): boolean {
+    return this.allNames.size > 0;
+  }
+
+  /** Returns all names of a renamed type, and none for another type. */
+  namesOf(type: string): readonly string[] {
+    return this.allNames.get(type) ?? [];
   }
 
   currentName(type: string): string {
@@ -178,16 +178,17 @@ export class Registry {
     };
   }
 
-  /** With `strictTypes`, throws UnknownEventType unless the event's type is registered. */
+  /** If types are strict, throws UnknownEventType unless the event's type is registered. */
   checkKnown(event: StoredEvent): void {
     if (!this.known || this.known.has(event.type)) return;
     const { type, position, stream, version } = event;
     const what = `the type ${type} of the event at position ${position} (stream ${stream}, version ${version})`;
-    const message = visible(`${what} is not registered; add it to 'types', 'renamed' or 'strictTypes'`);
+    const fix = `add it to 'types' or 'renamed', or pass strictTypes: ["${type}"] to connect()`;
+    const message = visible(`${what} is not registered; ${fix}`);
     throw new UnknownEventType(message, { type, position, stream });
   }
 
-  /** With `strictTypes`, warns once of each type with which update() would block the next update of its stream. */
+  /** If types are strict, warns once of each type with which update() would block the next update of its stream. */
   checkUpdate(updated: string, events: readonly { stream: string; wire: { type: string } }[]): void {
     if (!this.known) return;
     for (const { stream, wire } of events) {

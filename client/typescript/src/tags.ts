@@ -9,6 +9,7 @@ import { inspect, TextDecoder } from "node:util";
 import type { ReadyEvent } from "./append.js";
 import { isRecord, refuseUnknown } from "./options.js";
 import { toBytes } from "./payload.js";
+import { contains } from "./realms.js";
 
 /** A tag that every event of a type gets. */
 export interface Tag {
@@ -121,12 +122,37 @@ export class TagRule {
 export function tagOf(prefix: string, value: string | number | bigint | boolean | { toJSON(): unknown }): string {
   const rule = new TagRule({ field: "data", prefix, optional: true }, "tagOf()");
   try {
-    const [stored] = parse(toBytes([typeof value === "bigint" ? `${value}` : value])) as unknown[];
+    const [stored] = parse(toBytes([value])) as unknown[];
     const [tag] = rule.tagsOf(stored);
     if (tag === undefined) throw new TypeError("an absent or empty value gives no tag");
     return tag;
   } catch (error) {
     throw new TypeError(`cannot form a tag of ${inspect(value)}: ${(error as Error).message}`);
+  }
+}
+
+/** Throws if a queried tag has a value of an event as a template string spells it, which no declared tag does. */
+export function checkSpelling(
+  rules: readonly TagRule[],
+  queried: readonly string[],
+  tags: readonly string[],
+  payloads: unknown,
+): void {
+  for (const {
+    tag: { prefix },
+  } of rules) {
+    const missed = queried.filter((tag) => tag.startsWith(prefix) && !tags.includes(tag));
+    const isMisspelled = (value: { toJSON?: () => unknown }) =>
+      typeof value.toJSON === "function" &&
+      typeof value.toString === "function" &&
+      missed.includes(`${prefix}${value}`) &&
+      !queried.includes(`${prefix}${value.toJSON()}`);
+    if (missed.length > 0 && contains(payloads, isMisspelled)) {
+      throw new TypeError(
+        `the query has the tag ${inspect(missed[0])}, but the declared tag spells that value as JSON does, so the ` +
+          `query would miss such events; form the tag with tagOf(${inspect(prefix)}, value)`,
+      );
+    }
   }
 }
 

@@ -436,7 +436,8 @@ static void decide(void *request, const struct annal_event *events, size_t count
 		   struct annal_append *append)
 {
 	json_t *meanwhile = json_object_get(request, "meanwhile"), *seen = json_array();
-	json_t *list = json_pack("[O]", json_object_get(request, "event"));
+	json_t *event = json_object_get(request, "event");
+	json_t *list = event != NULL ? json_pack("[O]", event) : json_array();
 	uint64_t calls = number(request, "calls");
 
 	for (size_t i = 0; i < count; i++)
@@ -456,12 +457,14 @@ static json_t *do_decide(json_t *request)
 {
 	const struct annal_query matching = query(json_object_get(request, "query"));
 	const char *stream = text(request, "stream");
-	uint32_t timeout_ms = (uint32_t)number(request, "timeout_ms");
+	const struct annal_decide_options options = {sizeof options,
+						     (uint32_t)number(request, "timeout_ms"),
+						     is_set(request, "partial")};
 	struct annal_append_result result;
 	json_t *told = appended(
 		stream != NULL
-			? annal_update(client, stream, decide, request, timeout_ms, &result)
-			: annal_decide(client, &matching, decide, request, timeout_ms, &result),
+			? annal_update_with(client, stream, decide, request, &options, &result)
+			: annal_decide_with(client, &matching, decide, request, &options, &result),
 		&result);
 
 	if (told != NULL)

@@ -173,25 +173,21 @@ class Requests:
                 getattr(self, other["do"])(other)
             seen.append([{"data": event.data, "erased": event.erased} for event in events])
             skip_time(request.get("skip_ms", 0) / 1000)
-            return new(request["event"])
+            return new(request["event"]) if "event" in request else None
 
         def fold(state, event):
             return [*state, [event.data, event.erased]]
 
-        def fold_backward(state, event):
-            return [[event.data, event.erased], *state]
-
         def decision_on_state(state):
             return decision([annal.Event.of("T", data, erased=erased) for data, erased in state])
 
+        options = {"partial": request.get("partial", False), "timeout": seconds(request)}
         if "stream" in request:
-            options = {"snapshot_every": request.get("snapshot_every", 0), "timeout": seconds(request)}
-            options["snapshot_type"] = request.get("snapshot_type")
-            chosen = fold_backward if request.get("backward") else fold
-            appended = self.store.update(request["stream"], chosen, decision_on_state, [], **options)
+            options |= {name: request[name] for name in ("snapshot_every", "snapshot_type") if name in request}
+            appended = self.store.update(request["stream"], fold, decision_on_state, [], **options)
         else:
-            appended = self.store.decide(query(request["query"]), decision, timeout=seconds(request))
-        return {"seen": seen[-1], "calls": len(seen), "versions": appended.versions}
+            appended = self.store.decide(query(request["query"]), decision, **options)
+        return {"seen": seen[-1], "calls": len(seen), "versions": appended and appended.versions}
 
     def read(self, request):
         names = ("after", "to", "backward", "limit", "marks", "skip_erased")

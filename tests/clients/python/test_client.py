@@ -88,7 +88,7 @@ class EventTest(Case):
     def test_an_event_appended_again_is_the_same(self):
         event = new(f"Same-{self.name}", "T")
         self.assertFalse(self.store.append(event).duplicate)
-        self.assertTrue(self.store.append(event).duplicate)
+        self.assertTrue(self.store.append(new(event.stream, event.type, id=event.id)).duplicate)
         self.assertEqual(self.store.event(id=event.id).stream, event.stream)
 
     def test_events_without_a_stream_go_to_that_of_their_first_tag(self):
@@ -108,7 +108,7 @@ class EventTest(Case):
         store = annal.connect("annal://127.0.0.1:1")  # nobody is there
         for error, call in (
             (ValueError, lambda: store.append()),
-            (ValueError, lambda: store.erase(query(types="T", tags=None), until=1)),
+            (ValueError, lambda: store.count(query(types="T", tags=None))),
             (ValueError, lambda: store.erase(query(tags="a") | query(types="T", stream_prefix=None), until=1)),
             (ValueError, lambda: store.erase(positions=[1], fields=None)),
             (ValueError, lambda: store.append(new("A-1", "T"), expect=-1)),
@@ -226,7 +226,9 @@ class ManyTest(Case):
             return state + event.data
 
         for number in range(1, 7):
-            self.store.update(stream, fold, lambda state: new(stream, "Added", state + 1), 0, snapshot_every=2)
+            self.store.update(
+                stream, fold, lambda state: new(stream, "Added", state + 1), 0, snapshot_every=2, snapshot_type="v1"
+            )
             self.assertEqual(next(self.store.read(stream, backward=True)).data, 2 ** (number - 1))
         self.assertEqual(self.store.snapshot_get(stream).version, 4)
         self.assertLess(len(folded), 10)  # 15 without snapshots
@@ -244,6 +246,8 @@ class ManyTest(Case):
                 lambda state: new(stream, "Added", state + 1),
                 0,
                 snapshot_every=every,
+                snapshot_type="v1",
+                partial=True,
             )
 
         for every in (0, 2):
@@ -267,7 +271,9 @@ class ManyTest(Case):
 
         self.store.append([new(stream, "Added", 5) for _ in range(3)])
         with unittest.mock.patch.object(client, "_append", append_and_delete):
-            appended = self.store.update(stream, lambda *_: 0, lambda _: new(stream, "Added"), 0, snapshot_every=2)
+            appended = self.store.update(
+                stream, lambda *_: 0, lambda _: new(stream, "Added"), 0, snapshot_every=2, snapshot_type="v1"
+            )
         self.assertEqual(appended.version, 4)
 
     def test_update_repeats_when_the_stream_has_changed(self):

@@ -89,7 +89,7 @@ class ContentionTest(NodeCase):
             if count == 0:
                 self.append(0)
                 return self.next_event(count)
-            return inside()
+            return inside() if count == 1 else None
 
         return self.update(self.store, decision)
 
@@ -143,8 +143,8 @@ class ContentionTest(NodeCase):
 
     def test_the_calls_of_one_decision_take_turns(self):
         async def call(store, number):
-            async def decision(_):
-                await asyncio.gather(*(self.update(store) for _ in range(CALLS)))
+            async def decision(count):
+                await asyncio.gather(*(self.update(store) for _ in range(CALLS - count)))
 
             return number or await self.update(store, decision)
 

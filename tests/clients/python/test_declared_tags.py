@@ -24,6 +24,7 @@ class DeclaredTagsTest(NodeCase):
     def test_every_way_to_append_sets_them(self):
         store = self.connect(
             types={"SeatSold": Sold},
+            strict_types=["T"],
             renamed={"SeatSold": annal.Renamed("Old", "Old")},
             metadata=lambda: {"tenant": 7},
             tags={Sold: [SEAT, Tag("metadata.tenant", "tenant:")]},

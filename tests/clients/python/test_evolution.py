@@ -1,5 +1,7 @@
 """Former names, strict types, upcasters with an envelope, and the status of consumers."""
 
+import asyncio
+import json
 import os
 import pickle
 import tempfile
@@ -195,49 +197,32 @@ class UpcastTest(EvolutionCase):
             self.assertRaises(ValueError, getattr, annal.Event.of("T", payload), "data")
 
 
-class SnapshotTest(EvolutionCase):
-    def setUp(self):
-        super().setUp()
-        self.store.append(new(self.stream, "Held", 1))
+class KeptRuleTest(EvolutionCase):
+    def keep(self, name):
+        rule = {"types": [name], "categories": [self.name], "field": "data.seat", "prefix": "seat:"}
+        self.store.call("tag_keep", {"rules": json.dumps([rule])}, write=True)
 
-    def state(self, store, **options):
-        """Return the state of the first event, and store a snapshot."""
-        states = []
+    def test_a_name_that_the_rule_of_its_type_does_not_cover_is_rejected_until_it_does(self):
+        stream, store = f"{self.name}-1", self.renaming()
+        self.keep("Held")
+        self.assertRaises(annal.InvalidArgument, store.append, new(stream, Reserved(1)))
+        store.append(new(stream, Reserved(2), tags="seat:2"), new(self.stream, Reserved(3)))
+        self.renaming("Held").append(new(stream, Reserved(4)))
+        self.keep("Reserved")
+        store.append(new(stream, Reserved(5)))
+        self.assertEqual([event.tags for event in store.read(stream)], [["seat:2"], ["seat:4"], ["seat:5"]])
 
-        def fold(state, event):
-            return state or f"{event.type} {event.data}"
+    def test_appends_that_wait_for_the_rules_keep_their_order(self):
+        async def main():
+            async with annal.AsyncClient(self.url, renamed={"Reserved": Renamed("Held", "Held")}) as store:
+                appends = []
+                for number in range(200):
+                    appends.append(asyncio.create_task(store.append(new(self.stream, "T", number))))
+                    await asyncio.sleep(0.001 if number < 20 else 0)
+                await asyncio.gather(*appends)
 
-        def decision(state):
-            states.append(state)
-            return new(self.stream, "Viewed")
-
-        store.update(self.stream, fold, decision, "", snapshot_every=1, **options)
-        return states[0]
-
-    def renamed(self, write):
-        return self.connect(renamed={"Reserved": Renamed("Held", write)})
-
-    def test_a_snapshot_is_used_only_with_the_same_names_and_upcasters(self):
-        upcasters = [lambda data: 2, annal.with_envelope(lambda data, _: 3), annal.with_envelope(lambda data, _: 4)]
-        stores = [self.store, self.renamed("Held"), self.store]
-        stores += [self.connect(upcast={"Held": one}) for one in upcasters]
-        states = [self.state(store) for store in [*stores, self.store]]
-        self.assertEqual(states, ["Held 1", "Reserved 1", "Held 1", "Held 2", "Held 3", "Held 4", "Held 1"])
-
-    def test_a_truncated_stream_rejects_a_snapshot_with_other_names(self):
-        self.state(self.renamed("Held"))
-        self.store.stream_truncate(self.stream, 2)
-        self.assertEqual(self.state(self.renamed("Reserved")), "Reserved 1")
-        with self.assertRaises(annal.AnnalError) as failed:
-            self.state(self.store)
-        self.assertEqual(failed.exception.code, "STREAM_TRUNCATED")
-        self.assertEqual(self.state(self.store, snapshot_type=self.store.snapshot_get(self.stream).type), "Reserved 1")
-
-    def test_a_truncated_stream_keeps_a_snapshot_that_names_no_upcasters(self):
-        self.state(self.store)
-        self.store.stream_truncate(self.stream, 2)
-        self.assertEqual(self.state(self.connect(upcast={"Other": dict})), "Held 1")
-        self.assertEqual(sum("truncated" in line for line in self.logged), 1)
+        asyncio.run(main())
+        self.assertEqual([event.data for event in self.store.read(self.stream)], list(range(200)))
 
 
 class StrictTest(EvolutionCase):
@@ -259,6 +244,15 @@ class StrictTest(EvolutionCase):
         ):
             self.assert_names_the_event(in_thread(call).exception(PATIENCE))
         self.assertEqual(len(list(self.strict.read(self.stream))), 2)
+
+    def test_registered_types_are_strict_unless_the_client_opts_out(self):
+        types, seen = {"T": int}, []
+        with self.assertRaises(annal.UnknownEventType) as failed:
+            self.connect(types=types).decide(self.query, self.fail)
+        self.assert_names_the_event(failed.exception)
+        for strict_types in False, ["Surprise"]:
+            self.connect(types=types, strict_types=strict_types).decide(self.query, seen.append)
+        self.assertEqual(list(map(len, seen)), [2, 2])
 
     def test_only_an_update_of_the_same_stream_warns_of_an_unknown_type(self):
         own, other = f"{self.stream}a", f"{self.stream}b"

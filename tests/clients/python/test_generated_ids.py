@@ -1,14 +1,15 @@
 """The IDs that an append generates, and the events that a subscription and a read return for them."""
 
+import asyncio
 import copy
 import pickle
 import time
 from unittest import mock
-from uuid import RFC_4122, UUID
+from uuid import RFC_4122, UUID, uuid4
 
 from support import NodeCase
 
-from annal import NewEvent, new
+from annal import Appended, AsyncClient, NewEvent, WrongExpectedVersion, new
 
 
 class GeneratedIdTest(NodeCase):
@@ -23,14 +24,34 @@ class GeneratedIdTest(NodeCase):
             {(type(id), id.version, id.variant, id.int >> 80) for id in ids}, {(UUID, 7, RFC_4122, 1_700_000_000_123)}
         )
 
-    def test_an_appended_event_and_its_copies_keep_the_id(self):
+    def test_an_appended_event_and_its_copies_cannot_be_appended_again(self):
         event = new(self.stream, "T")
         self.store.append(event)
-        self.assertTrue(self.store.append(event).duplicate)
-        for again in copy.copy(event), pickle.loads(pickle.dumps(event)):
-            self.assertTrue(self.store.append(again).duplicate)
+        for again in event, copy.copy(event), pickle.loads(pickle.dumps(event)):
+            self.assertRaises(ValueError, self.store.append, again)
+        self.assertRaises(ValueError, self.store.decide, self.query, lambda _: event)
         event.id = None
         self.assertEqual(self.store.append(event).version, 2)
+
+    def test_an_event_with_its_own_id_can_be_appended_again(self):
+        event = new(self.stream, "T", id=uuid4())
+        self.assertEqual([self.store.append(event).duplicate for _ in range(2)], [False, True])
+
+    def test_a_failed_append_keeps_the_id_for_a_retry(self):
+        event = new(self.stream, "T")
+        self.assertRaises(WrongExpectedVersion, self.store.append, event, expect=7)
+        self.assertRaises(ValueError, self.store.append, event, event)
+        id = event.id
+        self.store.append(event)
+        self.assertEqual([one.id for one in self.store.read(self.stream)], [id])
+
+    def test_an_event_cannot_be_in_two_appends_at_once(self):
+        async def main():
+            async with AsyncClient(self.url) as store:
+                event = new(self.stream, "T")
+                return await asyncio.gather(store.append(event), store.append(event), return_exceptions=True)
+
+        self.assertEqual(list(map(type, asyncio.run(main()))), [Appended, ValueError])
 
     def test_an_event_that_cannot_be_encoded_gets_no_id(self):
         events = [new(self.stream, "T", object()), new(self.stream, "T")]

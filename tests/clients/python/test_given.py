@@ -84,7 +84,8 @@ class MatchingTest(NodeCase):
 
         def item():
             parts = {part: draw.sample(some, draw.randint(1, 2)) for part, some in names.items() if draw.random() < 0.3}
-            return query(**parts, stream_prefix=draw.choice([None] * 8 + ["A", "A-", "A-1", "É"]))
+            prefix = draw.choice([None] * 8 + ["A", "A-", "A-1", "É"])
+            return query(**parts, **({"stream_prefix": prefix} if prefix else {}))
 
         for _ in range(500):
             wanted, found = functools.reduce(operator.or_, [item() for _ in range(draw.randint(1, 3))]), ([], [])

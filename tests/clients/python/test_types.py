@@ -164,19 +164,11 @@ class TypesTest(NodeCase):
         self.assertEqual(Event.of(event.type, event.data, **fields), event)
         self.assertTrue(Event.of("T", erased=True).erased)
 
-    def test_an_upcaster_that_rejects_a_placeholder_causes_one_warning(self):
-        store = self.connect(upcast={self.name: lambda data: data["name"].split()})
-        store.append([new(self.stream, self.name, {"name": "A B"}) for _ in range(2)])
-        store.erase(stream=self.stream, versions=[1, 2], mask={"data.name": None})
-        with self.assertLogs("annal", "WARNING") as logged:
-            self.assertEqual([event.data for event in store.read(self.stream)], [{"name": None}] * 2)
-        self.assertEqual(len(logged.records), 1)
-
-    def test_erased_events_say_so_and_bypass_upcasters_and_codecs(self):
+    def test_erased_events_say_so_and_only_a_replacement_is_converted(self):
         store = self.connect(types=[Card], upcast={"Card": lambda data: {"number": data["number"]}})
         last = store.append([new(self.stream, Card(number)) for number in "123"]).position
         store.erase(stream=self.stream, versions=[1])
-        store.erase(stream=self.stream, versions=[2], replacement={"gone": True})
+        store.erase(stream=self.stream, versions=[2], replacement={"number": "gone"})
         seen = {"read": list(store.read(self.stream)), "load": store.load(self.stream).events, "process": []}
         seen["follow"] = next(batch for batch in store.follow(self.stream) if batch)
         store.decide(self.query, lambda events: seen.update(decide=events))
@@ -186,7 +178,7 @@ class TypesTest(NodeCase):
         store.checkpoint_wait(self.name, last)
         for where, events in seen.items():
             found = [(event.erased, event.data) for event in events]
-            self.assertEqual(found, [(True, None), (True, {"gone": True}), (False, Card("3"))], where)
+            self.assertEqual(found, [(True, None), (True, Card("gone")), (False, Card("3"))], where)
 
     # ---- the metadata hook ----
 
@@ -202,7 +194,7 @@ class TypesTest(NodeCase):
         self.assertEqual([event.metadata for event in store.read(self.stream)], expected)
         self.assertEqual([event.metadata for event in events[:2]], [None, {"by": "me"}])
         trace.set({"traceparent": "00-2"})
-        self.assertTrue(store.append(events).duplicate)
+        self.assertTrue(store.append(new(self.stream, "T", id=event.id) for event in events).duplicate)
         trace.set("00-3")
         self.assertRaises(TypeError, store.append, new(self.stream, "T"))
 
@@ -221,7 +213,7 @@ class TypesTest(NodeCase):
         def decision(sold):
             return None if seat in sold else new(self.stream, "Sold", seat)
 
-        return self.store.update(self.stream, fold, decision, initial, snapshot_every=1, **options)
+        return self.store.update(self.stream, fold, decision, initial, snapshot_every=1, snapshot_type="", **options)
 
     def test_state_that_a_snapshot_would_change_is_rejected_before_the_append(self):
         self.append(1)
@@ -279,7 +271,12 @@ class TypesTest(NodeCase):
                 return None if seat in seats.taken else new(self.stream, "T", seat)
 
             return self.store.update(
-                self.stream, lambda seats, event: Seats(seats.taken | {event.data}), decision, Seats(), snapshot_every=9
+                self.stream,
+                lambda seats, event: Seats(seats.taken | {event.data}),
+                decision,
+                Seats(),
+                snapshot_every=9,
+                snapshot_type="",
             )
 
         self.append(1, 2)
@@ -300,7 +297,9 @@ class TypesTest(NodeCase):
             return new(self.stream, "T", 2)
 
         self.append(1)
-        self.store.update(self.stream, lambda seats, event: [*seats, event.data], decision, [], snapshot_every=1)
+        self.store.update(
+            self.stream, lambda seats, event: [*seats, event.data], decision, [], snapshot_every=1, snapshot_type="v1"
+        )
         self.assertEqual(self.store.snapshot_get(self.stream).data, [1])
 
     def test_a_snapshot_that_cannot_be_read_or_stored_does_not_fail_the_update(self):

@@ -28,7 +28,7 @@ function handle({ stream, data: { n, plan } }) {
   calls.set(n, (calls.get(n) ?? 0) + 1);
   reused.n = n;
   if (plan === "throws") throw new RangeError();
-  if (plan === "unencodable") return { stream, type: "Done", data: { n: 1n } };
+  if (plan === "unencodable") return { stream, type: "Done", data: { n: Number.NaN } };
   if (plan === "rejected") return { stream: `Gone-${test.name}`, type: "Done" };
   return Array.from({ length: plan }, () => ({ stream: stream.replace("In", "Out"), type: "Done", data: reused }));
 }

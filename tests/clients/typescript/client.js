@@ -251,13 +251,13 @@ const requests = {
       return event;
     };
     const see = ({ data, erased }) => ({ data, erased });
-    const fold = request.backward ? (seen, one) => [see(one), ...seen] : (seen, one) => [...seen, see(one)];
+    const fold = (seen, one) => [...seen, see(one)];
     const how = { initial: [], fold, snapshotEvery: request.snapshot_every, snapshotType: request.snapshot_type };
-    const options = { timeoutMs: request.timeout_ms };
-    const { versions } = await (stream === undefined
+    const options = { timeoutMs: request.timeout_ms, partial: request.partial };
+    const appended = await (stream === undefined
       ? store.decide(query(items), (events) => decision(events.map(see)), options)
       : store.update(stream, how, decision, options));
-    return { ...result, versions };
+    return { ...result, versions: appended?.versions };
   },
 
   async checkpoint_get({ consumer }) {

@@ -35,7 +35,7 @@ describe("concurrent decisions", () => {
   /** Runs `inside` in a decision that has lost a conflict, and so has the stream's turn. */
   const holdingTheTurn = (inside) =>
     update(test.store, async (count) => {
-      await (count === 0 ? test.put([0]) : inside());
+      await (count === 0 ? test.put([0]) : count === 1 && inside());
       return count === 0 ? next(count) : null;
     });
 
@@ -89,7 +89,7 @@ describe("concurrent decisions", () => {
   it("can wait for a worker that makes calls on each other's streams", () => transfer(10, elsewhere));
 
   it("take turns if one decision makes them", async () => {
-    await update(test.store, () => check(() => update(test.store)));
+    await update(test.store, (count) => (count === 0 ? check(() => update(test.store)) : null));
   });
 
   it("can be aborted while they wait, and pass their turn on", async () => {

@@ -54,7 +54,7 @@ test("a lost state is reported until it is stored again", async () => {
   const { streamsLosingState, warnings, until } = await preview({ mask });
   assert.deepEqual([streamsLosingState, warnings.length], [[paid.stream], 1]);
   await withWarnings(() => t.store.erase({ query: { categories: t.name }, until }, { mask }));
-  for (const total of [1, 2, 3]) await pay(total, 1);
-  await t.store.snapshotPut(paid.stream, 5, 5, { type: "v1" });
-  for (const total of [6, 7]) await pay(total, 0);
+  await assert.rejects(pay(), { code: "STREAM_TRUNCATED" });
+  await t.store.snapshotPut(paid.stream, 2, 2, { type: "v1" });
+  for (const total of [3, 4]) await pay(total, 0);
 });

@@ -184,45 +184,25 @@ describe("an upcaster", () => {
   });
 });
 
-describe("a snapshot of the default type", () => {
-  /** Returns the state of the first event, and stores a snapshot. */
-  async function stateIn(store, snapshotType) {
-    const fold = (state, { type, data }) => state || `${type} ${data}`;
-    let found;
-    await store.update(test.stream, { initial: "", fold, snapshotEvery: 1, snapshotType }, (state) => {
-      found = state;
-      return event("Viewed");
-    });
-    return found;
-  }
-
-  it("is used only with the same names and upcasters", async () => {
-    await test.store.append(event("Held", 1));
-    const upcasters = [() => 2, annal.withEnvelope(() => 3), annal.withEnvelope(() => 4)];
-    const upcasting = upcasters.map((Held) => test.connect({ upcast: { Held } }));
-    const states = [];
-    for (const store of [test.store, renaming(), test.store, ...upcasting, test.store])
-      states.push(await stateIn(store));
-    assert.deepEqual(states, ["Held 1", "Reserved 1", "Held 1", "Held 2", "Held 3", "Held 4", "Held 1"]);
-  });
-
-  it("with other names is rejected for a truncated stream", async () => {
-    const { store, stream } = test;
-    await store.append(event("Held", 1));
-    await stateIn(renaming("Held"));
-    await store.streamTruncate(stream, 2);
-    assert.equal(await stateIn(renaming()), "Reserved 1");
-    await assert.rejects(stateIn(store), { code: "STREAM_TRUNCATED" });
-    assert.equal(await stateIn(store, (await store.snapshotGet(stream)).type), "Reserved 1");
-  });
-
-  it("that names no upcasters is kept for a truncated stream", async () => {
-    await test.store.append(event("Held", 1));
-    await stateIn(test.store);
-    await test.store.streamTruncate(test.stream, 2);
-    assert.equal(await stateIn(test.connect({ upcast: { Other: String } })), "Held 1");
-    await test.warned("truncated");
-  });
+it("a name that the kept rule of its type does not cover is rejected until it does", async () => {
+  const keep = (name) => {
+    const rule = { types: [name], categories: [test.name], field: "data.seat", prefix: "seat:" };
+    return test.store.call("tag_keep", { rules: JSON.stringify([rule]) }, { write: true });
+  };
+  const store = renaming("Reserved");
+  await keep("Held");
+  await assert.rejects(store.append(event("Reserved", { seat: 1 })), annal.InvalidArgument);
+  await store.append([
+    { ...event("Reserved", { seat: 2 }), tags: "seat:2" },
+    { ...event("Reserved", { seat: 3 }), stream: "Other-1" },
+  ]);
+  await renaming("Held").append(event("Reserved", { seat: 4 }));
+  await keep("Reserved");
+  await store.append(event("Reserved", { seat: 5 }));
+  assert.deepEqual(
+    (await all(store.read(test.stream))).map(({ tags }) => tags),
+    [["seat:2"], ["seat:4"], ["seat:5"]],
+  );
 });
 
 describe("strictTypes", () => {
@@ -245,6 +225,15 @@ describe("strictTypes", () => {
     for (const name of [process, model]) assert.equal((await store.checkpointGet(name)).position, known);
     const [left] = (await store.groupFetch(group)).events;
     assert.deepEqual([left.position, left.attempt], [position, 1]);
+  });
+
+  it("is on if types are registered, unless the client opts out", async () => {
+    await test.store.append([event("T", 1), event("Surprise")]);
+    const [types, query, seen] = [{ T: { encode: Number, decode: Number } }, { streams: test.stream }, []];
+    await assert.rejects(test.connect({ types }).decide(query, assert.fail), annal.UnknownEventType);
+    for (const strictTypes of [false, ["Surprise"]])
+      await test.connect({ types, strictTypes }).decide(query, (events) => void seen.push(events.length));
+    assert.deepEqual(seen, [2, 2]);
   });
 
   it("warns once of an unknown type, only in an update of the same stream", async () => {
@@ -364,8 +353,8 @@ describe("given()", () => {
     });
     const item = () => {
       const parts = Object.entries(names).filter(() => below(3) === 0);
-      const streamPrefix = below(3) === 0 ? pick(["A", "A-", "A-1", "É"]) : undefined;
-      return { ...Object.fromEntries(parts.map(([part, values]) => [part, some(values, 1 + below(2))])), streamPrefix };
+      const prefix = below(3) === 0 && { streamPrefix: pick(["A", "A-", "A-1", "É"]) };
+      return { ...Object.fromEntries(parts.map(([part, values]) => [part, some(values, 1 + below(2))])), ...prefix };
     };
     const store = renaming();
     const { firstPosition } = await store.append(events);

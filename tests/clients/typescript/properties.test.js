@@ -83,7 +83,7 @@ describe("encoding", () => {
 
   property("a payload that JSON would lose is rejected", (dice) => {
     const lost = [new Map([[1, 2]]), new Set([1]), new Blob(["a"]), [1].values(), (function* () {})(), new WeakMap()];
-    lost.push(new URLSearchParams("a=1"), new Date(Number.NaN), Number.NaN, 1n, circular(), Promise.resolve(1));
+    lost.push(new URLSearchParams("a=1"), new Date(Number.NaN), Number.NaN, circular(), Promise.resolve(1));
     lost.push({ file: new ArrayBuffer(1) }, [new DataView(new ArrayBuffer(1))], new Error("e"), /a/);
     assert.throws(() => toBytes(buried(dice, dice.choice(lost))), TypeError);
   });

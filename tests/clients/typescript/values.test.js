@@ -52,6 +52,18 @@ describe("events and results", () => {
     ]);
   });
 
+  it("keep the digits of large integers", async () => {
+    const json =
+      '{"id":1234567890123456789,"all":[-9007199254740993,9007199254740991,0.30000000000000004,1e+30],"a":null}';
+    await test.put([Buffer.from(json), Buffer.from("9007199254740993")]);
+    const [{ data }, bare] = await stored();
+    const all = [-9007199254740993n, 9007199254740991, 0.30000000000000004, 1e30];
+    assert.deepEqual([data, bare.data], [{ id: 1234567890123456789n, all, a: null }, 9007199254740993n]);
+    await test.put([{ ...data }, bare.data]);
+    const copies = (await stored()).slice(2).map(({ dataBytes }) => Buffer.from(dataBytes).toString());
+    assert.deepEqual([JSON.stringify(data), ...copies], [json, json, "9007199254740993"]);
+  });
+
   it("can name a stream __proto__", async () => {
     const { version, versions } = await test.store.append({ stream: "__proto__", type: "T" });
     assert.deepEqual([version, Object.entries(versions)], [1, [["__proto__", 1]]]);
@@ -77,15 +89,47 @@ describe("an append", () => {
     const store = test.connect({ metadata: () => request.getStore() });
     const own = Object.freeze({ by: "event" });
     const events = [event(1), event(2, { metadata: own }), event(3, { metadata: [1] })];
+    events.push(event(3, { metadata: { toJSON: () => own } }));
     await request.run({ by: "hook", trace: 7 }, () => store.append(events));
     await request.run({ trace: 8 }, () => store.decide({ streams: test.stream }, async () => event(4)));
     await store.append(event(5));
-    const expected = [{ by: "hook", trace: 7 }, { by: "event", trace: 7 }, [1], { trace: 8 }, null];
+    const expected = [
+      { by: "hook", trace: 7 },
+      { by: "event", trace: 7 },
+      [1],
+      { by: "event", trace: 7 },
+      { trace: 8 },
+      null,
+    ];
     assert.deepEqual(
       (await stored()).map((read) => read.metadata),
       expected,
     );
     await assert.rejects(test.connect({ metadata: async () => ({}) }).append(event(6)), TypeError);
+  });
+});
+
+describe("a decision", () => {
+  it("that throws is repeated once if it has missed a write", async () => {
+    const seen = [];
+    const refuse = async (events) => {
+      seen.push(events.length);
+      await test.put([1]);
+      throw new RangeError("no funds");
+    };
+    await assert.rejects(test.store.decide({ streams: test.stream }, refuse), RangeError);
+    assert.deepEqual(seen, [0, 1]);
+  });
+
+  it("fails if its query misspells a declared tag", async () => {
+    const [store, day] = [test.connect({ tags: { T: { field: "data.day", prefix: "day:" } } }), new Date(0)];
+    const failIf = { tags: `day:${day}` };
+    await assert.rejects(
+      store.decide(failIf, () => event({ day })),
+      /tagOf/,
+    );
+    await assert.rejects(store.append(event({ day }), { condition: { failIf } }), /tagOf/);
+    assert.equal((await store.decide([failIf, { tags: annal.tagOf("day:", day) }], () => event({ day }))).version, 1);
   });
 });
 
@@ -111,16 +155,20 @@ describe("a codec", () => {
     });
   }
 
-  it("warns once if an upcaster rejects a placeholder", async (context) => {
+  it("gets a masked event like any other, whose data throws if it is rejected", async () => {
     const store = test.connect({ upcast: { T: (data) => data.name.split(" ") } });
     const last = await test.put([{ name: "A B" }, { name: "A B" }]);
-    await store.erase({ positions: [last - 1, last] }, { mask: { "data.name": null } });
-    const warn = context.mock.method(process, "emitWarning", () => {});
-    assert.deepEqual(
-      (await stored(store)).map(({ data }) => data),
-      [{ name: null }, { name: null }],
-    );
-    assert.equal(warn.mock.callCount(), 1);
+    await test.store.erase({ positions: [last - 1] }, { mask: { "data.name": "x y" } });
+    await test.store.erase({ positions: [last] }, { mask: { "data.name": null } });
+    const [accepted, rejected] = await stored(store);
+    assert.deepEqual(accepted.data, ["x", "y"]);
+    assert.throws(() => rejected.data, /event.erased/);
+  });
+
+  it("cannot give an event another Temporal value on each read", async () => {
+    const validate = (value) => ({ value: { at: Temporal.Now.instant(), ...value } });
+    const store = test.connect({ types: { T: { "~standard": { version: 1, validate } } } });
+    await assert.rejects(store.append(event({})), /computed anew/);
   });
 
   it("runs after the upcaster, and neither sees erased data", async () => {
@@ -129,13 +177,13 @@ describe("a codec", () => {
     const last = await test.put([{ item: { id: 1 } }, { item: { id: 2 } }, { item: { id: 3 } }]);
     await store.append(event(new Set([4])));
     await store.erase({ positions: [last - 1] });
-    await store.erase({ positions: [last] }, { replacement: { gone: true } });
+    await store.erase({ positions: [last] }, { replacement: { items: [] } });
     assert.deepEqual(
       (await stored(store)).map(({ data, erased }) => [data, erased]),
       [
         [new Set([1]), false],
         [null, true],
-        [{ gone: true }, true],
+        [new Set(), true],
         [new Set([4]), false],
       ],
     );
@@ -162,27 +210,61 @@ describe("a snapshot", () => {
       { big: 1n },
       Number.NaN,
     ]) {
-      const how = { initial: null, fold: () => state, snapshotEvery: 1 };
+      const how = { initial: null, fold: () => state, snapshotEvery: 1, snapshotType: "" };
       await assert.rejects(
         test.store.update(test.stream, how, () => event(2)),
         TypeError,
       );
     }
-    await test.store.update(test.stream, { initial: {}, fold: () => ({ a: undefined }), snapshotEvery: 1 }, () =>
-      event(3),
+    await test.store.update(
+      test.stream,
+      { initial: {}, fold: () => ({ a: undefined }), snapshotEvery: 1, snapshotType: "" },
+      () => event(3),
     );
     assert.deepEqual([(await stored()).length, await test.store.snapshotGet(test.stream)], [2, null]);
   });
 
   it("preserves a state through its codec, even if the decision modifies it", async () => {
     const snapshotCodec = { encode: ({ sold }) => sold, decode: (sold) => Object.assign(new Seats(), { sold }) };
-    const how = { initial: new Seats(), fold: (seats, { data }) => seats.add(data), snapshotEvery: 1, snapshotCodec };
+    const how = {
+      initial: new Seats(),
+      fold: (seats, { data }) => seats.add(data),
+      snapshotEvery: 1,
+      snapshotType: "",
+      snapshotCodec,
+    };
     for (const seat of [1, 2, 3, 1]) {
       await test.store.update(test.stream, how, (seats) =>
         seats.sold.includes(seat) ? null : seats.add(0) && event(seat),
       );
     }
     assert.deepEqual([(await stored()).length, (await test.store.snapshotGet(test.stream)).data], [3, [1, 2]]);
+  });
+
+  it("requires a type", async () => {
+    await assert.rejects(
+      test.store.update(test.stream, { initial: 0, fold: () => 0, snapshotEvery: 9 }, assert.fail),
+      /snapshotType/,
+    );
+  });
+
+  it("compares Temporal values, which can be in the initial state", async () => {
+    await test.put([1]);
+    const initial = { days: new Map([[1, Temporal.ZonedDateTime.from("2027-03-01T00:30+01:00[Europe/Berlin]")]]) };
+    const update = (restore) => {
+      const decode = (text) => ({ days: new Map([[1, restore(Temporal.ZonedDateTime.from(text))]]) });
+      const snapshotCodec = { encode: ({ days }) => days.get(1), decode };
+      const how = { initial, fold: (state) => state, snapshotEvery: 1, snapshotType: "v1", snapshotCodec };
+      return test.store.update(test.stream, how, ({ days }) => event(days.get(1).day));
+    };
+    await assert.rejects(
+      update((time) => time.withTimeZone("UTC")),
+      /changes its value/,
+    );
+    await update((time) => time);
+    assert.deepEqual([(await stored())[1].data, (await test.store.snapshotGet(test.stream)).version], [1, 1]);
+    await test.store.update(test.stream, { initial, fold: (state) => state }, ({ days }) => days.clear());
+    assert.equal(initial.days.size, 1);
   });
 
   it("never splits an object that the state contains twice", async () => {
@@ -199,7 +281,7 @@ describe("a snapshot", () => {
     await test.put([1]);
     const seen = [];
     for (const seat of [2, 3]) {
-      await test.store.update(test.stream, { initial: null, fold, snapshotEvery: 1 }, (state) => {
+      await test.store.update(test.stream, { initial: null, fold, snapshotEvery: 1, snapshotType: "" }, (state) => {
         seen.push(state[1]);
         return event(seat);
       });
@@ -210,7 +292,7 @@ describe("a snapshot", () => {
   it("that cannot be read or stored does not fail the update", async () => {
     await test.put([1]);
     await test.store.snapshotPut(test.stream, 1, Uint8Array.of(255));
-    const how = { initial: "", fold: () => "x".repeat(17 << 20), snapshotEvery: 1 };
+    const how = { initial: "", fold: () => "x".repeat(17 << 20), snapshotEvery: 1, snapshotType: "" };
     assert.equal((await test.store.update(test.stream, how, (state) => event(state.length))).version, 2);
     assert.equal((await stored())[1].data, 17 << 20);
   });
@@ -234,7 +316,7 @@ describe("a snapshot of another state", () => {
     await store.snapshotPut(stream, 2, { count: 2 });
     const snapshotCodec = { encode: (state) => state, decode: ({ taken = [] }) => ({ taken }) };
     const fold = ({ taken }, { data }) => ({ taken: [...taken, data] });
-    const how = { initial: { taken: [] }, fold, snapshotEvery: 9, snapshotCodec };
+    const how = { initial: { taken: [] }, fold, snapshotEvery: 9, snapshotType: "", snapshotCodec };
     await store.update(stream, how, ({ taken }) => assert.deepEqual(taken, [1, 2]));
   });
 });

@@ -114,6 +114,16 @@ describe("appendToStream", () => {
 });
 
 describe("reading", () => {
+  it("aggregates a truncated stream only from a version that remains", async () => {
+    const [store, stream] = [getAnnalEventStore(client), `Tank-${randomUUID()}`];
+    await store.appendToStream(stream, filled(1, 2));
+    await client.streamTruncate(stream, 2);
+    await assert.rejects(store.aggregateStream(stream, tank), { code: "STREAM_TRUNCATED" });
+    assert.deepEqual((await store.aggregateStream(stream, { ...tank, read: { from: 2n } })).state, { liters: 2 });
+    await client.streamTruncate(stream, 3);
+    await assert.rejects(store.aggregateStream(stream, tank), { code: "STREAM_TRUNCATED" });
+  });
+
   it("finds nothing in a stream that does not exist", () =>
     onBoth(async (store, stream) => [
       await read(store, stream),

@@ -39,7 +39,11 @@ check("a Date from before the fake timers is a time", async () => {
 
 async function fill(stream, cart) {
   for (const sku of ["a", "b", "c", "d"])
-    await office.store.update(stream, { ...cart, snapshotEvery: 2 }, () => ({ stream, type: "Added", data: { sku } }));
+    await office.store.update(stream, { ...cart, snapshotEvery: 2, snapshotType: "v1" }, () => ({
+      stream,
+      type: "Added",
+      data: { sku },
+    }));
   return office.store.snapshotGet(stream);
 }
 

@@ -64,9 +64,6 @@ class UnsetTest(Tool, SharedCase):
         self.assertEqual(post(self.leader.address, "erase", params)[0], 400)
         self.assertEqual(self.payloads(), [(b"personal", b"desk")] * 2)
 
-    def test_a_read_still_ignores_a_nil_part(self):
-        self.assertEqual(self.client.call("count", {"query": [{"types": [self.type], "tags": None}]})["count"], 2)
-
     def test_repeated_fields_add_up(self):
         self.good("erase", self.stream, "--versions", 1, "--fields", "data", "--fields", "metadata", "--yes")
         self.assertEqual(self.payloads(), [(b"", b""), (b"personal", b"desk")])

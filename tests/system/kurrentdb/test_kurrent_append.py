@@ -489,9 +489,6 @@ class ZeroIdTest(StreamsCase):
             call.send({**request, "records": records}, last=True)
             self.assertIn("EventID", str(self.assert_status("INVALID_ARGUMENT", call.result)))
 
-        self.append(self.client, self.stream, events=[event() | {"id": bytes(16)}])
-        self.assertEqual([each.id.string for each in events_of(self.fetch(self.stream))], [zero])
-
 
 class SizeTest(StreamsCase):
     def test_an_append_can_have_exactly_8_mib_of_data_and_metadata(self):

@@ -152,6 +152,28 @@ class MethodsTest(ClusterCase):
             found = [{k: e[k] for k in e if k in ("id", "type") or "data" in k} for e in page["events"]]
             self.assertEqual(found, events)
 
+    def test_a_read_includes_a_write_through_another_node(self) -> None:
+        for version in range(1, 101):
+            post(self.address, "append", {"stream": "Fresh-1", "events": [{"type": "T"}]})
+            for node in self.cluster.nodes.values():
+                self.assertEqual(post(node.address, "stream_info", {"stream": "Fresh-1"})[1].get("version"), version)
+
+    def test_an_unset_value_is_rejected(self) -> None:
+        zero, order = str(uuid.UUID(int=0)), {"categories": ["Order"]}
+        condition = {"fail_if": [{**order, "types": None}]}
+        cases: list[tuple[str, object, str]] = [
+            ("read_all", {"query": None}, "query"),
+            ("count", {"query": None}, "query"),
+            ("read_all", {"query": [{**order, "tags": None}]}, "query[0].tags"),
+            ("group_put", {"group": "unset", "query": [{**order, "stream_prefix": None}]}, "query[0].stream_prefix"),
+            ("append", {"condition": condition}, "condition.fail_if[0].types"),
+            ("append", {"stream": "Zero-1", "events": [{"type": "T", "id": zero}]}, "events[0].id"),
+            ("stream_delete", {"stream": "Zero-1", "id": zero}, "id"),
+        ]
+        for method, params, argument in cases:
+            status, error = post(self.address, method, params)
+            self.assertEqual((status, error.get("argument")), (400, argument), params)
+
     def test_errors_have_their_status(self) -> None:
         event = {"type": "T"}
         cases: list[tuple[str, object, int, str]] = [
@@ -491,6 +513,8 @@ class HealthTest(ClusterCase):
             time.sleep(0.1)
         self.assertEqual(self.what_failed(), (503, {"leader", "quorum"}))
         self.assertEqual(get(self.address, "/livez")[0], 200)
+        self.assertEqual(post(self.address, "count", {"consistency": "local"})[0], 200)
+        self.assertIn(post(self.address, "count", {"timeout_ms": 200})[0], (503, 504))
 
 
 @both_versions

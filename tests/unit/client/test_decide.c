@@ -192,6 +192,24 @@ static void nothing_may_be_the_decision(void **state)
 	assert_int_equal(script.appends, 0);
 }
 
+static void options_without_a_size_are_rejected(void **state)
+{
+	struct script script = {.stored = 1};
+	struct decided decided = {.stream = "S"};
+	struct peers peers;
+
+	(void)state;
+	peers_begin(&peers, handle, &script, "");
+	struct annal_client *client = peers_client(&peers);
+
+	assert_int_equal(annal_update_with(client, "S", note, &decided,
+					   &(struct annal_decide_options){.partial = true}, NULL),
+			 ANNAL_INVALID_ARGUMENT);
+	annal_client_free(client);
+	peers_end(&peers);
+	assert_int_equal(decided.calls, 0);
+}
+
 static void it_gives_up_when_the_time_is_over(void **state)
 {
 	(void)state;
@@ -229,6 +247,7 @@ int main(void)
 		cmocka_unit_test(another_stream_is_written_if_this_one_has_not_changed),
 		cmocka_unit_test(events_deleted_between_two_pages_are_dropped),
 		cmocka_unit_test(nothing_may_be_the_decision),
+		cmocka_unit_test(options_without_a_size_are_rejected),
 		cmocka_unit_test(it_gives_up_when_the_time_is_over),
 		cmocka_unit_test(a_condition_of_the_decision_ends_it),
 	};

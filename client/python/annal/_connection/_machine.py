@@ -78,9 +78,7 @@ class Machine:
         self.subscriptions_due = float("inf")  # no subscription has work before, so calls do not pay for idle ones
         self.closed = False
         self.was_revoked = False  # a node has ended a session of the token file, and none has accepted a new one
-        self.stream_notes: set[tuple[str, str | int]] = (
-            set()
-        )  # update()'s warnings, and versions that recreated streams
+        self.recreated: set[tuple[str, int]] = set()  # streams, with a version at which they were recreated
         self._msgid = FIRST_CALL
         self._deadline = float("inf")  # no call has an earlier one
         self._wanted = float("inf")  # when work() should have been called

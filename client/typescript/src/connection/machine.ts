@@ -81,7 +81,7 @@ export class Machine {
   private cluster = ""; // its name, when a node has told it
   closed = false;
   wasRevoked = false; // a node has ended a session of the token file, and none has accepted a new one
-  readonly streamNotes = new Set<string>(); // update()'s warnings, and versions that recreated streams
+  readonly recreated = new Set<string>(); // streams, with a version at which they were recreated
   private msgid = FIRST_CALL;
   private deadline = Number.POSITIVE_INFINITY; // no call has an earlier one
   private wanted = Number.POSITIVE_INFINITY; // when work() should have been called

@@ -66,7 +66,7 @@ export class Removals {
   }
 
   private origins(at: number[], position: number): ReturnType<typeof origins> {
-    const wide = [this.query].flat().map((item) => ({ ...item, types: undefined, tags: undefined }));
+    const wide = [this.query].flat().map(({ types: _types, tags: _tags, ...where }) => where);
     return origins(this.client, wide, at.filter(Boolean), position);
   }
 

@@ -35,7 +35,7 @@ export async function origins(client: Client, query: Query, at: Iterable<number>
 export async function streamsOf(client: Client, query: Query, life: Life, position: number): Promise<string[]> {
   if (life.what !== "erased") return [life.stream];
   // The erasure may have removed the tags by which an event matched.
-  const untagged = [query].flat().map((item) => ({ ...item, tags: undefined }));
+  const untagged = [query].flat().map(({ tags: _tags, ...rest }) => rest);
   const found = await origins(client, untagged, life.positions ?? [], position);
   return [...new Set(Array.from(found.values(), ({ stream }) => stream))];
 }
@@ -53,7 +53,8 @@ export async function eventsOf(
     const { types, tags } = item;
     const names = streams.filter((stream) => withinStream(item, stream).length > 0);
     const used = [types, tags].flatMap((part) => (part === undefined ? [] : nameList(part, ""))).length;
-    const [what, room] = used < NAMES_MAX ? [{ types, tags }, NAMES_MAX - used] : [{}, NAMES_MAX];
+    const [what, room] =
+      used < NAMES_MAX ? [{ ...(types && { types }), ...(tags && { tags }) }, NAMES_MAX - used] : [{}, NAMES_MAX];
     for (let first = 0; first < names.length; first += room) {
       const some = { ...what, streams: names.slice(first, first + room) };
       for await (const event of client.read(some, { to: position, consistency: Math.max(position, asOf) }))
