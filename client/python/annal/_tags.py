@@ -130,7 +130,10 @@ def check_spelling(rules: Sequence[TagRule], queried: Collection[str], tags: Col
             if value is None or type(value) in (str, int, float, bytes):
                 continue
             for tag in missed & {f"{prefix}{value}", f"{prefix}{value!s}", f"{prefix}{value!r}"}:
-                stored = to_json(value)
+                try:
+                    stored = to_json(value)
+                except TypeError:  # only its type's codec knows how it is stored
+                    continue
                 right = prefix + (stored if isinstance(stored, str) else json.dumps(stored))
                 if right not in queried:
                     raise ValueError(

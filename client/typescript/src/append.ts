@@ -22,7 +22,7 @@ import { idFromBytes, idToBytes, newIdBytes } from "./ids.js";
 import { KeptRules } from "./kept-rules.js";
 import { entriesOf, isRecord, refuseUnknown, wholeNumber } from "./options.js";
 import { isBytes, serializable, toBytes } from "./payload.js";
-import { nameList, type Query, queryToWire } from "./query.js";
+import { nameList, queryToWire } from "./query.js";
 import { checkReadBack, keepsValues } from "./read-back.js";
 import type { Registry } from "./registry.js";
 import { addTags, checkSpelling } from "./tags.js";
@@ -278,9 +278,15 @@ export class Appender {
     return ready;
   }
 
-  /** Throws if a query that guards the events spells one of their declared tags differently. */
-  checkQueriedTags(queries: readonly Query[], events: readonly NewEvent[], ready: readonly ReadyEvent[]): void {
-    const queried = queries.flat().flatMap(({ tags }) => (tags === undefined ? [] : nameList(tags, "tags")));
+  /** Throws if a condition spells a declared tag of its events differently. */
+  checkQueriedTags(
+    condition: AppendOptions["condition"],
+    events: readonly NewEvent[],
+    ready: readonly ReadyEvent[],
+  ): void {
+    if (!condition || this.registry.tagRules.size === 0) return;
+    const items = [condition].flat().flatMap((one) => one?.failIf ?? []); // an invalid condition fails when it is encoded
+    const queried = items.flatMap((item) => (item?.tags === undefined ? [] : nameList(item.tags, "tags")));
     for (const [index, { wire }] of queried.length > 0 ? ready.entries() : []) {
       const { data, metadata } = events[index] as NewEvent;
       checkSpelling(this.registry.tagRules.get(wire.type) ?? [], queried, wire.tags ?? [], [data, metadata]);
@@ -309,8 +315,13 @@ export class Appender {
   }
 
   /** Encodes events for send(), after which their objects may change. */
-  async encodeChecked(events: readonly NewEvent[], expect: Expectations | undefined): Promise<Encoded> {
+  async encodeChecked(
+    events: readonly NewEvent[],
+    expect: Expectations | undefined,
+    condition?: AppendOptions["condition"],
+  ): Promise<Encoded> {
     const ready = this.encode(events);
+    this.checkQueriedTags(condition, events, ready);
     for (const { wire } of ready) {
       wire.data = Buffer.from(wire.data); // bytes are still the caller's memory
       if (wire.metadata) wire.metadata = Buffer.from(wire.metadata);
@@ -329,12 +340,7 @@ export class Appender {
     if (updated) this.registry.checkUpdate(updated, ready);
     const encoded = encodedOf(ready, options.expect);
     const request = requestOf(encoded, options, this.registry);
-    if (options.condition && this.registry.tagRules.size > 0)
-      this.checkQueriedTags(
-        [options.condition].flat().map(({ failIf }) => failIf),
-        events,
-        ready,
-      );
+    this.checkQueriedTags(options.condition, events, ready);
     if (checks) request.checks = [...encoded.checks, ...checks];
     if (this.registry.codecs.size > 0) await this.inOrder(this.validate(events, ready));
     try {

@@ -59,7 +59,7 @@ class History {
     if (made.length === 0) return null;
     const ready = appender.encode(made);
     if (updated) appender.registry.checkUpdate(updated, ready);
-    appender.checkQueriedTags([expanded], made, ready);
+    appender.checkQueriedTags({ failIf: expanded }, made, ready);
     await appender.validate(made, ready);
     const stored = this.log.filter((raw) => ready.some(({ wire }) => Buffer.compare(wire.id, raw[3]) === 0));
     if (stored.length > 0) {
