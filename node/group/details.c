@@ -12,6 +12,15 @@ static bool is_full(const struct group *group, const struct group_progress *prog
 					group->table->cursor < group->table->fired);
 }
 
+/* Returns for how long an event with this timestamp has been due. 0 stands for no event. */
+static int64_t overdue_ms(const struct group *group, int64_t created_ns)
+{
+	int64_t overdue_ns = cluster_clock_now(&group->groups->node->clock).ns -
+			     group_delay_ns(group) - created_ns;
+
+	return created_ns != 0 && overdue_ns > 0 ? overdue_ns / 1000000 : 0;
+}
+
 /* If parked keys halt the group or fill its table, later events wait unseen in the log. The newest entry then estimates their age. */
 int64_t group_lag_ms(const struct group *group, const struct group_progress *progress)
 {
@@ -23,10 +32,7 @@ int64_t group_lag_ms(const struct group *group, const struct group_progress *pro
 		since_ns = progress->pending_ns;
 	if (since_ns == 0 && is_blocked)
 		since_ns = progress->newest_ns;
-	int64_t lag_ns = cluster_clock_now(&group->groups->node->clock).ns - group_delay_ns(group) -
-			 since_ns;
-
-	return since_ns != 0 && lag_ns > 0 ? lag_ns / 1000000 : 0;
+	return overdue_ms(group, since_ns);
 }
 
 /* ---- workers ---- */
@@ -119,11 +125,20 @@ struct survey {
 	uint32_t retrying;
 	const struct group_key *oldest;  /* the key with the oldest event that is not parked */
 	const struct group_key *failing; /* the same, among the events that have failed */
+	int64_t blocked_ns; /* when the oldest event behind a parked one was created; 0: none */
 };
 
 static const struct group_key *older_of(const struct group_key *known, const struct group_key *key)
 {
 	return known == NULL || key->first->position < known->first->position ? key : known;
+}
+
+/* Returns when the first event behind a parked one was created, or 0. If only the log has it, the parked event stands in. */
+static int64_t blocked_since_ns(const struct group_key *key)
+{
+	if (key->first->next != NULL)
+		return key->first->next->created;
+	return key->bookmark != 0 ? key->first->created : 0;
 }
 
 static struct survey survey_keys(const struct group_table *table, int64_t horizon_ns)
@@ -132,7 +147,13 @@ static struct survey survey_keys(const struct group_table *table, int64_t horizo
 	const struct group_key *key;
 
 	TAILQ_FOREACH (key, &table->keys, in_table) {
-		if (key->first == NULL || key->deletion != GROUP_NOT_DELETED || key->is_parked ||
+		if (key->first == NULL || key->deletion != GROUP_NOT_DELETED)
+			continue;
+		int64_t blocked_ns = key->is_parked ? blocked_since_ns(key) : 0;
+
+		if (blocked_ns != 0 && (survey.blocked_ns == 0 || blocked_ns < survey.blocked_ns))
+			survey.blocked_ns = blocked_ns;
+		if (key->is_parked ||
 		    (key->leased == 0 && !group_entry_is_due(table, key->first, horizon_ns)))
 			continue;
 		survey.oldest = older_of(survey.oldest, key);
@@ -205,12 +226,14 @@ void group_write_details(const struct group *group, const struct group_progress 
 	int64_t now_ms = clock_monotonic_ms();
 
 	mp_write_map(into, 6u + (survey.oldest != NULL) + (survey.failing != NULL) +
-				   (group->table->stop_reason.size > 0));
+				   (survey.blocked_ns != 0) + (group->table->stop_reason.size > 0));
 	write_fetching(group, into);
 	mp_put_i64(into, "silent_ms",
 		   TAILQ_EMPTY(&group->demands) ? now_ms - group->worker_seen_ms : 0);
 	mp_put_u64(into, "retrying", survey.retrying);
 	mp_put_u64(into, "blocked", progress->blocked);
+	if (survey.blocked_ns != 0)
+		mp_put_i64(into, "blocked_ms", overdue_ms(group, survey.blocked_ns));
 	mp_put_bool(into, "scanning", !group_is_scanned(group));
 	mp_put_bool(into, "full", is_full(group, progress));
 	if (survey.oldest != NULL)

@@ -104,7 +104,8 @@ static void answer_not_found(struct request *request, struct span name)
 {
 	struct buffer error = {0};
 
-	error_answer_absent(&error, "the consumer group does not exist; create it with group_put",
+	error_answer_absent(&error,
+			    "the consumer group does not exist; create it with `annal group put`",
 			    "group", "group", name);
 	groups_respond_if_leading(request, &error, true);
 }

@@ -1,6 +1,7 @@
 """What operators see of a consumer group: its details, its metrics, and its methods over HTTP."""
 
 import re
+import time
 import unittest
 
 from case import SharedCase
@@ -26,6 +27,19 @@ class GroupStatusTest(GroupCalls, SharedCase):
         pattern = rf'^annal_group_(\w+){{group="{label}"(?:,state="(\w+)")?}} (.*)$'
         found = re.findall(pattern, get(self.leader.address, "/metrics")[1], re.M)
         return {f"{name} {state}".strip(): float(value) for name, state, value in found}
+
+    def test_details_have_the_age_of_the_oldest_blocked_event(self):
+        (parked,) = self.write("a")
+        self.put()
+        self.ack(self.fetch()[0], failed=[{"position": parked, "park": True}])
+        self.assertNotIn("blocked_ms", self.details())
+        began = time.time()
+        self.write("a", 2)
+        blocked_ms = self.until(lambda: self.details().get("blocked_ms"))
+        self.assertLessEqual(blocked_ms, (time.time() - began) * 1000)
+        self.assertEqual(self.call("group_get")["lag_ms"], 0)
+        self.call("group_unpark", positions=[parked], skip=True)
+        self.assertNotIn("blocked_ms", self.details())
 
     def test_details_tell_parked_failing_and_leased_events_apart(self):
         parked, held, failing = self.write("parked", 3), self.write("held"), self.write("failing", 2)
