@@ -1,14 +1,17 @@
 """A browser without a window that looks at the page of a node."""
 
+import os
 import time
 
+from firefox import Marionette
 from selenium import webdriver
 from selenium.common.exceptions import NoAlertPresentException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 
 ARGUMENTS = (
-    *("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"),
+    *("--headless=new", "--disable-gpu", "--disable-dev-shm-usage"),
+    *(["--no-sandbox"] if os.geteuid() == 0 else []),  # Chromium's sandbox does not start as root
     # Keep Chromium from contacting other hosts.
     *("--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run"),
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
@@ -17,12 +20,18 @@ PATIENCE_SECONDS = 60
 
 
 class Browser:
-    def __init__(self, width=1300, height=900, arguments=()):
-        options = webdriver.ChromeOptions()
-        for argument in (*ARGUMENTS, *arguments):
-            options.add_argument(argument)
-        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-        self.driver = webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
+    def __init__(self, width=1300, height=900, arguments=(), zone=None, firefox=False):
+        """`arguments` are for Chromium. `zone` is a time zone."""
+        environment = {"TZ": zone} if zone else {}
+        if firefox:
+            self.driver = webdriver.Remote(Marionette(environment), options=webdriver.FirefoxOptions())
+        else:
+            options = webdriver.ChromeOptions()
+            for argument in (*ARGUMENTS, *arguments):
+                options.add_argument(argument)
+            options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+            service = Service("/usr/bin/chromedriver", env={**os.environ, **environment})
+            self.driver = webdriver.Chrome(options=options, service=service)
         self.driver.set_window_size(width, height)
 
     def close(self):

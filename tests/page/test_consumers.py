@@ -116,6 +116,14 @@ class GroupViewTest(Views, SharedCase):
         self.put(max_parked=1)
         self.see_status("Halted", "Retrying")
 
+    def test_the_lag_includes_the_events_that_a_parked_event_blocks(self):
+        self.write("a", 129)
+        self.put()
+        self.park(limit=1)
+        self.look("consumers", prefix=self.group)
+        self.see_status("Parked")
+        self.assertRegex(self.browser.text("[data-name=lag]"), r"^\d+ (s|min)$")
+
     def test_a_pending_timer_is_shown_and_is_no_lag(self):
         self.put(delay_ms=HOUR_MS)
         self.write("a")
@@ -152,7 +160,7 @@ class GroupViewTest(Views, SharedCase):
         self.park()
         self.look("group", name=self.group)
         self.click(f"event {a}")
-        self.see("city: Ulm", ".details")
+        self.see('city: "Ulm"', ".details")
         self.confirm(f"Skip event {b}", accepts=False)
         self.click(f"Retry event {a}")
         self.see("Queued 1 event")

@@ -121,9 +121,9 @@ class EventsTest(OwnCase):
         self.append(self.client, self.stream, 30)
         self.client.call("checkpoint_put", {"consumer": "page", "position": 1})
         self.browser.driver.set_window_size(500, 850)
-        for view in ("events", "streams", "live", "consumers", "cluster", "append"):
+        for view in ("events", "streams", "live", "consumers", "erasures", "cluster", "append"):
             self.look(f"#/{view}")
-            self.browser.wait_for(view, lambda: self.browser.text("main"))
+            self.browser.wait_for(view, lambda: self.browser.text("main") and not self.browser.all(".loading"))
             self.assertLessEqual(self.browser.overflow(), 0, view)
 
     def test_streams_are_found_by_category_and_by_name(self):
@@ -332,7 +332,7 @@ class EventsTest(OwnCase):
         ]
         self.look(f"#/event?position={position}")
         self.browser.wait_for("the event", self.rows)
-        for what, wanted in (("stream name", self.stream), ("data", '{\n  "big": 12345678901234567890123\n}')):
+        for what, wanted in (("stream name", self.stream), ("data", '{"big":12345678901234567890123}')):
             button = self.browser.all(f"[aria-label='Copy the {what}']")[0]
             button.click()
             self.browser.wait_for(what, lambda wanted=wanted: self.pasted() == wanted)

@@ -1,8 +1,8 @@
 /** Shows what each account uses on this node, the heaviest first, in the order of `annal stats --accounts`. */
 import { h } from "preact";
-import { type ClusterStatus, call, type Member } from "./api";
+import { type ClusterStatus, call, type Member, PROMPTLY } from "./api";
 import { Polling } from "./polling";
-import { bytes, count, counted, Plain, Problem } from "./text";
+import { bytes, count, counted, Pending, Plain } from "./text";
 
 const ROWS_SHOWN = 100;
 const FIRST_INTERVAL_MS = 1000; // a rate needs two samples
@@ -59,7 +59,7 @@ function size(value: number): string {
 }
 
 async function sample(): Promise<Sample> {
-  return { ...(await call<Omit<Sample, "time">>("account_stats")), time: performance.now() };
+  return { ...(await call<Omit<Sample, "time">>("account_stats", PROMPTLY)), time: performance.now() };
 }
 
 function rowsOf(before: Sample, now: Sample): Row[] {
@@ -79,7 +79,11 @@ function rowsOf(before: Sample, now: Sample): Row[] {
 }
 
 function accountRow(row: Row): JSX.Element {
-  const clients = row.clients.map(({ address, client }) => (client ? `${address} (${client})` : address));
+  const clients = row.clients.map(({ address, client }, at) => [
+    at > 0 && ", ",
+    address,
+    client && [" (", <Plain text={client} />, ")"],
+  ]);
   return (
     <tr>
       <td class="name">
@@ -91,7 +95,7 @@ function accountRow(row: Row): JSX.Element {
         </td>
       ))}
       <td data-name="clients" class="instance">
-        <Plain text={clients.join(", ") || "–"} />
+        <span>{clients.length > 0 ? clients : "–"}</span>
       </td>
     </tr>
   );
@@ -145,7 +149,7 @@ export class Accounts extends Polling<Usage> {
       await new Promise((resolve) => window.setTimeout(resolve, FIRST_INTERVAL_MS));
       return this.load();
     }
-    const { nodes } = await call<ClusterStatus>("cluster_status");
+    const { nodes } = await call<ClusterStatus>("cluster_status", PROMPTLY);
     return { node: now.node_id, rows: rowsOf(before, now), others: nodes.filter(({ id }) => id !== now.node_id) };
   }
 
@@ -154,8 +158,7 @@ export class Accounts extends Polling<Usage> {
     return (
       <div class="consumers accounts">
         <h1>Accounts{data && ` on node ${data.node}`}</h1>
-        <Problem text={problem} />
-        {data ? usage(data) : !problem && "…"}
+        {data ? usage(data) : <Pending problem={problem} />}
       </div>
     );
   }

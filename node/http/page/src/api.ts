@@ -1,19 +1,20 @@
 /** The methods of docs/reference/protocol.md over HTTP: the names are the same. */
-import { isRecord, parseJson, writeJson } from "./json";
+import { parseResponse } from "./json";
 
-/** An event as the node gives it. Data that is not JSON comes as base64. */
+/** An event. `data` and `metadata` hold the stored JSON as text; other bytes come as base64. */
 export interface StoredEvent {
   position: number;
   version: number;
-  created: unknown; // nanoseconds since 1970, more digits than a number holds
+  created: number; // nanoseconds since 1970
   id: string;
   stream: string;
   type: string;
-  data?: unknown;
+  data?: string;
   data_base64?: string;
-  metadata?: unknown;
+  metadata?: string;
   metadata_base64?: string;
   tags: string[];
+  erased?: boolean;
 }
 
 export interface QueryItem {
@@ -38,7 +39,7 @@ export interface Checkpoint {
   consumer: string;
   position: number;
   epoch: number;
-  updated: unknown;
+  updated: number;
 }
 
 export interface Member {
@@ -71,9 +72,21 @@ export interface Hello {
   version: string;
   cluster: string;
   node_id: number;
-  role: string;
-  leader: string | null;
+}
+
+export interface Ping {
+  time: number;
+  head: number;
   last_event: number;
+  leader: string | null;
+  stalled?: string;
+  corrupt?: boolean;
+}
+
+/** A deletion, truncation or erasure, and its position in the log. */
+export interface Change {
+  position: number;
+  life: { what: string; stream?: string; before?: number; positions?: number[] };
 }
 
 export class Refused extends Error {
@@ -109,47 +122,88 @@ function cookieKey(): string {
   }
 }
 
-const AUTHENTICATION = { "Annal-Cookie-Key": cookieKey() };
+const HEADERS = { "Annal-Cookie-Key": cookieKey(), "Content-Type": "application/json" };
 
 function refusal(response: Response, text: string): Refused {
-  const answer = text === "" ? null : parseJson(text);
-  const fields = isRecord(answer) ? answer : {};
-  return new Refused(String(fields.code ?? response.status), String(fields.message ?? response.statusText), fields);
+  const isJson = text.startsWith("{"); // a proxy's error is not
+  const fields = isJson ? JSON.parse(text) : {};
+  const message = fields.message ?? `The request failed with status ${response.status}.`;
+  if (response.status === 401 && !response.url.endsWith("/login")) window.dispatchEvent(new Event(NO_LOGIN));
+  return new Refused(fields.code ?? String(response.status), message, fields);
 }
 
-async function post(path: string, params: object): Promise<string> {
-  const response = await fetch(path, {
-    method: "POST",
-    headers: { ...AUTHENTICATION, "Content-Type": "application/json" },
-    body: writeJson(params),
-  }).catch(() => {
-    throw new Refused("UNREACHABLE", "This node is not responding. The page resumes when it does.", {});
-  });
-  const text = await response.text();
-  if (response.ok) return text;
-  throw refusal(response, text);
+/** Sends a request, and passes on the response's text as it arrives. Fails if the node is silent for `patienceMs`. */
+async function receive(
+  path: string,
+  init: RequestInit,
+  patienceMs: number,
+  take: (text: string) => void,
+): Promise<void> {
+  const silence = new AbortController();
+  const signal = AbortSignal.any([silence.signal, ...(init.signal ? [init.signal] : [])]);
+  const patiently = async <T>(step: Promise<T>): Promise<T> => {
+    const timer = window.setTimeout(() => silence.abort(), patienceMs);
+    try {
+      return await step;
+    } catch {
+      throw new Refused("UNREACHABLE", "This node is not responding.", {});
+    } finally {
+      window.clearTimeout(timer);
+    }
+  };
+  const response = await patiently(fetch(path, { ...init, headers: HEADERS, signal }));
+  if (!response.ok) throw refusal(response, await patiently(response.text()));
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  if (!reader) return;
+  for (let next = await patiently(reader.read()); !next.done; next = await patiently(reader.read())) take(next.value);
+}
+
+/** The node may use all of a request's timeout, and the response takes a moment more. */
+const TRANSIT_MS = 2000;
+const READ_MS = 6000;
+const WRITE_MS = 30_000;
+
+async function request(path: string, init: RequestInit, timeoutMs: number): Promise<string> {
+  const parts: string[] = [];
+  await receive(path, init, timeoutMs + TRANSIT_MS, (text) => parts.push(text));
+  return parts.join("");
 }
 
 export async function call<T>(method: string, params: object = {}): Promise<T> {
-  const text = await callText(method, params);
-  return (text === "" ? null : parseJson(text)) as T;
+  return parseResponse((await callText(method, params)) || "null") as T;
 }
+
+/** These methods read the node's own data, so that they work without a quorum. `Freshness` warns if it may be stale. */
+const LOCAL_READ =
+  /^(read_\w+|position_at|stream_info|erasure_\w+|(stream|category|type|checkpoint)_list|(checkpoint|snapshot|retention)_get)$/;
+
+/** For requests that the node responds to from memory, and that show whether it is alive. */
+export const PROMPTLY = { timeout_ms: 2000 };
 
 /** Like `call`, but returns the response without parsing it. */
-export async function callText(method: string, params: object): Promise<string> {
-  try {
-    return await post(`v1/${method}`, params);
-  } catch (error) {
-    if ((error as Refused).code === "UNAUTHENTICATED") window.dispatchEvent(new Event(NO_LOGIN));
-    throw error;
-  }
+export function callText(method: string, params: object): Promise<string> {
+  const all: { timeout_ms?: number; consistency?: unknown } = LOCAL_READ.test(method)
+    ? { consistency: "local", timeout_ms: READ_MS, ...params }
+    : params;
+  const priority = method === "ping" ? "high" : "auto"; // a browser queues what exceeds its few connections
+  return request(`v1/${method}`, { method: "POST", body: JSON.stringify(all), priority }, all.timeout_ms ?? WRITE_MS);
 }
 
-/** What /metrics tells of the node, by name, labels included. */
-export async function figures(): Promise<Record<string, number>> {
-  const response = await fetch("metrics", { headers: AUTHENTICATION }).catch(() => null);
-  if (!response?.ok) return {};
-  const lines = (await response.text()).split("\n").filter((line) => line !== "" && !line.startsWith("#"));
+/** Returns the events of a response, each with its `erased` flag. */
+export function marked({ events, erased }: Pick<Page, "events" | "erased">): StoredEvent[] {
+  return events.map((event) => ({ ...event, erased: erased?.includes(event.position) }));
+}
+
+export async function readEvent(params: object): Promise<StoredEvent> {
+  const { event, erased } = await call<{ event: StoredEvent; erased?: number[] }>("read_event", params);
+  return { ...event, erased: erased !== undefined };
+}
+
+/** Returns the node's metrics by name, labels included, or null if they are unavailable. */
+export async function figures(): Promise<Record<string, number> | null> {
+  const text = await request("metrics", {}, PROMPTLY.timeout_ms).catch(() => null);
+  if (text === null) return null;
+  const lines = text.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   return Object.fromEntries(
     lines.map((line) => {
       const end = line.lastIndexOf(" ");
@@ -160,50 +214,56 @@ export async function figures(): Promise<Record<string, number>> {
 
 /** The node answers with a cookie, which goes with all that this page asks. An empty token takes it away. */
 export async function logIn(credentials: { token: string } | { user: string; password: string }): Promise<void> {
-  await post("login", credentials);
+  await request("login", { method: "POST", body: JSON.stringify(credentials) }, WRITE_MS);
 }
 
 const AGAIN_MS = 1000;
 const LOST = "Connection lost: reconnecting";
+/** An idle subscription gets a comment line every 15 seconds. */
+const IDLE_MS = 35_000;
 
 // Not with the flag `m`, for which a line ends at characters that stand in the text of events, too.
 const ID = /(?:^|\n)id: ([^\n]*)/;
 const DATA = /(?:^|\n)data: ([^\n]*)/;
-const OTHER = /(?:^|\n)event: /;
+const KIND = /(?:^|\n)event: ([^\n]*)/;
 
-/**
- * Follows a query, and goes on where a connection broke. `got` is called with the texts of the events that have come
- * together: a browser's EventSource tells them one by one, and stands still where thousands come in a second.
- * `state` is called with "" while events come, else with what is wrong.
- */
-export function follow(
-  query: QueryItem[],
-  got: (events: string[]) => void,
-  state: (problem: string) => void,
-): () => void {
+export interface Listener {
+  /** Gets the JSON of the events that arrived together. EventSource reports them singly, and stalls at high rates. */
+  events: (events: string[]) => void;
+  change: (change: Change) => void;
+  /** Gets "" while the subscription works, and otherwise what is wrong. */
+  state: (problem: string) => void;
+}
+
+/** Follows the new events of a query, and resumes after a disconnection. Returns a function that stops. */
+export function follow(query: QueryItem[], listener: Listener): () => void {
   const ended = new AbortController();
   let after = "end";
 
-  const listen = async (): Promise<void> => {
-    const search = new URLSearchParams({ after });
+  const listen = (): Promise<void> => {
+    const search = new URLSearchParams({ after, life: "true", marks: "true", consistency: "local" });
     if (query.length > 0) search.set("query", JSON.stringify(query));
-    const response = await fetch(`v1/subscribe?${search}`, { headers: AUTHENTICATION, signal: ended.signal });
-    if (response.status === 401) window.dispatchEvent(new Event(NO_LOGIN));
-    if (!response.ok) throw refusal(response, await response.text());
-    const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-    if (!reader) return;
-    state("");
-    for (let rest = "", next = await reader.read(); !next.done; next = await reader.read()) {
-      const parts = (rest + next.value).split("\n\n");
-      rest = parts.pop() ?? "";
-      for (const part of parts) after = ID.exec(part)?.[1] ?? after;
-      got(parts.flatMap((part) => (OTHER.test(part) ? [] : (DATA.exec(part)?.slice(1) ?? []))));
-    }
+    let rest: string | undefined;
+    return receive(`v1/subscribe?${search}`, { signal: ended.signal }, IDLE_MS, (text) => {
+      if (rest === undefined) listener.state("");
+      const parts = ((rest ?? "") + text).split("\n\n");
+      const events: string[] = [];
+      const changes: Change[] = [];
+      rest = parts.pop();
+      for (const part of parts) {
+        const [kind, data] = [KIND.exec(part)?.[1], DATA.exec(part)?.[1]];
+        after = ID.exec(part)?.[1] ?? after;
+        if (data && kind === undefined) events.push(data);
+        if (data && kind === "life") changes.push(JSON.parse(data));
+      }
+      listener.events(events);
+      changes.forEach(listener.change);
+    });
   };
   const keepListening = async (): Promise<void> => {
     while (!ended.signal.aborted) {
       const error = await listen().catch((error) => error);
-      if (!ended.signal.aborted) state(error instanceof Refused ? error.message : LOST);
+      if (!ended.signal.aborted) listener.state(error?.message ?? LOST);
       await new Promise((resolve) => window.setTimeout(resolve, AGAIN_MS));
     }
   };

@@ -1,9 +1,9 @@
 /** Appends one event, and shows the same call in each language. */
 import { Component, h } from "preact";
-import { call, newId } from "./api";
+import { call, hasCode, newId } from "./api";
 import { Copy } from "./copy";
-import { Digits, parseJson, writeJson } from "./json";
 import { address } from "./route";
+import { Plain } from "./text";
 
 interface Draft {
   stream: string;
@@ -15,10 +15,16 @@ interface Draft {
   version: string; // if `expect` is "version"
 }
 
+interface Stored {
+  position: number;
+  version: number;
+  duplicate: boolean;
+}
+
 interface State {
   draft: Draft;
   language: string;
-  result: { position: number; version: number } | null;
+  result: Stored | null;
   problem: string;
 }
 
@@ -26,46 +32,39 @@ function tagsOf(draft: Draft): string[] {
   return draft.tags.split(/\s+/).filter((tag) => tag !== "");
 }
 
-/** On one line, as it was typed when it is no JSON yet. */
-function compact(text: string): string {
-  try {
-    return writeJson(parseJson(text)).replace(/\n\s*/g, " ");
-  } catch {
-    return text.replace(/\s+/g, " ");
-  }
-}
-
 /** Returns the expected version as JSON, which is also valid Python and TypeScript. */
 function expectedOf({ expect, version }: Draft): string {
   return expect === "version" ? version.trim().replace(/^0+(?=\d)/, "") || "VERSION" : `"${expect}"`;
 }
 
-/** Returns `{[name]: value}`, or `{}` if the text is empty. Throws if the text is not JSON. */
-function jsonField(name: string, text: string): object {
-  if (text.trim() === "") return {};
+/** Returns the text's bytes in base64, so that they are stored as typed. Throws if the text is not empty or JSON. */
+function payloadOf(name: string, text: string): string {
   try {
-    JSON.parse(text); // its message has the right offset, which that of parseJson() may not
+    if (text !== "") JSON.parse(text);
   } catch (error) {
     throw new Error(`The ${name} is not valid JSON: ${(error as Error).message}`);
   }
-  return { [name]: parseJson(text) };
+  return btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
 }
 
 /** Returns the parameters of `append`. Throws if the draft is invalid. */
 function parametersOf(draft: Draft, id: string): object {
   const isExact = draft.expect === "version";
   if (isExact && !/^\d+$/.test(expectedOf(draft))) throw new Error("The expected version must be a whole number.");
-  const contents = { ...jsonField("data", draft.data), ...jsonField("metadata", draft.metadata) };
+  const contents = {
+    data_base64: payloadOf("data", draft.data.trim()),
+    metadata_base64: payloadOf("metadata", draft.metadata.trim()),
+  };
   return {
     stream: draft.stream,
-    expected_version: isExact ? new Digits(expectedOf(draft)) : draft.expect,
+    expected_version: isExact ? Number(draft.version) : draft.expect,
     events: [{ id, type: draft.type, tags: tagsOf(draft), ...contents }],
   };
 }
 
 /** Returns `format(metadata)`, or "" if the draft has no metadata. */
 function withMetadata(draft: Draft, format: (json: string) => string): string {
-  return draft.metadata.trim() === "" ? "" : format(compact(draft.metadata));
+  return draft.metadata.trim() === "" ? "" : format(draft.metadata.trim());
 }
 
 function shell(text: string): string {
@@ -84,7 +83,7 @@ const ADDRESS = ENCRYPTED ? "" : JSON.stringify(`annal://${location.host}`); // 
 
 const CALLS: Record<string, (draft: Draft) => string> = {
   curl: (draft) => {
-    const data = compact(draft.data);
+    const data = draft.data.trim();
     const metadata = withMetadata(draft, (json) => `, "metadata": ${json}`);
     const event = `{"type": ${JSON.stringify(draft.type)}${data && `, "data": ${data}`}${metadata}, "tags": ${JSON.stringify(tagsOf(draft))}}`;
     const body = `{"stream": ${JSON.stringify(draft.stream)}, "expected_version": ${expectedOf(draft)}, "events": [${event}]}`;
@@ -93,7 +92,7 @@ const CALLS: Record<string, (draft: Draft) => string> = {
   annal: (draft) =>
     [
       `${TOOL} append ${shell(draft.stream)} --type ${shell(draft.type)}`,
-      `--data ${shell(compact(draft.data))}`,
+      `--data ${shell(draft.data.trim())}`,
       withMetadata(draft, (json) => `--metadata ${shell(json)}`),
       ...tagsOf(draft).map((tag) => `--tag ${shell(tag)}`),
       `--expect ${shell(draft.expect === "version" ? expectedOf(draft) : draft.expect)}`,
@@ -102,22 +101,22 @@ const CALLS: Record<string, (draft: Draft) => string> = {
       .join(" \\\n  "),
   Python: (draft) =>
     `import json, annal\nfrom annal import new\n\nstore = annal.connect(${ADDRESS})\n` +
-    `data = ${compact(draft.data) ? `json.loads(${JSON.stringify(compact(draft.data))})` : "None"}\n` +
+    `data = ${draft.data.trim() ? `json.loads(${JSON.stringify(draft.data.trim())})` : "None"}\n` +
     withMetadata(draft, (json) => `metadata = json.loads(${JSON.stringify(json)})\n`) +
     `store.append(new(${JSON.stringify(draft.stream)}, ${JSON.stringify(draft.type)}, data, tags=${JSON.stringify(tagsOf(draft))}${withMetadata(draft, () => ", metadata=metadata")}), expect=${expectedOf(draft)})`,
   TypeScript: (draft) =>
     `import { connect } from "@annal/client";\n\nconst store = connect(${ADDRESS});\n` +
-    `const event = { stream: ${JSON.stringify(draft.stream)}, type: ${JSON.stringify(draft.type)}, data: ${compact(draft.data) || "null"}${withMetadata(draft, (json) => `, metadata: ${json}`)}, tags: ${JSON.stringify(tagsOf(draft))} };\n` +
+    `const event = { stream: ${JSON.stringify(draft.stream)}, type: ${JSON.stringify(draft.type)}, data: ${draft.data.trim() || "null"}${withMetadata(draft, (json) => `, metadata: ${json}`)}, tags: ${JSON.stringify(tagsOf(draft))} };\n` +
     `await store.append(event, { expect: ${expectedOf(draft)} });`,
   C: (draft) =>
     `const char *const tags[] = {${[...tagsOf(draft).map((tag) => JSON.stringify(tag)), "NULL"].join(", ")}};\n` +
     `struct annal_new_event event = {.type = ${JSON.stringify(draft.type)},\n` +
     withMetadata(draft, (json) => `\t.metadata = annal_text(${JSON.stringify(json)}),\n`) +
-    `\t.data = annal_text(${JSON.stringify(compact(draft.data))}), .tags = tags, .tags_count = ${tagsOf(draft).length}};\n` +
+    `\t.data = annal_text(${JSON.stringify(draft.data.trim())}), .tags = tags, .tags_count = ${tagsOf(draft).length}};\n` +
     `annal_append_stream(client, ${JSON.stringify(draft.stream)}, (struct annal_expect){ANNAL_EXPECT_${draft.expect.toUpperCase()}${draft.expect === "version" ? `, ${expectedOf(draft)}` : ""}}, &event, 1, NULL);`,
 };
 
-export class Append extends Component<{ search: URLSearchParams }, State> {
+export class Append extends Component<{ key: string; search: URLSearchParams }, State> {
   override state: State = {
     draft: {
       stream: this.props.search.get("stream") ?? "Order-1",
@@ -132,7 +131,7 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
     result: null,
     problem: "",
   };
-  private id = ""; // the same for each attempt with this draft, so that it happens once
+  private id = ""; // changes only with the draft, so that a repeated append stores nothing
 
   /** A login is asked for before somebody has filled in the form. */
   override componentDidMount(): void {
@@ -152,13 +151,15 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
   private append = async (event: Event): Promise<void> => {
     event.preventDefault();
     this.id ||= newId();
+    this.setState({ result: null, problem: "" });
     try {
       const parameters = parametersOf(this.state.draft, this.id);
-      const result = await call<{ position: number; version: number }>("append", parameters);
-      this.id = "";
+      const result = await call<Stored>("append", parameters);
       this.setState({ result, problem: "" });
     } catch (error) {
-      this.setState({ result: null, problem: (error as Error).message });
+      const isUnknown = hasCode(error, "UNREACHABLE", "TIMEOUT");
+      const advice = isUnknown ? " (The event may have been stored. Appending it again is safe.)" : "";
+      this.setState({ result: null, problem: (error as Error).message + advice });
     }
   };
 
@@ -241,11 +242,16 @@ export class Append extends Component<{ search: URLSearchParams }, State> {
               Append
             </button>
             <p role="status">
-              {problem && <span class="problem">{problem}</span>}
+              {problem && (
+                <span class="problem">
+                  <Plain text={problem} />
+                </span>
+              )}
               {result && (
                 <span class="good">
-                  Stored at <a href={address("event", { position: result.position })}>position {result.position}</a>,
-                  version {result.version} of the stream
+                  {result.duplicate ? "Already stored" : "Stored"} at{" "}
+                  <a href={address("event", { position: result.position })}>position {result.position}</a>, version{" "}
+                  {result.version} of the stream{result.duplicate && ". Change the form to append another event."}
                 </span>
               )}
             </p>

@@ -1,11 +1,12 @@
 /** Shows the members, and the metrics of the cluster and of this node over the last minutes. */
-import { Component, h } from "preact";
-import { type ClusterStatus, call, figures, type Hello, type Member } from "./api";
+import { h } from "preact";
+import { type ClusterStatus, call, figures, type Hello, type Member, PROMPTLY } from "./api";
+import { clusterStatus, isSilent, Standing } from "./health";
 import { Plot, type Point } from "./plot";
-import { bytes, count, duration, Plain } from "./text";
+import { Polling } from "./polling";
+import { bytes, count, duration, Outcome, Pending, Plain } from "./text";
 
 const LOOK_MS = 2000;
-const LEADER_MS = 1000; // to wait for what the leader knows
 const KEPT = 150; // five minutes
 const SCARCE = 0.15; // of a disk: AnnalDiskLow tells it, too
 
@@ -20,45 +21,10 @@ interface Round {
   members: Member[];
 }
 
-interface State {
-  node: number | null; // that serves the page
-  status: ClusterStatus | null;
-  rounds: Round[];
-  samples: Sample[];
-  problem: string;
-  refused: string; // why the last thing to do was not done
-}
-
-/** What the loss of one more node means, in words. Only the leader knows who answers. */
-export function standing(status: ClusterStatus): {
-  good: boolean | null; // null: neither
-  text: string;
-  ask?: Member | undefined; // who knows more
-} {
-  const voters = status.nodes.filter((node) => node.role === "voter");
-  const majority = Math.floor(voters.length / 2) + 1;
-  if (voters.some((node) => node.id === status.leader_id && node.stalled))
-    return { good: false, text: "The leader is stalled: appends do not complete. Check the disks and the network" };
-  if (voters.length === 1 && status.leader_id !== null)
-    return { good: null, text: "Single node: the data is not replicated" };
-  if (status.leader_id === null)
-    return {
-      good: false,
-      text: "No leader: appends fail until a majority is back",
-    };
-  if (voters.some((node) => node.state === "unknown"))
-    return {
-      good: true,
-      text: "The cluster has a leader. For its fault tolerance, see the leader:",
-      ask: status.nodes.find((node) => node.id === status.leader_id),
-    };
-  const spare = voters.filter((node) => node.state !== "unreachable" && !node.stalled).length - majority;
-  if (spare > 0)
-    return {
-      good: true,
-      text: `Can lose ${spare === 1 ? "one more node" : `${spare} more nodes`}: yes`,
-    };
-  return { good: false, text: "Can lose one more node: no" };
+interface Overview {
+  node: number; // that serves the web UI
+  status: ClusterStatus;
+  hasMetrics: boolean;
 }
 
 /** How much a sum has grown since the sample before, for each of what it is divided by: seconds, or another sum. */
@@ -118,8 +84,8 @@ function pageOf(node: Member): string {
 }
 
 /** Its version, disk and last backup. */
-function ReportCells({ report }: { report: Member | undefined }): JSX.Element[] {
-  const { version, disk_free_bytes: free, disk_size_bytes: size, last_backup_ms: backup } = report ?? {};
+function reportCells(node: Member): JSX.Element[] {
+  const { version, disk_free_bytes: free, disk_size_bytes: size, last_backup_ms: backup } = node;
   const part = typeof free === "number" && size ? free / size : null;
   return [
     <td data-name="version">{version === null ? <span class="late">not responding</span> : (version ?? "…")}</td>,
@@ -132,16 +98,15 @@ function ReportCells({ report }: { report: Member | undefined }): JSX.Element[] 
 
 interface RowProps {
   node: Member;
-  report: Member | undefined;
   lead: () => void; // makes it the leader
   key?: string;
 }
 
-function MemberRow({ node, report, lead }: RowProps): JSX.Element {
+function MemberRow({ node, lead }: RowProps): JSX.Element {
   const away = node.state === "unreachable";
   const silence = node.last_contact_ms ?? 0;
   return (
-    <tr class={away ? "away" : ""}>
+    <tr class={isSilent(node) ? "away" : ""}>
       <td>
         {node.id} <span class="dim">at</span> <a href={pageOf(node)}>{node.client_address}</a>
       </td>
@@ -154,9 +119,9 @@ function MemberRow({ node, report, lead }: RowProps): JSX.Element {
       <td data-name="behind" class="number">
         {typeof node.lag === "number" ? count(node.lag) : "–"}
       </td>
-      {ReportCells({ report })}
+      {reportCells(node)}
       <td>
-        {node.role === "voter" && node.state === "follower" && !node.stalled && (
+        {node.role === "voter" && node.state === "follower" && !node.stalled && !isSilent(node) && (
           <button type="button" class="quiet" aria-label={`Make node ${node.id} the leader`} onClick={lead}>
             Make leader
           </button>
@@ -166,71 +131,39 @@ function MemberRow({ node, report, lead }: RowProps): JSX.Element {
   );
 }
 
-/** Only the leader knows how each member does, and any node asks it. While that fails, the node says what it knows itself. */
-async function status(): Promise<ClusterStatus> {
-  const own = await call<ClusterStatus>("cluster_status");
-  if (own.leader_id === null || own.nodes.every((node) => node.state !== "unknown")) return own;
-  return call<ClusterStatus>("cluster_status", { of_leader: true, timeout_ms: LEADER_MS }).catch(() => own);
-}
-
-export class Cluster extends Component<Record<string, never>, State> {
-  override state: State = { node: null, status: null, rounds: [], samples: [], problem: "", refused: "" };
-  private timers: number[] = [];
-
-  override componentDidMount(): void {
-    this.look();
-    this.ask();
-    call<Hello>("hello").then(
-      (hello) => this.setState({ node: hello.node_id }),
-      () => undefined, // look() reports the problem
-    );
-    this.timers = [
-      window.setInterval(() => document.hidden || this.look(), LOOK_MS),
-      window.setInterval(() => document.hidden || this.ask(), LOOK_MS),
-    ];
-  }
-
-  override componentWillUnmount(): void {
-    this.timers.map(window.clearInterval);
-  }
+export class Cluster extends Polling<Overview> {
+  private rounds: Round[] = [];
+  private samples: Sample[] = [];
 
   /** A silent member delays the response by a second, but the others report at once, so the round has the request's time. */
-  private async ask(): Promise<void> {
+  protected override async load(): Promise<Overview> {
     const time = performance.now();
-    const answer = await call<ClusterStatus>("cluster_status", { figures: true }).catch(() => null);
-    const { rounds } = this.state;
-    if (answer !== null && rounds.every((round) => round.time < time))
-      this.setState({ rounds: [...rounds, { time, members: answer.nodes }].slice(-KEPT) });
-  }
-
-  private async lead(id: number): Promise<void> {
-    this.setState({ refused: "" });
-    await call("cluster_transfer", { id }).catch((error) => this.setState({ refused: error.message }));
-    await this.look();
-  }
-
-  private async look(): Promise<void> {
-    try {
-      const [known, now] = await Promise.all([status(), figures()]);
-      const samples = [...this.state.samples, { time: performance.now(), figures: now }].slice(-KEPT);
-      this.setState({ status: known, samples, problem: "" });
-    } catch (error) {
-      this.setState({ problem: (error as Error).message });
+    const [status, now, hello] = await Promise.all([clusterStatus(), figures(), call<Hello>("hello", PROMPTLY)]);
+    if (this.rounds.every((round) => round.time < time)) {
+      this.rounds = [...this.rounds, { time, members: status.nodes }].slice(-KEPT);
+      if (now) this.samples = [...this.samples, { time, figures: now }].slice(-KEPT);
     }
+    return { node: hello.node_id, status, hasMetrics: now !== null };
+  }
+
+  protected override restMs(): number {
+    return LOOK_MS;
+  }
+
+  private lead(id: number): void {
+    this.act(() => call("cluster_transfer", { id }).then(() => ""));
   }
 
   private members(status: ClusterStatus): JSX.Element {
-    const reports = this.state.rounds[this.state.rounds.length - 1]?.members ?? [];
-    const { good, text, ask } = standing(status);
     return (
       <section>
         <h1>
           Cluster <Plain text={status.cluster ?? ""} />
         </h1>
-        <p class={`standing ${good === null ? "" : good ? "good" : "bad"}`} role="status">
-          {text} {ask && <a href={pageOf(ask)}>node {ask.id}</a>}
+        <p class="verdict" role="status">
+          <Standing status={status} />
         </p>
-        <p>{lastBackup(reports)}</p>
+        <p>{lastBackup(status.nodes)}</p>
         <div class="scrolls">
           <table class="cards">
             <thead>
@@ -249,12 +182,7 @@ export class Cluster extends Component<Record<string, never>, State> {
             </thead>
             <tbody>
               {status.nodes.map((node) => (
-                <MemberRow
-                  key={String(node.id)}
-                  node={node}
-                  report={reports.find((one) => one.id === node.id)}
-                  lead={() => this.lead(node.id)}
-                />
+                <MemberRow key={String(node.id)} node={node} lead={() => this.lead(node.id)} />
               ))}
             </tbody>
           </table>
@@ -279,10 +207,10 @@ export class Cluster extends Component<Record<string, never>, State> {
     );
   }
 
-  private figures(samples: Sample[]): JSX.Element {
+  private figures(node: number, samples: Sample[]): JSX.Element {
     return (
       <section class="one-node">
-        <h2>Node {this.state.node} only</h2>
+        <h2>Node {node} only</h2>
         <dl class="facts">
           {facts(samples[samples.length - 1]?.figures ?? {}).map(([name, value]) => (
             <div>
@@ -318,18 +246,13 @@ export class Cluster extends Component<Record<string, never>, State> {
   }
 
   override render(): JSX.Element {
-    const { status, rounds, samples, refused } = this.state;
-    const problem = this.state.problem || refused;
+    const { data, problem, failure } = this.state;
     return (
       <div>
-        {problem && (
-          <p class="problem" role="alert">
-            {problem}
-          </p>
-        )}
-        {status && this.members(status)}
-        {rounds.length > 1 && this.rates(rounds)}
-        {samples.length > 1 && this.figures(samples)}
+        {failure && <Outcome failure={failure} result="" />}
+        {data ? this.members(data.status) : <Pending problem={problem} />}
+        {data && this.rounds.length > 1 && this.rates(this.rounds)}
+        {data?.hasMetrics && this.samples.length > 1 && this.figures(data.node, this.samples)}
       </div>
     );
   }

@@ -44,13 +44,13 @@ export class ConsumerView extends ItemView<Consumer> {
     this.act(async () => {
       const to = await choose();
       const effect = to > from ? "The events in between are skipped." : "Later events are handled again.";
-      const question = `Move the checkpoint of ${this.name} from position ${from} to ${to}? ${effect}`;
+      const question = `Move the checkpoint of ${this.quoted} from position ${from} to ${to}? ${effect}`;
       return window.confirm(question) ? this.move(to) : "";
     });
   }
 
   private skip(from: number, position: number): void {
-    const question = `Skip event ${position}? ${this.name} continues after it, and never handles it.`;
+    const question = `Skip event ${position}? ${this.quoted} continues after it, and never handles it.`;
     if (window.confirm(question)) this.act(() => this.move(position, { onlyFrom: from }));
   }
 
@@ -89,7 +89,7 @@ export class ConsumerView extends ItemView<Consumer> {
         {!isImport(consumer) && this.rewindSection(REWIND_EFFECT, (choose) => this.rewind(position, choose))}
         {this.deleteSection(
           "Delete the checkpoint…",
-          `Delete the checkpoint of ${this.name}? If the consumer runs again, it starts at the first event.`,
+          `Delete the checkpoint of ${this.quoted}? If the consumer runs again, it starts at the first event.`,
           "checkpoint_delete",
           { consumer: this.name },
         )}

@@ -5,9 +5,17 @@ import { Instance, NextEvents } from "./consumer";
 import { diagnoseConsumer, diagnoseGroup, Lag, Status } from "./diagnosis";
 import { waitingOf } from "./group";
 import { Polling } from "./polling";
-import { type Consumer, type ConsumerPage, type Group, listConsumers, listGroups, workersOf } from "./progress";
+import {
+  type Consumer,
+  type ConsumerPage,
+  type Group,
+  lagSecondsOf,
+  listConsumers,
+  listGroups,
+  workersOf,
+} from "./progress";
 import { address, go } from "./route";
-import { count, counted, Plain, Problem } from "./text";
+import { count, counted, Pending, Plain, Problem } from "./text";
 
 const GROUPS_SHOWN = 50;
 
@@ -65,7 +73,7 @@ function groupRow(group: Group): JSX.Element {
   return (
     <tr key={group.group}>
       {nameCell("group", group.group)}
-      {numberCell("lag", <Lag seconds={group.lag_ms / 1000} />)}
+      {numberCell("lag", <Lag seconds={lagSecondsOf(group)} />)}
       {numberCell("waiting", waitingOf(group))}
       {numberCell("leased", count(group.leased))}
       {numberCell("parked", count(group.parked))}
@@ -191,11 +199,23 @@ export class Consumers extends Polling<Lists> {
         </div>
         <section class="groups">
           <h2>Groups</h2>
-          {groups instanceof Error ? <Unlisted error={groups} /> : groups ? this.groups(groups) : "…"}
+          {groups instanceof Error ? (
+            <Unlisted error={groups} />
+          ) : groups ? (
+            this.groups(groups)
+          ) : (
+            <Pending problem="" />
+          )}
         </section>
         <section class="singles">
           <h2>Single consumers</h2>
-          {singles instanceof Error ? <Unlisted error={singles} /> : singles ? this.singles(singles) : "…"}
+          {singles instanceof Error ? (
+            <Unlisted error={singles} />
+          ) : singles ? (
+            this.singles(singles)
+          ) : (
+            <Pending problem="" />
+          )}
         </section>
       </div>
     );

@@ -54,7 +54,10 @@ function parked(group: Group): Finding | undefined {
   const them = group.parked === 1 ? "it" : "them";
   const fix = `Fix the handler and retry ${them}, or skip ${them}.`;
   if (group.halted)
-    return stuck("Halted", `${are(group.parked)} parked, the limit set by max_parked, so nothing is delivered. ${fix}`);
+    return stuck(
+      "Halted",
+      `${are(group.parked)} parked, the limit set by annal group put --max-parked, so nothing is delivered. ${fix}`,
+    );
   const behind = blocked > 0 ? `, blocking at least ${counted(blocked, "later event")}` : "";
   return stuck("Parked", `${are(group.parked)} parked${behind}. ${fix}`);
 }
@@ -79,7 +82,7 @@ function retrying(group: Group): Finding | undefined {
   if (failing === undefined) return undefined;
   const unlimited = group.group.startsWith("kurrent/")
     ? "The persistent subscription's maxRetryCount decides when the event is parked."
-    : "The event will never be parked, because max_attempts is 0.";
+    : "The event will never be parked, because the group has --max-attempts 0.";
   const end =
     group.max_attempts === 0 ? unlimited : `The event will be parked after ${counted(group.max_attempts, "attempt")}.`;
   return stuck(

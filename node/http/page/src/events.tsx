@@ -1,207 +1,130 @@
 /** Events, newest first, one page at a time. */
 import { Component, h } from "preact";
-import { call, type Page, Refused, type StoredEvent } from "./api";
-import { EventList, holds, plainPart } from "./event";
-import { Filter, KINDS, queryOf } from "./filter";
-import { address, go } from "./route";
+import { call, hasCode, marked, type Page, type Ping, PROMPTLY, readEvent, type StoredEvent } from "./api";
+import { EventList, OtherOpenedEvents } from "./event";
+import { Filter, KINDS, queryOf, streamOf } from "./filter";
+import { Headline } from "./health";
+import { holds, plainPart } from "./payload";
+import { Polling } from "./polling";
+import { address, changed, go, keyOf } from "./route";
 import { save } from "./save";
 import { StreamSummary } from "./stream";
-import { count } from "./text";
+import { count, Outcome, Pending, Problem, parsePosition, parseTime } from "./text";
 
 const LIMIT = 50;
-const SCANNED = 2000; // at a time, where the node cannot tell all that is wanted
-const LOOK_MS = 2000; // for newer events
+const SCANNED = 2000; // per request, if the node cannot evaluate the whole filter
 
-interface State {
-  page: Page | null;
-  problem: string;
-  newest: number; // the last event that the node has
-  searching: boolean; // the page is not full yet, and more is looked for
+/** A page of events. Filling it can take many requests, because the node ends a response early if few events match. */
+interface Found {
+  events: StoredEvent[];
+  start: number; // the position at which the search began
+  next: number;
+  end: boolean;
+  head: number; // of the log, when the events were last read
+  lastEvent: number; // of the log, when the search began
+  hasNewer: boolean;
+  isSearching: boolean;
+  isCheap: boolean; // to repeat: it took one request, without a text
 }
 
-/** The node ends an answer early where few events match, and says how far it looked. */
-function pageParameters(search: URLSearchParams): object {
-  const query = queryOf(search);
-  const texts = search.getAll("text");
+function isOldestFirst(search: URLSearchParams): boolean {
+  return search.get("order") === "oldest";
+}
+
+/** Makes one request of a search, which starts at `from` (0: at the end of the log) or continues `before`. */
+async function searchOn(search: URLSearchParams, from: number, before?: Found): Promise<Found> {
+  const [query, texts, oldest] = [queryOf(search), search.getAll("text"), isOldestFirst(search)];
   const text = plainPart(texts);
-  const from = Number(search.get("from") ?? 0);
-  return {
+  const page = await call<Page>("read_all", {
     limit: texts.every((one) => one === text) ? LIMIT : SCANNED,
-    direction: search.get("order") === "oldest" ? "forward" : "backward",
+    direction: oldest ? "forward" : "backward",
     marks: true,
-    ...(query.length > 0 ? { query } : {}),
-    ...(text !== "" ? { text } : {}),
-    ...(from > 0 ? { from } : {}),
+    query: query.length > 0 ? query : undefined,
+    text: text || undefined,
+    from: from || undefined,
+  });
+  const events = [...(before?.events ?? []), ...marked(page).filter((event) => holds(event, texts))];
+  const surplus = events[LIMIT];
+  return {
+    start: from || (oldest ? 1 : page.head),
+    head: page.head,
+    lastEvent: page.last_event,
+    hasNewer: false,
+    ...before,
+    events: events.slice(0, LIMIT),
+    next: surplus?.position ?? page.next,
+    end: page.end && !surplus,
+    isSearching: !page.end && events.length < LIMIT,
+    isCheap: !before && texts.length === 0 && (page.end || events.length >= LIMIT),
   };
 }
 
-/** One page of what was found: the next one begins behind it. */
-function cut(page: Page): Page {
-  const [first, second] = page.events;
-  const last = page.events[LIMIT - 1];
-  if (first === undefined || second === undefined || last === undefined || page.events.length === LIMIT) return page;
-  const step = second.position > first.position ? 1 : -1;
-  return { ...page, events: page.events.slice(0, LIMIT), next: last.position + step, end: false };
+/** Returns the events as they are now, without those that were deleted or no longer contain the texts. */
+async function reread(events: StoredEvent[], texts: string[]): Promise<StoredEvent[]> {
+  const read = ({ position }: StoredEvent): Promise<StoredEvent | never[]> =>
+    readEvent({ position }).catch((error) => (hasCode(error, "NOT_FOUND") ? [] : Promise.reject(error)));
+  return (await Promise.all(events.map(read))).flat().filter((event) => holds(event, texts));
 }
 
-function changed(search: URLSearchParams, changes: Record<string, string | null>): URLSearchParams {
-  const copy = new URLSearchParams(search);
-  for (const [name, value] of Object.entries(changes)) value === null ? copy.delete(name) : copy.set(name, value);
-  return copy;
-}
+class Results extends Polling<Found> {
+  private readonly search = changed(this.props.search, { open: null });
+  private readonly oldest = isOldestFirst(this.search);
 
-/** Goes to a position, an id or a time. */
-class Jump extends Component<{ search: URLSearchParams }, { problem: string }> {
-  override state = { problem: "" };
-
-  private jump = async (event: Event): Promise<void> => {
-    event.preventDefault();
-    const text = ((event.target as HTMLFormElement).elements.namedItem("place") as HTMLInputElement).value.trim();
-    this.setState({ problem: "" });
-    if (text === "") return;
-    if (/^\d+$/.test(text)) go("events", changed(this.props.search, { from: text }));
-    else if (/^[0-9a-f]{8}-[0-9a-f-]{27}$/i.test(text)) location.hash = address("event", { id: text.toLowerCase() });
-    else await this.jumpToTime(text);
-  };
-
-  private async jumpToTime(text: string): Promise<void> {
-    const time = Date.parse(text);
-    if (Number.isNaN(time)) {
-      this.setState({
-        problem: "Enter a position, an ID, or a time such as 2026-01-31 14:05",
-      });
-      return;
-    }
-    const { position } = await call<{ position: number }>("position_at", {
-      time: time * 1e6,
-    });
-    go("events", changed(this.props.search, { from: String(position), order: "oldest" }));
+  /** Follows deletions and erasures, but keeps the page in place, so that rows do not move while they are read. */
+  protected override async load(): Promise<Found> {
+    const { search, state } = this;
+    const shown = state.data;
+    if (shown?.isSearching) return searchOn(search, shown.next, shown);
+    if (shown === null || (shown.isCheap && shown.events.length === 0))
+      return searchOn(search, Number(search.get("from")));
+    const { head, last_event } = await call<Ping>("ping", PROMPTLY);
+    const news = { lastEvent: shown.lastEvent, hasNewer: last_event > shown.lastEvent };
+    if (head === shown.head) return { ...shown, ...news };
+    if (shown.isCheap) return { ...(await searchOn(search, shown.start)), ...news };
+    return { ...shown, ...news, head, events: await reread(shown.events, search.getAll("text")) };
   }
 
-  override render(): JSX.Element {
+  protected override restMs(loadMs: number): number {
+    return this.state.data?.isSearching ? 0 : super.restMs(loadMs);
+  }
+
+  private replace(data: Found | null): void {
+    this.setState({ data });
+    this.refresh();
+  }
+
+  private link(title: string, changes: Record<string, string | null>, style = "button"): JSX.Element {
     return (
-      <form
-        class="jump"
-        onSubmit={(event: Event) =>
-          this.jump(event).catch((error) => this.setState({ problem: String(error.message) }))
-        }
-      >
-        <input
-          name="place"
-          aria-label="Go to a position, an id or a time"
-          placeholder="position, id or time"
-          spellCheck={false}
-        />
-        <button type="submit">Go</button>
-        {this.state.problem && <span class="problem">{this.state.problem}</span>}
-      </form>
+      <a class={style} href={address("events", changed(this.search, changes))}>
+        {title}
+      </a>
     );
   }
-}
 
-export class Events extends Component<{ search: URLSearchParams }, State> {
-  override state: State = { page: null, problem: "", newest: 0, searching: false };
-  private timer = 0;
-  private asked = 0;
-  private waits = false; // for an answer
-
-  override componentDidMount(): void {
-    this.load();
-    this.timer = window.setInterval(() => this.look(), LOOK_MS);
-  }
-
-  override componentWillUnmount(): void {
-    window.clearInterval(this.timer);
-    this.asked++;
-  }
-
-  override componentDidUpdate(before: { search: URLSearchParams }): void {
-    if (before.search.toString() !== this.props.search.toString()) this.load();
-  }
-
-  /** Reads on until the page is full, and shows meanwhile what was found. */
-  private async load(): Promise<void> {
-    const number = ++this.asked;
-    const texts = this.props.search.getAll("text");
-    const found: StoredEvent[] = [];
-    const erased: number[] = [];
-    this.waits = true;
-    this.setState({ searching: false });
-    try {
-      const parameters = pageParameters(this.props.search);
-      for (let place = {}, searching = true; searching;) {
-        const page = await call<Page>("read_all", { ...parameters, ...place });
-        if (number !== this.asked) return;
-        found.push(...page.events.filter((event) => holds(event, texts)));
-        erased.push(...(page.erased ?? []));
-        place = { from: page.next };
-        searching = !page.end && found.length < LIMIT;
-        const whole = cut({ ...page, events: [...found], erased });
-        this.setState({ page: whole, problem: "", newest: page.last_event, searching });
-      }
-    } catch (error) {
-      if (number === this.asked) this.setState({ page: null, problem: (error as Error).message, searching: false });
-    }
-    if (number === this.asked) this.waits = false;
-  }
-
-  private stop = (): void => {
-    this.asked++;
-    this.waits = false;
-    this.setState({ searching: false });
-  };
-
-  /** Cheap: the node knows its last event without reading. */
-  private async look(): Promise<void> {
-    if (document.hidden) return;
-    try {
-      const { last_event } = await call<{ last_event: number }>("ping");
-      this.setState({ newest: last_event, problem: this.state.page === null ? this.state.problem : "" });
-      if (this.state.page === null && !this.waits) this.load();
-    } catch (error) {
-      if (error instanceof Refused) this.setState({ problem: error.message });
-    }
-  }
-
-  /** Returns true if an empty page still needs its navigation: it is not the first, or there are new events. */
-  private hasMoved(page: Page): boolean {
-    return this.props.search.has("from") || this.state.newest > page.last_event;
-  }
-
-  private places(page: Page, label: string): JSX.Element {
-    const { search } = this.props;
-    const oldest = search.get("order") === "oldest";
-    const newer = this.state.newest - page.last_event;
+  private places(found: Found, label: string): JSX.Element {
+    const { search, oldest } = this;
+    const mayGrow = oldest ? found.end && !found.isCheap : !search.has("from");
     return (
       <nav class="places" aria-label={label}>
-        {search.has("from") && (
-          <a class="button" href={address("events", changed(search, { from: null }))}>
-            {oldest ? "First" : "Newest"}
-          </a>
+        {search.has("from") && this.link(oldest ? "First" : "Newest", { from: null })}
+        {!found.end && !found.isSearching && this.link(oldest ? "Newer" : "Older", { from: String(found.next) })}
+        {this.link(
+          oldest ? "Newest first" : "Oldest first",
+          { from: null, order: oldest ? null : "oldest" },
+          "button quiet",
         )}
-        {!page.end && !this.state.searching && (
-          <a class="button" href={address("events", changed(search, { from: String(page.next) }))}>
-            {oldest ? "Newer" : "Older"}
-          </a>
-        )}
-        <a
-          class="button quiet"
-          href={address("events", changed(search, { from: null, order: oldest ? null : "oldest" }))}
-        >
-          {oldest ? "Newest first" : "Oldest first"}
-        </a>
-        {page.events.length > 0 && (
+        {found.events.length > 0 && (
           <button
             type="button"
             class="quiet"
             title="Save these events as a file for annal import"
-            onClick={() => save(page).catch((error: Error) => this.setState({ problem: error.message }))}
+            onClick={() => this.act(() => save(found.events).then(() => ""))}
           >
             Save
           </button>
         )}
-        {newer > 0 && !search.has("from") && !oldest && (
-          <button type="button" class="news" onClick={() => this.load()}>
+        {found.hasNewer && mayGrow && (
+          <button type="button" class="news" onClick={() => this.replace(null)}>
             Show new events
           </button>
         )}
@@ -209,101 +132,106 @@ export class Events extends Component<{ search: URLSearchParams }, State> {
     );
   }
 
-  private progress(page: Page): JSX.Element {
-    const { search } = this.props;
-    const oldest = search.get("order") === "oldest";
-    const begin = Number(search.get("from") ?? 0) || (oldest ? 1 : page.head);
-    const way = oldest ? page.head - begin : begin;
+  private progress(found: Found): JSX.Element {
+    const way = this.oldest ? found.head - found.start : found.start;
     return (
       <p class="searching" role="status">
-        {page.events.length > 0 ? "Looking for more" : "Nothing yet"}, at position {count(page.next)}
-        <progress max={String(Math.max(way, 1))} value={String(Math.abs(page.next - begin))} />
-        <button type="button" onClick={this.stop}>
+        {found.events.length > 0 ? "Looking for more" : "Nothing yet"}, at position {count(found.next)}
+        <progress max={String(Math.max(way, 1))} value={String(Math.abs(found.next - found.start))} />
+        <button type="button" onClick={() => this.replace({ ...found, isSearching: false })}>
           Stop
         </button>
       </p>
     );
   }
 
-  private list(page: Page): JSX.Element | null {
-    const filtered = KINDS.some((kind) => this.props.search.has(kind));
-    if (page.events.length === 0 && this.state.searching) return null;
-    if (page.events.length === 0)
-      return (
-        <p class="empty">
-          {page.end
-            ? filtered
-              ? "No event matches."
-              : "There are no events yet."
-            : `Nothing was found up to position ${count(page.next)}.`}{" "}
-          {!page.end && (
-            <a href={address("events", changed(this.props.search, { from: String(page.next) }))}>Continue searching</a>
-          )}
-          {!filtered && page.last_event === 0 && <a href={address("append")}>Append the first one</a>}
-        </p>
-      );
-    return <EventList events={page.events} erased={page.erased} />;
+  private nothing({ end, start, next, lastEvent }: Found): (string | JSX.Element)[] {
+    const filtered = KINDS.some((kind) => this.search.has(kind));
+    const sentence = filtered ? "No event matches" : "There are no events";
+    if (!end)
+      return [
+        `Nothing was found up to position ${count(next)}. `,
+        this.link("Continue searching", { from: String(next) }, ""),
+      ];
+    if (lastEvent === 0 && !filtered)
+      return ["There are no events yet. ", <a href={address("append")}>Append the first one</a>];
+    if (!this.search.has("from")) return [`${sentence}.`];
+    return [`${sentence} at or ${this.oldest ? "after" : "before"} position ${count(start)}.`];
   }
 
   override render(): JSX.Element {
-    const { page, problem, searching } = this.state;
-    const [stream = "*", other] = this.props.search.getAll("stream");
+    const { data, problem, failure } = this.state;
+    if (data === null)
+      return (
+        <div>
+          <Pending problem={problem} />
+        </div>
+      );
+    const { events, isSearching, end, hasNewer } = data;
     return (
       <div>
-        <h1 class="hidden">Events</h1>
-        <div class="bar">
-          <Filter view="events" search={this.props.search} />
-          <Jump search={this.props.search} />
-        </div>
-        {problem && (
-          <p class="problem" role="alert">
-            {problem}
-          </p>
-        )}
-        {page && other === undefined && !stream.endsWith("*") && (
-          <StreamSummary key={stream} name={stream} lastEvent={page.last_event} />
-        )}
-        {page && searching && this.progress(page)}
-        {page && (page.events.length > 0 || !page.end || this.hasMoved(page)) && this.places(page, "Pages")}
-        {page && this.list(page)}
-        {page && page.events.length > 10 && this.places(page, "Pages, below the events")}
+        {failure && <Outcome failure={failure} result="" />}
+        {isSearching && this.progress(data)}
+        {(events.length > 0 || !end || hasNewer || this.search.has("from")) && this.places(data, "Pages")}
+        <OtherOpenedEvents shown={events} />
+        <EventList events={events} />
+        {events.length === 0 && !isSearching && <p class="empty">{this.nothing(data)}</p>}
+        {events.length > 10 && this.places(data, "Pages, below the events")}
       </div>
     );
   }
 }
 
-/** One event by its position or id. */
-export class OneEvent extends Component<{ search: URLSearchParams }, { page: Page | null; problem: string }> {
-  override state: { page: Page | null; problem: string } = { page: null, problem: "" };
+/** Goes to a position, an ID or a time. */
+class Jump extends Component<{ search: URLSearchParams }, { problem: string }> {
+  override state = { problem: "" };
 
-  override componentDidMount(): void {
-    this.load();
+  private async jump(text: string): Promise<void> {
+    const search = changed(this.props.search, { open: null });
+    const [position, time] = [parsePosition(text), parseTime(text)];
+    if (position !== null) go("events", changed(search, { from: String(position) }));
+    else if (/^[0-9a-f]{8}-[0-9a-f-]{27}$/i.test(text)) location.hash = address("event", { id: text.toLowerCase() });
+    else if (time !== null) {
+      const first = await call<{ position: number }>("position_at", { time });
+      go("events", changed(search, { from: String(first.position), order: "oldest" }));
+    } else if (text !== "") throw new Error("Enter a position, an ID, or a time such as 2026-01-31 14:05");
   }
 
-  override componentDidUpdate(before: { search: URLSearchParams }): void {
-    if (before.search.toString() !== this.props.search.toString()) this.load();
-  }
-
-  private async load(): Promise<void> {
-    const { search } = this.props;
-    const place = search.has("id") ? { id: search.get("id") } : { position: Number(search.get("position")) };
-    try {
-      const { event } = await call<{ event: StoredEvent }>("read_event", place);
-      const page = await call<Page>("read_all", { from: event.position, limit: 1, marks: true });
-      this.setState({ page, problem: "" });
-    } catch (error) {
-      this.setState({ page: null, problem: (error as Error).message });
-    }
-  }
+  private submit = (event: Event): void => {
+    event.preventDefault();
+    this.setState({ problem: "" });
+    const text = String(new FormData(event.target as HTMLFormElement).get("place")).trim();
+    this.jump(text).catch((error: Error) => this.setState({ problem: error.message }));
+  };
 
   override render(): JSX.Element {
-    const { page, problem } = this.state;
-    if (page === null) return <p class={problem ? "problem" : "dim"}>{problem || "…"}</p>;
     return (
-      <div>
-        <h1 class="hidden">One event</h1>
-        <EventList events={page.events} erased={page.erased} opened />
-      </div>
+      <form class="jump" onSubmit={this.submit}>
+        <input
+          name="place"
+          aria-label="Go to a position, an id or a time"
+          placeholder="position, id or time"
+          spellCheck={false}
+        />
+        <button type="submit">Go</button>
+        <Problem text={this.state.problem} />
+      </form>
     );
   }
+}
+
+export function Events({ search }: { search: URLSearchParams }): JSX.Element {
+  const stream = streamOf(search);
+  return (
+    <div>
+      <h1 class="hidden">Events</h1>
+      <Headline />
+      <div class="bar">
+        <Filter view="events" search={search} />
+        <Jump search={search} />
+      </div>
+      {stream !== undefined && <StreamSummary key={`stream ${stream}`} name={stream} />}
+      <Results key={keyOf(search)} search={search} />
+    </div>
+  );
 }

@@ -1,14 +1,15 @@
 /** What events are looked for, as parts that all hold: it stands in the address of the view. */
 import { Component, h } from "preact";
 import { call, type QueryItem } from "./api";
+import { QuotedText } from "./payload";
 import { parseQuery } from "./query";
-import { address, go } from "./route";
-import { Plain } from "./text";
+import { address, exactStream, go } from "./route";
+import { Plain, Problem } from "./text";
 
 export const KINDS = ["type", "stream", "category", "tag", "query", "text"] as const;
 export type Kind = (typeof KINDS)[number];
 
-/** `stream` may end in *: all streams that begin so. No list leads to `text`: the page itself looks for it (event.tsx). */
+/** A `stream` that ends in * is a prefix. `text` is not part of a query (see `holds`). */
 export function queryOf(search: URLSearchParams): QueryItem[] {
   const query = search.get("query");
   if (query !== null) return parseQuery(query);
@@ -17,11 +18,19 @@ export function queryOf(search: URLSearchParams): QueryItem[] {
   if (all("type").length > 0) item.types = all("type");
   if (all("tag").length > 0) item.tags = all("tag");
   if (all("category").length > 0) item.categories = all("category");
-  const prefix = all("stream").find((name) => name.endsWith("*"));
-  const streams = all("stream").filter((name) => name !== prefix);
-  if (streams.length > 0) item.streams = streams;
-  if (prefix !== undefined && prefix.length > 1) item.stream_prefix = prefix.slice(0, -1);
+  const isPrefix = (value: string): boolean => /(?<!\\)\*$/.test(value);
+  const streams = all("stream").flatMap((value) => (isPrefix(value) ? [] : value.replace(/\\\*$/, "*")));
+  const items: QueryItem[] = all("stream")
+    .filter(isPrefix)
+    .map((value) => ({ ...item, stream_prefix: value.slice(0, -1) }));
+  if (streams.length > 0) items.push({ ...item, streams });
+  if (items.length > 0 && !all("stream").includes("*")) return items;
   return Object.keys(item).length > 0 ? [item] : [];
+}
+
+/** Returns the stream's name if the filter selects exactly one. */
+export function streamOf(search: URLSearchParams): string | undefined {
+  return search.getAll("stream").length === 1 && !search.has("query") ? queryOf(search)[0]?.streams?.[0] : undefined;
 }
 
 const HINTS: Record<Kind, string> = {
@@ -51,7 +60,8 @@ async function suggest(kind: Kind, typed: string): Promise<string[]> {
     prefix: typed,
     limit: 12,
   });
-  return (answer[{ type: "types", category: "categories", stream: "streams" }[kind]] ?? []).map(([name]) => name);
+  const found = answer[{ type: "types", category: "categories", stream: "streams" }[kind]] ?? [];
+  return found.map(([name]) => (kind === "stream" ? exactStream(name) : name));
 }
 
 interface Props {
@@ -104,7 +114,8 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
         });
         return (
           <a class="chip" href={address(this.props.view, without)} title="Remove this filter">
-            <span class="dim">{kind}</span> <Plain text={value} /> <span aria-hidden="true">×</span>
+            <span class="dim">{kind}</span> {kind === "query" ? <QuotedText text={value} /> : <Plain text={value} />}{" "}
+            <span aria-hidden="true">×</span>
             <span class="hidden"> remove</span>
           </a>
         );
@@ -152,11 +163,7 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
           <button type="submit">Filter</button>
         </form>
         {this.chips()}
-        {problem && (
-          <span class="problem" role="alert">
-            {problem}
-          </span>
-        )}
+        <Problem text={problem} />
       </div>
     );
   }

@@ -5,7 +5,8 @@ import { NextEvents } from "./consumer";
 import { diagnoseGroup, Lag, Status } from "./diagnosis";
 import { ItemView } from "./item";
 import { ParkedEvent } from "./parked";
-import { type Group, TO_LEADER, workersOf } from "./progress";
+import { QuotedText } from "./payload";
+import { type Group, lagSecondsOf, TO_LEADER, workersOf } from "./progress";
 import { writeQuery } from "./query";
 import { address } from "./route";
 import { count, counted, exactDuration, Plain, Problem, Time } from "./text";
@@ -35,7 +36,7 @@ function Summary({ group }: { group: Group }): JSX.Element {
     <dl class="summary">
       <dt>lag</dt>
       <dd>
-        <Lag seconds={group.lag_ms / 1000} />
+        <Lag seconds={lagSecondsOf(group)} />
       </dd>
       <dt>events</dt>
       <dd>
@@ -48,18 +49,18 @@ function Summary({ group }: { group: Group }): JSX.Element {
       <dt>query</dt>
       <dd class="query">
         <a href={address("events", { query })}>
-          <Plain text={query} />
+          <QuotedText text={query} />
         </a>
       </dd>
       <dt>key</dt>
       <dd>
-        <Plain text={typeof group.key === "string" ? group.key : `the tag that starts with ${group.key.tag}`} />
+        {typeof group.key === "string" ? group.key : ["the tag that starts with ", <Plain text={group.key.tag} />]}
       </dd>
       <dt>delay</dt>
       <Delay group={group} />
       <dt>options</dt>
       <dd>
-        lease_ms {count(group.lease_ms)}, max_attempts {count(group.max_attempts)}, max_parked {count(group.max_parked)}
+        --lease-ms {group.lease_ms} --max-attempts {group.max_attempts} --max-parked {group.max_parked}
       </dd>
     </dl>
   );
@@ -118,11 +119,12 @@ export class GroupView extends ItemView<Group | Refused> {
   private skip(positions: number[]): void {
     const [what, them] =
       positions.length === 1 ? [`event ${positions[0]}`, "it"] : [`${positions.length} events`, "them"];
-    if (window.confirm(`Skip ${what}? ${this.name} will never handle ${them}.`)) this.unpark(positions, { skip: true });
+    if (window.confirm(`Skip ${what}? ${this.quoted} will never handle ${them}.`))
+      this.unpark(positions, { skip: true });
   }
 
   private retryAll(parked: number): void {
-    const question = `Retry all parked events of ${this.name}, currently ${count(parked)}?`;
+    const question = `Retry all parked events of ${this.quoted}, currently ${count(parked)}?`;
     if (window.confirm(question)) this.unpark(null, { skip: false });
   }
 
@@ -130,7 +132,7 @@ export class GroupView extends ItemView<Group | Refused> {
     this.act(async () => {
       const after = await choose();
       const question =
-        `Reset ${this.name} to continue after position ${after}? Its leases and parked events are discarded. ` +
+        `Reset ${this.quoted} to continue after position ${after}? Its leases and parked events are discarded. ` +
         "Earlier events are never delivered, and later events are delivered even if they were handled before.";
       if (!window.confirm(question)) return "";
       await call("group_put", { group: this.name, reset: true, after, if_revision: revision }).catch((error) => {
@@ -186,7 +188,7 @@ export class GroupView extends ItemView<Group | Refused> {
   }
 
   protected override details(group: Group | Refused): JSX.Element {
-    const question = `Delete the group ${this.name}, with its progress and its parked events?`;
+    const question = `Delete the group ${this.quoted}, with its progress and its parked events?`;
     const deletion = this.deleteSection("Delete the group…", question, "group_delete", { group: this.name });
     if (group instanceof Refused)
       return (

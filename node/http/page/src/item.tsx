@@ -5,10 +5,11 @@ import { Copy } from "./copy";
 import { Polling } from "./polling";
 import { Rewind } from "./rewind";
 import { address } from "./route";
-import { Outcome, Plain, Problem } from "./text";
+import { isolated, Outcome, Pending, Plain } from "./text";
 
 export abstract class ItemView<Data> extends Polling<Data> {
   protected readonly name = this.props.search.get("name") ?? "";
+  protected readonly quoted = isolated(this.name); // for dialogs
   protected abstract readonly kind: string;
 
   protected abstract details(data: Data): JSX.Element;
@@ -51,8 +52,7 @@ export abstract class ItemView<Data> extends Polling<Data> {
           <Copy what="name" text={this.name} />
         </div>
         <Outcome failure={failure} result={result} />
-        <Problem text={problem} />
-        {data && this.details(data)}
+        {data ? this.details(data) : <Pending problem={problem} />}
       </div>
     );
   }

@@ -1,67 +1,53 @@
-/** JSON as it was written: numbers that a browser would round keep their digits, and text shows what is hidden in it. */
+/** Works on JSON as text, because JSON.parse rounds numbers, reorders keys and drops repeated ones. */
 
-/** A number that has no exact counterpart here. */
-export class Digits {
-  constructor(readonly text: string) {}
-}
+/** Matches a string, and captures it for `split`. */
+export const STRING = /("[^"\\]*(?:\\.[^"\\]*)*")/;
+/** Matches a string, a number, a literal, or the start of an object or array. */
+const START = new RegExp(String.raw`${STRING.source}|[[{]|[^\s"[\]{},:]+`, "g");
 
-// Marks such a number on its way through JSON.parse. No event can know it.
-const MARK = `digits ${Math.random()}`;
-const TOKENS = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
-
-export function parseJson(text: string): unknown {
-  const marked = text.replace(TOKENS, (token) =>
-    token.startsWith('"') || String(Number(token)) === token ? token : JSON.stringify({ [MARK]: token }),
-  );
-  return JSON.parse(marked, (_, value) =>
-    value !== null && typeof value === "object" && MARK in value ? new Digits(value[MARK]) : value,
-  );
-}
-
-export function toNumber(value: unknown): number {
-  return value instanceof Digits ? Number(value.text) : Number(value ?? 0);
-}
-
-export function isRecord(value: unknown): value is Record<string, unknown> {
-  return value !== null && typeof value === "object" && !Array.isArray(value) && !(value instanceof Digits);
-}
-
-/** Over several lines, as people write it. */
-export function writeJson(value: unknown, indent = ""): string {
-  const inner = `${indent}  `;
-  if (value instanceof Digits) return value.text;
-  if (Array.isArray(value)) {
-    const items = value.map((item) => `${inner}${writeJson(item, inner)}`);
-    return items.length > 0 ? `[\n${items.join(",\n")}\n${indent}]` : "[]";
+/** Returns the start and the end of the next value at or after `from`. */
+function nextValue(json: string, from: number): [number, number] {
+  START.lastIndex = from;
+  const first = START.exec(json);
+  if (first === null) return [json.length, json.length];
+  let at = START.lastIndex;
+  for (
+    let depth = first[0] === "[" || first[0] === "{" ? 1 : 0, isQuoted = false;
+    depth > 0 && at < json.length;
+    at++
+  ) {
+    const character = json[at];
+    if (character === "\\") at++;
+    else if (character === '"') isQuoted = !isQuoted;
+    else if (!isQuoted && (character === "[" || character === "{")) depth++;
+    else if (!isQuoted && (character === "]" || character === "}")) depth--;
   }
-  if (isRecord(value)) {
-    const items = Object.entries(value).map(
-      ([key, item]) => `${inner}${JSON.stringify(key)}: ${writeJson(item, inner)}`,
-    );
-    return items.length > 0 ? `{\n${items.join(",\n")}\n${indent}}` : "{}";
-  }
-  return JSON.stringify(value);
+  return [first.index, at];
 }
 
-/** On one line, cut at `most` characters. */
-export function briefJson(value: unknown, most: number): string {
-  let text = "";
-  const add = (part: string): boolean => {
-    text += part;
-    return text.length <= most;
-  };
-  const write = (item: unknown): boolean => {
-    if (item instanceof Digits) return add(item.text);
-    if (Array.isArray(item))
-      return add("[") && item.every((one, at) => add(at > 0 ? ", " : "") && write(one)) && add("]");
-    if (isRecord(item))
-      return (
-        add("{") &&
-        Object.entries(item).every(([key, one], at) => add(`${at > 0 ? ", " : ""}${key}: `) && write(one)) &&
-        add("}")
-      );
-    return add(typeof item === "string" ? JSON.stringify(item.slice(0, most)) : String(item));
-  };
-  write(value);
-  return text.length > most ? `${text.slice(0, most)}…` : text;
+/** Parses a response. Each `data` and `metadata` in it becomes a string with the stored JSON. */
+export function parseResponse(text: string): unknown {
+  const payload = /[{,]\s*"(?:data|metadata)"\s*:/g; // cannot match within a string, whose quotes are escaped
+  let [quoted, done] = ["", 0];
+  while (payload.test(text)) {
+    const [start, end] = nextValue(text, payload.lastIndex);
+    quoted += text.slice(done, start) + JSON.stringify(text.slice(start, end));
+    done = payload.lastIndex = end;
+  }
+  return JSON.parse(quoted + text.slice(done));
+}
+
+/** Returns the members of an object or array, in their order, with each value as JSON. A scalar has none. */
+export function membersOf(json: string): [key: string, json: string][] {
+  const parts: string[] = [];
+  if (!/^[[{]/.test(json)) return [];
+  for (let [start, end] = nextValue(json, 1); end < json.length; [start, end] = nextValue(json, end))
+    parts.push(json.slice(start, end));
+  if (json.startsWith("[")) return parts.map((part, at) => [String(at), part]);
+  return parts.flatMap((part, at) => (at % 2 === 1 ? [[JSON.parse(parts[at - 1] as string), part]] : []));
+}
+
+/** Replaces the optional escapes, such as \u00e9, with their characters. The JSON may be cut off. */
+export function unescaped(json: string): string {
+  return json.replace(/(?:\\u[\da-fA-F]{4})+|\\[\\/]/g, (run) => JSON.stringify(JSON.parse(`"${run}"`)).slice(1, -1));
 }

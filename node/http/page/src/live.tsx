@@ -1,33 +1,39 @@
-/** Events as they come. */
+/** Events as they are appended. */
 import { Component, h } from "preact";
-import { follow, type QueryItem, type StoredEvent } from "./api";
-import { EventList, holds } from "./event";
+import { type Change, follow, readEvent, type StoredEvent } from "./api";
+import { EventList, OtherOpenedEvents } from "./event";
 import { Filter, queryOf } from "./filter";
-import { parseJson } from "./json";
-import { count, counted } from "./text";
+import { parseResponse } from "./json";
+import { holds } from "./payload";
+import { keyOf } from "./route";
+import { count, counted, Plain } from "./text";
 
 const KEPT = 200;
+const DRAW_MS = 200;
 
-interface State {
+/** The last events, newest first, and how many there have been. */
+interface Feed {
   events: StoredEvent[];
   seen: number;
-  waiting: number; // came while it was paused
-  paused: boolean;
+}
+
+interface State {
+  latest: Feed;
+  paused: Feed | null; // shown instead of `latest`
   problem: string;
 }
 
+function isRemoved(event: StoredEvent, { position, life }: Change): boolean {
+  if (event.stream !== life.stream || event.position > position) return false;
+  return life.what === "truncated" ? event.version < (life.before ?? 0) : life.what !== "undeleted";
+}
+
 export class Live extends Component<{ search: URLSearchParams }, State> {
-  override state: State = {
-    events: [],
-    seen: 0,
-    waiting: 0,
-    paused: false,
-    problem: "…",
-  };
+  override state: State = { latest: { events: [], seen: 0 }, paused: null, problem: "" };
   private stop: () => void = () => undefined;
-  private arrived: string[] = []; // the last ones, as text: more may come than anybody reads
+  private arrived: string[] = []; // the last ones, unparsed, because more may arrive than anybody can read
   private count = 0;
-  private frame = 0;
+  private timer = 0;
 
   override componentDidMount(): void {
     this.begin();
@@ -35,77 +41,99 @@ export class Live extends Component<{ search: URLSearchParams }, State> {
 
   override componentWillUnmount(): void {
     this.stop();
-    window.clearTimeout(this.frame);
+    window.clearTimeout(this.timer);
   }
 
   override componentDidUpdate(before: { search: URLSearchParams }): void {
-    if (before.search.toString() === this.props.search.toString()) return;
-    this.stop();
-    this.begin();
+    if (keyOf(before.search) !== keyOf(this.props.search)) this.begin();
   }
 
   private begin(): void {
     const texts = this.props.search.getAll("text");
-    let query: QueryItem[];
-    this.arrived = [];
-    this.count = 0;
-    this.setState({ events: [], seen: 0, waiting: 0, problem: "…" });
+    const matches = (json: string): boolean => texts.length === 0 || holds(parseResponse(json) as StoredEvent, texts);
+    this.stop();
+    this.draw();
+    this.setState({ latest: { events: [], seen: 0 }, paused: null, problem: "Connecting…" });
     try {
-      query = queryOf(this.props.search);
+      this.stop = follow(queryOf(this.props.search), {
+        events: (events) => this.take(events.filter(matches)),
+        change: (change) => this.apply(change),
+        state: (problem) => this.setState({ problem }),
+      });
     } catch (error) {
-      this.stop = () => undefined;
       this.setState({ problem: (error as Error).message });
-      return;
     }
-    this.stop = follow(
-      query,
-      (events) =>
-        this.take(texts.length === 0 ? events : events.filter((text) => holds(parseJson(text) as StoredEvent, texts))),
-      (problem) => this.setState({ problem }),
-    );
   }
 
-  /** Many may come at once: they are shown together, a few times a second. */
   private take(events: string[]): void {
     if (events.length === 0) return;
     this.count += events.length;
     this.arrived = [...this.arrived, ...events].slice(-KEPT);
-    if (this.frame === 0) this.frame = window.setTimeout(() => this.show(), 200);
+    this.timer ||= window.setTimeout(() => this.draw(), DRAW_MS);
   }
 
-  private show(): void {
-    const { events, seen, waiting, paused } = this.state;
-    const { arrived, count: more } = this;
-    this.frame = 0;
-    this.arrived = [];
-    this.count = 0;
-    if (paused) {
-      this.setState({ seen: seen + more, waiting: waiting + more });
-      return;
-    }
-    const fresh = arrived.map((text) => parseJson(text) as StoredEvent);
-    this.setState({ seen: seen + more, events: [...fresh.reverse(), ...events].slice(0, KEPT) });
+  private draw(): void {
+    const { events, seen } = this.state.latest;
+    const fresh = this.arrived.map((json) => parseResponse(json) as StoredEvent).reverse();
+    this.setState({ latest: { events: [...fresh, ...events].slice(0, KEPT), seen: seen + this.count } });
+    window.clearTimeout(this.timer);
+    [this.timer, this.arrived, this.count] = [0, [], 0];
+  }
+
+  /** Replaces or removes events, even while the view is paused. */
+  private edit(replace: (event: StoredEvent) => StoredEvent | never[]): void {
+    const { latest, paused } = this.state;
+    const edited = ({ events, seen }: Feed): Feed => ({ events: events.flatMap(replace), seen });
+    this.setState({ latest: edited(latest), paused: paused && edited(paused) });
+  }
+
+  /** An erased event loses its contents at once, and is read again for what remains of them. */
+  private apply(change: Change): void {
+    const erased = new Set(change.life.positions);
+    const consistency = { at_least: change.position };
+    this.draw();
+    this.edit((event) => {
+      const { position, version, created, id, stream, type } = event;
+      if (!erased.has(position)) return isRemoved(event, change) ? [] : event;
+      readEvent({ position, consistency }).then(
+        (now) => this.edit((one) => (one.position === position ? now : one)),
+        () => undefined,
+      );
+      return { position, version, created, id, stream, type, tags: [], erased: true };
+    });
   }
 
   override render(): JSX.Element {
-    const { events, seen, waiting, paused, problem } = this.state;
+    const { latest, paused, problem } = this.state;
+    const { events, seen } = paused ?? latest;
     return (
       <div>
         <h1 class="hidden">Live</h1>
         <div class="bar">
           <Filter view="live" search={this.props.search} />
           <div class="jump">
-            <button type="button" aria-pressed={paused} onClick={() => this.setState({ paused: !paused, waiting: 0 })}>
+            <button
+              type="button"
+              aria-pressed={!!paused}
+              onClick={() => this.setState({ paused: paused ? null : latest })}
+            >
               {paused ? "Resume" : "Pause"}
             </button>
             <span class="dim" role="status">
-              {problem || `${counted(seen, "event")} since this view was opened`}
-              {paused && `, ${count(waiting)} not shown`}
+              <Plain text={problem || `${counted(latest.seen, "event")} since this view was opened`} />
+              {paused && `, ${count(latest.seen - seen)} since the pause`}
             </span>
           </div>
         </div>
-        {events.length === 0 && <p class="empty">Events appear here as they are appended.</p>}
+        <OtherOpenedEvents shown={events} />
+        {seen === 0 && <p class="empty">Events appear here as they are appended.</p>}
         <EventList events={events} />
+        {seen > events.length && (
+          <p class="dim gap">
+            Not shown: {counted(seen - events.length, "event")}. This view keeps the last {KEPT}, unless they are
+            deleted.
+          </p>
+        )}
       </div>
     );
   }

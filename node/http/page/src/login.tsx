@@ -1,6 +1,7 @@
 /** The login form of a cluster that requires authentication. */
 import { Component, h } from "preact";
 import { logIn } from "./api";
+import { Problem } from "./text";
 
 export class Login extends Component<Record<string, never>, { problem: string }> {
   override state = { problem: "" };
@@ -36,18 +37,14 @@ export class Login extends Component<Record<string, never>, { problem: string }>
         <label>
           Or a token{" "}
           <span class="dim">
-            from <code>annal token create</code> or <code>annald --print-connection</code>
+            from <code>annal token make</code> or <code>annald --print-connection</code>
           </span>
           <input name="token" type="password" autocomplete="off" />
         </label>
         <button type="submit" class="main">
           Log in
         </button>
-        {this.state.problem && (
-          <p class="problem" role="alert">
-            {this.state.problem}
-          </p>
-        )}
+        <Problem text={this.state.problem} />
       </form>
     );
   }

@@ -6,11 +6,14 @@ import { Append } from "./append";
 import { Cluster } from "./cluster";
 import { ConsumerView } from "./consumer";
 import { Consumers } from "./consumers";
-import { Events, OneEvent } from "./events";
+import { Erasures } from "./erasures";
+import { OneEvent } from "./event";
+import { Events } from "./events";
 import { GroupView } from "./group";
+import { Freshness } from "./health";
 import { Live } from "./live";
 import { Login } from "./login";
-import { address, currentRoute, type Route } from "./route";
+import { address, currentRoute, keyOf, type Route } from "./route";
 import { Streams } from "./streams";
 import { Plain } from "./text";
 
@@ -19,6 +22,7 @@ const VIEWS: Record<string, string> = {
   streams: "Streams",
   live: "Live",
   consumers: "Consumers",
+  erasures: "Erasures",
   cluster: "Cluster",
   accounts: "Accounts",
   append: "Append",
@@ -31,27 +35,39 @@ const ITEM_TITLES: Record<string, string> = { consumer: "Consumer", group: "Cons
 const PARENTS: Record<string, string> = { event: "events", consumer: "consumers", group: "consumers" };
 
 function view({ view: name, search }: Route): JSX.Element {
+  const key = name + keyOf(search);
   switch (name) {
     case "events":
       return <Events search={search} />;
     case "event":
-      return <OneEvent search={search} />;
+      return (
+        <div>
+          <h1 class="hidden">One event</h1>
+          <OneEvent
+            key={key}
+            params={search.has("id") ? { id: search.get("id") } : { position: Number(search.get("position")) }}
+            opened
+          />
+        </div>
+      );
     case "streams":
       return <Streams search={search} />;
     case "live":
       return <Live search={search} />;
     case "consumers":
-      return <Consumers key={`${name}?${search}`} search={search} />;
+      return <Consumers key={key} search={search} />;
     case "consumer":
-      return <ConsumerView key={`${name}?${search}`} search={search} />;
+      return <ConsumerView key={key} search={search} />;
     case "group":
-      return <GroupView key={`${name}?${search}`} search={search} />;
+      return <GroupView key={key} search={search} />;
+    case "erasures":
+      return <Erasures key={key} search={search} />;
     case "cluster":
-      return <Cluster />;
+      return <Cluster key={key} search={search} />;
     case "accounts":
-      return <Accounts key={name} search={search} />;
+      return <Accounts key={key} search={search} />;
     case "append":
-      return <Append search={search} />;
+      return <Append key={key} search={search} />;
     default:
       return (
         <p class="problem">
@@ -103,6 +119,7 @@ class App extends Component<Record<string, never>, { route: Route; node: Hello |
               <Plain text={node.cluster} /> · node {node.node_id}
             </span>
           )}
+          {mayLook && <Freshness />}
         </header>
         <main>{mayLook ? view(route) : <Login />}</main>
       </div>
@@ -110,4 +127,16 @@ class App extends Component<Record<string, never>, { route: Route; node: Hello |
   }
 }
 
+let wasOnButton = false;
+
+/** Drops the second click of a double click on a button. It would repeat the action, or hit what has moved there. */
+function dropRepeatedClick(event: MouseEvent): void {
+  if (event.detail < 2) wasOnButton = (event.target as Element).closest("button") !== null;
+  else if (wasOnButton) {
+    event.preventDefault();
+    event.stopPropagation();
+  }
+}
+
+window.addEventListener("click", dropRepeatedClick, { capture: true });
 render(<App />, document.body);

@@ -1,5 +1,5 @@
 /** Loads the progress of consumer groups and single consumers. */
-import { type Checkpoint, call, hasCode, type Page, type QueryItem } from "./api";
+import { type Checkpoint, call, hasCode, type Page, type Ping, PROMPTLY, type QueryItem } from "./api";
 import { milliseconds } from "./text";
 
 export interface FailedEvent {
@@ -22,7 +22,7 @@ export interface Group {
   max_attempts: number;
   max_parked: number;
   delay_ms?: number;
-  next_due?: unknown;
+  next_due?: number | null;
   floor: number;
   lag_ms: number;
   waiting: number;
@@ -36,6 +36,7 @@ export interface Group {
     silent_ms: number;
     retrying: number;
     blocked: number;
+    blocked_ms?: number;
     scanning: boolean;
     full: boolean;
     oldest?: OpenEvent;
@@ -62,11 +63,6 @@ interface Listing {
   end: boolean;
 }
 
-interface Ping {
-  last_event: number;
-  time: unknown;
-}
-
 /** For requests that need the leader: the view reports a missing leader sooner than the default timeout would. */
 export const TO_LEADER = { timeout_ms: 5000 };
 const PAGE = 1000;
@@ -75,6 +71,11 @@ const CONSUMERS_SHOWN = 100;
 /** The checkpoint of a PostgreSQL import counts rows, so it cannot be compared with the log. */
 export function isImport({ consumer }: Checkpoint): boolean {
   return consumer.startsWith("moved-in:");
+}
+
+/** Returns the age of the group's oldest waiting event, including those that a parked event blocks. */
+export function lagSecondsOf({ lag_ms, details }: Group): number {
+  return Math.max(lag_ms, details.blocked_ms ?? 0) / 1000;
 }
 
 /** Returns the leased events by member, including the members that are waiting for events. */
@@ -110,7 +111,7 @@ export async function listGroups(prefix: string): Promise<Group[]> {
     return orByName(error, prefix, () => call<Group>("group_get", { group: prefix, limit: 1, ...common }));
   }
   // Whole seconds keep groups with the same lag from changing places on every load.
-  return groups.sort((a, b) => Math.floor(b.lag_ms / 1000) - Math.floor(a.lag_ms / 1000));
+  return groups.sort((a, b) => Math.floor(lagSecondsOf(b)) - Math.floor(lagSecondsOf(a)));
 }
 
 /** Returns when the first event after a position was stored: in milliseconds, "none" or "unreadable". */
@@ -155,7 +156,7 @@ async function claimOf({ consumer, epoch }: Checkpoint): Promise<Claim | string>
 }
 
 async function consumersOf(checkpoints: Checkpoint[]): Promise<Consumer[]> {
-  const ping = await call<Ping>("ping");
+  const ping = await call<Ping>("ping", PROMPTLY);
   // Without a leader, each request would wait for its timeout, so one request is tried first.
   const probed = checkpoints.find(({ epoch }) => epoch > 0);
   const probe = probed ? await claimOf(probed) : {};

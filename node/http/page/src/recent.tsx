@@ -3,7 +3,7 @@ import { h } from "preact";
 import { call, type Page, type QueryItem, type StoredEvent } from "./api";
 import { StreamName } from "./event";
 import { Polling } from "./polling";
-import { count, counted, Plain, Problem, Time } from "./text";
+import { count, counted, Pending, Plain, Time } from "./text";
 
 const SHOWN = 8;
 /** The sizes of successive reads. They bound the work when a few streams have all the recent events. */
@@ -63,7 +63,7 @@ export class RecentStreams extends Polling<Found> {
     return (
       <section class="recent">
         <h2>Recently changed</h2>
-        <Problem text={problem} />
+        {!data && <Pending problem={problem} />}
         {data?.isComplete && data.events.length === 0 && <p class="dim">None</p>}
         {data && data.events.length > 0 && (
           <table class="cards">

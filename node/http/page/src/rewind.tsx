@@ -1,8 +1,8 @@
 /** The form that chooses where a consumer or a group continues. */
 import { Component, h } from "preact";
-import { call } from "./api";
-import { Digits } from "./json";
+import { call, type Ping, PROMPTLY } from "./api";
 import { TO_LEADER } from "./progress";
+import { parsePosition, parseTime } from "./text";
 
 const PLACES = { start: "the beginning", position: "after a position", time: "a time", end: "the end" };
 type Place = keyof typeof PLACES;
@@ -13,17 +13,16 @@ const HINTS: Partial<Record<Place, string>> = { position: "1234", time: "2026-01
 async function positionOf(place: Place, text: string): Promise<number> {
   if (place === "start") return 0;
   if (place === "time") {
-    // Browsers accept almost any text as a date, and read a date without a time as UTC.
-    const time = /^\d{4}-\d\d-\d\d( |T|$)/.test(text) ? Date.parse(text.length === 10 ? `${text}T00:00` : text) : -1;
-    if (!(time > 0)) throw new Error("Enter a time such as 2026-01-31 14:05.");
-    const params = { time: new Digits(`${time}000000`), consistency: "linearizable", ...TO_LEADER };
+    const time = parseTime(text);
+    if (time === null) throw new Error("Enter a time such as 2026-01-31 14:05.");
+    const params = { time, consistency: "linearizable", ...TO_LEADER };
     return (await call<{ position: number }>("position_at", params)).position - 1;
   }
-  const { head } = await call<{ head: number }>("ping");
+  const { head } = await call<Ping>("ping", PROMPTLY);
   if (place === "end") return head;
-  const digits = text.replace(/\s/g, "");
-  if (!/^\d+$/.test(digits) || Number(digits) > head) throw new Error(`Enter a position from 0 to ${head}.`);
-  return Number(digits);
+  const position = parsePosition(text);
+  if (position === null || position > head) throw new Error(`Enter a position from 0 to ${head}.`);
+  return position;
 }
 
 interface Props {

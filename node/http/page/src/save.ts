@@ -1,8 +1,8 @@
 /** Saves events as a file for `annal import`. */
-import { callText, type Page } from "./api";
+import { callText, type StoredEvent } from "./api";
 
 /** Returns the event's line. The node's JSON is never parsed, because that would reorder keys and change escapes. */
-async function lineOf(position: number, erased: boolean): Promise<string> {
+async function lineOf({ position, erased }: StoredEvent): Promise<string> {
   const response = await callText("read_event", { position });
   const members = response.slice(
     response.indexOf("{", 1) + 1,
@@ -17,10 +17,9 @@ async function lineOf(position: number, erased: boolean): Promise<string> {
   return `{${withTime}${erased ? ',"erased":true' : ""}}\n`;
 }
 
-/** Saves the page's events oldest first, whatever order they are shown in. */
-export async function save(page: Page): Promise<void> {
-  const positions = page.events.map((event) => event.position).sort((one, other) => one - other);
-  const lines = await Promise.all(positions.map((one) => lineOf(one, page.erased?.includes(one) ?? false)));
+/** Saves the events oldest first, whatever order they are shown in. */
+export async function save(events: StoredEvent[]): Promise<void> {
+  const lines = await Promise.all([...events].sort((one, other) => one.position - other.position).map(lineOf));
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob(lines));
   link.download = "events.ndjson";

@@ -1,18 +1,19 @@
 /** A stream's state, versions, retention policy and snapshot, shown above its events. */
-import { Component, h } from "preact";
+import { h } from "preact";
 import { call, hasCode } from "./api";
 import { Copy } from "./copy";
-import { Content } from "./event";
+import { Content } from "./payload";
+import { Polling } from "./polling";
 import { address } from "./route";
-import { count, counted, exactDuration, Plain, Problem, Time } from "./text";
+import { count, counted, exactDuration, Pending, Plain, Problem, Time } from "./text";
 
 interface Info {
   state: string;
   version: number;
   first_version: number;
-  undelete_until?: unknown;
+  undelete_until?: number;
   count: number;
-  updated: unknown;
+  updated: number;
 }
 
 interface Retention {
@@ -24,8 +25,8 @@ interface Retention {
 interface Snapshot {
   version: number;
   type: string;
-  created: unknown;
-  data?: unknown;
+  created: number;
+  data?: string;
   data_base64?: string;
 }
 
@@ -34,15 +35,6 @@ interface Details {
   info: Info;
   retention: Retention | Error;
   snapshot: Snapshot | Error;
-}
-
-async function load(stream: string): Promise<Details> {
-  const [info, retention, snapshot] = await Promise.all([
-    call<Info>("stream_info", { stream }),
-    call<Retention>("retention_get", { stream }).catch((error: Error) => error),
-    call<Snapshot>("snapshot_get", { stream }).catch((error: Error) => error),
-  ]);
-  return { info, retention, snapshot };
 }
 
 function describeVersions({ state, version, first_version, count: events }: Info): string {
@@ -71,7 +63,7 @@ function SnapshotSummary({ snapshot }: { snapshot: Snapshot | Error }): JSX.Elem
     <details>
       <summary>
         at version {count(snapshot.version)}
-        {snapshot.type && <Plain text={` (${snapshot.type})`} />}, stored <Time created={snapshot.created} />
+        {snapshot.type && [" (", <Plain text={snapshot.type} />, ")"]}, stored <Time created={snapshot.created} />
       </summary>
       <Content title="snapshot data" json={snapshot.data} base64={snapshot.data_base64} />
     </details>
@@ -91,43 +83,25 @@ function Deletion({ info }: { info: Info }): JSX.Element {
 const WARNING =
   "Delete this stream? Its events will disappear for all readers. You can undelete it for a limited time.";
 
-interface Props {
-  name: string;
-  lastEvent: number; // of the events shown below; the summary is reloaded when it changes
-  key: string;
-}
-
-export class StreamSummary extends Component<Props, { details: Details | null; problem: string }> {
-  override state = { details: null as Details | null, problem: "" };
-
-  override componentDidMount(): void {
-    this.refresh();
+export class StreamSummary extends Polling<Details, { key: string; name: string }> {
+  protected override async load(): Promise<Details> {
+    const stream = this.props.name;
+    const [info, retention, snapshot] = await Promise.all([
+      call<Info>("stream_info", { stream }).catch((error) => {
+        throw hasCode(error, "STREAM_NOT_FOUND") ? new Error("This stream does not exist.") : error;
+      }),
+      call<Retention>("retention_get", { stream }).catch((error: Error) => error),
+      call<Snapshot>("snapshot_get", { stream }).catch((error: Error) => error),
+    ]);
+    return { info, retention, snapshot };
   }
 
-  override componentDidUpdate(before: Props): void {
-    if (before.lastEvent !== this.props.lastEvent) this.refresh();
+  private change(method: string): void {
+    this.act(async () => {
+      if (method !== "stream_delete" || window.confirm(WARNING)) await call(method, { stream: this.props.name });
+      return "";
+    });
   }
-
-  private refresh(): void {
-    load(this.props.name).then(
-      (details) => this.setState({ details, problem: "" }),
-      (error) => {
-        const problem = hasCode(error, "STREAM_NOT_FOUND") ? "This stream does not exist." : error.message;
-        this.setState({ details: null, problem });
-      },
-    );
-  }
-
-  /** Reloads the whole view afterward, because the stream's events have changed too. */
-  private change = async (method: string): Promise<void> => {
-    if (method === "stream_delete" && !window.confirm(WARNING)) return;
-    try {
-      await call(method, { stream: this.props.name });
-      location.reload();
-    } catch (error) {
-      this.setState({ problem: (error as Error).message });
-    }
-  };
 
   private actions(info: Info): JSX.Element {
     return (
@@ -153,7 +127,7 @@ export class StreamSummary extends Component<Props, { details: Details | null; p
 
   override render(): JSX.Element {
     const { name } = this.props;
-    const { details, problem } = this.state;
+    const { data: details, problem, failure } = this.state;
     return (
       <section class="about">
         <div class="title">
@@ -163,7 +137,8 @@ export class StreamSummary extends Component<Props, { details: Details | null; p
           <Copy what="stream name" text={name} />
           {details && this.actions(details.info)}
         </div>
-        <Problem text={problem} />
+        <Problem text={failure} />
+        {!details && <Pending problem={problem} />}
         {details && details.info.state !== "live" && <Deletion info={details.info} />}
         {details && (
           <dl>

@@ -1,60 +1,92 @@
 /** What there is: categories with their streams, and types. */
-import { Component, h } from "preact";
-import { call, hasCode } from "./api";
+import { h } from "preact";
+import { call, hasCode, Refused } from "./api";
+import { Polling } from "./polling";
 import { RecentStreams } from "./recent";
-import { address, go } from "./route";
-import { count, Plain } from "./text";
+import { address, go, streamAddress } from "./route";
+import { count, Pending, Plain } from "./text";
 
 const LIMIT = 100;
+const LIMIT_MAX = 10_000; // per request
 const DENIED = "Your token may not read all of these. Enter a stream prefix that it covers in the field above.";
 
+type Row = [name: string, value: number, state?: string];
+
 interface Names {
-  names: [string, number][];
-  next: string | null;
+  rows: Row[];
+  hasMore: boolean;
 }
 
-async function list(method: string, key: string, params: object): Promise<Names> {
-  const answer = await call<Record<string, unknown>>(method, { limit: LIMIT, ...params });
-  return { names: answer[key] as [string, number][], next: answer.next as string | null };
+/** Returns the first `wanted` names of a listing, whose pages can be short. */
+async function list(method: string, key: string, params: object, wanted: number): Promise<Names> {
+  const rows: Row[] = [];
+  let after: unknown;
+  while (after !== null && rows.length < wanted) {
+    const limit = Math.min(wanted - rows.length, LIMIT_MAX);
+    const page = await call<Record<string, unknown>>(method, { ...params, after, limit }).catch((error) => {
+      throw hasCode(error, "ACCESS_DENIED") ? new Refused(error.code, DENIED, {}) : error;
+    });
+    rows.push(...(page[key] as Row[]));
+    after = page.next;
+  }
+  return { rows, hasMore: after !== null };
+}
+
+async function withState(stream: string): Promise<Row[]> {
+  try {
+    const { version, state } = await call<{ version: number; state: string }>("stream_info", { stream });
+    return [[stream, version, state]];
+  } catch (error) {
+    if (hasCode(error, "STREAM_NOT_FOUND", "INVALID_ARGUMENT")) return [];
+    throw error;
+  }
+}
+
+/**
+ * A listing does not say which streams are deleted, so those that the ordinary listing lacks are looked up. No listing
+ * has a permanently deleted stream, so the prefix is also tried as a name.
+ */
+async function listStreams(params: { prefix?: string; category?: string }, wanted: number): Promise<Names> {
+  const [{ rows, hasMore }, ordinary] = await Promise.all([
+    list("stream_list", "streams", { ...params, deleted: true }, wanted),
+    list("stream_list", "streams", params, wanted),
+  ]);
+  const live = new Set(ordinary.rows.map(([name]) => name));
+  const exact = params.prefix && !params.category && rows[0]?.[0] !== params.prefix ? [withState(params.prefix)] : [];
+  const found = await Promise.all([...exact, ...rows.map((row) => (live.has(row[0]) ? [row] : withState(row[0])))]);
+  return { rows: found.flat(1), hasMore };
 }
 
 interface TableProps {
-  title: string;
-  number: string; // what stands beside a name
-  load: (after: object) => Promise<Names>;
+  key: string;
+  title: string | (string | JSX.Element)[];
+  number: string; // the heading of the second column
+  load: (wanted: number) => Promise<Names>;
   link: (name: string) => string;
 }
 
-/** Names in their order, one page after the other. */
-class NameTable extends Component<TableProps, Names & { problem: string; loaded: boolean }> {
-  override state = { names: [] as [string, number][], next: null as string | null, problem: "", loaded: false };
+/** Shows names in their order, and more of them on request. */
+class NameTable extends Polling<Names, TableProps> {
+  private wanted = LIMIT;
 
-  override componentDidMount(): void {
-    this.more();
+  protected override load(): Promise<Names> {
+    return this.props.load(this.wanted);
   }
 
-  private more = async (): Promise<void> => {
-    try {
-      const { names, next } = await this.props.load(this.state.next === null ? {} : { after: this.state.next });
-      this.setState({ names: [...this.state.names, ...names], next, problem: "", loaded: true });
-    } catch (error) {
-      this.setState({ problem: hasCode(error, "ACCESS_DENIED") ? DENIED : (error as Error).message });
-    }
+  private more = async (): Promise<string> => {
+    this.wanted += LIMIT;
+    return "";
   };
 
   override render(): JSX.Element {
     const { title, number, link } = this.props;
-    const { names, next, problem, loaded } = this.state;
+    const { data, problem } = this.state;
     return (
       <section>
         <h2>{title}</h2>
-        {problem && (
-          <p class="problem" role="alert">
-            {problem}
-          </p>
-        )}
-        {loaded && names.length === 0 && <p class="dim">None</p>}
-        {names.length > 0 && (
+        {!data && <Pending problem={problem} />}
+        {data?.rows.length === 0 && <p class="dim">None</p>}
+        {data && data.rows.length > 0 && (
           <table class="names">
             <thead>
               <tr>
@@ -63,12 +95,13 @@ class NameTable extends Component<TableProps, Names & { problem: string; loaded:
               </tr>
             </thead>
             <tbody>
-              {names.map(([name, value]) => (
+              {data.rows.map(([name, value, state = "live"]) => (
                 <tr key={name}>
                   <td>
                     <a href={link(name)}>
                       <Plain text={name} />
                     </a>
+                    {state !== "live" && <em class="bad"> {state}</em>}
                   </td>
                   <td class="number">{count(value)}</td>
                 </tr>
@@ -76,8 +109,8 @@ class NameTable extends Component<TableProps, Names & { problem: string; loaded:
             </tbody>
           </table>
         )}
-        {next !== null && (
-          <button type="button" onClick={this.more}>
+        {data?.hasMore && (
+          <button type="button" onClick={() => this.act(this.more)}>
             More
           </button>
         )}
@@ -103,7 +136,7 @@ export function Streams({ search: where }: { search: URLSearchParams }): JSX.Ele
       <div class="bar">
         <h1>
           {category === null && prefix === null ? "Streams" : <a href={address("streams")}>Streams</a>}{" "}
-          {category !== null && <Plain text={`of ${category}`} />}
+          {category !== null && ["of ", <Plain text={category} />]}
         </h1>
         {(category !== null || prefix !== null) && (
           <a class="button" href={address("events", events)}>
@@ -125,31 +158,34 @@ export function Streams({ search: where }: { search: URLSearchParams }): JSX.Ele
       {category === null && prefix === null ? (
         <div class="columns">
           <NameTable
+            key="categories"
             title="Categories"
             number="events"
-            load={(after) => list("category_list", "categories", after)}
+            load={(wanted) => list("category_list", "categories", {}, wanted)}
             link={(name) => address("streams", { category: name })}
           />
           <NameTable
+            key="types"
             title="Types"
             number="events"
-            load={(after) => list("type_list", "types", after)}
+            load={(wanted) => list("type_list", "types", {}, wanted)}
             link={(name) => address("events", { type: name })}
           />
           <NameTable
+            key="streams"
             title="All streams"
             number="version"
-            load={(after) => list("stream_list", "streams", after)}
-            link={(name) => address("events", { stream: name })}
+            load={(wanted) => listStreams({}, wanted)}
+            link={streamAddress}
           />
         </div>
       ) : (
         <NameTable
           key={where.toString()}
-          title={prefix === null ? "All streams" : `Names that start with ${prefix}`}
+          title={prefix === null ? "All streams" : ["Names that start with ", <Plain text={prefix} />]}
           number="version"
-          load={(after) => list("stream_list", "streams", { ...params, ...after })}
-          link={(name) => address("events", { stream: name })}
+          load={(wanted) => listStreams(params, wanted)}
+          link={streamAddress}
         />
       )}
       {prefix !== null && <RecentStreams key={`recent?${where}`} search={where} />}

@@ -1,33 +1,63 @@
 /** How text from events, numbers and times are shown. Text stays text: what a browser would hide or obey is spelt out. */
-import { h } from "preact";
-import { toNumber } from "./json";
+import { Component, h } from "preact";
 
-// Control characters, and those that turn or hide what stands around them. The joiner of emoji is none of them.
-const UNSEEN = /(?![\t\n\u200d])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
+const HIDDEN = String.raw`(?![\t\n])[\p{Cc}\p{Zl}\p{Zp}]|(?=\p{Cf})\p{Default_Ignorable_Code_Point}`;
+/** Persian, Indic and other scripts, and emoji, are spelled with joiners and direction marks. */
+const SPELLING = String.raw`(?<=[^\p{ASCII}\p{Script=Latin}\p{C}])[\u061c\u180e\u200b-\u200f]`;
+/** The flag of a region, such as Scotland, is a black flag followed by tags. */
+const FLAG = String.raw`(?<=\u{1f3f4}[\u{e0030}-\u{e007a}]{0,6})[\u{e0030}-\u{e007a}\u{e007f}]`;
+/** Matches a character that is invisible, or that reorders the text around it. */
+const UNSEEN = new RegExp(`(?=${HIDDEN})(?!${SPELLING}|${FLAG})(.)`, "su");
 
 function nameOf(character: string): string {
   return `U+${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0")}`;
 }
 
-/** Text of unknown origin. */
-export function Plain({ text }: { text: string }): JSX.Element {
-  const parts: (string | JSX.Element)[] = [];
-  let rest = text;
-  for (let unseen = rest.match(UNSEEN); unseen !== null; unseen = rest.match(UNSEEN)) {
-    const at = unseen.index ?? 0;
-    parts.push(rest.slice(0, at), <span class="unseen">{nameOf(unseen[0])}</span>);
-    rest = rest.slice(at + unseen[0].length);
-  }
-  return (
-    <bdi>
-      {parts}
-      {rest}
-    </bdi>
-  );
+/** Returns the text with its invisible characters spelled out. */
+export function spelled(text: string): (string | JSX.Element)[] {
+  return text.split(UNSEEN).map((part, at) => (at % 2 === 0 ? part : <span class="unseen">{nameOf(part)}</span>));
 }
 
-export function milliseconds(nanoseconds: unknown): number {
-  return toNumber(nanoseconds) / 1e6;
+/** Shows text of unknown origin in its own direction, isolated from its neighbors. */
+export function Plain({ text }: { text: string }): JSX.Element {
+  return <bdi>{spelled(text)}</bdi>;
+}
+
+/** Does the same as `Plain` for a dialog or a tooltip, which cannot have markup. */
+export function isolated(text: string): string {
+  const parts = text.split(UNSEEN).map((part, at) => (at % 2 === 0 ? part : `<${nameOf(part)}>`));
+  return /^\p{ASCII}*$/u.test(text) ? parts.join("") : `\u2068${parts.join("")}\u2069`;
+}
+
+interface ExcerptProps {
+  total: number;
+  first: number; // how many to show at first
+  noun: string;
+  show: (shown: number) => JSX.Element;
+}
+
+/** Builds only the beginning of something long, and more on request. */
+export class Excerpt extends Component<ExcerptProps, { shown: number }> {
+  override state = { shown: this.props.first };
+
+  override render(): JSX.Element {
+    const { total, noun, show } = this.props;
+    const { shown } = this.state;
+    return (
+      <div>
+        {show(shown)}
+        {total > shown && (
+          <button type="button" class="small" onClick={() => this.setState({ shown: 4 * shown })}>
+            Show more ({counted(total - shown, noun)} left)
+          </button>
+        )}
+      </div>
+    );
+  }
+}
+
+export function milliseconds(nanoseconds: number): number {
+  return nanoseconds / 1e6;
 }
 
 const AGES: [number, string][] = [
@@ -62,7 +92,7 @@ function zoneOf(offsetMinutes: number): string {
 }
 
 /** Shows a timestamp in the browser's time zone, with the offset that was in effect then. `precise` adds milliseconds. */
-export function Time({ created, precise }: { created: unknown; precise?: boolean }): JSX.Element {
+export function Time({ created, precise }: { created: number; precise?: boolean }): JSX.Element {
   const date = new Date(milliseconds(created));
   const offsetMinutes = -date.getTimezoneOffset();
   const local = new Date(date.getTime() + offsetMinutes * 60_000).toISOString();
@@ -71,6 +101,25 @@ export function Time({ created, precise }: { created: unknown; precise?: boolean
       {local.slice(0, 10)} {local.slice(11, precise ? 23 : 19)} {zoneOf(offsetMinutes)}
     </time>
   );
+}
+
+const TIME = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC)?(?:([+-])(\d\d?):?(\d\d)?)?)?$/;
+
+/**
+ * Returns the nanoseconds of a time in ISO 8601 or as `Time` shows it, or null. Without a zone, it is local.
+ * Date.parse alone accepts almost any text, and reads a date without a time as UTC.
+ */
+export function parseTime(text: string): number | null {
+  const [, date, time = "00:00", utc, sign, hours = "", minutes = "00"] = TIME.exec(text) ?? [];
+  if (!date || !new Date(date).toJSON()?.startsWith(date)) return null;
+  const zone = sign ? `${sign}${hours.padStart(2, "0")}:${minutes}` : utc ? "Z" : "";
+  const ms = Date.parse(`${date}T${time}${zone}`);
+  return Number.isNaN(ms) ? null : ms * 1e6;
+}
+
+/** Returns a position that is plain digits or as `count` shows it, or null. */
+export function parsePosition(text: string): number | null {
+  return /^(\d+|\d{1,3}([\s,]\d{3})+)$/.test(text) ? Number(text.replace(/\D/g, "")) : null;
 }
 
 export function count(value: number): string {
@@ -93,6 +142,11 @@ export function Problem({ text }: { text: string }): JSX.Element | null {
       <Plain text={text} />
     </p>
   );
+}
+
+/** Stands in for data that is missing: shows why, or that it is being loaded. */
+export function Pending({ problem }: { problem: string }): JSX.Element {
+  return problem ? <Problem text={problem} /> : <p class="dim loading">Loading…</p>;
 }
 
 /** Shows how the last action ended. It stays in view, because the button may be far down the page. */
