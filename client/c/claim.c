@@ -23,11 +23,17 @@ static struct call *begin(struct annal_client *client, const char *method, const
 	return call;
 }
 
+struct claim_options {
+	const struct annal_query *query; /* NULL: none */
+	bool at_end, skips;
+};
+
 static enum annal_code acquire(struct annal_client *client, const char *consumer,
-			       const char *holder, uint32_t ttl_ms, bool at_end,
+			       const char *holder, uint32_t ttl_ms, struct claim_options options,
 			       struct annal_claim *claim)
 {
-	struct call *call = begin(client, "claim", consumer, holder, 3u + at_end);
+	struct call *call = begin(client, "claim", consumer, holder,
+				  3u + options.at_end + options.skips + (options.query != NULL));
 	struct annal_claim decoded = {0};
 	struct span answer;
 	const struct decode_field fields[] = {{"epoch", DECODE_U64, &decoded.epoch},
@@ -37,8 +43,14 @@ static enum annal_code acquire(struct annal_client *client, const char *consumer
 	if (call == NULL)
 		return client->error.public.code;
 	wire_write_number(&call->request.bytes, "ttl_ms", ttl_ms);
-	if (at_end)
+	if (options.at_end)
 		mp_put_bool(&call->request.bytes, "at_end", true);
+	if (options.skips)
+		wire_write_text(&call->request.bytes, "widen", "skip");
+	if (options.query != NULL) {
+		mp_write_string(&call->request.bytes, "query");
+		wire_write_query(&call->request.bytes, options.query);
+	}
 	enum annal_code code = call_run(client, call, 0, &answer);
 
 	if (code != ANNAL_OK)
@@ -54,14 +66,32 @@ enum annal_code annal_claim(struct annal_client *client, const char *consumer, c
 			    uint32_t ttl_ms, struct annal_claim *claim)
 {
 	REQUIRE(client, claim);
-	return acquire(client, consumer, holder, ttl_ms, false, claim);
+	return acquire(client, consumer, holder, ttl_ms, (struct claim_options){}, claim);
 }
 
 enum annal_code annal_claim_at_end(struct annal_client *client, const char *consumer,
 				   const char *holder, uint32_t ttl_ms, struct annal_claim *claim)
 {
 	REQUIRE(client, claim);
-	return acquire(client, consumer, holder, ttl_ms, true, claim);
+	return acquire(client, consumer, holder, ttl_ms, (struct claim_options){.at_end = true},
+		       claim);
+}
+
+enum annal_code annal_claim_query(struct annal_client *client, const char *consumer,
+				  const char *holder, uint32_t ttl_ms,
+				  const struct annal_query *query, bool skip_earlier,
+				  struct annal_claim *claim)
+{
+	REQUIRE(client, query, claim);
+	enum annal_code code =
+		acquire(client, consumer, holder, ttl_ms,
+			(struct claim_options){.query = query, .skips = skip_earlier}, claim);
+
+	/* The cluster cannot store a query yet. */
+	if (code == ANNAL_INVALID_ARGUMENT && !skip_earlier &&
+	    span_equal_string(decode_span(client->error.public.argument), "query"))
+		return annal_claim(client, consumer, holder, ttl_ms, claim);
+	return code;
 }
 
 enum annal_code annal_release(struct annal_client *client, const char *consumer, const char *holder)

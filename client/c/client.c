@@ -104,18 +104,6 @@ static struct annal_client *create(const struct uri *uri, struct error *error)
 	return client;
 }
 
-/* Credentials before the @ are rejected instead. Those in options have always been accepted. */
-static void warn_if_exposed(const struct uri *uri)
-{
-	static atomic_flag warned = ATOMIC_FLAG_INIT; /* a program may create many clients */
-
-	if (uri_exposes_secret(uri) && !atomic_flag_test_and_set(&warned))
-		fputs("annal: the URL's password or token is sent without encryption; start the "
-		      "URL "
-		      "with annals://\n",
-		      stderr);
-}
-
 struct annal_client *annal_client_new(const char *url, char *message, size_t size)
 {
 	struct uri uri;
@@ -125,8 +113,6 @@ struct annal_client *annal_client_new(const char *url, char *message, size_t siz
 
 	if (client == NULL && message != NULL && size > 0)
 		snprintf(message, size, "%s", error.message);
-	if (client != NULL)
-		warn_if_exposed(&uri);
 	return client;
 }
 

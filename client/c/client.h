@@ -303,6 +303,7 @@ struct annal_subscription {
 	bool skip_erased;
 	enum annal_code denial; /* its error, if the token file is rejected too */
 	bool was_accepted;      /* by any node */
+	bool partial;           /* the query may be narrowed */
 	bool narrowed;          /* a node restricted the query to what the account may read */
 	uint32_t distrusted;    /* certificates that were rejected in a row */
 	uint32_t window;

@@ -108,7 +108,7 @@ static struct server *learn(struct annal_client *client, struct span address)
 	text[address.size] = '\0';
 	if (strlen(text) != address.size || address_parse(text, &parsed, &error) != 0)
 		return NULL;
-	if (!uri->follow || (uri_exposes_secret_to(uri, &parsed) && !uri_exposes_secret(uri)))
+	if (!uri->follow || uri_exposes_secret_to(uri, &parsed))
 		return server_find(client, &parsed);
 	struct server *server = server_add(client, &parsed);
 

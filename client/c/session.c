@@ -58,6 +58,28 @@ uint64_t session_position_for(const struct annal_client *client, const char *met
 	return is_listed(reads, method) ? client_session_position(client) : 0;
 }
 
+/* A handler's reads must include the events that it has fetched. */
+static void observe_events(struct annal_client *client, struct span result)
+{
+	struct span events = {0}, event;
+	const struct decode_field fields[] = {{"events", DECODE_RAW, &events}};
+	uint32_t count;
+	uint64_t position;
+
+	if (!DECODE_FIELDS(result, fields))
+		return;
+	struct mp_reader reader = mp_reader_of(events);
+
+	if (!mp_read_array(&reader, &count))
+		return;
+	while (mp_read_raw(&reader, &event)) {
+		struct mp_reader parts = mp_reader_of(event);
+
+		if (mp_read_array(&parts, &count) && mp_read_u64(&parts, &position))
+			client_observe(client, position);
+	}
+}
+
 void session_observe_result(struct annal_client *client, const char *method, struct span result)
 {
 	uint64_t position = 0;
@@ -67,4 +89,6 @@ void session_observe_result(struct annal_client *client, const char *method, str
 
 	if (DECODE_FIELDS(result, fields))
 		client_observe(client, position);
+	if (strcmp(method, "group_fetch") == 0)
+		observe_events(client, result);
 }

@@ -207,6 +207,7 @@ enum annal_code annal_subscribe_with(struct annal_client *client,
 
 	subscription->asking_ms = share_of_each(client, timeout_ms);
 	subscription->life = life;
+	subscription->partial = options != NULL && options->partial;
 	subscription->skip_erased = skip_erased;
 	while (subscription->state != SUBSCRIPTION_LIVE) {
 		int64_t left = deadline - clock_monotonic_ms();

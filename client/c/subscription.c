@@ -248,6 +248,15 @@ static void accepted(struct annal_subscription *subscription, struct span body)
 		finish(subscription);
 		return;
 	}
+	if (narrowed && !subscription->partial) {
+		decode_error_set(
+			&subscription->end, ANNAL_ACCESS_DENIED,
+			"the subscription needs all matching events, but this account is not "
+			"allowed to read some of them; grant it read access, or restrict the "
+			"query with categories, streams or stream_prefix");
+		finish(subscription);
+		return;
+	}
 	subscription->narrowed |= narrowed;
 	subscription->was_accepted = true;
 	subscription->outage_told = false;
@@ -608,8 +617,13 @@ static bool take_from_batch(struct annal_subscription *subscription, struct anna
 	if (subscription->batch.count > 0) {
 		subscription->batch.count = 0;
 		subscription->batch_at = 0;
-		advance(subscription,
-			subscription->stream == NULL ? subscription->batch_position : 0);
+		/* The append ends with other events, and its writer may be waiting for this consumer. */
+		if (subscription->stream == NULL &&
+		    subscription->batch_position > subscription->after) {
+			advance(subscription, subscription->batch_position);
+			item->kind = ANNAL_ITEM_CHECKPOINT;
+			item->position = subscription->position;
+		}
 		send_credit(subscription);
 	}
 	return false;

@@ -291,8 +291,8 @@ static int parse_login(struct uri *uri, const char **text, size_t *size, struct 
 /* One letter that is forgotten must not send a secret for all to read. What listens on this machine may encrypt itself. */
 static int check_plain_login(const struct uri *uri, struct error *error)
 {
-	bool has_login =
-		uri->user[0] != '\0' || uri->token[0] != '\0' || uri->token_file[0] != '\0';
+	bool has_login = uri->user[0] != '\0' || uri->password[0] != '\0' ||
+			 uri->token[0] != '\0' || uri->token_file[0] != '\0';
 
 	for (uint32_t i = 0; i < uri->count && has_login && !uri->encrypted; i++)
 		if (!address_is_loopback(&uri->addresses[i]))
@@ -311,13 +311,15 @@ static int check_encryption(const struct uri *uri, struct error *error)
 	return 0;
 }
 
-static int check_token_file(const struct uri *uri, struct error *error)
+static int check_credentials(const struct uri *uri, struct error *error)
 {
 	if (uri->token_file[0] != '\0' &&
 	    (uri->user[0] != '\0' || uri->password[0] != '\0' || uri->token[0] != '\0'))
 		return error_set(error, -EINVAL,
 				 "token_file cannot be combined with a user, password or token");
-	return uri->token_file[0] != '\0' ? check_plain_login(uri, error) : 0;
+	return uri->token_file[0] != '\0' || uri->token[0] != '\0' || uri->password[0] != '\0'
+		       ? check_plain_login(uri, error)
+		       : 0;
 }
 
 /* Errors end up in logs, so they never show what stands before an @. */
@@ -386,7 +388,7 @@ static int parse_bare(const char *text, struct uri *uri, struct error *error)
 	if (status == 0)
 		status = check_encryption(&parsed, error);
 	if (status == 0)
-		status = check_token_file(&parsed, error);
+		status = check_credentials(&parsed, error);
 	if (status != 0) {
 		error_prefix(error, "URL");
 		return status;
@@ -447,12 +449,4 @@ bool uri_exposes_secret_to(const struct uri *uri, const struct address *address)
 	return !uri->encrypted &&
 	       (uri->password[0] != '\0' || uri->token[0] != '\0' || uri->token_file[0] != '\0') &&
 	       !address_is_loopback(address);
-}
-
-bool uri_exposes_secret(const struct uri *uri)
-{
-	for (uint32_t i = 0; i < uri->count; i++)
-		if (uri_exposes_secret_to(uri, &uri->addresses[i]))
-			return true;
-	return false;
 }

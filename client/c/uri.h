@@ -35,7 +35,5 @@ int uri_parse(const char *text, struct uri *uri, struct error *error);
 
 /* Returns whether a password or token would reach another machine at this address unencrypted. */
 bool uri_exposes_secret_to(const struct uri *uri, const struct address *address);
-/* Returns whether that is so for any of the URL's own addresses. */
-bool uri_exposes_secret(const struct uri *uri);
 
 #endif

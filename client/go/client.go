@@ -50,9 +50,6 @@ func Open(url string, options ...Option) (*Client, error) {
 	for _, option := range options {
 		option(c)
 	}
-	if cfg.exposesSecret(cfg.addresses...) {
-		c.log().Warn("annal: credentials are sent without encryption; start the URL with annals://")
-	}
 	return c, nil
 }
 

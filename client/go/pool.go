@@ -358,7 +358,7 @@ func (p *pool) learn(address string, members []string) *node {
 		return p.nodes[i]
 	}
 	cfg := p.config
-	if !cfg.follow || !isAddress(address) || (cfg.exposesSecret(address) && !cfg.exposesSecret(cfg.addresses...)) {
+	if !cfg.follow || !isAddress(address) || cfg.exposesSecret(address) {
 		return nil
 	}
 	if len(p.nodes) >= maxNodes {

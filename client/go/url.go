@@ -101,7 +101,7 @@ func (c *config) parse(text string) error {
 	if ca != "" {
 		return errors.New("the option ca requires an encrypted connection; start the URL with annals://")
 	}
-	if (at > 0 || c.tokenFile != "") && c.exposesSecret(c.addresses...) {
+	if c.exposesSecret(c.addresses...) {
 		return errors.New("credentials require an encrypted connection; start the URL with annals://")
 	}
 	return nil

@@ -8,6 +8,8 @@
 #include "node/net/error_answer.h"
 #include "node/read/system_read.h"
 #include "node/request/methods.h"
+#include "node/request/query_decode.h"
+#include "node/request/query_includes.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include "storage/format/reasons.h"
@@ -37,10 +39,22 @@ struct claims {
 	struct buffer states;
 };
 
+/* How the request's query relates to the stored one. */
+enum query_change {
+	QUERY_SAME, /* or the request has none */
+	QUERY_FIRST,
+	QUERY_NARROWER,
+	QUERY_WIDER, /* it adds anything, even if it also drops something */
+};
+
 struct claim {
 	struct pending_write write;   /* first */
 	struct span consumer, holder; /* point into the request */
 	uint64_t ttl_ms;
+	struct span query;      /* the same; empty: none */
+	bool widens, delivers;  /* `widen` is given, and is "deliver" */
+	bool keeps_query;       /* a narrower query is to be rejected */
+	uint64_t granted;       /* the epoch that this request has acquired, or 0 */
 	struct failure failure; /* for claim_fail */
 	bool releases, starts_at_end;
 	bool is_current; /* a read barrier has shown that this node led after the request arrived */
@@ -50,6 +64,8 @@ struct claim {
 	int status;
 	uint64_t head, position, epoch, stored_ttl_ms;
 	uint64_t deleted_at; /* the position of the checkpoint's deletion, or 0 */
+	enum query_change change;
+	uint64_t until; /* see storage/decide/checkpoint.h; write.item holds `passed` */
 	struct failure stored_failure;
 	uint8_t stored_holder[LIMIT_HOLDER_BYTES];
 	size_t stored_holder_bytes; /* 0: nobody holds it */
@@ -108,10 +124,18 @@ static void answer_holder(struct claim *claim)
 {
 	struct buffer *answer = &claim->write.answer;
 	struct claim_state *state = state_of(claim);
+	bool has_passed = claim->query.size > 0 && claim->until > claim->position;
 
 	state->until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
 	state->is_renewed = true;
-	mp_write_map(answer, 4u + (claim->deleted_at > 0));
+	mp_write_map(answer, 4u + (claim->deleted_at > 0) + has_passed);
+	if (has_passed) {
+		mp_write_string(answer, "passed");
+		mp_write_map(answer, 2);
+		mp_put_u64(answer, "until", claim->until);
+		mp_write_string(answer, "query");
+		buffer_append_span(answer, buffer_span(&claim->write.item));
+	}
 	if (claim->deleted_at > 0)
 		mp_put_bool(answer, "recreated", true);
 	mp_put_u64(answer, "epoch", claim->epoch);
@@ -131,7 +155,10 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 	snprintf(message, sizeof message,
 		 "this consumer is claimed by '%.*s' until that claim expires",
 		 (int)claim->stored_holder_bytes, (const char *)claim->stored_holder);
-	error_answer_begin(answer, 3, STATUS_CLAIM_HELD, message);
+	error_answer_begin(answer, 3u + (claim->change == QUERY_NARROWER), STATUS_CLAIM_HELD,
+			   message);
+	if (claim->change == QUERY_NARROWER)
+		mp_put_bool(answer, "narrower", true);
 	mp_put_str(answer, "holder", span_of(claim->stored_holder, claim->stored_holder_bytes));
 	write_expires(claim, answer, until_ms);
 	mp_put_u64(answer, "retry_after_ms", left_ms > 0 ? (uint64_t)left_ms : 0);
@@ -223,6 +250,29 @@ static void record_failure(struct claim *claim)
 
 /* ---- looking, on a worker ---- */
 
+/* Sets `change`, and keeps the former query that the claim may have to store or report. Returns false if a query is corrupt. */
+static bool compare_queries(struct claim *claim, const struct system_checkpoint *stored)
+{
+	struct query_problem problem;
+	struct query ours, theirs;
+
+	if (claim->query.size == 0 || stored->query.size == 0)
+		return true;
+	query_init(&ours);
+	query_init(&theirs);
+	bool is_valid = query_decode(claim->query, "query", false, &ours, &problem) &&
+			query_decode(stored->query, "query", false, &theirs, &problem);
+
+	claim->change = !query_includes(&theirs, &ours)   ? QUERY_WIDER
+			: !query_includes(&ours, &theirs) ? QUERY_NARROWER
+							  : QUERY_SAME;
+	claim->until = stored->until > stored->position ? stored->until : 0;
+	buffer_append_span(&claim->write.item, claim->until > 0 ? stored->passed : stored->query);
+	query_close(&ours);
+	query_close(&theirs);
+	return is_valid;
+}
+
 static int parse_stored(struct claim *claim, struct span bytes)
 {
 	struct system_checkpoint stored;
@@ -230,7 +280,8 @@ static int parse_stored(struct claim *claim, struct span bytes)
 
 	if (record_parse(bytes, &record) != 0 || system_checkpoint_parse(&record, &stored) != 0 ||
 	    stored.holder.size > sizeof claim->stored_holder ||
-	    stored.failure.size > sizeof claim->stored_failure.reason)
+	    stored.failure.size > sizeof claim->stored_failure.reason ||
+	    !compare_queries(claim, &stored))
 		return error_set(
 			&claim->error, -EBADMSG,
 			"cannot read the consumer's checkpoint: the stored record is corrupt");
@@ -260,6 +311,9 @@ static int look(struct claim *claim)
 	claim->position = claim->epoch = claim->deleted_at = claim->stored_holder_bytes = 0;
 	claim->stored_failure.reason_bytes = 0;
 	claim->head = page.head;
+	claim->change = claim->query.size > 0 ? QUERY_FIRST : QUERY_SAME;
+	claim->until = 0;
+	buffer_clear(&claim->write.item);
 	if (rc == 0 && page.count > 0)
 		rc = parse_stored(claim, buffer_span(&page.records));
 	buffer_close(&page.records);
@@ -296,25 +350,35 @@ static void add_failure(const struct claim *claim, struct system_checkpoint *che
 	checkpoint->failed_at = failure->position;
 }
 
+static bool rewinds(const struct claim *claim)
+{
+	return claim->change == QUERY_WIDER && claim->delivers;
+}
+
 /* What was seen must still be so when it is decided. */
 static void propose(struct claim *claim)
 {
 	const struct checkpoint_section asked = {.claims = true, .if_position = claim->epoch};
 	const uint64_t end = claim->deleted_at > 0 ? claim->deleted_at : claim->head;
 	struct system_checkpoint checkpoint = {.position = claim->starts_at_end ? end : 0,
-					       .ttl_ms = claim->ttl_ms};
+					       .ttl_ms = claim->ttl_ms,
+					       .query = claim->query};
 	struct buffer *item = &claim->write.item;
 	struct record_fields fields;
 	uint8_t id[UUID_BYTES];
 	struct buffer text;
-	size_t offset = command_item_begin(item);
 
+	if (rewinds(claim))
+		checkpoint.passed = buffer_span(item);
 	if (claim->releases)
 		add_failure(claim, &checkpoint);
 	else
 		checkpoint.holder = claim->holder;
 	buffer_init(&text);
 	system_checkpoint_fields(claim->consumer, &checkpoint, id, &text, &fields);
+	buffer_clear(item);
+	size_t offset = command_item_begin(item);
+
 	command_item_add_checkpoint_section(item, &asked, &fields);
 	command_item_end(item, offset);
 	buffer_close(&text);
@@ -336,15 +400,49 @@ static void on_barrier(void *arg, uint64_t position)
 		look_anew(claim);
 }
 
+/* A wider query takes the claim at once, so that an instance with the former query passes over no more events. */
+static void widen(struct claim *claim)
+{
+	struct request *request = claim->write.request;
+
+	if (claim->widens && claim->until == 0) {
+		propose(claim);
+		return;
+	}
+	if (claim->widens)
+		request_answer_invalid(
+			request, "widen",
+			"the consumer has not finished its last change of the query; "
+			"try again when its checkpoint has reached position %llu",
+			(unsigned long long)claim->until);
+	else
+		request_answer_invalid(
+			request, "widen",
+			"query is wider than the consumer's, so it can match events that the "
+			"consumer has passed over; to change it, set 'widen' to \"deliver\" or "
+			"\"skip\", which says what happens to such events");
+	write_end(&claim->write);
+}
+
 static void decide(struct claim *claim)
 {
 	struct span stored = span_of(claim->stored_holder, claim->stored_holder_bytes);
 	bool held = stored.size > 0, own = held && span_equal(stored, claim->holder);
 	uint64_t until_ms = held ? state_of(claim)->until_ms : 0;
+	bool is_running = until_ms > (uint64_t)clock_monotonic_ms();
 
-	if (held && !own && until_ms > (uint64_t)clock_monotonic_ms()) {
+	if (claim->change == QUERY_WIDER) {
+		widen(claim);
+	} else if (claim->change == QUERY_NARROWER && claim->keeps_query) {
+		request_answer_invalid(
+			claim->write.request, "keep_query",
+			"the consumer's query was widened, so this instance would pass "
+			"over events; replace it with one that has the wider query");
+		write_end(&claim->write);
+	} else if (held && !own && is_running) {
 		answer_held(claim, until_ms);
-	} else if (own && !claim->releases && until_ms > (uint64_t)clock_monotonic_ms()) {
+	} else if (own && !claim->releases && claim->change == QUERY_SAME &&
+		   (is_running || claim->epoch == claim->granted)) {
 		answer_holder(claim);
 	} else if (claim->releases && !own && !claim->is_current) {
 		/* A deposed leader does not know the claims that its successor has granted. */
@@ -419,8 +517,10 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 		write_lost(write, result);
 	} else if (claim->overtaken) {
 		write->request->maybe_proposed = false; /* it did nothing */
-		buffer_clear(&write->item);
 		look_anew(claim);
+	} else if (write->code == STATUS_OK && (rewinds(claim) || claim->until > 0)) {
+		claim->granted = claim->epoch;
+		look_anew(claim); /* only the stored record has `passed` and `until` */
 	} else if (write->code == STATUS_OK && !claim->releases) {
 		answer_holder(claim);
 	} else {
@@ -455,6 +555,34 @@ static bool get_failure(struct request *request, struct failure *failure)
 	return true;
 }
 
+static bool get_query(struct request *request, struct claim *claim)
+{
+	struct span widen = {0};
+	struct query query;
+	bool is_given = false;
+
+	query_init(&query);
+	bool is_valid = query_from_request(request, &query, &is_given);
+
+	query_close(&query);
+	if (!is_valid || !request_arg_str(request, "widen", &widen) ||
+	    !request_arg_bool(request, "keep_query", &claim->keeps_query) ||
+	    (is_given && !request_arg_raw(request, "query", &claim->query)))
+		return false;
+	claim->widens = arguments_given(&request->arguments, "widen");
+	claim->delivers = span_equal_string(widen, "deliver");
+	if (claim->widens && !claim->delivers && !span_equal_string(widen, "skip"))
+		return request_arg_check(request, "widen", "must be \"deliver\" or \"skip\"");
+	if (claim->widens && !is_given)
+		return request_arg_check(request, "widen", "requires 'query'");
+	/* Clients leave out a `query` that is rejected, for the sake of clusters that cannot store it. */
+	return request_arg_check(request, "consumer",
+				 claim->query.size > LIMIT_GROUP_QUERY_BYTES
+					 ? "has a query of more than 64 KiB; select its events by "
+					   "categories, tags or a stream prefix"
+					 : NULL);
+}
+
 static bool get_arguments(struct claim *claim)
 {
 	struct request *request = claim->write.request;
@@ -469,6 +597,7 @@ static bool get_arguments(struct claim *claim)
 		return get_failure(request, &claim->failure);
 	return claim->releases ||
 	       (request_arg_bool(request, "at_end", &claim->starts_at_end) &&
+		get_query(request, claim) &&
 		request_arg_u64(request, "ttl_ms", 1, LIMIT_TIMEOUT_MS_MAX, &claim->ttl_ms) &&
 		request_arg_required(request, "ttl_ms",
 				     "the time after which the claim expires "

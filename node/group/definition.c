@@ -2,54 +2,13 @@
 
 #include "base/memory.h"
 #include "base/mp_tree.h"
+#include "node/request/query_includes.h"
 
 struct group_settings group_settings_default(void)
 {
 #define X(name, minimum, maximum, fallback) .name = (fallback),
 	return (struct group_settings){.key_kind = GROUP_KEY_STREAM, .options = {GROUP_OPTIONS(X)}};
 #undef X
-}
-
-static bool has_names_of(const struct span *names, uint32_t count, const struct span *others,
-			 uint32_t other_count)
-{
-	for (uint32_t other = 0; other < other_count; other++) {
-		uint32_t i = 0;
-
-		while (i < count && !span_equal(names[i], others[other]))
-			i++;
-		if (i == count)
-			return false;
-	}
-	return true;
-}
-
-/* Returns whether each part of `wide` accepts whatever the same part of `narrow` does. */
-static bool item_includes(const struct query *a, const struct query_item *wide,
-			  const struct query *b, const struct query_item *narrow)
-{
-	for (enum query_part part = 0; part < QUERY_PARTS; part++) {
-		const struct span *a_names = query_item_names(a, wide, part);
-		const struct span *b_names = query_item_names(b, narrow, part);
-		uint32_t a_count = wide->count[part], b_count = narrow->count[part];
-
-		/* An event needs all of an item's tags, but only one of its other names. */
-		if (part == QUERY_TAGS && !has_names_of(b_names, b_count, a_names, a_count))
-			return false;
-		if (part != QUERY_TAGS && a_count > 0 &&
-		    (b_count == 0 || !has_names_of(a_names, a_count, b_names, b_count)))
-			return false;
-	}
-	return span_begins_with(narrow->prefix, wide->prefix);
-}
-
-static bool includes_item(const struct query *query, const struct query *other,
-			  const struct query_item *item)
-{
-	for (uint32_t i = 0; i < query_item_count(query); i++)
-		if (item_includes(query, query_item(query, i), other, item))
-			return true;
-	return query_is_all(query);
 }
 
 bool group_query_includes(struct span wide, struct span narrow)
@@ -63,10 +22,8 @@ bool group_query_includes(struct span wide, struct span narrow)
 	query_init(&second);
 	bool includes = query_parse(wide, &first, &error) == 0 &&
 			query_parse(narrow, &second, &error) == 0 &&
-			(query_is_all(&first) || !query_is_all(&second));
+			query_includes(&first, &second);
 
-	for (uint32_t i = 0; includes && i < query_item_count(&second); i++)
-		includes = includes_item(&first, &second, query_item(&second, i));
 	query_close(&first);
 	query_close(&second);
 	return includes;
@@ -82,7 +39,7 @@ static void subtract_item(const struct query *query, const struct query_item *it
 			  const struct query *old, struct query *into)
 {
 	const struct span *types = query_item_names(query, item, QUERY_TYPES);
-	bool is_added = item->count[QUERY_TYPES] == 0 && !includes_item(old, query, item);
+	bool is_added = item->count[QUERY_TYPES] == 0 && !query_includes_item(old, query, item);
 
 	if (is_added)
 		query_add_item(into);
@@ -91,7 +48,7 @@ static void subtract_item(const struct query *query, const struct query_item *it
 
 		of_type.first[QUERY_TYPES] += i;
 		of_type.count[QUERY_TYPES] = 1;
-		if (includes_item(old, query, &of_type))
+		if (query_includes_item(old, query, &of_type))
 			continue;
 		if (!is_added)
 			query_add_item(into);

@@ -6,8 +6,6 @@
 #include "node/kurrent/errors.h"
 #include "node/kurrent/metadata.h"
 
-#define DELETED_DOCUMENT "{\"$tb\":9223372036854775807}"
-
 struct deletion {
 	struct buffer stream;
 	int64_t expected;
@@ -113,7 +111,7 @@ static void on_delete(struct grpc_call *call, struct span bytes)
 						  .stream = buffer_span(&deletion->stream),
 						  .expected = KURRENT_ANY,
 						  .expected_of_stream = deletion->expected,
-						  .json = span_of_string(DELETED_DOCUMENT)};
+						  .json = span_of_string(KURRENT_DELETED_DOCUMENT)};
 
 	deletion->metadata = kurrent_metadata_write(call, &document, on_deleted, NULL);
 }

@@ -3,6 +3,7 @@
 
 #include "base/memory.h"
 #include "node/kurrent/errors.h"
+#include "storage/store/store.h"
 
 #define TARGET_BYTES (256 * KIB) /* of the targets that are kept, besides the first */
 #define QUEUED_BYTES (256 * KIB)
@@ -86,11 +87,19 @@ static bool needs_target(const struct reader *reader, const struct record *recor
 
 static void send_event(struct grpc_call *call, struct reader *reader, struct record *record)
 {
+	struct record rewritten;
 	const struct link_target *link = find_target(reader, record->position);
+	struct buffer current = {0};
 	struct record target;
 	bool has_target = link != NULL && link->result.size > 0 &&
 			  kurrent_link_target(buffer_span(&link->result), &target);
 
+	/* The record may have waited for its link's target, or for the client. */
+	if (store_is_erased(reader->style.store, record->position)) {
+		store_append_current(reader->style.store, record->bytes, &current);
+		if (record_parse(buffer_span(&current), &rewritten) == 0)
+			record = &rewritten;
+	}
 	/* An erased document is empty, which clients cannot parse as JSON. */
 	if (reader->source.kind == KURRENT_SOURCE_METADATA && record->data.size == 0)
 		record->data = span_of_string("{}");
@@ -101,6 +110,7 @@ static void send_event(struct grpc_call *call, struct reader *reader, struct rec
 			   out);
 	proto_end_long(out, event);
 	grpc_send_end(call);
+	buffer_close(&current);
 }
 
 static enum kurrent_verdict test(const struct reader *reader, const struct record *record,
@@ -190,12 +200,25 @@ bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *
 	return false;
 }
 
-bool reader_queue(struct reader *reader, struct span records)
+enum reader_queued reader_queue(struct reader *reader, struct span records)
 {
-	if (reader->suspended.size - reader->suspended_at + records.size > QUEUED_BYTES)
-		return false;
+	enum reader_queued result = READER_QUEUED;
+	bool may_filter = true;
+	struct record record;
+
 	buffer_consume(&reader->suspended, reader->suspended_at);
 	reader->suspended_at = 0;
-	buffer_append_span(&reader->suspended, records);
-	return true;
+	while (kurrent_next_record(&records, &record)) {
+		may_filter = may_filter && !kurrent_filter_should_yield(reader->source.filter);
+		if (may_filter && kurrent_source_test(&reader->source, &record) == KURRENT_REJECTED)
+			continue;
+		if (result == READER_QUEUED &&
+		    reader->suspended.size + record.bytes.size <= QUEUED_BYTES)
+			buffer_append_span(&reader->suspended, record.bytes);
+		else if (store_may_have_counted(reader->style.store, record.stream))
+			return READER_LOST;
+		else
+			result = READER_FULL;
+	}
+	return result;
 }

@@ -93,20 +93,6 @@ void reader_send_event(struct grpc_call *call, const struct kurrent_event *event
 	grpc_send_end(call);
 }
 
-void reader_send_tombstone(struct grpc_call *call, uint64_t position)
-{
-	static const uint8_t name_space[UUID_BYTES] = {1};
-	const struct reader *reader = grpc_state(call);
-	struct kurrent_event event = {.stream = reader->source.name,
-				      .type = span_of_string("$streamDeleted"),
-				      .revision = INT64_MAX,
-				      .position = position,
-				      .created_ns = cluster_clock_ns(&grpc_node(call)->clock)};
-
-	uuid5_of_name(name_space, event.stream, event.id);
-	reader_send_event(call, &event);
-}
-
 /* ---- the limit on subscriptions ---- */
 
 void reader_set_counted(struct grpc_call *call, bool is_counted)
@@ -193,11 +179,12 @@ static void take_events(struct grpc_call *call, struct span events, uint64_t pos
 		reader->queues_events = true;
 }
 
-static bool is_tombstone(struct span notice)
+static bool is_reported(const struct reader *reader, struct span notice)
 {
 	MP_UNPACK(map, notice);
 
-	return mp_equals(mp_get(map, "what"), "tombstoned");
+	return mp_equals(mp_get(map, "what"), "tombstoned") ||
+	       (mp_equals(mp_get(map, "what"), "deleted") && reader_hears_deletions(reader));
 }
 
 /* Pages would omit the events that a count limit hides meanwhile, so a suspended reader stays live as long as it can. */
@@ -205,15 +192,23 @@ static void take_while_suspended(struct grpc_call *call, struct span name, struc
 				 uint64_t position)
 {
 	struct reader *reader = grpc_state(call);
+	enum reader_queued queued = span_equal_string(name, "events")
+					    ? reader_queue(reader, mp_elements(value))
+					    : READER_FULL;
 
-	if (span_equal_string(name, "events") && reader_queue(reader, mp_elements(value))) {
+	if (queued == READER_QUEUED) {
 		reader->notified = position;
+	} else if (queued == READER_LOST && reader->is_caught_up) {
+		grpc_finish(
+			call, GRPC_RESOURCE_EXHAUSTED,
+			"the subscription has fallen behind, and can miss events of a stream "
+			"with $maxCount; raise that limit, or subscribe without resolving links");
 	} else if (span_equal_string(name, "checkpoint") || span_equal_string(name, "caught_up")) {
 		reader->notified = position;
 		reader->owes_caught_up |= span_equal_string(name, "caught_up");
 	} else if (span_equal_string(name, "fell_behind")) {
 		reader->is_caught_up = reader->owes_caught_up = false;
-	} else if (!span_equal_string(name, "life") || is_tombstone(value)) {
+	} else if (!span_equal_string(name, "life") || is_reported(reader, value)) {
 		reader->queues_events = false;
 		leave_live(call);
 	}
@@ -221,12 +216,22 @@ static void take_while_suspended(struct grpc_call *call, struct span name, struc
 
 static void take_life(struct grpc_call *call, struct span notice, uint64_t position)
 {
-	const struct reader *reader = grpc_state(call);
+	struct reader *reader = grpc_state(call);
+	struct span stream = {0};
+	MP_UNPACK(map, notice);
 
-	if (!is_tombstone(notice))
+	if (!is_reported(reader, notice))
 		return;
-	reader_send_tombstone(call, position);
-	kurrent_fail_stream_deleted(call, reader->source.name);
+	if (!reader_hears_deletions(reader)) {
+		reader_send_tombstone(call, position);
+		kurrent_fail_stream_deleted(call, reader->source.name);
+		return;
+	}
+	(void)mp_str(mp_get(map, "stream"), &stream);
+	reader->notified = position;
+	if (reader_send_deletion(call, stream, mp_equals(mp_get(map, "what"), "tombstoned"),
+				 position))
+		pass_notified(call);
 }
 
 static void on_notified(struct grpc_call *call, struct span name, struct mp_reader *params,
@@ -292,7 +297,8 @@ void reader_go_live(struct grpc_call *call)
 	}
 	reader_begin_params(reader, &params, 4);
 	mp_put_bool(&params, "need_leader", true);
-	mp_put_bool(&params, "life", kind == KURRENT_SOURCE_STREAM);
+	mp_put_bool(&params, "life",
+		    kind == KURRENT_SOURCE_STREAM || reader_hears_deletions(reader));
 	if (kind == KURRENT_SOURCE_METADATA) {
 		mp_put_str(&params, "stream", reader->source.name);
 		mp_put_i64(&params, "after", reader->last_revision + 1);

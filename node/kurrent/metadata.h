@@ -14,6 +14,8 @@
 #include "node/grpc/call.h"
 #include "storage/format/record.h"
 
+#define KURRENT_DELETED_DOCUMENT "{\"$tb\":9223372036854775807}"
+
 struct kurrent_metadata_write;
 
 enum kurrent_document_kind {

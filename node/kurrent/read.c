@@ -303,12 +303,20 @@ static void take_page(struct grpc_call *call, struct span events, struct span ot
 	buffer_close(&joined);
 }
 
+/* Pages have no deletions, so a subscriber that must hear of them catches up through the core's subscription instead. */
+static bool cannot_use_pages(const struct reader *reader)
+{
+	return reader_hears_deletions(reader) && store_has_life(reader->style.store);
+}
+
 static void on_page(struct grpc_call *call, void *arg, bool failed, struct span answer)
 {
 	struct buffer others = {0};
 
 	(void)arg;
-	if (failed && kurrent_error_code(answer, NULL) == STATUS_STREAM_NOT_FOUND) {
+	if (!failed && cannot_use_pages(grpc_state(call))) {
+		reader_go_live(call);
+	} else if (failed && kurrent_error_code(answer, NULL) == STATUS_STREAM_NOT_FOUND) {
 		take_missing_stream(call, grpc_state(call));
 	} else if (failed) {
 		kurrent_fail(call, answer);
@@ -326,6 +334,10 @@ void reader_fetch(struct grpc_call *call)
 	bool of_stream = reader_counts_versions(reader);
 	struct buffer params = {0};
 
+	if (cannot_use_pages(reader)) {
+		reader_go_live(call);
+		return;
+	}
 	reader_begin_params(reader, &params, of_stream ? 5 : 6);
 	if (of_stream) {
 		mp_put_str(&params, "stream", reader->source.name);

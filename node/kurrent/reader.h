@@ -97,8 +97,13 @@ bool reader_denies_narrowed(struct grpc_call *call, const msgpack_object *result
  * has been copied and delivered() is called after it has been sent.
  */
 bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *delivered);
-/* Adds records to a suspended delivery. Returns false if too many are waiting. */
-bool reader_queue(struct reader *reader, struct span records);
+enum reader_queued {
+	READER_QUEUED,
+	READER_FULL, /* too many records are waiting, so the rest must be read again */
+	READER_LOST, /* the same, but a count limit may remove some of them first */
+};
+/* Adds the records that the source accepts to a suspended delivery. */
+enum reader_queued reader_queue(struct reader *reader, struct span records);
 void reader_release(struct reader *reader);
 
 /* live.c */
@@ -111,7 +116,14 @@ void reader_go_live(struct grpc_call *call);
 void reader_pass(struct grpc_call *call, uint64_t position);
 /* Sends an event that is not stored. */
 void reader_send_event(struct grpc_call *call, const struct kurrent_event *event);
+
+/* deletion_events.c */
+/* Returns whether the call is a subscription to $all or to a $ce- view, which report the deletions of their streams. */
+bool reader_hears_deletions(const struct reader *reader);
 void reader_send_tombstone(struct grpc_call *call, uint64_t position);
+/* Sends KurrentDB's event for a soft delete or a tombstone, if the source accepts it. Returns false after finishing the call. */
+bool reader_send_deletion(struct grpc_call *call, struct span stream, bool is_tombstone,
+			  uint64_t position);
 
 /* group_checkpoint.c: serves the read or subscription and returns true, if the source is a checkpoint stream. */
 bool reader_open_checkpoint(struct grpc_call *call);

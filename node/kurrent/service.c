@@ -4,6 +4,7 @@
 #include "node/core/core.h"
 #include "node/kurrent/calls.h"
 #include "node/kurrent/errors.h"
+#include "node/leader/read_point.h"
 #include <ctype.h>
 #include <strings.h>
 
@@ -63,10 +64,7 @@ const char *kurrent_consistency(const struct grpc_call *call)
 
 	if (wanted.size == 5 && strncasecmp((const char *)wanted.data, "false", 5) == 0)
 		return "local";
-	const struct replica_status *status = node_replica_status(grpc_node(call));
-
-	return status->role == REPLICA_LEADER && status->has_applied_term ? "local"
-									  : "linearizable";
+	return consistency_needs_barrier(grpc_node(call)) ? "linearizable" : "local";
 }
 
 /* ---- ServerFeatures ---- */

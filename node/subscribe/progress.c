@@ -159,7 +159,7 @@ static void repeat_ends(struct progress *progress)
 	     subscription = before) {
 		before = TAILQ_PREV(subscription, subscription_list, in_row);
 		if (subscription->owes_end && (uint8_t)(now - subscription->end_tick) > 1) {
-			subscription_repeat_end(subscription);
+			(void)progress->report(subscription);
 			told++;
 		}
 	}
@@ -196,7 +196,7 @@ void progress_hurry(struct progress *progress, uint64_t position)
 	     looked++, subscription = before) {
 		before = TAILQ_PREV(subscription, subscription_list, in_row);
 		if (subscription->owes_end && subscription->last_reported == position)
-			subscription_repeat_end(subscription);
+			(void)progress->report(subscription);
 	}
 }
 

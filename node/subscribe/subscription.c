@@ -6,11 +6,12 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/memory_limit.h"
-#include "base/mp_packer.h"
+#include "base/mp.h"
 #include "node/access/access.h"
 #include "node/access/quota.h"
 #include "node/request/request.h"
 #include "node/subscribe/count_limit.h"
+#include "node/subscribe/events_message.h"
 #include "node/subscribe/fan_out.h"
 #include "node/subscribe/feed_cursor.h"
 #include "node/subscribe/history_page.h"
@@ -175,13 +176,6 @@ static enum subscription_state halt_of(const struct subscription *subscription)
 
 /* ---- notifications ---- */
 
-MP_PACKS static void put_events_header(uint8_t *at, uint64_t number, uint32_t count, bool has_marks)
-{
-	msgpack_pack_array(MP_PACKER(at), has_marks ? 4 : 3);
-	msgpack_pack_fix_uint64(MP_PACKER(at), number);
-	mp_pack_wide_array(at, count);
-}
-
 static void notify_place(struct subscription *subscription, const char *method)
 {
 	struct buffer *message = &subscription->notifier->message;
@@ -209,22 +203,12 @@ static void notify_events(struct subscription *subscription, struct buffer *mess
 			  uint64_t last, uint64_t reached)
 {
 	struct notifier *notifier = subscription->notifier;
-	struct span records =
-		span_of(message->data + EVENTS_HEADER_BYTES, message->size - EVENTS_HEADER_BYTES);
-	struct buffer erased;
 
 	ASSERT(count > 0 && last > subscription->position && reached >= last);
-	buffer_init(&erased);
-	uint32_t marks = subscription->marks
-				 ? store_find_erased(notifier->node->store, records, &erased)
-				 : 0;
-
-	put_events_header(message->data, subscription->number, count, marks > 0);
-	mp_write_u64(message, reached);
-	if (marks > 0) {
-		mp_write_array(message, marks);
-		buffer_append_span(message, buffer_span(&erased));
-		buffer_close(&erased);
+	count = events_message_finish(subscription, message, count, reached);
+	if (count == 0) {
+		subscription->position = reached;
+		return;
 	}
 	session_notify(subscription->subscriber->session, "events", buffer_span(message));
 	subscription->position = reached;
@@ -275,13 +259,6 @@ bool subscription_checkpoint(struct subscription *subscription)
 	subscription->position = subscription_cursor(subscription);
 	notify_place(subscription, "checkpoint");
 	return true;
-}
-
-void subscription_repeat_end(struct subscription *subscription)
-{
-	ASSERT(subscription->state == SUBSCRIPTION_LIVE && subscription->owes_end);
-	if (!is_over_share(subscription))
-		notify_place(subscription, "checkpoint");
 }
 
 /* ---- what the feed has for one ---- */

@@ -190,7 +190,7 @@ void progress_reported(struct subscription *subscription); /* LIVE: just now */
 void progress_moved(struct progress *progress);            /* `seen` has changed */
 /*
  * Sends a `checkpoint` now to the subscriptions whose last event is at this position and is followed by the rest of its append.
- * Clients that expose only the positions of events, such as libannal and server-sent events, learn the append's end in no other way.
+ * Clients that expose only the positions of events, such as server-sent events, learn the append's end in no other way.
  */
 void progress_hurry(struct progress *progress, uint64_t position);
 
@@ -227,8 +227,6 @@ void subscription_credit(struct subscription *subscription, uint64_t count);
 void subscription_feed(struct subscription *subscription);
 /* LIVE: tells its client by a `checkpoint` how far the log has gone. False: its session does not keep up. */
 bool subscription_checkpoint(struct subscription *subscription);
-/* LIVE: repeats the position of its last `events` in a `checkpoint`. Clients that have used that position ignore it. */
-void subscription_repeat_end(struct subscription *subscription);
 /* Sends a live subscription `fell_behind` or `caught_up` if `cut_off` has changed. */
 void subscription_cut_off(struct subscription *subscription, bool cut_off);
 /* Tells its client that it is over, and why; then it ends. */

@@ -41,6 +41,23 @@ static bool carry_claim(const struct system_checkpoint *stored, struct system_ch
 	return true;
 }
 
+/* Returns whether it has changed *value. */
+static bool carry_query(const struct system_checkpoint *stored, struct system_checkpoint *value)
+{
+	if (stored->query.size == 0 || value->deleted)
+		return false;
+	if (value->query.size == 0)
+		value->query = stored->query;
+	if (value->passed.size > 0) {
+		value->until = stored->position;
+		value->position = 0;
+	} else if (value->position >= stored->position && value->position < stored->until) {
+		value->passed = stored->passed;
+		value->until = stored->until;
+	}
+	return true;
+}
+
 enum checkpoint_verdict checkpoint_decide(const struct checkpoint_ask *ask,
 					  struct system_checkpoint *value, struct outcome *outcome)
 {
@@ -66,6 +83,9 @@ enum checkpoint_verdict checkpoint_decide(const struct checkpoint_ask *ask,
 	}
 	if (behind)
 		value->position = stored->position;
-	return (!claims && carry_claim(stored, value)) || claims || behind ? CHECKPOINT_CHANGED
-									   : CHECKPOINT_AS_ASKED;
+	bool has_query = carry_query(stored, value);
+
+	return (!claims && carry_claim(stored, value)) || claims || behind || has_query
+		       ? CHECKPOINT_CHANGED
+		       : CHECKPOINT_AS_ASKED;
 }

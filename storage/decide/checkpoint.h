@@ -5,6 +5,10 @@
  * A claim gives a consumer to one holder. Its epoch is the position of the record that stores it, so no epoch comes
  * twice, and whoever held the consumer before is fenced off by the same record. Records that the holder stores later
  * carry the claim on, since the last one is all that is kept: a new leader finds there who holds the consumer.
+ *
+ * A claim can also store the consumer's query, which every later record carries on. A claim that has `passed` rewinds the
+ * checkpoint to 0, so that the consumer gets the events that only its new query matches. `until` becomes the former position. Both
+ * are carried on until the checkpoint reaches `until` again, or is moved back.
  */
 #ifndef STORAGE_CHECKPOINT_H
 #define STORAGE_CHECKPOINT_H

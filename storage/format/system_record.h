@@ -5,7 +5,9 @@
  *   stream                   type                   data (msgpack map)
  *   $checkpoint-<consumer>   $checkpoint            {position: u64, epoch: u64}, and while the epoch is that of a
  *                                                   claim {…, holder: str, ttl_ms: u64}. From feature level 14 on, the
- *                                                   release of a failed holder has {…, failure: str, failed_at: u64}
+ *                                                   release of a failed holder has {…, failure: str, failed_at: u64}. From level
+ *                                                   22 on, any of them can have {…, query: bin}, and with that
+ *                                                   {…, passed: bin, until: u64} (storage/decide/checkpoint.h)
  *                            $checkpoint-deleted    {}
  *   $checkpoint-$group-<name> $checkpoint           {position: u64, epoch: u64, keep: u64, group: bin}
  *   $snapshot-<stream>       $snapshot              {version: u64, type: str, data: bin}
@@ -50,6 +52,9 @@ struct system_checkpoint {
 	uint64_t keep;
 	struct span failure; /* the reason that the last holder has reported; empty: none */
 	uint64_t failed_at;  /* the position of the event that failed; 0: none */
+	struct span query;   /* of the consumer, as MessagePack; empty: unknown */
+	struct span passed;  /* a former query, whose events up to `until` are done; empty: none */
+	uint64_t until;
 };
 
 struct system_snapshot {

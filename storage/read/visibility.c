@@ -63,6 +63,12 @@ uint32_t store_find_erased(struct store *store, struct span records, struct buff
 	return count;
 }
 
+void store_append_current(struct store *store, struct span record, struct buffer *into)
+{
+	if (!erasures_apply(&contents_of(store)->erasures, record, UINT64_MAX, into))
+		buffer_append_span(into, record);
+}
+
 bool store_has_erased(struct store *store, struct span record)
 {
 	struct buffer emptied;

@@ -8,6 +8,7 @@ const database = isPostgres ? new (require("pg").Pool)({ connectionString: targe
 const model = (isPostgres ? postgresModel : sqliteModel)(database, {
   schema: `CREATE TABLE IF NOT EXISTS ${name} (position bigint PRIMARY KEY, stream text, version bigint, name text)`,
   tables: [name],
+  onRemoval: "rows",
   async apply(tx, event) {
     const row = [event.position, event.stream, event.version, event.data.name];
     if (isPostgres) await tx.query(`INSERT INTO ${name} VALUES ($1, $2, $3, $4)`, row);

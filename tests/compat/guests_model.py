@@ -14,7 +14,7 @@ base, mark = (annal.PostgresModel, "%s") if database.startswith("postgresql:") e
 
 class Guests(base):
     schema = f"CREATE TABLE IF NOT EXISTS {name} (position bigint PRIMARY KEY, stream text, version bigint, name text)"
-    tables = [name]
+    tables, on_removal = [name], "rows"
 
     def apply(self, tx, event):
         row = (event.position, event.stream, event.version, event.data["name"])

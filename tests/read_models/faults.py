@@ -99,7 +99,8 @@ class Trial:
         if self.is_sound:
             logins = f"{self.name}_logins"
             self.names.append(logins)
-            self.models.append({"name": logins, "schema": LOGINS.format(name=logins), "tables": [logins]})
+            schema = LOGINS.format(name=logins)
+            self.models.append({"name": logins, "schema": schema, "tables": [logins], "on_removal": "refill"})
             database.provide(self.models[-1]["schema"])
         self.faults, self.causes = KINDS[kind]
         self.policy = self.random.choice(["retry", "skip"]) if self.faults else "stop"
@@ -109,9 +110,11 @@ class Trial:
 
     def draw_model(self, name):
         key = self.random.choice(FOREIGN_KEYS) if self.is_sound else ""
-        schema = SCHEMA.format(name=name, key=key.format(name=name), parent_key=self.random.choice(PARENT_KEYS))
+        parent_key = self.random.choice(PARENT_KEYS)
+        schema = SCHEMA.format(name=name, key=key.format(name=name), parent_key=parent_key)
         self.database.provide(schema)
-        return {"name": name, "schema": schema, "tables": self.random.sample([name, f"{name}_totals"], 2)}
+        tables, plan = self.random.sample([name, f"{name}_totals"], 2), "refill" if parent_key == "id" else "replay"
+        return {"name": name, "schema": schema, "tables": tables, "on_removal": plan}
 
     def start(self, *, rebuild=False):
         # Under "skip", an error that apply() raises by itself rightly drops a healthy event.

@@ -19,7 +19,7 @@ def dict_row(cursor, row):
 class Model(annal.PostgresModel if target.startswith("postgresql:") else annal.SqliteModel):
     schema = settings["schema"]
     tables = settings["tables"]
-    on_removal = settings.get("plan")
+    on_removal = settings["plan"]
     unread = ()
 
     def apply(self, tx, event):

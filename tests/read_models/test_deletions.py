@@ -20,7 +20,7 @@ class Deletions:
         CREATE OR REPLACE FUNCTION removed() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {body}; RETURN old; END $$;
         CREATE OR REPLACE TRIGGER removed {when} DELETE ON notes FOR EACH ROW EXECUTE FUNCTION removed();"""
 
-    def delete_first_of(self, streams, schema, tables=("notes",), statements=STATEMENTS[:1], plan=None):
+    def delete_first_of(self, streams, schema, tables=("notes",), statements=STATEMENTS[:1], plan="rows"):
         """The streams have the texts "a" and "b". The model receives no other event."""
         for stream, text in zip(streams, "ab", strict=True):
             self.store.append(annal.new(stream, "Noted", {"text": text}, self.name))
@@ -32,7 +32,7 @@ class Deletions:
         return worker
 
     def assert_case_matters(self, schema, **settings):
-        self.delete_first_of([f"{self.name}-a", f"{self.name}-A"], schema, **settings)
+        self.delete_first_of([f"{self.name}-a", f"{self.name}-A"], schema, plan="refill", **settings)
 
     def test_rows_that_a_trigger_writes_during_a_deletion_are_deleted_too(self):
         trigger = self.on_delete("AFTER", "INSERT INTO history VALUES (0, old.stream, 0, old.text)")
@@ -99,12 +99,11 @@ class SqliteDeletions(Deletions):
 
     def test_a_unique_index_can_ignore_the_case_of_streams(self):
         index = "CREATE UNIQUE INDEX IF NOT EXISTS streams ON notes (stream COLLATE NOCASE)"
-        notes = NOTES.replace("version", "revision")  # so that the keys decide the plan
-        self.assert_case_matters(notes + index, statements=["INSERT OR IGNORE INTO notes VALUES ?"])
+        self.assert_case_matters(NOTES + index, statements=["INSERT OR IGNORE INTO notes VALUES ?"])
 
     def test_a_stream_column_can_convert_names_to_numbers(self):
         number = uuid.uuid4().int % 10**15
-        self.delete_first_of([f"{number}", f"0{number}"], TABLE.format("notes", "string"))
+        self.delete_first_of([f"{number}", f"0{number}"], TABLE.format("notes", "string"), plan="refill")
 
     def test_an_erasure_removes_the_samples_that_analyze_has_taken(self):
         # Only some builds of SQLite take samples.
@@ -137,7 +136,7 @@ class PostgresDeletions(Deletions):
         self.database.execute("CREATE TABLE rest PARTITION OF notes DEFAULT")
         for listed, referenced in (("notes", "rest"), ("rest", "notes")):
             self.database.execute(f"CREATE TABLE likes (stream text REFERENCES {referenced} ON DELETE CASCADE)")
-            self.assert_warns("foreign key of table likes would change", schema="", tables=[listed])
+            self.assert_warns("foreign key of table likes would change", schema="", tables=[listed], plan="replay")
             self.database.execute("DROP TABLE likes")
 
 

@@ -34,28 +34,26 @@ class Plans:
             self.append(text)
         self.append("x", 3)
         self.run_release()
-        for before, plan, texts in (2, None, ["ABCD", "X"]), (3, "replay", ["cd", "X"]), (4, "refill", ["d", "x"]):
+        for before, plan, texts in (2, "rows", ["ABCD", "X"]), (3, "replay", ["cd", "X"]), (4, "refill", ["d", "x"]):
             self.database.execute("UPDATE joined SET text = upper(text)")
             self.store.stream_truncate(f"{self.name}-1", before)
-            log = self.run_release(plan=plan, stderr=subprocess.PIPE)
-            self.assertEqual([self.texts("joined"), "truncated version" in log], [texts, plan is None])
+            self.run_release(plan=plan)
+            self.assertEqual(self.texts("joined"), texts)
 
-    def test_only_a_model_without_a_plan_warns_and_only_once(self) -> None:
-        for settings, count in ({}, 1), ({"plan": "rows"}, 0), ({"forgets": True}, 0):
-            self.append("a")
-            log = self.run_release(**settings, stderr=subprocess.PIPE)
-            self.assertEqual(log.count("assumes the plan"), count, log)
+    def test_a_model_without_a_plan_is_rejected(self) -> None:
+        self.assert_stops("must say what a deletion or erasure does", plan=None)
 
     def test_an_invalid_plan_is_rejected(self) -> None:
         self.assert_stops("invalid on_?[rR]emoval", plan="row")
         self.assert_stops("has both", plan="rows", forgets=True)
         self.assert_stops("columns position and version", plan="rows", schema=SCHEMA.replace("version", "revision"))
 
-    def test_an_inferred_refill_is_announced_and_waits_for_a_removal(self) -> None:
+    def test_a_refill_waits_for_a_removal(self) -> None:
         schema = LOGINS.format(" UNIQUE").replace("version", "revision")
         settings = {"schema": schema, "tables": ["logins"], "statements": LOGIN_STATEMENTS, "policy": "stop"}
+        settings["plan"] = "refill"
         self.append("sam")
-        self.assert_warns("will refill .* key .*text.* of table logins", **settings)
+        self.run_release(**settings)
         self.database.execute("UPDATE logins SET revision = 99")
         self.append("sam", 3)
         self.assert_stops("(?i)unique constraint", **settings)
@@ -63,11 +61,6 @@ class Plans:
         self.store.stream_delete(f"{self.name}-1")
         self.run_release(**settings)
         self.assertEqual(self.database.execute("SELECT stream FROM logins").fetchall(), [(f"{self.name}-3",)])
-
-    def test_a_shared_key_warns_until_the_plan_is_stated(self) -> None:
-        settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
-        self.assert_warns("can lose rows .* key .*text", **settings)
-        self.assertNotIn("can lose rows", self.run_release(**settings, plan="rows", stderr=subprocess.PIPE))
 
     def test_a_lagging_model_skips_each_duplicate_at_most_twice(self) -> None:
         schema = "CREATE TABLE IF NOT EXISTS notes (position int, stream text, v int, text text, UNIQUE (stream, text))"
@@ -95,51 +88,30 @@ class Plans:
         self.catch_up()
         self.assertEqual(self.texts("logins"), ["sam"])
 
-    def test_a_replay_ahead_that_violates_a_shared_key_becomes_a_refill(self) -> None:
-        settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
-        positions = [self.append("a"), self.append("b"), self.append("a", 3), self.append("c", 4)]
-        self.run_release(**settings)
-        self.append("d", 4)
-        self.append("c", 5)
-        self.store.stream_delete(f"{self.name}-4")
-        self.store.erase(positions=positions[:1], fields=["metadata"])
-        self.assert_warns("refills its tables", **settings, policy="stop")
-        self.assertEqual(self.texts("logins"), ["b", "a", "c"])
-
-    def test_a_declared_plan_never_becomes_a_refill(self) -> None:
+    def test_a_plan_never_becomes_a_refill(self) -> None:
         settings = {"schema": LOGINS.format(" UNIQUE"), "tables": ["logins"], "statements": LOGIN_STATEMENTS}
         positions = [self.append("sam"), self.append("samuel"), self.append("sam", 3)]
         self.run_release(**settings)
         self.store.erase(positions=positions[:1], fields=["metadata"])
         self.assert_stops("(?i)unique constraint", **settings, plan="rows", policy="stop")
-        self.assert_warns("refills its tables", **settings, policy="stop")
+        self.run_release(**settings, plan="refill", policy="stop")
+        self.assertEqual(self.texts("logins"), ["samuel", "sam"])
 
-    def test_a_truncation_that_a_foreign_key_blocks_replays_the_stream(self) -> None:
+    def test_a_replay_satisfies_the_foreign_keys_after_a_truncation(self) -> None:
         self.append("a")
         self.append("a")
-        self.start(FAMILY, ["firsts", "notes"], FAMILY_STATEMENTS, policy="stop")
+        self.start(FAMILY, ["firsts", "notes"], FAMILY_STATEMENTS, policy="stop", plan="replay")
         self.catch_up()
         self.store.stream_truncate(f"{self.name}-1", 2)
         self.catch_up()
         self.assertEqual([self.texts("firsts"), self.texts("notes")], [["a"], ["a"]])
 
-    def test_a_truncation_that_can_cascade_warns_without_a_stated_plan(self) -> None:
-        origin = "position bigint PRIMARY KEY, stream text, version bigint"
-        schema = "PRAGMA foreign_keys = ON; " * (not self.is_postgres)
-        schema += f"CREATE TABLE IF NOT EXISTS notes ({origin}, text text)"
-        schema += f"; CREATE TABLE IF NOT EXISTS replies ({origin}, note bigint REFERENCES notes ON DELETE CASCADE)"
-        settings = WITHOUT_JOINED | {"schema": schema, "tables": ["notes", "replies"]}
-        self.append("a")
-        self.run_release(**settings)
-        self.store.stream_truncate(f"{self.name}-1", 2)
-        self.assert_warns("those that cascade", **settings)
-
-    def test_an_erasure_warns_of_the_rows_that_it_keeps_without_a_version(self) -> None:
+    def test_an_erasure_stops_at_rows_without_a_version(self) -> None:
         position = self.append("a")
         self.run_release()
         self.database.execute("UPDATE joined SET version = NULL")
         self.store.erase(positions=[position])
-        self.assert_warns("keeps the rows without a version")
+        self.assert_stops("has rows without a version")
 
     def test_a_truncation_replays_a_stream_that_has_no_rows(self) -> None:
         for text in "ab":
@@ -151,11 +123,11 @@ class Plans:
         self.assertEqual(self.texts("notes"), ["b"])
 
     def test_an_erasure_reaches_the_rows_of_a_former_query(self) -> None:
-        positions = [self.append(text) for text in "ab"]
+        position = self.append("a")
         self.run_release(**WITHOUT_JOINED)
-        self.store.erase(positions=positions[:1])
+        self.store.erase(positions=[position])
         self.run_release(**WITHOUT_JOINED, query={"tags": self.name, "types": "Other"})
-        self.assertEqual(self.texts("notes"), ["b"])
+        self.assertEqual(self.texts("notes"), [])
 
     def test_an_erasure_stops_only_before_it_deletes_rows_of_another_model(self) -> None:
         other, positions = f"{self.name}x", [self.append("a", 3), self.append("b")]
@@ -190,7 +162,7 @@ class SqlitePlans(Plans):
         trigger = """CREATE TRIGGER IF NOT EXISTS taken BEFORE INSERT ON logins
         WHEN new.text IN (SELECT text FROM logins) BEGIN SELECT RAISE(ABORT, 'taken'); END"""
         schema = LOGINS.format(" UNIQUE").replace("version", "revision") + trigger
-        settings = {"schema": schema, "tables": ["logins"], "statements": LOGIN_STATEMENTS}
+        settings = {"schema": schema, "tables": ["logins"], "statements": LOGIN_STATEMENTS, "plan": "refill"}
         self.append("sam")
         self.run_release(**settings)
         self.append("samuel")
@@ -261,6 +233,7 @@ class PythonSqliteTest(SqlitePlans, Case):
 
         class Notes(annal.SqliteModel):
             schema, tables = WITHOUT_JOINED["schema"], ["notes"]
+            on_removal = "rows"
 
             def apply(self, tx: Any, _event: annal.Event) -> None:
                 tx.execute("INSERT INTO notes (text) VALUES (?)", lookup.execute("SELECT 'found'").fetchone())
@@ -287,7 +260,7 @@ class PythonPostgresTest(PostgresPlans, Case):
             tx.execute("INSERT INTO annal_bookmarks (name, value) VALUES (%s, '')", [self.name])
 
         class Notes(annal.PostgresModel):
-            tables = ("notes",)
+            tables, on_removal = ("notes",), "rows"
 
             def __init__(self) -> None:
                 pass

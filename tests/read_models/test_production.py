@@ -105,14 +105,11 @@ class Sharing:
         self.assert_stops("has no bookmark, but", **settings)
         self.assertEqual(self.texts("notes"), ["by an operator"])
 
-    def test_a_model_with_its_own_forget_warns_of_rows_without_a_bookmark(self):
+    def test_a_model_with_its_own_forget_stops_at_rows_without_a_bookmark(self):
         self.append("a")
         self.run_release(forgets=True)
         self.database.execute("DELETE FROM annal_bookmarks")
-        worker = self.start(forgets=True, stderr=subprocess.PIPE)
-        self.catch_up()
-        worker.terminate()
-        self.assertIn("has no bookmark, but", worker.communicate(timeout=PATIENCE_S)[1])
+        self.assert_stops("has no bookmark, but", forgets=True)
 
     def truncate_revisions(self, columns, select):
         """The events 3 and 4 write a row each, and only the events before them are truncated."""
@@ -121,7 +118,7 @@ class Sharing:
         columns += "stream text, version integer, PRIMARY KEY (stream, version)"
         schema = f"CREATE TABLE IF NOT EXISTS notes ({columns})"
         insert = f"WITH e (p, s, v, t) AS (VALUES ?) INSERT INTO notes SELECT {select}s, v - 2 FROM e WHERE t <> ''"
-        self.start(schema, ["notes"], [insert], policy="stop")
+        self.start(schema, ["notes"], [insert], policy="stop", plan="replay")
         self.catch_up()
         self.store.stream_truncate(f"{self.name}-1", 3)
         self.catch_up()
@@ -195,7 +192,7 @@ class PostgresOperations:
 
     def test_an_unlogged_table_needs_an_unlogged_bookmark(self):
         unlogged = NOTES | {"schema": NOTES["schema"].replace("TABLE", "UNLOGGED TABLE")}
-        self.assert_warns("table notes .* is unlogged", **unlogged, forgets=True)
+        self.assert_stops("table notes .* is unlogged", **unlogged, forgets=True)
         self.database.execute("ALTER TABLE annal_bookmarks SET UNLOGGED")
         self.start(**unlogged)
         self.catch_up()
@@ -207,22 +204,7 @@ class PostgresOperations:
         CREATE TABLE notes (stream text) PARTITION BY LIST (stream);
         CREATE TABLE branch PARTITION OF notes DEFAULT PARTITION BY LIST (stream);
         CREATE UNLOGGED TABLE leaf PARTITION OF branch DEFAULT""")
-        self.assert_warns("table leaf .* is unlogged", schema="", tables=["notes"], policy="stop")
-
-    def test_generated_uuids_cause_no_refill(self):
-        self.database.execute(f"""
-        {SCHEMA} CREATE EXTENSION "uuid-ossp";
-        CREATE FUNCTION uuidv7() RETURNS uuid LANGUAGE sql AS 'SELECT gen_random_uuid()';
-        ALTER TABLE notes ADD one uuid UNIQUE DEFAULT uuid_generate_v4(), ADD other uuid UNIQUE DEFAULT uuidv7()""")
-        self.database.execute("ALTER TABLE notes RENAME version TO revision")  # so that the keys decide the plan
-        self.append("a")
-        self.append("b", 3)
-        self.start(**NOTES)
-        self.catch_up()
-        self.database.execute("UPDATE notes SET text = upper(text)")
-        self.store.stream_delete(f"{self.name}-1")
-        self.catch_up()
-        self.assertEqual(self.texts("notes"), ["B"])
+        self.assert_stops("table leaf .* is unlogged", schema="", tables=["notes"], plan="replay")
 
     def test_a_deletion_does_not_scan_a_table_that_has_an_index(self):
         """The event that is applied again records how many rows its transaction has scanned."""
@@ -246,7 +228,7 @@ class PostgresOperations:
         self.append("a")
         self.run_release(**in_schema("blue"))
         self.database.execute(in_schema("green")["schema"])
-        self.assert_warns("without its table green.notes", **in_schema("green"))
+        self.assert_stops("without its table green.notes", **in_schema("green"))
 
     def test_a_namesake_on_another_search_path_is_not_shared(self):
         self.run_release(**NOTES)

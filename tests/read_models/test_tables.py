@@ -73,7 +73,8 @@ class Case(unittest.TestCase):
         schema = "PRAGMA foreign_keys = ON;" * (not self.is_postgres) + schema
         settings = {"url": servers["annal"], "target": target, "name": self.name, "driver": self.driver}
         settings |= {"schema": schema, "tables": tables, "statements": statements}
-        settings |= {"policy": "skip", "rebuild": False, "pauses": None, **more}
+        settings |= {"policy": "skip", "rebuild": False, "pauses": None}
+        settings |= {"plan": None if more.get("forgets") else "rows", **more}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE} if settings["rebuild"] == "twice" else {}
         worker = start_worker(self.driver, "statements", json.dumps(settings), stderr=stderr, text=True, **pipes)
         self.addCleanup(self.enterContext(worker).kill)
@@ -177,6 +178,7 @@ class Tables:
 
     def assert_login_changes_hands(self, schema, policy="stop"):
         settings = {"schema": schema, "tables": ["logins"], "statements": LOGIN_STATEMENTS, "policy": policy}
+        settings["plan"] = "refill"
         positions = [self.append("sam"), self.append("samuel"), self.append("sam", 3), self.append("samuel")]
         self.store.erase(positions=positions[3:])
         worker = self.start(**settings)
@@ -223,7 +225,7 @@ class Tables:
     def test_a_reference_that_a_refill_would_cascade_to_stops_the_refill(self):
         self.database.execute("CREATE TABLE firsts (stream text, id integer PRIMARY KEY)")
         self.database.execute("CREATE TABLE likes (id integer REFERENCES firsts ON DELETE CASCADE)")
-        settings = {"schema": "", "tables": ["firsts"], "statements": []}
+        settings = {"schema": "", "tables": ["firsts"], "statements": [], "plan": "refill"}
         self.append("a")
         self.assert_warns("foreign key of table likes would change", **settings)
         self.database.execute(f"INSERT INTO firsts VALUES ('{self.name}-3', 1)")
@@ -233,7 +235,8 @@ class Tables:
         self.assertEqual(self.database.execute("SELECT id FROM likes").fetchall(), [(1,)])
 
     def test_a_name_that_needs_quotes_is_explained(self):
-        self.assert_stops("double quotes", schema='CREATE TABLE IF NOT EXISTS "order" (stream text)', tables=["order"])
+        schema = 'CREATE TABLE IF NOT EXISTS "order" (stream text)'
+        self.assert_stops("double quotes", schema=schema, tables=["order"], plan="replay")
 
     def test_a_rebuild_empties_a_parent_table_that_is_listed_first(self):
         self.append("a")
@@ -270,7 +273,7 @@ class Tables:
         bookmark = f"{self.store.call('hello', {})['cluster_id']}:1:1"
         self.database.execute(f"INSERT INTO annal_bookmarks (name, value) VALUES ('{self.name}', '{bookmark}')")
         waiting = self.start(stderr=subprocess.PIPE)
-        self.assertIn("none of its tables exists", waiting.stderr.readline())
+        self.assertIn("its table notes does not exist", waiting.stderr.readline())
         self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
         self.append("a")
         self.catch_up()
@@ -297,28 +300,52 @@ class Tables:
         self.catch_up()
         self.assertEqual(self.texts("notes"), ["rename", "forbid"])
 
-    def test_a_table_that_missed_a_deletion_during_a_rollback_is_warned_of(self):
-        self.run_release(**WITHOUT_JOINED)
+    def test_a_table_that_missed_a_deletion_during_a_rollback_needs_a_rebuild(self):
         self.append("a")
         self.run_release()
         self.store.stream_delete(f"{self.name}-1")
         self.run_release(**WITHOUT_JOINED)
-        self.assert_warns("without its table joined", policy="stop")
+        self.assert_stops("without its table joined")
 
     def test_a_new_table_is_filled_in_a_rebuild_by_its_own_release(self):
         self.append("a")
         self.run_release(**WITHOUT_JOINED)
-        self.assert_warns("without its table joined", policy="retry")
+        self.assert_stops("without its table joined", policy="retry")
         self.assertEqual(self.start(rebuild=True).wait(PATIENCE_S), 0)
         self.assert_stops("other tables", **WITHOUT_JOINED)
         self.run_release()
         self.assertEqual([self.texts("notes"), self.texts("joined")], [["a"], ["a"]])
 
-    def test_a_table_that_is_created_again_is_warned_of(self):
+    def test_a_dropped_table_is_not_replaced_with_an_empty_one(self):
         self.append("a")
         self.run_release()
         self.database.execute("DROP TABLE joined")
-        self.assert_warns("without its table joined", policy="stop")
+        self.assertIn("its table joined does not exist", self.start(stderr=subprocess.PIPE).stderr.readline())
+
+    def test_a_narrower_query_needs_a_rebuild_only_if_it_leaves_rows_behind(self):
+        self.append("a")
+        self.run_release()
+        self.run_release(query={"tags": self.name, "types": "Noted"})
+        self.assert_stops("no longer matches earlier events", query={"tags": self.name, "types": "Other"})
+
+    def test_a_model_stops_when_an_earlier_event_gains_its_tag(self):
+        def add_tags(prefix):
+            rule = {"types": [self.name], "field": "data.owner", "prefix": prefix}
+            request = {"rules": json.dumps([rule]), "from": first, "until": first}
+            self.store.call("tag_add", request, write=True)
+
+        settings = {"query": {"tags": f"owner:{self.name}"}}
+        first = self.store.append(annal.new(f"{self.name}-1", self.name, {"text": "a", "owner": self.name})).position
+        self.run_release(**settings)
+        add_tags("other:")
+        worker = self.start(**settings, stderr=subprocess.PIPE)
+        self.catch_up()
+        add_tags("owner:")
+        self.assertIn("have gained a tag", worker.communicate(timeout=PATIENCE_S)[1])
+        self.assert_stops("have gained a tag", **settings)
+        self.assertEqual(self.start(**settings, rebuild=True).wait(PATIENCE_S), 0)
+        self.run_release(**settings)
+        self.assertEqual(self.texts("notes"), ["a"])
 
     def test_an_instance_that_stands_by_runs_its_schema(self):
         self.start()
@@ -453,7 +480,32 @@ class SqliteFiles:
             self.assertEqual(other.execute("SELECT text FROM notes").fetchall(), [("a",), ("b",)])
         os.remove(path)
         worker = self.start(**settings, stderr=subprocess.PIPE)
-        self.assertTrue(any("none of its tables exists" in line for line in worker.stderr))
+        self.assertTrue(any("other.notes does not exist" in line for line in worker.stderr))
+
+    def test_instances_with_their_own_file_keep_it_current_and_one_takes_over_the_checkpoint(self):
+        own = self.enterContext(Sqlite())
+
+        def await_texts(*texts):
+            select = "SELECT text FROM joined WHERE text <> '' ORDER BY position"
+            wait_for(lambda: own.owner.execute("SELECT 1 FROM sqlite_master WHERE name = 'joined'").fetchall())
+            wait_for(lambda: [text for (text,) in own.owner.execute(select)] == list(texts))
+
+        erased, holder = self.append("a"), self.start()
+        self.catch_up()
+        others = [self.start(target=own.target, policy="stop") for _ in range(2)]
+        await_texts("a")
+        for text in "bcd":
+            self.append(text)
+        self.store.erase(positions=[erased])
+        await_texts("bcd")
+        self.catch_up()
+        self.assertEqual(self.texts("joined"), ["bcd"])
+        holder.terminate()
+        holder.wait(PATIENCE_S)
+        self.append("e", 3)
+        self.catch_up()
+        await_texts("bcd", "e")
+        self.assertEqual([one.poll() for one in others], [None, None])
 
     def await_scrub(self):
         wait_for(lambda: not self.files_contain("confidential"))
@@ -486,6 +538,29 @@ class PostgresRoles:
 
 
 class PostgresTables:
+    def test_the_settings_of_schema_hold_after_a_reconnect_and_behind_a_pooler(self):
+        settings = "SET TIME ZONE 'Asia/Tokyo'; SELECT set_config('app.tenant', ';a', false); SET search_path = app;"
+        schema = f"CREATE SCHEMA IF NOT EXISTS app; {settings} {WITHOUT_JOINED['schema']}"
+        record = "UPDATE notes SET text = current_setting('TimeZone') || current_setting('app.tenant') WHERE text = '!'"
+        model = WITHOUT_JOINED | {"schema": schema, "statements": [STATEMENTS[0], record], "policy": "retry"}
+        self.database.execute("DROP TABLE annal_bookmarks")
+        for target in self.surroundings.direct, self.surroundings.target:
+            worker = self.start(**model, target=target)
+            for _ in range(2):
+                self.append("!")
+                self.catch_up()
+                others = "datname = current_database() AND pid <> pg_backend_pid() AND usename <> 'worker'"
+                self.database.execute(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}")
+            worker.terminate()
+            worker.wait(PATIENCE_S)
+            self.database.execute("GRANT USAGE ON SCHEMA app TO worker")
+            self.database.execute("GRANT ALL ON ALL TABLES IN SCHEMA app TO worker")
+        self.assertEqual(self.texts("app.notes"), ["Asia/Tokyo;a"] * 4)
+
+    def test_a_setting_that_no_transaction_can_repeat_is_rejected(self):
+        for setting in "DO $$ BEGIN SET timezone = 'UTC'; END $$", "SET default_transaction_read_only = off":
+            self.assert_stops("makes a setting", schema=SCHEMA + setting)
+
     def test_a_value_under_an_exclusion_constraint_can_pass_to_another_stream(self):
         self.assert_login_changes_hands(LOGINS.format(", EXCLUDE (text WITH =)"))
 
@@ -516,6 +591,7 @@ class AsyncioPostgresTest(EventLoop, Case):
 
         class Mixed(annal.PostgresModel):
             schema, tables = "CREATE TABLE IF NOT EXISTS mixed (stream text)", ["mixed"]
+            on_removal = "replay"
 
             async def apply(self, tx, event):
                 applied.append(tx.execute("INSERT INTO mixed VALUES (%s) RETURNING stream", [event.stream]).fetchone())
@@ -544,6 +620,7 @@ class AsyncioPostgresTest(EventLoop, Case):
 
         class Seen(annal.PostgresModel):
             schema, tables = "CREATE TABLE IF NOT EXISTS seen (stream text)", ["seen"]
+            on_removal = "replay"
 
             def apply(self, tx, event):
                 tx.execute("INSERT INTO seen VALUES (%s)", [event.stream])
@@ -667,7 +744,7 @@ class AsyncioPostgresTest(EventLoop, Case):
 
     def test_a_cancellation_ends_a_wait_for_a_lock(self):
         class Notes(annal.PostgresModel):
-            tables = ["notes"]
+            tables, on_removal = ["notes"], "rows"
 
             def apply(self, tx, event):
                 pass

@@ -4,7 +4,7 @@ const { connect } = require("@annal/client");
 const { open, openModel } = require("./drivers.js");
 
 const { url, target, driver, models, policy, plan, kind, rebuild } = JSON.parse(process.argv[2]);
-const [{ name }, ...others] = models;
+const [{ name, on_removal: onRemoval }, ...others] = models;
 const isPostgres = driver === "pg";
 const run = async (tx, sql) => (isPostgres ? tx.query(sql) : tx.exec(sql));
 const DISCARD = new Error();
@@ -59,7 +59,7 @@ async function apply(tx, event) {
 }
 
 const database = open(driver, target);
-const model = openModel(database, { schema: models[0].schema, tables: models[0].tables, apply });
+const model = openModel(database, { schema: models[0].schema, tables: models[0].tables, onRemoval, apply });
 const provided = model.transaction.bind(model);
 
 async function failingCommit(work) {
@@ -93,7 +93,8 @@ else Object.assign(model, { transaction: broken, apply });
   const query = { categories: name, types: "Added" };
   store.readModel(name, query, model, { onError: policy });
   for (const second of others) {
-    const options = { schema: second.schema, tables: second.tables, apply: (tx, one) => write(tx, second.name, one) };
+    const { schema, tables, on_removal: onRemoval } = second;
+    const options = { schema, tables, onRemoval, apply: (tx, one) => write(tx, second.name, one) };
     store.readModel(second.name, query, openModel(isPostgres ? database : open(driver, target), options));
   }
   if (rebuild) await store.rebuild(name);

@@ -42,6 +42,7 @@ def open_model(model_class, declared):
     model = model_class(target)
     model.schema = "PRAGMA foreign_keys = ON; " * (not is_postgres) + declared["schema"]
     model.table, model.tables = declared["name"], declared["tables"]
+    model.on_removal = declared["on_removal"]
     return model
 
 

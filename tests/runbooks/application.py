@@ -20,7 +20,7 @@ ORDERS = annal.query(categories="Order", types="Paid")
 
 class Payments(annal.SqliteModel):
     schema = "CREATE TABLE IF NOT EXISTS paid (position INTEGER, stream TEXT, version INTEGER, amount INTEGER)"
-    tables = ("paid",)
+    tables, on_removal = ("paid",), "rows"
 
     def apply(self, tx, event):
         row = (event.position, event.stream, event.version, event.data["amount"])

@@ -14,7 +14,7 @@ def report(number, event):
 
 class Model(annal.SqliteModel):
     schema = "CREATE TABLE IF NOT EXISTS seen (stream TEXT)"
-    tables = ("seen",)
+    tables, on_removal = ("seen",), "replay"
 
     def apply(self, _transaction, event):
         report(2, event)

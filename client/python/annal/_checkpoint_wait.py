@@ -11,6 +11,9 @@ async def wait_for_consumer(
 ) -> int:
     _, deadline = store._left(timeout)
     model = store._consumers.get(consumer)
+    if isinstance(model, Projection) and model.is_unclaimed:  # the checkpoint describes another database
+        await model.wait_for_bookmark(position, deadline)
+        return position
     request = {"consumer": consumer, "position": position}
     try:
         reached = int((await store._call("checkpoint_wait", request, timeout, observe=observe))["position"])

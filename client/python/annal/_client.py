@@ -115,10 +115,6 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         address = _address.parse(url or _address.of_environment(os.environ) or URL_DEFAULT)
         if metadata is not None and not callable(metadata):
             raise TypeError(f"invalid metadata hook {metadata!r}: expected a function that returns a dict")
-        if _address.exposes_secret(address):
-            _consumer.log.warning(
-                "the URL's password or token is sent without encryption; start the URL with annals://"
-            )
         if address.trust is not None:
             _ = address.trust.context  # loading a large bundle is slow, and must not count against a call's timeout
         self._registry = Registry(types, upcast, renamed, strict_types, tags)
@@ -542,7 +538,14 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             self._io.unfollow(subscription)
 
     def process[HandlerT: Handler](
-        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning", batch: int = 1
+        self,
+        name: str,
+        query: Query,
+        *,
+        on_error: OnError = "stop",
+        start: Start = "beginning",
+        batch: int = 1,
+        widen: Widen | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
         to append, or None.
@@ -557,8 +560,11 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first.
 
         With `batch`, the results of up to that many waiting events are stored in one append, which saves round trips.
-        The handler then does not find the batch's earlier results in the store."""
-        return self._decorator(Process(self, name, self._registry.expand(query), on_error, start, batch))
+        The handler then does not find the batch's earlier results in the store.
+
+        A query that is wider than the process's last one requires `widen`, which says whether to "deliver" or "skip"
+        the events that the process has passed over."""
+        return self._decorator(Process(self, name, self._registry.expand(query), on_error, start, batch, widen))
 
     def group[HandlerT: Handler](
         self,
@@ -645,7 +651,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         """Register a read model that run() keeps up to date with the matching events, deletions and erasures.
 
         Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
-        to the checkpoint `name`. One instance works while the others wait. If the store was restored, the consumer
+        to the checkpoint `name`. In each database, one instance works. If the store was restored, the consumer
         stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
         self._register(Projection(self, name, self._registry.expand(query), model, on_error))
 

@@ -299,7 +299,14 @@ class Client:
         return iterate(self._client.follow(what, after=after, life=life, skip_erased=skip_erased, heartbeat=heartbeat))
 
     def process[HandlerT: Handler](
-        self, name: str, query: Query, *, on_error: OnError = "stop", start: Start = "beginning", batch: int = 1
+        self,
+        name: str,
+        query: Query,
+        *,
+        on_error: OnError = "stop",
+        start: Start = "beginning",
+        batch: int = 1,
+        widen: Widen | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
         to append, or None.
@@ -314,8 +321,11 @@ class Client:
         a checkpoint starts at the end of the log, as of run() or this client's next append, whichever is first.
 
         With `batch`, the results of up to that many waiting events are stored in one append, which saves round trips.
-        The handler then does not find the batch's earlier results in the store."""
-        return self._client.process(name, query, on_error=on_error, start=start, batch=batch)
+        The handler then does not find the batch's earlier results in the store.
+
+        A query that is wider than the process's last one requires `widen`, which says whether to "deliver" or "skip"
+        the events that the process has passed over."""
+        return self._client.process(name, query, on_error=on_error, start=start, batch=batch, widen=widen)
 
     def group[HandlerT: Handler](
         self,
@@ -404,7 +414,7 @@ class Client:
         """Register a read model that run() keeps up to date with the matching events, deletions and erasures.
 
         Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
-        to the checkpoint `name`. One instance works while the others wait. If the store was restored, the consumer
+        to the checkpoint `name`. In each database, one instance works. If the store was restored, the consumer
         stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
         self._client.read_model(name, query, model, on_error=on_error)
 

@@ -134,8 +134,6 @@ class GroupCalls(Calls):
         events = self._events(response)
         for event, attempt in zip(events, response["attempts"]):
             event.note_attempt(attempt)
-        if events:
-            self._machine.observe(events[-1].position)  # the handler's reads must include its event
         return Lease(call.params["group"], call.params["lease"], events, response["keys"], response["lease_ms"])
 
     async def group_ack(

@@ -223,7 +223,8 @@ static enum tool_exit run(struct tool *tool)
 					    .from_end = arguments->from_end};
 	const struct annal_subscribe_options more = {.size = sizeof more,
 						     .life = arguments->life,
-						     .skip_erased = arguments->skip_erased};
+						     .skip_erased = arguments->skip_erased,
+						     .partial = true};
 	struct annal_subscription *subscription;
 
 	tool_catch_interruption_after_writes();

@@ -483,7 +483,8 @@ static enum annal_code resume(struct scheduler *scheduler)
 static enum annal_code work(struct scheduler *scheduler)
 {
 	const struct annal_query_item item = category_item(scheduler);
-	const struct annal_subscribe_options options = {.size = sizeof options, .life = true};
+	const struct annal_subscribe_options options = {
+		.size = sizeof options, .life = true, .partial = true};
 	struct annal_subscription *subscription = NULL;
 	enum annal_code code = acquire(scheduler);
 	const struct annal_subscribe subscribe = {.query = &(struct annal_query){&item, 1},

@@ -431,7 +431,7 @@ export class Client<Events = AnyEvents> {
     handler: (event: StoredEvent<Events, Asked<Events, Asking>>) => Made<Events> | Promise<Made<Events>>,
     options: ProcessOptions<StoredEvent<Events, Asked<Events, Asking>>> = {},
   ): void {
-    refuseUnknown(options, ["onError", "start", "batch"], "process()");
+    refuseUnknown(options, ["onError", "start", "batch", "widen"], "process()");
     const process = new Process(
       this as never,
       name,
@@ -504,8 +504,8 @@ export class Client<Events = AnyEvents> {
   /**
    * Register a read model that run() keeps up to date in your own database.
    *
-   * Each event takes effect exactly once, because the position is stored in the same transaction. One instance works
-   * while the others wait. The position is copied to the checkpoint `name`, which shows the lag and lets you use
+   * Each event takes effect exactly once, because the position is stored in the same transaction. In each database,
+   * one instance works. The position is copied to the checkpoint `name`, which shows the lag and lets you use
    * checkpointWait(). If the store was restored or recreated, the read model stops with OtherStore until you rebuild it.
    */
   readModel<const Asking extends Query<TypeOf<Events>>, Transaction>(
@@ -649,6 +649,10 @@ export class Client<Events = AnyEvents> {
     const [, deadline] = this.requests.deadlineOf(options);
     const model = this.consumers.find(consumer);
     const request = { consumer, position: wholeNumber(position, "position") };
+    if (model instanceof ReadModelConsumer && model.isUnclaimed) {
+      await model.waitForBookmark(position, deadline, options.signal); // the checkpoint describes another database
+      return position;
+    }
     const { position: reached } = await this.requests
       .send("checkpoint_wait", request, options, { observe })
       .catch((error) => {

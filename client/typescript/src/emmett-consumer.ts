@@ -44,6 +44,8 @@ export interface AnnalHandlerContext<EventStore = unknown> extends DefaultRecord
 export interface AnnalConsumerOptions extends MessageConsumerOptions {
   /** Which events come: { categories: "guestStay" }. Without it, all. */
   query?: Query;
+  /** Lets a processor select more events than before, and says whether to "deliver" or "skip" the earlier ones. */
+  widen?: "deliver" | "skip";
 }
 
 type Durable<Options> = Omit<Options, "checkpoints" | "processingScope">;
@@ -91,6 +93,7 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
   isRunning = false;
   private readonly query: Query;
   private readonly context: AnnalHandlerContext<EventStore>;
+  private readonly widen: AnnalConsumerOptions["widen"];
   private readonly durable = new Map<AnyProcessor, Process>();
   private runners: Runner[] = [];
   private running: Promise<void> = Promise.resolve();
@@ -101,10 +104,11 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
     eventStore: EventStore,
     options: AnnalConsumerOptions,
   ) {
-    refuseUnknown(options, ["consumerId", "processors", "query"], "consumer()");
+    refuseUnknown(options, ["consumerId", "processors", "query", "widen"], "consumer()");
     this.consumerId = options.consumerId ?? newId();
     this.processors = [...(options.processors ?? [])];
     this.query = options.query ?? {};
+    this.widen = options.widen;
     this.context = { eventStore, client };
   }
 
@@ -179,7 +183,8 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
       if (result?.type === "STOP") runner.stop();
     };
     const prepare = () => this.adoptCheckpoint(processor.id, name);
-    const runner = new Process(client, name, narrow(this.query, types), handle, { storeEach: true, prepare, begin });
+    const options = { storeEach: true, prepare, begin, widen: this.widen };
+    const runner = new Process(client, name, narrow(this.query, types), handle, options);
     this.durable.set(processor, runner);
     this.processors.push(processor);
     return processor;

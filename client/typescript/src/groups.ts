@@ -311,7 +311,6 @@ export async function fetchAs(requests: Requests, group: string, name: string, o
   const events = (await requests.events(answer)).map((event, index) =>
     Object.assign(event, { attempt: answer.attempts[index] }),
   );
-  requests.machine.observe(events.at(-1)?.position); // the handler's reads must include its event
   return { group, name, events, keys: answer.keys, leaseMs: answer.lease_ms };
 }
 

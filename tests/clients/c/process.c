@@ -203,7 +203,10 @@ static enum annal_code follow(struct worker *worker)
 	struct annal_subscription *subscription;
 	struct annal_claim claimed;
 	pthread_t keeper;
-	enum annal_code code = claim(worker, worker->client, &claimed);
+	const struct process *process = worker->process;
+	enum annal_code code =
+		annal_claim_query(worker->client, process->name, worker->holder, process->claim_ms,
+				  &process->query, false, &claimed);
 
 	if (code != ANNAL_OK)
 		return code;
@@ -218,9 +221,7 @@ static enum annal_code follow(struct worker *worker)
 	worker->keeping = true;
 	if (pthread_create(&keeper, NULL, keep_claim, worker) != 0)
 		abort();
-	/* The checkpoint would pass over the events that this account may not read. */
-	code = annal_subscription_is_narrowed(subscription) ? ANNAL_ACCESS_DENIED
-							    : take_items(worker, subscription);
+	code = take_items(worker, subscription);
 	worker->keeping = false;
 	annal_client_wake(worker->keeper);
 	pthread_join(keeper, NULL);

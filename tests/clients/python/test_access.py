@@ -55,8 +55,12 @@ class AccessTest(unittest.TestCase):
         with self.assertLogs("annal", "ERROR"):
             self.assertRaises(annal.AccessDenied, clerk.run)
         self.assertEqual((handled, clerk.checkpoint_get("narrow").position), ([], 0))
-        with self.assertLogs("annal", "WARNING"):
-            self.assertEqual([event.stream for event in next(clerk.follow(query(tags="x")))], ["Order-1"])
+        self.assertRaises(annal.AccessDenied, next, clerk.follow(query(tags="x")))
+
+    def test_any_reader_may_read_the_taggings_but_no_other_system_stream(self):
+        clerk = self.connect(f"token={self.clerk}")
+        self.assertEqual(list(clerk.read("$taggings")), [])
+        self.assertRaises(annal.AccessDenied, list, clerk.read("$audit"))
 
     def test_a_limited_worker_handles_every_event_once(self):
         admin = annal.connect(self.url)

@@ -2,17 +2,15 @@
 
 import unittest
 
-import annal
 from annal._connection._address import of_environment, parse, split_node
 
 
 class AddressTest(unittest.TestCase):
-    def test_an_unencrypted_secret_for_another_machine_causes_a_warning(self):
-        with self.assertLogs("annal", "WARNING") as logs:
-            for url in ("annal://db1:7001?token=SECRET", "annal://127.0.0.1:7001?token=SECRET", "annal://db1:7001"):
-                annal.connect(url).close()  # no connection is opened
-        self.assertEqual(len(logs.output), 1)
-        self.assertNotIn("SECRET", logs.output[0])
+    def test_an_unencrypted_secret_for_another_machine_is_rejected(self):
+        for url in ("annal://127.0.0.1:7001?token=SECRET", "annal://db1:7001"):
+            parse(url)
+        for url in ("annal://db1:7001?token=SECRET", "annal://db1:7001?user=anna&password=SECRET"):
+            self.assertRaisesRegex(ValueError, "annals://", parse, url)
 
     def test_errors_show_no_secrets(self):
         for url in (

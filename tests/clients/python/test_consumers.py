@@ -414,3 +414,18 @@ class ClaimTest(ConsumerCase):
             finally:
                 frozen.kill()
             self.assertEqual((calls, frozen.stdout.read()), ([1, 2, 3], ""))
+
+    def test_a_follow_loop_that_stores_only_events_and_empty_batches_reaches_the_end_of_an_append(self):
+        batches = self.store.follow(annal.query(streams=f"In-{self.name}"))
+        self.assertTrue(next(batch for batch in batches if batch.live).live)
+        end = self.store.append(new(f"In-{self.name}", "T"), new(f"Other-{self.name}", "T")).position
+        (event,) = next(batch for batch in batches if batch)
+        self.store.checkpoint_put(self.name, event.position)
+        self.assertGreaterEqual(in_thread(lambda: next(batches)).result(PATIENCE).position, end)
+
+    def test_the_events_of_a_raw_fetch_count_for_the_session(self):
+        self.store.group_put(self.name, annal.query(streams=f"In-{self.name}"))
+        position, worker = self.append(1), self.connect()
+        request = {"group": self.name, "lease": "raw", "wait_ms": 10_000}
+        worker.call("group_fetch", request, write=True, timeout=PATIENCE)
+        self.assertGreaterEqual(worker.position, position)

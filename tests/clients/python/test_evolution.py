@@ -21,7 +21,7 @@ class Reserved:
 
 class Seen(annal.SqliteModel):
     schema = "CREATE TABLE IF NOT EXISTS seen (position INTEGER PRIMARY KEY, stream TEXT, version INTEGER)"
-    tables = ["seen"]
+    tables, on_removal = ["seen"], "rows"
 
     def apply(self, tx, event):
         tx.execute("INSERT INTO seen VALUES (?, ?, ?)", (event.position, event.stream, event.version))

@@ -1,11 +1,15 @@
 """read_model(), with the SQLite example as the model."""
 
 import asyncio
+import os
 import pickle
 import sqlite3
 import subprocess
 import tempfile
 import threading
+import time
+import unittest
+import warnings
 from contextlib import closing, contextmanager, suppress
 from unittest import mock
 
@@ -170,7 +174,7 @@ class ReadModelTest(NodeCase):
         self.store.checkpoint_wait(self.name, self.charge("a", 2))
         self.assertEqual(self.owed(), {"a": 2})
 
-    def test_it_works_with_a_column_that_is_too_short_for_the_query(self):
+    def test_a_column_that_is_too_short_for_the_query_stops_it(self):
         class Rejecting(Owed):
             def save(model, tx, old, new):
                 if len(new) > 64:
@@ -181,14 +185,53 @@ class ReadModelTest(NodeCase):
             def save(model, tx, old, new):
                 return super().save(tx, old, new[:64])
 
-        for kind in (Rejecting, Cutting, Rejecting):
-            store = self.register(kind)
-            running = in_thread(store.run)
-            self.store.checkpoint_wait(self.name, self.charge("a", 1))
-            store.stop()
-            running.result(PATIENCE)
-        self.assertEqual(self.owed(), {"a": 3})
-        self.assertTrue(any("cannot store its query" in line for line in self.logged))
+        self.charge("a", 1)
+        for kind in (Rejecting, Cutting):
+            self.assertRaisesRegex(TypeError, "the type text", self.register(kind).run)
+        self.assertEqual(self.owed(), {})
+
+    def test_a_second_instance_keeps_its_own_file_current_and_waits_for_that_file(self):
+        in_thread(self.register().run)
+        self.store.checkpoint_wait(self.name, self.charge("a", 1))
+        self.path += ".other"
+        store = self.register()
+        in_thread(store.run)
+        for amount in (3, 5):
+            store.checkpoint_wait(self.name, self.charge("a", 2))
+            self.assertEqual(self.owed(), {"a": amount})
+        self.store.checkpoint_put(f"other-{self.name}", 1)
+        store.checkpoint_wait(self.name, store.head())
+        self.sql("UPDATE bookings SET amount = 0")
+        store.rebuild(self.name)
+        self.until(lambda: self.owed() == {"a": 5})
+
+    @unittest.skipUnless(hasattr(os, "fork"), "requires fork()")
+    def test_a_fork_waits_for_the_end_of_a_transaction(self):
+        applying = threading.Event()
+
+        class Slow(Owed):
+            def apply(model, tx, event):
+                applying.set()
+                time.sleep(0.3)  # the fork begins meanwhile
+                super().apply(tx, event)
+
+        in_thread(self.register(Slow).run)
+        self.charge("a", 1)
+        self.assertTrue(applying.wait(PATIENCE))
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            child = os.fork()
+        if child == 0:
+            try:
+                with closing(sqlite3.connect(self.path, timeout=0)) as database:
+                    os._exit(database.execute("SELECT amount FROM bookings").fetchone()[0] - 1)
+            finally:
+                os._exit(1)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+
+    def test_a_sqlite_model_does_not_run_in_the_master_of_uwsgi(self):
+        master = mock.Mock(worker_id=lambda: 0, masterpid=os.getpid, opt={})
+        with mock.patch.dict("sys.modules", uwsgi=master):
+            self.assertRaisesRegex(RuntimeError, "post_fork_hook", self.register().run)
 
     def test_each_transaction_may_close_its_connection(self):
         class Connection(sqlite3.Connection):

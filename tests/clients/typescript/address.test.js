@@ -27,18 +27,14 @@ it("errors show no secrets", () => {
   assert.deepEqual(parseAddress("annal://db1:7001?user=a@b").greeting, { user: "a@b" });
 });
 
-it("credentials do not follow a leader on another machine without TLS, and a warning reports exposed ones", () => {
-  const warnings = [];
-  const machineOf = (url) =>
-    new (inside("connection/machine.js").Machine)(parseAddress(url), undefined, (text) => warnings.push(text));
+it("credentials reach no other machine without TLS", () => {
   const counts = ["annal://127.0.0.1:7001", "annals://t@127.0.0.1:7001", "annal://t@127.0.0.1:7001"].map((url) => {
-    const machine = machineOf(url);
+    const machine = new (inside("connection/machine.js").Machine)(parseAddress(url));
     machine.learnLeader("db2:7001");
     return machine.nodes.length;
   });
-  assert.deepEqual([counts, warnings.length], [[2, 2, 1], 0]);
-  machineOf("annal://db1:7001?token=t");
-  assert.equal(warnings.length, 1);
+  assert.deepEqual(counts, [2, 2, 1]);
+  assert.throws(() => parseAddress("annal://db1:7001?token=t"), /annals:/);
 });
 
 it("blanks and quotes around it are no part of it", () => {

@@ -299,18 +299,30 @@ describe("a read model", () => {
     await reaches(model, [1, 2, 3]);
   });
 
-  it("works with a column that is too short for its query", async () => {
+  it("stops if its column is too short for its query", async () => {
     const model = new Model();
     const save = model.save.bind(model);
     const reject = (bookmark) => (bookmark.length > 64 ? assert.fail("value too long") : bookmark);
-    for (const fit of [reject, (bookmark) => bookmark.slice(0, 64), reject]) {
+    await test.put([1]);
+    for (const fit of [reject, (bookmark) => bookmark.slice(0, 64)]) {
       model.save = (transaction, old, bookmark) => save(transaction, old, fit(bookmark));
-      const { worker } = start(model);
-      await test.store.checkpointWait(test.name, await test.put([1]));
-      await worker.close();
+      await assert.rejects(start(model).running, /the type text/);
     }
-    assert.deepEqual(model.values, [1, 1, 1]);
-    await test.warned("cannot store its query");
+    assert.deepEqual(model.values, []);
+  });
+
+  it("keeps the own database of a second instance current, and waits for that database", async () => {
+    const { store, name } = test;
+    start(new Model());
+    await store.checkpointWait(name, await test.put([1]));
+    const own = new Model();
+    const { worker } = start(own);
+    await worker.checkpointWait(name, await test.put([2]));
+    assert.deepEqual(own.values, [1, 2]);
+    await store.checkpointPut(`other-${name}`, 1);
+    await worker.checkpointWait(name, await worker.head());
+    await worker.rebuild(name);
+    await reaches(own, [1, 2]);
   });
 
   it("follows truncations, erasures, deletions and undeletions, live and after a rebuild", async () => {

@@ -24,6 +24,7 @@ SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,request_new requests_abandon
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,auto_join_free peer_client_call snapshot_find packed_builder_finish)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,wal_batch_seal wal_files_renew instance_steer wire_entries_that_fit replica_resume)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,backup_writer_open backup_writer_open_sink snapshot_expiry_look store_tag)
+SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,address_is_loopback uri_parse uri_exposes_secret_to)
 
 # -rdynamic: libuv and libraft get the simulated functions, too.
 # The programs use libannal as its users get it; the nodes use parts of the same sources.

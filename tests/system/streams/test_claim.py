@@ -34,6 +34,32 @@ class ClaimTest(SharedCase):
         self.assertGreater(second["epoch"], first["epoch"])
         self.assert_held("b", "a")
 
+    def test_a_wider_query_needs_widen_and_delivering_rewinds_past_the_former_one(self) -> None:
+        def params(holder: str, query: Any, **more: Any) -> dict[str, Any]:
+            return {"consumer": self.consumer, "holder": holder, "ttl_ms": 60_000, "query": query, **more}
+
+        def put(position: int, epoch: int) -> None:
+            self.client.call("checkpoint_put", {"consumer": self.consumer, "position": position, "epoch": epoch})
+
+        narrow, wide = [{"types": ["A"]}], [{"types": ["A", "B"]}]
+        first = self.client.call("claim", params("a", narrow))
+        put(7, first["epoch"])
+        self.assert_error("INVALID_ARGUMENT", self.client, "claim", params("b", wide), argument="widen")
+        second = self.client.call("claim", params("b", wide, widen="deliver"))
+        self.assertEqual((second["position"], second["passed"]), (0, {"query": narrow, "until": 7}))
+        self.assert_error("CLAIM_HELD", self.client, "claim", params("a", narrow), narrower=True)
+        self.assert_error("INVALID_ARGUMENT", self.client, "claim", params("a", narrow, keep_query=True))
+        put(3, second["epoch"])
+        self.assert_error("INVALID_ARGUMENT", self.client, "claim", params("c", "all", widen="skip"), argument="widen")
+        self.client.call("release", {"consumer": self.consumer, "holder": "b"})
+        third = self.client.call("claim", params("c", wide))
+        self.assertEqual((third["position"], third["passed"]), (3, second["passed"]))
+        put(7, third["epoch"])
+        put(0, third["epoch"])
+        self.assertNotIn("passed", self.client.call("claim", params("c", wide)))
+        self.client.call("checkpoint_delete", {"consumer": self.consumer})
+        self.assertNotIn("passed", self.client.call("claim", params("d", "all")))
+
     def test_renewing_writes_nothing(self) -> None:
         first = self.claim("a")
         before = self.client.call("ping")["head"]

@@ -199,6 +199,37 @@ static void checkpoints_are_resumed_behind(void **state)
 	assert_int_equal(script.after[1], 77);
 }
 
+static void send_an_event_and_the_end_of_its_append(struct peer_request *request)
+{
+	if (!peer_is(request, "subscribe"))
+		return;
+	accept_subscription(request);
+	send_events(request, 1, 1);
+	request->out->data[request->out->size - 1] = 12; /* the notification's position */
+}
+
+static void the_end_of_an_append_follows_its_last_event_at_once(void **state)
+{
+	struct annal_subscription *subscription;
+	struct script script = {0};
+	struct peers peers;
+
+	(void)state;
+	peers_begin(&peers, send_an_event_and_the_end_of_its_append, &script, "timeout_ms=30000");
+	struct annal_client *client = peers_client(&peers);
+
+	assert_int_equal(annal_subscribe(client, &(struct annal_subscribe){}, &subscription),
+			 ANNAL_OK);
+	expect_events(subscription, 1, 1);
+	struct annal_item item = next_item(subscription);
+
+	assert_int_equal(item.kind, ANNAL_ITEM_CHECKPOINT);
+	assert_int_equal(item.position, 12);
+	annal_subscription_free(subscription);
+	annal_client_free(client);
+	peers_end(&peers);
+}
+
 static void send_two_events(struct peer_request *request)
 {
 	if (!peer_is(request, "subscribe"))
@@ -561,6 +592,7 @@ int main(void)
 		cmocka_unit_test(it_resumes_without_gap_or_repeat),
 		cmocka_unit_test(a_new_subscription_avoids_a_node_of_another_cluster),
 		cmocka_unit_test(checkpoints_are_resumed_behind),
+		cmocka_unit_test(the_end_of_an_append_follows_its_last_event_at_once),
 		cmocka_unit_test(an_end_for_good_is_told),
 		cmocka_unit_test(nonsense_is_left_for_another_node),
 		cmocka_unit_test(a_node_that_hears_no_leader_is_left_unless_none_does),

@@ -47,10 +47,11 @@ static void options_are_taken(void **state)
 	struct error error;
 
 	(void)state;
-	assert_int_equal(uri_parse("ANNAL://h:1/?timeout_ms=77&read_from=follower&session=off"
-				   "&follow=off&client=my%20app&user=u&password=%26%3d&token=t",
-				   &uri, &error),
-			 0);
+	assert_int_equal(
+		uri_parse("ANNAL://localhost:1/?timeout_ms=77&read_from=follower&session=off"
+			  "&follow=off&client=my%20app&user=u&password=%26%3d&token=t",
+			  &uri, &error),
+		0);
 	assert_int_equal(uri.timeout_ms, 77);
 	assert_int_equal(uri.read_from, URI_READ_FROM_FOLLOWER);
 	assert_false(uri.session || uri.follow);

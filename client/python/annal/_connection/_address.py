@@ -162,12 +162,12 @@ def _parse(url: str) -> Address:
             raise ValueError(f"unknown option '{name}': the options are {', '.join(OPTIONS)}")
     if ca and not encrypted:
         raise ValueError(f"the 'ca' option requires an encrypted connection; start the URL with {ENCRYPTED}")
-    return _check_token_file(address._replace(greeting=tuple(greeting), trust=Trust(ca) if encrypted else None))
+    return _check_credentials(address._replace(greeting=tuple(greeting), trust=Trust(ca) if encrypted else None))
 
 
-def _check_token_file(address: Address) -> Address:
+def _check_credentials(address: Address) -> Address:
     if address.token_file and any(value and name != "client" for name, value in address.greeting):
         raise ValueError("token_file cannot be combined with a user, password or token")
-    if address.token_file and exposes_secret(address):
+    if exposes_secret(address):
         raise ValueError(f"credentials require an encrypted connection; start the URL with {ENCRYPTED}")
     return address

@@ -176,7 +176,7 @@ class Machine:
             split_node(address)
         except TypeError, ValueError:
             return None
-        if not self.address.follow or (exposes_secret(named) and not exposes_secret(self.address)):
+        if not self.address.follow or exposes_secret(named):
             return None
         node = Node(self, address)
         if len(self.nodes) < NODES_MAX:
@@ -403,6 +403,8 @@ class Machine:
         if isinstance(result, dict):
             self.observe(result.get("head"))
             self.observe(written_position(method, result))
+            if method == "group_fetch" and result.get("events"):  # a handler's reads must include its event
+                self.observe(max(event[0] for event in result["events"]))
 
     def _refused(self, node: Node, call: Call, error: errors.AnnalError) -> None:
         code = error.code

@@ -51,7 +51,7 @@ class Subscription(Owner):
     uses_tuples = True
 
     def __init__(self, machine: Machine, what: dict[str, Any], after: int, reader: str = "") -> None:
-        """`reader` names a subscriber that stores its position, and so must not miss events because of its grants."""
+        """`reader` names the consumer that subscribes, if any."""
         if machine.closed:
             raise errors.Closed("the client is closed")
         machine.writer.arguments("subscribe", {**what, "after": after})  # raises if they cannot be encoded
@@ -66,7 +66,6 @@ class Subscription(Owner):
         self.error: errors.AnnalError | None = None  # why it ended
         self.wake: Callable[[], None] | None = None
         self.store = machine.store  # the ID of the cluster that `after` refers to
-        self._narrowed: bool | None = None  # None until a node has accepted the subscription
         self._problems: dict[str, str] = {}  # by node, since the subscription last worked
         self._outdated: set[str] = set()  # the addresses of those nodes that are too old
         self._warn_at = 0.0
@@ -258,7 +257,8 @@ class Subscription(Owner):
             self._problems.clear()
             self._outdated.clear()
             self._denial = None
-            self._check_narrowed(bool(answer.get("narrowed")))
+            if answer.get("narrowed"):  # its position would pass the events that the account may not read
+                self.end(errors.narrowed(self.reader or "follow()"))
         elif msgid == STATE:
             self.machine.learn_members(answer)
             self._check_leader(answer)
@@ -270,17 +270,6 @@ class Subscription(Owner):
             self.end(errors.Unsupported(problem))
         else:
             self.broken(problem)
-
-    def _check_narrowed(self, narrowed: bool) -> None:
-        """Positions pass over the events that the account may not read. Grants can change between connections."""
-        if narrowed and (self.reader or self._narrowed is False):
-            self.end(errors.narrowed(self.reader or "follow()"))
-        elif narrowed and self._narrowed is None:
-            log.warning(
-                "follow() skips the streams that this account is not allowed to read; "
-                "resuming from a stored position will not deliver their events later"
-            )
-        self._narrowed = narrowed
 
     def _check_store(self, store: Any) -> None:
         """A position of another store would leave events out, or repeat them."""

@@ -18,7 +18,8 @@ from .. import _errors as errors
 from .._connection._io import Io
 from .._connection._node import Call
 from .._events import new_id
-from .._group_types import REASON_BYTES_MAX, shorten
+from .._group_types import REASON_BYTES_MAX, Widen, shorten
+from .._query import Query
 
 CLAIM_SECONDS = 10.0
 RELEASE_SECONDS = 1.0
@@ -33,7 +34,10 @@ def new_holder() -> str:
 class Claim:
     """One run's claim. Create it when the run starts, so that forked processes are different holders."""
 
-    def __init__(self, io: Io, consumer: str, at_end: bool = False) -> None:
+    def __init__(
+        self, io: Io, consumer: str, at_end: bool = False, query: Query | None = None, widen: Widen | None = None
+    ) -> None:
+        """The leader stores `query` with the checkpoint, and accepts a wider one only with `widen`."""
         self.seconds = CLAIM_SECONDS
         self.epoch = 0
         """The fencing token, or 0 until the claim is first acquired."""
@@ -41,6 +45,10 @@ class Claim:
         """Another instance may be working after this time. Renewals move it forward, and a lost claim sets it to 0."""
         self.was_deleted = False
         """The checkpoint was deleted. The consumer clears this when it has logged that."""
+        self.passed: tuple[Query, int] = Query(()), 0
+        """A former query, whose events up to that position are done."""
+        self._query, self._widen = query, widen
+        self._was_current = False  # the stored query was once this one, so a wider one is from a later release
         self._io = io
         self._names = {"consumer": consumer, "holder": new_holder()}
         self._at_end = at_end  # where a claim or a renewal creates the checkpoint again after a deletion
@@ -54,20 +62,40 @@ class Claim:
             asked_at = self._io.now()
             try:
                 self._requested = True
-                self.epoch = await self._request(self._io, self._io.machine.address.timeout)
-            except errors.ClaimHeld:
+                response = await self._request_with_query()
+            except errors.ClaimHeld as held:
                 self._requested = False
+                self._note_accepted(bool(held.fields.get("narrower")))
                 if not await sleep(self.seconds / 10):
                     return False
             else:
+                self._note_accepted(False)
+                self.epoch = int(response["epoch"])
+                passed = response.get("passed", {"query": "all", "until": 0})
+                self.passed = Query(() if passed["query"] == "all" else tuple(passed["query"])), passed["until"]
                 self.held_until = asked_at + self.seconds
                 self._stop_renewing = self._io.repeat(self._renew, self.seconds / 3)
                 return True
 
+    async def _request_with_query(self) -> Any:
+        timeout = self._io.machine.address.timeout
+        if self._query is not None:
+            more = {"keep_query": True} if self._was_current else {"widen": self._widen} if self._widen else {}
+            try:
+                return await self._request(self._io, timeout, query=self._query.to_wire(), **more)
+            except errors.InvalidArgument as error:
+                if self._widen or error.argument != "query":  # otherwise, the cluster cannot store a query yet
+                    raise
+        return await self._request(self._io, timeout)
+
+    def _note_accepted(self, is_narrower: bool) -> None:
+        self._was_current |= not is_narrower
+        self._widen = None  # otherwise, two releases could take the claim from each other forever
+
     async def is_current(self) -> bool:
         """Ask the leader whether the claim is still held under the same epoch."""
         try:
-            return await self._request(self._io, self._io.machine.address.timeout) == self.epoch
+            return await self._has_epoch(self._io, self._io.machine.address.timeout)
         except errors.ClaimHeld:
             return False
 
@@ -90,20 +118,23 @@ class Claim:
             except errors.AnnalError:
                 pass
 
-    async def _request(self, io: Io, timeout: float) -> int:
-        request = {**self._names, "ttl_ms": int(self.seconds * 1000)}
+    async def _has_epoch(self, io: Io, timeout: float) -> bool:
+        return int((await self._request(io, timeout))["epoch"]) == self.epoch
+
+    async def _request(self, io: Io, timeout: float, **more: Any) -> Any:
+        request = {**self._names, "ttl_ms": int(self.seconds * 1000), **more}
         if self._at_end:
             request["at_end"] = True
         response = await io.call(Call("claim", request, timeout, to_leader=True))
         if response.get("recreated"):
             self.was_deleted = True
-        return int(response["epoch"])
+        return response
 
     async def _renew(self, io: Io) -> float | None:
         """Run in the renewal thread. Returns the delay until the next renewal, or None if the claim is lost."""
         asked_at = io.now()
         try:
-            held = await self._request(io, max(self.seconds / 3, 1.0)) == self.epoch
+            held = await self._has_epoch(io, max(self.seconds / 3, 1.0))
         except errors.ClaimHeld:
             held = False
         except errors.AnnalError:

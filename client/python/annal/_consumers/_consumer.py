@@ -243,6 +243,9 @@ class SingleConsumer(Consumer):
 
     # ---- for subclasses ----
 
+    def _new_claim(self) -> Claim:
+        return Claim(self.io, self.name, self.start == "end")
+
     async def _prepare(self) -> None:
         """Run before the claim is acquired."""
 
@@ -267,7 +270,7 @@ class SingleConsumer(Consumer):
             self.io.cancel(subscription)
 
     async def _work(self) -> None:
-        self.claim = Claim(self.io, self.name, self.start == "end")
+        self.claim = self._new_claim()
         self.stored = self.done = self.epoch = 0
         while not self.stopping:
             await self._run_until_restart()

@@ -7,9 +7,9 @@ from uuid import uuid5
 
 from .. import _errors as errors
 from .._connection._calls import TIMEOUT_MAX
-from .._events import Conditions, Event, NewEvent, event_list, whole_number, with_defaults
+from .._events import Conditions, Event, NewEvent, conditions_of, event_list, whole_number, with_defaults
 from .._group_types import Output
-from .._writes import expect_of
+from .._writes import check_queried_tags, expect_of
 lazy from .._client import AsyncClient
 
 WAIT_SECONDS = 1.0  # how long an output waits for the handlers of later events
@@ -63,6 +63,8 @@ def encode(store: AsyncClient, consumer: str, cause: Event, output: Output) -> H
     checks = [] if output.expect is None else expect_of(writes, output.expect)
     # An iterator would be empty when the append is sent again.
     condition = list(output.condition) if isinstance(output.condition, Iterator) else output.condition
+    if condition is not None and store._registry.tag_rules:
+        check_queried_tags(store._registry, (one.fail_if for one in conditions_of(condition)), events, writes)
     return Handled(cause, writes, checks, condition, any(event.id is not None for event in events))
 
 

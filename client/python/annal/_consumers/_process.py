@@ -9,15 +9,20 @@ half as many are tried, until the event that is to blame stands alone. The handl
 
 A handler that holds the GIL stops the renewals of its claim. Its instance keeps the finished work, and stores it when
 it has the claim again. Otherwise, two such instances would take the claim from each other forever.
+
+A subscription leaves out the events of a stream that is already deleted. So a process remembers the deletions that it
+meets while it catches up, and handles the events that it may have missed if one of them is undone.
 """
 
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from .. import _errors as errors
-from .._events import Batch, Checkpoint, Event
-from .._group_types import Output
-from .._query import Query
+from .._events import Batch, Checkpoint, Event, Life
+from .._group_types import Output, Widen
+from .._query import Query, matches
+from .._read_models._replay import events_of
+from ._claim import Claim
 from ._consumer import OnError, Restart, SingleConsumer, Start
 from ._outputs import AppendTimeout, Handled, Outputs, check_batch, encode, writes_of
 lazy from .._client import AsyncClient
@@ -25,14 +30,30 @@ lazy from .._client import AsyncClient
 
 class Process(SingleConsumer):
     handler: Callable[[Event], Any]
+    wants_life = True
 
     def __init__(
-        self, store: AsyncClient, name: str, query: Query, on_error: OnError, start: Start, batch: int
+        self,
+        store: AsyncClient,
+        name: str,
+        query: Query,
+        on_error: OnError,
+        start: Start,
+        batch: int,
+        widen: Widen | None,
     ) -> None:
         super().__init__(store, name, query, on_error, start)
-        self.batch = check_batch(batch)
+        if widen not in (None, "deliver", "skip"):
+            raise ValueError(f"invalid widen {widen!r}: expected 'deliver' or 'skip'")
+        self.batch, self.widen = check_batch(batch), widen
+        self._live_at = 0  # no event up to this position was left out of the current subscription
+        self._known_at = 0  # the current subscription sees every change up to this position
+        self._hidden: dict[str, int] = {}  # by deleted stream: the position after which events may have been left out
         self._results: dict[int, tuple[Event, Handled | Exception]] = {}  # by position, until they are stored
         self._batch_end = 0, 0  # the positions of the current batch's last event, and of the batch itself
+
+    def _new_claim(self) -> Claim:
+        return Claim(self.io, self.name, self.start == "end", self.query, self.widen)
 
     async def _prepare(self) -> None:
         """Start a run without a checkpoint at the end of the log. A claim would start it at an earlier deletion."""
@@ -53,8 +74,42 @@ class Process(SingleConsumer):
         if not self.stored <= checkpoint <= self.done:  # otherwise, keep the progress that is not stored yet
             self.done, self._results = checkpoint, {}
         self.stored = checkpoint
+        self._hidden = {stream: after for stream, after in self._hidden.items() if after < self.done}
+        self._live_at = self.done
+        self._known_at = max(self.epoch, self.io.machine.position) * self.io.machine.address.session
+
+    async def _take_life(self, life: Life, batch: Batch) -> None:
+        if life.what == "deleted" and not batch.live:
+            self._hidden.setdefault(life.stream, self._live_at)
+        elif life.what == "undeleted" and life.stream in self._hidden:
+            # After an earlier undelete, the subscription has delivered the events itself.
+            is_news = batch.position > self._known_at
+            for event in await events_of(self.store, self.query, [life.stream], batch.position) if is_news else ():
+                attempt = 1
+                while event.position > self._hidden[life.stream] and not self.stopping:
+                    await self._tend()
+                    if self._was_passed(event) or await self._handle(event, attempt):
+                        self._hidden[life.stream] = event.position
+                    attempt += 1
+            if not self.stopping:
+                del self._hidden[life.stream]
+        elif life.what == "tombstoned":
+            self._hidden.pop(life.stream, None)
+
+    def _was_passed(self, event: Event) -> bool:
+        """Return whether the event was handled before the query was widened."""
+        former, until = self.claim.passed
+        return event.position <= until and matches(former, event.stream, event.stored_type, event.tags)
 
     async def _take(self, batch: Batch) -> None:
+        if batch.life:
+            await self._take_life(batch.life, batch)
+            if self.stopping:
+                return
+        if batch.live:
+            self._live_at = batch.position
+        if self.done < self.claim.passed[1]:
+            batch = Batch([event for event in batch if not self._was_passed(event)], batch.position, batch.live)
         size = self.batch
         self._batch_end = batch[-1].position if batch else 0, batch.position
         try:
@@ -115,7 +170,8 @@ class Process(SingleConsumer):
             return False
         return True
 
-    async def _handle(self, event: Event, attempt: int) -> None:
+    async def _handle(self, event: Event, attempt: int) -> bool:
+        """Return False if the event is to be tried again."""
         result = await self._result(event)
         try:
             if isinstance(result, Exception):
@@ -125,13 +181,16 @@ class Process(SingleConsumer):
             if error is not result and isinstance(error, (Restart, errors.AccessDenied, errors.Unauthenticated)):
                 raise  # not the event's fault, so it must not be skipped
             del self._results[event.position]
-            if await self._failed(error, event, attempt):
-                self.done = event.position
+            if not await self._failed(error, event, attempt):
+                return False
+            self.done = max(self.done, event.position)
+        return True
 
     async def _append(self, outputs: Sequence[Handled]) -> None:
         writes, position = writes_of(outputs), outputs[-1].cause.position
         if position == self._batch_end[0]:  # saves a second write for the records after the last event
             position = self._batch_end[1]
+        position = max(position, self.done)  # an undeleted event lies before the checkpoint
         timeout = AppendTimeout(self.io.machine.address.timeout, writes)
 
         def is_expected(error: Exception) -> bool:

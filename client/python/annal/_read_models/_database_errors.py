@@ -33,7 +33,7 @@ class UnusableTable(InvalidTable):
 
 
 class LostTables(RuntimeError):
-    """A model has a bookmark, but none of its tables."""
+    """A model has a bookmark, but one of its tables is gone."""
 
 
 class MissingParent(RuntimeError):

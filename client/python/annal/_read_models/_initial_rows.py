@@ -21,9 +21,13 @@ SOURCE = re.compile(
 )
 
 
+def statements_of(schema: str) -> Iterator[re.Match[str]]:
+    """Find each statement, in a copy of the schema that has spaces in place of its comments and strings."""
+    return STATEMENT.finditer(TEXT.sub(lambda text: text[1] or " " * len(text[0]), schema))
+
+
 def inserts_of(schema: str) -> Iterator[tuple[str, list[str]]]:
     """Yield each INSERT statement, with the tables that it writes and reads."""
-    code = TEXT.sub(lambda text: text[1] or " " * len(text[0]), schema)
-    for statement in STATEMENT.finditer(code):
+    for statement in statements_of(schema):
         if insert := INSERT.match(statement[0]):
             yield schema[statement.start() : statement.end()], [insert[1], *filter(None, SOURCE.findall(statement[0]))]

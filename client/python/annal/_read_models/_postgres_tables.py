@@ -10,7 +10,8 @@ from typing import Any
 from .. import _clock
 from .._log import log
 from .._query import Query
-from ._database_errors import Locked, blames_database, is_conflict, is_type_mismatch, sqlstate
+from ._database_errors import InvalidTable, Locked, blames_database, is_conflict, is_type_mismatch, sqlstate
+from ._settings import Settings, settings_of
 from ._sql_tables import Script, Statement, Tables, bare, full_name, inherited_connections
 
 # An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
@@ -28,8 +29,7 @@ SELECT pg_advisory_xact_lock_shared(hashtext('annal read models')),
        pg_advisory_xact_lock(hashtext('annal read models'), hashtext(%s))"""
 LOCK_ALL_MODELS = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))"
 COLUMNS = """
-SELECT attname::text, EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey))
-FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attnum > 0 AND NOT attisdropped
+SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attnum > 0 AND NOT attisdropped
 AND (attname NOT IN ('position', 'version') OR (SELECT typcategory FROM pg_type WHERE oid = atttypid) = 'N')"""
 # A table with its partitions, and with its ancestors. PostgreSQL 11 has no functions for that.
 PARTITIONS = """ARRAY(
@@ -87,6 +87,7 @@ class _Postgres(Tables):
     _set_up_at = 0.0  # the end of the pause after a lock timeout
     _sets_up_alone = False
     _turns = 0
+    _known_settings: tuple[str, Settings] | None = None  # with their `schema`
 
     def __init__(self, model: Any, base: type) -> None:
         super().__init__(model, base)
@@ -111,6 +112,18 @@ class _Postgres(Tables):
     def prepare(self, *, may_wait: bool) -> None:
         if self.inherits("transaction") and not hasattr(self, "url"):
             raise TypeError(f"read model '{self.name}' has no database; call super().__init__(url)")
+        self._settings()
+
+    def _settings(self) -> Settings:
+        if self._known_settings is None or self._known_settings[0] != self.model.schema:
+            self._known_settings = self.model.schema, settings_of(self.model.schema)
+        return self._known_settings[1]
+
+    def _check_tables(self) -> Script[None]:
+        """Look for the tables on the search path that `schema` sets."""
+        yield f"SAVEPOINT annal_path; {self._settings().search_path}", ()
+        yield from super()._check_tables()
+        yield "ROLLBACK TO annal_path; RELEASE annal_path", ()
 
     def _recording(self, base: Any) -> type:
         """Return a cursor class that keeps the last statement and its rows of values, which psycopg's errors lack.
@@ -187,7 +200,8 @@ class _Postgres(Tables):
 
     def _begin(self) -> str:
         self._turns -= 1
-        return BEGIN + f"; LOCK TABLE {self.model.bookmarks} IN SHARE ROW EXCLUSIVE MODE" * (self._turns >= 0)
+        lock = f"; LOCK TABLE {self.model.bookmarks} IN SHARE ROW EXCLUSIVE MODE" * (self._turns >= 0)
+        return self._settings().statements + BEGIN + lock
 
     def _note_failure(self, error: Exception) -> bool:
         """Return whether a new session may succeed, as after a switchover that has left this one read-only. Deadlocks
@@ -206,8 +220,7 @@ class _Postgres(Tables):
         return is_idle
 
     def _roll_back(self, connection: Any) -> Any:
-        """Call rollback(), which psycopg forbids while it counts the canceled block as open. Closing the connection
-        instead would lose the settings that `schema` has made."""
+        """Call rollback(), which psycopg forbids while it counts the canceled block as open."""
         connection._num_transactions = 0
         return connection.rollback()
 
@@ -223,7 +236,7 @@ class _Postgres(Tables):
             durable.update((yield DURABILITY, (table,)))
         if len(set(durable.values())) > 1:
             table = min(durable, key=durable.__getitem__)
-            self.warn(
+            raise InvalidTable(
                 f"table {table} of read model '{self.name}' is unlogged or temporary, so after a crash the tables"
                 f" would not match the bookmark; make it an ordinary table (ALTER TABLE {table} SET LOGGED)"
             )
@@ -279,9 +292,9 @@ class _Postgres(Tables):
     def _create(self) -> Script[None]:
         """Even CREATE TABLE IF NOT EXISTS needs the privilege. A role without it relies on the tables' owner."""
         try:
-            yield f"SAVEPOINT annal_schema; {self.model.schema}", ()  # never released, because `schema` may commit
+            yield f"SAVEPOINT annal_schema; {self._settings().schema}", ()  # never released: `schema` may commit
         except self._psycopg.errors.InsufficientPrivilege as denied:
-            yield "ROLLBACK TO annal_schema", ()
+            yield f"ROLLBACK TO annal_schema; {self._settings().statements}", ()
             self._schema_problem = f", and this role cannot run `schema`: {denied}"
 
     def _storable(self, streams: Sequence[str]) -> Script[Sequence[str]]:

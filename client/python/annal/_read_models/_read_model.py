@@ -2,7 +2,10 @@
 
 A new instance first writes its own epoch into the bookmark, so the next transaction of a stalled predecessor fails
 before it changes anything. The checkpoint in annal only mirrors the bookmark, for monitoring and for checkpoint_wait().
-The bookmark's scope is left out if the application's column is too short for it.
+
+If the holder of the claim does not keep this instance's database current, it must be using another database. This
+instance then works unclaimed: it has the epoch 0, and stores no checkpoint. Several such instances can share a
+database, because the one that loses a compare-and-set stands by again.
 
 The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
 then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
@@ -17,11 +20,11 @@ import math
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
-from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
 from .. import _errors as errors
+from .._connection._subscription import Subscription
 from .._consumers._consumer import (
     STORE_SECONDS,
     Action,
@@ -30,11 +33,11 @@ from .._consumers._consumer import (
     Restart,
     SingleConsumer,
     current,
-    describe,
     log,
 )
 from .._events import Batch, Event, Life
-from .._query import Query, matches
+from .._query import Query
+from . import _forks
 from ._bookmark import Bookmark, Scope, is_reset, parse
 from ._database_errors import (
     InvalidTable,
@@ -48,10 +51,11 @@ from ._database_errors import (
     needs_loop_thread,
     violated_key,
 )
+from ._gaps import Gaps
 from ._model_contract import METHODS, NeedsRebuild, OtherRelease, ReadModel, Unfinished
 from ._removals import DELETIONS, Notice, Removal, Removals
-from ._sql_models import SqlModel
-from ._sql_tables import Script, Tables, full_name
+from ._sql_models import SqliteModel, SqlModel
+from ._sql_tables import Script, Tables
 from ._threads import in_thread
 lazy from .._client import AsyncClient
 
@@ -65,13 +69,16 @@ MIGRATION_RETRIES = 8  # about 25 seconds, for which the policy "stop" waits for
 POLL_SECONDS = 0.02  # between loads of the bookmark in wait_for_bookmark()
 NOTICES_MAX = 1000  # deletions that a model handles together while it catches up
 CONFLICT_RETRIES = 3  # after serialization failures, without a pause or a warning
-
-_own_turn: ContextVar[object] = ContextVar("annal transaction", default=None)
+NEGLECT_SECONDS = 0.9  # for which a standby watches a database that the claim's holder does not keep current
 
 
 def _changed(bookmark: str) -> Restart:
     """A rebuild needs no warning."""
     return Restart() if is_reset(bookmark) else Restart("its bookmark was changed by another instance")
+
+
+async def _give_up(_seconds: float) -> bool:
+    return False
 
 
 class Projection(SingleConsumer):
@@ -97,11 +104,17 @@ class Projection(SingleConsumer):
         if self._is_ready_made:
             self._sql.register(name, query)
             self._sql.prepare(may_wait=not self.io.suspends)
+        if isinstance(model, SqliteModel):
+            _forks.guard(self._sql, is_async=self.io.suspends)
         self._uses_threads = self.io.suspends and self._sql.uses_threads()
         self.model = model
         self._scope = Scope(query, self._sql.table_names() or None)
-        self._suffix = ""  # the bookmark's last part: the scope, if it fits
-        self._covered = (self._scope, 0)  # up to this position, a model with this scope has missed no event
+        self._gaps = Gaps(self, self._scope)
+        self.is_unclaimed = False  # it keeps its own database current, while another instance holds the claim
+        self._neglected: tuple[str | None, float] | None = None  # a bookmark that lags, and when it was first seen
+        self._was_unclaimed = False
+        self._claim_at = 0.0  # when an unclaimed instance next asks for the claim
+        self._awaited = 0  # a position that an unclaimed instance must reach even if no event arrives
         self._is_set_up = False
         self._set_up_problem = ""
         self._bookmark: str | None = None  # as this instance last wrote it; None until it has taken over
@@ -133,8 +146,8 @@ class Projection(SingleConsumer):
     async def _turn(self, deadline: float) -> AsyncIterator[None]:
         turn, turns = object(), self._sql.queue()
         turns.append(turn)
-        outer = _own_turn.get()
-        _own_turn.set(turn)
+        outer = _forks.own_turn.get()
+        _forks.own_turn.set(turn)
         try:
             while turns[0] is not turn:
                 if self.io.now() >= deadline:
@@ -143,7 +156,7 @@ class Projection(SingleConsumer):
             yield
         finally:
             turns.remove(turn)
-            _own_turn.set(outer)
+            _forks.own_turn.set(outer)
 
     @asynccontextmanager
     async def transaction(self, deadline: float = math.inf) -> AsyncIterator[Any]:
@@ -221,7 +234,7 @@ class Projection(SingleConsumer):
             return await self._load(tx)
 
     def _bookmark_at(self, position: int) -> str:
-        return f"{self.cluster_id}:{self.epoch}:{position}{self._suffix}"
+        return str(Bookmark(self.cluster_id, self.epoch, position, self._scope, self._gaps.taggings))
 
     async def _change(self, old: str | None, work: Callable[[Any], Awaitable[str]]) -> None:
         """In one transaction, replace the bookmark `old`, or else the current one, with the result of `work`."""
@@ -289,6 +302,8 @@ class Projection(SingleConsumer):
     # ---- taking over ----
 
     async def _work(self) -> None:
+        if isinstance(self.model, SqliteModel):
+            _forks.check_host(self.name)
         try:
             await self._set_running(True)
             await super()._work()
@@ -304,18 +319,70 @@ class Projection(SingleConsumer):
                 await self.call(self._sql.set_running, is_running)
 
     async def _stand_by(self, seconds: float) -> bool:
-        """Run `schema`, which the first transaction does, because this program's queries may depend on it."""
-        if self._is_ready_made and not self._is_set_up:
-            try:
-                await self._stored_bookmark()
-                self._is_set_up = True
-            except Restart:
-                raise
-            except Exception as error:  # the failure policy applies once this instance has the claim
-                if repr(error) != self._set_up_problem:
-                    self._set_up_problem = repr(error)
-                    log.warning("%s could not run its schema, and keeps trying: %r", self, error)
-        return await super()._stand_by(seconds)
+        if not await self._is_neglected():
+            return await super()._stand_by(seconds)
+        self._neglected, self.is_unclaimed, self.epoch, self.cluster_id = None, True, 0, self.io.machine.store
+        self._was_unclaimed = True
+        try:
+            await self._resume(0)
+            while not self.stopping:
+                await self._follow()
+        except Restart:
+            pass  # it has got the claim, or another instance has changed the bookmark
+        finally:
+            self.is_unclaimed, self.stored = False, self.done
+        return not self.stopping
+
+    async def _is_neglected(self) -> bool:
+        """Return whether no other instance keeps this database current. The first transaction also runs `schema`, on
+        which this program's queries may depend."""
+        published, bookmark = await self.store.checkpoint_get(self.name), None
+        try:
+            bookmark = await self._stored_bookmark()
+            self._is_set_up = True
+        except Restart:
+            raise
+        except Exception as error:  # the failure policy applies once this instance works
+            if self._is_set_up:
+                return False
+            if repr(error) != self._set_up_problem:
+                self._set_up_problem = repr(error)
+                log.warning("%s could not run its schema, and keeps trying: %r", self, error)
+        found = parse(bookmark or "") or Bookmark()
+        is_ours = found.cluster_id == self.io.machine.store
+        if not published or (is_ours and found.epoch >= published.epoch and found.position >= published.position):
+            self._neglected = None
+            return False
+        if self._neglected is None or self._neglected[0] != bookmark:
+            self._neglected = bookmark, self.io.now()
+        # If the database is shared, the holder needs some time to notice a request for a rebuild.
+        is_doubtful = bookmark is None or (bookmark and is_reset(bookmark) and not self._was_unclaimed)
+        return self.io.now() - self._neglected[1] >= (self.claim.seconds if is_doubtful else NEGLECT_SECONDS)
+
+    async def _tend(self) -> None:
+        if not self.is_unclaimed:
+            return await super()._tend()
+        if self.stopping or self.io.now() < self._claim_at:
+            return
+        with suppress(errors.Unavailable):  # the subscription logs an outage
+            if await self.claim.acquire(_give_up):
+                raise Restart
+            published = await self.store.checkpoint_get(self.name)
+            self._awaited = max(self._awaited, published.position if published else 0)
+        self._claim_at = self.io.now() + self.claim.seconds / 10
+        await self._verify_database()
+
+    async def _store(self, timeout: float | None = None) -> None:
+        if not self.is_unclaimed:
+            await super()._store(timeout)
+
+    async def _next(self, subscription: Subscription) -> Batch | None:
+        """A node reports no progress over records such as checkpoints, except when a new subscription catches up."""
+        batch = await super()._next(subscription)
+        if batch is None and self.is_unclaimed and subscription.is_live and self._awaited > self.done:
+            self._awaited = 0
+            self.io.unfollow(subscription)
+        return batch
 
     async def _choose(self, error: Exception, event: Event | None, attempt: int) -> Action:
         """Give a migration, a failover or a restart of the database time to end before the model stops."""
@@ -356,6 +423,10 @@ class Projection(SingleConsumer):
             self._has_worked |= position > 0
             if self._is_ready_made:
                 await self.execute(tx, self._sql.inspect())
+            # An unclaimed instance must be fenced first, or it would keep changing the bookmark during the checks.
+            if found and position and not found.epoch and self.epoch and found.cluster_id == self.cluster_id:
+                unfenced, old = old, str(found._replace(epoch=self.epoch))
+                await self.save(tx, unfenced, old)
         if old == UNFINISHED:
             raise Unfinished(self.name)
         if not found:
@@ -376,29 +447,37 @@ class Projection(SingleConsumer):
             )
         if not old and self._is_ready_made:
             await self._removals.check_first_start()
-        for table in self._sql.model.tables:
-            if position and found.scope and found.scope.tables and full_name(table) not in found.scope.tables:
-                self._sql.warn_of_new(table)
-        if problem := await self._find_gap(found):
-            raise NeedsRebuild(problem)
-        # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
-        if not await self.claim.is_current():
-            raise Restart
-        fits = await self._fits(old, Bookmark(self.cluster_id, self.epoch, position, self._scope))
-        self._suffix = f":{self._scope}" if fits else ""
-        new = self._bookmark_at(position)
-        async with self.transaction() as tx:
-            await self.save(tx, old, new)
+        await self._gaps.check(found)
+        await self._check_fits(old, position)
+        new = old  # an unclaimed instance changes the bookmark only together with the data
+        if not self.is_unclaimed:
+            # If the claim is still current after the load, `old` cannot be the bookmark of a successor.
+            if not await self.claim.is_current():
+                raise Restart
+            new = self._bookmark_at(position)
+            async with self.transaction() as tx:
+                await self.save(tx, old, new)
         await self._check_ends()
         if new != old and await self._stored_bookmark() == old:
             raise self._not_committed()
-        if not fits:
-            log.warning("%s cannot store its query in its bookmark, so it will not notice a change of the query", self)
         self._bookmark, self.done = new, position
+
+    async def _check_fits(self, old: str, position: int) -> None:
+        new = Bookmark(self.cluster_id, self.epoch, position, self._scope, self._gaps.taggings)
+        if await self._fits(old, new):
+            return
+        async with self.transaction() as tx:  # raises an error that has nothing to do with the length
+            await self.save(tx, old, UNFINISHED)
+            await self.save(tx, UNFINISHED, old)
+        if not await self._fits(old, new):
+            raise InvalidTable(
+                f"read model '{self.name}' cannot store a bookmark of {len(str(new))} characters, which includes its"
+                " query; give the bookmark's column the type text"
+            )
 
     async def _fits(self, old: str | None, new: Bookmark) -> bool:
         """Return whether `new` can be stored, with any future position, in place of `old` or the current bookmark."""
-        longest = f"{new.cluster_id}:{new.epoch}:{new.position:016}:{new.scope}"
+        longest = str(new._replace(position=10**15))
         try:
             async with self.transaction() as tx:
                 old = await self._load(tx) if old is None else old
@@ -413,31 +492,12 @@ class Projection(SingleConsumer):
             return False
         return found == longest
 
-    async def _find_gap(self, bookmark: Bookmark, deadline: float = math.inf) -> str | None:
-        """Describe what a database with this bookmark lacks, compared to a replay with this instance's query."""
-        scope, position = bookmark.scope, bookmark.position
-        # A takeover checks everything again, because an undelete can bring events back.
-        after = self._covered[1] if self._covered[0] == scope and current.get() is not self else 0
-        if scope is None or position <= after or scope.query == self.query:
-            return None
-        timeout = None if deadline == math.inf else max(deadline - self.io.now(), 0.001)
-        async for event in self.store.read(self.query, after=after, to=position, consistency=position, timeout=timeout):
-            if not matches(scope.query, event.stream, event.stored_type, event.tags):
-                return (
-                    f"the query of read model '{self.name}' has changed, and now matches earlier events, such as"
-                    f" {describe(event)}; call rebuild({self.name!r}) to apply them"
-                )
-            self._covered = scope, event.position
-            if self.stopping and current.get() is self:
-                raise Restart
-            if self.io.now() >= deadline:
-                raise errors.Timeout(f"read model '{self.name}' runs with another query, which was not checked in time")
-        self._covered = scope, position
-        return None
-
     async def _verify(self) -> None:
-        """Also notice a rebuild, or a restore of the application's database, while no event arrives."""
         await super()._verify()
+        await self._verify_database()
+
+    async def _verify_database(self) -> None:
+        """Notice a rebuild, a restore of the application's database, or added tags, even while no event arrives."""
         if self._bookmark is None:
             return
         try:
@@ -449,6 +509,8 @@ class Projection(SingleConsumer):
             return
         if bookmark != self._bookmark:
             raise _changed(bookmark)
+        with suppress(errors.Unavailable, errors.AccessDenied):
+            await self._gaps.check_taggings(self.done)
 
     def _moved(self, position: int) -> Restart:
         return super()._moved(position) if position else Restart()  # a rebuild sets the checkpoint to 0
@@ -462,7 +524,8 @@ class Projection(SingleConsumer):
             try:
                 found = parse(await self._stored_bookmark(deadline)) or Bookmark()
                 reached = found.position if found.cluster_id == self.io.machine.store else 0
-                gap = await self._find_gap(found._replace(position=position), deadline) if reached >= position else None
+                wanted = found._replace(position=position)
+                gap = await self._gaps.find_missing(wanted, deadline) if reached >= position else None
             except errors.AnnalError:
                 raise
             except Exception as error:
@@ -472,15 +535,14 @@ class Projection(SingleConsumer):
                     raise errors.AnnalError(gap)
                 if reached >= position:
                     return
-                problem = (
-                    f"its database is at position {reached}; check that the active instance uses the same database"
-                )
+                problem = f"its database is at position {reached}; check that an instance runs with this database"
+            self._awaited = max(self._awaited, position)
             if self.io.now() >= deadline:
                 raise errors.Timeout(f"read model '{self.name}' did not reach position {position} in time: {problem}")
             await self.io.sleep(POLL_SECONDS)
 
     async def rebuild(self) -> None:
-        if _own_turn.get() in tuple(self._sql.queue()):
+        if _forks.own_turn.get() in tuple(self._sql.queue()):
             raise RuntimeError(f"rebuild({self.name!r}) cannot be called from a method of that read model")
 
         async def reset(tx: Any) -> str:
@@ -504,7 +566,7 @@ class Projection(SingleConsumer):
             await self._reset_checkpoint()
         except errors.AnnalError as error:  # the rebuild has succeeded, and the next instance corrects the checkpoint
             log.warning("consumer '%s' could not reset its checkpoint: %s", self.name, error)
-        self._verify_at = 0.0  # an instance in this program need not wait for its next check
+        self._verify_at = self._claim_at = 0.0  # an instance in this program need not wait for its next check
 
     async def _rebuild_request(self) -> str:
         """Return a bookmark that keeps the instances of another release from carrying out this one's rebuild."""
@@ -600,8 +662,8 @@ class Projection(SingleConsumer):
         """Commit at most one event, or else notifications."""
         removals, attempt, skipped = self._removals, 0, set[int]()
         removal: Removal | None = None
-        violation: Exception | None = None  # of a constraint, for which the next attempt looks for a remedy
-        may_try_remedy = self._sql.plan != "forget"
+        violation: Exception | None = None  # of a constraint, which a removal that is still ahead may explain
+        may_look_ahead = self._sql.plan != "forget" and not lives
 
         async def work(tx: Any) -> int:
             if removal:
@@ -614,18 +676,10 @@ class Projection(SingleConsumer):
             await self._tend()
             self.at_fault = self._suspect = None
             try:
-                if violation and removal:
-                    plan = await removals.next_plan(removal, violation)
-                    if plan:
-                        removal = (
-                            await removals.prepare(lives, position, plan) if lives else removal._replace(plan=plan)
-                        )
-                    may_try_remedy = plan == "replay"
-                elif violation:
-                    removal = await removals.look_ahead(events[0], violation)
-                    may_try_remedy = removal is not None and removal.plan == "replay"
+                if violation:
+                    removal, may_look_ahead = await removals.look_ahead(events[0], violation), False
                 elif lives and not removal:
-                    removal = await removals.prepare(lives, position, None)
+                    removal = await removals.prepare(lives, position)
                 violation = None
                 await self._commit(work)
                 if removal and not skipped:  # a skipped event gets another chance in the next replay
@@ -645,14 +699,14 @@ class Projection(SingleConsumer):
                 if self._is_ready_made and is_rejected and self._has_applied and not self._checks_each_event:
                     self._checks_each_event = True
                 elif removal and events and (fails_again or is_rejected or isinstance(error, InvalidTable)):
-                    removal, may_try_remedy = None, False  # looking ahead has not helped
+                    removal = None  # looking ahead has not helped
                 elif isinstance(error, InvalidTable):
                     raise
-                elif may_try_remedy and may_be_outdated and (lives or failed):
+                elif may_look_ahead and may_be_outdated and failed:
                     violation = error
                 elif await self._failed(error, failed, attempt := attempt + 1) and failed:
                     skipped.add(failed.position)
-                    attempt, may_try_remedy = 0, bool(removal and lives and removal.plan in ("rows", "replay"))
+                    attempt, may_look_ahead = 0, False
 
     def applicable(self, events: Sequence[Event], skipped: Collection[int]) -> list[Event]:
         wants_all = self._sql.plan == "forget"

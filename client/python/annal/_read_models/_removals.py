@@ -1,7 +1,6 @@
 """Carries out a read model's plan for deletions, truncations, undeletes and erasures.
 
-prepare() reads from the store before the transaction begins, and carry_out() changes the rows inside it. A plan that
-the model has not declared gives way to the next one if the database rejects it: "rows", "replay", "refill".
+prepare() reads from the store before the transaction begins, and carry_out() changes the rows inside it.
 """
 
 from collections.abc import Collection, Sequence
@@ -59,16 +58,14 @@ class Removals:
             notices = [one for one in notices if one[0].stream in found or (found and self.sql.confuses_streams)]
         return [[notice] for notice in notices]
 
-    async def prepare(self, lives: Sequence[Life], position: int, plan: str | None) -> Removal:
-        life, plan = lives[0], plan or self.sql.plan
+    async def prepare(self, lives: Sequence[Life], position: int) -> Removal:
+        life, plan = lives[0], self.sql.plan
         if plan == "forget" and life.what != "undeleted":
             return Removal(plan, lives)
         streams = await _replay.streams_of(self.store, self.query, life, position)
-        strays = await self._strays(life, streams, position) if self.sql.plan == "rows" and life.positions else ()
-        if plan == "rows" and not (self.sql.model.on_removal or await self._rows_name_events(life, streams, position)):
-            plan = "refill" if self.sql.confuses_streams else "replay"
+        strays = await self._strays(life, streams, position) if plan == "rows" and life.positions else ()
         replays = plan != "refill" and (life.what not in DELETIONS or (plan, life.what) == ("replay", "truncated"))
-        as_of = self.owner.io.machine.position if replays and life.positions and plan == self.sql.plan else 0
+        as_of = self.owner.io.machine.position if replays and life.positions else 0
         if as_of:
             streams = self._not_yet_replayed(streams, max(life.positions), position)
         if plan == "refill" and life.what == "truncated":
@@ -93,37 +90,12 @@ class Removals:
             fix = "if that stream does not concern the model, add categories to its query"
             log.warning("%s refills its tables because %r was truncated; %s", self.owner, stream, fix)
 
-    async def _rows_name_events(self, life: Life, streams: Sequence[str], position: int) -> bool:
-        """Return False if the store contradicts the rows, whose position and version are then the application's own."""
-        last = "AND version IS NOT NULL" + " ORDER BY version DESC LIMIT 1" * (not self.sql.confuses_streams)
-        rows = await self.owner.ask(self.sql.select("position, version", streams, last))
-        rows = rows or await self.owner.ask(self.sql.select("position, version", streams, "LIMIT 1"))
-        if not all(str(value).isdecimal() for row in rows for value in row):
-            return False
-        versions = {int(at): int(version) for at, version in rows}
-        found = await _replay.origins(self.store, _replay.widened(self.query), set(versions) - {0}, position)
-        if life.what in ("deleted", "tombstoned") and any(
-            versions[at] > life.version for at in versions.keys() - found
-        ):
-            return False
-        return all(stream in streams and version == versions[at] for at, (stream, version) in found.items())
-
     async def _strays(self, life: Life, streams: Sequence[str], position: int) -> list[int]:
         rows = await self.owner.ask(self.sql.select("position, stream", None, f"AND {at_positions(life.positions)}"))
         wide, replayed = _replay.widened(self.query), set(streams)
         names = {int(at): str(stream) for at, stream in rows if str(stream) not in replayed}
         found = await _replay.origins(self.store, wide, set(names), position)
         return [at for at, one in names.items() if one in found.get(at, ()) or not matches(wide, one, "", [])]
-
-    async def next_plan(self, removal: Removal, error: Exception) -> str | None:
-        """Return the plan that takes over after this failure, if any."""
-        if removal.plan not in ("rows", "replay") or self.sql.model.on_removal:
-            return None
-        if violated_key(error) == "unique" and (key := await self.owner.ask(self.sql.shared_key())):
-            log.warning("%s refills its tables, because a replay violates %s; see on_removal", self.owner, key)
-            return "refill"
-        is_truncation = removal.plan == "rows" and removal.lives[0].what == "truncated"
-        return "replay" if is_truncation and violated_key(error) == "foreign" else None
 
     async def look_ahead(self, event: Event, error: Exception) -> Removal | None:
         """A model that lags never receives removed events, so a valid event can violate a key before the notification
@@ -146,7 +118,7 @@ class Removals:
         self._ahead = {stream: last for stream, last in self._ahead.items() if last >= event.position}
         spans_streams = self.sql.plan == "refill" or violated_key(error) == "foreign"
         if self._ahead and not spans_streams:  # a migration may have added a key since the start
-            spans_streams = bool(await self.owner.ask(self.sql.shared_key()))
+            spans_streams = await self.owner.ask(self.sql.has_shared_key())
         streams = [one for one in self._ahead if spans_streams or one == event.stream]
         if self.sql.plan == "refill" or not streams:
             return Removal("refill", (), streams) if streams else None
@@ -162,26 +134,17 @@ class Removals:
             await owner.call(owner.model.forget, tx, lives[0])
         elif plan == "rows" and lives[0].what in DELETIONS:
             is_truncation = lives[0].what == "truncated"
-            is_exact = sql.is_keyed_by_event and not any(key.cascades for key in sql.foreign_keys)
-            if is_truncation and not (sql.model.on_removal or is_exact):
-                sql.warn(
-                    f"read model '{owner.name}' deletes the rows with a truncated version and those that cascade from"
-                    " them, even if later events have changed them, and keeps whatever later rows hold of truncated"
-                    ' events, even if these are erased; set on_removal to "rows" if you intend that, or, if the rows'
-                    ' must equal a rebuild, set it to "refill" and rebuild'
-                )
             # The cast makes SQLite compare numbers, even if the column holds text.
             older = f"AND version <= CAST({lives[0].version - is_truncation} AS bigint)"
-            await owner.execute(tx, sql.delete_streams(streams, older, may_keep=True))
+            await owner.execute(tx, sql.delete_streams(streams, older))
         elif streams:
             own = {event.position for event in events}.union(*(life.positions for life in lives))
             columns, rest = ("position", "AND version IS NOT NULL") if plan == "rows" else ("DISTINCT 0", "")
             rows = await owner.execute(tx, sql.select(columns, streams, rest))
             if rest and lives[0].positions and await owner.execute(tx, sql.select("0", streams, "AND version IS NULL")):
-                sql.warn(
-                    f"read model '{owner.name}' keeps the rows without a version after an erasure; if they can hold"
-                    " erased data, delete them and define forget(), or, if a rebuild would lose nothing, set on_removal"
-                    ' to "refill" and rebuild'
+                raise InvalidTable(
+                    f"{owner} has rows without a version, which can hold erased data; delete them and define forget(),"
+                    ' or, if a rebuild would lose nothing, set on_removal to "refill" and rebuild'
                 )
             if any(at not in own for (at,) in rows):
                 await owner.execute(tx, sql.check_unshared())
@@ -206,8 +169,6 @@ class Removals:
         owner, sql, head = self.owner, self.sql, await self.store.head()
         report_at, page = owner.io.now() + PROGRESS_SECONDS, []
         before = await owner.execute(tx, sql.streams_to_reset())
-        if not (sql.inherits("reset") or sql.model.on_removal):  # the default reset() makes these checks itself
-            await owner.execute(tx, sql.check_unshared(), sql.check_cascades(), sql.check_sees_all_rows())
         await owner.call(owner.model.reset, tx)
         async for event in self.store.read(self.query, to=head, consistency=head):
             if owner.stopping:
@@ -267,12 +228,15 @@ class Removals:
             async with owner.transaction() as tx:
                 await owner.save(tx, "", "")  # fails if the rows are those of a successor
                 others = await owner.execute(tx, sql.other_models())
-                if sql.plan == "forget" or (others and self.query not in others.values()):
+                if others and self.query not in others.values():
                     return sql.warn(f"{problem}; if it wrote them, events count twice until a rebuild")
-                if sql.initial_inserts_of([stream]):  # start again from the initial rows, unless there are others
+                if sql.plan != "forget" and sql.initial_inserts_of(
+                    [stream]
+                ):  # start again from the initial rows, unless there are others
                     before = await owner.execute(tx, sql.check_cascades([stream]), sql.select("count(*)", [stream]))
                     if before == await owner.execute(
                         tx, sql.delete_streams([stream]), sql.select("count(*)", [stream])
                     ):
                         continue
-                raise NeedsRebuild(f"{problem}, so events would count twice; call rebuild({owner.name!r})")
+                fix = f"call rebuild({owner.name!r}), or define reset() if other programs write these rows"
+                raise NeedsRebuild(f"{problem}, so events would count twice; {fix}")

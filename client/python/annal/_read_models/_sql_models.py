@@ -20,7 +20,7 @@ class SqlModel:
     """The tables that apply() changes, in any order. Unless you define forget(), each needs the column `stream`."""
     on_removal: str | None = None
     """What a deletion, truncation or erasure does: "rows" deletes the rows of its events, "replay" writes its stream's
-    rows again, and "refill" writes all rows again. Without it, the model assumes a plan, and warns."""
+    rows again, and "refill" writes all rows again. It is required unless you define forget()."""
     bookmarks = "annal_bookmarks"
     """The table of bookmarks, which has one row for each read model."""
     _annal: Any
@@ -42,8 +42,9 @@ class SqlModel:
 
 
 class SqliteModel(SqlModel):
-    """A read model in an SQLite file. Subclass it, set `schema` and `tables`, and define apply(tx, event), where `tx`
-    is the sqlite3 connection. That connection, `database`, is for the model alone: open another one for queries."""
+    """A read model in an SQLite file. Subclass it, set `schema`, `tables` and `on_removal`, and define
+    apply(tx, event), where `tx` is the sqlite3 connection. That connection, `database`, is for the model alone: open
+    another one for queries."""
 
     def __init__(self, path: str | PathLike[str]) -> None:
         self.database: sqlite3.Connection = self._annal.connect(path)
@@ -64,8 +65,8 @@ class SqliteModel(SqlModel):
 
 
 class PostgresModel(SqlModel):
-    """A read model in the PostgreSQL database at `url`. Subclass it, set `schema` and `tables`, and define
-    apply(tx, event), where `tx` is a psycopg connection. A lost or read-only connection is replaced."""
+    """A read model in the PostgreSQL database at `url`. Subclass it, set `schema`, `tables` and `on_removal`, and
+    define apply(tx, event), where `tx` is a psycopg connection. A lost or read-only connection is replaced."""
 
     def __init__(self, url: str) -> None:
         self._annal.url = url

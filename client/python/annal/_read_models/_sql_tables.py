@@ -26,9 +26,8 @@ STREAMS_MAX = 500  # in one statement
 ALL_ROWS = "1 = 1"
 PLANS = ("rows", "replay", "refill")
 CHOOSING = (
-    "Define forget() if the rows hold what a rebuild would lose, such as truncated events, generated IDs or other"
-    ' programs\' changes. Otherwise, set on_removal to "refill", which rebuilds the tables at each removal, or see'
-    " docs/guides/read-models.md for when a faster plan is safe"
+    'set on_removal to "refill" to write all rows again, or define forget() if they hold what a rebuild would lose;'
+    " docs/guides/read-models.md says when a faster plan is safe"
 )
 QUOTING = "in `tables`, write a name as in SQL, with double quotes if it needs them"
 COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
@@ -83,7 +82,6 @@ class Tables:
     # The results of inspect():
     plan = "forget"  # one of PLANS, unless the model has its own forget()
     foreign_keys: Sequence[ForeignKey] = ()  # between the model's tables
-    is_keyed_by_event = False
     confuses_streams = False  # different names can be equal in the column `stream`
 
     def __init__(self, model: Any, base: type) -> None:
@@ -113,7 +111,7 @@ class Tables:
     # ---- for each database ----
 
     def _columns(self, table: str) -> Statement:
-        """Select each column's name, and whether it is part of the primary key. A missing table has none."""
+        """Select each column's name. A missing table has none."""
         raise NotImplementedError
 
     def _references(self, table: str) -> Statement:
@@ -123,7 +121,7 @@ class Tables:
 
     def _shared_keys(self, table: str) -> Statement:
         """Select the name of each constraint on which the rows of two streams can collide, and an empty name if
-        different names can be equal in the column `stream`. Add no case: it would change existing models' plans."""
+        different names can be equal in the column `stream`."""
         raise NotImplementedError
 
     def _create(self) -> Script[None]:
@@ -227,7 +225,9 @@ class Tables:
         if not self.model.tables and (self.inherits("forget") or self.inherits("reset")):
             raise TypeError(f"read model '{name}' must list its tables in `tables`, or define forget() and reset()")
         plan = self.model.on_removal
-        if self.inherits("forget") and plan not in (None, *PLANS):
+        if self.inherits("forget") and plan is None:
+            raise TypeError(f"read model '{name}' must say what a deletion or erasure does to its rows: {CHOOSING}")
+        if self.inherits("forget") and plan not in PLANS:
             raise ValueError(f"invalid on_removal {plan!r} in read model '{name}': expected one of {PLANS}")
         if isinstance(plan, str) and not self.inherits("forget"):
             raise TypeError(f"read model '{name}' has both on_removal and forget(); remove one of them")
@@ -248,13 +248,9 @@ class Tables:
     def _set_up(self) -> Script[None]:
         """Create what is missing. A role that finds everything in place needs no right to create anything."""
         select = self._sql(f"SELECT value FROM {self.model.bookmarks} WHERE name = ?", self.name)
-        rows = (yield select) if (yield self._columns(self.model.bookmarks)) else []
-        bookmark = rows[0][0] if rows and not self.is_rebuilding else ""
-        missing = [] if _bookmark.is_reset(bookmark) else (yield from self._missing_tables())
+        if not self.is_rebuilding:
+            yield from self._check_tables()
         yield from self._create()
-        for table in missing:
-            if (yield self._columns(table)):
-                self.warn_of_new(table)
         if not (yield self._columns(self.model.bookmarks)):
             yield self._sql(
                 f"CREATE TABLE IF NOT EXISTS {self.model.bookmarks} (name text PRIMARY KEY, value text NOT NULL)"
@@ -272,24 +268,17 @@ class Tables:
         if not (yield self._sql(f"SELECT 1 FROM {self.model.bookmarks} WHERE name = ?", self.name)):
             self._is_set_up = False
 
-    def _missing_tables(self) -> Script[list[str]]:
+    def _check_tables(self) -> Script[None]:
         """`schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date."""
-        missing = []
-        for table in self.model.tables:
-            if not (yield self._columns(table)):
-                missing.append(table)
-        if missing and len(missing) == len(self.model.tables):
-            raise LostTables(
-                f"read model '{self.name}' has a bookmark, but none of its tables exists ({', '.join(missing)});"
-                f" restore them, or call rebuild({self.name!r})"
-            )
-        return missing
-
-    def warn_of_new(self, table: str) -> None:
-        self.warn(
-            f"read model '{self.name}' has run without its table {table}; if earlier events or removals affect that"
-            f" table, call rebuild({self.name!r})"
-        )
+        bookmark = (yield from self.load()) if (yield self._columns(self.model.bookmarks)) else ""
+        scope = (_bookmark.parse(bookmark) or _bookmark.Bookmark()).scope
+        for table in () if _bookmark.is_reset(bookmark) else self.model.tables:
+            is_new = scope and scope.tables and full_name(table) not in scope.tables
+            if not (is_new or (yield self._columns(table))):
+                raise LostTables(
+                    f"read model '{self.name}' has a bookmark, but its table {table} does not exist; restore the"
+                    f" table, or call rebuild({self.name!r})"
+                )
 
     def table_names(self) -> list[str]:
         return sorted({full_name(table) for table in self.model.tables})
@@ -298,27 +287,25 @@ class Tables:
         """Return each value of the column `stream` that the default reset() deletes, with a table that has it."""
         found = {}
         for table in self.model.tables if self.inherits("reset") else ():
-            if "stream" not in dict((yield self._columns(table))):
+            if "stream" not in [name for (name,) in (yield self._columns(table))]:
                 continue
             for (stream,) in (yield self._sql(f"SELECT DISTINCT CAST(stream AS text) FROM {table}")):
                 found[stream] = table
         return found
 
     def inspect(self) -> Script[None]:
-        """Choose the plan for removals, and warn of whatever can stop one."""
+        """Check that the tables suit the plan for removals, and warn of whatever can stop a removal."""
         if not self.inherits("forget"):
             return
-        has_origins = self.is_keyed_by_event = True
         for table in self.model.tables:
-            columns, subject = dict((yield self._columns(table))), f"table {table} of read model '{self.name}'"
+            columns = {name for (name,) in (yield self._columns(table))}
+            subject = f"table {table} of read model '{self.name}'"
             if not columns:
                 raise UnusableTable(f"{subject} must exist{self._schema_problem or f'; {QUOTING}'}")
             if "stream" not in columns:
                 raise UnusableTable(f"{subject} must have the column stream, unless you define forget()")
-            has_origins &= {"position", "version"} <= set(columns)
-            if self.model.on_removal == "rows" and not has_origins:
+            if self.model.on_removal == "rows" and not {"position", "version"} <= columns:
                 raise UnusableTable(f'{subject} must have the integer columns position and version for the plan "rows"')
-            self.is_keyed_by_event &= bool(columns.get("position") or columns.get("version"))
             try:
                 yield f"SELECT stream FROM {table} LIMIT 0", ()
             except Exception as error:
@@ -327,31 +314,23 @@ class Tables:
                 raise
             if problem := (yield from self._blind_spot(table)):
                 self.warn(problem)
-        shared_key, keys = (yield from self.shared_key()), (yield from self._keys())
+        yield from self.has_shared_key()
+        keys = yield from self._keys()
         self.foreign_keys = [key for key in keys if key.is_listed]
-        self.plan = self.model.on_removal or ("rows" if has_origins else "refill" if shared_key else "replay")
-        log.info("read model '%s' follows removals with the plan \"%s\"", self.name, self.plan)
-        if not self.model.on_removal:
-            risk = f'assumes the plan "{self.plan}" for deletions, truncations and erasures'
-            if self.plan == "refill":
-                risk = f"will refill its tables after each removal, because of {shared_key}"
-            elif shared_key:
-                risk += f", and can lose rows if apply() replaces or ignores another stream's row by {shared_key}"
-            self.warn(f"read model '{self.name}' {risk}. {CHOOSING}")
+        self.plan = self.model.on_removal
         for key in keys:
             if key.cascades and not key.is_listed:
                 self.warn(self._describe_cascade(key))
         for problem in (yield from self.other_models(of_all_rows=self.plan == "refill")):
             self.warn(problem)
 
-    def shared_key(self) -> Script[str | None]:
-        """Describe a key through which one stream's rows can depend on the events of another."""
-        found, self.confuses_streams = None, False
+    def has_shared_key(self) -> Script[bool]:
+        """Return whether a key lets one stream's rows depend on the events of another. Updates `confuses_streams`."""
+        keys = []
         for table in self.model.tables:
-            for (key,) in (yield self._shared_keys(table)):
-                found = f"the {f'key {key}' if key else 'column stream'} of table {table}"
-                self.confuses_streams |= not key
-        return found
+            keys += [key for (key,) in (yield self._shared_keys(table))]
+        self.confuses_streams = not all(keys)
+        return bool(keys)
 
     # ---- checks against a silent loss ----
 
@@ -436,9 +415,9 @@ class Tables:
                 rows += yield self._sql(f"SELECT {columns} FROM {table} WHERE {where} {rest}", *values)
         return rows
 
-    def delete(self, where: str, *values: Any, may_keep: bool = False) -> Script[None]:
+    def delete(self, where: str, *values: Any) -> Script[None]:
         """A trigger can write to a table that is already done, so each table may need a pass of its own."""
-        for _ in range(len(self.model.tables) + (not may_keep)):
+        for _ in range(len(self.model.tables) + 1):
             yield from self._delete(where, *values)
             yield from self.check_sees_all_rows()  # under the deletion's locks
             for table in self.model.tables:
@@ -448,13 +427,11 @@ class Tables:
             else:
                 return
         problem = f"a trigger or rule keeps read model '{self.name}' from deleting rows of table {table}"
-        if not may_keep:
-            raise InvalidTable(f"{problem}; drop it, or define forget() and reset()")
-        self.warn(problem)
+        raise InvalidTable(f"{problem}; drop it, or define forget() and reset()")
 
-    def delete_streams(self, streams: Sequence[str], rest: str = "", *, may_keep: bool = False) -> Script[None]:
+    def delete_streams(self, streams: Sequence[str], rest: str = "") -> Script[None]:
         for where, values in (yield from self._chunks(streams)):
-            yield from self.delete(f"{where} {rest}", *values, may_keep=may_keep)
+            yield from self.delete(f"{where} {rest}", *values)
         for insert in self.initial_inserts_of(streams):
             yield insert, ()
 

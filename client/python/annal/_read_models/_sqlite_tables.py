@@ -198,17 +198,17 @@ class SqliteTables(Tables):
     # ---- tables ----
 
     def _columns(self, table: str) -> Statement:
-        return "SELECT lower(name), pk FROM pragma_table_xinfo(?)", (bare(table),)
+        return "SELECT lower(name) FROM pragma_table_xinfo(?)", (bare(table),)
 
-    def _missing_tables(self) -> Script[list[str]]:
+    def _check_tables(self) -> Script[None]:
         """Before calling the tables lost, look into the files that `schema` is about to attach."""
         with suppress(LostTables):
-            return (yield from super()._missing_tables())
+            return (yield from super()._check_tables())
         with ExitStack() as attached:
             for statement, name in ATTACH.findall(COMMENT.sub(" ", self.model.schema)):
                 yield statement, ()
                 attached.callback(self.model.database.execute, f"DETACH {name}")
-            return (yield from super()._missing_tables())
+            yield from super()._check_tables()
 
     def _references(self, table: str) -> Statement:
         return REFERENCES, (bare(table),)

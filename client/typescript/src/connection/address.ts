@@ -160,13 +160,14 @@ function parseParts(place: string, options: string | undefined): Address {
   }
   if (scheme[1]) address.trust = new Trust(ca);
   else if (ca) throw new TypeError("the 'ca' option requires an encrypted connection; start the URL with annals://");
-  if (address.tokenFile) checkTokenFile(address);
+  checkCredentials(address);
   return address;
 }
 
-function checkTokenFile(address: Address): void {
+function checkCredentials(address: Address): void {
   const { user, password, token } = address.greeting;
-  if (user || password || token) throw new TypeError("token_file cannot be combined with a user, password or token");
+  if (address.tokenFile && (user || password || token))
+    throw new TypeError("token_file cannot be combined with a user, password or token");
   if (address.nodes.some((node) => exposesSecret(address, node))) {
     throw new TypeError("credentials require an encrypted connection; start the URL with annals://");
   }

@@ -92,10 +92,6 @@ export class Machine {
     readonly warn: (message: string) => void = () => {},
   ) {
     for (const node of address.nodes.slice(0, NODES_MAX)) this.nodes.push(new Node(this, node));
-    // Credentials before the @ are rejected instead. Those in options have always been accepted.
-    if (address.nodes.some((node) => exposesSecret(address, node))) {
-      warn("the URL's password or token is sent without encryption; start the URL with annals://");
-    }
   }
 
   // ---- links ----
@@ -171,8 +167,7 @@ export class Machine {
     } catch {
       return null;
     }
-    const isExposed = this.address.nodes.some((node) => exposesSecret(this.address, node));
-    if (!this.address.follow || (exposesSecret(this.address, address) && !isExposed)) return null;
+    if (!this.address.follow || exposesSecret(this.address, address)) return null;
     const kept = [...this.address.nodes, ...members];
     const isFormer = (node: Node) => node.link === null && node !== this.leader && !kept.includes(node.address);
     const place = this.nodes.length < NODES_MAX ? this.nodes.length : this.nodes.findIndex(isFormer);
@@ -397,6 +392,9 @@ export class Machine {
     const answer = result as Record<string, unknown>;
     this.observe(answer.head);
     this.observe(writtenPosition(method, answer));
+    // A handler's reads must include its event.
+    if (method === "group_fetch" && Array.isArray(answer.events))
+      for (const event of answer.events) this.observe(event[0]);
   }
 
   private refused(node: Node, call: Call, error: AnnalError): void {

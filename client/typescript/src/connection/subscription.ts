@@ -36,7 +36,7 @@ const RESUMED = ["NO_LEADER", "NOT_LEADER", "TIMEOUT", "OVERLOADED", "NOT_READY"
 export type Target = { stream: string } | { query: unknown; life?: boolean; erased?: string };
 
 export interface SubscriptionOptions {
-  /** The consumer that stores this subscription's position. It must not miss events that the account cannot read. */
+  /** The consumer that subscribes, if any. */
   consumer?: string;
   /** The cluster ID that `after` belongs to. The default is the last one that the client has seen. */
   store?: string;
@@ -71,7 +71,6 @@ export class Subscription implements Owner {
   private leaderless = 0; // answers in a row that name no leader
   private moves = 0; // from nodes that heard none
   private patientUntil = 0;
-  private narrowed: boolean | undefined; // whether permissions restrict the query; undefined until a node accepts it
   private address = ""; // of the current node
   private readonly problems = new Map<string, string>(); // why each node has failed since one last accepted it
   private denial: AnnalError | null = null; // ends the subscription if the token file is rejected too
@@ -265,7 +264,7 @@ export class Subscription implements Owner {
       this.failures = this.warnAt = 0;
       this.problems.clear();
       this.denial = null;
-      this.checkNarrowed(answer.narrowed === true);
+      if (answer.narrowed) this.rejectNarrowed();
     } else if (msgid === STATE) {
       this.machine.learnMembers(answer);
       this.checkLeader(answer);
@@ -273,26 +272,12 @@ export class Subscription implements Owner {
   }
 
   /** The position of a narrowed subscription passes events that it did not deliver. */
-  private checkNarrowed(narrowed: boolean): void {
+  private rejectNarrowed(): void {
     const { consumer } = this.options;
+    const whose = consumer === undefined ? "follow()" : `consumer '${consumer}'`;
+    const problem = `${whose} needs all matching events, but this account is not allowed to read some of them`;
     const fix = "grant it read access to them, or restrict the query with categories, streams or streamPrefix";
-    if (narrowed && (consumer !== undefined || this.narrowed === false)) {
-      const whose = consumer === undefined ? "follow()" : `consumer '${consumer}'`;
-      this.end(
-        new AccessDenied(
-          `${whose} needs all matching events, but this account is not allowed to read some of them; ${fix}`,
-          {
-            needs: "read",
-            consumer,
-          },
-        ),
-      );
-    } else if (narrowed && this.narrowed === undefined) {
-      this.machine.warn(
-        `follow() skips the matching events that this account is not allowed to read; if you store its position, ${fix}`,
-      );
-    }
-    this.narrowed = narrowed;
+    this.end(new AccessDenied(`${problem}; ${fix}`, { needs: "read", consumer }));
   }
 
   /** A position of another store would leave events out, or repeat them. */

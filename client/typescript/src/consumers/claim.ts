@@ -8,9 +8,10 @@
 import { hostname } from "node:os";
 import { clearTimeout, setTimeout } from "../clock.js";
 import type { Answer, Requests } from "../connection/requests.js";
-import { ClaimHeld } from "../errors.js";
+import { ClaimHeld, InvalidArgument } from "../errors.js";
 import { REASON_BYTES_MAX, shorten } from "../groups.js";
 import { newId } from "../ids.js";
+import { type Query, queryFromWire, queryToWire } from "../query.js";
 
 const RELEASE_MS = 1000;
 
@@ -23,6 +24,11 @@ export interface ReportedFailure {
 function newHolder(): string {
   const host = hostname().replace(/[^\w.-]/g, "_");
   return `${host.slice(0, 64)}:${process.pid}:${newId()}`;
+}
+
+function unlessHeld(error: unknown): ClaimHeld {
+  if (error instanceof ClaimHeld) return error;
+  throw error;
 }
 
 export class Claim {
@@ -39,6 +45,13 @@ export class Claim {
   atEnd = false;
   /** Set when the checkpoint was deleted. The consumer clears it. */
   wasDeleted = false;
+  /** The leader stores it with the checkpoint, and accepts a wider one only with `widen`. */
+  query: Query | undefined;
+  widen: "deliver" | "skip" | undefined;
+  /** A former query, whose events up to that position are done. */
+  passed: { query: Query; until: number } | undefined;
+  /** Whether the stored query was once this one, so that a wider one is from a later release. */
+  private wasCurrent = false;
   private readonly holder = newHolder();
   private held = false;
   private timer: NodeJS.Timeout | undefined;
@@ -50,27 +63,41 @@ export class Claim {
     private readonly changed: () => void,
   ) {}
 
-  /** Returns the node's response, or null if another instance holds the claim. */
-  private async request(timeoutMs?: number): Promise<Answer> {
+  /** Returns the node's response. Throws ClaimHeld if another instance holds the claim. */
+  private request(more: object, timeoutMs?: number): Promise<Answer> {
     const params = {
       consumer: this.consumer,
       holder: this.holder,
       ttl_ms: Claim.ttlMs,
       ...(this.atEnd && { at_end: true }),
+      ...more,
     };
+    return this.requests.send("claim", params, { timeoutMs }, { toLeader: true });
+  }
+
+  private async requestWithQuery(): Promise<Answer> {
+    const { query, widen } = this;
+    const more = this.wasCurrent ? { keep_query: true } : widen && { widen };
     try {
-      return await this.requests.send("claim", params, { timeoutMs }, { toLeader: true });
+      return await this.request(query ? { query: queryToWire(query), ...more } : {});
     } catch (error) {
-      if (error instanceof ClaimHeld) return null;
-      throw error;
+      if (widen || !(error instanceof InvalidArgument && error.argument === "query")) throw error;
+      return this.request({}); // the cluster cannot store a query yet
     }
+  }
+
+  private noteAccepted(isNarrower: boolean): void {
+    this.wasCurrent ||= !isNarrower;
+    this.widen = undefined; // otherwise, two releases could take the claim from each other forever
   }
 
   /** Tries to acquire the claim, and starts renewing it. Returns false if another instance holds it. */
   async acquire(): Promise<boolean> {
     await this.stopRenewing();
-    const granted = await this.request();
-    if (granted === null) return false;
+    const granted = await this.requestWithQuery().catch(unlessHeld);
+    this.noteAccepted(granted instanceof ClaimHeld && granted.fields.narrower === true);
+    if (granted instanceof ClaimHeld) return false;
+    this.passed = granted.passed && { query: queryFromWire(granted.passed.query), until: granted.passed.until };
     if (granted.recreated) this.wasDeleted = true;
     [this.epoch, this.lost, this.renewed, this.held] = [granted.epoch, false, undefined, true];
     this.renewIn(Claim.ttlMs / 3);
@@ -86,16 +113,20 @@ export class Claim {
   private async renew(): Promise<void> {
     let granted: Answer;
     try {
-      granted = await this.request(Claim.ttlMs / 3);
-    } catch {
+      granted = await this.request({}, Claim.ttlMs / 3);
+    } catch (error) {
+      if (error instanceof ClaimHeld) {
+        this.lost = true;
+        return this.changed();
+      }
       // A lasting problem also fails the consumer's own calls, which report it.
       if (this.held) this.renewIn(Claim.ttlMs / 10);
       return;
     }
-    if (granted?.recreated) this.wasDeleted = true;
-    if (granted?.epoch === this.epoch) this.renewed = { position: granted.position };
+    if (granted.recreated) this.wasDeleted = true;
+    if (granted.epoch === this.epoch) this.renewed = { position: granted.position };
     else this.lost = true;
-    if (this.held && granted) this.renewIn(Claim.ttlMs / 3);
+    if (this.held) this.renewIn(Claim.ttlMs / 3);
     this.changed();
   }
 
@@ -115,7 +146,7 @@ export class Claim {
   /** Gives up the claim, so that a standby does not have to wait until it expires. Never throws. */
   async release(): Promise<void> {
     await this.stopRenewing();
-    this.wasDeleted = false;
+    this.wasDeleted = this.wasCurrent = false;
     if (this.epoch === 0) return;
     this.epoch = 0;
     const params = { consumer: this.consumer, holder: this.holder };

@@ -129,7 +129,12 @@ export abstract class Consumer extends Runner {
     return this.subscription !== undefined;
   }
 
-  private async follow(): Promise<void> {
+  /** Runs when a wait for events was ended by wake(). Returns whether follow() is to return. */
+  protected leavesWhenIdle(): boolean {
+    return false;
+  }
+
+  protected async follow(): Promise<void> {
     const { io } = this.requests;
     const target = { query: queryToWire(this.query), ...(this.life && { life: true }) };
     const subscription = io.follow(target, this.done, { consumer: this.name, store: this.store });
@@ -141,6 +146,7 @@ export abstract class Consumer extends Runner {
         await this.checkIn();
         const batch = await io.next(subscription);
         if (batch === undefined && subscription.ended) throw new Interrupted();
+        if (batch === undefined && this.leavesWhenIdle()) return;
         if (batch === undefined) continue;
         await this.take(batch);
         if (batch.live || this.isCheckpointDue()) await this.storeProgress();

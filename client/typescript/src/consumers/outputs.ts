@@ -59,7 +59,7 @@ export async function finish<Cause extends StoredEvent>(
   { expect, condition }: AppendOptions = {},
 ): Promise<Finished<Cause>> {
   if (made.length === 0) return { cause, writes: [], checks: [], hasOwnIds: false };
-  const { writes, checks } = await appender.encodeChecked(derive(made, cause, consumer), expect);
+  const { writes, checks } = await appender.encodeChecked(derive(made, cause, consumer), expect, condition);
   return { cause, writes, checks, condition, hasOwnIds: made.some((event) => event.id !== undefined) };
 }
 

@@ -7,14 +7,18 @@
  *
  * With `batch`, the handler runs ahead, and the outputs of several events share an append. If that append is rejected,
  * half as many are tried, until the event that is to blame stands alone. The handler is not called again for that.
+ *
+ * A subscription leaves out the events of a stream that is already deleted. So a process remembers the deletions that it
+ * meets while it catches up, and handles the events that it may have missed if one of them is undone.
  */
 
 import { inspect } from "node:util";
 import { eventList } from "../append.js";
 import type { Client } from "../client.js";
 import { AccessDenied, CheckpointConflict, OtherStore, Refused, Unauthenticated, Unavailable } from "../errors.js";
-import type { Batch, Made, NewCheckpoint, StoredEvent } from "../events.js";
-import type { Query } from "../query.js";
+import type { Batch, Life, Made, NewCheckpoint, StoredEvent } from "../events.js";
+import { matches, type Query } from "../query.js";
+import { eventsOf } from "../read-models/replay.js";
 import { Consumer, type ConsumerOptions } from "./consumer.js";
 import {
   type BatchOptions,
@@ -34,6 +38,11 @@ export interface ProcessOptions<Event = StoredEvent> extends ConsumerOptions<Eve
    * run() or this client's next append, whichever is first.
    */
   start?: "beginning" | "end" | undefined;
+  /**
+   * Allows a wider query than the process's last one, and says whether to "deliver" or "skip" the events that the
+   * process has passed over.
+   */
+  widen?: "deliver" | "skip" | undefined;
 }
 
 /** The options that the Emmett adapter adds. */
@@ -58,7 +67,13 @@ export function startsAtEnd(start: ProcessOptions["start"]): boolean {
 type Result = Finished | { error: unknown };
 
 export class Process extends Consumer {
-  protected readonly life = false;
+  protected readonly life = true;
+  /** No event up to this position was left out of the current subscription. */
+  private liveAt = 0;
+  /** The current subscription sees every change up to this position. */
+  private knownAt = 0;
+  /** By deleted stream: the position after which events may have been left out. */
+  private readonly hidden = new Map<string, number>();
   private isPlaced = false;
   private readonly batch: number;
   /** By position, until they are stored. */
@@ -77,6 +92,9 @@ export class Process extends Consumer {
     if (typeof handler !== "function") throw new TypeError(`process '${name}' has no handler function`);
     this.batch = checkBatch(options.batch);
     this.claim.atEnd = startsAtEnd(options.start);
+    if (![undefined, "deliver", "skip"].includes(options.widen))
+      throw new TypeError(`invalid widen ${inspect(options.widen)}: expected 'deliver' or 'skip'`);
+    [this.claim.query, this.claim.widen] = [query, options.widen];
   }
 
   /** Stores the starting position before the first claim, which would resume at an earlier checkpoint's deletion. */
@@ -112,12 +130,41 @@ export class Process extends Consumer {
       this.done = await this.persist(() => begin(this.stored));
       await this.storeProgress();
     }
+    const { machine } = this.requests;
+    for (const [stream, after] of this.hidden) if (after >= this.done) this.hidden.delete(stream);
+    this.liveAt = this.done;
+    this.knownAt = machine.address.session ? Math.max(this.epoch, machine.position) : 0;
     return this.done;
   }
 
-  protected async take({ events, position }: Batch): Promise<void> {
+  private async takeLife({ what, stream }: Life, position: number, live: boolean): Promise<void> {
+    const { hidden } = this;
+    const after = hidden.get(stream);
+    if (what === "deleted" && !live) hidden.set(stream, after ?? this.liveAt);
+    // After an earlier undelete, the subscription has delivered the events itself.
+    if (what === "undeleted" && after !== undefined && position > this.knownAt) {
+      for (const event of await this.persist(() => eventsOf(this.client, this.query, [stream], position))) {
+        if (event.position <= after || this.wasPassed(event)) continue;
+        await this.checkIn();
+        await this.handle(event);
+        hidden.set(stream, event.position);
+      }
+    }
+    if (what === "undeleted" || what === "tombstoned") hidden.delete(stream);
+  }
+
+  /** Returns whether the event was handled before the query was widened. */
+  private wasPassed(event: StoredEvent): boolean {
+    const { passed } = this.claim;
+    return passed !== undefined && event.position <= passed.until && matches(passed.query, event);
+  }
+
+  protected async take({ events: all, life, live, position }: Batch): Promise<void> {
     let size = this.batch;
     this.results.clear();
+    if (life) await this.takeLife(life, position, live);
+    if (live) this.liveAt = position;
+    const events = this.claim.passed ? all.filter((event) => !this.wasPassed(event)) : all;
     this.batchEnd = { event: events.at(-1)?.position ?? 0, batch: position };
     for (const [index, event] of events.entries()) {
       while (event.position > this.done) {
@@ -174,16 +221,20 @@ export class Process extends Consumer {
   }
 
   private async handle(event: StoredEvent): Promise<void> {
-    for (let attempt = 1; event.position > this.done; attempt++) {
+    const isUndeleted = event.position <= this.done;
+    for (let attempt = 1; isUndeleted || event.position > this.done; attempt++) {
       const result = await this.resultOf(event);
       this.results.delete(event.position);
       try {
         if ("error" in result) throw result.error;
         await this.append([result]);
+        if (isUndeleted) return;
       } catch (error) {
         const isOwn = [AccessDenied, Unauthenticated, OtherStore].some((kind) => error instanceof kind);
         if (isOwn && !("error" in result)) throw error;
-        if ((await this.failed(error, event, attempt)) === "skip") this.done = Math.max(this.done, event.position);
+        if ((await this.failed(error, event, attempt)) !== "skip") continue;
+        this.done = Math.max(this.done, event.position);
+        return;
       }
     }
   }
@@ -192,7 +243,8 @@ export class Process extends Consumer {
     const encoded = join(outputs);
     const { cause } = outputs.at(-1) as Finished;
     // This saves a second write for the records after the last event.
-    const position = cause.position === this.batchEnd.event ? this.batchEnd.batch : cause.position;
+    const end = cause.position === this.batchEnd.event ? this.batchEnd.batch : cause.position;
+    const position = Math.max(end, this.done); // an undeleted event lies before the checkpoint
     const expected = (error: unknown) =>
       outputs.length > 1 // they are tried again in smaller appends
         ? error instanceof Refused

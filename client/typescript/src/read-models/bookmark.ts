@@ -2,7 +2,8 @@
  * A read model's bookmark: "CLUSTER_ID:EPOCH:POSITION:SCOPE".
  *
  * The scope says what the model has kept up to date. It is the query as JSON, whose first item also lists the tables of
- * a ready-made model. A stored bookmark can lack that list, or the whole scope.
+ * a ready-made model. If the query has tags, that item also counts the taggings that the model has checked. A stored
+ * bookmark can lack these, or the whole scope.
  *
  * A rebuild leaves the epoch and the position 0 with the scope that it asks for, or else an empty bookmark.
  */
@@ -21,6 +22,7 @@ export interface Bookmark {
   epoch: number;
   position: number;
   scope: Scope | undefined;
+  taggings?: number | undefined;
 }
 
 /** Returns undefined if the text is not a bookmark. */
@@ -29,21 +31,39 @@ export function parseBookmark(text: string): Bookmark | undefined {
   if (!parts) return undefined;
   const [, store = "", epoch = 0, position = 0, json] = parts;
   try {
-    return { store, epoch: Number(epoch), position: Number(position), scope: json ? parseScope(json) : undefined };
+    return { store, epoch: Number(epoch), position: Number(position), scope: undefined, ...(json && parseScope(json)) };
   } catch {
     return undefined;
   }
 }
 
-function parseScope(json: string): Scope {
-  const [{ tables, ...first } = { tables: undefined }, ...others] = JSON.parse(json);
-  return { items: Object.keys(first).length > 0 ? [first, ...others] : [], tables };
+function parseScope(json: string): Pick<Bookmark, "scope" | "taggings"> {
+  const [{ tables, taggings, ...first } = { tables: undefined, taggings: undefined }, ...others] = JSON.parse(json);
+  return { scope: { items: Object.keys(first).length > 0 ? [first, ...others] : [], tables }, taggings };
 }
 
-export function formatBookmark({ store, epoch, position, scope }: Bookmark): string {
+export function formatBookmark({ store, epoch, position, scope, taggings }: Bookmark): string {
   if (!scope) return `${store}:${epoch}:${position}`;
   const { items, tables } = scope;
-  return `${store}:${epoch}:${position}:${JSON.stringify(tables ? [{ ...items[0], tables }, ...items.slice(1)] : items)}`;
+  const all = tables || items.length > 0 ? [{ ...items[0], tables, taggings }, ...items.slice(1)] : [];
+  return `${store}:${epoch}:${position}:${JSON.stringify(all)}`;
+}
+
+function itemIncludes(wide: Record<string, unknown>, narrow: Record<string, unknown>): boolean {
+  const has = (all: unknown, some: unknown) => new Set(all as string[]).isSupersetOf(new Set(some as string[]));
+  return (
+    ["types", "streams", "categories"].every(
+      (part) => !wide[part] || (narrow[part] && has(wide[part], narrow[part])),
+    ) &&
+    has(narrow.tags, wide.tags) &&
+    String(narrow.stream_prefix ?? "").startsWith(String(wide.stream_prefix ?? ""))
+  );
+}
+
+/** Returns whether the first query keeps each item of the second, as it is or with looser parts. */
+export function includes(wide: Scope["items"], narrow: Scope["items"]): boolean {
+  const orAll = (items: Scope["items"]) => (items.length > 0 ? items : [{}]);
+  return orAll(narrow).every((one) => orAll(wide).some((other) => itemIncludes(other, one)));
 }
 
 /** Every matching stream's name, followed by a dash, begins with one of these. */

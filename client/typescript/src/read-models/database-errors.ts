@@ -23,7 +23,7 @@ const CAUSES = 10;
 export class InvalidTable extends TypeError {}
 /** A table or column is missing. If the model has worked before, a migration may bring it back. */
 export class UnusableTable extends InvalidTable {}
-/** A model has a bookmark, but none of its tables. */
+/** A model has a bookmark, but one of its tables is gone. */
 export class LostTables extends Error {}
 /** A row violates a deferred foreign key, which the database would report only at the commit. */
 export class MissingParent extends Error {}

@@ -12,10 +12,14 @@ const INSERT = /^(?:INSERT(?:\s+OR\s+\w+)?|REPLACE)\s+INTO\s+((?:"[^"]*"|[^\s(),
 const SOURCE =
   /\b(?:(?:DISTINCT|(?:EXTRACT|SUBSTRING|TRIM|OVERLAY)\s*\([\w\s]*?)\s+FROM|(?:FROM|JOIN)\s+(?![\w.]+\s*\()((?:"[^"]*"|[^\s(),])+))/gi;
 
+/** Finds each statement, in a copy of the schema that has spaces in place of its comments and strings. */
+export function statementsOf(schema: string): Iterable<RegExpExecArray> {
+  return schema.replace(TEXT, (text, name) => name ?? " ".repeat(text.length)).matchAll(STATEMENT);
+}
+
 /** Yields each INSERT statement, with the tables that it writes and reads. */
 export function* insertsOf(schema: string): Iterable<[statement: string, tables: string[]]> {
-  const code = schema.replace(TEXT, (text, name) => name ?? " ".repeat(text.length));
-  for (const { 0: statement, index = 0 } of code.matchAll(STATEMENT)) {
+  for (const { 0: statement, index } of statementsOf(schema)) {
     const table = INSERT.exec(statement)?.[1];
     const sources = [...statement.matchAll(SOURCE)].flatMap(([, source]) => source ?? []);
     if (table) yield [schema.slice(index, index + statement.length), [table, ...sources]];

@@ -3,8 +3,9 @@
 import { now, sleep } from "../clock.js";
 import type { StoredEvent } from "../events.js";
 import { reasonOf } from "../warnings.js";
-import { databaseCode, isConflict } from "./database-errors.js";
+import { databaseCode, InvalidTable, isConflict } from "./database-errors.js";
 import type { ReadModel } from "./read-model.js";
+import { type Settings, settingsOf } from "./settings.js";
 import { bare, fullName, type Reference, SqlModel, type SqlModelOptions, type Value } from "./sql-models.js";
 
 /** A connection from a pool of node-postgres (pg). */
@@ -22,7 +23,7 @@ export interface PostgresPool {
 }
 
 // An instance that freezes inside a transaction must not keep the bookmark's row lock forever.
-const BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '30s'";
+const LIMIT_IDLING = "SET LOCAL idle_in_transaction_session_timeout = '30s'";
 const TURNS = 10; // after a serialization failure, this many transactions exclude other models, so a long one can finish
 // Queries queue up behind a statement that waits for a lock, so `schema` gives up and tries again after a pause. The
 // timeout exceeds the second after which autovacuum gives way.
@@ -35,9 +36,7 @@ const LOCK_MODEL = `
     pg_advisory_xact_lock(hashtext('annal read models'), hashtext(?))`;
 const LOCK_ALL_MODELS = "SELECT pg_advisory_xact_lock(hashtext('annal read models'))";
 const COLUMNS = `
-  SELECT attname AS name,
-    EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey)) AS is_key
-  FROM pg_attribute WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped
+  SELECT attname AS name FROM pg_attribute WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped
   AND (attname NOT IN ('position', 'version') OR (SELECT typcategory FROM pg_type WHERE oid = atttypid) = 'N')`;
 // A table with its partitions, and with its ancestors. PostgreSQL 11 has no functions for that.
 const PARTITIONS = `ARRAY(
@@ -113,12 +112,14 @@ async function attempt(connection: PostgresConnection, state: string, run: () =>
 
 class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
   private turns = 0;
+  private readonly settings: Settings;
 
   constructor(
     private readonly pool: PostgresPool,
     options: SqlModelOptions<PostgresConnection, Event>,
   ) {
     super(options);
+    this.settings = settingsOf(this.schema);
     pool.on("error", ignore); // otherwise, losing an idle connection would end the program
   }
 
@@ -152,7 +153,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     const connection = await this.pool.connect();
     connection.on("error", ignore); // the next query reports it
     try {
-      await connection.query(BEGIN);
+      await connection.query(`BEGIN; ${this.isSetUp ? this.settings.statements : ""}${LIMIT_IDLING}`);
       if (this.isSetUp && this.turns-- > 0)
         await connection.query(`LOCK ${this.bookmarks} IN SHARE ROW EXCLUSIVE MODE`);
       await work(connection);
@@ -174,7 +175,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     return (await query(connection, sql, values)).rows;
   }
 
-  protected columns(connection: PostgresConnection, table: string): Promise<{ name: string; is_key: unknown }[]> {
+  protected columns(connection: PostgresConnection, table: string): Promise<{ name: string }[]> {
     return this.select(connection, COLUMNS, table);
   }
 
@@ -195,12 +196,19 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
     return !fullName(table).includes(".") && (await this.select(connection, NAMESAKES, table)).length > 0;
   }
 
+  /** Looks for the tables on the search path that `schema` sets. */
+  protected override async checkTables(connection: PostgresConnection): Promise<void> {
+    await connection.query(`SAVEPOINT annal_path; ${this.settings.searchPath}`);
+    await super.checkTables(connection);
+    await connection.query("ROLLBACK TO annal_path; RELEASE annal_path");
+  }
+
   /** Even CREATE TABLE IF NOT EXISTS needs the privilege. A role without it relies on the tables' owner. */
   protected async create(connection: PostgresConnection): Promise<void> {
     // The savepoint is never released, because `schema` may commit.
-    await connection.query(`SAVEPOINT annal_schema; ${this.schema}`).catch(async (error) => {
+    await connection.query(`SAVEPOINT annal_schema; ${this.settings.schema}`).catch(async (error) => {
       if (databaseCode(error) !== INSUFFICIENT_PRIVILEGE) throw error;
-      await connection.query("ROLLBACK TO annal_schema");
+      await connection.query(`ROLLBACK TO annal_schema; ${this.settings.statements}`);
       this.schemaProblem = `, and this role cannot run \`schema\`: ${reasonOf(error)}`;
     });
   }
@@ -213,7 +221,7 @@ class PostgresModel<Event> extends SqlModel<PostgresConnection, Event> {
       tables.push(...(await query(connection, DURABILITY, [table])).rows);
     const table = tables.find((one) => !one.is_durable)?.name;
     if (!(table && tables.some((one) => one.is_durable))) return;
-    this.warn(
+    throw new InvalidTable(
       `table ${table} of read model '${this.name}' is unlogged or temporary, so after a crash the tables would not ` +
         `match the bookmark; make it an ordinary table (ALTER TABLE ${table} SET LOGGED)`,
     );

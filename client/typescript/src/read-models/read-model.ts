@@ -2,8 +2,11 @@
  * A read model: a consumer that keeps its position in the application's database, in the same transaction as its data.
  *
  * An instance that acquires the claim writes its own epoch into the bookmark, so the transactions of a stalled
- * predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and checkpointWait(). The
- * bookmark's scope is left out if the application's column is too short for it.
+ * predecessor fail. The checkpoint in annal is only a copy of the position, for monitoring and checkpointWait().
+ *
+ * If the holder of the claim does not keep this instance's database current, it must be using another database. This
+ * instance then works unclaimed: it has the epoch 0, and stores no checkpoint. Several such instances can share a
+ * database, because the one that loses a compare-and-set stands by again.
  *
  * The application's transactions are not trusted. Each one replaces the bookmark with UNFINISHED, changes the data, and
  * then replaces UNFINISHED with the new bookmark, both by compare-and-set. A later transaction reads the result:
@@ -16,14 +19,16 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { types } from "node:util";
 import type { Client } from "../client.js";
+import { clearTimeout, setTimeout } from "../clock.js";
+import { Claim } from "../consumers/claim.js";
 import { Consumer, type ConsumerOptions, type FailureAction, Fatal } from "../consumers/consumer.js";
-import { describeEvent, Interrupted } from "../consumers/runner.js";
-import { AnnalError, CheckpointConflict, OtherStore, Timeout } from "../errors.js";
+import { Interrupted } from "../consumers/runner.js";
+import { AccessDenied, AnnalError, CheckpointConflict, OtherStore, Timeout, Unavailable } from "../errors.js";
 import type { Batch, Life, StoredEvent } from "../events.js";
-import { matches, type Query, queryFromWire, queryToWire } from "../query.js";
+import { type Query, queryToWire } from "../query.js";
 import { isSameData } from "../realms.js";
 import { REPEAT_MS, reasonOf } from "../warnings.js";
-import { type Bookmark, formatBookmark, isReset, parseBookmark, type Scope } from "./bookmark.js";
+import { formatBookmark, isReset, parseBookmark, type Scope } from "./bookmark.js";
 import {
   blamesDatabase,
   InvalidTable,
@@ -33,15 +38,17 @@ import {
   UnusableTable,
   violatedKey,
 } from "./database-errors.js";
+import { Gaps } from "./gaps.js";
 import { hasData, isDeletion, type Notice, type Removal, Removals } from "./removals.js";
 import { eventsOf } from "./replay.js";
-import { fullName, SqlModel, UNFINISHED } from "./sql-models.js";
+import { SqlModel, UNFINISHED } from "./sql-models.js";
 
 const TRANSACTION_MS = 1000; // a batch is committed early after this time, so that slow ones keep their progress
 const POLL_MS = 20; // between loads of the bookmark in waitForBookmark()
 const NOTICES_MAX = 1000; // deletions that a model handles together while it catches up
 const MIGRATION_RETRIES = 8; // about 25 seconds, for which the policy "stop" waits for a ready-made model's database
 const CONFLICT_RETRIES = 3; // after serialization failures, without a pause or a warning
+const NEGLECT_MS = 900; // for which a standby watches a database that the claim's holder does not keep current
 const METHODS = ["transaction", "load", "save", "apply", "forget", "reset"] as const;
 
 /** A read model in your database. The methods may be asynchronous, and their calls never overlap. */
@@ -70,10 +77,14 @@ export class ReadModelConsumer extends Consumer {
   protected override readonly followsCheckpoint = false;
   private bookmark = "";
   private readonly scope: Scope;
-  /** Whether the bookmark has room for the scope. */
-  private storesScope = false;
-  /** Up to this position, a model with this scope has missed no event. */
-  private covered: { scope: Scope; position: number } | undefined;
+  private readonly gaps: Gaps;
+  /** Whether this instance keeps its own database current, while another one holds the claim. */
+  isUnclaimed = false;
+  private wasUnclaimed = false;
+  /** A bookmark that lags, and when it was first seen. */
+  private neglected: { bookmark: string | undefined; since: number } | undefined;
+  /** A position that an unclaimed instance must reach even if no event arrives. */
+  private awaited = 0;
   private isSetUp = false;
   private setUpProblem = "";
   private readonly sql: SqlModel<unknown, StoredEvent> | undefined;
@@ -108,6 +119,7 @@ export class ReadModelConsumer extends Consumer {
     const wire = queryToWire(query);
     const tables = this.sql?.tables.length ? this.sql.tableNames : undefined;
     this.scope = { items: wire === "all" ? [] : JSON.parse(JSON.stringify(wire)), tables };
+    this.gaps = new Gaps(client, name, query, this.scope);
     this.sql?.register(name, this.scope.items, (waitedMs) => this.whileLocked(waitedMs));
   }
 
@@ -165,9 +177,9 @@ export class ReadModelConsumer extends Consumer {
     return this.transaction((transaction) => this.load(transaction));
   }
 
-  private bookmarkAt(position: number, storesScope = this.storesScope): string {
+  private bookmarkAt(position: number): string {
     const store = this.store || this.requests.machine.store;
-    return formatBookmark({ store, epoch: this.epoch, position, scope: storesScope ? this.scope : undefined });
+    return formatBookmark({ store, epoch: this.epoch, position, scope: this.scope, taggings: this.gaps.taggings });
   }
 
   /** Replaces the bookmark, and returns whether it was `old`. */
@@ -248,7 +260,7 @@ export class ReadModelConsumer extends Consumer {
     if (!isReplaced) {
       const found = await this.storedBookmark().catch(() => undefined);
       // A rebuild needs no warning.
-      if (found === undefined || !isReset(found))
+      if (!this.isUnclaimed && (found === undefined || !isReset(found)))
         this.warn("starts over, because its bookmark is not the one that it last saved");
       this.startOver();
     }
@@ -330,24 +342,90 @@ export class ReadModelConsumer extends Consumer {
     }
   }
 
+  override finish(): Promise<void> {
+    if (this.isUnclaimed) this.stored = this.done; // close() can call this while apply() is still running
+    return super.finish();
+  }
+
   override stop(): void {
     super.stop();
     this.onStop();
   }
 
-  /** Runs `schema`, which the first transaction does, because this program's queries may depend on it. */
   protected override async standBy(): Promise<void> {
+    if (!(await this.isNeglected())) return super.standBy();
+    let timer: NodeJS.Timeout | undefined;
+    const remind = () => {
+      this.claim.renewed = {}; // makes checkIn() call verify()
+      this.wake();
+      timer = setTimeout(remind, Claim.ttlMs / 10);
+    };
+    this.isUnclaimed = this.wasUnclaimed = true;
+    [this.neglected, this.epoch, this.store, this.claim.lost] = [undefined, 0, this.requests.machine.store, false];
+    this.done = this.stored = 0;
     try {
-      if (this.sql && !this.isSetUp) await this.storedBookmark();
+      await this.open();
+      timer = setTimeout(remind, Claim.ttlMs / 10);
+      for (;;) await this.follow();
+    } finally {
+      clearTimeout(timer);
+      [this.isUnclaimed, this.stored] = [false, this.done];
+    }
+  }
+
+  private published(): Promise<{ position: number; epoch: number } | null> {
+    return this.persist(() => this.client.checkpointGet(this.name));
+  }
+
+  /**
+   * Returns whether no other instance keeps this database current. The first transaction also runs `schema`, on which
+   * this program's queries may depend.
+   */
+  private async isNeglected(): Promise<boolean> {
+    const { io, machine } = this.requests;
+    const published = await this.published();
+    let bookmark: string | undefined;
+    try {
+      bookmark = await this.storedBookmark();
       this.isSetUp = true;
     } catch (error) {
       if (error instanceof Interrupted) throw error;
-      // The failure policy applies once this instance has the claim.
+      if (this.isSetUp) return false;
+      // The failure policy applies once this instance works.
       const problem = reasonOf(error);
       if (problem !== this.setUpProblem) this.warn(`could not run its schema, and keeps trying: ${problem}`);
       this.setUpProblem = problem;
     }
-    await super.standBy();
+    const found = parseBookmark(bookmark ?? "");
+    const isOurs = found?.store === machine.store;
+    if (!published || (isOurs && found.epoch >= published.epoch && found.position >= published.position)) {
+      this.neglected = undefined;
+      return false;
+    }
+    if (!this.neglected || this.neglected.bookmark !== bookmark) this.neglected = { bookmark, since: io.now() };
+    // If the database is shared, the holder needs some time to notice a request for a rebuild.
+    const isDoubtful = bookmark === undefined || (bookmark !== "" && isReset(bookmark) && !this.wasUnclaimed);
+    return io.now() - this.neglected.since >= (isDoubtful ? Claim.ttlMs : NEGLECT_MS);
+  }
+
+  /** Returns the bookmark, after fencing any unclaimed instance, which would keep changing it during a takeover. */
+  private async fenceUnclaimed(transaction: unknown, bookmark: string): Promise<string> {
+    const found = parseBookmark(bookmark);
+    if (this.isUnclaimed || !found?.position || found.epoch > 0 || found.store !== this.store) return bookmark;
+    const fenced = formatBookmark({ ...found, epoch: this.epoch });
+    if (!(await this.save(transaction, bookmark, fenced))) this.startOver();
+    return fenced;
+  }
+
+  /** A node reports no progress over records such as checkpoints, except when a new subscription catches up. */
+  protected override leavesWhenIdle(): boolean {
+    const leaves = this.isUnclaimed && this.awaited > this.done && this.notices.length === 0;
+    this.awaited = 0;
+    return leaves;
+  }
+
+  protected override async storeProgress(): Promise<void> {
+    if (!this.isUnclaimed) await super.storeProgress();
   }
 
   protected async open(): Promise<number> {
@@ -357,7 +435,7 @@ export class ReadModelConsumer extends Consumer {
         const bookmark = await this.load(transaction);
         this.hasWorked ||= Boolean(parseBookmark(bookmark)?.position);
         await this.sql?.inspect(transaction);
-        return bookmark;
+        return this.fenceUnclaimed(transaction, bookmark);
       }),
     );
     if (this.bookmark === UNFINISHED) this.giveUp(this.unfinished());
@@ -377,7 +455,7 @@ export class ReadModelConsumer extends Consumer {
         new OtherStore(`the store was restored or recreated since read model '${this.name}' was built: ${fix}`),
       );
     }
-    if (epoch > this.epoch) {
+    if (epoch > this.epoch && !this.isUnclaimed) {
       await this.claim.release(); // another instance has taken over meanwhile
       this.startOver();
     }
@@ -386,23 +464,31 @@ export class ReadModelConsumer extends Consumer {
       this.giveUp(new TypeError(`${problem}; run the release that asked for that, or ${fix} in this one`));
     }
     if (removals && !this.bookmark) await this.withPolicy(() => this.persist(() => removals.checkFirstStart()));
-    for (const table of this.sql?.tables ?? [])
-      if (position > 0 && scope?.tables?.includes(fullName(table)) === false) this.sql?.warnOfNew(table);
-    this.covered = undefined; // an undelete can bring events back
-    const gap = await this.withPolicy(() => this.persist(() => this.findGap(found, () => this.checkStop())));
+    const gap = await this.withPolicy(() => this.persist(() => this.gaps.find(found, () => this.checkStop())));
     if (gap) this.giveUp(new TypeError(gap));
     await this.withPolicy(async () => {
       await this.checkEnds();
-      this.storesScope = await this.fits(this.bookmark, this.bookmarkAt(position, true)).catch((error) => {
+      await this.checkFits(this.bookmarkAt(position)).catch((error) => {
         if (error instanceof BookmarkChanged) this.startOver();
         throw error;
       });
-      await this.commit(position, () => {});
-      if (!this.storesScope)
-        this.warn("cannot store its query in its bookmark, so it will not notice a change of the query");
+      // An unclaimed instance changes the bookmark only together with the data.
+      if (this.isUnclaimed) this.done = position;
+      else await this.commit(position, () => {});
     });
-    if (this.done !== this.stored) await this.persist(() => this.putCheckpoint());
+    if (this.done !== this.stored && !this.isUnclaimed) await this.persist(() => this.putCheckpoint());
     return this.done;
+  }
+
+  private async checkFits(bookmark: string): Promise<void> {
+    if (await this.fits(this.bookmark, bookmark)) return;
+    // This throws an error that has nothing to do with the length.
+    if (!(await this.replace(this.bookmark, async () => this.bookmark))) throw new BookmarkChanged();
+    if (await this.fits(this.bookmark, bookmark)) return;
+    throw new InvalidTable(
+      `read model '${this.name}' cannot store a bookmark of ${bookmark.length} characters, which includes its query; ` +
+        "give the bookmark's column the type text",
+    );
   }
 
   /** Returns whether `bookmark` can be stored, with any future position, in place of `old` or the current bookmark. */
@@ -422,28 +508,6 @@ export class ReadModelConsumer extends Consumer {
       if (blamesDatabase(error, { ifAborted: false })) throw error;
       return false;
     }
-  }
-
-  /**
-   * Describes what a database with this bookmark lacks, compared to a replay with this instance's query. `checkEnd`
-   * throws to end the search.
-   */
-  private async findGap({ scope, position }: Bookmark, checkEnd: () => void): Promise<string | undefined> {
-    if (!scope) return undefined;
-    const { covered } = this;
-    const after = covered && isSameData(covered.scope, scope) ? covered.position : 0;
-    if (position <= after || isSameData(scope.items, this.scope.items)) return undefined;
-    const old = queryFromWire(scope.items.length > 0 ? scope.items : "all");
-    for await (const event of this.client.read(this.query, { after, to: position, consistency: position })) {
-      const missed = () =>
-        `earlier events, such as ${describeEvent(event)}; call rebuild("${this.name}") to apply them`;
-      if (!matches(old, event))
-        return `the query of read model '${this.name}' has changed, and now matches ${missed()}`;
-      this.covered = { scope, position: event.position };
-      checkEnd();
-    }
-    this.covered = { scope, position };
-    return undefined;
   }
 
   private giveUp(cause: Error): never {
@@ -534,8 +598,8 @@ export class ReadModelConsumer extends Consumer {
     if (life?.what === "undeleted" && !planner)
       events = await this.persist(() => eventsOf(client, query, [life.stream], position));
     let removal: Removal | undefined;
-    let violation: unknown; // of a constraint, for which the next attempt looks for a remedy
-    let mayTryRemedy = planner !== undefined;
+    let violation: unknown; // of a constraint, which a removal that is still ahead may explain
+    let mayLookAhead = planner !== undefined && event !== undefined;
     let checksEachEvent = false; // against deferred constraints, because one of them has failed
     for (let attempt = 0; ;) {
       let atFault: StoredEvent | undefined;
@@ -558,13 +622,9 @@ export class ReadModelConsumer extends Consumer {
         return position;
       };
       try {
-        if (violation && removal) {
-          const plan = await planner?.nextPlan(removal, violation);
-          if (plan) removal = life ? await planner?.prepare(life, position, plan) : { ...removal, plan };
-          mayTryRemedy = plan === "replay";
-        } else if (violation && event) {
+        if (violation && event) {
           removal = await planner?.lookAhead(event, violation);
-          mayTryRemedy = removal?.plan === "replay";
+          mayLookAhead = false;
         } else if (life) removal ??= await planner?.prepare(life, position);
         violation = undefined;
         await this.commit(position, work);
@@ -581,12 +641,12 @@ export class ReadModelConsumer extends Consumer {
         const mayBeOutdated = violatedKey(error) || (event && isViolation && sql?.plan === "refill");
         if (sql && isRejected && this.hasApplied && !checksEachEvent) checksEachEvent = true;
         else if (removal && event && isFutile)
-          [removal, mayTryRemedy] = [undefined, false]; // looking ahead has not helped
+          removal = undefined; // looking ahead has not helped
         else if (error instanceof InvalidTable) this.giveUp(error);
-        else if (mayTryRemedy && mayBeOutdated && (life || atFault)) violation = error;
+        else if (mayLookAhead && mayBeOutdated && atFault) violation = error;
         else if ((await this.failed(error, atFault, ++attempt)) === "skip" && atFault) {
           skipped.add(atFault.position);
-          [attempt, mayTryRemedy] = [0, removal?.life !== undefined && removal.plan !== "refill"];
+          [attempt, mayLookAhead] = [0, false];
         }
       }
     }
@@ -607,7 +667,15 @@ export class ReadModelConsumer extends Consumer {
     // If the database is down, the next transaction reports it.
     const bookmark = await this.storedBookmark().catch(() => this.bookmark);
     if (bookmark !== this.bookmark) this.startOver();
-    await super.verify(position);
+    const tagged = await this.gaps
+      .findTagged(this.done, () => this.checkStop())
+      .catch((error) => {
+        if (!(error instanceof Unavailable || error instanceof AccessDenied)) throw error;
+      });
+    if (tagged) this.giveUp(new TypeError(tagged));
+    if (!this.isUnclaimed) return super.verify(position);
+    if (await this.persist(() => this.claim.acquire())) this.startOver();
+    this.awaited = Math.max(this.awaited, (await this.published())?.position ?? 0);
   }
 
   protected resolve(conflict: CheckpointConflict, wanted: number): boolean {
@@ -642,16 +710,17 @@ export class ReadModelConsumer extends Consumer {
       const reached = found?.store === machine.store ? found.position : 0;
       if (found && reached >= position) {
         problem = "it runs with another query, which is still being checked";
-        gap = await this.findGap({ ...found, position }, checkEnd);
+        gap = await this.gaps.findMissing({ ...found, position }, checkEnd);
         isReached = true;
       }
-      problem = `its database is at position ${reached}; check that the active instance uses the same database`;
+      problem = `its database is at position ${reached}; check that an instance runs with this database`;
     };
     const note = (error: unknown) => {
       problem = `its bookmark cannot be loaded: ${reasonOf(error)}`;
     };
     while (!isReached && !(this.isFollowing && this.done >= position)) {
       checkEnd();
+      this.awaited = Math.max(this.awaited, position);
       loading ??= load()
         .catch(note)
         .finally(() => {

@@ -1,8 +1,7 @@
 /**
  * Carries out a ready-made read model's plan for deletions, truncations, undeletes and erasures.
  *
- * prepare() reads from the store before the transaction begins, and carryOut() changes the rows inside it. A plan that
- * the model has not declared gives way to the next one if the database rejects it: "rows", "replay", "refill".
+ * prepare() reads from the store before the transaction begins, and carryOut() changes the rows inside it.
  */
 
 import type { Client } from "../client.js";
@@ -61,8 +60,8 @@ export class Removals {
     return this.owner.transaction((transaction) => this.sql.rows(transaction, columns, streams, rest));
   }
 
-  private sharedKey(): Promise<string | undefined> {
-    return this.owner.transaction((transaction) => this.sql.sharedKey(transaction));
+  private hasSharedKey(): Promise<boolean> {
+    return this.owner.transaction((transaction) => this.sql.hasSharedKey(transaction));
   }
 
   private origins(at: number[], position: number): ReturnType<typeof origins> {
@@ -88,15 +87,13 @@ export class Removals {
     return notices.flatMap((one) => ((sql.confusesStreams ? found.size : found.has(one.life.stream)) ? [[one]] : []));
   }
 
-  async prepare(life: Life, position: number, wanted = this.sql.plan): Promise<Removal> {
-    const { client, query, sql } = this;
+  async prepare(life: Life, position: number): Promise<Removal> {
+    const { client, query } = this;
+    const { plan } = this.sql;
     let streams = await streamsOf(client, query, life, position);
-    const strays = sql.plan === "rows" && life.what === "erased" ? await this.strays(life, streams, position) : [];
-    let plan = wanted;
-    if (plan === "rows" && !(sql.options.onRemoval || (await this.rowsNameEvents(life, streams, position))))
-      plan = sql.confusesStreams ? "refill" : "replay";
+    const strays = plan === "rows" && life.what === "erased" ? await this.strays(life, streams, position) : [];
     const replays = plan !== "refill" && (!isDeletion(life) || (plan === "replay" && life.what === "truncated"));
-    const asOf = replays && life.what === "erased" && plan === sql.plan ? client.position : 0;
+    const asOf = replays && life.what === "erased" ? client.position : 0;
     if (asOf > 0) streams = this.notYetReplayed(streams, Math.max(...(life.positions ?? [])), position);
     if (plan === "refill" && life.what === "truncated") this.warnOfWideRefill(life.stream);
     const events = replays ? await eventsOf(client, query, streams, position, asOf) : [];
@@ -126,21 +123,6 @@ export class Removals {
     warn(`read model '${this.owner.name}' refills its tables because '${stream}' was truncated; ${fix}`);
   }
 
-  /** Returns false if the store contradicts the rows, whose position and version are then the application's own. */
-  private async rowsNameEvents(life: Life, streams: string[], position: number): Promise<boolean> {
-    const last = this.sql.confusesStreams ? "" : "ORDER BY version DESC LIMIT 1";
-    let rows = await this.rows("position, version", streams, `AND version IS NOT NULL ${last}`);
-    if (rows.length === 0) rows = await this.rows("position, version", streams, "LIMIT 1");
-    if (!rows.flat().every((value) => /^\d{1,15}$/.test(value))) return false;
-    const versions = new Map(rows.map(([at, version]) => [Number(at), Number(version)]));
-    const found = await this.origins([...versions.keys()], position);
-    return [...versions].every(([at, version]) => {
-      const event = found.get(at);
-      if (event) return streams.includes(event.stream) && event.version === version;
-      return version <= life.version || !["deleted", "tombstoned"].includes(life.what);
-    });
-  }
-
   private async strays({ positions = [] }: Life, streams: string[], position: number): Promise<number[]> {
     const rows = await this.rows("position, stream", undefined, `AND ${atPositions(positions)}`);
     const replayed = new Set(streams);
@@ -148,16 +130,6 @@ export class Removals {
     const found = await this.origins([...names.keys()], position);
     const strays = [...names].filter(([at, one]) => found.get(at)?.stream === one || !withinStream(this.query, one)[0]);
     return strays.map(([at]) => at);
-  }
-
-  /** Returns the plan that takes over after this failure, if any. */
-  async nextPlan({ plan, life }: Removal, error: unknown): Promise<Plan | undefined> {
-    if (plan === "refill" || this.sql.options.onRemoval) return undefined;
-    if (violatedKey(error) === "foreign") return plan === "rows" && life?.what === "truncated" ? "replay" : undefined;
-    const key = await this.sharedKey();
-    if (key)
-      warn(`read model '${this.owner.name}' refills its tables, because a replay violates ${key}; see onRemoval`);
-    return key ? "refill" : undefined;
   }
 
   /**
@@ -186,7 +158,7 @@ export class Removals {
     for (const [stream, last] of ahead) if (last < event.position) ahead.delete(stream);
     // A migration may have added a key since the start.
     const spansStreams =
-      this.sql.plan === "refill" || violatedKey(error) === "foreign" || (ahead.size > 0 && (await this.sharedKey()));
+      this.sql.plan === "refill" || violatedKey(error) === "foreign" || (ahead.size > 0 && (await this.hasSharedKey()));
     const streams = [...ahead.keys()].filter((one) => spansStreams || one === event.stream);
     if (streams.length === 0) return undefined;
     if (this.sql.plan === "refill") return { plan: "refill", streams, events: [] };
@@ -199,25 +171,15 @@ export class Removals {
     const [{ sql }, { plan, life, streams, events, strays = [] }] = [this, removal];
     if (plan === "refill" && streams.length > 0) return this.refill(transaction, apply);
     if (plan === "rows" && life && isDeletion(life)) {
-      const isExact = sql.isKeyedByEvent && sql.foreignKeys.every((key) => key.prevents_deletion);
-      if (life.what === "truncated" && !(sql.options.onRemoval || isExact)) {
-        sql.warn(
-          `read model '${this.owner.name}' deletes the rows with a truncated version and those that cascade from ` +
-            "them, even if later events have changed them, and keeps whatever later rows hold of truncated events, " +
-            'even if these are erased; set onRemoval to "rows" if you intend that, or, if the rows must equal a ' +
-            'rebuild, set it to "refill" and rebuild',
-        );
-      }
       await sql.forget(transaction, life);
     } else if (streams.length > 0) {
       const own = new Set([...events.map((event) => event.position), ...(life?.positions ?? [])]);
       const [columns, rest] = plan === "rows" ? ["position", "AND version IS NOT NULL"] : ["DISTINCT 0", ""];
       const rows = await sql.rows(transaction, columns, streams, rest);
       if (rest && life?.what === "erased" && (await sql.rows(transaction, "0", streams, "AND version IS NULL"))[0]) {
-        sql.warn(
-          `read model '${this.owner.name}' keeps the rows without a version after an erasure; if they can hold ` +
-            "erased data, delete them and define forget(), or, if a rebuild would lose nothing, set onRemoval to " +
-            '"refill" and rebuild',
+        throw new InvalidTable(
+          `read model '${this.owner.name}' has rows without a version, which can hold erased data; delete them and ` +
+            'define forget(), or, if a rebuild would lose nothing, set onRemoval to "refill" and rebuild',
         );
       }
       if (rows.some(([at]) => !own.has(Number(at)))) await sql.checkUnshared(transaction);
@@ -243,10 +205,6 @@ export class Removals {
     const { client, owner, sql } = this;
     const [head, before] = [await client.head(), await sql.streamsToReset(transaction)];
     let reportAt = now() + REPEAT_MS;
-    // The default reset() makes these checks itself.
-    if (sql.options.reset && !sql.options.onRemoval)
-      for (const check of ["checkUnshared", "checkCascades", "checkSeesAllRows"] as const)
-        await sql[check](transaction);
     await sql.reset(transaction);
     for await (const event of client.read(this.query, { to: head, consistency: head })) {
       owner.checkStop();
@@ -300,15 +258,16 @@ export class Removals {
       const isDoubtful = await owner.transaction(async (transaction) => {
         if (!(await sql.save(transaction, "", "")) && (await sql.load(transaction))) throw new Interrupted(); // by a successor
         const others = await sql.otherModels(transaction);
-        if (sql.plan === "forget" || (others.length > 0 && !others.some(([, isTwin]) => isTwin))) return true;
+        if (others.length > 0 && !others.some(([, isTwin]) => isTwin)) return true;
         // Start again from the initial rows, unless there are others.
-        if (sql.initialInsertsOf([stream]).length > 0) {
+        if (sql.plan !== "forget" && sql.initialInsertsOf([stream]).length > 0) {
           const before = await sql.rows(transaction, "count(*)", [stream]);
           await sql.checkCascades(transaction, [stream]);
           await sql.deleteStreams(transaction, [stream]);
           if (before.join() === (await sql.rows(transaction, "count(*)", [stream])).join()) return false;
         }
-        throw new InvalidTable(`${problem}, so events would count twice; call rebuild("${owner.name}")`);
+        const fix = `call rebuild("${owner.name}"), or define reset() if other programs write these rows`;
+        throw new InvalidTable(`${problem}, so events would count twice; ${fix}`);
       });
       if (isDoubtful) return sql.warn(`${problem}; if it wrote them, events count twice until a rebuild`);
     }

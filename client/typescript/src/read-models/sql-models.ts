@@ -1,6 +1,5 @@
 /** What the read models for SQLite and PostgreSQL share. They need only apply(). The application brings the driver. */
 
-import { debuglog } from "node:util";
 import { shareClasses } from "../copies.js";
 import type { Life, StoredEvent } from "../events.js";
 import { refuseUnknown } from "../options.js";
@@ -20,7 +19,7 @@ export interface SqlModelOptions<Transaction, Event = StoredEvent> {
   tables?: readonly string[] | undefined;
   /**
    * What a deletion, truncation or erasure does: "rows" deletes the rows of its events, "replay" writes its stream's
-   * rows again, and "refill" writes all rows again. Without it, the model assumes a plan, and warns.
+   * rows again, and "refill" writes all rows again. It is required unless you define forget().
    */
   onRemoval?: "rows" | "replay" | "refill" | undefined;
   /** Removes data in your own way, instead of `onRemoval`. */
@@ -55,9 +54,8 @@ export const UNFINISHED = "unfinished";
 const STREAMS_MAX = 500; // in one statement
 const ALL_ROWS = "1 = 1";
 const CHOOSING =
-  "Define forget() if the rows hold what a rebuild would lose, such as truncated events, generated IDs or other " +
-  `programs' changes. Otherwise, set onRemoval to "refill", which rebuilds the tables at each removal, or see ` +
-  "docs/guides/read-models.md for when a faster plan is safe";
+  'set onRemoval to "refill" to write all rows again, or define forget() if they hold what a rebuild would lose; ' +
+  "docs/guides/read-models.md says when a faster plan is safe";
 const QUOTING = "in `tables`, write a name as in SQL, with double quotes if it needs them";
 export const COMMENT = /--[^\n]*|\/\*.*?\*\//gs;
 // A full-text index with external content is left out, because triggers usually maintain it. So is a partition.
@@ -79,9 +77,8 @@ export const createdTables = (schema: string) =>
   Array.from(schema.replace(COMMENT, " ").matchAll(CREATED_TABLE), ([, table = ""]) => table);
 
 export abstract class SqlModel<Transaction, Event> implements ReadModel<Transaction, Event> {
-  /** The plan for removals, which inspect() chooses unless the model has its own forget(). */
-  plan: Plan = "forget";
-  isKeyedByEvent = false;
+  /** The plan for removals. */
+  readonly plan: Plan;
   /** Whether different names can be equal in the column `stream`. */
   confusesStreams = false;
   /** Those between the model's tables. */
@@ -111,6 +108,8 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       throw new TypeError("a read model must list its tables in the array `tables`, or define forget() and reset()");
     if (![undefined, "rows", "replay", "refill"].includes(onRemoval))
       throw new TypeError(`invalid onRemoval '${onRemoval}': expected "rows", "replay" or "refill"`);
+    if (!(onRemoval || forget))
+      throw new TypeError(`a read model must say what a deletion or erasure does to its rows: ${CHOOSING}`);
     if (onRemoval && forget) throw new TypeError("the read model has both onRemoval and forget(); remove one of them");
     const listed = [...tables, bookmarks].map(bare);
     const table = forget ? undefined : createdTables(schema).find((one) => !listed.includes(bare(one)));
@@ -120,7 +119,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
           "list it, define forget(), or create it outside `schema` if apply() never changes it",
       );
     }
-    [this.schema, this.tables, this.bookmarks] = [schema, tables, bookmarks];
+    [this.schema, this.tables, this.bookmarks, this.plan] = [schema, tables, bookmarks, onRemoval ?? "forget"];
     // Rows that are copied from another table may come from events, which would then count twice.
     for (const [insert, used] of insertsOf(schema))
       if (this.tableNames.some((own) => used.every((one) => fullName(one) === own))) this.initialInserts.push(insert);
@@ -132,13 +131,13 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   /** Runs a statement, whose parameters are question marks. Returns the number of rows that it changes. */
   abstract change(transaction: Transaction, sql: string, ...values: Value[]): Promise<number>;
   protected abstract select<Row>(transaction: Transaction, sql: string, ...values: Value[]): Promise<Row[]>;
-  /** Returns each column's name, and whether it is part of the primary key. A missing table has none. */
-  protected abstract columns(transaction: Transaction, table: string): Promise<{ name: string; is_key: unknown }[]>;
+  /** Returns each column's name. A missing table has none. */
+  protected abstract columns(transaction: Transaction, table: string): Promise<{ name: string }[]>;
   /** Returns the columns of all foreign keys that reference the table. */
   protected abstract references(transaction: Transaction, table: string): Promise<Reference[]>;
   /**
    * Names each constraint on which the rows of two streams can collide, and adds an empty name if different names can
-   * be equal in the column `stream`. Existing tables depend on this rule, so add no case to it.
+   * be equal in the column `stream`.
    */
   protected abstract sharedKeys(transaction: Transaction, table: string): Promise<{ name: string }[]>;
   /** Runs `schema`. */
@@ -181,16 +180,12 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   /** Creates what is missing. A role that finds everything in place needs no right to create anything. */
   protected async setUp(transaction: Transaction): Promise<void> {
     const { bookmarks } = this;
-    let missing: string[] = [];
-    if (await this.exists(transaction, bookmarks)) {
-      if (this.rebuilds === 0 && !isReset(await this.load(transaction)))
-        missing = await this.missingTables(transaction);
-    } else if (!createdTables(this.schema).map(bare).includes(bare(bookmarks))) {
+    if (this.rebuilds === 0) await this.checkTables(transaction);
+    await this.create(transaction);
+    if (!(await this.exists(transaction, bookmarks))) {
       const columns = "name text PRIMARY KEY, value text NOT NULL";
       await this.change(transaction, `CREATE TABLE IF NOT EXISTS ${bookmarks} (${columns})`);
     }
-    await this.create(transaction);
-    for (const table of missing) if (await this.exists(transaction, table)) this.warnOfNew(table);
     if ((await this.bookmarkRows(transaction)).length > 0) return;
     const insert = `INSERT INTO ${bookmarks} (name, value) VALUES (?, '') ON CONFLICT DO NOTHING`;
     await this.change(transaction, insert, this.name);
@@ -207,27 +202,22 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   /** `schema` would replace a dropped or renamed table with an empty one, which the bookmark calls up to date. */
-  protected async missingTables(transaction: Transaction): Promise<string[]> {
-    const missing: string[] = [];
-    for (const table of this.tables) if (!(await this.exists(transaction, table))) missing.push(table);
-    if (missing.length > 0 && missing.length === this.tables.length) {
+  protected async checkTables(transaction: Transaction): Promise<void> {
+    const bookmark = (await this.exists(transaction, this.bookmarks)) ? await this.load(transaction) : "";
+    const known = parseBookmark(bookmark)?.scope?.tables;
+    for (const table of isReset(bookmark) ? [] : this.tables) {
+      if (known?.includes(fullName(table)) === false || (await this.exists(transaction, table))) continue;
       throw new LostTables(
-        `read model '${this.name}' has a bookmark, but none of its tables exists (${missing.join(", ")}); ` +
-          `restore them, or call rebuild("${this.name}")`,
+        `read model '${this.name}' has a bookmark, but its table ${table} does not exist; ` +
+          `restore the table, or call rebuild("${this.name}")`,
       );
     }
-    return missing;
   }
 
   warn(problem: string | undefined): void {
     if (!problem || this.warnings.has(problem)) return;
     this.warnings.add(problem);
     warn(problem);
-  }
-
-  warnOfNew(table: string): void {
-    const fix = `if earlier events or removals affect that table, call rebuild("${this.name}")`;
-    this.warn(`read model '${this.name}' has run without its table ${table}; ${fix}`);
   }
 
   get tableNames(): string[] {
@@ -245,22 +235,18 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     return found;
   }
 
-  /** Chooses the plan for removals, and warns of whatever can stop one. */
+  /** Checks that the tables suit the plan for removals, and warns of whatever can stop a removal. */
   async inspect(transaction: Transaction): Promise<void> {
     const { forget, onRemoval } = this.options;
     if (forget) return;
-    let hasOrigins = true;
-    this.isKeyedByEvent = true;
     for (const table of this.tables) {
-      const columns = new Map((await this.columns(transaction, table)).map(({ name, is_key }) => [name, is_key]));
+      const columns = new Set((await this.columns(transaction, table)).map(({ name }) => name));
       const subject = `table ${table} of read model '${this.name}'`;
       if (columns.size === 0) throw new UnusableTable(`${subject} must exist${this.schemaProblem || `; ${QUOTING}`}`);
       if (!columns.has("stream"))
         throw new UnusableTable(`${subject} must have the column stream, unless you define forget()`);
-      hasOrigins &&= columns.has("position") && columns.has("version");
-      if (onRemoval === "rows" && !hasOrigins)
+      if (onRemoval === "rows" && !(columns.has("position") && columns.has("version")))
         throw new UnusableTable(`${subject} must have the integer columns position and version for the plan "rows"`);
-      this.isKeyedByEvent &&= Boolean(columns.get("version") || columns.get("position"));
       await this.select(transaction, `SELECT stream FROM ${table} LIMIT 0`).catch((cause) => {
         // SQLite has no code for a syntax error.
         if (databaseCode(cause) !== "42601" && !String(cause).includes("syntax error")) throw cause;
@@ -268,32 +254,19 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       });
       this.warn(await this.blindSpot(transaction, table));
     }
-    const [sharedKey, keys] = [await this.sharedKey(transaction), await this.keys(transaction)];
+    await this.hasSharedKey(transaction);
+    const keys = await this.keys(transaction);
     this.foreignKeys = keys.filter((key) => key.isListed);
-    this.plan = onRemoval ?? (hasOrigins ? "rows" : sharedKey ? "refill" : "replay");
-    debuglog("annal")(`read model '%s' follows removals with the plan "%s"`, this.name, this.plan);
-    if (!onRemoval) {
-      let risk = `assumes the plan "${this.plan}" for deletions, truncations and erasures`;
-      if (this.plan === "refill") risk = `will refill its tables after each removal, because of ${sharedKey}`;
-      else if (sharedKey)
-        risk += `, and can lose rows if apply() replaces or ignores another stream's row by ${sharedKey}`;
-      this.warn(`read model '${this.name}' ${risk}. ${CHOOSING}`);
-    }
     for (const key of keys) if (!(key.prevents_deletion || key.isListed)) this.warn(this.describeCascade(key));
     for (const [problem] of await this.otherModels(transaction, this.plan === "refill")) this.warn(problem);
   }
 
-  /** Describes a key through which one stream's rows can depend on the events of another. */
-  async sharedKey(transaction: Transaction): Promise<string | undefined> {
-    let found: string | undefined;
-    this.confusesStreams = false;
-    for (const table of this.tables) {
-      for (const { name } of await this.sharedKeys(transaction, table)) {
-        found = `the ${name ? `key ${name}` : "column stream"} of table ${table}`;
-        this.confusesStreams ||= !name;
-      }
-    }
-    return found;
+  /** Returns whether a key lets one stream's rows depend on the events of another. Updates `confusesStreams`. */
+  async hasSharedKey(transaction: Transaction): Promise<boolean> {
+    const keys = [];
+    for (const table of this.tables) keys.push(...(await this.sharedKeys(transaction, table)));
+    this.confusesStreams = keys.some(({ name }) => !name);
+    return keys.length > 0;
   }
 
   // ---- checks against a silent loss ----
@@ -397,9 +370,9 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
   }
 
   /** A trigger can write to a table that is already done, so each table may need a pass of its own. */
-  async deleteChecked(transaction: Transaction, where: string, values: Value[] = [], mayKeep = false): Promise<void> {
+  async deleteChecked(transaction: Transaction, where: string, values: Value[] = []): Promise<void> {
     let kept = "";
-    for (let pass = Number(mayKeep); pass <= this.tables.length; pass++) {
+    for (let pass = 0; pass <= this.tables.length; pass++) {
       await this.delete(transaction, where, ...values);
       await this.checkSeesAllRows(transaction); // under the deletion's locks
       kept = "";
@@ -412,13 +385,12 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
       if (!kept) return;
     }
     const problem = `a trigger or rule keeps read model '${this.name}' from deleting rows of table ${kept}`;
-    if (!mayKeep) throw new InvalidTable(`${problem}; drop it, or define forget() and reset()`);
-    this.warn(problem);
+    throw new InvalidTable(`${problem}; drop it, or define forget() and reset()`);
   }
 
-  async deleteStreams(transaction: Transaction, streams: string[], rest = "", mayKeep = false): Promise<void> {
+  async deleteStreams(transaction: Transaction, streams: string[], rest = ""): Promise<void> {
     for (const [where, ...values] of await this.chunks(transaction, streams))
-      await this.deleteChecked(transaction, `${where} ${rest}`, values, mayKeep);
+      await this.deleteChecked(transaction, `${where} ${rest}`, values);
     for (const insert of this.initialInsertsOf(streams)) await this.change(transaction, insert);
   }
 
@@ -452,7 +424,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     if (life.what === "erased") return this.delete(transaction, atPositions(life.positions ?? []));
     const last = life.version - Number(life.what === "truncated");
     // The cast makes SQLite compare numbers, even if the column holds text.
-    return this.deleteStreams(transaction, [life.stream], `AND version <= CAST(${last} AS bigint)`, true);
+    return this.deleteStreams(transaction, [life.stream], `AND version <= CAST(${last} AS bigint)`);
   }
 
   async reset(transaction: Transaction): Promise<unknown> {

@@ -224,22 +224,22 @@ class SqliteModel<Database extends SqliteDatabase, Event> extends SqlModel<Datab
     return database.exec(`PRAGMA journal_size_limit = 0; ${this.schema}`);
   }
 
-  protected columns(database: Database, table: string): Promise<{ name: string; is_key: unknown }[]> {
-    return this.select(database, "SELECT lower(name) AS name, pk AS is_key FROM pragma_table_xinfo(?)", bare(table));
+  protected columns(database: Database, table: string): Promise<{ name: string }[]> {
+    return this.select(database, "SELECT lower(name) AS name FROM pragma_table_xinfo(?)", bare(table));
   }
 
   /** Before it calls the tables lost, looks into the files that `schema` is about to attach. */
-  protected override async missingTables(database: Database): Promise<string[]> {
+  protected override async checkTables(database: Database): Promise<void> {
     const attached: unknown[] = [];
     try {
-      return await super.missingTables(database);
+      await super.checkTables(database);
     } catch (error) {
       if (!(error instanceof LostTables)) throw error;
       for (const [statement, name] of this.schema.replace(COMMENT, " ").matchAll(ATTACH)) {
         database.exec(statement);
         attached.push(name);
       }
-      return await super.missingTables(database);
+      await super.checkTables(database);
     } finally {
       for (const name of attached) database.exec(`DETACH ${name}`);
     }
