@@ -228,7 +228,10 @@ static bool keep_rules(struct rules_write *write, struct kept_rules *set)
 					write->id_count + 1);
 			return true;
 		}
-		rule->is_strict = keep.is_strict;
+		const bool is_new = rule->since == 0;
+
+		rule->is_strict |=
+			keep.is_strict || (is_new && !set->rules.all[rule - set->kept].is_optional);
 		rule->is_complete |= keep.is_complete;
 		write->ids[write->id_count++] = rule->id;
 	}

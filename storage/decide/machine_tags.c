@@ -27,6 +27,7 @@ static void reject_missed(const struct machine *machine, uint32_t event, uint32_
 			  struct outcome *outcome)
 {
 	const struct kept_rules *set = machine->view.tag_rules;
+	const struct tag_result *result = &machine->tagger.results[rule];
 	char type[48], field[64];
 
 	text_copy_name(machine->tagger.tagged.type, type, sizeof type);
@@ -35,10 +36,16 @@ static void reject_missed(const struct machine *machine, uint32_t event, uint32_
 				    .is_about_events = true,
 				    .tag_rule = set->kept[rule].id,
 				    .event_index = event};
-	snprintf(outcome->message, sizeof outcome->message,
-		 "event %u (%s) gets no tag from %s, which strict tag rule %" PRIu64
-		 " requires: %s",
-		 event, type, field, set->kept[rule].id, machine->tagger.results[rule].problem);
+	if (result->unfit != NULL)
+		snprintf(outcome->message, sizeof outcome->message,
+			 "event %u (%s) cannot get a tag from %s (rule %" PRIu64
+			 "): %s; split or correct the event",
+			 event, type, field, set->kept[rule].id, result->unfit);
+	else
+		snprintf(outcome->message, sizeof outcome->message,
+			 "event %u (%s) gets no tag from %s, which strict tag rule %" PRIu64
+			 " requires: %s; set the field, or make the rule optional",
+			 event, type, field, set->kept[rule].id, result->problem);
 }
 
 /* Returns whether the writer, or another rule in place of this one, has given the event a tag with the rule's prefix. */
@@ -66,7 +73,7 @@ static void add_miss(struct machine *machine, const struct machine_miss *miss)
 	buffer_append(&machine->misses, miss, sizeof *miss);
 }
 
-/* Counts the event that the tagger has just processed if a rule missed it. Returns false if a strict rule did. */
+/* Counts the event that the tagger has just processed if a rule missed it. Returns false if that rejects the append. */
 static bool note_misses(struct machine *machine, const struct record *sent, uint32_t event,
 			struct machine_decision *made)
 {
@@ -76,7 +83,8 @@ static bool note_misses(struct machine *machine, const struct record *sent, uint
 	for (uint32_t i = 0; i < set->rules.count; i++) {
 		if (machine->tagger.results[i].outcome != TAG_MISSED)
 			continue;
-		if (set->kept[i].is_strict) {
+		if (set->kept[i].is_strict || (machine->rules.rejects_unfit_tags &&
+					       machine->tagger.results[i].unfit != NULL)) {
 			reject_missed(machine, event, i, &made->outcome);
 			return false;
 		}

@@ -15,6 +15,7 @@ struct rules rules_of_level(uint32_t level)
 		.tombstone_fails_checks = level >= LEVEL_SCOPES,
 		.claim_sets_first_position = level >= LEVEL_REVISED,
 		.replaces_journal_unread = level >= LEVEL_REVISED,
-		.tag_rules_have_priorities = level >= LEVEL_REVISED_TAGS,
+		.tag_rules_have_priorities = level == LEVEL_REVISED_TAGS,
+		.rejects_unfit_tags = level >= LEVEL_SAFE_DEFAULTS,
 	};
 }

@@ -22,6 +22,7 @@ struct rules {
 	bool claim_sets_first_position; /* a claim that creates a checkpoint chooses its position */
 	bool replaces_journal_unread; /* an unconditional group record does not read the stored one */
 	bool tag_rules_have_priorities; /* see storage/tags/tagger.h */
+	bool rejects_unfit_tags;        /* a kept rule rejects a value that cannot become a tag */
 };
 
 struct rules rules_of_level(uint32_t level);

@@ -96,7 +96,7 @@ int kept_rules_check(const struct kept_rules *set, struct error *error)
 		text_copy_name(buffer_span(&set->rules.all[i].field), field, sizeof field);
 		return error_set(error, -EINVAL,
 				 "the strict rule for %s needs \"types\", or it would also reject "
-				 "timers and links",
+				 "timers and links; list the types, or add \"optional\": true",
 				 field);
 	}
 	if (bytes > KEPT_RULES_BYTES_MAX)

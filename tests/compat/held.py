@@ -63,7 +63,10 @@ def tag_that_gets_the_last_place(connection: Any, name: str) -> str:
     connection.call("tag_keep", {"rules": rules})
     own = [f"own:{number}" for number in range(TAGS_MAX - 1)]
     event = annal_rpc.event(name, b'{"seats": [1], "show": 2}', tags=own)
-    position = connection.call("append", {"stream": f"Tagged-{name}", "events": [event]})["position"]
+    try:
+        position = connection.call("append", {"stream": f"Tagged-{name}", "events": [event]})["position"]
+    except annal_rpc.RpcError as error:
+        return str(error.code)
     (stored,) = connection.call("read_all", {"from": position, "limit": 1})["events"]
     return str(stored[annal_rpc.TAGS][-1])
 
@@ -73,7 +76,7 @@ PROBES: dict[Probe, tuple[range, str, str]] = {
     condition_beyond_the_log: (range(1, 2), "stored", "INVALID_ARGUMENT"),
     stream_that_records_a_truncation: (range(6, 8), "$stream-", "$truncated-"),
     version_check_of_a_tombstoned_stream: (range(6, 10), "stored", "WRONG_EXPECTED_VERSION"),
-    tag_that_gets_the_last_place: (range(20, 21), "seat:1", "show:2"),
+    tag_that_gets_the_last_place: (range(20, 21), "seat:1", "INVALID_ARGUMENT"),
 }
 
 

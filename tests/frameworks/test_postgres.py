@@ -271,7 +271,7 @@ class MovingIn(Case):
     def test_only_kept_rules_explain_additional_tags(self):
         self.sql.execute(EVENTS)
         self.sql.execute(MANY.format(count=10, streams=2))
-        self.store.call("tag_keep", {"rules": json.dumps([{"field": "data.sku", "prefix": "sku:"}])})
+        self.store.call("tag_keep", {"rules": json.dumps([{"field": "data.sku", "prefix": "sku:", "optional": True}])})
         self.assertIn("the same", self.run_it("import"))
         self.assertEqual(self.store.count(annal.query(tags="sku:3")), 1)
         self.store.call("tag_stop", {"ids": [1]})

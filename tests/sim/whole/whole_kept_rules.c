@@ -97,10 +97,9 @@ static void keep(struct whole_client *client)
 	buffer_close(&rules);
 	if (is_strict)
 		mp_write_bool(call_add(&call, "strict"), true);
-	if (call_write(&call) &&
-	    (check_rules(&call, "log_position") == 0 ||
-	     change_at(field_number(call.result, "log_position"))->is_strict != is_strict))
-		os_violation("tag_keep succeeds, but the rule is not kept as it asked");
+	if (call_write(&call) && (check_rules(&call, "log_position") == 0 ||
+				  !change_at(field_number(call.result, "log_position"))->is_strict))
+		os_violation("tag_keep succeeds, but the rule is not kept as strict");
 }
 
 static void stop(struct whole_client *client, uint64_t id)

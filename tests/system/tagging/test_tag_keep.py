@@ -23,6 +23,7 @@ from tag_model import derive_all
 from test_backup import annald
 
 OTHER = {"types": ["A"], "field": "data.v[]", "prefix": "v:", "optional": True}
+OPTIONAL = {**RULE, "optional": True}
 
 
 def keep(node, *rules, **more):
@@ -94,7 +95,7 @@ class CommandTest(KeepCase):
         self.assert_exit(self.tag([RULE], "--keep"), 1, "--yes")
         self.assertEqual((head(self.node), kept(self.node)), (last, []))
         self.assert_exit(self.tag([RULE], "--keep", "--yes"), 0, "keeps the rules")
-        listed = {"rules": [{"id": 1, "rule": RULE, "since": last + 1, "strict": False, "complete": True}]}
+        listed = {"rules": [{"id": 1, "rule": RULE, "since": last + 1, "strict": True, "complete": True}]}
         self.assertEqual(self.good("tag", "list").json(), listed)
         self.assertIn("data.u", self.good("tag", "list", "-o", "table").out)
         self.assertEqual(tags_at(self.node, sell(self.node, "S-1", 1, tags=["own"])), ["own", "u:1"])
@@ -187,9 +188,9 @@ class CommandTest(KeepCase):
 
 
 class AppendTest(KeepCase):
-    def test_a_miss_is_stored_counted_and_logged(self):
-        keep(self.node, RULE, OTHER)
-        position = append(self.node, b'{"u": 1}', b'{"v": [1, 1.5]}')["position"]
+    def test_a_miss_of_an_optional_rule_is_stored_counted_and_logged(self):
+        keep(self.node, OPTIONAL, OTHER)
+        position = append(self.node, b'{"u": 1}', b'{"u": [], "v": [1, 1.5]}')["position"]
         self.assertEqual((tags_at(self.node, position), ask(self.node, "stats")["tag_misses"]), (["v:1"], 1))
         self.until(lambda: f"position={position} rule=1" in self.node.log_text())
         self.assert_exit(self.tag([RULE], "--keep", "--dry-run"), 1, f"position {position}")
@@ -201,7 +202,7 @@ class AppendTest(KeepCase):
             position = ask(self.node, "append", stream="S-1", events=events)["position"]
         ask(self.node, "erase", positions=[position])
         self.assert_exit(
-            self.tag([RULE], "--keep", "--strict", "--yes", "--allow-missed", "--allow-unseen"), 0, "warning: erased"
+            self.tag([RULE], "--keep", "--yes", "--allow-missed", "--allow-unseen"), 0, "warning: erased"
         )
         last = head(self.node)
         for events in small, large, erased:
@@ -211,9 +212,10 @@ class AppendTest(KeepCase):
         self.assertEqual(error.fields["argument"], "events")
         self.assertRegex(str(error), r"event 1 .*data\.u")
         self.assertEqual((head(self.node), ask(self.node, "stats")["tag_misses"]), (last, 0))
-        self.rejection("INVALID_ARGUMENT", keep, self.node, {"field": "data.u", "prefix": "u:"}, strict=True)
-        self.assert_exit(self.tag([RULE], "--keep", "--yes", "--allow-missed", "--allow-unseen"), 0, "--strict")
-        append(self.node, b"{}")
+        self.rejection("INVALID_ARGUMENT", keep, self.node, {"field": "data.u", "prefix": "u:"})
+        self.assert_exit(self.tag([RULE], "--keep", "--yes", "--allow-missed", "--allow-unseen"), 0)
+        keep(self.node, RULE, strict=False)
+        self.rejection("INVALID_ARGUMENT", append, self.node, b"{}")
 
     def test_events_with_old_timestamps_and_a_checkpoint(self):
         keep(self.node, RULE, {"types": ["A"], "field": "metadata.original_created", "prefix": "t:"})
@@ -224,19 +226,19 @@ class AppendTest(KeepCase):
         self.stop_and_verify(self.node)
 
     def test_deep_huge_and_invalid_payloads_are_missed_or_tagged(self):
-        keep(self.node, RULE, OTHER, {"types": ["A"], "field": "annal.tags"})
+        keep(self.node, OPTIONAL, OTHER, {"types": ["A"], "field": "annal.tags"})
         big = 2 * 2**20 - 20
         rows = [
             (b"[" * big, []),
             (b'{"u":' * (big // 5), []),
-            (b'{"u": "%s"}' % (b"x" * big), []),
             (b'{"a": "%s", "u": 1}' % (b"\\n" * (big // 2)), ["u:1"]),
-            (b'{"u": 1, "v": %s}' % encode(list(range(100_000))), ["u:1", *(f"v:{n}" for n in range(31))]),
             (random.Random(1).randbytes(big), []),
         ]
         for payload, tags in rows:
             self.assertEqual(tags_at(self.node, append(self.node, payload)["position"]), tags)
-        self.assertEqual(ask(self.node, "stats")["tag_misses"], 5)
+        self.assertEqual(ask(self.node, "stats")["tag_misses"], 3)
+        for payload in b'{"u": "%s"}' % (b"x" * big), encode({"u": 1, "v": list(range(100_000))}):
+            self.rejection("INVALID_ARGUMENT", append, self.node, payload)
 
     @limit("Kept tag rules")
     def test_the_number_and_size_of_rules(self):
@@ -245,7 +247,7 @@ class AppendTest(KeepCase):
 
         keep(self.node, *rules(8, "T0"))
         self.rejection("INVALID_ARGUMENT", keep, self.node, *rules(9, "T0"))
-        self.rejection("INVALID_ARGUMENT", keep, self.node, {"field": "data.u", "prefix": "all:"})
+        self.rejection("INVALID_ARGUMENT", keep, self.node, {"field": "data.u", "prefix": "all:", "optional": True})
         long = [rule for kind in range(1, 8) for rule in rules(8, f"T{kind}", "p" * 250)]
         keep(self.node, *long[:28])
         self.rejection("INVALID_ARGUMENT", keep, self.node, *long[28:])
@@ -312,7 +314,7 @@ class OtherWritersTest(Calls, KeepCase):
         self.assertEqual(ask(self.node, "group_get", group="timers")["leased"], 0)
 
     def test_system_records_get_no_tags_and_are_not_missed(self):
-        keep(self.node, {"field": "data.u", "prefix": "u:"})
+        keep(self.node, {"field": "data.u", "prefix": "u:", "optional": True})
         sell(self.node, "S-1", 1)
         ask(self.node, "snapshot_put", stream="S-1", version=1, data=b'{"u": 1}')
         ask(self.node, "metadata_put", stream="S-1", data=b'{"u": 1}')
@@ -390,9 +392,9 @@ class ClusterTest(KeepCase):
     def test_a_strict_connection_to_a_follower_does_not_make_a_rule_strict(self):
         with self.cluster.followers()[0].connect() as connection:
             connection.call("hello", {"strict": True})
-            for params in {}, {"strict": True}, {"strict": False}:
-                (rule,) = connection.call("tag_keep", {"rules": json.dumps([RULE]), **params})["rules"]
-                self.assertEqual(rule["strict"], params.get("strict", False))
+            for params, is_strict in ({}, False), ({"strict": True}, True), ({"strict": False}, True):
+                (rule,) = connection.call("tag_keep", {"rules": json.dumps([OPTIONAL]), **params})["rules"]
+                self.assertEqual(rule["strict"], is_strict)
             self.rejection("INVALID_ARGUMENT", connection.call, "tag_keep", {"rules": json.dumps([RULE]), "strict": 1})
 
     def test_concurrent_changes_are_all_kept(self):
