@@ -26,7 +26,7 @@ static uint64_t rules_of(const struct erasure_record *erasure, const struct tag_
 	uint64_t covered = 0;
 
 	if ((erasure->fields & ERASE_MASK) != 0)
-		mask_init(&mask, erasure->replacement);
+		mask_init(&mask, erasure_given(erasure->fields, erasure->replacement));
 	for (uint32_t i = 0; i < rules->count; i++)
 		if (masks_field(&mask, &rules->all[i]) ||
 		    (rules->all[i].source != TAG_SOURCE_DATA &&

@@ -2,13 +2,12 @@
 #include "client/c/client.h"
 
 #include "base/memory.h"
-#include "base/text.h"
 #include "base/uuid.h"
 #include "client/c/erase.h"
 #include "client/c/require.h"
 
-#include <inttypes.h>
-#include <stdio.h>
+#define ERASED_FIELDS                                                                              \
+	(ANNAL_ERASE_DATA | ANNAL_ERASE_METADATA | ANNAL_ERASE_TAGS | ANNAL_ERASE_MASK)
 
 /* ---- annal_erase ---- */
 
@@ -63,12 +62,20 @@ static void write_fields(struct buffer *into, unsigned fields)
 
 static uint32_t write_how(struct buffer *into, const struct annal_erase *erase)
 {
-	const bool flags[] = {erase->keep_snapshots, erase->dry_run};
-	static const char *const names[] = {"keep_snapshots", "dry_run"};
-	uint32_t pairs = 0;
+	const struct {
+		const char *name;
+		bool is_set;
+	} flags[] = {{"keep_snapshots", erase->keep_snapshots},
+		     {"dry_run", erase->dry_run},
+		     {"allow_state_loss", (erase->fields & ANNAL_ERASE_ALLOW_STATE_LOSS) != 0},
+		     {"allow_unverified", (erase->fields & ANNAL_ERASE_ALLOW_UNVERIFIED) != 0},
+		     {"allow_tag_copies", (erase->fields & ANNAL_ERASE_ALLOW_TAG_COPIES) != 0}};
+	uint32_t pairs = 1;
 
-	if (erase->fields != 0) {
-		write_fields(into, erase->fields & ~(unsigned)ANNAL_ERASE_ALLOW_ABSENT);
+	/* It is sent even if it is false, so that a leader without the checks rejects the request. */
+	mp_put_bool(into, "allow_absent", (erase->fields & ANNAL_ERASE_ALLOW_ABSENT) != 0);
+	if ((erase->fields & ERASED_FIELDS) != 0) {
+		write_fields(into, erase->fields & ERASED_FIELDS);
 		pairs++;
 	}
 	if (erase->replacement.size > 0) {
@@ -79,10 +86,9 @@ static uint32_t write_how(struct buffer *into, const struct annal_erase *erase)
 		wire_write_text(into, "reason", erase->reason);
 		pairs++;
 	}
-	for (size_t i = 0; i < 2; i++)
-		if (flags[i]) {
-			mp_write_string(into, names[i]);
-			mp_write_bool(into, true);
+	for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++)
+		if (flags[i].is_set) {
+			mp_put_bool(into, flags[i].name, true);
 			pairs++;
 		}
 	return pairs;
@@ -152,11 +158,12 @@ static const char *problem_of(const struct annal_erase *erase)
 	if ((erase->fields & (ANNAL_ERASE_MASK | ANNAL_ERASE_ALLOW_ABSENT)) ==
 	    ANNAL_ERASE_ALLOW_ABSENT)
 		return "ANNAL_ERASE_ALLOW_ABSENT in fields requires ANNAL_ERASE_MASK";
-	return erase->fields > 31 ? "fields must be a combination of enum annal_erased_field"
-				  : wire_bytes_problem(erase->replacement);
+	return erase->fields >= 2 * ANNAL_ERASE_ALLOW_TAG_COPIES
+		       ? "fields must be a combination of enum annal_erased_field"
+		       : wire_bytes_problem(erase->replacement);
 }
 
-static bool decode_erasure(struct span answer, struct annal_erasure *erasure, struct span *masked)
+static bool decode_erasure(struct span answer, struct annal_erasure *erasure)
 {
 	struct span remains = {0}, missing = {0};
 	const struct decode_field fields[] = {
@@ -167,7 +174,6 @@ static bool decode_erasure(struct span answer, struct annal_erasure *erasure, st
 		{"position", DECODE_U64, &erasure->position},
 		{"until", DECODE_U64, &erasure->until},
 		{"next", DECODE_U64, &erasure->next},
-		{"masked", DECODE_RAW, masked},
 		{"remains", DECODE_RAW, &remains},
 		{"missing", DECODE_RAW, &missing}};
 	bool decoded = DECODE_FIELDS(answer, fields) && remains.size > 0;
@@ -177,15 +183,23 @@ static bool decode_erasure(struct span answer, struct annal_erasure *erasure, st
 	return decoded;
 }
 
+/* Returns whether the leader has rejected allow_absent as unknown, rather than asked for it. */
+static bool lacks_checks(const struct annal_client *client)
+{
+	MP_UNPACK(fields, decode_span(annal_client_error(client)->fields));
+
+	return mp_equals(mp_get(fields, "argument"), "allow_absent") &&
+	       mp_get(fields, "what") == NULL;
+}
+
 static enum annal_code call_erase(struct annal_client *client, const struct annal_erase *erase,
-				  const char *cursor, struct annal_erasure *erasure,
-				  struct span *masked)
+				  const char *cursor, uint32_t timeout_ms,
+				  struct annal_erasure *erasure, struct span *answer)
 {
 	const char *problem = problem_of(erase);
 	struct annal_erasure decoded = {0};
 	uint8_t id[UUID_BYTES];
 	struct buffer pairs;
-	struct span answer;
 
 	if (problem != NULL)
 		return client_fail(client, ANNAL_INVALID_ARGUMENT, "erase: %s", problem);
@@ -207,113 +221,36 @@ static enum annal_code call_erase(struct annal_client *client, const struct anna
 	wire_write_bin(&call->request.bytes, "id", (struct annal_bytes){id, sizeof id});
 	buffer_append_span(&call->request.bytes, buffer_span(&pairs));
 	buffer_close(&pairs);
-	enum annal_code code = call_run(client, call, 0, &answer);
+	enum annal_code code = call_run(client, call, timeout_ms, answer);
 
+	if (code == ANNAL_INVALID_ARGUMENT && lacks_checks(client))
+		return client_fail(client, ANNAL_UNKNOWN_METHOD,
+				   "erase: the leader runs annal 1.3, which cannot check that an "
+				   "erasure is complete; upgrade the nodes");
 	if (code != ANNAL_OK)
 		return code;
-	if (!decode_erasure(answer, &decoded, masked))
+	if (!decode_erasure(*answer, &decoded))
 		return call_bad_answer(client, "erase");
 	client_observe(client, decoded.position);
 	*erasure = decoded;
 	return ANNAL_OK;
 }
 
-enum annal_code erase_page(struct annal_client *client, const struct annal_erase *erase,
-			   struct annal_erasure *erasure, struct span *masked)
+enum annal_code erase_with_result(struct annal_client *client, const struct annal_erase *erase,
+				  struct annal_erasure *erasure, struct span *result)
 {
-	*masked = (struct span){0};
-	return call_erase(client, erase, NULL, erasure, masked);
-}
-
-static bool has_match(struct span masked)
-{
-	MP_UNPACK(counts, masked);
-	uint64_t count = 0;
-
-	for (uint32_t i = 0; count == 0 && i < mp_pairs(counts); i++)
-		(void)mp_u64(&counts->via.map.ptr[i].val, &count);
-	return count > 0;
-}
-
-/* Tries a mask on all pages, so that a mistake erases nothing. */
-static enum annal_code try_mask(struct annal_client *client, struct annal_erase erase)
-{
-	struct annal_erasure page = {0};
-	bool has_events = false, matches = false;
-	struct span masked;
-
-	erase.dry_run = true;
-	do {
-		enum annal_code code = erase_page(client, &erase, &page, &masked);
-
-		if (code != ANNAL_OK)
-			return code;
-		has_events |= page.events > 0;
-		matches |= has_match(masked);
-		erase.from = page.next;
-		erase.until = page.until;
-	} while (page.next > 0);
-	return has_events && !matches && (erase.fields & ANNAL_ERASE_ALLOW_ABSENT) == 0
-		       ? client_fail(client, ANNAL_INVALID_ARGUMENT, "erase: " ERASE_MASK_UNMATCHED)
-		       : ANNAL_OK;
-}
-
-static void warn_of_absent_paths(struct span masked, uint64_t events)
-{
-	MP_UNPACK(counts, masked);
-	struct span path;
-	uint64_t count;
-	char shown[128];
-
-	for (uint32_t i = 0; i < mp_pairs(counts); i++) {
-		const msgpack_object_kv *pair = &counts->via.map.ptr[i];
-
-		if (!mp_str(&pair->key, &path) || !mp_u64(&pair->val, &count) || count >= events)
-			continue;
-		text_copy_printable(path, shown, sizeof shown);
-		(void)fprintf(
-			stderr,
-			"annal: warning: erase: '%s' is absent from %" PRIu64 " of %" PRIu64
-			" events, which may keep the value under another name; mask former names "
-			"too, and set ANNAL_ERASE_ALLOW_ABSENT once the mask is complete\n",
-			shown, events - count, events);
-	}
-}
-
-static void warn_of_state_loss(const struct annal_erasure *erasure)
-{
-	MP_UNPACK(remains, decode_span(erasure->remains));
-	const msgpack_object *streams = mp_get(remains, "streams_losing_state");
-	struct span first;
-	char shown[256];
-
-	if (mp_count(streams) == 0 || !mp_str(mp_at(streams, 0), &first))
-		return;
-	text_copy_printable(first, shown, sizeof shown);
-	(void)fprintf(stderr,
-		      "annal: warning: erase: " ERASE_STATE_LOSS
-		      ", such as %s (%u in all; see streams_losing_state in `remains`); "
-		      "keep_snapshots keeps them\n",
-		      shown, mp_count(streams));
+	return call_erase(client, erase, NULL, 0, erasure, result);
 }
 
 enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
 			    struct annal_erasure *erasure)
 {
 	REQUIRE(client, erase, erasure);
-	enum annal_code code = ANNAL_OK;
-	struct span masked = {0};
+	const bool needs_time =
+		erase->query != NULL && client->options.timeout_ms < ERASE_QUERY_TIMEOUT_MS;
 
-	if ((erase->fields & ANNAL_ERASE_MASK) != 0 && !erase->dry_run && erase->from == 0)
-		code = try_mask(client, *erase);
-	if (code == ANNAL_OK)
-		code = erase_page(client, erase, erasure, &masked);
-	if (code != ANNAL_OK)
-		return code;
-	if (masked.size > 0 && (erase->fields & ANNAL_ERASE_ALLOW_ABSENT) == 0)
-		warn_of_absent_paths(masked, erasure->events);
-	warn_of_state_loss(erasure);
-	return ANNAL_OK;
+	return call_erase(client, erase, NULL, needs_time ? ERASE_QUERY_TIMEOUT_MS : 0, erasure,
+			  &(struct span){0});
 }
 
 enum annal_code annal_erase_unverified(struct annal_client *client, const struct annal_erase *erase,
@@ -323,7 +260,7 @@ enum annal_code annal_erase_unverified(struct annal_client *client, const struct
 	struct annal_erase listing = *erase;
 
 	listing.dry_run = true;
-	return call_erase(client, &listing, cursor, erasure, &(struct span){0});
+	return call_erase(client, &listing, cursor, 0, erasure, &(struct span){0});
 }
 
 /* ---- annal_erasure_status ---- */

@@ -43,6 +43,10 @@ static const char *const recorded[] = {"user",
 				       "versions",
 				       "until",
 				       "fields",
+				       "allow_absent",
+				       "allow_state_loss",
+				       "allow_unverified",
+				       "allow_tag_copies",
 				       "reason",
 				       "dry_run",
 				       "rules",
@@ -180,7 +184,7 @@ static void write_argument(struct about *about, const char *name, struct span ra
 /* Records which erasure a request created, and the streams that it affected. */
 static void write_erasure(struct about *about, struct span result)
 {
-	static const char *const names[] = {"erasure", "position", "events", NULL};
+	static const char *const names[] = {"erasure", "erasures", "position", "events", NULL};
 	MP_UNPACK(map, result);
 
 	about->mask = NULL;

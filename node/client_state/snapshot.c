@@ -16,7 +16,9 @@
 #include "node/request/methods.h"
 #include "node/write/append.h"
 #include "node/write/append_answer.h"
+#include "node/write/late_snapshots.h"
 #include "node/write/pending_write.h"
+#include "storage/format/erasure.h"
 
 #include <errno.h>
 
@@ -109,6 +111,12 @@ void method_snapshot_get(struct request *request)
 
 /* ---- snapshot_put ---- */
 
+struct put {
+	struct pending_write write; /* first */
+	struct proposed_snapshot proposed;
+	uint64_t head; /* of the read that the snapshot was made from */
+};
+
 /* Adds the snapshot's record to the item. `expected` is what the stream of snapshots must be at. */
 static void add_record(struct pending_write *write, struct span stream,
 		       const struct system_snapshot *snapshot, struct expectation expected)
@@ -162,13 +170,32 @@ static bool get_type(struct request *request, struct span *type)
 				 type->size > 0 ? text_label_problem(*type) : NULL);
 }
 
+/*
+ * Makes the item fail if an erasure follows the read. One that is applied already gives an expectation that never holds, so that
+ * the response keeps its place among those of the connection's other writes.
+ */
+static void expect_no_erasure(struct put *put)
+{
+	struct store *store = put->write.request->node->store;
+	struct expectation erasures = {.kind = EXPECTATION_VERSION,
+				       .version = store_last_erasure(store),
+				       .stream = span_of_string(ERASURE_STREAM)};
+
+	if (store_has_erased_after(store, put->head))
+		erasures.version = INT64_MAX;
+	command_item_add_expectation(&put->write.item, &erasures);
+}
+
 static bool make_put(struct pending_write *write)
 {
 	struct system_snapshot snapshot = {0};
 	struct expectation check = {.kind = EXPECTATION_AT_LEAST};
 	struct request *request = write->request;
+	struct put *put = (struct put *)write;
 
+	put->head = UINT64_MAX;
 	if (!request_arg_writable_stream(request, &check.stream) ||
+	    !request_arg_u64(request, "head", 0, INT64_MAX, &put->head) ||
 	    !request_arg_u64(request, "version", 1, UINT64_MAX, &snapshot.version) ||
 	    !get_type(request, &snapshot.type) || !get_data(request, &snapshot.data) ||
 	    !request_arg_required(request, "version",
@@ -178,12 +205,36 @@ static bool make_put(struct pending_write *write)
 
 	check.version = snapshot.version;
 	command_item_add_expectation(&write->item, &check);
+	if (put->head != UINT64_MAX)
+		expect_no_erasure(put);
 	add_record(write, check.stream, &snapshot, (struct expectation){.kind = EXPECTATION_ANY});
 	command_item_end(&write->item, offset);
+	late_snapshots_begin_put(request->node, &put->proposed, check.stream);
 	return true;
 }
 
-/* The one expectation that can fail is that of the stream: {code, message, stream}. */
+static void end_put(struct pending_write *write)
+{
+	late_snapshots_end_put(write->request->node, &((struct put *)write)->proposed);
+}
+
+static void put_done(struct proposal *proposal, enum proposal_result result)
+{
+	end_put((struct pending_write *)proposal);
+	write_done(proposal, result);
+}
+
+static void write_overtaken(struct pending_write *write)
+{
+	write->code = STATUS_CONDITION_FAILED;
+	error_answer_begin(&write->answer, 2, write->code,
+			   "the snapshot was not stored, because an erasure has followed the read "
+			   "that it was made from; read the stream again");
+	mp_put_u64(&write->answer, "index", 0);
+	mp_put_u64(&write->answer, "position", store_head(write->request->node->store));
+}
+
+/* Writes the error for a failed expectation of the stream: {code, message, stream}. */
 static void write_no_stream(struct buffer *into, const struct violation *violation)
 {
 	enum status_code code = violation->state == STREAM_NONE      ? STATUS_STREAM_NOT_FOUND
@@ -201,7 +252,10 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	write->code = outcome->code;
 	if (outcome->code == STATUS_OK)
 		write_result_position(write, outcome);
-	else if (outcome->violation_count == 1 && outcome->violations[0].state != STREAM_LIVE)
+	else if (outcome->violation_count > 0 &&
+		 erasure_is_stream(outcome->violations[0].expected.stream))
+		write_overtaken(write);
+	else if (outcome->violation_count > 0 && outcome->violations[0].state != STREAM_LIVE)
 		write_no_stream(&write->answer, &outcome->violations[0]);
 	else
 		append_answer_error(&write->answer, outcome, 0);
@@ -218,7 +272,13 @@ static struct span stream_of(const struct request *request)
 void method_snapshot_put(struct request *request)
 {
 	static const struct write_kind kind = {
-		.make = make_put, .subject = stream_of, .decided = put_decided};
+		.bytes = sizeof(struct put),
+		.make = make_put,
+		.subject = stream_of,
+		.refused = end_put,
+		.decided = put_decided,
+		.done = put_done,
+	};
 
 	write_route(request, &kind);
 }

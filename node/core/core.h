@@ -113,12 +113,15 @@ struct node {
 	bool stopping;
 	bool is_polling_levels; /* private to node/cluster/level_watch.c */
 	bool leaderless; /* no leader heard for long; node/cluster/leader_contact.c says so */
-	uint32_t writes_in_flight;      /* node/write/pending_write.c counts them */
-	uint32_t long_erasures;         /* being planned; tag_add waits for them */
-	struct free_list free_requests; /* private to request.c */
-	struct free_list free_writes;   /* private to pending_write.c */
-	uint64_t unsent_bytes;          /* of all sessions; node/net/session.c counts them */
-	struct input_budget *input;     /* the same */
+	uint32_t writes_in_flight; /* node/write/pending_write.c counts them */
+	uint32_t long_erasures;    /* being planned; tag_add waits for them */
+	LIST_HEAD(, proposed_snapshot)
+	proposed_snapshots;                            /* private to node/write/late_snapshots.c */
+	LIST_HEAD(, late_snapshots) snapshot_watchers; /* the same */
+	struct free_list free_requests;                /* private to request.c */
+	struct free_list free_writes;                  /* private to pending_write.c */
+	uint64_t unsent_bytes;      /* of all sessions; node/net/session.c counts them */
+	struct input_budget *input; /* the same */
 	const struct session_handlers *session_handlers; /* node/dispatch.c */
 	struct tls_identity
 		*identity; /* NULL: there is no cluster-key-file, and nothing is encrypted */

@@ -2,8 +2,6 @@
 
 #include "base/assert.h"
 #include "base/mp_tree.h"
-#include "node/lifecycle/listed_tags.h"
-#include "node/lifecycle/state_loss.h"
 #include "node/request/arguments.h"
 #include "storage/format/life.h"
 #include "storage/format/retention_record.h"
@@ -17,7 +15,7 @@
 /* Bounds the search through a stream's snapshots. An erased one costs 1, and any other, which may be large, LOOK_COST. */
 #define LOOKS_MAX 4096u
 #define LOOK_COST 256u
-/* Bounds the search for unverified snapshots, so that an erasure does not time out in a large store. */
+/* The search for unverified snapshots ends after so many streams, once it has found any. */
 #define SCANNED_STREAMS_MAX 50000u
 /* A page of their names ends with the step that reaches this size. Pages are large because every request is audited. */
 #define UNVERIFIED_PAGE_BYTES (128 * KIB)
@@ -45,7 +43,9 @@ void erasure_plan_close(struct erasure_plan *plan)
 	buffer_close(&plan->positions);
 	buffer_close(&plan->missing);
 	map_close(&plan->snapshots);
-	map_close(&plan->losing_state);
+	map_close(&plan->all_snapshots);
+	map_close(&plan->named);
+	tag_trial_close(&plan->tags);
 	map_close(&plan->unverified);
 	buffer_close(&plan->cursor);
 	buffer_close(&plan->scan.after);
@@ -267,11 +267,13 @@ static int check_snapshots_from(struct erasure_plan *plan, struct store *store,
 				struct first_erased event, bool is_whole, struct error *error)
 {
 	const struct span stream = event.stream;
-	const uint64_t *erased_from = map_get(&plan->snapshots, stream);
+	const uint64_t *erased_from = map_get(&plan->all_snapshots, stream);
 	bool collected = true, ever = false;
 	uint64_t found = 0;
 	int rc = 0;
 
+	if (erased_from == NULL)
+		erased_from = map_get(&plan->snapshots, stream);
 	if (erased_from != NULL && (event.below == 0 || *erased_from < event.below))
 		event.below = *erased_from;
 	/* An earlier leader may have collected, and so not found, truncated events that this node still has. */
@@ -285,9 +287,10 @@ static int check_snapshots_from(struct erasure_plan *plan, struct store *store,
 		return rc;
 	if (is_whole && plan->by == ERASE_BY_QUERY && plan->terms.size > 0 &&
 	    plan->scope.from == 1 && found <= plan->until &&
+	    plan->snapshot_count < ERASURE_POSITIONS_MAX &&
 	    plan->snapshot_bytes + stream.size < ERASURE_SNAPSHOT_BYTES_MAX)
 		return add_snapshots(plan, store, &event, error);
-	if (plan->more) /* the request for the last events reports the stream, if it still must */
+	if (plan->more) /* the plan for the last events reports the stream, if it still must */
 		return 0;
 	if (plan->cursor.size == 0 && map_get(&plan->unverified, stream) == NULL) {
 		(void)map_put(&plan->unverified, stream, 1);
@@ -326,7 +329,6 @@ static int add_event(struct erasure_plan *plan, struct store *store, const struc
 		.stream = record->stream, .version = record->version, .position = record->position};
 	const uint64_t *first = map_get(&plan->streams, record->stream);
 	bool follows_collected = false;
-	int rc = 0;
 
 	/* A retry only counts: its erasure is stored, whatever has become of the events. */
 	if ((plan->fields & ERASE_MASK) != 0 &&
@@ -336,9 +338,10 @@ static int add_event(struct erasure_plan *plan, struct store *store, const struc
 	}
 	buffer_append(&plan->positions, &record->position, sizeof record->position);
 	(void)map_put(&plan->types, record->type, 1);
-	plan->tags_in_metadata += listed_tags_stay(record, plan->fields, &plan->trial.mask);
-	if (first != NULL && *first <= record->version)
-		return 0;
+	int rc = tag_trial_add(&plan->tags, store, record, plan->fields, &plan->trial, error);
+
+	if (rc != 0 || (first != NULL && *first <= record->version))
+		return rc;
 	*map_put(&plan->streams, record->stream, 0) = record->version;
 	/* If a query matches the oldest event that a stream still has, assume that it matched the collected ones too. */
 	if (plan->by == ERASE_BY_QUERY)
@@ -404,7 +407,9 @@ static int add_wanted(struct erasure_plan *plan, struct store *store, struct spa
 	if (rc == 0 && record_parse(buffer_span(&plan->record), &record) != 0)
 		return error_set(error, -EBADMSG, "a stored event is corrupt and cannot be parsed");
 	if (rc == 0 && system_is_erasable_stream(record.stream))
-		return add_event(plan, store, &record, error);
+		return ++*map_put(&plan->named, span_of(&record.position, sizeof(uint64_t)), 0) > 1
+			       ? 0
+			       : add_event(plan, store, &record, error);
 	if (plan->erasure.position != 0) { /* collected since the stored erasure */
 		buffer_append(&plan->positions, &place.position, sizeof place.position);
 		return 0;
@@ -678,10 +683,9 @@ static int find_stored(struct erasure_plan *plan, struct store *store, struct er
 		plan->erasure = (struct record){0};
 		return 0;
 	}
-	if (plan->by == ERASE_BY_QUERY) {
+	if (plan->by == ERASE_BY_QUERY)
 		plan->more = erasure.count >= ERASURE_POSITIONS_MAX ||
 			     snapshot_bytes_of(&erasure) >= ERASURE_SNAPSHOT_BYTES_MAX;
-	}
 	struct erasure_scope scope;
 
 	if (plan->by == ERASE_BY_IDS || plan->by == ERASE_BY_POSITIONS)
@@ -754,7 +758,7 @@ static int step_events(struct erasure_plan *plan, struct store *store, struct er
 	bool scans = plan->may_have_collected && !plan->keeps_snapshots &&
 		     (plan->scope.from == 1 || !plan->more) && !erasure_scan_is_done(&plan->scan);
 
-	plan->stage = scans ? PLAN_SNAPSHOTS : PLAN_STATES;
+	plan->stage = scans ? PLAN_SNAPSHOTS : PLAN_MADE;
 	return rc;
 }
 
@@ -762,14 +766,15 @@ static int step_snapshots(struct erasure_plan *plan, struct store *store, struct
 {
 	int rc = erasure_scan_step(&plan->scan, store, check_snapshots, plan, error);
 	bool is_done = erasure_scan_is_done(&plan->scan);
-	bool is_at_limit = plan->scan.listed >= SCANNED_STREAMS_MAX;
+	bool is_at_limit = plan->scan.listed >= SCANNED_STREAMS_MAX &&
+			   (plan->is_resumed || plan->unverified.count > 0);
 	bool ends_page = is_at_limit || plan->unverified_bytes >= UNVERIFIED_PAGE_BYTES;
 
 	if (ends_page && !is_done && !plan->more && plan->cursor.size == 0)
 		erasure_plan_write_cursor(plan);
 	/* An erasure searches beyond a full page, because it may still find snapshots to erase. */
 	if (is_done || (plan->is_resumed ? ends_page : is_at_limit))
-		plan->stage = PLAN_STATES;
+		plan->stage = PLAN_MADE;
 	return rc;
 }
 
@@ -784,8 +789,6 @@ int erasure_plan_step(struct erasure_plan *plan, struct store *store, bool *agai
 		rc = step_events(plan, store, error);
 	if (rc == 0 && plan->stage == PLAN_SNAPSHOTS)
 		rc = step_snapshots(plan, store, error);
-	if (rc == 0 && plan->stage == PLAN_STATES)
-		rc = state_loss_step(plan, store, error);
 	*again = rc == 0 && plan->stage != PLAN_MADE;
 	return rc;
 }

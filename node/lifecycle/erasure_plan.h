@@ -1,5 +1,6 @@
 /*
- * Plans an erasure: finds the events that a request covers, in steps on a worker. The store must be current.
+ * Plans one record of an erasure (erasure_job.h): finds the events that a request covers, in steps on a worker. The store must be
+ * current.
  *
  *   positions, ids, versions of a stream ─┐
  *   a query, up to a position ────────────┴─► sorted positions; streams with snapshots; the scope; the names that remain
@@ -23,7 +24,7 @@
 #include "base/map.h"
 #include "base/mp.h"
 #include "node/lifecycle/erasure_scan.h"
-#include "node/lifecycle/mask_trial.h"
+#include "node/lifecycle/tag_trial.h"
 #include "storage/format/erasure.h"
 #include "storage/format/erasure_scope.h"
 #include "storage/format/query.h"
@@ -46,47 +47,43 @@ struct erasure_plan {
 	bool keeps_snapshots;
 	uint8_t id[UUID_BYTES];
 
-	/* What was found. */
+	/* What was found for this record. */
 	struct buffer positions; /* u64; in order once the plan is made */
-	struct buffer
-		missing; /* msgpack: values of `wanted` that are no event, or one that is gone */
-	uint32_t missing_count;
-	struct mask_trial trial;
-	uint32_t tags_in_metadata; /* events that lose their tags, but keep them in `annal.tags` */
-	uint64_t
-		misfit; /* the position of an event that the mask does not fit, which fails the step */
-	struct map streams, types; /* of the events; streams with the first version that goes */
-	struct map snapshots;      /* stream → first version whose snapshots are erased */
-	size_t snapshot_bytes;     /* of their names */
+	struct map streams;      /* of the events → the first version that goes */
+	struct map snapshots;    /* stream → first version whose snapshots are erased */
+	size_t snapshot_bytes;   /* of their names */
 	uint32_t snapshot_count;
-	struct map losing_state; /* those of `snapshots` that have no other state */
-	uint32_t states_checked; /* entries of `snapshots` */
-	struct map unverified;   /* streams whose snapshots stay and may include covered events */
-	size_t unverified_bytes; /* of their names */
-	struct buffer cursor;    /* where that list continues; empty if it is complete */
-	bool is_resumed;
-	uint64_t node, first_node; /* this node, and the one that began the list */
 	struct erasure_scope scope;
-	bool may_have_collected;      /* the cluster may have garbage-collected events */
 	struct buffer terms;          /* of the scope: those that match events */
 	struct buffer snapshot_terms; /* of the scope: SCOPE_SNAPSHOTS */
 	bool more;             /* one record does not hold all that match: go on from `from` */
 	struct buffer stored;  /* the record that the id has */
 	struct record erasure; /* parsed, or all zeros */
 
+	/* What was found for the whole request. */
+	struct buffer
+		missing; /* msgpack: values of `wanted` that are no event, or one that is gone */
+	uint32_t missing_count;
+	struct mask_trial trial;
+	struct tag_trial tags;
+	uint64_t
+		misfit; /* the position of an event that the mask does not fit, which fails the step */
+	struct map types;
+	struct map all_snapshots; /* like `snapshots`, of the records that were planned before */
+	struct map unverified;    /* streams whose snapshots stay and may include covered events */
+	size_t unverified_bytes;  /* of their names */
+	struct buffer cursor;     /* where that list continues; empty if it is complete */
+	bool is_resumed;
+	uint64_t node, first_node; /* this node, and the one that began the list */
+	bool may_have_collected;   /* the cluster may have garbage-collected events */
+
 	/* The steps. */
-	enum {
-		PLAN_BEGIN,
-		PLAN_DOCUMENTS,
-		PLAN_EVENTS,
-		PLAN_SNAPSHOTS,
-		PLAN_STATES,
-		PLAN_MADE
-	} stage;
+	enum { PLAN_BEGIN, PLAN_DOCUMENTS, PLAN_EVENTS, PLAN_SNAPSHOTS, PLAN_MADE } stage;
 	struct erasure_scan scan;
 	struct buffer documents; /* u64: sorted positions of metadata documents */
 	uint32_t documents_added;
 	bool lacks_streams; /* the request may cover collected events, and does not tell their streams */
+	struct map named;     /* positions, which a request can repeat */
 	struct span left;     /* of `wanted` */
 	struct buffer record; /* the event that is looked at */
 };
@@ -113,9 +110,5 @@ static inline bool erasure_plan_is_empty(const struct erasure_plan *plan)
 {
 	return plan->positions.size == 0 && plan->terms.size == 0;
 }
-/* The data of the record that is to be written. */
-void erasure_plan_encode(const struct erasure_plan *plan, struct buffer *into);
-/* Append pairs of the answer; returns their number. */
-uint32_t erasure_plan_answer(const struct erasure_plan *plan, struct buffer *into);
 
 #endif

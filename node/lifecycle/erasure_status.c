@@ -203,12 +203,12 @@ static int write_erasure(struct read_job *job, const struct record *record)
 	mp_put_u64(into, "events", erasure.count);
 	mp_put_u64(into, "snapshots", erasure.snapshot_count);
 	mp_write_string(into, "fields");
-	erasure_write_fields(into, erasure.fields);
+	erasure_write_fields(into, erasure.fields & ~(unsigned)ERASE_COPIES);
 	mp_put_str(into, "reason", erasure.reason);
 	if (inquiry->erasure > 0) {
 		mp_put_array(into, "positions", erasure.count);
 		buffer_append_span(into, erasure.packed);
-		mp_put_bin(into, "replacement", erasure.replacement);
+		mp_put_bin(into, "replacement", erasure_given(erasure.fields, erasure.replacement));
 	}
 	write_nodes(into, inquiry, record);
 	mp_put_array(into, "older_backups",

@@ -9,6 +9,7 @@
 
 #define SHOWN_BYTES 80
 #define SAMPLES_MAX 100U
+#define TYPE_EVENTS 64U /* that are read at each end of a type's history */
 
 /* Prefers the last event, which is the least likely to be truncated. */
 static void add_sample(struct mask_trial *trial, const struct record *event, uint64_t paths)
@@ -21,31 +22,80 @@ static void add_sample(struct mask_trial *trial, const struct record *event, uin
 bool mask_trial_add(struct mask_trial *trial, const struct record *event, unsigned fields,
 		    struct error *error)
 {
-	uint64_t *tries =
-		map_put(&trial->tried, span_of(&event->position, sizeof event->position), 0);
-	struct mask_result result;
+	struct mask_result *result = &trial->result;
 	char shown[SHOWN_BYTES];
 
-	if (++*tries > 1)
-		return true;
-	mask_apply(&trial->mask, event->data,
-		   (fields & ERASE_METADATA) != 0 ? span_of(NULL, 0) : event->metadata, &result);
-	mask_result_close(&result);
+	mask_result_close(result);
+	buffer_clear(&trial->values);
+	mask_apply_listing(&trial->mask, event->data,
+			   (fields & ERASE_METADATA) != 0 ? span_of(NULL, 0) : event->metadata,
+			   result, &trial->values);
 	for (uint32_t i = 0; i < trial->mask.count; i++)
-		trial->counts[i] += (uint32_t)(result.reached >> i & 1);
-	trial->unmatched += result.reached == 0;
-	add_sample(trial, event, result.reached);
+		trial->counts[i] += result->reached >> i & 1;
+	trial->unmatched += result->reached == 0;
+	*map_put(&trial->present, event->type, 0) |= result->reached;
+	if ((result->lacking & ~result->reached) != 0)
+		*map_put(&trial->absent, event->type, 0) |= result->lacking & ~result->reached;
+	add_sample(trial, event, result->reached);
 	if (event->stream.data[0] == '$')
-		result.problem = "a stream's metadata document can only be erased completely";
-	if (result.problem == NULL)
+		result->problem = "a stream's metadata document can only be erased completely";
+	if (result->problem == NULL)
 		return true;
-	text_copy_name(buffer_span(&trial->mask.paths[result.problem_path].name), shown,
+	text_copy_name(buffer_span(&trial->mask.paths[result->problem_path].name), shown,
 		       sizeof shown);
 	(void)error_set(error, -EINVAL,
 			"the path '%s' does not fit the event at position %" PRIu64
 			": %s; change the mask, or leave this event out",
-			shown, event->position, result.problem);
+			shown, event->position, result->problem);
 	return false;
+}
+
+static int look_at_type(struct mask_trial *trial, struct store *store, struct span type,
+			bool backward, struct error *error)
+{
+	const struct read_range range = {
+		.backward = backward, .limit = TYPE_EVENTS, .bytes_max = MIB};
+	struct page page = {0};
+	struct query query;
+	struct record event;
+
+	query_init(&query);
+	query_add_item(&query);
+	query_add_name(&query, QUERY_TYPES, type);
+	const int rc = store_read_query(store, &query, &range, &page, error);
+	struct mp_reader reader = mp_reader_of(buffer_span(&page.records));
+
+	for (struct span bytes;
+	     rc == 0 && mp_read_raw(&reader, &bytes) && record_parse(bytes, &event) == 0;) {
+		struct mask_result result;
+
+		mask_apply(&trial->mask, event.data, event.metadata, &result);
+		mask_result_close(&result);
+		*map_put(&trial->present, type, 0) |= result.reached;
+	}
+	buffer_close(&page.records);
+	query_close(&query);
+	return rc;
+}
+
+int mask_trial_check_type(struct mask_trial *trial, struct store *store, bool *again,
+			  struct error *error)
+{
+	*again = trial->types_checked < trial->absent.count;
+	if (!*again)
+		return 0;
+	const struct span type =
+		map_key(&trial->absent, &trial->absent.entries[trial->types_checked++]);
+	const int rc = look_at_type(trial, store, type, false, error);
+
+	return rc != 0 ? rc : look_at_type(trial, store, type, true, error);
+}
+
+uint64_t mask_trial_uneven_paths(const struct mask_trial *trial, uint32_t index)
+{
+	const struct map_entry *entry = &trial->absent.entries[index];
+
+	return entry->value & *map_get(&trial->present, map_key(&trial->absent, entry));
 }
 
 void mask_trial_write(const struct mask_trial *trial, struct buffer *into)
@@ -72,5 +122,8 @@ void mask_trial_close(struct mask_trial *trial)
 {
 	mask_close(&trial->mask);
 	map_close(&trial->samples);
-	map_close(&trial->tried);
+	map_close(&trial->present);
+	map_close(&trial->absent);
+	mask_result_close(&trial->result);
+	buffer_close(&trial->values);
 }

@@ -1,23 +1,37 @@
-/* Tries a mask on the events of an erasure before it is proposed, and counts the events that contain each path. */
+/* Tries a mask on the events of an erasure before it is proposed, and finds out whether it may miss a value. */
 #ifndef NODE_LIFECYCLE_MASK_TRIAL_H
 #define NODE_LIFECYCLE_MASK_TRIAL_H
 
 #include "base/map.h"
 #include "storage/format/mask.h"
-#include "storage/format/record.h"
+#include "storage/store/store.h"
 
 /* Starts zeroed. */
 struct mask_trial {
 	struct mask mask; /* without paths if the erasure is no mask */
-	uint32_t counts[MASK_PATHS_MAX];
-	uint32_t unmatched; /* events that contain no path */
+	uint64_t counts[MASK_PATHS_MAX];
+	uint64_t unmatched; /* events that contain no path */
 	struct map samples; /* a type with a set of paths → the position of its last event */
-	struct map tried;   /* positions, which a request can repeat */
+	struct map present; /* type → the set of paths that some of its events contain */
+	struct map
+		absent; /* type → the set of paths for which some of its selected events lack a key */
+	uint32_t types_checked; /* entries of `absent` */
+	/* Of the last event. */
+	struct mask_result result;
+	struct buffer values; /* struct mask_value */
 };
 
 /* Counts the event. Returns false, with a message that quotes none of its contents, if the mask does not fit it. */
 bool mask_trial_add(struct mask_trial *trial, const struct record *event, unsigned fields,
 		    struct error *error);
+/*
+ * Looks for the absent paths of one type in its oldest and newest events, because all selected ones may be from before a rename, or
+ * after it. Call it until *again is false. Returns 0, or a negative errno with a message. Worker.
+ */
+int mask_trial_check_type(struct mask_trial *trial, struct store *store, bool *again,
+			  struct error *error);
+/* Returns the paths that the type of this entry of trial->absent has in some events, but not in all selected ones. */
+uint64_t mask_trial_uneven_paths(const struct mask_trial *trial, uint32_t index);
 /* Appends the pair `masked` of the response. */
 void mask_trial_write(const struct mask_trial *trial, struct buffer *into);
 /* Appends the pairs `unmatched` and `samples` of `remains`. */

@@ -2,9 +2,9 @@
 #ifndef NODE_LIFECYCLE_STATE_LOSS_H
 #define NODE_LIFECYCLE_STATE_LOSS_H
 
-#include "node/lifecycle/erasure_plan.h"
+#include "node/lifecycle/erasure_job.h"
 
-/* Runs one step of the plan's last stage, which fills plan->losing_state. Returns 0, or a negative errno. Worker. */
-int state_loss_step(struct erasure_plan *plan, struct store *store, struct error *error);
+/* Runs one step of the job's last stage, which fills job->losing_state. Returns 0, or a negative errno. Worker. */
+int state_loss_step(struct erasure_job *job, struct store *store, struct error *error);
 
 #endif

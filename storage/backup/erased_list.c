@@ -235,8 +235,10 @@ static bool take_erasure(const struct erased_list *list, const struct line *line
 		     read_positions(line->positions, &erasure, &packed) &&
 		     (text.size == 0 ||
 		      base64_decode((const char *)text.data, text.size, &replacement)) &&
-		     replacement.size <= ERASURE_DATA_BYTES_MAX && read_hex(line->scope, &scope) &&
-		     scope.size <= LIMIT_EVENT_BYTES / 2 &&
+		     replacement.size <= ERASURE_DATA_BYTES_MAX + ERASURE_RULES_BYTES_MAX &&
+		     erasure_given(erasure.fields, buffer_span(&replacement)).size <=
+			     ERASURE_DATA_BYTES_MAX &&
+		     read_hex(line->scope, &scope) && scope.size <= LIMIT_EVENT_BYTES / 2 &&
 		     (scope.size > 0 ? erasure_scope_parse(buffer_span(&scope), &parsed)
 				     : erasure.count > 0);
 

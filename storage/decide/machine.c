@@ -188,6 +188,8 @@ static int add_write(struct machine *machine, struct span content, uint8_t *byte
 		if (machine->level < LEVEL_ENDS || machine->writes.size > 0 ||
 		    erasure_parse(&record, &erasure) != 0 ||
 		    ((erasure.fields & ERASE_MASK) != 0 && machine->level < LEVEL_MASKS) ||
+		    ((erasure.fields & ERASE_COPIES) != 0 &&
+		     machine->level < LEVEL_SAFE_DEFAULTS) ||
 		    (erasure.scope.size > 0 && machine->level < LEVEL_SCOPES))
 			return error_set(
 				error, -EBADMSG,

@@ -26,7 +26,7 @@ void erasure_encode(const struct erasure_record *erasure, struct buffer *into)
 	}
 }
 
-static const char *const field_names[] = {"data", "metadata", "tags", "mask"};
+static const char *const field_names[] = {"data", "metadata", "tags", "mask", "copies"};
 #define FIELD_COUNT (sizeof field_names / sizeof field_names[0])
 
 unsigned erasure_field_of(struct span name)
@@ -94,12 +94,23 @@ static bool read_lists(const msgpack_object *positions, const msgpack_object *sn
 	return true;
 }
 
+struct span erasure_given(unsigned fields, struct span replacement)
+{
+	const uint8_t *end = erasure_removes_derived_tags(fields) && replacement.size > 0
+				     ? memchr(replacement.data, 0, replacement.size)
+				     : NULL;
+
+	return end != NULL ? span_of(replacement.data, (size_t)(end - replacement.data))
+			   : replacement;
+}
+
 bool erasure_has_valid_mask(const struct erasure_record *erasure)
 {
 	struct error unused;
 
 	return (erasure->fields & ERASE_MASK) == 0 ||
-	       mask_check(erasure->replacement, erasure->fields, &unused) == 0;
+	       mask_check(erasure_given(erasure->fields, erasure->replacement), erasure->fields,
+			  &unused) == 0;
 }
 
 int erasure_parse(const struct record *record, struct erasure_record *erasure)
@@ -115,7 +126,7 @@ int erasure_parse(const struct record *record, struct erasure_record *erasure)
 	if (mp_pairs(map) != 5U + has_scope ||
 	    !read_lists(mp_get(map, "positions"), mp_get(map, "snapshots"), erasure) ||
 	    !mp_u64(mp_get(map, "fields"), &fields) || fields == 0 ||
-	    fields > (ERASE_ALL | ERASE_MASK) ||
+	    fields > (ERASE_ALL | ERASE_MASK | ERASE_COPIES) ||
 	    !mp_bin(mp_get(map, "replacement"), &erasure->replacement) ||
 	    !mp_str(mp_get(map, "reason"), &erasure->reason) ||
 	    (has_scope && !erasure_scope_parse(erasure->scope, &scope)))
@@ -140,7 +151,7 @@ void erasure_empty(const struct record *record, unsigned fields, struct span rep
 	if ((fields & ERASE_MASK) != 0) {
 		struct mask mask;
 
-		mask_init(&mask, replacement);
+		mask_init(&mask, erasure_given(fields, replacement));
 		mask_apply(&mask, left.data, left.metadata, &masked);
 		mask_close(&mask);
 		left.data = buffer_span(&masked.data);

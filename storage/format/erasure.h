@@ -6,7 +6,8 @@
  *   data   a msgpack map, in this order:
  *            positions     [u64, …], ascending: the events
  *            fields        u64, a set of enum erasure_field
- *            replacement   bin: the new data, or with ERASE_MASK the mask (mask.h)
+ *            replacement   bin: the new data, or with ERASE_MASK the mask (mask.h). With ERASE_COPIES too, the mask is followed
+ *                          by a zero byte and a JSON array of tag rules
  *            reason        str
  *            snapshots     [[stream, version], …]: snapshots of that version or later are erased too
  *            scope         bin (erasure_scope.h); optional, and only from LEVEL_SCOPES on. With it, `positions` may be empty
@@ -24,7 +25,8 @@
 #define ERASURE_TYPE             "$erased"
 #define ERASURE_POSITIONS_MAX    4096u
 #define ERASURE_REASON_BYTES_MAX 255u
-#define ERASURE_DATA_BYTES_MAX   4096u /* of the replacement */
+#define ERASURE_DATA_BYTES_MAX   4096u      /* of the new data or the mask */
+#define ERASURE_RULES_BYTES_MAX  (17 * KIB) /* of what follows a mask */
 
 enum erasure_field {
 	ERASE_DATA = 1,
@@ -32,6 +34,8 @@ enum erasure_field {
 	ERASE_TAGS = 4,
 	ERASE_ALL = 7,
 	ERASE_MASK = 8, /* from LEVEL_MASKS on, and never with ERASE_DATA */
+	/* From LEVEL_SAFE_DEFAULTS on, with ERASE_TAGS or ERASE_MASK (storage/tags/tag_copies.h). The leader sets it, never a request. */
+	ERASE_COPIES = 16,
 };
 
 struct erasure_record {
@@ -50,6 +54,14 @@ static inline bool erasure_is_stream(struct span stream)
 	return span_equal_string(stream, ERASURE_STREAM);
 }
 
+/* Returns whether an erasure of these fields removes single tags, which stay in the index until the next scrub. */
+static inline bool erasure_removes_derived_tags(unsigned fields)
+{
+	return (fields & (ERASE_COPIES | ERASE_MASK | ERASE_TAGS)) == (ERASE_COPIES | ERASE_MASK);
+}
+
+/* Returns the replacement as the request gave it, without any tag rules. */
+struct span erasure_given(unsigned fields, struct span replacement);
 /* Append the data of the record. */
 void erasure_encode(const struct erasure_record *erasure, struct buffer *into);
 /* 0, or -EBADMSG: it is no such record. Spans point into the record. */
@@ -67,7 +79,7 @@ bool erasure_next_snapshots(struct span *rest, struct span *stream, uint64_t *ve
 bool erasure_next_position(struct span *rest, uint64_t *position);
 /*
  * Appends an event without some of its fields, or with a valid mask applied. The rest of it does not change. New data for which
- * the metadata leaves no room is left out.
+ * the metadata leaves no room is left out. It ignores ERASE_COPIES, which tag_copies_erase adds.
  */
 void erasure_empty(const struct record *record, unsigned fields, struct span replacement,
 		   struct buffer *into);

@@ -105,6 +105,7 @@ struct walk {
 	const struct mask *mask;
 	struct mask_result *result;
 	struct buffer *into;
+	struct buffer *values; /* struct mask_value; may be NULL */
 	const uint8_t *copied; /* the end of the input that `into` covers */
 	bool writes_zeros;     /* the placeholders do not fit */
 	uint32_t grown_path;   /* the last one whose placeholder was longer than a value */
@@ -129,6 +130,9 @@ static void overwrite(struct walk *walk, struct span value, uint32_t path)
 	struct span placeholder = walk->mask->paths[path].placeholder;
 
 	walk->result->reached |= UINT64_C(1) << path;
+	if (walk->values != NULL && !span_equal(value, placeholder))
+		buffer_append(walk->values, &(struct mask_value){value, path},
+			      sizeof(struct mask_value));
 	if (walk->writes_zeros && !span_equal(value, placeholder))
 		placeholder = span_of_string("0");
 	if (placeholder.size > value.size)
@@ -192,12 +196,20 @@ static void follow(struct walk *walk, struct span json, uint64_t paths, uint32_t
 		return;
 	}
 	paths = paths_into(walk, paths, step, json.data[0]);
-	if (paths != 0 && json.data[0] == '[')
+	if (paths != 0 && json.data[0] == '[') {
 		while (scan_element(&json, &value))
 			follow(walk, value, paths, step + 1);
-	else if (paths != 0)
-		while (scan_member(&object, &key, &value, &unused) == 1)
-			follow(walk, value, paths_with_key(walk, paths, step, key), step + 1);
+		return;
+	}
+	uint64_t lacking = paths;
+
+	while (paths != 0 && scan_member(&object, &key, &value, &unused) == 1) {
+		const uint64_t matching = paths_with_key(walk, paths, step, key);
+
+		lacking &= ~matching;
+		follow(walk, value, matching, step + 1);
+	}
+	walk->result->lacking |= lacking;
 }
 
 static void mask_payload(struct walk *walk, struct span payload, bool is_metadata)
@@ -225,7 +237,13 @@ static void mask_payload(struct walk *walk, struct span payload, bool is_metadat
 void mask_apply(const struct mask *mask, struct span data, struct span metadata,
 		struct mask_result *result)
 {
-	struct walk walk = {.mask = mask, .result = result};
+	mask_apply_listing(mask, data, metadata, result, NULL);
+}
+
+void mask_apply_listing(const struct mask *mask, struct span data, struct span metadata,
+			struct mask_result *result, struct buffer *values)
+{
+	struct walk walk = {.mask = mask, .result = result, .values = values};
 
 	static_assert(LIMIT_EVENT_BYTES == 4 * MIB, "stored masks depend on this limit");
 	*result = (struct mask_result){0};

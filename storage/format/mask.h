@@ -33,9 +33,16 @@ struct mask {
 	uint32_t count;
 };
 
+/* A value that a mask changes. */
+struct mask_value {
+	struct span json; /* in the original payload */
+	uint32_t path;
+};
+
 struct mask_result {
 	struct buffer data, metadata;
 	uint64_t reached;    /* bit N: the event contains path N */
+	uint64_t lacking;    /* bit N: an object on path N lacks the next key */
 	const char *problem; /* why the event does not fit, without its contents; or NULL */
 	uint32_t problem_path;
 };
@@ -49,6 +56,9 @@ void mask_close(struct mask *mask); /* accepts a zeroed mask */
 /* Masks an event's payloads. Call mask_result_close afterward. */
 void mask_apply(const struct mask *mask, struct span data, struct span metadata,
 		struct mask_result *result);
+/* The same, and appends a struct mask_value to `values` for each value that differs from its placeholder. */
+void mask_apply_listing(const struct mask *mask, struct span data, struct span metadata,
+			struct mask_result *result, struct buffer *values);
 void mask_result_close(struct mask_result *result); /* accepts a zeroed result */
 
 #endif

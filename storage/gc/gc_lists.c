@@ -76,6 +76,8 @@ void gc_touch(struct gc *gc, struct span bytes, bool tags_only)
 struct cleaning {
 	struct gc *gc;
 	enum tables_list kind;
+	struct span
+		name; /* the key of the list that get_list has read last; a tag is its own key */
 	struct block_reader blocks;
 	int64_t beyond;       /* positions that may still go, see CATCH_UP_PART */
 	uint64_t blocks_read; /* by all thinnings */
@@ -130,12 +132,17 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool may_read, 
 		 erasures_untagged_by(pass->erasures, position, cleaning->gc->state->position)) ||
 		was_dropped(cleaning, position) || is_hidden(pass->gone, position) ||
 		(is_tag && is_hidden(pass->tagless, position));
-	if (*dead || !((may_read && is_hidden(pass->hidden, position)) ||
+	const bool is_retagged = is_tag && is_hidden(&pass->erasures->retagged, position);
+
+	if (*dead || !((may_read && is_hidden(pass->hidden, position)) || is_retagged ||
 		       (is_tag && is_hidden(&pass->erasures->untagged, position))))
 		return 0;
 	int rc = block_reader_get(&cleaning->blocks, position, &record, &hash, cleaning->gc->error);
 
-	*dead = rc == -ENODATA || (rc == 0 && is_tag && !gc_has_tags(record));
+	*dead = rc == -ENODATA || (rc == 0 && is_tag && !gc_has_tags(record)) ||
+		(rc == 0 && is_retagged &&
+		 !erasures_leave_tag(pass->erasures, record, cleaning->name,
+				     cleaning->gc->state->position));
 	return rc == -ENODATA || rc == -ENOENT ? 0 : rc;
 }
 
@@ -399,6 +406,7 @@ static int get_list(struct cleaning *cleaning, struct span name, struct tables_k
 
 	if (rc != 0)
 		return rc;
+	cleaning->name = tables_key_span(key);
 	memcpy(open, row->chunk.data, row->chunk.size);
 	row->chunk.data = open;
 	return unpack(cleaning, row->chunk);

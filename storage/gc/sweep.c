@@ -177,8 +177,8 @@ int gc_gather_sweep(struct gc *gc)
 		rc = gather_reasons(gc);
 	if (rc == 0 && sweep->phase == GC_SWEEP_EMPTIED && gc->candidates.size == 0)
 		rc = find_emptied(gc);
-	if (sweep->phase == GC_SWEEP_TAGS &&
-	    hidden_count(pass->hidden) + hidden_count(&pass->erasures->untagged) == 0)
+	if (sweep->phase == GC_SWEEP_TAGS && hidden_count(pass->hidden) == 0 &&
+	    !erasures_have_taken_tags(pass->erasures))
 		end_phase(sweep);
 	return rc;
 }

@@ -12,6 +12,7 @@ struct matcher_group {
 	uint64_t size;         /* positions in its lists */
 	uint64_t key;          /* the lowest key of its cursors */
 	bool is_tag;
+	struct span tag;
 };
 
 struct matcher_item {
@@ -191,6 +192,7 @@ static int add_groups(struct matcher *matcher, const struct query_item *item,
 	for (uint32_t i = 0; rc == 0 && i < item->count[QUERY_TAGS]; i++) {
 		begin_group(matcher, planned);
 		last_group(matcher)->is_tag = true;
+		last_group(matcher)->tag = tags[i];
 		rc = add_list(matcher, TABLES_TAGS, tags[i], error);
 	}
 	return rc;
@@ -296,6 +298,53 @@ void matcher_free(struct matcher *matcher)
 	buffer_close(&matcher->order);
 }
 
+/* ---- records ---- */
+
+static int open_blocks(struct matcher *matcher, struct error *error)
+{
+	if (matcher->blocks_open)
+		return 0;
+	int rc = block_reader_open(&matcher->blocks, matcher->tables.txn, error);
+	matcher->blocks_open = rc == 0;
+	return rc;
+}
+
+/* -ENODATA, without a message: the record was dropped, and *hole is the hole that it was in. */
+static int get_from_tail(const struct tail *tail, uint64_t position, struct span *record,
+			 struct hole *hole)
+{
+	const struct tail_record *found = tail_find(tail, position);
+
+	if (found != NULL) {
+		*record = span_of(found->bytes, found->size);
+		return 0;
+	}
+	const struct hole *dropped = tail_find_hole(tail, position);
+
+	ASSERT(dropped != NULL);
+	*hole = *dropped;
+	return -ENODATA;
+}
+
+static int get_record(struct matcher *matcher, uint64_t position, struct span *record,
+		      struct hole *hole, struct error *error)
+{
+	uint64_t hash;
+
+	if (matcher->tail != NULL)
+		return get_from_tail(matcher->tail, position, record, hole);
+	int rc = open_blocks(matcher, error);
+	if (rc == 0)
+		rc = block_reader_get(&matcher->blocks, position, record, &hash, error);
+	if (rc == -ENOENT)
+		rc = tables_damage(matcher->tables.txn->kv, error,
+				   "position %llu in the 'block' table",
+				   (unsigned long long)position);
+	if (rc == -ENODATA)
+		*hole = matcher->blocks.hole;
+	return rc;
+}
+
 /* ---- groups ---- */
 
 /* Restore the order of the heap after the cursor at its top has moved on. */
@@ -314,13 +363,27 @@ static void sift_down(const struct list_cursor *cursors, uint32_t *heap, uint32_
 	heap[at] = moved;
 }
 
-/* Whether a list holds a position in vain: one that has lost its tags, or in a condition, where it would count, a hidden one. */
-static bool is_dead(const struct matcher *matcher, const struct matcher_group *group,
-		    uint64_t position)
+static bool has_taken_tags(const struct matcher *matcher)
 {
-	return (group->is_tag && matcher->untagged != NULL &&
-		is_hidden(matcher->untagged, position)) ||
-	       (matcher->decides && !matcher->counts_all && is_hidden(matcher->hidden, position));
+	return matcher->erasures != NULL && erasures_have_taken_tags(matcher->erasures);
+}
+
+/* Finds out whether to skip a listed position: one that has lost the tag, or in a condition, where it would count, a hidden one. */
+static int is_dead(struct matcher *matcher, const struct matcher_group *group, uint64_t position,
+		   bool *dead, struct error *error)
+{
+	struct erasures *erasures = group->is_tag ? matcher->erasures : NULL;
+	struct span record;
+	struct hole hole;
+
+	*dead = (erasures != NULL && is_hidden(&erasures->untagged, position)) ||
+		(matcher->decides && !matcher->counts_all && is_hidden(matcher->hidden, position));
+	if (*dead || erasures == NULL || !is_hidden(&erasures->retagged, position))
+		return 0;
+	const int rc = get_record(matcher, position, &record, &hole, error);
+
+	*dead = rc == 0 && !erasures_leave_tag(erasures, record, group->tag, UINT64_MAX);
+	return rc == -ENODATA ? 0 : rc;
 }
 
 /* Go on behind a position that the list holds in vain. What is hidden in a condition may be a long run. */
@@ -334,23 +397,25 @@ static int pass_dead(const struct matcher *matcher, struct list_cursor *cursor, 
 				  : list_cursor_step(cursor, error);
 }
 
-static bool must_pass(const struct matcher *matcher, const struct matcher_group *group,
-		      uint64_t key)
-{
-	return key != LIST_NONE && is_dead(matcher, group, list_key(key, matcher->backward));
-}
-
 static int seek_group(struct matcher *matcher, struct matcher_group *group, uint64_t key,
 		      struct error *error)
 {
 	struct list_cursor *cursors = cursors_of(matcher);
 	uint32_t *heap = order_of(matcher) + group->first;
 
-	while (cursors[heap[0]].key < key || must_pass(matcher, group, cursors[heap[0]].key)) {
+	while (cursors[heap[0]].key != LIST_NONE) {
 		struct list_cursor *cursor = &cursors[heap[0]];
-		int rc = cursor->key < key ? list_cursor_seek(cursor, key, error)
-					   : pass_dead(matcher, cursor, error);
+		bool dead = false;
+		int rc = cursor->key < key
+				 ? 0
+				 : is_dead(matcher, group, list_key(cursor->key, matcher->backward),
+					   &dead, error);
 
+		if (rc == 0 && cursor->key >= key && !dead)
+			break;
+		if (rc == 0)
+			rc = dead ? pass_dead(matcher, cursor, error)
+				  : list_cursor_seek(cursor, key, error);
 		if (rc != 0)
 			return rc;
 		sift_down(cursors, heap, group->count);
@@ -403,52 +468,7 @@ static struct matcher_item *lowest_item(struct matcher *matcher)
 	return lowest;
 }
 
-/* ---- records ---- */
-
-static int open_blocks(struct matcher *matcher, struct error *error)
-{
-	if (matcher->blocks_open)
-		return 0;
-	int rc = block_reader_open(&matcher->blocks, matcher->tables.txn, error);
-	matcher->blocks_open = rc == 0;
-	return rc;
-}
-
-/* -ENODATA, without a message: the record was dropped, and *hole is the hole that it was in. */
-static int get_from_tail(const struct tail *tail, uint64_t position, struct span *record,
-			 struct hole *hole)
-{
-	const struct tail_record *found = tail_find(tail, position);
-
-	if (found != NULL) {
-		*record = span_of(found->bytes, found->size);
-		return 0;
-	}
-	const struct hole *dropped = tail_find_hole(tail, position);
-
-	ASSERT(dropped != NULL);
-	*hole = *dropped;
-	return -ENODATA;
-}
-
-static int get_record(struct matcher *matcher, uint64_t position, struct span *record,
-		      struct hole *hole, struct error *error)
-{
-	uint64_t hash;
-
-	if (matcher->tail != NULL)
-		return get_from_tail(matcher->tail, position, record, hole);
-	int rc = open_blocks(matcher, error);
-	if (rc == 0)
-		rc = block_reader_get(&matcher->blocks, position, record, &hash, error);
-	if (rc == -ENOENT)
-		rc = tables_damage(matcher->tables.txn->kv, error,
-				   "position %llu in the 'block' table",
-				   (unsigned long long)position);
-	if (rc == -ENODATA)
-		*hole = matcher->blocks.hole;
-	return rc;
-}
+/* ---- candidates ---- */
 
 int matcher_any_record(struct matcher *matcher, uint64_t position, struct span *record,
 		       struct error *error)
@@ -626,7 +646,7 @@ struct list_cursor *matcher_single(struct matcher *matcher)
 	const struct matcher_item *item = items_of(matcher);
 
 	matcher_check(matcher);
-	bool has_dead = matcher->untagged != NULL && hidden_count(matcher->untagged) > 0;
+	bool has_dead = has_taken_tags(matcher);
 
 	if (item_count(matcher) != 1 || item->count != 1 || item->must_look ||
 	    groups_of(matcher)->count != 1 || (groups_of(matcher)->is_tag && has_dead))
@@ -657,15 +677,18 @@ struct between {
 };
 
 /* Count one by one what can be seen, until there is enough. */
-static int add_visible(const struct matcher *matcher, const struct matcher_group *group,
+static int add_visible(struct matcher *matcher, const struct matcher_group *group,
 		       struct list_cursor *list, const struct between *between, uint64_t *count,
 		       struct error *error)
 {
 	int rc = list_cursor_seek(list, between->after + 1, error);
 
 	while (rc == 0 && list->key <= between->last && *count <= between->enough) {
-		bool dead = is_dead(matcher, group, list->key);
+		bool dead = false;
 
+		rc = is_dead(matcher, group, list->key, &dead, error);
+		if (rc != 0)
+			break;
 		*count += !dead;
 		rc = dead ? pass_dead(matcher, list, error) : list_cursor_step(list, error);
 	}
@@ -691,7 +714,7 @@ int matcher_add_between(struct matcher *matcher, uint64_t after, uint64_t last, 
 	const struct matcher_group *groups = groups_of(matcher);
 	const struct between between = {.after = after, .last = last, .enough = enough};
 	bool all = matcher->counts_all ||
-		   (hidden_count(matcher->hidden) == 0 && hidden_count(matcher->untagged) == 0);
+		   (hidden_count(matcher->hidden) == 0 && !has_taken_tags(matcher));
 	int rc = 0;
 
 	matcher_check(matcher);

@@ -25,6 +25,7 @@
 #include "storage/format/query.h"
 #include "storage/search/prefix_list.h"
 #include "storage/tables/block_reader.h"
+#include "storage/tables/erasures.h"
 #include "storage/tables/hidden.h"
 
 /* A matcher of zeros is ready for use. */
@@ -33,8 +34,7 @@ struct matcher {
 	const struct hidden
 		*hidden;   /* set before it is opened: what it must not find; NULL: nothing */
 	bool finds_hidden; /* it does find it, as long as it was not removed */
-	const struct hidden
-		*untagged; /* the same for positions that lists of tags hold in vain; NULL: none */
+	struct erasures *erasures; /* tell which events have lost a tag; NULL: none has */
 	const struct prefix_list *
 		listed; /* stands for the prefix, where prefix_list_serves; NULL: records are looked at */
 	const struct tail *tail; /* NULL: the matcher is open on the tables */

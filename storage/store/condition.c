@@ -284,7 +284,7 @@ int store_find_match(struct store *store, const struct query *query, uint64_t af
 	store->matcher.counts_all = budget->counts_all;
 	store->matcher.events_only = budget->events_only;
 	store->matcher.hidden = &store->contents.hidden;
-	store->matcher.untagged = &store->contents.erasures.untagged;
+	store->matcher.erasures = &store->contents.erasures;
 	if (after < store->last_event)
 		rc = query_is_all(query) ? find_first_event(&deciding, &found, error)
 					 : decide_items(&deciding, query, &found, error);

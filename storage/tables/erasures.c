@@ -5,6 +5,7 @@
 #include "base/memory.h"
 #include "base/thread.h"
 #include "storage/format/reasons.h"
+#include "storage/tags/tag_copies.h"
 
 #include <stdlib.h>
 
@@ -96,6 +97,7 @@ void erasures_close(struct erasures *erasures)
 	memory_free(erasures->batch.positions);
 	hidden_close(&erasures->pending);
 	hidden_close(&erasures->untagged);
+	hidden_close(&erasures->retagged);
 	hidden_close(&erasures->erased);
 	hidden_close(&erasures->masked);
 	hidden_close(&erasures->dataless);
@@ -110,6 +112,8 @@ static void note_events(struct erasures *erasures, const struct erasure_record *
 
 	while (erasure_next_position(&positions, &position)) {
 		hidden_set(&erasures->erased, position);
+		if (erasure_removes_derived_tags(record->fields))
+			hidden_set(&erasures->retagged, position);
 		if ((record->fields & ERASE_TAGS) != 0)
 			hidden_set(&erasures->untagged, position);
 		else if ((record->fields & ERASE_DATA) != 0)
@@ -150,8 +154,9 @@ static void add_pending(struct erasures *erasures, const struct record *record,
 void erasures_add(struct erasures *erasures, const struct record *record,
 		  const struct erasure_record *erasure, struct span snapshots, bool is_done)
 {
-	atomic_store(&erasures->last, record->version);
+	/* In this order, so that a thread that sees the number also sees the position. */
 	atomic_store(&erasures->last_position, record->position);
+	atomic_store(&erasures->last, record->version);
 	pthread_rwlock_wrlock(&erasures->lock);
 	if (!is_done)
 		add_pending(erasures, record, erasure, snapshots);
@@ -227,8 +232,9 @@ static void apply_in_order(const struct erasures *erasures, struct record event,
 		struct buffer *next = &steps[i % 2];
 
 		buffer_clear(next);
-		erasure_empty(&event, sorted[i]->fields | common,
-			      span_of(sorted[i]->replacement, sorted[i]->replacement_bytes), next);
+		tag_copies_erase(&event, sorted[i]->fields | common,
+				 span_of(sorted[i]->replacement, sorted[i]->replacement_bytes),
+				 next);
 		int rc = record_parse(buffer_span(next), &event);
 
 		ASSERT(rc == 0);
@@ -273,7 +279,7 @@ bool erasures_apply(struct erasures *erasures, struct span bytes, uint64_t head,
 		 0) /* as below, erased metadata takes no room from new data */
 		apply_in_order(erasures, record, head, fields & ERASE_METADATA, into);
 	else if (fields != 0)
-		erasure_empty(&record, fields, replacement, into);
+		tag_copies_erase(&record, fields, replacement, into);
 	pthread_rwlock_unlock(&erasures->lock);
 	return fields != 0;
 }
@@ -306,6 +312,29 @@ bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t
 			earliest = at->erasure->record;
 	pthread_rwlock_unlock(&erasures->lock);
 	return earliest == UINT64_MAX || earliest <= head;
+}
+
+bool erasures_leave_tag(struct erasures *erasures, struct span record, struct span tag,
+			uint64_t head)
+{
+	struct buffer erased = {0};
+	struct record event;
+	bool has_tag = false;
+
+	if (erasures_apply(erasures, record, head, &erased))
+		record = buffer_span(&erased);
+	const int rc = record_parse(record, &event);
+
+	ASSERT(rc == 0);
+	for (uint32_t i = 0; !has_tag && i < event.tag_count; i++)
+		has_tag = span_equal(event.tags[i], tag);
+	buffer_close(&erased);
+	return has_tag;
+}
+
+bool erasures_have_taken_tags(const struct erasures *erasures)
+{
+	return hidden_count(&erasures->untagged) + hidden_count(&erasures->retagged) > 0;
 }
 
 bool erasures_is_masked(const struct erasures *erasures, uint64_t position)

@@ -47,6 +47,8 @@ struct erasures {
 	/* These sets can be read without the lock. */
 	struct hidden pending;  /* the keys of `by_position` */
 	struct hidden untagged; /* events whose tags were erased */
+	struct hidden
+		retagged; /* events that may have lost single tags: only the record tells which */
 	struct hidden erased;   /* events that lost any field */
 	struct hidden masked;   /* events with a mask */
 	struct hidden dataless; /* events whose data was erased or replaced, but not their tags */
@@ -93,6 +95,12 @@ bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t
  * that were garbage-collected, so it covers the earlier reasons of all deleted events.
  */
 bool erasures_cover_reason(const struct erasures *erasures, uint64_t event, uint64_t stored);
+
+/* Returns whether the event has the tag after the erasures up to position `head`. */
+bool erasures_leave_tag(struct erasures *erasures, struct span record, struct span tag,
+			uint64_t head);
+/* Returns whether the lists of tags may hold events that have lost the tag. */
+bool erasures_have_taken_tags(const struct erasures *erasures);
 
 /* Returns whether the event has a mask, and has lost neither its tags nor its data as a whole. */
 bool erasures_is_masked(const struct erasures *erasures, uint64_t position);

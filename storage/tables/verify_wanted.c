@@ -158,7 +158,7 @@ static void note_untagged(struct verify *verify, struct span bytes)
 	uint64_t position;
 
 	if (record_parse(bytes, &record) != 0 || erasure_parse(&record, &erasure) != 0 ||
-	    (erasure.fields & ERASE_TAGS) == 0)
+	    ((erasure.fields & ERASE_TAGS) == 0 && !erasure_removes_derived_tags(erasure.fields)))
 		return; /* the record is checked later */
 	struct span positions = erasure.packed;
 

@@ -40,6 +40,7 @@ bool tagging_parse(struct span data, struct tagging *tagging);
 void tagging_note_had(struct buffer *had, uint64_t from, const struct record *event);
 /* Returns how many tags the event had before the tagging, or UINT32_MAX if it is not listed. */
 uint32_t tagging_find_had(const struct tagging *tagging, uint64_t position);
+bool tagging_lists_masked(const struct tagging *tagging, uint64_t position);
 /* Returns whether the event is listed in `masked`, and does not have the tagging's tags yet. */
 bool tagging_takes_masked(const struct tagging *tagging, const struct record *event);
 /* Adds the tagging's tags to tagger->tagged, as tagger_apply does. */

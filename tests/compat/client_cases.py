@@ -27,6 +27,14 @@ REJECTED_BY_NEW_LIBRARIES = {
     "an update fails if only an unusable snapshot has the truncated events": {"python", "typescript"},
     "an update of a truncated stream keeps using an untyped snapshot": {"python", "typescript"},
 }
+# The release's libraries keep `allow_absent` to themselves, so a current node rejects the mask.
+REJECTED_BY_NEW_NODES = {"a mask may match nothing if absent paths are allowed": {"c", "go", "python", "typescript"}}
+# These erase only on a node that checks the erasure. The other drivers send the plain request.
+CHECKED_ERASERS = {"c", "python", "typescript", "tool"}
+
+
+def erases(case: dict[str, Any]) -> bool:
+    return '"do": "erase"' in json.dumps(case["steps"])
 
 
 def is_quick(case: dict[str, Any]) -> bool:
@@ -45,7 +53,7 @@ def main(source: str, extent: str, *clients: str) -> int:
     runner.NODE_PATH["NODE_PATH"] = os.environ["CLIENT_NODE"]
     runner.CLIENTS["go"] = ([os.path.join(os.environ["ANNAL_BIN_DIR"], "client-go")], {})
     has_new_libraries = not Path(os.environ["CLIENT_PYTHON"]).is_relative_to(source)
-    rejected = REJECTED_BY_NEW_LIBRARIES if has_new_libraries else {}
+    rejected = REJECTED_BY_NEW_LIBRARIES if has_new_libraries else REJECTED_BY_NEW_NODES
     results = []
     for path in sorted(Path(source, "tests", "clients", "cases").glob("*.json")):  # each file gets new clusters
         suite = unittest.TestSuite(
@@ -54,6 +62,7 @@ def main(source: str, extent: str, *clients: str) -> int:
             for case in json.loads(path.read_text(encoding="utf-8"))
             if client in case.get("clients", runner.LIBRARIES) and (extent == "all" or is_quick(case))
             if client not in rejected.get(case["case"], ())
+            if not (has_new_libraries and client in CHECKED_ERASERS and erases(case))
         )
         try:
             results.append(unittest.TextTestRunner().run(suite))

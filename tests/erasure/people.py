@@ -3,6 +3,7 @@
 The rules for what an erasure covers follow docs/guides/erasure.md, not the server's code.
 """
 
+import json
 from dataclasses import dataclass, field
 
 from annal_rpc import CREATED, event
@@ -11,6 +12,7 @@ from markers import new_marker
 
 FIELDS = ("data", "metadata", "tags")
 SHARED_TAGS = ("ward:1", "ward:2", "diagnosis:rare")  # other people keep these tags in the index
+RULES = [{"types": ["Noted"], "field": f"data.{key}", "prefix": "mail:", "optional": True} for key in ("mail", "old")]
 HOUR_MS = 3_600_000
 
 
@@ -21,7 +23,12 @@ class Event:
     created: int
     id: bytes
     tags: list
-    erased: set = field(default_factory=set)  # fields
+    key: str  # under which it stores the value that a rule turns into a tag
+    has_copy: bool  # its writer has put the nickname into a tag
+    erased: set = field(default_factory=set)  # fields, and the keys that a mask has overwritten
+
+    def keeps(self, key):
+        return not {"data", key} & self.erased
 
 
 @dataclass
@@ -36,15 +43,22 @@ class Secret:
     def is_erased(self):
         if self.kind in FIELDS:  # a tag stays as long as one event has it
             return all(self.kind in one.erased for one in self.events)
+        if self.kind in ("mail", "nickname"):
+            (one,) = self.events
+            if self.kind == "mail":  # a mask takes the derived tag with it
+                return one.key in one.erased or {"data", "tags"} <= one.erased
+            return not one.keeps("nickname") and (not one.has_copy or "tags" in one.erased)
         if self.kind == "stream metadata":
             return self.person.is_erased_whole
         return any(one.erased for one in self.events)
 
     def must_be_readable(self):
         """An erasure may take more snapshots than it must, and the reasons of deleted events."""
-        if self.kind not in (*FIELDS, "claim's reason", "group's reason") or self.is_erased():
+        if self.is_erased() or any(one.version < self.person.first_kept for one in self.events):
             return False
-        return all(one.version >= self.person.first_kept and not one.erased for one in self.events)
+        if self.kind in ("mail", "nickname"):
+            return all(one.keeps(one.key if self.kind == "mail" else "nickname") for one in self.events)
+        return self.kind in (*FIELDS, "claim's reason", "group's reason")
 
 
 class Person:
@@ -75,11 +89,16 @@ class Person:
         tags = [self.plant("tags", own), self.random.choice(SHARED_TAGS)]
         if not self.events or self.random.random() < 0.4:
             tags.append(self.tag)
-        data, metadata = self.plant("data", own).encode(), self.plant("metadata", own).encode()
-        new = event(data=data, metadata=metadata, tags=tags)
+        key, has_copy = self.random.choices(("mail", "old"), (5, 1))[0], self.random.random() < 0.15
+        data = {"text": self.plant("data", own), key: self.plant("mail", own), "nickname": self.plant("nickname", own)}
+        metadata = {"text": self.plant("metadata", own)}
+        tags += [f"nick:{data['nickname']}"] * has_copy
+        if self.random.random() < 0.3:  # as KurrentDB's clients do
+            metadata["annal.tags"] = [*tags, f"mail:{data[key]}"]
+        new = event("Noted", json.dumps(data).encode(), metadata=json.dumps(metadata).encode(), tags=tags)
         result = self.world.call("append", stream=self.stream, events=[new])
         record = self.world.call("read_event", position=result["position"])["event"]
-        own.append(Event(result["position"], result["version"], record[CREATED], new["id"], tags))
+        own.append(Event(result["position"], result["version"], record[CREATED], new["id"], tags, key, has_copy))
         if self.state == "deleted":
             self.state, self.incarnation = "live", []
         self.events += own
@@ -171,14 +190,58 @@ class Person:
             ({"ids": [one.id for one in some]}, some),
         ])  # fmt: skip
 
+    def only_state(self):
+        """Returns the snapshot that stands in for the stream's truncated events, or None."""
+        is_cut = self.state == "live" and self.incarnation[0].version < self.first_kept
+        return self.world.call("load", stream=self.stream)["snapshot"] if is_cut else None
+
+    def insist(self, params):
+        """Repeats an erasure as each rejection advises. Returns the request that has succeeded, and its result."""
+        while "code" in (result := self.world.try_to_erase(params)):
+            option = result.get("argument", "")
+            require(option.startswith("allow_") and option not in params, f"erase {params} fails: {result}")
+            if option == "allow_tag_copies":
+                require("tags" not in params["fields"], f"erase {params} fails: {result}")
+                params = params | {"fields": [*params["fields"], "tags"]}
+            else:
+                params = params | {option: True}
+            if option == "allow_absent":
+                params["replacement"] = json.dumps(dict.fromkeys(f"data.{key}" for key in ("mail", "old", "nickname")))
+        return params, result
+
+    def check_mask(self, params, covered):
+        """A mask that succeeds has missed nothing in the events that the leader certainly has."""
+        for one in (one for one in covered if one in self.readable() and "data" not in one.erased):
+            if one.keeps(one.key) and f"data.{one.key}" not in json.loads(params["replacement"]):
+                self.world.report("former key", f"a mask has missed the former key at position {one.position}")
+            if one.has_copy and one.keeps("nickname") and "tags" not in (*one.erased, *params["fields"]):
+                self.world.report("own tag", f"a mask has left its value in a tag at position {one.position}")
+
+    def check_state(self, params, covered):
+        """Call this after an erasure if only_state() had a result before it."""
+        lost = [one for one in self.incarnation if one.version < self.first_kept]
+        is_selected = "data" in params["fields"] and all(one in covered for one in lost)
+        if not (self.only_state() or is_selected or params.get("allow_state_loss")):
+            self.world.report("state", f"an erasure has destroyed the only state of {self.stream}")
+
     def erase(self):
         params, covered = self.select()
-        fields = self.random.sample(FIELDS, self.random.choice((1, 2, 3, 3, 3)))
-        remains = self.world.erase(**params, fields=fields)["remains"]
+        params["fields"] = self.random.sample(FIELDS, self.random.choice((1, 2, 3, 3, 3)))
+        if self.random.random() < 0.4:
+            params |= {"fields": ["mask"], "replacement": '{"data.mail": "erased", "data.nickname": null}'}
+        had_only_state = self.only_state()
+        params, result = self.insist(params)
+        remains, fields = result["remains"], params["fields"]
         require(not remains.get("next_unverified"), "the list of unverified snapshots is longer than expected")
+        if had_only_state:
+            self.check_state(params, covered)
+        if "mask" in fields:
+            self.check_mask(params, covered)
+        masked = [path.removeprefix("data.") for path in json.loads(params.get("replacement", "{}"))]
         for one in covered:
-            one.erased.update(fields)
+            one.erased.update([] if "data" in one.erased else masked, fields)
         self.is_erased_whole |= "streams" in params.get("query", [{}])[0] and "data" in fields
-        if self.stream in (remains.get("unverified_snapshots") or ()):  # the guide's advice for such a stream
-            self.world.erase(stream=self.stream, versions=[1])
+        # Without that option, no snapshot may stay, so the searches fail if one does.
+        if params.get("allow_unverified") and self.stream in remains.get("unverified_snapshots", ()):
+            self.world.erase(stream=self.stream, versions=[1], allow_state_loss=True)  # as the error advises
             self.events[0].erased.update(FIELDS)

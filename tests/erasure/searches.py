@@ -1,5 +1,6 @@
 """Searches responses, backups, restored directories and the files of nodes for the markers of erased data."""
 
+import json
 import os
 import re
 import shutil
@@ -75,6 +76,9 @@ def search_responses(world, node, stage):
     for method, all_of_them in responses.items():
         require(any("code" not in one for one in all_of_them) or method == "snapshot_get", f"{method}: {all_of_them}")
         search(method, all_of_them)
+    for marker in (marker for marker, one in world.secrets.items() if one.kind == "mail" and one.is_erased()):
+        if world.bed.result(node, "count", query=[{"tags": [f"mail:{marker.decode()}"]}])["count"]:
+            world.report("derived tag", f"a query finds an event by its masked value {marker.decode()} ({stage})")
     for tag in SHARED_TAGS:
         found = {record[POSITION] for page in pages(world, node, query=[{"tags": [tag]}]) for record in page["events"]}
         if linked := found & set(untagged(world)):
@@ -110,7 +114,7 @@ def search_files(world, node):
 
 def back_up(world, node):
     world.counts["backups"] += 1
-    path = os.path.join(world.directory, f"backup-{world.counts['backups']}")
+    path = os.path.join(world.directory, f"backup-{world.counts['backups']}.annal")
     world.bed.result(node, "digest", consistency={"at_least": world.call("ping")["head"]})
     world.bed.result(node, "backup", path=path, timeout_ms=60000)
     return path
@@ -136,6 +140,17 @@ def search_new_backup(world, node, stage):
     judge(world, markers.search(backup), f"a new backup ({stage})", is_complete=True)
     search_restore(world, backup, f"the restore of a new backup ({stage})", is_complete=True)
     return backup
+
+
+def search_export(world):
+    """An import needs the flag of each erased event, or it would store an ordinary one."""
+    text = world.bed.must_run("annal", "export", "--url", f"annal://{world.leader.address}")
+    judge(world, markers.markers_in(text), "an export")
+    lines = map(json.loads, text.splitlines())
+    flagged = {(line["stream"], line["version"]) for line in lines if line.get("erased")}
+    for person in (person for person in world.people if person.state == "live"):
+        for one in (one for one in person.readable() if one.erased and (person.stream, one.version) not in flagged):
+            world.report("export", f"an export shows the erased position {one.position} as an ordinary event")
 
 
 def export_erasures(world):

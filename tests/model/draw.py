@@ -237,7 +237,7 @@ class Requests:
         ]
         params = self.random.choice(forms)
         if "query" in params and sum(event.matches(params["query"]) for event in self.state.events.values()) > 4096:
-            params = forms[0]  # more than one request can erase
+            params = forms[0]  # the model predicts erasures of one record
         if self.chance(0.1):
             return "erase", {**params, "dry_run": True}
         # Later events get another address, or the erased one would never leave the files.

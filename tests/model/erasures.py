@@ -15,6 +15,7 @@ from outcome import Notice, Rejected
 from state import FIELDS
 
 SCOPE_SNAPSHOTS = 8  # a kind of term in storage/format/erasure_scope.h
+ALLOWANCES = ("allow_state_loss", "allow_unverified")
 
 
 @dataclass
@@ -144,7 +145,45 @@ def erased_snapshots(state, required, named, now):
     return versions
 
 
+def has_only_snapshots(stream):
+    """Tells whether snapshots stand in for events that the stream has lost."""
+    return stream.first > max(stream.begun, 1) and stream.snapshot() is not None
+
+
+def check_rejection(state, params, outcome):
+    """Accepts a rejection if some stream can be its cause. Which events were removed is each node's own choice."""
+    option = outcome.response.get("argument")
+    if option not in ALLOWANCES or params.get(option) or params.get("keep_snapshots") or params.get("dry_run"):
+        return
+    if option == "allow_state_loss":
+        is_possible = any(map(has_only_snapshots, state.streams.values()))
+    else:
+        is_possible = any(one.snapshots and (one.first_version() > 1 or one.begun) for one in state.streams.values())
+    if is_possible:
+        raise Rejected("INVALID_ARGUMENT", argument=option)
+
+
+def check_success(state, params, events, standing):
+    """Checks that an erasure has lost no state that it did not select, and has left no snapshot of what it did select.
+
+    `standing` has the streams whose snapshots stood in for lost events before.
+    """
+    selected = {event.position for event in events} if "data" in params.get("fields", FIELDS) else set()
+    for stream in standing if not params.get("allow_state_loss") else ():
+        lost = [event for event in stream.events if stream.begun <= event.version < stream.first]
+        is_selected = all(event.position in selected for event in lost)
+        require(stream.snapshot() or is_selected, f"an erasure has destroyed the only state of {stream.name}")
+    if params.get("keep_snapshots") or params.get("allow_unverified"):
+        return
+    for event in events:
+        stream = state.stream(event.stream)
+        snapshot = stream.snapshot()
+        includes = snapshot and stream.begun <= event.version <= snapshot.version
+        require(not includes, f"a snapshot of {stream.name} keeps the erased event at position {event.position}")
+
+
 def erase(state, params, outcome):
+    check_rejection(state, params, outcome)
     events, found, expected = (matching_events if "query" in params else named_events)(state, params, outcome)
     if params.get("dry_run") or not (events or outcome.has_written(state)):
         return {**expected, "erasure": None}
@@ -169,7 +208,9 @@ def erase(state, params, outcome):
             named = {name for item in params["query"] for name in item.get("streams", ())}
             named |= {name for name, _ in [*listed_snapshots(record), *scoped_snapshots(state, record)]}
             effect.unnamed = effect.snapshots.keys() - named
+    standing = [stream for stream in state.streams.values() if has_only_snapshots(stream)]
     carry_out(state, effect, position, number)
+    check_success(state, params, events, standing)
     state.erasures.append(Erasure(status, [effect]))
     state.notices.append(Notice(position, {"what": "erased", "erasure": number}))
     return {**expected, "erasure": number, "position": position}

@@ -35,6 +35,8 @@ class Workload:
 
     def request(self, method, **params):
         """Returns the response, or None if the request was rejected or was a duplicate."""
+        if method == "erase":  # an undo must cope with whatever an erasure has taken or left
+            params |= {"allow_state_loss": True, "allow_unverified": True}
         response = self.bed.call(self.bed.leader(), method, {"timeout_ms": 60000, **params})
         print(method, params, "→", response, file=self.trace, flush=True)
         require(response.get("code") not in ("INVALID_ARGUMENT", "INTERNAL"), f"{method} {params}: {response}")

@@ -25,7 +25,7 @@ RULES_BEYOND_SCHEMA = {
     "cluster_remove": "id",
     "cluster_transfer": "id",
     "count": QUERY,
-    "erase": f"|positions|ids|stream|versions|from|until|replacement|unverified_from|{QUERY}",
+    "erase": f"|positions|ids|stream|versions|from|until|replacement|unverified_from|allow_[a-z_]+|{QUERY}",
     "group_ack": "positions|failed",
     "group_fetch": "lease",
     "group_put": f"|key|after|metadata|{QUERY}",

@@ -672,6 +672,9 @@ class Client:
         fields: Sequence[str] = DEFAULT_FIELDS,
         mask: Mapping[str, Any] = NO_MASK,
         allow_absent: bool = False,
+        allow_tag_copies: bool = False,
+        allow_state_loss: bool = False,
+        allow_unverified: bool = False,
         replacement: Any = None,
         reason: str | None = None,
         keep_snapshots: bool = False,
@@ -682,14 +685,14 @@ class Client:
 
         Select the events by a query, by `positions`, by `ids`, or by `stream` and `versions`. A query requires `until`,
         the last position to erase, except in a dry run, which only reports the events and returns a value for `until`.
-        `replacement` is new data for the events. A call can take several requests, and `timeout` applies to each.
+        `replacement` is new data for the events. With a query, `timeout` defaults to ten minutes.
 
         `mask` maps JSON paths to placeholders, as in {"data.sender.name": "erased"}. Only these values are overwritten,
-        and `fields` defaults to none. Raises InvalidArgument, and erases nothing, if the mask does not fit an event or
-        matches none, and warns if any event lacks a path. `allow_absent` declares that absent paths are expected.
+        and `fields` defaults to none.
 
-        Also warns if this client could not decode a masked event, or if a truncated stream loses its only state. A dry
-        run gives the same warnings."""
+        Raises InvalidArgument, and erases nothing, if the erasure could be incomplete or destroy a stream's only state.
+        The error names the `allow_` option that lets it proceed. It is also raised if a mask does not fit an event, or
+        if this client could not decode a masked event. A dry run logs the reason as a warning."""
         return run(
             self._client.erase(
                 query,
@@ -701,6 +704,9 @@ class Client:
                 fields=fields,
                 mask=mask,
                 allow_absent=allow_absent,
+                allow_tag_copies=allow_tag_copies,
+                allow_state_loss=allow_state_loss,
+                allow_unverified=allow_unverified,
                 replacement=replacement,
                 reason=reason,
                 keep_snapshots=keep_snapshots,

@@ -5,13 +5,10 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, cast
 from uuid import UUID
 
-from ._errors import InvalidArgument
-from ._log import log
-
 # The defaults of erase(), recognized by identity. None is rejected, so that an unset variable cannot erase more.
 DEFAULT_FIELDS: Sequence[str] = ["data", "metadata", "tags"]
 NO_MASK: Mapping[str, Any] = MappingProxyType({})
-NAMES_SHOWN = 10  # in a warning
+QUERY_TIMEOUT = 600.0  # seconds; a query can select millions of events
 
 
 class _ErasureFields(NamedTuple):
@@ -25,7 +22,7 @@ class _ErasureFields(NamedTuple):
     until: int
     """For a query, the last position that it covers."""
     streams: tuple[str, ...]
-    """The streams' names, which are not erased, so check them for personal data. Up to 100 for each erasure."""
+    """The streams' names, which are not erased, so check them for personal data. Up to 100."""
     types: tuple[str, ...]
     missing: tuple[int | UUID, ...]
     """The requested positions, versions or IDs that have no readable event."""
@@ -48,6 +45,8 @@ class Erasure(_ErasureFields):
     """The number of selected events that contain no path of the mask. None without a mask."""
     streams_losing_state = cast("tuple[str, ...]", ())
     """Truncated streams whose state cannot be computed without the erased snapshots."""
+    rejection = cast("str | None", None)
+    """In a dry run, why the node would reject the erasure."""
 
 
 class ErasureNode(NamedTuple):
@@ -76,63 +75,27 @@ class ErasureStatus(NamedTuple):
     """The events' positions, if a single erasure was requested."""
 
 
-def _names(answers: Sequence[Mapping[str, Any]], kind: str) -> tuple[str, ...]:
-    """Each once, in order."""
-    return tuple(dict.fromkeys(name for answer in answers for name in answer["remains"].get(kind, ())))
-
-
-def read_erasure(answers: Sequence[Mapping[str, Any]], pages: Sequence[Mapping[str, Any]] = ()) -> Erasure:
-    """Combine the responses to all requests of one erase() call. `pages` only list unverified snapshots."""
-    missing = [UUID(bytes=each) if isinstance(each, bytes) else each for each in answers[0].get("missing", ())]
+def read_erasure(answer: Mapping[str, Any], pages: Sequence[Mapping[str, Any]] = ()) -> Erasure:
+    """Convert a response. `pages` continue its list of unverified snapshots."""
+    remains = answer["remains"]
+    unverified = (name for one in (answer, *pages) for name in one["remains"].get("unverified_snapshots", ()))
     erasure = Erasure(
-        tuple(answer["erasure"] for answer in answers if answer["erasure"] is not None),
-        sum(answer["events"] for answer in answers),
-        sum(answer["snapshots"] for answer in answers),
-        max(answer["position"] or 0 for answer in answers),
-        answers[-1].get("until", 0),
-        _names(answers, "streams"),
-        _names(answers, "types"),
-        tuple(missing),
-        _names([*answers, *pages], "unverified_snapshots"),
+        tuple(answer.get("erasures", [answer["erasure"]] if answer["erasure"] else [])),
+        answer["events"],
+        answer["snapshots"],
+        answer["position"] or 0,
+        answer.get("until", 0),
+        tuple(remains["streams"]),
+        tuple(remains["types"]),
+        tuple(UUID(bytes=each) if isinstance(each, bytes) else each for each in answer.get("missing", ())),
+        tuple(dict.fromkeys(unverified)),
         any("next_unverified" not in page["remains"] for page in pages),
     )
-    erasure.masked = {path: sum(one["masked"][path] for one in answers) for path in answers[0].get("masked", ())}
-    unmatched = [answer["remains"].get("unmatched") for answer in answers]
-    erasure.unmatched = None if None in unmatched else sum(unmatched)
-    erasure.streams_losing_state = _names(answers, "streams_losing_state")
+    erasure.masked = answer.get("masked", {})
+    erasure.unmatched = remains.get("unmatched")
+    erasure.streams_losing_state = tuple(remains.get("streams_losing_state", ()))
+    erasure.rejection = remains.get("rejection")
     return erasure
-
-
-def check_matches(preview: Erasure, dry_run: bool) -> None:
-    """Warn of a mask's paths that any event lacks. Except in a dry run, reject a mask that matches nothing."""
-    events, counts = preview.events, preview.masked.items()
-    unused = " or ".join(repr(path) for path, count in counts if count == 0 < events)
-    problems = [f"no selected event contains {unused}"] if unused else []
-    if unused and not dry_run and not any(preview.masked.values()):
-        raise InvalidArgument(
-            f"{problems[0]}, so nothing was erased; check the mask's paths, pass allow_absent=True if they are"
-            " optional, or if the values were in truncated or deleted events, erase those by version, without a mask",
-            {"argument": "mask"},
-        )
-    problems += [f"{path!r} is absent from {events - n} of {events} events" for path, n in counts if 0 < n < events]
-    if preview.unmatched:
-        problems.append(f"no path matches {preview.unmatched} of {events} events")
-    if problems:
-        log.warning(
-            "erase(): %s. A value stays readable if it is stored under another name; mask former names too, and pass"
-            " allow_absent=True once the mask is complete",
-            "; ".join(problems),
-        )
-
-
-def warn_of_state_loss(erasure: Erasure) -> None:
-    if streams := erasure.streams_losing_state:
-        log.warning(
-            "erase(): this erasure destroys the snapshots that are the only state of truncated streams: %s%s;"
-            " keep them with keep_snapshots=True, or store cleaned copies afterward",
-            ", ".join(streams[:NAMES_SHOWN]),
-            " and others (see streams_losing_state)" if len(streams) > NAMES_SHOWN else "",
-        )
 
 
 def read_erasure_status(answer: Mapping[str, Any]) -> ErasureStatus:

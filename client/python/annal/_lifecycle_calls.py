@@ -6,17 +6,8 @@ from uuid import UUID
 
 from ._codecs import to_bytes
 from ._connection._calls import Calls
-from ._erasure import (
-    DEFAULT_FIELDS,
-    NO_MASK,
-    Erasure,
-    ErasureStatus,
-    check_matches,
-    read_erasure,
-    read_erasure_status,
-    warn_of_state_loss,
-)
-from ._errors import AccessDenied, AnnalError, NotFound
+from ._erasure import DEFAULT_FIELDS, NO_MASK, QUERY_TIMEOUT, Erasure, ErasureStatus, read_erasure, read_erasure_status
+from ._errors import AccessDenied, AnnalError, InvalidArgument, NotFound
 from ._events import Retention, new_id
 from ._log import log
 from ._placeholders import breaks_decoding
@@ -47,9 +38,9 @@ class LifecycleCalls(Calls):
         request = {"stream": stream, "expected_version": expect}
         return int((await self._end("stream_tombstone", request, timeout))["version"])
 
-    async def _end(self, method: str, params: dict[str, Any], timeout: float | None) -> Any:
+    async def _end(self, method: str, params: dict[str, Any], timeout: float | None, needs: str = "") -> Any:
         """Send a write with an ID, by which a node recognizes a retry even after other clients' changes."""
-        return await self._call(method, {**params, "id": new_id().bytes}, timeout, writes=True)
+        return await self._call(method, {**params, "id": new_id().bytes}, timeout, writes=True, needs=needs)
 
     async def retention_put(
         self,
@@ -91,6 +82,9 @@ class LifecycleCalls(Calls):
         fields: Sequence[str] = DEFAULT_FIELDS,
         mask: Mapping[str, Any] = NO_MASK,
         allow_absent: bool = False,
+        allow_tag_copies: bool = False,
+        allow_state_loss: bool = False,
+        allow_unverified: bool = False,
         replacement: Any = None,
         reason: str | None = None,
         keep_snapshots: bool = False,
@@ -101,14 +95,14 @@ class LifecycleCalls(Calls):
 
         Select the events by a query, by `positions`, by `ids`, or by `stream` and `versions`. A query requires `until`,
         the last position to erase, except in a dry run, which only reports the events and returns a value for `until`.
-        `replacement` is new data for the events. A call can take several requests, and `timeout` applies to each.
+        `replacement` is new data for the events. With a query, `timeout` defaults to ten minutes.
 
         `mask` maps JSON paths to placeholders, as in {"data.sender.name": "erased"}. Only these values are overwritten,
-        and `fields` defaults to none. Raises InvalidArgument, and erases nothing, if the mask does not fit an event or
-        matches none, and warns if any event lacks a path. `allow_absent` declares that absent paths are expected.
+        and `fields` defaults to none.
 
-        Also warns if this client could not decode a masked event, or if a truncated stream loses its only state. A dry
-        run gives the same warnings."""
+        Raises InvalidArgument, and erases nothing, if the erasure could be incomplete or destroy a stream's only state.
+        The error names the `allow_` option that lets it proceed. It is also raised if a mask does not fit an event, or
+        if this client could not decode a masked event. A dry run logs the reason as a warning."""
         if query is not None and not isinstance(query, Query):
             raise TypeError(f"invalid query {query!r}: expected a query(); to erase a stream, pass query(streams=…)")
         if fields is None:
@@ -131,54 +125,52 @@ class LifecycleCalls(Calls):
             request["replacement"] = to_bytes(replacement)
         request |= {"until": until, "stream": stream, "reason": reason}
         request |= {"keep_snapshots": keep_snapshots, "dry_run": dry_run}
-        is_mask = "mask" in request["fields"]
-        if allow_absent and not is_mask:
+        # A leader without the checks rejects these parameters, even if they are false.
+        request |= {"allow_absent": allow_absent, "allow_tag_copies": allow_tag_copies}
+        request |= {"allow_state_loss": allow_state_loss, "allow_unverified": allow_unverified}
+        if allow_absent and "mask" not in request["fields"]:
             raise ValueError("'allow_absent' requires 'mask'")
+        return await self._erase(request, QUERY_TIMEOUT if timeout is None and query is not None else timeout)
 
-        async def send_pages(params: dict[str, Any]) -> list[Any]:
-            sent = [await self._end("erase", params, timeout)]
-            while sent[-1].get("next") is not None:
-                params |= {"from": sent[-1]["next"], "until": sent[-1]["until"]}
-                sent.append(await self._end("erase", params, timeout))
-            return sent
+    async def _erase(self, request: dict[str, Any], timeout: float | None) -> Erasure:
+        async def send(**more: Any) -> Any:
+            return await self._end("erase", request | more, timeout, "erase_checks")
 
-        tries_first = is_mask and not dry_run  # a mistake on a later page must not leave the earlier ones masked
-        answers = await send_pages(request | {"dry_run": True} if tries_first else request)
-        if not allow_absent:
-            check_matches(read_erasure(answers), dry_run)
-        warn_of_state_loss(read_erasure(answers))
-        if is_mask and self._registry.decoders:
-            await self._check_placeholders(request, answers, timeout)
-        if tries_first:
-            answers = await send_pages(request)
-        pages, last = [], answers[-1]
+        tries_codecs = "mask" in request["fields"] and bool(self._registry.decoders)
+        answer = await send(dry_run=request["dry_run"] or tries_codecs)
+        problem = await self._find_bad_placeholder(request, answer, timeout) if tries_codecs else None
+        if request["dry_run"]:
+            if problem := answer["remains"].get("rejection", problem):
+                log.warning("erase(): this erasure would be rejected: %s", problem)
+        elif problem:
+            raise InvalidArgument(problem, {"argument": "mask"})
+        elif tries_codecs:
+            answer = await send()
+        pages, last = [], answer
         while cursor := last["remains"].get("next_unverified"):
-            request |= {"dry_run": True, "unverified_from": cursor}
             try:
-                last = await self._end("erase", request, timeout)
+                last = await send(dry_run=True, unverified_from=cursor)
             except AnnalError:  # the erasure has happened, so only its list is reported as incomplete
                 last = {"remains": {}}
             pages.append(last)
-        return read_erasure(answers, pages)
+        return read_erasure(answer, pages)
 
-    async def _check_placeholders(self, request: dict[str, Any], answers: list[Any], timeout: float | None) -> None:
-        """Warn of each type that a mask makes undecodable, judging by the samples of its dry run."""
-        warned = set()
-        for position in (one for answer in answers for one in answer["remains"].get("samples", ())):
+    async def _find_bad_placeholder(self, request: dict[str, Any], preview: Any, timeout: float | None) -> str | None:
+        """Describe the first event among the samples of a dry run that the mask makes undecodable."""
+        for position in preview["remains"]["samples"]:
             read = {"position": position, "consistency": {"at_least": position}}
             try:
                 found = await self._call("read_event", read, timeout)
             except NotFound, AccessDenied:  # erasing requires no read grant
                 continue
             (event,) = self._events({**found, "events": [found["event"]]})
-            decode = None if event.type in warned else self._registry.decoders.get(event.stored_type)
+            decode = self._registry.decoders.get(event.stored_type)
             if decode and breaks_decoding(decode, event, request["replacement"], request["fields"]):
-                warned.add(event.type)
-                log.warning(
-                    "erase(): the upcaster or codec of %r rejects the event at position %d once it is masked; choose"
-                    " another placeholder, or make it accept such events",
-                    *(event.type, position),
+                return (
+                    f"the upcaster or codec of {event.type!r} rejects the event at position {position} once it is"
+                    " masked; choose another placeholder, or make it accept such events"
                 )
+        return None
 
     async def erasures(
         self,

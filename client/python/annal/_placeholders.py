@@ -1,4 +1,4 @@
-"""Tries a mask on a copy of an event, to warn of placeholders that the client's upcaster or codec would reject."""
+"""Tries a mask on a copy of an event, to find placeholders that the client's upcaster or codec would reject."""
 
 import json
 import re

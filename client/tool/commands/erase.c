@@ -23,7 +23,7 @@ struct arguments {
 	size_t positions, versions, ids_count;
 	struct annal_erase erase;
 	struct buffer replacement, mask;
-	bool dry_run, yes, allow_absent;
+	bool dry_run, yes, allow_absent, allow_state_loss, allow_unverified, allow_tag_copies;
 };
 
 /* ---- the command line ---- */
@@ -129,9 +129,16 @@ static const struct tool_option options[] = {
 	{"mask", 0, "PATH[=JSON]",
 	 "Overwrite only this JSON value, by default with null; repeatable", .take = take_mask,
 	 .adds_up = true},
-	{"allow-absent", 0, NULL,
-	 "With --mask: accept events that lack its paths, without a warning",
+	{"allow-absent", 0, NULL, "With --mask: accept events that lack its paths",
 	 TOOL_FLAG(allow_absent)},
+	{"allow-tag-copies", 0, NULL, "Accept tags that keep an erased value",
+	 TOOL_FLAG(allow_tag_copies)},
+	{"allow-state-loss", 0, NULL,
+	 "Erase snapshots even if they are a truncated stream's only state",
+	 TOOL_FLAG(allow_state_loss)},
+	{"allow-unverified", 0, NULL,
+	 "Accept snapshots that may keep the data of garbage-collected events",
+	 TOOL_FLAG(allow_unverified)},
 	{"replace", 0, "DATA",
 	 "Replace the data instead of emptying it: text, @FILE, or - for stdin",
 	 TOOL_PAYLOAD(replacement)},
@@ -144,117 +151,60 @@ static const struct tool_option options[] = {
 	{0},
 };
 
-/* ---- all of them, which may take several erasures ---- */
+/* ---- requests ---- */
 
+/* A response, with all pages of its unverified snapshots. */
 struct sum {
-	uint64_t events, snapshots, first_position, position, until;
-	json_t *erasures;        /* their numbers */
-	json_t *streams, *types; /* objects whose keys are the names */
-	json_t *unverified; /* the same, of streams whose snapshots may include erased events */
+	uint64_t events, snapshots, first_position, position, until, erasure;
+	json_t *result;
+	json_t *remains, *masked; /* borrowed from the result; NULL if it has none */
+	json_t *unverified; /* its keys are the streams whose snapshots may include erased events */
 	json_t *cursor;     /* the last response's next_unverified, if it had one */
 	bool more_unverified;
-	json_t *missing;
-	json_t *masked; /* an object from paths to counts */
-	uint64_t unmatched, tags_in_metadata;
-	bool lacks_types;     /* a response has listed only some */
-	bool lacks_unmatched; /* the erasure is not a mask */
-	json_t *losing_state; /* an object whose keys are stream names */
 };
-
-static void add_names(json_t *into, const json_t *names)
-{
-	const json_t *name;
-	size_t i;
-
-	json_array_foreach(names, i, name)
-		json_object_set_new(into, json_string_value(name), json_null());
-}
 
 static void add_unverified(struct sum *sum, const json_t *remains)
 {
-	add_names(sum->unverified, json_object_get(remains, "unverified_snapshots"));
+	const json_t *names = json_object_get(remains, "unverified_snapshots");
+
+	for (size_t i = 0; i < json_array_size(names); i++)
+		json_object_set_new(sum->unverified, json_string_value(json_array_get(names, i)),
+				    json_null());
 	json_decref(sum->cursor);
 	sum->cursor = json_incref(json_object_get(remains, "next_unverified"));
 }
 
-static void add(struct sum *sum, const struct annal_erasure *erasure)
-{
-	json_t *remains =
-		tool_json_from_msgpack(span_of(erasure->remains.data, erasure->remains.size));
-
-	sum->events += erasure->events;
-	sum->unmatched += (uint64_t)json_integer_value(json_object_get(remains, "unmatched"));
-	sum->tags_in_metadata +=
-		(uint64_t)json_integer_value(json_object_get(remains, "tags_in_metadata"));
-	sum->lacks_types |= (size_t)json_integer_value(json_object_get(remains, "type_count")) >
-			    json_array_size(json_object_get(remains, "types"));
-	sum->lacks_unmatched |= json_object_get(remains, "unmatched") == NULL;
-	add_names(sum->losing_state, json_object_get(remains, "streams_losing_state"));
-	sum->snapshots += erasure->snapshots;
-	if (sum->first_position == 0)
-		sum->first_position = erasure->first_position;
-	if (erasure->position > 0)
-		sum->position = erasure->position;
-	sum->until = erasure->until;
-	if (erasure->erasure > 0)
-		json_array_append_new(sum->erasures, tool_json_number(erasure->erasure));
-	add_names(sum->streams, json_object_get(remains, "streams"));
-	add_names(sum->types, json_object_get(remains, "types"));
-	add_unverified(sum, remains);
-	json_decref(remains);
-	if (erasure->missing.size > 0)
-		sum->missing = tool_json_from_msgpack(
-			span_of(erasure->missing.data, erasure->missing.size));
-}
-
-static void begin(struct sum *sum)
-{
-	*sum = (struct sum){.erasures = json_array(),
-			    .streams = json_object(),
-			    .types = json_object(),
-			    .masked = json_object(),
-			    .losing_state = json_object(),
-			    .unverified = json_object()};
-}
-
 static void drop(struct sum *sum)
 {
-	json_decref(sum->erasures);
-	json_decref(sum->streams);
-	json_decref(sum->types);
+	json_decref(sum->result);
 	json_decref(sum->unverified);
 	json_decref(sum->cursor);
-	json_decref(sum->missing);
-	json_decref(sum->masked);
-	json_decref(sum->losing_state);
+	*sum = (struct sum){0};
 }
 
-static enum annal_code erase_all(struct tool *tool, struct annal_erase erase, struct sum *sum)
+/* Replaces the contents of `sum`, which starts zeroed. */
+static enum annal_code send_request(struct tool *tool, const struct annal_erase *erase,
+				    struct sum *sum)
 {
-	int64_t show_ms = clock_monotonic_ms() + tool_progress_ms();
 	struct annal_erasure erasure;
-	enum annal_code code;
-	struct span masked;
-	char text[80];
+	struct span result;
+	const enum annal_code code = erase_with_result(tool->client, erase, &erasure, &result);
 
-	begin(sum);
-	while ((code = erase_page(tool->client, &erase, &erasure, &masked)) == ANNAL_OK) {
-		add(sum, &erasure);
-		tool_mask_count(sum->masked, masked);
-		if (erasure.next == 0)
-			break;
-		erase.from = erasure.next;
-		erase.until = erasure.until;
-		if (clock_monotonic_ms() >= show_ms) {
-			snprintf(text, sizeof text, "erase: %llu events %s so far",
-				 (unsigned long long)sum->events,
-				 erase.dry_run ? "checked" : "erased");
-			tool_progress_show_text(text);
-			show_ms = clock_monotonic_ms() + tool_progress_ms();
-		}
-	}
-	tool_progress_clear();
-	return code;
+	drop(sum);
+	if (code != ANNAL_OK)
+		return code;
+	*sum = (struct sum){.events = erasure.events,
+			    .snapshots = erasure.snapshots,
+			    .first_position = erasure.first_position,
+			    .position = erasure.position,
+			    .until = erasure.until,
+			    .erasure = erasure.erasure,
+			    .result = tool_json_from_msgpack(result),
+			    .unverified = json_object()};
+	sum->remains = json_object_get(sum->result, "remains");
+	sum->masked = json_object_get(sum->result, "masked");
+	add_unverified(sum, sum->remains);
+	return ANNAL_OK;
 }
 
 /* Fetches the rest of the unverified snapshots. Sets more_unverified if a request fails. */
@@ -304,83 +254,77 @@ static json_t *names_of(json_t *object)
 	return names;
 }
 
-/* Offers a command that erases the snapshots: version 1 of such a stream is gone, and every snapshot includes it. */
-static void warn_of_snapshots(const struct sum *sum)
+/* Prints the node's reason to reject the erasure, with options in place of the protocol's parameters. */
+static void print_rejection(const char *prefix, const char *message)
 {
-	if (json_object_size(sum->unverified) == 0 && !sum->more_unverified)
-		return;
-	tool_complain("erase: warning: snapshots of truncated streams may include selected events "
-		      "that were garbage-collected, and are not erased. The streams are listed as "
-		      "unverified_snapshots%s. Check each one with annal snapshot get STREAM, and "
-		      "erase its snapshots with annal erase STREAM --versions 1",
-		      sum->more_unverified ? ", but the list is incomplete; repeat the command "
-					     "when all nodes are available"
-					   : "");
+	static const char *const options_of[][2] = {{" allow_absent", " --allow-absent"},
+						    {" allow_tag_copies", " --allow-tag-copies"},
+						    {" allow_state_loss", " --allow-state-loss"},
+						    {" allow_unverified", " --allow-unverified"},
+						    {" keep_snapshots", " --keep-snapshots"}};
+	const size_t count = sizeof options_of / sizeof options_of[0];
+	struct buffer text = {0};
+
+	while (*message != '\0') {
+		size_t i = 0;
+
+		while (i < count &&
+		       strncmp(message, options_of[i][0], strlen(options_of[i][0])) != 0)
+			i++;
+		if (i < count)
+			buffer_append_string(&text, options_of[i][1]);
+		else
+			buffer_append(&text, message, 1);
+		message += i < count ? strlen(options_of[i][0]) : 1;
+	}
+	tool_complain("erase: %s: %.*s", prefix, (int)text.size, (const char *)text.data);
+	buffer_close(&text);
 }
 
-static void warn_of_state_loss(const struct sum *sum)
+static void copy_member(json_t *into, const char *name, const json_t *from, const char *key)
 {
-	size_t count = json_object_size(sum->losing_state), shown = 0;
-	const char *name;
-	json_t *value;
-
-	if (count == 0)
-		return;
-	tool_complain(
-		"erase: warning: " ERASE_STATE_LOSS
-		". If these snapshots hold nothing to erase, pass --keep-snapshots. Otherwise, "
-		"save them with annal snapshot get, and store cleaned copies afterward:");
-	json_object_foreach(sum->losing_state, name, value)
-	{
-		if (shown++ == 10) {
-			fprintf(stderr, "  ... (--dry-run lists all %zu)\n", count);
-			break;
-		}
-		fputs("  ", stderr);
-		tool_print_cell(stderr, annal_text(name), 0);
-		fputs("\n", stderr);
-	}
+	if (json_object_get(from, key) != NULL)
+		json_object_set(into, name, json_object_get(from, key));
 }
 
 static void print(struct tool *tool, struct sum *sum, bool dry_run)
 {
-	json_t *object = dry_run ? json_pack("{s:b}", "dry_run", true)
-				 : json_pack("{s:O}", "erasures", sum->erasures);
+	json_t *object =
+		dry_run ? json_pack("{s:b}", "dry_run", true) : json_pack("{s:[]}", "erasures");
 
+	if (!dry_run && sum->erasure > 0)
+		json_array_append_new(json_object_get(object, "erasures"),
+				      tool_json_number(sum->erasure));
+	copy_member(object, "erasures", sum->result, "erasures");
 	json_object_set_new(object, "events", tool_json_number(sum->events));
-	if (json_object_size(sum->masked) > 0)
-		json_object_set(object, "masked", sum->masked);
-	if (!sum->lacks_unmatched)
-		json_object_set_new(object, "unmatched", tool_json_number(sum->unmatched));
+	copy_member(object, "masked", sum->result, "masked");
+	copy_member(object, "unmatched", sum->remains, "unmatched");
+	copy_member(object, "tag_copies", sum->remains, "tag_copies");
 	json_object_set_new(object, "snapshots", tool_json_number(sum->snapshots));
-	if (json_object_size(sum->losing_state) > 0)
-		json_object_set_new(object, "streams_losing_state", names_of(sum->losing_state));
+	copy_member(object, "streams_losing_state", sum->remains, "streams_losing_state");
 	if (!dry_run)
 		json_object_set_new(object, "position", tool_json_number(sum->position));
 	else if (sum->until > 0)
 		json_object_set_new(object, "until", tool_json_number(sum->until));
-	if (sum->missing != NULL)
-		json_object_set(object, "missing", sum->missing);
-	json_object_set_new(object, "streams_that_stay", names_of(sum->streams));
-	json_object_set_new(object, "types_that_stay", names_of(sum->types));
+	copy_member(object, "missing", sum->result, "missing");
+	copy_member(object, "streams_that_stay", sum->remains, "streams");
+	copy_member(object, "types_that_stay", sum->remains, "types");
 	if (json_object_size(sum->unverified) > 0 || sum->more_unverified) {
 		json_object_set_new(object, "unverified_snapshots", names_of(sum->unverified));
 		json_object_set_new(object, "more_unverified", json_boolean(sum->more_unverified));
 	}
 	tool_print_object(tool, object);
-	warn_of_snapshots(sum);
 }
 
 /* False: the answer was not yes, or nobody can be asked. */
 static bool is_sure(const struct sum *sum)
 {
-	json_t *streams = names_of(sum->streams);
+	const json_t *streams = json_object_get(sum->remains, "streams");
 
 	if (isatty(STDIN_FILENO) != 1) {
 		tool_complain("erase: cannot ask for confirmation without a terminal: use --yes to "
 			      "erase %llu events, or --dry-run to preview",
 			      (unsigned long long)sum->events);
-		json_decref(streams);
 		return false;
 	}
 	fprintf(stderr, "%llu event%s, starting at position %llu", (unsigned long long)sum->events,
@@ -399,7 +343,6 @@ static bool is_sure(const struct sum *sum)
 	}
 	if (json_array_size(streams) > 10)
 		fprintf(stderr, "  ... (--dry-run lists more)\n");
-	json_decref(streams);
 	return tool_confirm(json_object_size(sum->masked) > 0
 				    ? "Mask the events? This cannot be undone."
 				    : "Erase them? This cannot be undone.");
@@ -407,14 +350,11 @@ static bool is_sure(const struct sum *sum)
 
 static bool has_system_stream(const struct sum *sum)
 {
-	const char *name;
-	json_t *value;
+	const json_t *streams = json_object_get(sum->remains, "streams");
 
-	json_object_foreach(sum->streams, name, value)
-	{
-		if (name[0] == '$')
+	for (size_t i = 0; i < json_array_size(streams); i++)
+		if (json_string_value(json_array_get(streams, i))[0] == '$')
 			return true;
-	}
 	return false;
 }
 
@@ -429,11 +369,16 @@ static bool names_metadata_stream(const struct annal_query *query)
 
 static void print_notes(struct tool *tool, const struct annal_erase *erase, const struct sum *sum)
 {
+	const json_t *types = json_object_get(sum->remains, "types");
+	const json_int_t type_count =
+		json_integer_value(json_object_get(sum->remains, "type_count"));
+
 	if (erase->replacement.size > 0)
 		tool_complain("erase: note: %s is permanent, so it must not contain personal data",
 			      (erase->fields & ANNAL_ERASE_MASK) != 0 ? "a placeholder"
 								      : "the replacement");
-	if ((erase->replacement.size > 0 || erase->fields != 0) && has_system_stream(sum))
+	if ((erase->replacement.size > 0 || erase->fields % ANNAL_ERASE_ALLOW_ABSENT != 0) &&
+	    has_system_stream(sum))
 		tool_complain("erase: note: --replace and --fields do not apply to streams whose "
 			      "names begin with '$'; their records are emptied completely");
 	if (erase->until > sum->until)
@@ -445,10 +390,9 @@ static void print_notes(struct tool *tool, const struct annal_erase *erase, cons
 			      "typos. The erasure still applies to matching events that were "
 			      "deleted but remain in backups or on disk");
 	if (sum->events > 0)
-		tool_erase_warn_of_rules(tool, erase->fields, sum->masked,
-					 sum->lacks_types ? NULL : sum->types);
-	tool_erase_warn_of_listed_tags(sum->tags_in_metadata);
-	warn_of_state_loss(sum);
+		tool_erase_warn_of_rules(tool, erase->fields,
+					 (size_t)type_count > json_array_size(types) ? NULL
+										     : types);
 }
 
 /* ---- the command ---- */
@@ -461,6 +405,10 @@ static enum tool_exit choose(struct tool *tool, struct arguments *arguments)
 	struct error error;
 
 	erase->replacement = (struct annal_bytes){text->data, text->size};
+	erase->fields |= (arguments->allow_absent ? ANNAL_ERASE_ALLOW_ABSENT : 0U) |
+			 (arguments->allow_state_loss ? ANNAL_ERASE_ALLOW_STATE_LOSS : 0U) |
+			 (arguments->allow_unverified ? ANNAL_ERASE_ALLOW_UNVERIFIED : 0U) |
+			 (arguments->allow_tag_copies ? ANNAL_ERASE_ALLOW_TAG_COPIES : 0U);
 	erase->count = arguments->positions + arguments->versions + arguments->ids_count;
 	if (arguments->positions > 0) {
 		erase->positions = arguments->numbers;
@@ -487,14 +435,13 @@ static enum tool_exit run(struct tool *tool)
 	struct arguments *arguments = tool->arguments;
 	struct annal_erase *erase = &arguments->erase;
 	enum tool_exit status = choose(tool, arguments);
-	struct sum sum;
+	struct sum sum = {0};
 
 	if (status != TOOL_DONE)
 		return status;
 	erase->dry_run = true;
-	enum annal_code code = erase_all(tool, *erase, &sum);
-	const bool is_unmatched = code == ANNAL_OK && sum.events > 0 && !arguments->allow_absent &&
-				  tool_mask_warn_absent(sum.masked, sum.events, sum.unmatched);
+	const enum annal_code code = send_request(tool, erase, &sum);
+	const char *rejection = json_string_value(json_object_get(sum.remains, "rejection"));
 
 	if (code == ANNAL_OK)
 		print_notes(tool, erase, &sum);
@@ -508,19 +455,20 @@ static enum tool_exit run(struct tool *tool)
 	} else if (arguments->dry_run) {
 		status = list_unverified(tool, erase, &sum);
 		print(tool, &sum, true);
+		if (rejection != NULL)
+			print_rejection("warning: this erasure would be rejected", rejection);
+	} else if (rejection != NULL) {
+		print_rejection("nothing was erased", rejection);
+		status = TOOL_REFUSED;
 	} else if (sum.first_position == 0) {
 		tool_complain("erase: no event matches, so there is nothing to erase");
-		status = TOOL_REFUSED;
-	} else if (is_unmatched) {
-		tool_complain("erase: " ERASE_MASK_UNMATCHED);
 		status = TOOL_REFUSED;
 	} else if (!arguments->yes && !is_sure(&sum)) {
 		status = TOOL_REFUSED;
 	} else {
 		erase->until = sum.until; /* what was looked at, and no more */
-		drop(&sum);
 		erase->dry_run = false;
-		if (erase_all(tool, *erase, &sum) == ANNAL_OK) {
+		if (send_request(tool, erase, &sum) == ANNAL_OK) {
 			status = list_unverified(tool, erase, &sum);
 			print(tool, &sum, false);
 		} else {
@@ -548,6 +496,6 @@ const struct tool_command tool_erase = {
 	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.takes_query = true,
-	.timeout_ms = 60000,
+	.timeout_ms = ERASE_QUERY_TIMEOUT_MS,
 	.run = run,
 };

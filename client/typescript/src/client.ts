@@ -26,14 +26,14 @@ import { type DecideOptions, decide, type Fold, update } from "./decisions.js";
 import {
   type Erasure,
   type ErasureStatus,
-  erasePages,
   eraseToWire,
   type HowToErase,
-  readErasure,
+  QUERY_TIMEOUT_MS,
   readErasureStatus,
+  sendErasure,
   type ToErase,
 } from "./erasure.js";
-import { AnnalError, CheckpointConflict, NotFound, Timeout } from "./errors.js";
+import { CheckpointConflict, NotFound, Timeout } from "./errors.js";
 import {
   type AnyEvents,
   type Appended,
@@ -74,7 +74,7 @@ import {
 import { idToBytes, newId } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
 import { serializable, toBytes } from "./payload.js";
-import { checkPlaceholders } from "./placeholders.js";
+import { findBadPlaceholder } from "./placeholders.js";
 import { type Names, nameList, type Query, queryParam } from "./query.js";
 import { type ReadModel, ReadModelConsumer } from "./read-models/read-model.js";
 import { EventReader } from "./reader.js";
@@ -298,13 +298,13 @@ export class Client<Events = AnyEvents> {
     return (await this.end("stream_tombstone", { stream }, options)).version;
   }
 
-  private end(method: string, params: Params, options: Options & { expect?: number }): Promise<Answer> {
+  private end(method: string, params: Params, options: Options & { expect?: number }, needs?: string): Promise<Answer> {
     refuseUnknown(options, [...EACH, "expect"], "deleting or tombstoning a stream");
     const { expect } = options;
     const expected = expect === undefined ? undefined : wholeNumber(expect, "expect");
     // By the id a node recognizes an earlier attempt, whatever others have done in between.
     const request = { ...params, expected_version: expected, id: idToBytes(newId()) };
-    return this.requests.send(method, request, options, { toLeader: true });
+    return this.requests.send(method, request, options, { toLeader: true, needs });
   }
 
   /**
@@ -347,24 +347,18 @@ export class Client<Events = AnyEvents> {
 
   /**
    * Permanently remove the data, metadata and tags of events, or only some of these fields, on all nodes. A query
-   * requires `until`, which a dry run returns. A call can take several requests, and the timeout applies to each.
+   * requires `until`, which a dry run returns. Its timeout defaults to ten minutes.
+   *
+   * Throws InvalidArgument, and erases nothing, if the erasure could be incomplete or destroy a stream's only state. The
+   * error names the option that lets it proceed, such as allow_absent for `allowAbsent`. A dry run warns of that instead.
    */
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
     const request = eraseToWire(which, how);
     request.query &&= this.registry.expand(request.query);
-    const check = (samples: number[]) => checkPlaceholders(this.requests, samples, how, options);
-    const answers = await erasePages(request, (page) => this.end("erase", page, options), how, check);
-    const pages: typeof answers = [];
-    for (let last = answers.at(-1); last.remains.next_unverified; last = pages.at(-1)) {
-      const rest = { ...request, dry_run: true, unverified_from: last.remains.next_unverified };
-      try {
-        pages.push(await this.end("erase", rest, options));
-      } catch (error) {
-        if (!(error instanceof AnnalError)) throw error;
-        pages.push({ remains: {} }); // the erasure has happened, so only its list is reported as incomplete
-      }
-    }
-    return readErasure(answers, pages);
+    const timed = request.query ? { ...options, timeoutMs: options.timeoutMs ?? QUERY_TIMEOUT_MS } : options;
+    const check = (samples: number[]) => findBadPlaceholder(this.requests, samples, how, options);
+    const send = (params: Params) => this.end("erase", params, timed, "erase_checks");
+    return sendErasure(request, send, how.mask && !this.registry.isEmpty ? check : undefined);
   }
 
   /** Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed. */

@@ -1,7 +1,7 @@
 // Erasures: what is to be erased, what was, and how far the nodes are with it.
 
 import type { Answer } from "./connection/requests.js";
-import { InvalidArgument } from "./errors.js";
+import { AnnalError, InvalidArgument } from "./errors.js";
 import { idFromBytes, idToBytes } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
 import { serializable, toBytes } from "./payload.js";
@@ -26,12 +26,17 @@ export interface HowToErase {
   fields?: readonly ErasedField[];
   /**
    * JSON paths and their placeholders, as in `{ "data.sender.name": "erased" }`. Only these values are overwritten. If the
-   * mask does not fit an event or matches none, erase() throws InvalidArgument and erases nothing. It warns if any
-   * event lacks a path, or if this client could not decode a masked event.
+   * mask does not fit an event, or this client could not decode a masked event, erase() throws InvalidArgument.
    */
   mask?: Readonly<Record<string, unknown>>;
-  /** Declares that events may lack the mask's paths, which is then no error or warning. */
+  /** Declares that events may lack the mask's paths. */
   allowAbsent?: boolean;
+  /** Accepts that a writer's own tag keeps a masked value. */
+  allowTagCopies?: boolean;
+  /** Erases snapshots even if they are a truncated stream's only state. */
+  allowStateLoss?: boolean;
+  /** Accepts the snapshots in `unverifiedSnapshots`, which stay. */
+  allowUnverified?: boolean;
   /** New data for the events, instead of empty data. */
   replacement?: unknown;
   /** Stored permanently, so it must not contain personal data. */
@@ -53,13 +58,15 @@ export interface Erasure {
   unmatched?: number;
   /** Truncated streams whose state cannot be computed without the erased snapshots. */
   streamsLosingState?: string[];
+  /** In a dry run, why the node would reject the erasure. */
+  rejection?: string;
   /** The number of streams whose snapshots were erased. */
   snapshots: number;
   /** The position at which the erasure takes effect, or 0 if nothing was erased. */
   position: number;
   /** For a query: the last position that it covers. */
   until: number | undefined;
-  /** Names that stay readable, up to 100 per erasure. Check them for personal data. */
+  /** Names that stay readable, up to 100. Check them for personal data. */
   streams: string[];
   types: string[];
   /** The requested events that do not exist. */
@@ -98,7 +105,9 @@ export interface ErasureStatus {
   positions: number[] | undefined;
 }
 
-const NAMES_SHOWN = 10; // in a warning
+/** The default for a query, which can select millions of events. */
+export const QUERY_TIMEOUT_MS = 600_000;
+const ALLOWANCES = ["allowAbsent", "allowTagCopies", "allowStateLoss", "allowUnverified"];
 const WAYS = ["query", "query,until", "positions", "ids", "stream,versions"];
 
 /** Rejects an undefined mask, which would erase everything, and a placeholder that JSON would omit with its path. */
@@ -125,7 +134,7 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
       "erase() requires exactly one of { query, until? }, { positions }, { ids } or { stream, versions }",
     );
   }
-  refuseUnknown(how, ["fields", "mask", "allowAbsent", "replacement", "reason", "keepSnapshots", "dryRun"], "erase()");
+  refuseUnknown(how, ["fields", "mask", ...ALLOWANCES, "replacement", "reason", "keepSnapshots", "dryRun"], "erase()");
   const { fields, reason, keepSnapshots, dryRun } = how;
   if (how.allowAbsent && !("mask" in how)) throw new TypeError("'allowAbsent' requires 'mask'");
   if ("fields" in how && !Array.isArray(fields)) {
@@ -135,7 +144,16 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   }
   const replacement = how.replacement === undefined ? undefined : toBytes(how.replacement);
   const what = "mask" in how ? maskToWire(how) : { fields, replacement };
-  const request = { ...what, reason, keep_snapshots: keepSnapshots, dry_run: dryRun };
+  const request = {
+    ...what,
+    reason,
+    keep_snapshots: keepSnapshots,
+    dry_run: dryRun,
+    allow_absent: how.allowAbsent ?? false, // always sent, so that a leader without the checks rejects the request
+    allow_tag_copies: how.allowTagCopies,
+    allow_state_loss: how.allowStateLoss,
+    allow_unverified: how.allowUnverified,
+  };
   if ("query" in which) {
     const until = which.until === undefined ? undefined : wholeNumber(which.until, "until");
     return { ...request, ...queryParam(which.query), until };
@@ -146,79 +164,52 @@ export function eraseToWire(which: ToErase, how: HowToErase): Record<string, unk
   return { ...request, stream: which.stream, versions: whole(which.versions, "a version") };
 }
 
-/** Warns of a mask's paths that any event lacks. Unless this is only a dry run, rejects a mask that matches nothing. */
-function checkMatches({ masked = {}, events, unmatched }: Erasure, isDryRun: boolean): void {
-  const unused = Object.keys(masked).filter((path) => masked[path] === 0 && events > 0);
-  const problems = unused.length > 0 ? [`no selected event contains '${unused.join("' or '")}'`] : [];
-  if (unused.length > 0 && unused.length === Object.keys(masked).length && !isDryRun) {
-    throw new InvalidArgument(
-      `${problems[0]}, so nothing was erased; check the mask's paths, pass allowAbsent if they are optional, or ` +
-        "if the values were in truncated or deleted events, erase those by version, without a mask",
-      { argument: "mask" },
-    );
-  }
-  for (const [path, count] of Object.entries(masked))
-    if (count > 0 && count < events) problems.push(`'${path}' is absent from ${events - count} of ${events} events`);
-  if (unmatched) problems.push(`no path matches ${unmatched} of ${events} events`);
-  if (problems.length === 0) return;
-  warn(
-    `erase(): ${problems.join("; ")}. A value stays readable if it is stored under another name; ` +
-      "mask former names too, and pass allowAbsent once the mask is complete",
-  );
-}
-
-function warnOfStateLoss({ streamsLosingState: streams = [] }: Erasure): void {
-  if (streams.length === 0) return;
-  const others = streams.length > NAMES_SHOWN ? " and others (see streamsLosingState)" : "";
-  warn(
-    "erase(): this erasure destroys the snapshots that are the only state of truncated streams: " +
-      `${streams.slice(0, NAMES_SHOWN).join(", ")}${others}; keep them with keepSnapshots, or store cleaned copies afterward`,
-  );
-}
-
-/** Sends a request for each page of events. A mask is first tried on all pages, so that a mistake erases nothing. */
-export async function erasePages(
+/** Sends an erasure. With `findProblem`, a dry run comes first, whose samples that function tries on the client's codecs. */
+export async function sendErasure(
   request: Record<string, unknown>,
   send: (request: Record<string, unknown>) => Promise<Answer>,
-  { allowAbsent }: HowToErase,
-  checkSamples: (positions: number[]) => Promise<void>,
-): Promise<Answer[]> {
-  const isMask = Array.isArray(request.fields) && request.fields.includes("mask");
-  const sendAll = async (first: Record<string, unknown>): Promise<Answer[]> => {
-    const answers = [await send(first)];
-    for (let last = answers[0]; (last?.next ?? null) !== null; last = answers.at(-1)) {
-      answers.push(await send({ ...first, from: last.next, until: last.until }));
+  findProblem?: (samples: number[]) => Promise<string | undefined>,
+): Promise<Erasure> {
+  let answer = await send(findProblem ? { ...request, dry_run: true } : request);
+  const problem = await findProblem?.(answer.remains.samples);
+  const rejection = answer.remains.rejection ?? problem;
+  if (request.dry_run) {
+    if (rejection) warn(`erase(): this erasure would be rejected: ${rejection}`);
+  } else if (problem) {
+    throw new InvalidArgument(problem, { argument: "mask" });
+  } else if (findProblem) {
+    answer = await send(request);
+  }
+  const pages: Answer[] = [];
+  for (let last = answer; last.remains.next_unverified; last = pages.at(-1)) {
+    try {
+      pages.push(await send({ ...request, dry_run: true, unverified_from: last.remains.next_unverified }));
+    } catch (error) {
+      if (!(error instanceof AnnalError)) throw error;
+      pages.push({ remains: {} }); // the erasure has happened, so only its list is reported as incomplete
     }
-    return answers;
-  };
-  const triesFirst = isMask && !request.dry_run;
-  const answers = await sendAll(triesFirst ? { ...request, dry_run: true } : request);
-  const samples = answers.flatMap((answer) => answer.remains.samples ?? []);
-  if (!allowAbsent) checkMatches(readErasure(answers), Boolean(request.dry_run));
-  warnOfStateLoss(readErasure(answers));
-  if (samples.length > 0) await checkSamples(samples);
-  return triesFirst ? sendAll(request) : answers;
+  }
+  return readErasure(answer, pages);
 }
 
-/** Combines the responses to all requests of one erase() call. `pages` only list unverified snapshots. */
-export function readErasure(answers: readonly Answer[], pages: readonly Answer[] = []): Erasure {
-  const sum = (name: string) => answers.reduce((before, answer) => before + answer[name], 0);
-  const count = (path: string): number => answers.reduce((before, answer) => before + answer.masked[path], 0);
-  const names = (kind: string, of = answers) => [...new Set<string>(of.flatMap((each) => each.remains[kind] ?? []))];
-  const unmatched: number = answers.reduce((before, answer) => before + (answer.remains.unmatched ?? Number.NaN), 0);
+/** Converts a response. `pages` continue its list of unverified snapshots. */
+function readErasure(answer: Answer, pages: readonly Answer[]): Erasure {
+  const { streams, types, unmatched, rejection, streams_losing_state: streamsLosingState = [] } = answer.remains;
+  const unverified = [answer, ...pages].flatMap((each) => each.remains.unverified_snapshots ?? []);
   return {
-    erasures: answers.map((answer) => answer.erasure).filter((number) => number !== null),
-    events: sum("events"),
-    masked: Object.fromEntries(Object.keys(answers[0].masked ?? {}).map((path) => [path, count(path)])),
-    ...(!Number.isNaN(unmatched) && { unmatched }),
-    snapshots: sum("snapshots"),
-    streamsLosingState: names("streams_losing_state"),
-    position: Math.max(...answers.map((answer) => Number(answer.position ?? 0))),
-    until: answers.at(-1).until ?? undefined,
-    streams: names("streams"),
-    types: names("types"),
-    missing: (answers[0].missing ?? []).map((each: unknown) => (each instanceof Uint8Array ? idFromBytes(each) : each)),
-    unverifiedSnapshots: names("unverified_snapshots", [...answers, ...pages]),
+    erasures: answer.erasures ?? (answer.erasure === null ? [] : [answer.erasure]),
+    events: answer.events,
+    masked: { ...answer.masked },
+    ...(unmatched !== undefined && { unmatched }),
+    ...(rejection !== undefined && { rejection }),
+    snapshots: answer.snapshots,
+    streamsLosingState,
+    position: Number(answer.position ?? 0),
+    until: answer.until ?? undefined,
+    streams,
+    types,
+    missing: (answer.missing ?? []).map((each: unknown) => (each instanceof Uint8Array ? idFromBytes(each) : each)),
+    unverifiedSnapshots: [...new Set<string>(unverified)],
     moreUnverified: pages.some((page) => page.remains.next_unverified === undefined),
   };
 }

@@ -1,4 +1,4 @@
-/** Tries a mask on copies of some events, to warn of placeholders that the client's upcasters or codecs would reject. */
+/** Tries a mask on copies of some events, to find placeholders that the client's upcasters or codecs would reject. */
 
 import { decode } from "./codecs.js";
 import type { Options, Requests } from "./connection/requests.js";
@@ -8,7 +8,6 @@ import { isRecord } from "./options.js";
 import { fromBytes, toBytes } from "./payload.js";
 import { readOne } from "./reads.js";
 import type { Registry } from "./registry.js";
-import { warn } from "./warnings.js";
 
 type Mask = Readonly<Record<string, unknown>>;
 
@@ -48,16 +47,15 @@ async function accepts(registry: Registry, event: StoredEvent, metadata: Uint8Ar
   }
 }
 
-/** Warns of each type that the mask makes undecodable. `samples` are positions from the responses to a dry run. */
-export async function checkPlaceholders(
+/** Describes the first event that the mask makes undecodable. `samples` are positions from the response to a dry run. */
+export async function findBadPlaceholder(
   requests: Requests,
   samples: readonly number[],
   { mask, fields = [] }: { mask?: Mask; fields?: readonly string[] },
   options: Options,
-): Promise<void> {
+): Promise<string | undefined> {
   const { registry } = requests.machine.reader;
-  const warned = new Set<string>();
-  for (const position of registry.isEmpty ? [] : samples) {
+  for (const position of samples) {
     let event: StoredEvent;
     try {
       requests.machine.observe(position);
@@ -66,14 +64,14 @@ export async function checkPlaceholders(
       if (error instanceof NotFound || error instanceof AccessDenied) continue; // erasing requires no read grant
       throw error;
     }
-    if (warned.has(event.type) || event.dataBytes.length === 0) continue;
+    if (event.dataBytes.length === 0) continue;
     if (!event.erased && !(await accepts(registry, event, event.metadataBytes))) continue;
     if (await accepts(registry, event, fields.includes("metadata") ? toBytes(null) : event.metadataBytes, mask))
       continue;
-    warned.add(event.type);
-    warn(
-      `erase(): the upcaster or codec of '${event.type}' rejects the event at position ${position} once it is masked; ` +
-        "choose another placeholder, or make it accept such events",
+    return (
+      `the upcaster or codec of '${event.type}' rejects the event at position ${position} once it is masked; ` +
+      "choose another placeholder, or make it accept such events"
     );
   }
+  return undefined;
 }

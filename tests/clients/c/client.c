@@ -591,6 +591,10 @@ static json_t *do_erase(json_t *request)
 
 	if (json_is_true(json_object_get(request, "allow_absent")))
 		erase.fields |= ANNAL_ERASE_ALLOW_ABSENT;
+	if (json_is_true(json_object_get(request, "allow_state_loss")))
+		erase.fields |= ANNAL_ERASE_ALLOW_STATE_LOSS;
+	if (json_is_true(json_object_get(request, "allow_tag_copies")))
+		erase.fields |= ANNAL_ERASE_ALLOW_TAG_COPIES;
 	if (annal_erase(client, &erase, &erasure) != ANNAL_OK)
 		return NULL;
 	json_t *remains = values_from_wire(span_of(erasure.remains.data, erasure.remains.size));

@@ -328,11 +328,8 @@ class Requests:
         return {"from": found.pop("source"), **found}
 
     def erase(self, request):
-        which = {
-            name: request[name]
-            for name in ("positions", "stream", "versions", "until", "dry_run", "replacement", "mask", "allow_absent")
-            if name in request
-        }
+        which = some(request, "positions", "stream", "versions", "until", "dry_run", "replacement", "mask")
+        which |= some(request, "allow_absent", "allow_state_loss", "allow_tag_copies")
         if "query" in request:
             which["query"] = query(request["query"])
         found = self.store.erase(**which, reason="a test")

@@ -1,4 +1,4 @@
-"""An erasure says what it misses, and what else it destroys."""
+"""A dry run says why an erasure would be rejected."""
 
 from support import NodeCase
 
@@ -32,24 +32,16 @@ class ErasureWarningTest(NodeCase):
         for placeholder, warnings in ("erased", 1), (None, 1), ("erased@example.org", 0):
             self.preview({'data.to[]."e.mail"': placeholder}, typed)
             self.assertEqual(["'Sent'" in line for line in self.logged], [True] * warnings)
+        selected = {"stream": self.stream, "versions": [1]}
+        self.assertRaises(annal.InvalidArgument, typed.erase, **selected, mask={'data.to[]."e.mail"': None})
+        self.assertFalse(self.store.event(stream=self.stream, version=1).erased)
+        self.assertTrue(typed.erase(**selected, mask={'data.to[]."e.mail"': "erased@example.org"}).erasures)
 
-    def test_a_lost_state_is_reported_until_it_is_stored_again(self):
-        def pay():
-            def decide(total):
-                totals.append(total)
-                return new(self.stream, "Paid", {"name": "Anna"})
-
-            totals = []
-            self.logged.clear()
-            self.connect().update(self.stream, lambda n, _: n + 1, decide, 0, snapshot_every=1, snapshot_type="v1")
-            return totals[0], len(self.logged)
-
-        self.assertEqual([pay(), pay(), pay()], [(0, 0), (1, 0), (2, 0)])
+    def test_a_lost_state_is_reported(self):
+        self.store.append(new(self.stream, "Paid", {"name": "Anna"}) for _ in range(3))
+        self.store.snapshot_put(self.stream, 3, 300, "v1")
         self.store.stream_truncate(self.stream, 3)
         preview = self.preview({"data.name": None})
         self.assertEqual(preview.streams_losing_state, (self.stream,))
+        self.assertIn("allow_state_loss", preview.rejection)
         self.assertIn(self.stream, self.logged[0])
-        self.store.erase(query(streams=self.stream), mask={"data.name": None}, until=preview.until)
-        self.assertRaisesRegex(annal.AnnalError, "truncated", pay)
-        self.store.snapshot_put(self.stream, 2, 2, "v1")
-        self.assertEqual([pay(), pay()], [(3, 0), (4, 0)])

@@ -287,14 +287,16 @@ const requests = {
     return { ...found, max_age_s: found.maxAgeS ?? null, max_count: found.maxCount ?? null };
   },
 
-  async erase({ query: items, until, positions, stream, versions, dry_run: dryRun, replacement, mask, allow_absent }) {
+  async erase({ query: items, until, positions, stream, versions, dry_run: dryRun, replacement, mask, ...allows }) {
     const single = positions === undefined ? { stream, versions } : { positions };
     const which = items === undefined ? single : { query: query(items), until };
     const found = await store.erase(which, {
       reason: "a test",
       dryRun,
       replacement,
-      ...(mask && { mask, allowAbsent: allow_absent }),
+      allowStateLoss: allows.allow_state_loss,
+      allowTagCopies: allows.allow_tag_copies,
+      ...(mask && { mask, allowAbsent: allows.allow_absent }),
     });
     const [told] = found.erasures.length > 0 ? await store.erasures({ limit: 1 }) : [];
     const hidden = told === undefined ? null : told.nodes.every((node) => node.hidden);

@@ -1,4 +1,4 @@
-/** An erasure says what it misses, and what else it destroys. */
+/** A dry run says why an erasure would be rejected. */
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
@@ -38,23 +38,18 @@ test("a placeholder that an asynchronous schema rejects is reported", async () =
   const warningsOf = async (text) => (await preview({ mask: { 'data.to[]."e.mail"': text } }, typed)).warnings;
   assert.match((await warningsOf("erased")).join(), /'Sent'/);
   assert.deepEqual(await warningsOf("erased@example.org"), []);
+  const erase = (text) =>
+    typed.erase({ stream: `${t.name}-1`, versions: [1] }, { mask: { 'data.to[]."e.mail"': text } });
+  await assert.rejects(erase("erased"), { code: "INVALID_ARGUMENT" });
+  assert.equal((await erase("erased@example.org")).erasures.length, 1);
 });
 
-test("a lost state is reported until it is stored again", async () => {
+test("a lost state is reported", async () => {
   const paid = event("Paid", { name: "Anna" });
-  const how = { initial: 0, fold: (total) => total + 1, snapshotEvery: 1, snapshotType: "v1" };
-  const pay = async (expected, warningCount) => {
-    const decide = (total) => assert.equal(total, expected) ?? paid;
-    const { warnings } = await withWarnings(() => t.connect().update(paid.stream, how, decide));
-    assert.equal(warnings.length, warningCount);
-  };
-  for (const total of [0, 1, 2]) await pay(total, 0);
+  await t.store.append([paid, { ...paid }, { ...paid }]);
+  await t.store.snapshotPut(paid.stream, 3, 300, { type: "v1" });
   await t.store.streamTruncate(paid.stream, 3);
-  const mask = { "data.name": null };
-  const { streamsLosingState, warnings, until } = await preview({ mask });
+  const { streamsLosingState, rejection, warnings } = await preview({ mask: { "data.name": null } });
   assert.deepEqual([streamsLosingState, warnings.length], [[paid.stream], 1]);
-  await withWarnings(() => t.store.erase({ query: { categories: t.name }, until }, { mask }));
-  await assert.rejects(pay(), { code: "STREAM_TRUNCATED" });
-  await t.store.snapshotPut(paid.stream, 2, 2, { type: "v1" });
-  for (const total of [3, 4]) await pay(total, 0);
+  assert.match(rejection, /allow_state_loss/);
 });

@@ -41,13 +41,3 @@ it("rejects a mask that would erase more or less than it says", async () => {
     await assert.rejects(Client.prototype.erase.call({ end }, { positions: [1] }, how), TypeError);
   }
 });
-
-it("tries a mask on all pages first, and adds up their counts", async () => {
-  const sent = [];
-  const end = async (_, { dry_run: isDry, from = 1 }) => {
-    sent.push(`${isDry ? "try" : "erase"} ${from}`);
-    return { ...response(), masked: { "data.a": from }, next: from === 1 ? 2 : null };
-  };
-  const done = await Client.prototype.erase.call({ end }, { positions: [1] }, { mask: { "data.a": null } });
-  assert.deepEqual([sent, done.masked], [["try 1", "try 2", "erase 1", "erase 2"], { "data.a": 3 }]);
-});

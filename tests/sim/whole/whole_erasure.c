@@ -203,7 +203,8 @@ void erasure_take_record(const struct record *record)
 	       memcmp(request->id, record->id, sizeof request->id) != 0)
 		request++;
 	if (request == requests + requests_count || request->position != 0 || request->rejected ||
-	    erasure_parse(record, &erasure) != 0 || erasure.fields != request->fields) {
+	    erasure_parse(record, &erasure) != 0 ||
+	    (erasure.fields & ~(unsigned)ERASE_COPIES) != request->fields) {
 		os_violation("an erasure must not take effect at position %" PRIu64, model.head);
 		return;
 	}
@@ -283,6 +284,11 @@ static bool send_request(struct whole_client *client, struct erase_request *requ
 	mp_write_bin(call_add(&call, "id"), span_of(request->id, sizeof request->id));
 	add_events(&call, request);
 	mp_write_bool(call_add(&call, "keep_snapshots"), request->keep_snapshots);
+	/* The model predicts what an erasure covers once it proceeds. tests/model and tests/erasure check the rejections. */
+	mp_write_bool(call_add(&call, "allow_absent"), true);
+	mp_write_bool(call_add(&call, "allow_tag_copies"), true);
+	mp_write_bool(call_add(&call, "allow_state_loss"), true);
+	mp_write_bool(call_add(&call, "allow_unverified"), true);
 	if (request->fields != ERASE_ALL)
 		erasure_write_fields(call_add(&call, "fields"), request->fields);
 	if ((request->fields & ERASE_MASK) != 0)

@@ -201,10 +201,8 @@ class EraseTest(OwnCase):
         for _ in range(2):
             answer, _ = self.append(writer, stream, events=[personal() for _ in range(2500)])
         request = {"query": [{"streams": [stream]}], "until": answer["position"]}
-        first = writer.call("erase", request, 60)
-        self.assertEqual(first["events"], 4096)
-        second = writer.call("erase", {**request, "from": first["next"]}, 60)
-        self.assertEqual((second["events"], second["next"]), (904, None))
+        done = writer.call("erase", request | {"timeout_ms": 60000}, 60)
+        self.assertEqual((done["events"], len(done["erasures"]), done["next"]), (5000, 2, None))
         self.assertEqual(writer.call("count", {"query": [{"streams": [stream], "tags": ["email:anna"]}]})["count"], 0)
 
     def test_how_far_the_nodes_are(self) -> None:

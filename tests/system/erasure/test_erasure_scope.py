@@ -21,6 +21,7 @@ sys.path.insert(0, str(pathlib.Path(ROOT, "client", "python")))
 import annal
 
 TAG = "email:anna@example.org"
+ACCEPTED = {"allow_unverified": True, "allow_state_loss": True}
 
 
 def secret(stream: str) -> bytes:
@@ -31,7 +32,8 @@ class ScopeTest(BackupCase):
     nodes = 1
 
     def call(self, method: str, **params: Any) -> Any:
-        return self.cluster[1].call(method, params)
+        """Lets every erasure proceed, because these tests concern what it then covers."""
+        return self.cluster[1].call(method, ACCEPTED | params if method == "erase" else params)
 
     def tool(self, *words: str) -> subprocess.CompletedProcess[str]:
         command = [program("annal"), "--url", self.cluster.url(), *words]
@@ -176,14 +178,15 @@ class ScopeTest(BackupCase):
         self.collect_garbage()
         wanted, until = sorted([*streams, "Emptied-1", "Emptied-2"]), self.call("ping")["head"]
 
+        flags = ("--allow-unverified", "--allow-state-loss")
         for mode, erasures in (("--yes", 2), ("--dry-run", 0)):  # the dry run finds the tags already erased
-            result = json.loads(self.tool("erase", "--tag", TAG, mode, "--output", "json").stdout)
+            result = json.loads(self.tool("erase", "--tag", TAG, mode, *flags, "--output", "json").stdout)
             self.assertCountEqual(result["unverified_snapshots"], wanted)
             self.assertEqual((len(result.get("erasures", ())), result["more_unverified"]), (erasures, False))
         text = self.tool("erase", "--tag", TAG, "--dry-run", "--output", "table").stdout
         self.assertEqual(sum(stream in text for stream in wanted), len(wanted))
         with annal.Client(self.cluster.url()) as client:
-            erased = client.erase(annal.query(tags=TAG), until=until)
+            erased = client.erase(annal.query(tags=TAG), until=until, allow_unverified=True)
         self.assertCountEqual(erased.unverified_snapshots, wanted)
         self.assertEqual((len(erased.erasures), erased.more_unverified), (1, False))
         for by in ("ids", "positions"):
@@ -192,11 +195,11 @@ class ScopeTest(BackupCase):
             self.assertCountEqual([name for page in pages for name in page], wanted)
             self.assertEqual((len(pages), self.pages(**once)), (3, pages))
 
-        # Snapshots after a full page are still erased. Those after the search limit are listed instead.
+        # Snapshots after a full page are still erased. So are those after many streams, if none is unverified.
         query = [{"categories": ["Cut"], "tags": [TAG]}, {"stream_prefix": "Emptied-1"}]
         self.assertEqual(self.call("erase", query=query, until=snapshot_at["Emptied-1"])["snapshots"], 1)
         query = [{"categories": ["C", "Cu"]}] * 60 + [{"categories": ["Emptied"]}]
-        self.assertEqual(self.pages(query=query, until=snapshot_at["Emptied-2"]), [[], ["Emptied-2"]])
+        self.assertEqual(self.call("erase", query=query, until=snapshot_at["Emptied-2"])["snapshots"], 1)
 
     def test_another_leader_continues_the_list_with_streams_that_it_has_not_collected(self) -> None:
         for stream in ("Cut-1", "Whole-1"):
@@ -231,7 +234,6 @@ class ScopeTest(BackupCase):
             return list(self.call("erase", **request)["remains"].get("unverified_snapshots", []))
 
         by_category = self.erase(categories=["Emptied"])
-        self.assertEqual(by_category["remains"].pop("streams_losing_state"), ["Emptied-1"])
         self.assertEqual((by_category["snapshots"], len(by_category["remains"])), (1, 4))
         self.assertEqual(self.call("load", stream="Emptied-1")["snapshot"], None)
         by_tag = {"query": [{"tags": [TAG]}], "until": self.call("ping")["head"]}
@@ -246,10 +248,12 @@ class ScopeTest(BackupCase):
             once = {**request, "id": uuid.uuid4().bytes}
             self.assertEqual([unverified(**once), unverified(**once)], [["Cut-1", "Cut-2"]] * 2, request)
 
-        done = self.tool("erase", "--tag", TAG, "--yes", "--output", "json")
+        refused = self.tool("erase", "--tag", TAG, "--yes")
+        self.assertEqual(refused.returncode, 1)
+        self.assertRegex(refused.stderr, "'Cut-1', 'Cut-2'.*--allow-unverified")
+        done = self.tool("erase", "--tag", TAG, "--allow-unverified", "--yes", "--output", "json")
         self.assertEqual(json.loads(done.stdout)["unverified_snapshots"], ["Cut-1", "Cut-2"])
-        self.assertIn("annal erase STREAM --versions 1", done.stderr)
-        self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--yes").returncode, 0)
+        self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--allow-state-loss", "--yes").returncode, 0)
         self.assertEqual(self.call("load", stream="Cut-1")["snapshot"], None)
         self.assertEqual(unverified(**by_tag), ["Cut-2"])
 
@@ -277,7 +281,7 @@ class ScopeTest(BackupCase):
         node.restart()
         self.cluster.wait_writable()
         self.assertIsNotNone(self.call("load", stream="Cut-1")["snapshot"])
-        self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--yes").returncode, 0)
+        self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--allow-state-loss", "--yes").returncode, 0)
         self.assertIsNone(self.call("load", stream="Cut-1")["snapshot"])
         self.assertIsNotNone(self.call("load", stream="Whole-1")["snapshot"])
 

@@ -56,7 +56,7 @@ class MaskTest(ToolCase):
             self.assert_error("INVALID_ARGUMENT", self.client, "erase", params, argument="replacement")
         self.assert_nothing_erased()
         most = {f"data.k{number}": 0 for number in range(63)} | NAME
-        self.assertEqual(self.client.call("erase", masking(most, positions=[self.first]))["masked"]["data.name"], 1)
+        self.assertEqual(self.client.call("erase", masking(most, positions=[self.first], allow_absent=True))["masked"]["data.name"], 1)
         self.assertEqual(self.stored(self.first)[0], MASKED)
 
     def test_events_that_do_not_fit(self):
@@ -104,19 +104,20 @@ class MaskTest(ToolCase):
         self.bad(REFUSED, "data.nmae", *erase, "data.nmae", "--fields", "tags")
         self.assertIn("data.nmae", self.good(*erase, "data.nmae", "--dry-run").err)
         self.assert_nothing_erased()
-        done = self.good(*erase, 'data.name="a=b"', "--mask", 'data."x=y"=1', "--mask", "metadata.ip", "--fields=tags")
+        more = ("--mask", 'data."x=y"=1', "--mask", "metadata.ip", "--fields=tags")
+        self.bad(REFUSED, "x=y", *erase, 'data.name="a=b"', *more)
+        done = self.good(*erase, 'data.name="a=b"', *more, "--allow-absent")
         self.assertEqual(done.json()["masked"], {"data.name": 1, 'data."x=y"': 0, "metadata.ip": 1})
-        self.assertIn("x=y", done.err)
         self.assertEqual(self.stored(self.first), [b'{"name": "a=b", "total": 1.10}', b'{"ip": null}', []])
         self.assertEqual(self.good("erasures", *done.json()["erasures"]).json()["fields"], ["tags", "mask"])
 
-    def test_the_cli_warns_of_absent_paths_unless_they_are_allowed(self):
+    def test_the_cli_rejects_absent_paths_unless_they_are_allowed(self):
         self.add(b'{"caller": "Anna"}')
         erase = ("erase", self.stream, "--mask", "data.name")
-        for words, unmatched in (["--dry-run"], 1), (["--yes"], 1), (["--mask", "metadata.ip", "--yes"], 0):
-            done = self.good(*erase, *words)
-            self.assertEqual(done.json()["unmatched"], unmatched)
-            self.assertIn("'data.name' is absent from 1 of 2", done.err)
+        preview = self.good(*erase, "--dry-run")
+        self.assertEqual((preview.json()["unmatched"], "would be rejected" in preview.err), (1, True))
+        self.bad(REFUSED, "--allow-absent", *erase, "--mask", "metadata.ip", "--yes")
+        self.assert_nothing_erased()
         self.assertNotIn("warning", self.good(*erase, "--versions", 2, "--allow-absent", "--yes").err)
         self.bad(USAGE, "--mask", "erase", self.stream, "--allow-absent", "--yes")
 
@@ -132,18 +133,20 @@ class MaskTest(ToolCase):
                 self.client.call("snapshot_put", {"stream": stream, "version": version, "data": b"1"})
             if before > 1:
                 self.client.call("stream_truncate", {"stream": stream, "before": before})
-                truncated += [stream] * has_state(stream)
+                is_selected = (before, erased) == (2, 1)  # the snapshots stand in for that event alone
+                truncated += [stream] * (has_state(stream) and not is_selected)
         self.client.call("stream_delete", {"stream": self.stream})
         self.append(self.client, self.stream, events=[event(tags=[tag])])
         self.client.call("snapshot_put", {"stream": self.stream, "version": 2, "data": b"1"})
         erase = ("erase", "--tag", tag)
         self.assertNotIn("streams_losing_state", self.good(*erase, "--keep-snapshots", "--dry-run").json())
-        runs = [self.good(*erase, "--dry-run"), self.good(*erase, "--yes")]
+        refusal = self.bad(REFUSED, "--allow-state-loss", *erase, "--yes")
+        runs = [self.good(*erase, "--dry-run"), self.good(*erase, "--allow-state-loss", "--yes")]
         lost = [stream for stream in truncated if not has_state(stream)]
         self.assertTrue(0 < len(lost) < len(truncated))
         for run in runs:
             self.assertEqual(run.json()["streams_losing_state"], lost)
-            self.assertIn(lost[0], run.err)
+        self.assertIn(lost[0], refusal.err)
 
     def test_a_mistake_on_a_later_page_erases_nothing(self):
         self.add(INVOICE, 4096)
@@ -156,9 +159,8 @@ class MaskTest(ToolCase):
             for wrong in ({"mask": None}, {"mask": {}}, {"mask": ["data.name"]}, {"mask": NAME, "replacement": {}}):
                 self.assertRaises((TypeError, ValueError), store.erase, positions=[self.first], **wrong)
             self.assert_nothing_erased()
-            with self.assertLogs("annal", "WARNING") as logs:
-                done = store.erase(selected, until=last - 1, mask=NAME | {"data.nmae": 0})
-        self.assertEqual((done.masked, len(done), len(logs.output)), ({"data.name": 4097, "data.nmae": 0}, 10, 1))
+            done = store.erase(selected, until=last - 1, mask=NAME | {"data.nmae": 0}, allow_absent=True)
+        self.assertEqual((done.masked, len(done), len(done.erasures)), ({"data.name": 4097, "data.nmae": 0}, 10, 2))
         self.assertEqual(self.stored(last - 1), [MASKED, b'{"ip": 1}', ["t"]])
 
 

@@ -75,6 +75,7 @@ class MaskModelTest(BackupCase):
         if all(path.startswith("data") for path in mask) and self.rng.random() < 0.1:
             fields.append("metadata")
         request |= {"fields": fields, "replacement": model.mask_text(mask).encode()}
+        request |= {"allow_absent": True, "allow_tag_copies": True}  # random masks miss events, and meet any number
         try:
             after, counts = model.masked(chosen, mask)
         except model.Misfit as misfit:

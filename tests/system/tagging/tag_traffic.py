@@ -8,7 +8,7 @@ from tag_case import ask, by, encode, head
 from tag_model import derive_all
 
 FIELDS = ["data.u", "data.kind", "data.who.id", "data.items[].sku", "metadata.m"]
-MASK = {"fields": ["mask"], "replacement": b'{"data.u":"gone"}'}
+MASK = {"fields": ["mask"], "replacement": b'{"data.u":"gone"}', "allow_absent": True, "allow_tag_copies": True}
 ERASURES = [{}, {"fields": ["metadata"]}, {"fields": ["tags"]}, {"fields": ["data"]}, MASK]
 
 

@@ -20,7 +20,8 @@ def store(node, count=1, tags=(), **data):
 
 def mask(node, positions, path="data.name", placeholder="gone", also=()):
     replacement = encode({path: placeholder})
-    ask(node, "erase", positions=positions, fields=["mask", *also], replacement=replacement, id=new_id())
+    accepted = {"allow_absent": True, "allow_tag_copies": True}
+    ask(node, "erase", positions=positions, fields=["mask", *also], replacement=replacement, id=new_id(), **accepted)
 
 
 def tags_of(node):

@@ -1,4 +1,4 @@
-"""Which tags an event gets if they do not all fit, how misses are logged, and the warnings that concern kept rules."""
+"""What happens if an event's tags do not all fit, how misses are logged, and the warnings that concern kept rules."""
 
 import itertools
 import json
@@ -17,31 +17,47 @@ def order(articles, **more):
     return encode({"u": 1, "v": list(range(articles)), **more})
 
 
+def optional(rule):
+    return {**rule, "optional": True}
+
+
 def numbered(prefix, count):
     return [f"{prefix}{number}" for number in range(count)]
 
 
 class PriorityTest(KeepCase):
-    def test_strict_rules_come_first_and_arrays_last_in_any_order(self):
-        def tags_for(articles, seats):
-            return tags_at(self.node, append(self.node, order(articles, w=list(range(seats))))["position"])
+    def test_an_event_whose_tags_do_not_fit_is_rejected_under_any_rule(self):
+        keep(self.node, {**ARRAY, "optional": True}, {**RULE, "optional": True})
+        self.assertEqual(tags_at(self.node, append(self.node, order(31))["position"]), [*numbered("v:", 31), "u:1"])
+        for articles in 32, 40:
+            error = self.rejection("INVALID_ARGUMENT", append, self.node, order(1), order(articles))
+            self.assertEqual(error.fields["index"], 1)
+        self.assertEqual(len(read(self.node)), 1)
 
-        fitting = {"u:": ["u:1"], "v:": numbered("v:", 29), "w:": numbered("w:", 2)}
-        for rules in itertools.permutations([RULE, ARRAY, STRICT_ARRAY]):
-            ids = [keep(self.node, rule, strict=rule is STRICT_ARRAY)["ids"][0] for rule in rules]
-            self.assertEqual(tags_for(29, 2), [tag for rule in rules for tag in fitting[rule["prefix"]]])
-            self.assertEqual(tags_for(40, 2), [*fitting["w:"], "u:1", *fitting["v:"]])
-            self.assertEqual(tags_for(40, 32), numbered("w:", 32))
-            self.rejection("INVALID_ARGUMENT", tags_for, 1, 33)
-            ask(self.node, "tag_stop", ids=ids)
-
-    def test_stored_events_have_the_same_priorities(self):
+    def test_stored_events_get_single_values_first(self):
         append(self.node, order(40))
         follower = self.follow()
         self.assert_exit(self.tag([ARRAY, RULE], "--yes", "--allow-missed"), 0, "(data.u): 1 tagged")
         self.wait_backed_up(follower)
         for node in self.node, self.restored(follower.directory)[0]:
             self.assertEqual(read(node)[0][TAGS], ["u:1", *numbered("v:", 31)])
+
+
+class HeldLevelTest(KeepCase):
+    settings = ("max-feature-level=21",)
+
+    def test_strict_rules_come_first_and_arrays_last_in_any_order(self):
+        def tags_for(articles, seats):
+            return tags_at(self.node, append(self.node, order(articles, w=list(range(seats))))["position"])
+
+        fitting = {"u:": ["u:1"], "v:": numbered("v:", 29), "w:": numbered("w:", 2)}
+        for rules in itertools.permutations([optional(RULE), optional(ARRAY), STRICT_ARRAY]):
+            ids = keep(self.node, *rules)["ids"]
+            self.assertEqual(tags_for(29, 2), [tag for rule in rules for tag in fitting[rule["prefix"]]])
+            self.assertEqual(tags_for(40, 2), [*fitting["w:"], "u:1", *fitting["v:"]])
+            self.assertEqual(tags_for(40, 32), numbered("w:", 32))
+            self.rejection("INVALID_ARGUMENT", tags_for, 1, 33)
+            ask(self.node, "tag_stop", ids=ids)
 
 
 class LogTest(KeepCase):
@@ -51,16 +67,16 @@ class LogTest(KeepCase):
         return {int(rule) for rule in re.findall(rf"{words}.* rule=(\d+)", self.node.log_text())}
 
     def test_every_rule_that_missed_is_named_however_often_another_misses(self):
-        keep(self.node, RULE, ARRAY, STRICT_ARRAY)
+        keep(self.node, *map(optional, (RULE, ARRAY, STRICT_ARRAY)))
         for _ in range(30):
-            append(self.node, b'{"v": [1], "w": [1]}')
-        append(self.node, b'{"v": [1], "w": [1]}', order(40))
+            append(self.node, b'{"u": 1.5}')
+        append(self.node, b'{"u": 1.5}', b'{"v": 1, "w": 1}')
         self.until(lambda: self.logged(NOT_FOUND) == {1, 2, 3})
 
     def test_an_event_with_a_tag_of_the_prefix_can_be_found(self):
-        keep(self.node, RULE, {**RULE, "field": "data.user", "optional": True})
-        ask(self.node, "append", stream="S-1", events=[event("A", b"{}", tags=["u:1"])])
-        append(self.node, b'{"user": 1}')
+        keep(self.node, optional(RULE), {**RULE, "field": "data.user", "optional": True})
+        ask(self.node, "append", stream="S-1", events=[event("A", b'{"u": []}', tags=["u:1"])])
+        append(self.node, b'{"u": [], "user": 1}')
         self.until(lambda: self.node.log_text().count("another tag with its prefix") == 2)
         self.assertEqual(self.logged(NOT_FOUND), set())
 
@@ -78,13 +94,13 @@ class RenameTest(KeepCase):
     def test_the_recipe_for_renaming_a_field_misses_no_event(self):
         old, new = ({**RULE, "field": field, "optional": True} for field in ("data.u", "data.user"))
         sell(self.node, "S-1", 1)
-        self.assert_exit(self.tag([RULE], "--keep", "--strict", "--yes"), 0)
+        self.assert_exit(self.tag([RULE], "--keep", "--yes"), 0)
         self.assert_exit(self.tag([old, new], "--keep", "--allow-unseen", "--yes"), 0)
         self.good("tag", "stop", "1", "--yes")
         append(self.node, b'{"u": 1}', b'{"user": 1}')
         self.assertEqual([one[TAGS] for one in read(self.node)], [["u:1"]] * 3)
         self.assertEqual([rule["complete"] for rule in kept(self.node)], [True, True])
-        self.assert_exit(self.tag([{**RULE, "field": "data.user"}], "--keep", "--strict", "--allow-missed", "--yes"), 0)
+        self.assert_exit(self.tag([{**RULE, "field": "data.user"}], "--keep", "--allow-missed", "--yes"), 0)
         self.good("tag", "stop", "2", "3", "--yes")
         self.assertEqual(tags_at(self.node, append(self.node, b'{"user": 1}')["position"]), ["u:1"])
         self.rejection("INVALID_ARGUMENT", append, self.node, b'{"u": 1}')
@@ -98,20 +114,10 @@ class WarningsTest(KeepCase):
     def test_an_erasure_names_the_rule_whose_tag_stays(self):
         keep(self.node, {**RULE, "field": "data.who.email"}, {**RULE, "types": ["B"], "field": "data.ip"})
         append(self.node, b'{"who": {"email": "a@example.org", "name": "A"}, "ip": 1}')
-        for options in ["--mask", "data.who.email"], ["--mask", 'data."who"'], ["--fields", "data"]:
-            self.assertTrue(self.warns("rule 1 copies data.who.email", *options), options)
-            self.assertFalse(self.warns("copies", *options, "--fields", "tags"), options)
-        for options in [], ["--mask", "data.who.name"], ["--mask", "data.ip"], ["--fields", "metadata"]:
-            self.assertFalse(self.warns("copies", *options), options)
-        self.assert_exit(self.annal("erase", "S-1", "--mask", "data.who.email"), 1, "rule 1 copies", "--yes")
-
-    def test_an_erasure_of_tags_names_their_copy_in_the_metadata(self):
-        listing = event("A", b'{"u": 1}', metadata=b'{"annal.tags": "u:1"}', tags=["u:1"])
-        ask(self.node, "append", stream="S-1", events=[listing, event("A", b'{"u": 1}', tags=["u:1"])])
-        for options in [], ["--mask", "data.u"]:
-            self.assertTrue(self.warns("tags of 1 event(s) stay in the metadata", "--fields", "tags", *options))
-        for options in [], ["--fields", "tags,metadata"], ["--fields", "tags", "--mask", 'metadata."annal.tags"']:
-            self.assertFalse(self.warns("stay in the metadata", *options), options)
+        self.assertTrue(self.warns("rule 1 copies data.who.email", "--fields", "data"))
+        for options in [], ["--mask", "data.who.email"], ["--fields", "data,tags"], ["--fields", "metadata"]:
+            self.assertFalse(self.warns("rule 1 copies", *options), options)
+        self.assert_exit(self.annal("erase", "S-1", "--fields", "data"), 1, "rule 1 copies", "--yes")
 
     def test_an_import_after_a_kept_rule_warns_before_it_stores(self):
         line = {"stream": "S-1", "type": "A", "data": {"u": 1}}

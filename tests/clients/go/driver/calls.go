@@ -94,7 +94,7 @@ func (d *driver) throughCall(ctx context.Context, r *request) (shown any, err er
 		call(annal.MethodRetentionPut, r.without())
 		shown = call(annal.MethodRetentionGet, r.some("stream", "category"))
 	case "erase":
-		params := r.without("mask", "allow_absent")
+		params := r.without("mask")
 		if replacement, ok := params["replacement"]; ok {
 			params["replacement"], _ = json.Marshal(replacement)
 		}

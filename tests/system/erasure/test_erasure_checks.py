@@ -1,0 +1,225 @@
+"""An erasure is complete, or it is rejected before it changes anything."""
+
+import json
+import pathlib
+from typing import Any
+
+from annal_rpc import DATA, METADATA, POSITION, TAGS, RpcError, event, new_id
+from http_client import Http
+from stored import files_with
+from tag_case import TagCase, add_batches, ask, by, encode, head, read
+
+EMAIL = "anna@example.org"
+EMAIL_RULE = {"types": ["A"], "field": "data.email", "prefix": "email:"}
+
+
+def masking(*paths: str, **more: Any) -> dict[str, Any]:
+    return {"fields": ["mask"], "replacement": encode(dict.fromkeys(paths)), **more}
+
+
+class CheckCase(TagCase):
+    def add(self, data: Any, kind: str = "A", stream: str = "S-1", count: int = 1, **more: Any) -> int:
+        events = [event(kind, encode(data), **more) for _ in range(count)]
+        return int(ask(self.node, "append", stream=stream, events=events)["position"])
+
+    def erase(self, **params: Any) -> Any:
+        return ask(self.node, "erase", timeout_ms=60000, **params)
+
+    def keep(self, *rules: Any) -> None:
+        ask(self.node, "tag_keep", rules=json.dumps(rules))
+
+    def assert_needs(self, option: str, **params: Any) -> str:
+        """Returns the message of the rejection, which a dry run must foresee."""
+        before = head(self.node)
+        with self.assertRaises(RpcError) as raised:
+            self.erase(**params)
+        error = raised.exception.fields
+        self.assertEqual((error["code"], error["argument"], head(self.node)), ("INVALID_ARGUMENT", option, before))
+        self.assertEqual(self.erase(**params, dry_run=True)["remains"]["rejection"], error["message"])
+        self.assertIn(option, error["message"])
+        return str(error["message"])
+
+
+class RequestTest(CheckCase):
+    def test_one_request_over_http_erases_everything(self) -> None:
+        until = self.add({"name": "Anna"}, count=9000)
+        http = Http(self.node)
+        self.addCleanup(http.close)
+        done = http.call("erase", {"query": [{"streams": ["S-1"]}], "until": until, "timeout_ms": 60000})
+        self.assertEqual((done["events"], done["erasure"], done["erasures"], done["next"]), (9000, 3, [1, 2, 3], None))
+        self.assertEqual({one[DATA] for one in read(self.node)}, {b""})
+
+    def test_a_retry_writes_only_the_missing_records(self) -> None:
+        until = self.add({}, count=9000, tags=["t"])
+        request = {"query": by("t"), "id": new_id()}
+        self.erase(**request, until=until - 9000 + 4096)  # what an interrupted attempt leaves
+        done = self.erase(**request, until=until)
+        self.assertEqual((done["events"], done["erasures"], done.get("duplicate")), (9000, [1, 2, 3], None))
+        self.assertEqual(self.erase(**request, until=until), done | {"duplicate": True})
+        self.assertEqual(read(self.node, query=by("t")), [])
+
+    def test_a_problem_after_the_first_record_erases_nothing(self) -> None:
+        self.add({"name": "Anna"}, count=5000, tags=["t"])
+        until = self.add({"buyer": "Anna"}, tags=["t"])
+        self.assert_needs("allow_absent", **masking("data.name", query=by("t"), until=until))
+
+    def test_a_path_must_be_in_all_events_of_a_type_or_in_none(self) -> None:
+        old, new = self.add({"buyer": "Anna"}), self.add({"customer": "Anna"})
+        other = self.add({"customer": "Anna", "to": {"ip": 1}, "items": [{"note": 1}]}, "B")
+        empty = self.add({"customer": None, "to": None, "items": []}, "B")
+        login = self.add({"device": 1}, "C")
+        message = self.assert_needs("allow_absent", **masking("data.customer", positions=[old, new]))
+        self.assertIn("'data.customer' is absent from some events of the type 'A'", message)
+        self.assert_needs("allow_absent", **masking("data.customer", positions=[old, other]))
+        self.assertIn("data.nmae", self.assert_needs("allow_absent", **masking("data.buyer", "data.nmae", positions=[old])))
+        self.erase(**masking("data.customer", "data.to.ip", "data.items[].note", positions=[new, other, empty, login]))
+        self.erase(**masking("data.customer", "data.buyer", positions=[old, new], allow_absent=True))
+        self.assertNotIn("Anna", repr(read(self.node)))
+
+
+class SnapshotTest(CheckCase):
+    def truncated(self, stream: str) -> int:
+        self.add({"name": "Anna"}, stream=stream, count=2, tags=[f"early:{stream}"])
+        last = self.add({"name": "Anna"}, stream=stream, tags=[f"late:{stream}"])
+        ask(self.node, "snapshot_put", stream=stream, version=3, data=b"300")
+        ask(self.node, "stream_truncate", stream=stream, before=3)
+        return last
+
+    def snapshot(self, stream: str) -> Any:
+        return ask(self.node, "load", stream=stream)["snapshot"]
+
+    def test_a_state_is_lost_only_if_it_is_selected_or_given_up(self) -> None:
+        last = self.truncated("S-1")
+        whole = {"query": [{"streams": ["S-1"]}], "until": head(self.node)}
+        for request in {"positions": [last]}, masking("data.name", **whole), whole | {"until": last - 2}:
+            self.assertIn("'S-1'", self.assert_needs("allow_state_loss", **request))
+        self.erase(positions=[last], keep_snapshots=True)
+        self.assertEqual(self.snapshot("S-1")["data"], b"300")
+        self.erase(**whole)
+        self.erase(positions=[self.truncated("S-2")], allow_state_loss=True)
+        self.erase(query=by("early:S-3"), until=self.truncated("S-3"))
+        self.assertEqual([self.snapshot(f"S-{number}") for number in (1, 2, 3)], [None] * 3)
+
+    def test_a_snapshot_from_before_an_erasure_is_rejected(self) -> None:
+        first, put = self.add({"name": "Anna"}), {"stream": "S-1", "version": 1, "data": b"Anna"}
+        ask(self.node, "snapshot_put", **put, head=first)
+        erased = self.erase(positions=[first])["position"]
+        with self.assertRaises(RpcError) as raised:
+            ask(self.node, "snapshot_put", **put, head=erased - 1)
+        self.assertEqual((raised.exception.code, self.snapshot("S-1")), ("CONDITION_FAILED", None))
+        ask(self.node, "snapshot_put", **put | {"data": b"clean"}, head=erased)
+        self.assertEqual(self.snapshot("S-1")["data"], b"clean")
+
+    def test_a_snapshot_that_races_with_an_erasure_is_rejected_or_erased(self) -> None:
+        with self.node.connect() as eraser, self.node.connect() as writer:
+            for number in range(20):
+                stream = f"S-{number}"
+                until = self.add({"name": "Anna"}, stream=stream, count=600)
+                erasing = eraser.begin("erase", {"query": [{"streams": [stream]}], "until": until})
+                try:
+                    writer.call("snapshot_put", {"stream": stream, "version": 1, "data": b"Anna", "head": until})
+                except RpcError as error:
+                    self.assertEqual(error.code, "CONDITION_FAILED")
+                erasing.wait(60)
+                self.assertIsNone(self.snapshot(stream))
+
+
+class TagCopyTest(CheckCase):
+    settings = ("disk-free-bytes=1M",)
+
+    def assert_indexed(self, node: Any, wanted: dict[int, list[str]], *gone: str) -> None:
+        self.assertEqual({one[POSITION]: one[TAGS] for one in read(node)}, wanted)
+        for tag in {*gone, *(tag for tags in wanted.values() for tag in tags)}:
+            positions = [position for position, tags in wanted.items() if tag in tags]
+            self.assertEqual([one[POSITION] for one in read(node, query=by(tag))], positions, tag)
+            self.assertEqual(ask(node, "count", query=by(tag))["count"], len(positions), tag)
+            try:
+                ask(node, "append", checks=[{"stream": "S-1", "expected_version": "stream_exists"}], condition={"fail_if": by(tag)})
+                self.assertEqual(positions, [], tag)
+            except RpcError as error:
+                self.assertEqual((error.code, error.fields.get("position")), ("CONDITION_FAILED", positions[0]), tag)
+
+    def test_derived_tags_go_with_their_value_from_every_copy(self) -> None:
+        city = {**EMAIL_RULE, "field": "data.city", "prefix": "city:"}
+        people = [{**EMAIL_RULE, "field": f"data.{role}", "prefix": "person:"} for role in ("from", "to")]
+        self.keep(EMAIL_RULE, city, *people)
+        listed = encode({"annal.tags": f"seat:K12,email:{EMAIL}", "n": 1})
+        anna = self.add({"email": EMAIL, "city": "Ulm", "from": 7, "to": 8}, metadata=listed, tags=["seat:K12"])
+        ben = self.add({"email": "ben@example.org", "city": "Ulm", "from": 8, "to": 7})
+        self.backup(self.node, "old")
+        follower = self.follow()
+        done = self.erase(**masking("data.email", "data.city", "data.from", positions=[anna]))
+        wanted = {anna: ["seat:K12", "person:8"], ben: ["email:ben@example.org", "city:Ulm", "person:8", "person:7"]}
+
+        def check(node: Any) -> None:
+            self.assert_indexed(node, wanted, f"email:{EMAIL}")
+            self.assertEqual(json.loads(read(node)[0][METADATA]), {"annal.tags": '["seat:K12"]', "n": 1})
+
+        check(self.node)
+        (status,) = ask(self.node, "erasure_status", erasure=done["erasure"])["erasures"]
+        self.assertEqual((status["fields"], len(json.loads(status["replacement"]))), (["mask"], 3))
+        self.node.kill()
+        self.node.restart()
+        check(self.node)
+        self.wait_backed_up(follower)
+        follower.stop()
+        self.backup(self.node, "new")
+        pathlib.Path(self.path("list")).write_text(self.good("erasures", "--export").out, encoding="utf-8")
+        check(self.join(2))
+        self.wait_scrubbed(done["erasure"])
+        self.assertEqual(files_with(self.node.data, EMAIL.encode()), [])  # before a condition logs it again
+        check(self.node)
+        self.stop_and_verify(self.node)
+        for source in [self.path("old"), "--erasures", self.path("list")], [self.path("new")], [follower.directory]:
+            node, _ = self.restored(*source)
+            self.assertEqual(files_with(node.data, EMAIL.encode()), [])
+            check(node)
+            self.stop_and_verify(node)
+
+    def test_a_masked_event_can_still_gain_tags_but_then_loses_no_single_one(self) -> None:
+        self.keep(EMAIL_RULE, {**EMAIL_RULE, "field": "data.phone", "prefix": "phone:"})
+        position = self.add({"email": EMAIL, "phone": "555-0100", "u": 1})
+        self.erase(**masking("data.email", positions=[position]))
+        add_batches(self.node, include_masked=True)
+        for node in self.node, self.join(2):
+            self.assert_indexed(node, {position: ["phone:555-0100", "u:1"]}, f"email:{EMAIL}")
+        self.assert_needs("allow_tag_copies", **masking("data.phone", positions=[position]))
+
+    def test_a_writers_own_tag_must_be_erased_or_accepted(self) -> None:
+        data = {"email": EMAIL, "who": {"name": "Bo"}, "customer": {"id": 7}, "age": 7, "kind": "seat"}
+        rows = [
+            ("data.email", "mail:Anna@Example.org", True),
+            ("data.email", f"{EMAIL}/inbox", True),
+            ("data.who", "user:bo", True),
+            ("data.who", "city:Bonn", False),
+            ("data.customer.id", "customer:7", True),
+            ("data.customer.id", "customer:77", False),
+            ("data.age", "customer:7", False),
+            ("data.kind", "seat:K12", False),
+        ]
+        for path, tag, holds in rows:
+            for where in {"tags": [tag]}, {"metadata": encode({"annal.tags": [tag]})}:
+                request = masking(path, positions=[self.add(data, **where)])
+                if holds:
+                    self.assertNotIn(EMAIL, self.assert_needs("allow_tag_copies", **request))
+                self.erase(**request, allow_tag_copies=holds)
+                self.assertIn(tag, repr(read(self.node)[-1]))
+                self.erase(**masking(path, positions=[self.add(data, **where)]) | {"fields": ["mask", "tags"]})
+                self.assertNotIn(tag, repr(read(self.node)[-1]))
+
+    def test_erased_tags_leave_the_metadata_too(self) -> None:
+        for listed, left in ("a,b", ""), (["a"], []):
+            position = self.add({}, metadata=encode({"annal.tags": listed, "n": 1}), tags=["a"])
+            self.erase(positions=[position], fields=["tags"])
+            self.assertEqual(read(self.node)[-1][METADATA:], [encode({"annal.tags": left, "n": 1}), []])
+
+
+class HeldLevelTest(CheckCase):
+    settings = ("max-feature-level=21",)
+
+    def test_a_copy_that_the_level_cannot_remove_is_rejected(self) -> None:
+        self.keep(EMAIL_RULE)
+        request = masking("data.email", positions=[self.add({"email": EMAIL})])
+        self.assertIn("level 22", self.assert_needs("allow_tag_copies", **request))
+        self.erase(**request | {"fields": ["mask", "tags"]})
+        self.assertNotIn(EMAIL, repr(read(self.node)))
