@@ -5,6 +5,7 @@
  * first, the request is rejected as OVERLOADED, which clients repeat. A request that changes nothing, or that the set does not allow,
  * proposes only that version, because the copy is outdated if the leader has been replaced or has not applied the last change yet.
  */
+#include "base/format/feature_level.h"
 #include "base/json/scan.h"
 #include "base/memory.h"
 #include "node/lifecycle/tag_add.h"
@@ -237,6 +238,8 @@ static bool keep_rules(struct rules_write *write, struct kept_rules *set)
 	}
 	if (rc == 0)
 		rc = kept_rules_check(set, &write->refusal);
+	if (rc == 0 && store_level(request->node->store) < LEVEL_SAFE_DEFAULTS)
+		rc = kept_rules_check_types(set, &write->refusal);
 	if (rc != 0)
 		write->refused_argument = "rules";
 	return true;

@@ -73,6 +73,18 @@ static void add_miss(struct machine *machine, const struct machine_miss *miss)
 	buffer_append(&machine->misses, miss, sizeof *miss);
 }
 
+/* A strict rule without types must not stop timers and links, whose payloads the application does not choose. */
+static bool rejects_miss(const struct machine *machine, const struct record *sent, uint32_t rule)
+{
+	const struct kept_rules *set = machine->view.tag_rules;
+	const bool is_exempt =
+		set->rules.all[rule].types.count == 0 &&
+		(span_extends(sent->type, "annal.") || span_equal_string(sent->type, "$>"));
+
+	return (set->kept[rule].is_strict && !is_exempt) ||
+	       (machine->rules.rejects_unfit_tags && machine->tagger.results[rule].unfit != NULL);
+}
+
 /* Counts the event that the tagger has just processed if a rule missed it. Returns false if that rejects the append. */
 static bool note_misses(struct machine *machine, const struct record *sent, uint32_t event,
 			struct machine_decision *made)
@@ -83,8 +95,7 @@ static bool note_misses(struct machine *machine, const struct record *sent, uint
 	for (uint32_t i = 0; i < set->rules.count; i++) {
 		if (machine->tagger.results[i].outcome != TAG_MISSED)
 			continue;
-		if (set->kept[i].is_strict || (machine->rules.rejects_unfit_tags &&
-					       machine->tagger.results[i].unfit != NULL)) {
+		if (rejects_miss(machine, sent, i)) {
 			reject_missed(machine, event, i, &made->outcome);
 			return false;
 		}

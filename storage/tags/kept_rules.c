@@ -86,19 +86,10 @@ static uint64_t most_per_type(const struct tag_rules *rules)
 
 int kept_rules_check(const struct kept_rules *set, struct error *error)
 {
-	char field[SHOWN_BYTES];
 	size_t bytes = 0;
 
-	for (uint32_t i = 0; i < set->rules.count; i++) {
+	for (uint32_t i = 0; i < set->rules.count; i++)
 		bytes += set->kept[i].json.size;
-		if (!set->kept[i].is_strict || set->rules.all[i].types.count > 0)
-			continue;
-		text_copy_name(buffer_span(&set->rules.all[i].field), field, sizeof field);
-		return error_set(error, -EINVAL,
-				 "the strict rule for %s needs \"types\", or it would also reject "
-				 "timers and links; list the types, or add \"optional\": true",
-				 field);
-	}
 	if (bytes > KEPT_RULES_BYTES_MAX)
 		return error_set(error, -EINVAL,
 				 "the kept rules would exceed 16 KiB; shorten them, or stop some");
@@ -107,6 +98,22 @@ int kept_rules_check(const struct kept_rules *set, struct error *error)
 				 "more than %u kept rules would cover one type, and a rule without "
 				 "\"types\" covers all; list fewer types, or stop some rules",
 				 KEPT_RULES_PER_TYPE);
+	return 0;
+}
+
+int kept_rules_check_types(const struct kept_rules *set, struct error *error)
+{
+	char field[SHOWN_BYTES];
+
+	for (uint32_t i = 0; i < set->rules.count; i++) {
+		if (!set->kept[i].is_strict || set->rules.all[i].types.count > 0)
+			continue;
+		text_copy_name(buffer_span(&set->rules.all[i].field), field, sizeof field);
+		return error_set(error, -EINVAL,
+				 "below feature level 22, the strict rule for %s needs \"types\"; "
+				 "list the types, or add \"optional\": true",
+				 field);
+	}
 	return 0;
 }
 

@@ -57,5 +57,7 @@ int kept_rules_add(struct kept_rules *set, struct span json, struct kept_rule **
 void kept_rules_remove(struct kept_rules *set, uint64_t id);
 /* Returns 0 if a record may hold the set, or else -EINVAL with a message for the user. */
 int kept_rules_check(const struct kept_rules *set, struct error *error);
+/* The same for the further rule below LEVEL_SAFE_DEFAULTS, that every strict rule lists its types. */
+int kept_rules_check_types(const struct kept_rules *set, struct error *error);
 
 #endif

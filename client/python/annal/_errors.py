@@ -71,6 +71,10 @@ class Refused(AnnalError):
     code = "REFUSED"
 
 
+class _RejectedByTagRule(InvalidArgument, Refused):
+    """A kept tag rule cannot tag one of the events."""
+
+
 class WrongExpectedVersion(Refused):
     """A stream is not at the expected version. `violations` lists the mismatches, and `events` the unseen events."""
 
@@ -288,4 +292,6 @@ def narrowed(reader: str) -> AccessDenied:
 def of_answer(fields: Mapping[str, Any], events: Sequence[Event] = ()) -> AnnalError:
     """Convert a node's error to an exception."""
     kind = _CLASSES.get(str(fields.get("code")), AnnalError)
+    if kind is InvalidArgument and fields.get("argument") == "events" and "index" in fields:
+        kind = _RejectedByTagRule
     return kind(str(fields.get("message", fields.get("code"))), fields, events)

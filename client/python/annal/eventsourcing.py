@@ -47,10 +47,10 @@ OFFSET = "version_offset"  # the metadata key of the offset
 PAGE_EVENTS = 10000
 
 _ERRORS: tuple[tuple[type[errors.AnnalError], type[es.PersistenceError]], ...] = (
+    (errors.InvalidArgument, es.DataError),
     (errors.Refused, es.IntegrityError),
     (errors.Unavailable, es.OperationalError),
     (errors.Unsupported, es.NotSupportedError),
-    (errors.InvalidArgument, es.DataError),
     (errors.TooLarge, es.DataError),
     (errors.Closed, es.InterfaceError),
     (errors.AnnalError, es.DatabaseError),

@@ -71,7 +71,8 @@ class RequestTest(CheckCase):
         message = self.assert_needs("allow_absent", **masking("data.customer", positions=[old, new]))
         self.assertIn("'data.customer' is absent from some events of the type 'A'", message)
         self.assert_needs("allow_absent", **masking("data.customer", positions=[old, other]))
-        self.assertIn("data.nmae", self.assert_needs("allow_absent", **masking("data.buyer", "data.nmae", positions=[old])))
+        message = self.assert_needs("allow_absent", **masking("data.buyer", "data.nmae", positions=[old]))
+        self.assertIn("data.nmae", message)
         self.erase(**masking("data.customer", "data.to.ip", "data.items[].note", positions=[new, other, empty, login]))
         self.erase(**masking("data.customer", "data.buyer", positions=[old, new], allow_absent=True))
         self.assertNotIn("Anna", repr(read(self.node)))
@@ -128,13 +129,14 @@ class TagCopyTest(CheckCase):
     settings = ("disk-free-bytes=1M",)
 
     def assert_indexed(self, node: Any, wanted: dict[int, list[str]], *gone: str) -> None:
+        exists = [{"stream": "S-1", "expected_version": "stream_exists"}]
         self.assertEqual({one[POSITION]: one[TAGS] for one in read(node)}, wanted)
         for tag in {*gone, *(tag for tags in wanted.values() for tag in tags)}:
             positions = [position for position, tags in wanted.items() if tag in tags]
             self.assertEqual([one[POSITION] for one in read(node, query=by(tag))], positions, tag)
             self.assertEqual(ask(node, "count", query=by(tag))["count"], len(positions), tag)
             try:
-                ask(node, "append", checks=[{"stream": "S-1", "expected_version": "stream_exists"}], condition={"fail_if": by(tag)})
+                ask(node, "append", checks=exists, condition={"fail_if": by(tag)})
                 self.assertEqual(positions, [], tag)
             except RpcError as error:
                 self.assertEqual((error.code, error.fields.get("position")), ("CONDITION_FAILED", positions[0]), tag)

@@ -56,7 +56,8 @@ class MaskTest(ToolCase):
             self.assert_error("INVALID_ARGUMENT", self.client, "erase", params, argument="replacement")
         self.assert_nothing_erased()
         most = {f"data.k{number}": 0 for number in range(63)} | NAME
-        self.assertEqual(self.client.call("erase", masking(most, positions=[self.first], allow_absent=True))["masked"]["data.name"], 1)
+        done = self.client.call("erase", masking(most, positions=[self.first], allow_absent=True))
+        self.assertEqual(done["masked"]["data.name"], 1)
         self.assertEqual(self.stored(self.first)[0], MASKED)
 
     def test_events_that_do_not_fit(self):

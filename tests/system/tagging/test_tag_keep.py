@@ -212,10 +212,18 @@ class AppendTest(KeepCase):
         self.assertEqual(error.fields["argument"], "events")
         self.assertRegex(str(error), r"event 1 .*data\.u")
         self.assertEqual((head(self.node), ask(self.node, "stats")["tag_misses"]), (last, 0))
-        self.rejection("INVALID_ARGUMENT", keep, self.node, {"field": "data.u", "prefix": "u:"})
         self.assert_exit(self.tag([RULE], "--keep", "--yes", "--allow-missed", "--allow-unseen"), 0)
         keep(self.node, RULE, strict=False)
         self.rejection("INVALID_ARGUMENT", append, self.node, b"{}")
+
+    def test_a_rule_without_types_is_strict_except_for_timers_and_links(self):
+        rule = {"field": "data.u", "prefix": "u:"}
+        append(self.node, b'{"u": 1}', b"{}")
+        self.assert_exit(self.tag([rule], "--keep", "--yes", "--allow-missed"), 1, "list the types")
+        keep(self.node, rule)
+        self.rejection("INVALID_ARGUMENT", append, self.node, b"{}", kind="B")
+        for kind in "annal.TimerSet", "$>":
+            self.assertEqual(tags_at(self.node, append(self.node, b"{}", kind=kind)["position"]), [])
 
     def test_events_with_old_timestamps_and_a_checkpoint(self):
         keep(self.node, RULE, {"types": ["A"], "field": "metadata.original_created", "prefix": "t:"})

@@ -46,6 +46,9 @@ class PriorityTest(KeepCase):
 class HeldLevelTest(KeepCase):
     settings = ("max-feature-level=21",)
 
+    def test_a_strict_rule_needs_types(self):
+        self.rejection("INVALID_ARGUMENT", keep, self.node, {"field": "data.u", "prefix": "u:"})
+
     def test_strict_rules_come_first_and_arrays_last_in_any_order(self):
         def tags_for(articles, seats):
             return tags_at(self.node, append(self.node, order(articles, w=list(range(seats))))["position"])
