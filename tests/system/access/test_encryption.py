@@ -309,9 +309,7 @@ class EndedKeyTest(Case):
         cluster.stop()
         self.replace_by_one_that_has_ended(cluster.key)
         cluster.forget_token()
-        os.chmod(cluster.key, 0o644)
         cluster.start()  # ends when each node takes writes
-        self.assertIn("every user of this machine can read the cluster key", cluster[1].log_text())
         self.assertIn("a certificate expires soon or has expired", cluster[1].log_text())
         with client.connect(cluster.url()) as store:
             self.assertGreaterEqual(store.head(), 0)

@@ -201,12 +201,14 @@ class ToolTest(LoginCase):
             self.append(connection, "Order-1", 1)
             self.append(connection, "Account-1", 1)
         self.cluster.wait_converged()
-        for words in (["read", "--all"], ["export"], ["count"], ["tail", "--all", "--limit", "1"]):
+        for words in (["read", "--all"], ["count"], ["tail", "--all", "--limit", "1"]):
             done = self.run_tool(token, *words)
             self.assertEqual((done.returncode, "allowed to read all" in done.stderr), (0, True), (words, done.stderr))
             self.assertNotIn("Account-1", done.stdout)
             self.assertEqual(self.run_tool(first, *words).stderr, "", words)
         self.assertEqual(self.run_tool(token, "read", "--category", "Order").stderr, "")
+        refused = self.run_tool(token, "export")
+        self.assertEqual((refused.returncode, refused.stdout), (1, ""))
 
     def test_who_manages_users_reads_the_audit_and_no_events(self):
         token = self.token_for("manager", "users")

@@ -17,10 +17,10 @@ class ToolGrantsTest(Tool, LoginCase):
 
     def test_an_import_keeps_versions_and_original_timestamps(self):
         line = {"stream": "Order-1", "type": "T", "version": 7, "created": "2020-01-01T00:00:00Z"}
-        imported = self.good("import", self.file(json.dumps(line)), url=self.url_for("writer:Order-*"))
+        imported = self.good("import", self.file(json.dumps(line)), "--shift-times", url=self.url_for("writer:Order-*"))
         stored = self.good("read", "Order-1").json()
         self.assertEqual((stored["version"], stored.get("metadata")), (7, {"original_created": 1577836800 * 10**9}))
-        self.assertIn("audit entries", imported.err)
+        self.assertIn("later records", imported.err)
 
     def test_a_repeated_import_counts_deleted_events_but_not_unreadable_ones(self):
         url = self.url_for("writer:Order-*", "append:Hidden-*")

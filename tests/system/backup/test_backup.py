@@ -460,12 +460,14 @@ class RestoreTest(BackupCase):
         node.stop()
         self.replace_data(node, self.path())
         node.restart()  # as a cluster of its own, at the address of a member of the other
-        self.cluster.wait_writable(node)
-        self.append(self.connect(node), "Own-1", 2)
         rest = [n for n in self.cluster.nodes.values() if n is not node]
         self.cluster.wait_writable(rest[0])
         self.append(self.connect(rest[0]), "Theirs-1", 2)
-        time.sleep(1)
+        self.until(lambda: "this node rejects all requests" in node.log_text())
+        self.assert_error("NO_LEADER", self.connect(node), "cluster_status", reason="joining")
+        for other in rest:
+            other.stop()
+        self.cluster.wait_writable(node)
         self.assertEqual([n["id"] for n in node.call("cluster_status")["nodes"]], [node.number])
         self.assertEqual([e for e in self.cluster.read_all(node) if e[4] == "Theirs-1"], [])
         deadline = time.monotonic() + 60

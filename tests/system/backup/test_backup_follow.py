@@ -166,9 +166,9 @@ class DirectoryTest(FollowCase):
             self.assertIn(f"to position {position} at ", output)
             self.assertFalse(files_with(self.path("restored"), b"<secret>"))
 
-    def test_a_position_beyond_the_end_causes_a_warning(self):
+    def test_a_position_beyond_the_end_is_rejected(self):
         code, output = self.try_restore("--until", "20260131")
-        self.assertEqual((code, "warning" in output), (0, True), output)
+        self.assertEqual((code, "beyond the end" in output), (1, True), output)
 
     def test_impossible_targets_are_rejected(self):
         for until in ("0", "2001-01-01", "yesterday", ""):
@@ -198,7 +198,7 @@ class DirectoryTest(FollowCase):
                 with open(path, "wb") as file:
                     file.write(whole)
 
-    def test_a_copy_restores_whenever_its_state_file_was_copied(self):
+    def test_a_copy_restores_whenever_its_state_file_was_copied_unless_it_lacks_an_erasure(self):
         state = pathlib.Path(self.directory, "state")
         newest = state.read_text(encoding="ascii")
         for _, path in self.files[4:]:
@@ -213,6 +213,9 @@ class DirectoryTest(FollowCase):
                 state.write_text(text, encoding="ascii")
                 code, report, said = verify(self.directory)
                 self.assertEqual((code, report["until_position"], "warning" in said), (0, last, text != older), said)
+                code, output = self.try_restore()
+                self.assertEqual((code, "cannot apply erasure" in output), (0, False) if text == older else (4, True))
+                state.write_text(re.sub(r"erasures \d+", "erasures 0", text), encoding="ascii")
                 code, output = self.try_restore()
                 self.assertEqual((code, "warning" in output), (0, text != older), output)
         os.remove(self.files[2][1])

@@ -155,8 +155,9 @@ class RoundTripsTest(Tool, LoginCase):
         def content(records):
             return [[record.get(key) for key in ("stream", "id", "data", "metadata")] for record in records]
 
-        for grants in (None, ["read:Order-*"]):
-            self.assertEqual(content(self.counted("export", grants=grants).lines()), content(lines))
+        for grants, *query in [None], [["read:Order-*"], "--category", "Order"]:
+            self.assertEqual(content(self.counted("export", *query, grants=grants).lines()), content(lines))
+        self.assertEqual(self.counted("export", grants=["read:Order-*"], code=1).raw, b"")
 
     def test_consumers_are_listed_together(self):
         self.imported([event("Order-1") for _ in range(3)])

@@ -52,7 +52,7 @@ class ContainerVariablesTest(unittest.TestCase):
     def test_a_fixtures_variables_start_a_node_and_each_one_without_effect_is_reported(self):
         honored = {"INSECURE": "True", "CLUSTER_SIZE": "1", "NODE_IP": "127.0.0.1", "NODE_PORT": str(self.port)}
         honored |= {"START_STANDARD_PROJECTIONS": "true", "ALLOW_ANONYMOUS_STREAM_ACCESS": "true"}
-        lacking = {"RUN_PROJECTIONS": "All", "ENABLE_ATOM_PUB_OVER_HTTP": "true", "MEM_DB": "true", "DB": "/data"}
+        lacking = {"RUN_PROJECTIONS": "All", "ENABLE_ATOM_PUB_OVER_HTTP": "true", "MEM_DB": "true"}
         lacking |= {f"OPTION_{number}": "1" for number in range(20)}  # more than the log's rate limit
         variables = {f"KURRENTDB_{name}": value for name, value in (honored | lacking).items()}
         self.start(variables)

@@ -208,7 +208,8 @@ class NameTest(LoneCase):
         return before
 
     def listen_on(self, name: str) -> tuple[str, ...]:
-        return "--client-listen", f"{name}:{self.node.port + 1}", "--peer-listen", f"{name}:{self.node.port + 101}"
+        client, peer = f"{name}:{self.node.port + 1}", f"{name}:{self.node.port + 101}"
+        return "--client-listen", client, "--peer-listen", peer, "--allow-plain=yes"
 
     def test_a_node_listens_on_all_addresses_of_a_name(self) -> None:
         before = self.names("127.0.0.1 both\n::1 both\n")
