@@ -248,7 +248,7 @@ int kurrent_variables_check(const struct node_settings *settings, struct error *
 		return 0;
 	return error_set(
 		error, -EINVAL,
-		"KurrentDB's option DB names %.100s, but annal stores events in %.100s, and "
+		"KURRENTDB_DB names %.100s, but annal stores events in %.100s, and "
 		"cannot read KurrentDB's files; remove the option, and mount the volume there",
 		directory, settings->data_dir);
 }

@@ -97,16 +97,15 @@ class ColumnTypes(HistoryCase):
 
 
 class KeptRules(HistoryCase):
-    def test_a_strict_rule_names_the_row_and_the_timestamps_get_a_warning(self):
+    def test_a_strict_rule_names_the_row_and_the_timestamps_are_not_replaced_unasked(self):
         rules = '[{"types": ["Sold"], "field": "data.u", "prefix": "u:"}]'
         self.store.call("tag_keep", {"rules": rules, "strict": True})
         self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD data jsonb, ADD created timestamptz DEFAULT '2020-01-01'")
         self.insert((5, "A-1", "Sold", '{"u": 1}'), (6, "B-1", "Sold", '{"u": 1}'), (7, "C-1", "Sold", "{}"))
-        said = self.run_it("import", code=1)
-        self.assertIn("will lose their timestamps", said)
-        self.assertIn("global_position 7, of stream C-1", said)
+        self.assertIn("annal preload", self.run_it("import", code=1))
+        self.assertIn("global_position 7, of stream C-1", self.run_it("import", "--shift-times", code=1))
         self.sql.execute("""UPDATE events SET data = '{"u": 2}' WHERE global_position = 7""")
-        self.run_it("import")
+        self.run_it("import", "--shift-times")
         self.assertEqual(len(self.stored()), 3)
 
 
@@ -267,7 +266,7 @@ class Streams(HistoryCase):
         self.store.append(annal.new("Shop-1", "Opened"))  # all imported events get this later timestamp
         self.insert(*((n, "Order-1", f"T{n}", f"202{n}-01-01") for n in (1, 2, 3, 4)))
         for name, rows, code in (("a", "1", 0), ("b", "3, 4", 0), ("c", "2", 1)):
-            self.run_it("import", "--name", name, "--where", f"global_position IN ({rows})", code=code)
+            self.run_it("import", "--shift-times", f"--name={name}", f"--where=global_position IN ({rows})", code=code)
         self.assertEqual([event.type for event in self.store.read("Order-1")], ["T1", "T3", "T4"])
 
     def test_renaming_cannot_merge_streams(self):

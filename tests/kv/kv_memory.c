@@ -66,6 +66,17 @@ struct kv_memory_disk *kv_memory_disk_new(void)
 	return disk;
 }
 
+struct kv_memory_disk *kv_memory_disk_copy(const struct kv_memory_disk *disk)
+{
+	struct kv_memory_disk *copy = kv_memory_disk_new();
+
+	for (int table = 0; table < KV_TABLE_COUNT; table++) {
+		memory_table_release(copy->tables[table]);
+		copy->tables[table] = memory_table_hold(disk->tables[table]);
+	}
+	return copy;
+}
+
 void kv_memory_disk_free(struct kv_memory_disk *disk)
 {
 	for (int table = 0; table < KV_TABLE_COUNT; table++)

@@ -7,7 +7,9 @@
 /* What a memory kv keeps: it outlives the kv as a disk outlives a process. */
 struct kv_memory_disk;
 struct kv_memory_disk *kv_memory_disk_new(void);
-void kv_memory_disk_free(struct kv_memory_disk *disk); /* after every kv on it is closed */
+struct kv_memory_disk *
+kv_memory_disk_copy(const struct kv_memory_disk *disk); /* while no kv is open */
+void kv_memory_disk_free(struct kv_memory_disk *disk);  /* after every kv on it is closed */
 struct kv *kv_memory_open(struct kv_memory_disk *disk);
 /* The `commits`-th commit from now on (1: the next) fails with -EIO and leaves nothing; 0: never. */
 void kv_memory_disk_fail(struct kv_memory_disk *disk, uint64_t commits);

@@ -163,7 +163,7 @@ class NodeTest(Case):
             (["--env=KURRENTDB_INSECURE=true", "--volume", "unused:/var/lib/kurrentdb"], "/var/lib/annal"),
         ):
             result = run("podman", "run", "--rm", "--network", "none", *options, self.image, check=False)
-            self.assertEqual((result.returncode, remedy in result.stderr), (2, True), result)
+            self.assertEqual((result.returncode, remedy in result.stderr), (1, True), result)
 
     def test_fixtures_can_pass_insecure_wait_for_the_leader_and_check_with_curl(self):
         podman(

@@ -111,6 +111,8 @@ check_whole() {
 	expect "large appends on slow links cause no election" \
 		"$sim" --seeds 1-4 --nodes 3 --faults 'large appends on slow links'
 	expect "work moves away from a sick node" "$sim" --seeds 1-4 --nodes 3 --faults 'sick nodes'
+	expect "a reverted follower is repaired, and no impostor serves clients" \
+		"$sim" --seeds 1-4 --faults 'copied and emptied disks'
 	expect "a seed of 3 nodes runs the same way twice" same_twice 21 --seconds 2
 	expect "a seed of 5 nodes runs the same way twice" same_twice 22 --seconds 2
 	expect "another seed is another run" other_seed_differs 11 13 --seconds 1

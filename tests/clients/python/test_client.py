@@ -432,6 +432,14 @@ class AsyncTest(unittest.TestCase):
             del store
             gc.collect()
 
+    def test_parameters_that_nest_too_deeply_fail_at_once(self):
+        nested = []
+        for _ in range(12):
+            nested = [nested]
+        with annal.connect() as store:
+            self.assertRaises(annal.InvalidArgument, store.call, "count", {"query": nested})
+            self.assertRaisesRegex(ValueError, "nest more than", store.call, "count", {"query": [nested]})
+
     def test_a_cancelled_call_leaves_the_others(self):
         async def work():
             async with AsyncClient() as store:

@@ -245,6 +245,8 @@ void os_stream_address(const struct os_stream *stream, bool mine, unsigned *host
 /* ---- os_disk.c ---- */
 
 struct os_disk *os_disk_new(void);
+/* Returns a new disk with the same files, all of them synced. */
+struct os_disk *os_disk_copy(const struct os_disk *disk);
 /* Everything is gone, as with a new disk. */
 void os_disk_wipe(struct os_disk *disk);
 /* A bit flips in one of its files, while the host is off: the path of that file; NULL: there is none. */

@@ -639,3 +639,21 @@ void os_disk_wipe(struct os_disk *disk)
 	forget_inodes(disk);
 	make_root(disk);
 }
+
+struct os_disk *os_disk_copy(const struct os_disk *disk)
+{
+	struct os_disk *copy = os_disk_new();
+
+	for (unsigned i = 0; i < disk->now.end; i++) {
+		const struct entry *entry = &disk->now.entries[i];
+
+		if (entry->inode == NULL || os_disk_find(copy, entry->path) != NULL)
+			continue;
+		struct os_inode *inode = os_disk_make(copy, entry->path, entry->inode->directory);
+
+		if (entry->inode->now.size > 0)
+			os_inode_write(inode, 0, entry->inode->now.data, entry->inode->now.size);
+	}
+	os_disk_write_back(copy);
+	return copy;
+}

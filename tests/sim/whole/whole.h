@@ -68,7 +68,8 @@ struct kv_operations;
 	X(COLD, "slow lookups")                                                                    \
 	X(CLOCK_ALONE, "wrong clocks while a voter is down")                                       \
 	X(LARGE_ALONE, "large appends on slow links")                                              \
-	X(SICK_ALONE, "sick nodes")
+	X(SICK_ALONE, "sick nodes")                                                                \
+	X(COPY_ALONE, "copied and emptied disks")
 
 enum whole_fault {
 #define X(name, text) WHOLE_FAULT_##name,
@@ -229,7 +230,10 @@ struct whole_node {
 	uint64_t id;           /* its number, until auto-join draws another */
 	uint64_t head_to_join; /* a new node is not ready before it has this position; 0: it was */
 	bool rejoins;          /* auto-join has not finished */
-	bool rotten; /* a bit of its last write has flipped, and it has not started since */
+	unsigned clone_of; /* the node whose disk and settings it has, on another host; 0: none */
+	bool is_alone;     /* it has no initial-members */
+	bool was_reverted; /* its disk is an old copy, and it has not started since */
+	bool rotten;       /* a bit of its last write has flipped, and it has not started since */
 	bool awaits_repair;
 	bool stopping, serving;
 	bool retired;                 /* it was removed, or lost its disk: it never starts again */
@@ -360,6 +364,10 @@ void clock_check_response(struct span response);
 
 void whole_large_prepare(void); /* changes the machine and the limits that the seed has drawn */
 void whole_large_start(void);   /* `extra` ends with the scenario */
+
+/* ---- whole_copies.c: a scenario with copied and emptied disks, instead of the usual programs ---- */
+
+void whole_copies_start(void); /* `extra` ends with the scenario */
 
 /* ---- whole_sick.c: a scenario with nodes that are alive but cannot keep up ---- */
 

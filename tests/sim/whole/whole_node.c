@@ -78,13 +78,16 @@ static uint64_t window_of(const struct whole_node *node)
 static void make_settings(const struct whole_node *node, struct node_settings *settings)
 {
 	const struct whole_limits *limits = &whole.limits;
+	const unsigned number = node->clone_of != 0 ? node->clone_of : node->process->number;
 	struct error error;
 
 	settings_set_defaults(&node_settings_table, settings);
-	set(settings, "node-id", "", node->process->number, "");
+	set(settings, "node-id", "", number, "");
 	set(settings, "client-listen", "10.0.0.", node->process->number, ":7001");
 	set(settings, "peer-listen", "10.0.0.", node->process->number, ":7101");
-	set(settings, "data-dir", "/annal/", node->process->number, "");
+	set(settings, "client-advertise", "10.0.0.", number, ":7001");
+	set(settings, "peer-advertise", "10.0.0.", number, ":7101");
+	set(settings, "data-dir", "/annal/", number, "");
 	set(settings, "election-timeout-ms", "", limits->election_ms, "");
 	set(settings, "heartbeat-ms", "", limits->election_ms / 6, "");
 	set(settings, "max-append", "", limits->append_bytes, "");
@@ -99,7 +102,8 @@ static void make_settings(const struct whole_node *node, struct node_settings *s
 	set(settings, "segment-bytes", "", limits->append_bytes + 2240 * KIB, "");
 	set(settings, "read-threads", "", limits->read_threads, "");
 	set(settings, "undelete-seconds", "", limits->undelete_s, "");
-	set_members(node, settings);
+	if (!node->is_alone)
+		set_members(&whole.nodes[number - 1], settings);
 	settings->auto_join = whole_join_uses_auto_join(node);
 	int status = node_settings_prepare(settings, &error);
 
@@ -158,7 +162,7 @@ static bool run_once(struct whole_node *node)
 		os_process_exit((int)code);
 	}
 	node->id = node->node->settings.node_id;
-	node->rotten = false;
+	node->rotten = node->was_reverted = false;
 	node->serving = true;
 	bool restarts = node_run(node->node);
 
@@ -328,7 +332,8 @@ static void *post_look(void *arg)
 
 void whole_node_look(struct whole_node *node)
 {
-	if (whole_node_serves(node) && !node->process->paused)
+	if (whole_node_serves(node) && !node->process->paused && !node->is_alone &&
+	    node->clone_of == 0)
 		os_fiber_detach(os_fiber_new(node->process, post_look, node));
 }
 

@@ -308,7 +308,7 @@ static void check_loaded(const struct log *before, const struct log *now)
 	const struct whole_node *node = &whole.nodes[os_current()->number - 1];
 	raft_index index = before->stored;
 
-	if (node->damaged || node->rotten || index <= now->snapshot)
+	if (node->damaged || node->rotten || node->was_reverted || index <= now->snapshot)
 		return;
 	if (index > now->submitted || now->terms[index] != before->terms[index])
 		os_violation("node %u starts without index %llu, which was said to be stored",
@@ -452,6 +452,11 @@ struct guard *__wrap_guard_new(struct raft *raft, struct raft_io *inner,
 struct guard *__wrap_guard_new(struct raft *raft, struct raft_io *inner,
 			       const struct guard_options *options)
 {
+	const struct whole_node *node = &whole.nodes[os_current()->number - 1];
+
+	/* These logs are no member's. */
+	if (node->is_alone || node->clone_of != 0)
+		return __real_guard_new(raft, inner, options);
 	struct guard_options watched = *options;
 	struct log *log = own_log();
 

@@ -398,9 +398,9 @@ static void run_workload(void)
 	restart();
 }
 
-static void run_large_appends(void)
+static void run_program(void (*start)(void))
 {
-	whole_large_start();
+	start();
 	while (whole.extra->runs && !os.violated)
 		step();
 }
@@ -437,7 +437,9 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 		for (unsigned i = 0; i < whole.nodes_count; i++)
 			whole_node_start(&whole.nodes[i]);
 	if (scenario == WHOLE_FAULT_LARGE_ALONE)
-		run_large_appends();
+		run_program(whole_large_start);
+	else if (scenario == WHOLE_FAULT_COPY_ALONE)
+		run_program(whole_copies_start);
 	else
 		run_workload();
 	stop();

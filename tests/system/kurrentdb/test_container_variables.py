@@ -116,6 +116,7 @@ class ContainerVariablesTest(unittest.TestCase):
             "KurrentDB__EncryptionAtRest__Enabled": "true",
             "KURRENTDB_CONFIG": "/etc/kurrentdb/kurrentdb.conf",
             "KURRENTDB_CLUSTER_SIZE": "3",
+            "KURRENTDB_DB": "/data",
         }.items():
             with self.subTest(name):
                 result = self.annald({**self.listen, "KURRENTDB_INSECURE": "true", name: value})

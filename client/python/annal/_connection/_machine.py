@@ -39,6 +39,7 @@ ABSENT_SECONDS = 0.2  # nobody has looked at what came for so long: that is no s
 NODES_MAX = 32
 
 REFUSED_EVERYWHERE = ("UNAUTHENTICATED", "ACCESS_DENIED", "INVALID_ARGUMENT")
+PARAMS_DEPTH_MAX = 14  # a message can have 16 levels
 RETRIED = ("NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "NOT_READY", "OVERLOADED")
 
 
@@ -50,6 +51,12 @@ def is_final(error: errors.AnnalError) -> bool:
     """
     violations = error.violations if isinstance(error, errors.WrongExpectedVersion) else ()
     return any(isinstance(one.expected, int) and one.expected < one.actual for one in violations)
+
+
+def _is_deeper(value: object, depth: int) -> bool:
+    """Returns whether a value has more than `depth` levels of lists and maps."""
+    parts = value.values() if isinstance(value, dict) else value if isinstance(value, (list, tuple)) else None
+    return parts is not None and (depth == 0 or any(_is_deeper(part, depth - 1) for part in parts))
 
 
 class Machine:
@@ -440,6 +447,11 @@ class Machine:
 
     def call_lost(self, call: Call, why: str) -> None:
         """Its connection has ended."""
+        if _is_deeper(call.params, PARAMS_DEPTH_MAX):  # for which a node ends the connection
+            call.finish(
+                error=ValueError(f"{call.method}: the parameters nest more than {PARAMS_DEPTH_MAX} levels deep")
+            )
+            return
         error = errors.Unavailable(why)
         call.maybe_happened |= call.to_leader
         if call.repeatable:
