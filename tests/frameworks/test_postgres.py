@@ -273,7 +273,7 @@ class MovingIn(Case):
         self.sql.execute(EVENTS)
         self.sql.execute(MANY.format(count=10, streams=2))
         self.store.call("tag_keep", {"rules": json.dumps([{"field": "data.sku", "prefix": "sku:", "optional": True}])})
-        self.assertIn("the same", self.run_it("import"))
+        self.assertIn("the same", self.run_it("import", "--shift-times"))
         self.assertEqual(self.store.count(annal.query(tags="sku:3")), 1)
         self.store.call("tag_stop", {"ids": [1]})
         self.assertIn("do not match", self.run_it("import", code=1))

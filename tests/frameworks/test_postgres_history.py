@@ -3,6 +3,7 @@
 import os
 import random
 import signal
+import socket
 import subprocess
 import threading
 import unittest
@@ -122,7 +123,12 @@ class Source(HistoryCase):
         pooler = subprocess.Popen([*self.server.user, self.server.program("pgbouncer"), "--quiet", path])
         self.addCleanup(pooler.wait)
         self.addCleanup(pooler.terminate)
-        self.wait_for(lambda: os.path.exists(os.path.join(folder, ".s.PGSQL.6432")))
+
+        def is_listening():
+            with socket.socket(socket.AF_UNIX) as probe:
+                return probe.connect_ex(os.path.join(folder, ".s.PGSQL.6432")) == 0
+
+        self.wait_for(is_listening)
         return f"postgresql://annal@/shop?host={folder}&port=6432"
 
     def test_a_pooled_session_is_left_unchanged(self):
