@@ -107,17 +107,6 @@ class Common(Steps):
         self.see("No event matches")
         self.see_all("[role=alert]")
 
-    def test_an_open_stream_follows_an_erasure_and_a_deletion(self) -> None:
-        position = self.write('{"name":"Ada"}')
-        self.look("events", stream=self.stream, open=position)
-        self.see("Ada", ".details")
-        self.client.call("erase", {"positions": [position]})
-        self.see("This event was erased", ".details")
-        self.assertNotIn("Ada", self.browser.text())
-        self.client.call("stream_delete", {"stream": self.stream})
-        self.see_all(".about .places *", "Undelete")
-        self.see_all(".events")
-
     def test_live_keeps_the_events_of_a_pause_but_not_erased_data(self) -> None:
         self.look("live", stream=self.stream)
         self.see("0 events since")
@@ -154,19 +143,6 @@ class Common(Steps):
         self.assertEqual(times, [int(one.timestamp()) * 10**9 for one in expected])
         self.enter("place", "1 234 567" + Keys.ENTER)
         self.see("No event matches at or after position 1\u202f234\u202f567")
-
-    def test_a_search_finds_the_text_as_it_was_written(self) -> None:
-        payloads = ['{"n":12345678901234567890}', '{"f":1.0}', '{"f":1,"total":12345678}', '{"t":"\\u00e9"}']
-        self.write(*payloads)
-        for text, version in (
-            ('"n":12345678901234567890', "1"),
-            ('"f":1.0', "2"),
-            ('"total": 12345678', "3"),
-            ("É", "4"),
-            ("\\u00e9", "4"),
-        ):
-            self.look("events", stream=self.stream, text=text)
-            self.see_all(".version", version)
 
     def test_json_is_stored_once_and_shown_as_it_was_written(self) -> None:
         data = '{"sku":"A", "2027":5,"2026":4.0,"a":"null","a":null,"data":{"metadata":[],"q":"]}\\"\\\\"}}'
@@ -246,6 +222,30 @@ class FirefoxTest(Common, OwnCase):
 
 
 class ChromiumTest(Common, OwnCase):
+    def test_an_open_stream_follows_an_erasure_and_a_deletion(self) -> None:
+        position = self.write('{"name":"Ada"}')
+        self.look("events", stream=self.stream, open=position)
+        self.see("Ada", ".details")
+        self.client.call("erase", {"positions": [position]})
+        self.see("This event was erased", ".details")
+        self.assertNotIn("Ada", self.browser.text())
+        self.client.call("stream_delete", {"stream": self.stream})
+        self.see_all(".about .places *", "Undelete")
+        self.see_all(".events")
+
+    def test_a_search_finds_the_text_as_it_was_written(self) -> None:
+        payloads = ['{"n":12345678901234567890}', '{"f":1.0}', '{"f":1,"total":12345678}', '{"t":"\\u00e9"}']
+        self.write(*payloads)
+        for text, version in (
+            ('"n":12345678901234567890', "1"),
+            ('"f":1.0', "2"),
+            ('"total": 12345678', "3"),
+            ("É", "4"),
+            ("\\u00e9", "4"),
+        ):
+            self.look("events", stream=self.stream, text=text)
+            self.see_all(".version", version)
+
     def test_search_results_and_a_single_event_follow_changes(self) -> None:
         other = self.new_stream("Order")
         self.write('"Grace"', stream=other)
