@@ -155,6 +155,7 @@ class Streams(ClientCase):
         self.append(f"{self.category}-2", later[0])
         options = {"stream_position": link.stream_position, "resolve_links": True, "timeout": SECONDS}
         with self.client.subscribe_to_stream(view, **options) as subscription:
+            self.assertEqual(next(subscription).type, "$metadata")
             self.assertEqual(next(subscription).id, later[0].id)
             self.append(f"{self.category}-2", later[1])
             self.assertEqual(next(subscription).id, later[1].id)

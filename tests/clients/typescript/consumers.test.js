@@ -312,6 +312,7 @@ describe("a read model", () => {
   });
 
   it("keeps the own database of a second instance current, and waits for that database", async () => {
+    useShortClaims();
     const { store, name } = test;
     start(new Model());
     await store.checkpointWait(name, await test.put([1]));

@@ -85,6 +85,7 @@ export class ReadModelConsumer extends Consumer {
   private neglected: { bookmark: string | undefined; since: number } | undefined;
   /** A position that an unclaimed instance must reach even if no event arrives. */
   private awaited = 0;
+  private isLive = false;
   private isSetUp = false;
   private setUpProblem = "";
   private readonly sql: SqlModel<unknown, StoredEvent> | undefined;
@@ -366,7 +367,10 @@ export class ReadModelConsumer extends Consumer {
     try {
       await this.open();
       timer = setTimeout(remind, Claim.ttlMs / 10);
-      for (;;) await this.follow();
+      for (;;) {
+        this.isLive = false;
+        await this.follow();
+      }
     } finally {
       clearTimeout(timer);
       [this.isUnclaimed, this.stored] = [false, this.done];
@@ -419,7 +423,7 @@ export class ReadModelConsumer extends Consumer {
 
   /** A node reports no progress over records such as checkpoints, except when a new subscription catches up. */
   protected override leavesWhenIdle(): boolean {
-    const leaves = this.isUnclaimed && this.awaited > this.done && this.notices.length === 0;
+    const leaves = this.isUnclaimed && this.isLive && this.awaited > this.done;
     this.awaited = 0;
     return leaves;
   }
@@ -516,6 +520,7 @@ export class ReadModelConsumer extends Consumer {
   }
 
   protected async take({ events, life, live, position }: Batch): Promise<void> {
+    this.isLive = live;
     if (life && isDeletion(life)) this.notices.push({ life, position });
     const change = life && !isDeletion(life) ? life : undefined;
     if (this.notices.length > 0) {
