@@ -16,6 +16,11 @@ $(B)/tests/sim/whole/plain.o: $(SIM_WHOLE_PLAIN)
 	@$(LD) -r -o $@ $^
 	@$(OBJCOPY) --keep-global-symbol=whole_plain_start --keep-global-symbol=whole_window_start $@
 
+# libannal as in LIB_A, except for one call: see whole_private_network.c.
+$(B)/tests/sim/whole/libannal.o: $(LIBRARY_OBJECTS)
+	@$(LD) -r --wrap=address_is_loopback -o $@ $^ $(filter -L%,$(LDFLAGS)) $(LIBS_embedded)
+	@$(OBJCOPY) --wildcard --keep-global-symbol='annal_*' $@
+
 # Calls that the simulator observes or adjusts; see WHOLE_WRAP in whole.h, and whole_raft.c.
 SIM_WHOLE_WATCHED := $(patsubst %,-Xlinker --wrap=%,guard_new founding_judge machine_decide store_find_match \
                      store_wants_gc tail_add_hole request_answer_result groups_new group_save store_apply)
@@ -24,12 +29,11 @@ SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,request_new requests_abandon
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,auto_join_free peer_client_call snapshot_find packed_builder_finish)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,wal_batch_seal wal_files_renew instance_steer wire_entries_that_fit replica_resume)
 SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,backup_writer_open backup_writer_open_sink snapshot_expiry_look store_tag)
-SIM_WHOLE_WATCHED += $(patsubst %,-Xlinker --wrap=%,address_is_loopback uri_parse uri_exposes_secret_to)
 
 # -rdynamic: libuv and libraft get the simulated functions, too.
 # The programs use libannal as its users get it; the nodes use parts of the same sources.
 $(SIM_WHOLE): $(SIM_WHOLE_OBJECTS) $(B)/tests/sim/seed.o $(B)/tests/defects/defects.o $(SIM_WHOLE_PARTS) \
-              $(B)/tests/sim/whole/plain.o $(LIB_A) $(B)/client.a
+              $(B)/tests/sim/whole/plain.o $(B)/tests/sim/whole/libannal.o $(B)/client.a
 	@echo "  LINK  $@"
 	@$(LINK) -rdynamic $(SIM_WHOLE_WATCHED) -o $@ $^ $(LIBS_node) -ldl
 
