@@ -135,6 +135,7 @@ class PostgresDeletions(Deletions):
         self.database.execute("CREATE TABLE notes (stream text PRIMARY KEY) PARTITION BY LIST (stream)")
         self.database.execute("CREATE TABLE rest PARTITION OF notes DEFAULT")
         for listed, referenced in (("notes", "rest"), ("rest", "notes")):
+            self.name += listed  # another model, because a new table would require a rebuild
             self.database.execute(f"CREATE TABLE likes (stream text REFERENCES {referenced} ON DELETE CASCADE)")
             self.assert_warns("foreign key of table likes would change", schema="", tables=[listed], plan="replay")
             self.database.execute("DROP TABLE likes")
