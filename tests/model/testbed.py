@@ -14,6 +14,7 @@ from state import SECOND, UNDELETE_TIME
 
 # A small Raft log, so that an absent node soon has to catch up from its peers and a scrub has little to write.
 SETTINGS = (
+    "allow-plain=yes",  # the model creates accounts, but does not log in
     "log-retained-bytes=1M", "log-trailing-bytes=256K", "segment-bytes=3M", "max-append=512K", "max-event=64K",
     "disk-free-bytes=1M", f"undelete-seconds={UNDELETE_TIME // SECOND}",
 )  # fmt: skip

@@ -186,12 +186,9 @@ def timers(job: Job) -> None:
 
 def erase(event_type: str, options: Params, job: Job) -> None:
     connection = job.connect()
-    request = {"query": [{"types": [event_type]}], "from": 1, "until": 70_000, "timeout_ms": 60_000, **options}
+    request = {"query": [{"types": [event_type]}], "until": 70_000, "timeout_ms": 60_000, **options}
     job.begin()
-    while request["from"]:
-        result = connection.call("erase", request)
-        job.count(result["events"])
-        request["from"] = result["next"]
+    job.count(connection.call("erase", request, 60)["events"])
 
 
 # Loads that search the log come first, while it is still short enough for a condition to scan.

@@ -69,12 +69,10 @@ class CopiesTest(OwnCase):
         self.assertEqual([stream for stream in erased + kept if self.documents(stream)[0]], kept)
         self.assertEqual(self.documents("Name-1"), [b"", b"later"])
 
-    def test_metadata_is_erased_across_the_pages_of_a_large_erasure(self) -> None:
+    def test_metadata_is_erased_across_the_records_of_a_large_erasure(self) -> None:
         for count in (4094, 10):
             self.call("metadata_put", stream="Large-1", data=b"Anna")
             self.call("append", stream="Large-1", events=[event(data=b"Anna") for _ in range(count)])
             self.call("metadata_put", stream="Large-1", data=b"Anna")
-        first = self.erase({"streams": ["Large-1"]})
-        self.assertEqual((first["events"], self.documents("Large-1")), (4096, [b"", b"", b"Anna", b"Anna"]))
-        second = self.erase({"streams": ["Large-1"]}, **{"from": first["next"]})
-        self.assertEqual((second["events"], second["next"], self.documents("Large-1")), (12, None, [b""] * 4))
+        done = self.erase({"streams": ["Large-1"]})
+        self.assertEqual((done["events"], len(done["erasures"]), self.documents("Large-1")), (4108, 2, [b""] * 4))

@@ -122,11 +122,10 @@ class WarningsTest(KeepCase):
             self.assertFalse(self.warns("rule 1 copies", *options), options)
         self.assert_exit(self.annal("erase", "S-1", "--fields", "data"), 1, "rule 1 copies", "--yes")
 
-    def test_an_import_after_a_kept_rule_warns_before_it_stores(self):
-        line = {"stream": "S-1", "type": "A", "data": {"u": 1}}
+    def test_an_import_after_a_kept_rule_must_accept_later_timestamps(self):
+        line = {"stream": "S-1", "type": "A", "data": {"u": 1}, "created": "2020-01-01T00:00:00Z"}
         self.assert_exit(self.tag([RULE], "--keep", "--yes"), 0, "Import any history first")
-        said = self.good("import", self.file(json.dumps({**line, "created": "2020-01-01T00:00:00Z"}), "old")).err
-        self.assertLess(said.index("will lose their timestamps"), said.index("was not preserved"))
-        line["stream"] = "S-2"
-        said = self.good("import", self.file(json.dumps({**line, "created": "2020-01-02T00:00:00Z"}), "later")).err
-        self.assertNotIn("will lose", said)
+        old = self.file(json.dumps(line), "old")
+        self.bad(1, "--shift-times", "import", old)
+        self.good("import", old, "--shift-times")
+        self.assertEqual(read(self.node)[0][TAGS], ["u:1"])
