@@ -233,6 +233,8 @@ def erasure_list(state, params, response, _now):
     keys = ("erasure", "position", "created", "fields")
     listed = [{key: erasure.status[key] for key in keys if key in erasure.status} for erasure in state.erasures]
     expect({"count": len(listed)}, response)
+    for one in response["erasures"]:  # the leader adds "copies" if a backup may need it
+        one["fields"] = [name for name in one["fields"] if name != "copies"]
     expect({"erasures": listed[params["from"] - 1 :][: len(response["erasures"]) or 1]}, response)
     require_no_erased_data(state, response)
 

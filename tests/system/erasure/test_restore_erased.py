@@ -152,7 +152,8 @@ class ExportTest(BackupCase):
         for node in self.cluster.followers():
             node.kill()
         command = [program("annal"), "--url", f"annal://{leader.address}", "erasures", "--export"]
-        done = subprocess.run(command, capture_output=True, text=True, check=True)
+        self.assertEqual(subprocess.run(command, capture_output=True, check=False).returncode, 3)
+        done = subprocess.run([*command, "--allow-stale"], capture_output=True, text=True, check=True)
         header, *lines = map(json.loads, done.stdout.splitlines())
         self.assertEqual((header["erasures"], [line["erasure"] for line in lines]), (16, list(range(1, 17))))
         self.assertEqual([len(line["positions"]) for line in lines], [4096, 1] * 8)

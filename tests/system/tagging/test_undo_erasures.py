@@ -5,6 +5,7 @@ import re
 
 from annal_rpc import DATA, METADATA, STREAM, TAGS, event, new_id
 from tag_case import TagCase, ask, by, encode, head, read
+from test_backup import annald
 
 FIELDS = (
     ["tags"],
@@ -25,7 +26,7 @@ class TwinTest(TagCase):
     def erase(self, number, step):
         fields, selection = CASES[number][0][step]
         query = by(f"c:{number}") if selection == "by tag" else [{"streams": [f"S-{number}", f"T-{number}"]}]
-        more = {"until": head(self.node)}
+        more = {"until": head(self.node), "allow_absent": True}  # the first erasure may have taken the path
         if "mask" in fields or "replace" in fields:
             more["replacement"] = encode({"data.name" if "mask" in fields else "name": f"step {step}"})
         ask(self.node, "erase", query=query, fields=[one for one in fields if one != "replace"], id=new_id(), **more)
@@ -127,13 +128,12 @@ class TwinTest(TagCase):
         self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""])
         self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
 
-    def test_too_little_memory_for_the_repeated_erasures_gives_a_warning(self):
+    def test_too_little_memory_for_the_repeated_erasures_fails_the_restore(self):
         def undo(*options):
             node, _ = self.restored(follower.directory, "--undo", "deletion:V-1", "--since", str(point), *options)
             self.other.wait_writable()
             self.assertEqual({one[DATA] for one in read(node, query=[{"types": ["A"]}])}, {b"209"})
-            unflagged = read(node, query=[{"types": ["A"]}], erased="skip")
-            return len(unflagged), re.findall(r"too little memory.* --memory-bytes (\w+)", self.restore_output)
+            self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
 
         for _ in range(10):
             ask(self.node, "append", stream="V-1", events=[event("A", b"{}", tags=["canary"]) for _ in range(1000)])
@@ -149,6 +149,8 @@ class TwinTest(TagCase):
             ask(self.node, "erase", query=[{"categories": ["V"]}], fields=["data"], **more)
         self.wait_backed_up(follower)
 
-        self.assertEqual(undo(), (10000, ["513MiB"]))
-        self.assertEqual(undo("--memory-bytes", "513MiB"), (0, []))
-        self.assertEqual(undo("--until", str(point)), (0, []))
+        arguments = ("--undo", "deletion:V-1", "--since", str(point), "--data", self.path("small"))
+        code, output = annald("restore", follower.directory, *arguments, "--config", self.node.conf)
+        self.assertEqual((code, re.findall(r"too little memory.* --memory-bytes (\w+)", output)), (1, ["513MiB"]))
+        undo("--memory-bytes", "513MiB")
+        undo("--until", str(point))
