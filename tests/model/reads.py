@@ -233,9 +233,9 @@ def erasure_list(state, params, response, _now):
     keys = ("erasure", "position", "created", "fields")
     listed = [{key: erasure.status[key] for key in keys if key in erasure.status} for erasure in state.erasures]
     expect({"count": len(listed)}, response)
-    for one in response["erasures"]:  # the leader adds "copies" if a backup may need it
-        one["fields"] = [name for name in one["fields"] if name != "copies"]
-    expect({"erasures": listed[params["from"] - 1 :][: len(response["erasures"]) or 1]}, response)
+    # The leader adds the field "copies" if a backup may need it.
+    shown = [one | {"fields": [name for name in one["fields"] if name != "copies"]} for one in response["erasures"]]
+    expect({"erasures": listed[params["from"] - 1 :][: len(shown) or 1]}, {"erasures": shown})
     require_no_erased_data(state, response)
 
 
