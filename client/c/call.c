@@ -108,6 +108,7 @@ void call_start(struct annal_client *client, struct call *call, uint32_t timeout
 	call_check(client, call);
 	call->timeout_ms = timeout_ms > 0 ? timeout_ms : client->options.timeout_ms;
 	call->patient = timeout_ms == 0 && !call->writes;
+	client->writes_started += call->writes;
 	/* Within a callback the clock of the turn is fresh enough. */
 	if (!client->calling_back)
 		client->now_ms = clock_monotonic_ms();

@@ -158,6 +158,7 @@ struct annal_client {
 	struct decode_error answer_error;    /* of the answer that is being handled */
 	struct buffer answer;                /* of the last blocking call */
 	bool wrote;                          /* the last blocking call was a write */
+	uint64_t writes_started;             /* the number of calls that could change anything */
 	const struct marks *decision_erased; /* of the decision that is being made, or NULL */
 	struct server *answering; /* whose answer a call_done is handling; NULL: no one's */
 	struct decode_versions versions;

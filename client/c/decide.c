@@ -4,7 +4,8 @@
  * attempt may have been deleted or erased since. No attempt starts after the timeout, but each
  * request gets the full timeout, so that a slow decision is not sent without time for its response.
  *
- * A decision that appends nothing has no condition, so a linearizable read checks its input instead.
+ * A decision that appends nothing has no condition, so its input is read again linearizably instead.
+ * If the callback has sent a write of its own, it is not repeated, because it would write twice.
  */
 #include "client/c/page.h"
 
@@ -174,32 +175,45 @@ static enum annal_code read_events(struct decision *decision)
 	return decision->accepts_partial ? ANNAL_OK : check_streams(decision, &page->public);
 }
 
+static bool has_same_events(const struct decision *a, const struct decision *b)
+{
+	const struct annal_event *first = (const void *)a->events.data;
+	const struct annal_event *second = (const void *)b->events.data;
+
+	if (a->events.size != b->events.size ||
+	    !span_equal(buffer_span(&a->erased.positions), buffer_span(&b->erased.positions)))
+		return false;
+	for (size_t i = 0; i < a->events.size / sizeof *first; i++)
+		if (first[i].position != second[i].position)
+			return false;
+	return true;
+}
+
 /*
  * Sets *is_stale if the events that were read lack an acknowledged change, as they can on a follower
  * or a deposed leader. The next attempt's read is then linearizable, so it needs no such check.
  */
 static enum annal_code check_current(struct decision *decision, bool *is_stale)
 {
-	const struct annal_read read = {.stream = decision->stream,
-					.query = decision->query,
-					.from = decision->seen + 1,
-					.limit = 1,
-					.consistency = ANNAL_CONSISTENCY_LINEARIZABLE,
-					.timeout_ms = decision->timeout_ms};
+	struct decision current = {.client = decision->client,
+				   .stream = decision->stream,
+				   .query = decision->query,
+				   .timeout_ms = decision->timeout_ms,
+				   .accepts_partial = true,
+				   .consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
 
 	if (decision->consistency == ANNAL_CONSISTENCY_LINEARIZABLE)
 		return ANNAL_OK;
-	struct page *page = page_new();
-	const struct annal_page *newer = &page->public;
-	enum annal_code code = page_read(decision->client, &read, (struct span){0}, NULL, page);
+	enum annal_code code = read_events(&current);
 
-	*is_stale = code == ANNAL_OK &&
-		    (newer->count > 0 || !newer->end || is_deleted(newer) != decision->is_deleted ||
-		     (decision->stream != NULL && newer->version != decision->seen));
-	page_free(page);
+	*is_stale =
+		code == ANNAL_OK && (!has_same_events(decision, &current) ||
+				     current.is_deleted != decision->is_deleted ||
+				     (decision->stream != NULL && current.seen != decision->seen));
+	forget_events(&current);
 	if (*is_stale)
 		decision->consistency = ANNAL_CONSISTENCY_LINEARIZABLE;
-	return code == ANNAL_STREAM_NOT_FOUND ? ANNAL_OK : code;
+	return code;
 }
 
 bool annal_decision_is_erased(const struct annal_client *client, uint64_t position)
@@ -329,6 +343,8 @@ static enum annal_code decide_once(struct decision *decision, annal_decision *de
 	*overtaken = *is_stale = false;
 	if (code != ANNAL_OK)
 		return code;
+	const uint64_t writes_before = client->writes_started;
+
 	client->decision_erased = &decision->erased;
 	decide_now(arg, (const void *)decision->events.data,
 		   decision->events.size / sizeof(struct annal_event), &append);
@@ -336,7 +352,8 @@ static enum annal_code decide_once(struct decision *decision, annal_decision *de
 	if (append.writes_count == 0 && append.checks_count == 0 && append.checkpoint == NULL) {
 		if (result != NULL)
 			*result = (struct annal_append_result){0};
-		return check_current(decision, is_stale);
+		return client->writes_started == writes_before ? check_current(decision, is_stale)
+							       : ANNAL_OK;
 	}
 	const char *problem = wire_append_problem(&append);
 	size_t conditions = append.conditions_count;

@@ -123,7 +123,11 @@ void method_digest(struct request *request)
 		return;
 	}
 	struct digest *digest = memory_zeroed(1, sizeof *digest);
+	struct span asked;
 
+	/* A digest describes this node, even over HTTP and without a quorum. */
+	if (!arguments_find(&request->arguments, "consistency", &asked))
+		consistency.kind = CONSISTENCY_LOCAL;
 	/* The hash at a given position never changes, so only that position has to be waited for. */
 	if (position > 0)
 		consistency = (struct consistency){CONSISTENCY_POSITION, position};

@@ -1,6 +1,7 @@
 /* stream_list, category_list, type_list: which names there are, a page at a time. See read_job.h. */
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
+#include "node/request/unset.h"
 
 #include "base/assert.h"
 #include "base/text.h"
@@ -113,7 +114,8 @@ static void list(struct request *request, enum name_kind kind, uint64_t limit_de
 
 	job->names.kind = kind;
 	read_job_begin(job, (kind != NAMES_STREAMS ||
-			     (get_category(request, &job->names.category) &&
+			     (!unset_rejects_list(request) &&
+			      get_category(request, &job->names.category) &&
 			      request_arg_bool(request, "deleted", &job->names.with_deleted))) &&
 				    get_names(job, limit_default));
 }

@@ -76,3 +76,19 @@ bool unset_rejects_read(struct request *request)
 		"a query, or \"all\"");
 	return true;
 }
+
+bool unset_rejects_list(struct request *request)
+{
+	const char *const keys[] = {"prefix", "category"};
+
+	for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++) {
+		if (!is_nil(&request->arguments, keys[i]))
+			continue;
+		request_answer_invalid(request, keys[i],
+				       "%s must not be null, because more streams would be listed; "
+				       "specify a value, or omit the key",
+				       keys[i]);
+		return true;
+	}
+	return false;
+}

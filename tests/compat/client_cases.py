@@ -26,6 +26,8 @@ REJECTED_BY_NEW_LIBRARIES = {
     "an update does not load the snapshot of another fold": {"python", "typescript"},
     "an update fails if only an unusable snapshot has the truncated events": {"python", "typescript"},
     "an update of a truncated stream keeps using an untyped snapshot": {"python", "typescript"},
+    "a wrong address is never silent": {"typescript"},
+    "a wrong certificate is never silent": {"typescript"},
 }
 # The release's libraries keep `allow_absent` to themselves, so a current node rejects the mask.
 REJECTED_BY_NEW_NODES = {"a mask may match nothing if absent paths are allowed": {"c", "go", "python", "typescript"}}

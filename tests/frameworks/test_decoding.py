@@ -1,5 +1,7 @@
 """Generated event types give the same values, errors, stored bytes and calls of user code as in release 1.3.
 
+There are two exceptions: a placeholder that the type rejects is an error, and a Decimal gets all digits of a number.
+
 SEEDS=5000 runs more types.
 """
 
@@ -76,7 +78,8 @@ LEAVES = [
 ]
 UNDECODABLE = [(Unresolved, {}), (typing.Literal[b"a"], "a"), (typing.SupportsAbs[int], None), (bytes, "a")]
 WRONG = [None, 0, 1.5, "", "a", True, [], [None], {}, {"a": 1}]
-NUMBERS = b"1.50 15e-1 1E2 -0 -0.0 1e400 1e-400 NaN 0.12345678901234567890123 12345678901234567890.0".split()
+LONG_NUMBERS = [b"0.12345678901234567890123", b"12345678901234567890.0"]
+NUMBERS = [*b"1.50 15e-1 1E2 -0 -0.0 1e400 1e-400 NaN".split(), *LONG_NUMBERS]
 
 
 def note(value):
@@ -159,6 +162,11 @@ def outcome(client, kind, style, payload, erased):
     return seen, list(calls)
 
 
+def rounded(text):
+    """Replaces each Decimal in the text with the nearest float."""
+    return re.sub(r"Decimal\('([^']+)'\)", lambda found: repr(float(found[1])), text)
+
+
 class Decoding(unittest.TestCase):
     maxDiff = None
 
@@ -176,6 +184,12 @@ class Decoding(unittest.TestCase):
 
     def compare(self, kind, payload, style="plain", erased=False):
         old, new = (outcome(client, kind, style, payload, erased) for client in (self.released, annal))
+        if erased and "which was erased" in str(new[0].get("error")):
+            self.assertEqual((old[0]["value"], "value" in new[0]), (repr(json.loads(payload)), False))
+            return new[0]
+        if any(number in payload for number in LONG_NUMBERS) and "Decimal(" in old[0].get("value", ""):
+            self.assertEqual(rounded(old[0]["value"]), rounded(new[0]["value"]), payload)
+            return new[0]
         self.assertEqual(old[0], new[0], payload)
         self.assertEqual(old[1], new[1], payload)
         return new[0]
@@ -198,7 +212,9 @@ class Decoding(unittest.TestCase):
             model = pydantic.create_model("Model", a=(kind, ...), __config__={"coerce_numbers_to_str": True})
             for number in NUMBERS:
                 with self.subTest(kind=kind, number=number):
-                    self.compare(model, b'{"a":%s}' % number)
+                    seen = self.compare(model, b'{"a":%s}' % number)
+                    if kind is Decimal and number in LONG_NUMBERS:
+                        self.assertEqual(seen["value"], f"Model(a=Decimal('{number.decode()}'))")
 
     def test_an_overridden_parser_gets_the_same_text(self):
         class Model(pydantic.BaseModel):

@@ -69,6 +69,22 @@ class Pydantic(NodeCase):
             data = next(self.connect(types=[kind], **options).read(self.stream)).data
             self.assertEqual((data.total, data.rate), (Decimal(digits), float(digits)))
 
+    def test_a_float_with_17_digits_fits_a_short_decimal(self):
+        kind = pydantic.create_model("T", total=(Decimal, pydantic.Field(max_digits=10)))
+        self.store.append(new(self.stream, "T", b'{"total": 0.10000000000000001}'))
+        self.assertEqual(next(self.connect(types=[kind]).read(self.stream)).data.total, Decimal("0.1"))
+
+    def test_a_query_with_another_spelling_of_a_time_gets_the_stored_one(self):
+        kind, at = pydantic.create_model("T", at=(datetime, ...)), datetime(2030, 1, 1, tzinfo=UTC)
+        store = self.connect(types=[kind], tags={kind: annal.Tag("data.at", "slot:")})
+
+        def book(text):
+            return store.decide(annal.query(tags=f"slot:{text}"), lambda _: new(self.stream, kind(at=at)))
+
+        for text in at, at.isoformat():
+            self.assertRaisesRegex(ValueError, "slot:2030-01-01T00:00:00Z", book, text)
+        self.assertEqual(book("2030-01-01T00:00:00Z").version, 1)
+
     def test_a_model_that_would_be_read_back_changed_is_rejected(self):
         def append(annotation, value, field=..., **config):
             kind = pydantic.create_model("T", value=(annotation, field), __config__=config)

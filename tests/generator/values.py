@@ -26,7 +26,7 @@ class World:
 
     def __init__(self):
         self.head = 1
-        self.ids = collections.deque([bytes(16)], maxlen=30)
+        self.ids = collections.deque([b"\x01" * 16], maxlen=30)
         self.leases = collections.deque(maxlen=4)  # group, lease, positions
         self.subscriptions = collections.deque(maxlen=4)  # persistent ones, as the options that name them
         self.tokens = collections.deque(maxlen=3)
@@ -114,7 +114,7 @@ class Values(random.Random):
 
     def id(self):
         if self.chance(0.03):
-            return self.choice([*self.world.ids, b"\xff" * 16])
+            return self.choice([*self.world.ids, bytes(16), b"\xff" * 16])
         return self.randbytes(16)
 
     def document(self):

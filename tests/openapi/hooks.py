@@ -104,4 +104,6 @@ def valid_request_accepted(_context, response, case):
         value = case.body.get(argument) if isinstance(case.body, dict) else None
         if isinstance(value, str) and len(value.encode()) > max_length(method, argument):
             return  # JSON Schema counts characters, but the node counts bytes.
+        if value == "00000000-0000-0000-0000-000000000000":
+            return  # The format `uuid` includes the zero UUID, which is no ID.
         assert re.fullmatch(RULES_BEYOND_SCHEMA.get(method, "(?!)"), argument), f"a valid request was rejected: {error}"

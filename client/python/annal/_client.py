@@ -50,7 +50,7 @@ from ._group_types import Ack, GroupKey, Widen
 from ._kept_rules import KeptRules
 from ._lifecycle_calls import LifecycleCalls
 from ._listing import Listing
-from ._query import Names, Query, check_query, name_list
+from ._query import EVERYTHING, OMITTED, Names, Query, check_query, name_list, optional_filter
 from ._read_models._read_model import Projection, ReadModel
 from ._registry import Registry, Renamed
 from ._tags import DeclaredTags
@@ -71,12 +71,12 @@ PAGE_BYTES = (256 << 10, 4 << 20)  # likewise
 HEARTBEAT_SECONDS = (0.001, 86400)  # at least, and at most
 
 
-def _target(what: None | str | Query, registry: Registry) -> dict[str, Any]:
+def _target(what: str | Query, registry: Registry) -> dict[str, Any]:
     if isinstance(what, str):
         return {"stream": what}
-    if what is not None and not isinstance(what, Query):
-        raise TypeError(f"invalid argument {what!r}: expected a stream name or a query created with query()")
-    return {"query": "all" if what is None else registry.expand(what).to_wire()}
+    if not isinstance(what, Query):
+        raise TypeError(f"invalid argument {what!r}: expected a stream name or a query; query() selects all events")
+    return {"query": registry.expand(what).to_wire()}
 
 
 class AsyncClient(GroupCalls, LifecycleCalls):
@@ -326,7 +326,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         If the query's `streams` name a truncated stream, the call fails with the code STREAM_TRUNCATED. Set `partial`
         to decide on the remaining events."""
         check_query(query)
-        work = _decisions.decide(self, self._registry.expand(query), decision, partial, timeout)
+        work = _decisions.decide(self, self._registry.handled(query), decision, partial, timeout)
         return await (self._tracing.decision("decide", None, work) if self._tracing else work)
 
     async def update[State](
@@ -360,7 +360,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     async def read(
         self,
-        what: None | str | Query = None,
+        what: str | Query = EVERYTHING,
         *,
         after: int = 0,
         to: int | None = None,
@@ -384,7 +384,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     async def _pages(
         self,
-        what: None | str | Query,
+        what: str | Query,
         after: int,
         to: int | None,
         backward: bool,
@@ -442,7 +442,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         answer = await self._read("read_event", request, None, timeout)
         return self._events({**answer, "events": [answer["event"]]})[0]
 
-    async def count(self, query: Query | None = None, *, timeout: float | None = None) -> int:
+    async def count(self, query: Query = EVERYTHING, *, timeout: float | None = None) -> int:
         """Return the number of matching events."""
         answer = await self._read("count", _target(query, self._registry), None, timeout)
         return int(answer["count"])
@@ -464,10 +464,11 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         return StreamInfo(*(answer.get(name) for name in (*names, "undelete_until")))
 
     async def streams(
-        self, prefix: str | None = None, *, category: str | None = None, deleted: bool = False
+        self, prefix: str = OMITTED, *, category: str = OMITTED, deleted: bool = False
     ) -> AsyncIterator[tuple[str, int]]:
         """Iterate over stream names and versions, by name. With `deleted`, include streams that can be undeleted."""
-        async for name, version in self._list("stream_list", "streams", prefix, category, deleted):
+        given = optional_filter(prefix, "prefix"), optional_filter(category, "category")
+        async for name, version in self._list("stream_list", "streams", *given, deleted):
             yield name, version
 
     async def categories(self, prefix: str | None = None) -> AsyncIterator[tuple[str, int]]:
@@ -490,7 +491,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
     async def follow(
         self,
-        what: None | str | Query = None,
+        what: str | Query = EVERYTHING,
         *,
         after: int = 0,
         life: bool = False,
@@ -564,7 +565,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
 
         A query that is wider than the process's last one requires `widen`, which says whether to "deliver" or "skip"
         the events that the process has passed over."""
-        return self._decorator(Process(self, name, self._registry.expand(query), on_error, start, batch, widen))
+        return self._decorator(Process(self, name, self._registry.handled(query), on_error, start, batch, widen))
 
     def group[HandlerT: Handler](
         self,
@@ -601,7 +602,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         options = {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
         definition = {"key": key, "delay_ms": delay_ms, "widen": widen, **options}
         return self._decorator(
-            Group(self, name, self._registry.expand(query), start, create, concurrency, batch, member, definition)
+            Group(self, name, self._registry.handled(query), start, create, concurrency, batch, member, definition)
         )
 
     def on_timer[HandlerT: Handler](
@@ -653,7 +654,7 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         Its position is stored in the model's own transactions, so each event takes effect exactly once, and is mirrored
         to the checkpoint `name`. In each database, one instance works. If the store was restored, the consumer
         stops with OtherStore until rebuild() is called. `on_error` is as in process()."""
-        self._register(Projection(self, name, self._registry.expand(query), model, on_error))
+        self._register(Projection(self, name, self._registry.handled(query), model, on_error))
 
     async def rebuild(self, name: str) -> None:
         """Empty a registered read model, so that its running instance, or the next one, applies all events again.

@@ -25,7 +25,7 @@ from ._events import (
     StreamInfo,
 )
 from ._group_types import Ack, Acked, Failure, GroupKey, GroupStatus, Lease, Widen
-from ._query import Names, Query
+from ._query import EVERYTHING, OMITTED, Names, Query
 from ._read_models._read_model import ReadModel
 from ._registry import Renamed
 from ._tags import DeclaredTags
@@ -199,7 +199,7 @@ class Client:
 
     def read(
         self,
-        what: None | str | Query = None,
+        what: str | Query = EVERYTHING,
         *,
         after: int = 0,
         to: int | None = None,
@@ -246,7 +246,7 @@ class Client:
         """Return one event by position, by ID, or by stream and version. Raises NotFound if there is none."""
         return run(self._client.event(position=position, id=id, stream=stream, version=version, timeout=timeout))
 
-    def count(self, query: Query | None = None, *, timeout: float | None = None) -> int:
+    def count(self, query: Query = EVERYTHING, *, timeout: float | None = None) -> int:
         """Return the number of matching events."""
         return run(self._client.count(query, timeout=timeout))
 
@@ -263,7 +263,7 @@ class Client:
         return run(self._client.stream_info(stream, timeout=timeout))
 
     def streams(
-        self, prefix: str | None = None, *, category: str | None = None, deleted: bool = False
+        self, prefix: str = OMITTED, *, category: str = OMITTED, deleted: bool = False
     ) -> Iterator[tuple[str, int]]:
         """Iterate over stream names and versions, by name. With `deleted`, include streams that can be undeleted."""
         return iterate(self._client.streams(prefix, category=category, deleted=deleted))
@@ -278,7 +278,7 @@ class Client:
 
     def follow(
         self,
-        what: None | str | Query = None,
+        what: str | Query = EVERYTHING,
         *,
         after: int = 0,
         life: bool = False,

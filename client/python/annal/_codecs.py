@@ -6,6 +6,7 @@ pydantic is never imported. Its models are recognized by their methods.
 import dataclasses
 import inspect
 import json
+import re
 from abc import ABCMeta
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence, Set
 from datetime import date, datetime, time
@@ -129,11 +130,45 @@ def leaves(value: Any) -> Iterator[Any]:
 # ---- numbers that a float cannot hold ----
 
 _DIGITS_AS_ZERO = bytes.maketrans(b"123456789.", b"0000000000")
+_LONG_NUMBER = re.compile(rb"[\d.]{16,}(?:[eE][-+]?\d+)?")  # a float keeps any 15 digits
 
 
-def has_long_number(payload: bytes) -> bool:
-    """Return whether the payload may have a number of 16 digits. A float keeps any 15."""
-    return payload.translate(_DIGITS_AS_ZERO).find(b"0000000000000000") >= 0
+def _mentions_decimal(annotation: Any, seen: set[type]) -> bool:
+    annotation = getattr(annotation, "__supertype__", annotation)  # NewType
+    if isinstance(annotation, TypeAliasType):  # it can be recursive
+        return True
+    kind: Any = get_origin(annotation) or annotation
+    parts = list(get_args(annotation))
+    if isinstance(kind, TypeAliasType):
+        return True
+    if isinstance(kind, type) and kind not in seen:
+        seen.add(kind)
+        if hasattr(kind, "__pydantic_core_schema__"):
+            return "decimal" in repr(kind.__pydantic_core_schema__).lower()
+        if issubclass(kind, Decimal):
+            return True
+        parts += get_type_hints(kind).values()
+    return any(_mentions_decimal(part, seen) for part in parts)
+
+
+@cache
+def _may_hold_decimal(kind: type) -> bool:
+    """Return False for a dataclass or pydantic model that declares no Decimal, at any depth."""
+    try:
+        return not is_model(kind) or _mentions_decimal(kind, set())
+    except NameError, TypeError:  # an annotation cannot be resolved
+        return True
+
+
+def may_be_rounded(value: Any, payload: bytes) -> bool:
+    """Return whether `value`, which was decoded from the payload, may hold a Decimal that a float has rounded."""
+    kind: type = type(value)
+    if not _may_hold_decimal(kind) or payload.translate(_DIGITS_AS_ZERO).find(b"0000000000000000") < 0:
+        return False
+    try:
+        return any(not text.isdigit() and b"%r" % float(text) != text for text in _LONG_NUMBER.findall(payload))
+    except ValueError:  # it is part of a string
+        return True
 
 
 def with_exact_decimals(value: Any, payload: bytes, decode: Upcast) -> Any:
@@ -154,11 +189,16 @@ def with_exact_decimals(value: Any, payload: bytes, decode: Upcast) -> Any:
     suspects = {at for at, near in rounded.items() if near in found}
     if not suspects:
         return value
-    exact = decode_exactly(suspects)
-    if len(decimals(exact)) == len(found):
-        return exact
-    # A field that is declared as a float has the same value, and must remain a float.
-    return decode_exactly({at for at in suspects if len(decimals(decode_exactly({at}))) == len(found)})
+    try:
+        exact = decode_exactly(suspects)
+        if len(decimals(exact)) == len(found):
+            return exact
+        # A field that is declared as a float has the same value, and must remain a float.
+        return decode_exactly({at for at in suspects if len(decimals(decode_exactly({at}))) == len(found)})
+    except Exception:
+        if all(f"{float(texts[at]):.17g}" == texts[at] for at in suspects):  # C's spelling of a float loses nothing
+            return value
+        raise
 
 
 # ---- decoding ----

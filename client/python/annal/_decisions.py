@@ -4,8 +4,9 @@ Each attempt reads from scratch, because events can be deleted or erased between
 before the append, so that a stored decision is never reported as a failure.
 
 A decision that returns no event, or raises an error, has no append to check its input, which a follower or a deposed
-leader may have served. A linearizable read checks that input instead. If it was stale, the next attempt reads
-linearizably, and so needs no check, however busy the stream is.
+leader may have served. Its pages are read again linearizably instead. If they differ, the next attempt reads
+linearizably, and so needs no check, however busy the stream is. A decision that has sent a write of its own is never
+repeated for that reason, because it would write twice.
 """
 
 import copy
@@ -17,6 +18,8 @@ from typing import Any
 
 from . import _errors as errors
 from ._codecs import JSON_SCALARS, Codec, codec_of, from_bytes, is_same, to_bytes
+from ._connection._calls import watching_writes
+from ._connection._node import Call
 from ._events import Appended, Condition, Event, NewEvent, event_list
 from ._query import Query, matches
 from ._turns import Turn
@@ -127,6 +130,19 @@ async def _append(
         raise
 
 
+def _summary(page: dict[str, Any] | None) -> object:
+    """Return a value that differs once events of the page were added, removed or erased."""
+    if page is None:
+        return None
+    positions = [raw[0] for raw in page["events"]]
+    return len(positions), sum(positions), page.get("erased") or [], page["end"], page.get("version"), page.get("state")
+
+
+def _is_truncated(state: dict[str, Any], info: dict[str, Any]) -> bool:
+    """Events from before the stream was deleted and recreated are not part of its history."""
+    return bool(state["state"] == "live" and info.get("recreated_version", 1) < state["first_version"])
+
+
 class _Reads:
     """The reads of one attempt."""
 
@@ -135,58 +151,80 @@ class _Reads:
         self.deadline = deadline
         self.timeout = timeout
         self.consistency = consistency
+        self._input: list[tuple[str, dict[str, Any], int | None, object]] = []  # method, request, head and summary
+
+    def _left(self) -> float:
+        return max(self.deadline - self.store._io.now(), 0.001)
 
     async def page(self, method: str, request: dict[str, Any]) -> Any:
-        return await self.store._read(
-            method, request, self.consistency, max(self.deadline - self.store._io.now(), 0.001)
-        )
-
-    async def first_remaining(self, stream: str, page: dict[str, Any] | None = None) -> int:
-        """Return the first version of a truncated stream, as of the page or of now, and otherwise 0. Events from before
-        the stream was deleted and recreated are not part of its history."""
-        recreated = self.store._machine.recreated
-        if page and (
-            page["state"] != "live" or page["first_version"] == 1 or (stream, page["first_version"]) in recreated
-        ):
-            return 0
+        """Read a page of the decision's input. A request without `from` starts the input again."""
+        if "from" not in request:
+            self._input.clear()
+        page = None
         try:
-            info = await self.page("stream_info", {"stream": stream})
-        except errors.StreamNotFound:
-            return 0
-        first_version: int = (page or info)["first_version"]
-        if (page or info)["state"] == "live" and info.get("recreated_version", 1) < first_version:
-            return first_version
-        if page:
+            page = await self.store._read(method, request, self.consistency, self._left())
+            return page
+        finally:
+            self._input.append((method, dict(request), page and page["head"], _summary(page)))
+
+    async def _infos(self, streams: Sequence[str]) -> dict[str, Any]:
+        """Return stream_info of those streams that exist, in one round trip."""
+        more = {"consistency": self.consistency} if self.consistency else {}
+        calls = [Call("stream_info", {"stream": one, **more}, self._left(), in_session=not more) for one in streams]
+        await self.store._io.call_all(calls)
+        for call in calls:
+            if call.error is not None and not isinstance(call.error, errors.StreamNotFound):
+                raise call.error
+        return {stream: call.result for stream, call in zip(streams, calls) if call.error is None}
+
+    async def check_complete(self, streams: Sequence[str]) -> None:
+        for stream, info in (await self._infos(streams)).items() if streams else ():
+            if _is_truncated(info, info):
+                raise _truncated(stream, info["first_version"])
+
+    async def is_truncated(self, stream: str, page: dict[str, Any]) -> bool:
+        """Return whether the stream was truncated as of the page."""
+        recreated, key = self.store._machine.recreated, (stream, page["first_version"])
+        if page["state"] != "live" or page["first_version"] == 1 or key in recreated:
+            return False
+        for info in (await self._infos([stream])).values():
+            if _is_truncated(page, info):
+                return True
             if len(recreated) >= RECREATED_MAX:
                 recreated.clear()
-            recreated.add((stream, first_version))
-        return 0
+            recreated.add(key)
+        return False
 
-    async def decided(
-        self, decide: Callable[[], Any], method: str, after: dict[str, Any], state: Any
-    ) -> list[NewEvent]:
-        """Return the events of a decision. Without any, raises _Stale if its input was stale. `after` requests the
-        events that follow the input, and `state` is the stream's version and state, or None."""
+    async def decided(self, decide: Callable[[], Any]) -> list[NewEvent]:
+        """Return the events of a decision. Without any, raises _Stale if its input was stale."""
+        store, written = self.store, set[str]()
+        writes_before = store._writes_sent
         try:
-            events = event_list(await self.store._result_of(decide()))
+            with watching_writes(written):
+                try:
+                    events = event_list(await store._result_of(decide()))
+                finally:
+                    if not store._io.suspends and store._writes_sent != writes_before:
+                        written.add("unknown")  # perhaps by a thread of the decision, which lacks its context
         except errors.AnnalError:  # of a call that the decision has made, so it is no verdict on the input
             raise
         except Exception:
-            await self._check_current(method, after, state)
+            await self._check_current(written)
             raise
         if not events:
-            await self._check_current(method, after, state)
+            await self._check_current(written)
         return events
 
-    async def _check_current(self, method: str, after: dict[str, Any], state: Any) -> None:
-        if self.consistency is not None:
-            return
-        try:
-            page = await self.store._read(method, {**after, "limit": 1}, "linearizable", self.timeout)
-        except errors.StreamNotFound:
-            return
-        if page["events"] or not page["end"] or (state and state != (page["version"], page["state"] == "live")):
-            raise _Stale
+    async def _check_current(self, written: set[str]) -> None:
+        for method, request, head, summary in self._input if self.consistency is None and not written else ():
+            try:
+                page = await self.store._read(method, request, "linearizable", self.timeout)
+            except errors.StreamNotFound:
+                page = None
+            if written or (page and page["head"] == head):  # a task of the decision may have written meanwhile
+                return
+            if _summary(page) != summary:
+                raise _Stale
 
 
 def _truncated(stream: str, first_version: int, fix: str = "", **fields: Any) -> errors.AnnalError:
@@ -223,10 +261,8 @@ async def decide(
             request["from"] = page["next"]
         # A page is read at one moment, so a stream whose first event it has was complete then.
         complete = {event.stream for event in last if event.version == 1} if named else set()
-        for stream in named:
-            if stream not in complete and (first_version := await reads.first_remaining(stream)):
-                raise _truncated(stream, first_version)
-        made = await reads.decided(lambda: decision(events), "read_all", {**request, "from": page["head"] + 1}, None)
+        await reads.check_complete([stream for stream in named if stream not in complete])
+        made = await reads.decided(lambda: decision(events))
         return await _append(store, made, {}, Condition(query, page["head"]), (), timeout) if made else None
 
     return await _retry(store, query, timeout, attempt)
@@ -239,6 +275,14 @@ def _canonical(data: Any) -> str:
     if isinstance(data, list):
         return "[" + ",".join(sorted(map(_canonical, data))) + "]"
     return repr(int(data) if isinstance(data, float) and data.is_integer() else data)
+
+
+def check_snapshot_options(snapshot_every: int, snapshot_type: str | None) -> None:
+    if snapshot_every and snapshot_type is None:
+        raise TypeError(
+            'snapshot_every requires a snapshot_type: pass one such as snapshot_type="v1", and change it with any'
+            " code that affects the state"
+        )
 
 
 class Update:
@@ -255,11 +299,7 @@ class Update:
         snapshot_codec: Any,
         partial: bool,
     ) -> None:
-        if snapshot_every and snapshot_type is None:
-            raise TypeError(
-                'snapshot_every requires a snapshot_type: pass one such as snapshot_type="v1", and change it with any'
-                " code that affects the state"
-            )
+        check_snapshot_options(snapshot_every, snapshot_type)
         self.store = store
         self.stream = stream
         self.fold = fold
@@ -277,8 +317,7 @@ class Update:
                 pass
             due = self.snapshot_every and self.may_store and self.folded - self.restored >= self.snapshot_every
             snapshot = self._encode() if due else None  # before the decision, which can change the state
-            after, seen = {"stream": self.stream, "from": self.version + 1}, (self.version, self.is_live)
-            made = await reads.decided(lambda: decision(self.state), "read_stream", after, seen)
+            made = await reads.decided(lambda: decision(self.state))
             if not made:
                 return None
             # A deletion and an undelete keep the version, so the stream's state is checked too.
@@ -308,7 +347,7 @@ class Update:
                 fix = ", and its snapshot was computed without them; store the correct state with snapshot_put()"
                 raise _truncated(self.stream, first_version, fix)
         else:
-            if (self.snapshot_every or not self.accepts_partial) and await reads.first_remaining(self.stream, page):
+            if (self.snapshot_every or not self.accepts_partial) and await reads.is_truncated(self.stream, page):
                 self._accept_truncated(first_version, snapshot)
             if snapshot:
                 page = await reads.page("read_stream", request)
@@ -332,7 +371,11 @@ class Update:
         if self.accepts_partial:
             self.is_partial, self.may_store = True, not snapshot  # that snapshot is all that is left of the events
         elif not snapshot:
-            raise _truncated(self.stream, first_version, ", and no snapshot was loaded")
+            fix = ", and no snapshot was loaded; store the state with snapshot_put(), and set snapshot_every to load it"
+            raise _truncated(self.stream, first_version, fix)
+        elif snapshot["type"] == self.snapshot_type:
+            fix = ", and its snapshot cannot be decoded; correct snapshot_codec, or store the state with snapshot_put()"
+            raise _truncated(self.stream, first_version, fix, snapshot_type=self.snapshot_type)
         else:
             found = snapshot["type"]
             fix = (

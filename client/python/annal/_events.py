@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, NamedTuple, NoReturn
 from uuid import UUID, uuid7
 
-from ._codecs import Upcast, from_bytes, has_long_number, is_model, to_json, with_exact_decimals
+from ._codecs import Upcast, from_bytes, is_model, may_be_rounded, to_json, with_exact_decimals
 from ._codecs import to_bytes as to_bytes
 from ._query import Names, Query, check_query, name_list
 from ._registry import Decoder, Envelope, MetadataErased, Mismatch, ModelDecoder, Registry
@@ -131,7 +131,7 @@ class Event:
                     value = decode.model.model_validate_json(raw[6])
                 else:  # what that method does, without its overhead
                     value = decode.model.__pydantic_validator__.validate_json(raw[6])
-                if decode.has_decimal and has_long_number(raw[6]):
+                if may_be_rounded(value, raw[6]):
                     value = with_exact_decimals(value, raw[6], decode)
                 self._data = value
                 return value
@@ -143,7 +143,7 @@ class Event:
                 decode = partial(decode, envelope=Envelope(raw[5], raw[7], self.erased))
             try:
                 value = decode(value)
-                if has_long_number(raw[6]):
+                if may_be_rounded(value, raw[6]):
                     value = with_exact_decimals(value, raw[6], decode)
             except Exception as error:
                 # Empty data may be erased without a flag that says so.
@@ -315,8 +315,14 @@ class NewEvent:
         self._is_spent = False  # an append with the generated ID has succeeded, or is in flight
 
     def __setstate__(self, state: tuple[dict[str, Any] | None, dict[str, Any]]) -> None:
-        """A pickle of release 1.3 lacks the flags."""
-        for name, value in {"_is_drawn": False, "_is_spent": False, **(state[0] or {}), **state[1]}.items():
+        """A pickle of release 1.3 lacks the flags, and has `id` instead of `_id`."""
+        for name, value in {
+            "_id": None,
+            "_is_drawn": False,
+            "_is_spent": False,
+            **(state[0] or {}),
+            **state[1],
+        }.items():
             setattr(self, name, value)
 
     @property

@@ -8,7 +8,7 @@ from typing import Any, overload
 from ._client import AsyncClient, Made, MaybeAwaitable
 from ._client_blocking import Client
 from ._connection._blocking import run
-from ._decisions import known_events
+from ._decisions import check_snapshot_options, known_events
 from ._errors import EventIdConflict
 from ._events import Appended, Event, NewEvent, NewEvents, event_list
 from ._query import Query, check_query, matches
@@ -58,7 +58,7 @@ class _History:
 
     async def _decide(self, query: Query, decision: Callable[[list[Event]], Any], updated: str = "") -> Appended | None:
         check_query(query)
-        query = self._store._registry.expand(query)
+        query = self._store._registry.handled(query)
         page = {"events": [raw for raw in self._log if matches(query, raw[4], raw[5], raw[8])]}
         made = event_list(await self._store._result_of(decision(known_events(self._store, page))))
         first = len(self._log)
@@ -126,8 +126,12 @@ class Given(_History):
         fold: Callable[[State, Event], State],
         decision: Callable[[State], Made],
         initial: State,
+        *,
+        snapshot_every: int = 0,
+        snapshot_type: str | None = None,
         **_options: Any,
     ) -> Appended | None:
+        check_snapshot_options(snapshot_every, snapshot_type)
         return run(self._update(stream, fold, decision, initial))
 
 
@@ -145,8 +149,12 @@ class AsyncGiven(_History):
         fold: Callable[[State, Event], State],
         decision: Callable[[State], MaybeAwaitable[Made]],
         initial: State,
+        *,
+        snapshot_every: int = 0,
+        snapshot_type: str | None = None,
         **_options: Any,
     ) -> Appended | None:
+        check_snapshot_options(snapshot_every, snapshot_type)
         return await self._update(stream, fold, decision, initial)
 
 

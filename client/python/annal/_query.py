@@ -21,6 +21,13 @@ def name_list(names: Names, what: str) -> list[str]:
     return listed
 
 
+def optional_filter(value: str, what: str) -> str | None:
+    """Return the filter of a listing, or None if it is omitted."""
+    if value is None:
+        raise ValueError(f"{what} is None, so more names would be listed; specify a value, or omit {what}")
+    return None if value is OMITTED else value
+
+
 class Query:
     """A query, created by query(). `a | b` matches the events that match either one."""
 
@@ -29,6 +36,10 @@ class Query:
     def __init__(self, items: tuple[dict[str, Any], ...]) -> None:
         self.items = items
         """As on the wire; without any, all events match."""
+
+    def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
+        """A pickle of release 1.3 has a further slot."""
+        self.items = state[1]["items"]
 
     def __or__(self, other: Query) -> Query:
         if not isinstance(other, Query):
@@ -47,6 +58,9 @@ class Query:
 
     def to_wire(self) -> str | list[dict[str, Any]]:
         return list(self.items) or "all"
+
+
+EVERYTHING = Query(())
 
 
 def matches(wanted: Query, stream: str, type: str, tags: list[str] | None) -> bool:

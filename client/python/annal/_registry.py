@@ -1,7 +1,7 @@
 """A client's event types: their classes, upcasters, former names and declared tags."""
 
 from collections.abc import Callable, Iterable, Mapping
-from functools import cached_property, partial
+from functools import partial
 from typing import Any, NamedTuple
 
 from ._codecs import Codec, EventTypes, Upcast, check_unchanged, codec_of, from_bytes, is_model, to_bytes
@@ -11,6 +11,8 @@ from ._log import log, visible
 from ._query import Names, Query, name_list
 from ._tags import DeclaredTags, Tag, TagRule
 lazy from ._events import Event
+
+OWN_TYPES = ("annal.TimerSet", "annal.TimerCanceled", "annal.TimerDue")  # known without being registered
 
 
 class Renamed(NamedTuple):
@@ -97,11 +99,6 @@ class ModelDecoder:
         self.model = model
         self.is_wrapped = hasattr(model.model_validate_json, "__wrapped__")
 
-    @cached_property
-    def has_decimal(self) -> bool:
-        """Whether the model may have a Decimal field, into which pydantic parses a JSON number through a float."""
-        return "decimal" in repr(self.model.__pydantic_core_schema__).lower()
-
     def __call__(self, data: Any) -> Any:
         return self.decode(data)
 
@@ -172,6 +169,7 @@ class Registry:
         self._warned_types: set[str] = set()
         if self.is_strict and not self._known:
             raise ValueError("strict_types would reject every event; register the types, or pass a list of their names")
+        self._known.update(OWN_TYPES)
         self.tag_rules: dict[str, list[TagRule]] = {}
         """By stored type."""
         self._add_tags(tags)
@@ -251,6 +249,18 @@ class Registry:
                 names = (one for name in item["types"] for one in self.all_names.get(name, (name,)))
                 item["types"] = list(dict.fromkeys(names))
         return Query(tuple(items))
+
+    def handled(self, query: Query) -> Query:
+        """Like expand(), for a decision or a consumer. Raises ValueError if the query names a type whose first event
+        would fail check_known()."""
+        for item in query.items if self.is_strict and isinstance(query, Query) else ():
+            for name in item.get("types", ()):
+                if name not in self._known and name not in self.all_names:
+                    raise ValueError(
+                        f"the type {name} in the query is not registered; add it to 'types', or pass"
+                        f" strict_types=[{name!r}] to connect()"
+                    )
+        return self.expand(query)
 
     def check_known(self, event: Event) -> None:
         """If types are strict, raise UnknownEventType unless the event's type is registered."""

@@ -122,24 +122,41 @@ def type_of(event: Mapping[str, Any]) -> str:
     return event["type"].decode(errors="replace") if isinstance(event["type"], bytes) else str(event["type"])
 
 
-def check_spelling(rules: Sequence[TagRule], queried: Collection[str], tags: Collection[str], payloads: Any) -> None:
-    """Raise ValueError if a queried tag has a value of an event as Python prints it, which no declared tag has."""
-    for prefix in {rule.tag.prefix for rule in rules}:
+def _stored_texts(value: Any) -> list[str]:
+    """Return how JSON may spell a value in a tag. pydantic writes UTC as Z, and a dataclass as +00:00."""
+    try:
+        stored = to_json(value)
+    except TypeError:  # only its type's codec knows how it is stored
+        return []
+    if isinstance(value, (datetime, time)):
+        return [stored, stored.replace("+00:00", "Z")]
+    return [stored if isinstance(stored, str) else json.dumps(stored)]
+
+
+def check_spelling(prefixes: Collection[str], queried: Collection[str], tags: Collection[str], payloads: Any) -> None:
+    """Raise ValueError if a queried tag has a value of an event in a spelling that no declared tag has. `tags` are the
+    event's."""
+    for prefix in prefixes:
         missed = {tag for tag in queried if tag.startswith(prefix) and tag not in tags}
         for value in leaves(payloads) if missed else ():
             if value is None or type(value) in (str, int, float, bytes):
                 continue
-            for tag in missed & {f"{prefix}{value}", f"{prefix}{value!s}", f"{prefix}{value!r}"}:
-                try:
-                    stored = to_json(value)
-                except TypeError:  # only its type's codec knows how it is stored
-                    continue
-                right = prefix + (stored if isinstance(stored, str) else json.dumps(stored))
-                if right not in queried:
-                    raise ValueError(
-                        f"the query has the tag {tag!r}, but the declared tag spells that value as JSON does, so the"
-                        f" query would miss such events; form the tag with tag_of({prefix!r}, value)"
-                    )
+            stored = [prefix + text for text in _stored_texts(value)]
+            right = [tag for tag in stored if tag in tags] or stored
+            if not right or any(tag in queried for tag in right):
+                continue
+            for tag in missed & {f"{prefix}{value}", f"{prefix}{value!s}", f"{prefix}{value!r}", *stored}:
+                fix = "use that spelling" if len(stored) > 1 else f"form the tag with tag_of({prefix!r}, value)"
+                raise ValueError(
+                    f"the query has the tag {tag!r}, but the declared tag is {right[0]!r}, so the query would miss such"
+                    f" events; {fix}"
+                )
+
+
+def derived_tags(tag: Tag, event: Mapping[str, Any]) -> list[str]:
+    """Return the tags that a rule gives an encoded event. Raises ValueError if its field gives none."""
+    rule = TagRule(tag, "a tag rule")
+    return list(rule.tags_of(_parse(event.get(rule.source))))
 
 
 def add_tags(rules: Mapping[str, Sequence[TagRule]], event: dict[str, Any], allow_missed: bool = False) -> None:

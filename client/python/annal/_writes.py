@@ -6,7 +6,7 @@ from typing import Any
 from ._events import Expected, NewEvent, new_ids
 from ._query import Query
 from ._registry import Registry
-from ._tags import add_tags, check_spelling, type_of
+from ._tags import add_tags, check_spelling
 
 EXPECTATIONS = ("any", "no_stream", "stream_exists")
 
@@ -21,8 +21,8 @@ def _checked(value: Any, stream: str) -> Expected:
 
 def _reused(event: NewEvent) -> ValueError:
     return ValueError(
-        f"this {event.type} event for {event.stream} was appended already; call new() for each event, or pass it an"
-        " `id` to make the repetition a retry"
+        f"this {event.type} event for {event.stream} was appended already, or is being appended; call new() for each"
+        " event, or pass it an `id` to make the repetition a retry"
     )
 
 
@@ -70,11 +70,11 @@ def to_writes(
 def check_queried_tags(
     registry: Registry, queries: Iterable[Query], events: Sequence[NewEvent], writes: Sequence[Mapping[str, Any]]
 ) -> None:
-    """Raise ValueError if a query that guards the events spells one of their declared tags differently."""
+    """Raise ValueError if a query that guards the events spells one of their values as no declared tag does."""
     queried = {tag for one in queries for item in one.items for tag in item.get("tags", ())}
-    for event, wire in zip(events, (wire for write in writes for wire in write["events"])) if queried else ():
-        rules = registry.tag_rules.get(type_of(wire), ())
-        check_spelling(rules, queried, wire.get("tags", ()), (event.data, event.metadata))
+    prefixes = {rule.tag.prefix for rules in registry.tag_rules.values() for rule in rules} if queried else ()
+    for event, wire in zip(events, (wire for write in writes for wire in write["events"])) if prefixes else ():
+        check_spelling(prefixes, queried, wire.get("tags", ()), (event.data, event.metadata))
 
 
 def expect_of(writes: list[dict[str, Any]], expect: Expected | Mapping[str, Expected]) -> list[dict[str, Any]]:

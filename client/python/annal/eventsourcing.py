@@ -320,7 +320,7 @@ class AnnalApplicationRecorder(AnnalAggregateRecorder, es.ApplicationRecorder):
         return self._insert(stored_events)
 
     def _query(self, topics: Sequence[str]) -> Query:
-        return query(categories=self.category, types=list(topics) or None)
+        return query(categories=self.category, types=list(topics) or OMITTED)
 
     def _notification(self, event: Event) -> es.Notification:
         name = event.stream.partition("-")[2]

@@ -234,7 +234,6 @@ export class Appender {
       throw new TypeError("invalid metadata hook: expected a function");
     this.registry = requests.machine.reader.registry;
     this.keptRules = new KeptRules(requests);
-    if (this.registry.hasFormerNames) this.preparations.push((timeoutMs) => this.keptRules.read(timeoutMs));
   }
 
   private sharedMetadata(): object | undefined {
@@ -278,7 +277,7 @@ export class Appender {
     return ready;
   }
 
-  /** Throws if a condition spells a declared tag of its events differently. */
+  /** Throws if a condition spells a value of its events as no declared tag does. */
   checkQueriedTags(
     condition: AppendOptions["condition"],
     events: readonly NewEvent[],
@@ -287,9 +286,11 @@ export class Appender {
     if (!condition || this.registry.tagRules.size === 0) return;
     const items = [condition].flat().flatMap((one) => one?.failIf ?? []); // an invalid condition fails when it is encoded
     const queried = items.flatMap((item) => (item?.tags === undefined ? [] : nameList(item.tags, "tags")));
-    for (const [index, { wire }] of queried.length > 0 ? ready.entries() : []) {
+    if (queried.length === 0) return;
+    const prefixes = new Set([...this.registry.tagRules.values()].flat().map(({ tag }) => tag.prefix));
+    for (const [index, { wire }] of ready.entries()) {
       const { data, metadata } = events[index] as NewEvent;
-      checkSpelling(this.registry.tagRules.get(wire.type) ?? [], queried, wire.tags ?? [], [data, metadata]);
+      checkSpelling(prefixes, queried, wire.tags ?? [], [data, metadata]);
     }
   }
 
@@ -362,10 +363,11 @@ export class Appender {
   private async sendRequest(request: Params, options: AppendOptions, sender: Sender): Promise<Appended> {
     const { store } = sender;
     const writes = request.writes as Write[] | undefined;
-    if (this.preparations.length > 0) await this.runPreparations(options);
-    if (this.keptRules.problemOf(writes)) {
-      await this.keptRules.read(options.timeoutMs);
-      const problem = this.keptRules.problemOf(writes);
+    const { keptRules, preparations } = this;
+    if (!preparations.includes(keptRules.read) && keptRules.mustRead(writes)) preparations.push(keptRules.read);
+    if (preparations.length > 0) {
+      await this.runPreparations(options);
+      const problem = keptRules.problemOf(writes);
       if (problem) throw problem;
     }
     const how = { toLeader: true, hasIds: writes !== undefined, store };

@@ -195,7 +195,7 @@ export class Client<Events = AnyEvents> {
     options: DecideOptions = {},
   ): Promise<Appended | null> {
     refuseUnknown(options, [...EACH, "partial"], "decide()");
-    const work = () => decide(this.appender, this.registry.expand(query), decision as never, options);
+    const work = () => decide(this.appender, this.registry.handled(query), decision as never, options);
     return this.requests.tracing?.decision("decide", undefined, work) ?? work();
   }
 
@@ -225,7 +225,8 @@ export class Client<Events = AnyEvents> {
     what?: string | Asking,
     options: ReadOptions = {},
   ): AsyncGenerator<StoredEvent<Events, Asked<Events, Asking>>, void, undefined> {
-    return read(this.requests, this.registry.expand(what), options) as never;
+    // biome-ignore lint/complexity/noArguments: only an omitted argument selects all events
+    return read(this.requests, arguments.length === 0 ? {} : this.registry.expand(what), options) as never;
   }
 
   /** Return one event by position, by ID, or by stream and version. Throws NotFound if there is none. */
@@ -239,7 +240,9 @@ export class Client<Events = AnyEvents> {
   /** Return the number of matching events. */
   async count(query?: Query<TypeOf<Events>>, options: Options = {}): Promise<number> {
     refuseUnknown(options, EACH, "count()");
-    return (await this.requests.query("count", queryParam(this.registry.expand(query)), options)).count;
+    // biome-ignore lint/complexity/noArguments: only an omitted argument selects all events
+    const request = queryParam(arguments.length === 0 ? {} : this.registry.expand(query));
+    return (await this.requests.query("count", request, options)).count;
   }
 
   /** Return the store's last position. Use follow(…, { after: await head() }) to receive only new events. */
@@ -377,6 +380,9 @@ export class Client<Events = AnyEvents> {
     which: { prefix?: string; category?: string; deleted?: boolean } & Options = {},
   ): AsyncGenerator<[name: string, version: number]> {
     refuseUnknown(which, [...EACH, "prefix", "category", "deleted"], "streams()");
+    const unset = (["prefix", "category"] as const).find((name) => name in which && which[name] === undefined);
+    if (unset)
+      throw new TypeError(`${unset} is undefined, so more streams would be listed; specify a value, or omit it`);
     const request: Options & Params = { ...which, deleted: which.deleted || undefined };
     return this.requests.list("stream_list", "streams", request);
   }
@@ -406,7 +412,8 @@ export class Client<Events = AnyEvents> {
     what?: string | Asking,
     options: FollowOptions = {},
   ): AsyncGenerator<Batch<StoredEvent<Events, Asked<Events, Asking>>>, void, undefined> {
-    return follow(this.requests, this.registry.expand(what), options) as never;
+    // biome-ignore lint/complexity/noArguments: only an omitted argument selects all events
+    return follow(this.requests, arguments.length === 0 ? {} : this.registry.expand(what), options) as never;
   }
 
   // ---- consumers ----
@@ -429,7 +436,7 @@ export class Client<Events = AnyEvents> {
     const process = new Process(
       this as never,
       name,
-      this.registry.expand(query),
+      this.registry.handled(query),
       this.registry.checking(handler as never),
       options as ProcessOptions,
     );
@@ -457,7 +464,7 @@ export class Client<Events = AnyEvents> {
     const worker = new GroupWorker(
       this as never,
       name,
-      this.registry.expand(query),
+      this.registry.handled(query),
       handler as never,
       options,
       this.renewals,
@@ -510,7 +517,7 @@ export class Client<Events = AnyEvents> {
   ): void {
     refuseUnknown(options, ["onError"], "readModel()");
     this.consumers.add(
-      new ReadModelConsumer(this as never, name, this.registry.expand(query), model as never, options as never),
+      new ReadModelConsumer(this as never, name, this.registry.handled(query), model as never, options as never),
     );
   }
 

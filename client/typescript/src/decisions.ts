@@ -5,14 +5,22 @@
  * append has succeeded, nothing can make the call fail.
  *
  * A decision that returns no event, or throws, has no append to check its input, which a follower or a deposed leader
- * may have served. A linearizable read checks that input instead. If it was stale, the next attempt reads linearizably,
- * and so needs no check, however busy the stream is.
+ * may have served. Its pages are read again linearizably instead. If they differ, the next attempt reads linearizably,
+ * and so needs no check, however busy the stream is. A decision that has sent a write of its own is never repeated for
+ * that reason, because it would write twice.
  */
 
 import { types } from "node:util";
 import { type Appender, type AppendOptions, eventList } from "./append.js";
 import { type Codec, checkCodec, decodeBytes, encode } from "./codecs.js";
-import { type Answer, type Options, type Params, type Requests, unlessMissing } from "./connection/requests.js";
+import {
+  type Answer,
+  type Options,
+  type Params,
+  type Requests,
+  unlessMissing,
+  watchingWrites,
+} from "./connection/requests.js";
 import {
   AccessDenied,
   AnnalError,
@@ -21,7 +29,7 @@ import {
   StreamDeleted,
   WrongExpectedVersion,
 } from "./errors.js";
-import type { Appended, Made, NewEvent, StoredEvent } from "./events.js";
+import type { Appended, Made, NewEvent, RawEvent, StoredEvent } from "./events.js";
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
 import { matches, nameList, type Query, queryToWire } from "./query.js";
@@ -65,9 +73,14 @@ interface Input {
   /** These fail the append if the input has changed. */
   guard: AppendOptions;
   checks?: Params[] | undefined;
-  /** The read for the events that follow the input. */
-  after: [method: string, params: Params];
-  stream?: { version: number; isLive: boolean };
+}
+
+/** A page of a decision's input. `head` is undefined if the stream was missing. */
+interface Page {
+  method: string;
+  params: Params;
+  head: number | undefined;
+  summary: string;
 }
 
 /** Sends a read of one attempt. */
@@ -87,30 +100,51 @@ function queueKeys(target: string | Query, conflict?: StoredEvent): string[] {
   return items.map((item) => JSON.stringify(queryToWire(item)));
 }
 
-async function isStale(
-  requests: Requests,
-  { after: [method, params], stream }: Input,
-  options: Options,
-): Promise<boolean> {
-  const page = await unlessMissing(
-    requests.query(method, { ...params, limit: 1 }, { ...options, consistency: "linearizable" }),
-  );
-  if (page === null) return false;
-  if (stream && (stream.version !== page.version || stream.isLive !== (page.state === "live"))) return true;
-  return page.events.length > 0 || !page.end;
+/** Returns a text that differs once events of the page were added, removed or erased. */
+function summaryOf(page: Answer): string {
+  if (page === null) return "";
+  const sum = page.events.reduce((total: number, raw: RawEvent) => total + Number(raw[0]), 0);
+  return [page.events.length, sum, page.erased, page.end, page.version, page.state].join("/");
 }
 
-/** Returns the events of a decision, or undefined if it has none and its input was stale. */
+/** Returns a Read that records the input in `pages`. A read from the beginning starts the input again. */
+function recording(pages: Page[], read: Read): Read {
+  return async (method, params) => {
+    if (method === "stream_info") return read(method, params);
+    if ((params.from ?? 1) === 1) pages.length = 0;
+    let page: Answer = null;
+    try {
+      page = await read(method, params);
+      return page;
+    } finally {
+      pages.push({ method, params: { ...params }, head: page?.head, summary: summaryOf(page) });
+    }
+  };
+}
+
+async function isStale(requests: Requests, pages: readonly Page[], options: Options): Promise<boolean> {
+  for (const { method, params, head, summary } of pages) {
+    const page = await unlessMissing(requests.query(method, params, { ...options, consistency: "linearizable" }));
+    if (page !== null && page.head === head) return false;
+    if (summaryOf(page) !== summary) return true;
+  }
+  return false;
+}
+
+/** Returns the events of a decision, or undefined if it has none, has written nothing, and its input was stale. */
 async function decided(input: Input, wasStale: () => Promise<boolean>): Promise<readonly NewEvent[] | undefined> {
+  const written = new Set<string>();
+  // A write that the decision has not awaited can be sent during the check.
+  const mustRepeat = async () => written.size === 0 && (await wasStale()) && written.size === 0;
   let events: readonly NewEvent[];
   try {
-    events = eventList(await input.decide());
+    events = eventList(await watchingWrites(written, input.decide));
   } catch (error) {
     // An AnnalError comes from a call that the decision has made, so it is no verdict on the input.
-    if (error instanceof AnnalError || !(await wasStale())) throw error;
+    if (error instanceof AnnalError || !(await mustRepeat())) throw error;
     return undefined;
   }
-  return events.length === 0 && (await wasStale()) ? undefined : events;
+  return events.length === 0 && (await mustRepeat()) ? undefined : events;
 }
 
 /**
@@ -144,8 +178,9 @@ async function untilStored(
       const read: Read = (method, params) =>
         requests.query(method, params, { ...requests.left(options, begunAt + ms), consistency });
       const [{ guard, checks }, events] = await turn.run(async () => {
-        const input = await load(read);
-        return [input, await decided(input, async () => !consistency && isStale(requests, input, options))] as const;
+        const pages: Page[] = [];
+        const input = await load(recording(pages, read));
+        return [input, await decided(input, async () => !consistency && isStale(requests, pages, options))] as const;
       });
       if (events === undefined) {
         consistency = "linearizable";
@@ -233,15 +268,15 @@ export function decide(
       // A page is read at one moment, so a stream whose first event it has was complete then.
       const unsure = new Set(named);
       for (const { stream, version } of last) if (version === 1) unsure.delete(stream);
-      for (const stream of unsure) {
+      const check = async (stream: string) => {
         const firstVersion = await firstRemaining(requests, read, stream);
         if (firstVersion > 0) throw truncated(stream, firstVersion);
-      }
+      };
+      await Promise.all(Array.from(unsure, check));
       const head = exact(page.head, "the head");
       return {
         decide: () => decision(events),
         guard: { condition: { failIf: query, after: head } },
-        after: ["read_all", { ...request, from: wholeNumber(head + 1, "from") }],
       };
     }
   });
@@ -305,7 +340,14 @@ async function restore(result: Folded, stream: string, snapshot: Answer, codec: 
 
 /** Returns the error for a truncated stream whose snapshot, if it has one, this fold cannot use. */
 function uncovered(stream: string, { first_version: firstVersion, snapshot }: Answer, type: string): AnnalError {
-  if (!snapshot) return truncated(stream, firstVersion, ", and no snapshot was loaded");
+  if (!snapshot) {
+    const fix = ", and no snapshot was loaded; store the state with snapshotPut(), and set snapshotEvery to load it";
+    return truncated(stream, firstVersion, fix);
+  }
+  if (snapshot.type === type) {
+    const fix = ", and its snapshot cannot be decoded; correct snapshotCodec, or store the state with snapshotPut()";
+    return truncated(stream, firstVersion, fix, { snapshot_type: type });
+  }
   const fix = `, and this fold cannot use its snapshot of type '${snapshot.type}'; pass snapshotType: "${snapshot.type}" if it still fits, or store a converted snapshot of type '${type}' with snapshotPut()`;
   return truncated(stream, firstVersion, fix, { snapshot_type: snapshot.type });
 }
@@ -403,6 +445,16 @@ async function storeSnapshot(requests: Requests, snapshot: Params, options: Opti
   }
 }
 
+/** Throws a TypeError if update() cannot use the fold. */
+export function checkFold(how: AnyFold): void {
+  refuseUnknown(how, ["initial", "fold", "snapshotEvery", "snapshotType", "snapshotCodec"], "update()");
+  if ((how.snapshotEvery ?? 0) > 0 && typeof how.snapshotType !== "string") {
+    const fix = 'pass one such as snapshotType: "v1", and change it with any code that affects the state';
+    throw new TypeError(`snapshotEvery requires a snapshotType: ${fix}`);
+  }
+  if (how.snapshotCodec !== undefined) checkCodec(how.snapshotCodec, "snapshotCodec");
+}
+
 export async function update(
   appender: Appender,
   stream: string,
@@ -410,14 +462,9 @@ export async function update(
   decision: Decision<unknown>,
   { partial = false, ...options }: DecideOptions,
 ): Promise<Appended | null> {
-  refuseUnknown(how, ["initial", "fold", "snapshotEvery", "snapshotType", "snapshotCodec"], "update()");
+  checkFold(how);
   const { requests } = appender;
   const { snapshotEvery = 0, snapshotType: type, snapshotCodec } = how;
-  if (snapshotEvery > 0 && typeof type !== "string") {
-    const fix = 'pass one such as snapshotType: "v1", and change it with any code that affects the state';
-    throw new TypeError(`snapshotEvery requires a snapshotType: ${fix}`);
-  }
-  if (snapshotCodec !== undefined) checkCodec(snapshotCodec, "snapshotCodec");
   let snapshot: Params | undefined;
   const appended = await untilStored(appender, stream, options, async (read) => {
     let found: Folded | null = null;
@@ -436,8 +483,6 @@ export async function update(
       decide: () => decision(state),
       guard: { expect: { [stream]: version } },
       checks,
-      after: ["read_stream", { stream, from: wholeNumber(version + 1, "from") }],
-      stream: { version, isLive },
     };
   });
   if (appended && snapshot) await storeSnapshot(requests, snapshot, options);

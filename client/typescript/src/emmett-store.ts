@@ -23,11 +23,19 @@ import {
 } from "./emmett-consumer.js";
 import { AnnalError, StreamNotFound, WrongExpectedVersion } from "./errors.js";
 import type { Expected, NewEvent } from "./events.js";
-import { isRecord } from "./options.js";
+import { isRecord, refuseUnknown } from "./options.js";
 
 type Metadata = ReadEventMetadataWithGlobalPosition;
 type Reading<EventType extends Event, Payload extends Event> = ReadStreamOptions<bigint, EventType, Payload>;
 type Appending<EventType extends Event, Payload extends Event> = AppendToStreamOptions<bigint, EventType, Payload>;
+
+export interface AnnalEventStoreOptions {
+  /**
+   * Lets aggregateStream() use the remaining events of a truncated stream: of any stream, or of those whose name the
+   * function accepts. Otherwise, it fails with the code STREAM_TRUNCATED.
+   */
+  partial?: boolean | ((stream: string) => boolean) | undefined;
+}
 
 export interface AnnalEventStore extends EventStore<Metadata> {
   appendToStream<EventType extends Event, EventPayloadType extends Event = EventType>(
@@ -55,7 +63,10 @@ export class Store implements AnnalEventStore {
   constructor(
     private readonly emmett: Emmett,
     private readonly client: Client,
-  ) {}
+    private readonly options: AnnalEventStoreOptions = {},
+  ) {
+    refuseUnknown(options, ["partial"], "getAnnalEventStore()");
+  }
 
   // ---- read ----
 
@@ -74,13 +85,15 @@ export class Store implements AnnalEventStore {
 
   /** Throws if events since `from` were truncated. Those from before the stream was recreated do not count. */
   private async checkComplete(stream: string, from: number): Promise<void> {
+    const { partial } = this.options;
+    if (typeof partial === "function" ? partial(stream) : partial) return;
     const {
       state,
       first_version: first,
       recreated_version: recreated,
     } = await this.client.call("stream_info", { stream });
     if (state !== "live" || first <= Math.max(from, recreated ?? 1)) return;
-    const fix = `if the state does not need them, pass read: { from: ${first}n }`;
+    const fix = "if the state does not need them, pass { partial: true } to getAnnalEventStore()";
     const message = `the events of '${stream}' before version ${first} were truncated; ${fix}`;
     throw new AnnalError(message, { code: "STREAM_TRUNCATED", stream });
   }

@@ -4,7 +4,7 @@ import { AssertionError } from "node:assert";
 import { inspect } from "node:util";
 import { type Appender, eventList, type ReadyEvent } from "./append.js";
 import type { Client } from "./client.js";
-import { type Fold, initialState, knownEvents } from "./decisions.js";
+import { checkFold, type Fold, initialState, knownEvents } from "./decisions.js";
 import { EventIdConflict } from "./errors.js";
 import type { AnyEvents, Appended, Made, NewEvent, NewEvents, RawEvent, StoredEvent } from "./events.js";
 import { idFromBytes } from "./ids.js";
@@ -52,7 +52,7 @@ class History {
 
   private async run(query: Query, decision: Decision, updated?: string): Promise<Appended | null> {
     const { appender } = this;
-    const expanded = appender.registry.expand(query);
+    const expanded = appender.registry.handled(query);
     queryToWire(expanded); // rejects an invalid query, as the client does
     const events = this.log.filter((raw) => matches(expanded, { stream: raw[4], type: raw[5], tags: raw[8] }));
     const made = eventList(await decision(await knownEvents(appender.requests, { events })));
@@ -77,11 +77,12 @@ class History {
     return resultOf(this.log.slice(-ready.length), false);
   }
 
-  update(
+  async update(
     stream: string,
     how: Fold<unknown, StoredEvent>,
     decision: (state: unknown) => Made | Promise<Made>,
   ): Promise<Appended | null> {
+    checkFold(how);
     const onEvents: Decision = async (events) => {
       let state = await initialState(how);
       for (const event of events) state = how.fold(state, event);

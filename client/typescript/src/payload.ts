@@ -4,7 +4,7 @@ import { types } from "node:util";
 import { kindOf } from "./options.js";
 
 const NO_BYTES = new Uint8Array(0);
-const LONG_INTEGER = /(?:^|[\s:,[-])\d{16}/; // a number keeps any 15 digits
+const LONG_INTEGER = /(?:^|[\s:,[-])(?:\d{17}|9\d{15})/; // finds every integer beyond the safe range
 const INTEGER = /^-?\d+$/;
 const ALWAYS_LOST = ["Map", "Set", "Promise", "Error", "RegExp"];
 
@@ -20,14 +20,20 @@ function isOpaque(value: object): boolean {
   return Object.keys(value).length === 0 && (kind !== "Object" || Symbol.iterator in value);
 }
 
+const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
+
 /** Returns what JSON.stringify() writes as a bigint's digits, or any other value unchanged. */
 function writable(value: unknown): unknown {
-  return typeof value === "bigint" ? (JSON as JSON & { rawJSON(text: string): unknown }).rawJSON(`${value}`) : value;
+  return typeof value === "bigint" ? rawJSON(`${value}`) : value;
 }
 
-/** A replacer that writes a bigint as a number, and throws for what JSON.stringify() would write as null or {}. */
+/**
+ * A replacer that writes a bigint as digits, and a number beyond the safe range with an exponent, so that each is read
+ * back as it is. Throws for what JSON.stringify() would write as null or {}.
+ */
 function keepOrReject(this: Record<string, unknown>, name: string, value: unknown): unknown {
   if (typeof value === "bigint") return writable(value);
+  if (Number.isInteger(value) && !Number.isSafeInteger(value)) return rawJSON((value as number).toExponential());
   if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be encoded as JSON`);
   if (value === null && types.isDate(this[name])) throw new TypeError("an invalid Date cannot be encoded as JSON");
   if (typeof value === "object" && value !== null && isOpaque(value)) {
@@ -53,6 +59,7 @@ export function toBytes(value: unknown): Uint8Array {
     return Buffer.from(JSON.stringify(value, keepOrReject));
   }
   if (text === undefined) throw new TypeError(`a ${typeof value} cannot be encoded as JSON`);
+  if (LONG_INTEGER.test(text)) return Buffer.from(JSON.stringify(value, keepOrReject));
   if (text.includes("null") || text.includes("{}")) JSON.stringify(value, keepOrReject);
   return Buffer.from(text);
 }
@@ -73,6 +80,21 @@ const BIGINTS_AS_NUMBERS: PropertyDescriptor = {
     return Object.fromEntries(Object.entries(this).map(([name, value]) => [name, writable(value)]));
   },
 };
+
+/** Returns the value, or if it contains a bigint, a copy that JSON.stringify() accepts. */
+export function withWritableBigints(value: unknown): unknown {
+  if (typeof value !== "object" || value === null || isBytes(value)) return writable(value);
+  const { toJSON } = value as { toJSON?: unknown };
+  if (typeof toJSON === "function" && toJSON !== BIGINTS_AS_NUMBERS.value) return value;
+  let copy: Record<string, unknown> | undefined;
+  for (const [name, part] of Object.entries(value)) {
+    const converted = withWritableBigints(part);
+    if (Object.is(converted, part)) continue;
+    copy ??= (Array.isArray(value) ? [...value] : { ...value }) as Record<string, unknown>;
+    copy[name] = converted;
+  }
+  return copy ?? value;
+}
 
 /** A reviver that returns a bigint for an integer that a number cannot be trusted to hold. */
 function keepInteger(this: object, _name: string, value: unknown, { source = "" }: { source?: string } = {}): unknown {

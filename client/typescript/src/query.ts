@@ -61,7 +61,7 @@ function itemToWire(item: QueryItem): Record<string, unknown> {
 /** @internal */
 export function queryToWire(query: Query): "all" | Record<string, unknown>[] {
   const items = (Array.isArray(query) ? query : [query]).map(itemToWire);
-  if (items.length === 0) throw new TypeError("the query is empty; omit it to select all events");
+  if (items.length === 0) throw new TypeError("the query is empty; specify an item, or pass {} to select all events");
   return items.some((item) => Object.keys(item).length === 0) ? "all" : items;
 }
 
@@ -73,7 +73,9 @@ export function queryFromWire(wire: "all" | (QueryItem & { stream_prefix?: strin
 
 /** @internal */
 export function queryParam(query: Query | undefined): { query: unknown } {
-  return { query: query === undefined ? "all" : queryToWire(query) };
+  if (query === undefined)
+    throw new TypeError("the stream or query is undefined; specify one, or pass {} to select all events");
+  return { query: queryToWire(query) };
 }
 
 /** @internal */

@@ -9,7 +9,7 @@ import { decode } from "./codecs.js";
 import type { EventOf, RawEvent, StoredEvent } from "./events.js";
 import { idFromBytes } from "./ids.js";
 import { exact } from "./options.js";
-import { NOT_JSON, notJson, parseJson } from "./payload.js";
+import { NOT_JSON, notJson, parseJson, withWritableBigints } from "./payload.js";
 import { MetadataErased, Registry } from "./registry.js";
 import { reasonOf } from "./warnings.js";
 
@@ -64,15 +64,22 @@ class Event implements EventOf<string, unknown> {
     return `event ${this.position} (${this.type}, ${this.stream} ${this.version})`;
   }
 
-  /** Returns what JSON.stringify() and console.log() show. */
-  toJSON(): object {
-    const { position, version, created, id, stream, type, data, metadata, tags, erased } = this;
+  /** Returns what JSON.stringify() and console.log() show. Erased data that cannot be converted is shown as stored. */
+  private shown(): object {
+    const { position, version, created, id, stream, type, metadata, tags, erased } = this;
+    const isRejected = erased && Object.getOwnPropertyDescriptor(this, "data")?.get !== undefined;
+    const stored = isRejected ? parseJson(this.dataBytes) : NOT_JSON;
+    const data = stored === NOT_JSON ? this.data : stored;
     return { position, version, created, id, stream, type, data, metadata, tags, ...(erased && { erased }) };
+  }
+
+  toJSON(): object {
+    return withWritableBigints(this.shown()) as object;
   }
 
   [Symbol.for("nodejs.util.inspect.custom")](): unknown {
     try {
-      return this.toJSON();
+      return this.shown();
     } catch {
       return this.toString();
     }

@@ -48,6 +48,8 @@ export function withEnvelope<Data>(upcast: (data: any, envelope: Envelope) => Da
   return Object.defineProperty(upcaster, WRAPPED, { value: true });
 }
 
+const OWN_TYPES = ["annal.TimerSet", "annal.TimerCanceled", "annal.TimerDue"]; // known without being registered
+
 interface RegistryOptions {
   upcast?: object | undefined;
   types?: object | undefined;
@@ -78,8 +80,9 @@ export class Registry {
     const strictTypes = strict ?? this.codecs.size > 0;
     if (strictTypes === false) return;
     const listed = strictTypes === true ? [] : nameList(strictTypes, "strictTypes");
-    this.known = new Set([...this.codecs.keys(), ...this.written.keys(), ...listed]);
-    if (this.known.size === 0)
+    const known = [...this.codecs.keys(), ...this.written.keys(), ...listed];
+    this.known = new Set([...known, ...OWN_TYPES]);
+    if (known.length === 0)
       throw new TypeError("strictTypes would reject every event; register the types, or pass a list of their names");
     for (const type of this.tagRules.keys()) {
       if (!this.known.has(this.currentName(type)))
@@ -113,10 +116,6 @@ export class Registry {
 
   get isEmpty(): boolean {
     return this.upcasters.size + this.codecs.size + this.allNames.size === 0;
-  }
-
-  get hasFormerNames(): boolean {
-    return this.allNames.size > 0;
   }
 
   /** Returns all names of a renamed type, and none for another type. */
@@ -167,6 +166,18 @@ export class Registry {
     if (types === undefined) return query;
     const names = nameList(types, "types").flatMap((name) => this.allNames.get(name) ?? name);
     return { ...query, types: [...new Set(names)] };
+  }
+
+  /** Like expand(), for a decision or a consumer. Throws if the query names a type whose first event would fail it. */
+  handled<Given>(query: Given): Given {
+    for (const item of this.known ? [query].flat() : []) {
+      const { types } = (isRecord(item) ? item : {}) as QueryItem;
+      const name = types && nameList(types, "types").find((one) => !this.known?.has(this.currentName(one)));
+      if (!name) continue;
+      const fix = `add it to 'types', or pass strictTypes: ["${name}"] to connect()`;
+      throw new TypeError(`the type ${name} in the query is not registered; ${fix}`);
+    }
+    return this.expand(query);
   }
 
   /** Returns a handler that calls checkKnown() first. An invalid argument is left to its caller. */

@@ -131,29 +131,47 @@ export function tagOf(prefix: string, value: string | number | bigint | boolean 
   }
 }
 
-/** Throws if a queried tag has a value of an event as a template string spells it, which no declared tag does. */
+/** Returns the text of the Date that a tag's value is the JSON of, as a template string spells it. */
+function asTemplate(text: string): string | undefined {
+  const date = new Date(text);
+  return date.toJSON() === text ? `${date}` : undefined;
+}
+
+/**
+ * Throws if a queried tag has a value of an event as a template string spells it, which no declared tag does. `tags` are
+ * the event's.
+ */
 export function checkSpelling(
-  rules: readonly TagRule[],
+  prefixes: Iterable<string>,
   queried: readonly string[],
   tags: readonly string[],
   payloads: unknown,
 ): void {
-  for (const {
-    tag: { prefix },
-  } of rules) {
+  for (const prefix of prefixes) {
     const missed = queried.filter((tag) => tag.startsWith(prefix) && !tags.includes(tag));
+    if (missed.length === 0) continue;
     const isMisspelled = (value: { toJSON?: () => unknown }) =>
       typeof value.toJSON === "function" &&
       typeof value.toString === "function" &&
       missed.includes(`${prefix}${value}`) &&
       !queried.includes(`${prefix}${value.toJSON()}`);
-    if (missed.length > 0 && contains(payloads, isMisspelled)) {
+    const isMissedDate = (tag: string) => {
+      const text = tag.startsWith(prefix) && !queried.includes(tag) && asTemplate(tag.slice(prefix.length));
+      return !!text && missed.includes(`${prefix}${text}`);
+    };
+    if (contains(payloads, isMisspelled) || tags.some(isMissedDate)) {
       throw new TypeError(
         `the query has the tag ${inspect(missed[0])}, but the declared tag spells that value as JSON does, so the ` +
           `query would miss such events; form the tag with tagOf(${inspect(prefix)}, value)`,
       );
     }
   }
+}
+
+/** Returns the tags that a rule gives an encoded event. Throws a TypeError if its field gives none. */
+export function derivedTags(tag: Tag, event: ReadyEvent["wire"]): string[] {
+  const rule = new TagRule(tag, "a tag rule");
+  return rule.tagsOf(parse(event[rule.source]));
 }
 
 /** Adds the declared tags to an encoded event, after its own. */

@@ -56,7 +56,7 @@ struct annal_query query(const json_t *list)
 		items[i].streams = strings(json_object_get(item, "streams"));
 		items[i].stream_prefix = text(item, "stream_prefix");
 	}
-	query.items = items;
+	query.items = json_is_array(list) ? items : NULL;
 	return query;
 }
 

@@ -44,6 +44,9 @@ class AccessTest(unittest.TestCase):
             anna.append(new("Account-1", "T", 3))
         self.assertEqual((caught.exception.needs, caught.exception.stream), ("append", "Account-1"))
 
+    def test_an_account_that_may_only_append_sees_the_tag_rules(self):
+        self.assertEqual(self.connect(f"token={self.token}").call("tag_list")["rules"], [])
+
     def test_nothing_is_decided_on_a_part_of_what_matches(self):
         anna = self.connect("user=anna&password=correct%20horse")
         self.assertRaisesRegex(annal.AccessDenied, "all matching", anna.decide, query(tags="x"), lambda events: [])

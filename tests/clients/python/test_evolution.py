@@ -5,9 +5,11 @@ import json
 import os
 import pickle
 import tempfile
+import time
 from dataclasses import dataclass
+from datetime import UTC, datetime
 
-from support import PATIENCE, NodeCase, in_thread
+from support import PATIENCE, NodeCase, in_thread, skip_time
 
 import annal
 from annal import Renamed, new, query
@@ -198,8 +200,8 @@ class UpcastTest(EvolutionCase):
 
 
 class KeptRuleTest(EvolutionCase):
-    def keep(self, name):
-        rule = {"types": [name], "categories": [self.name], "field": "data.seat", "prefix": "seat:"}
+    def keep(self, name, field="data.seat", **more):
+        rule = {"types": [name], "categories": [self.name], "field": field, "prefix": "seat:", **more}
         self.store.call("tag_keep", {"rules": json.dumps([rule])}, write=True)
 
     def test_a_name_that_the_rule_of_its_type_does_not_cover_is_rejected_until_it_does(self):
@@ -212,12 +214,39 @@ class KeptRuleTest(EvolutionCase):
         store.append(new(stream, Reserved(5)))
         self.assertEqual([event.tags for event in store.read(stream)], [["seat:2"], ["seat:4"], ["seat:5"]])
 
+    def test_a_rule_that_is_kept_later_is_noticed(self):
+        stream, store = f"{self.name}-1", self.renaming()
+        store.append(new(stream, Reserved(1)))
+        self.keep("Held")
+        skip_time(self, 6)
+        self.assertRaises(annal.InvalidArgument, store.append, new(stream, Reserved(2)))
+
+    def test_each_tag_of_the_rules_is_required_and_no_other(self):
+        stream, store = f"{self.name}-1", self.connect(renamed={"Moved": Renamed("Swapped", "Moved")})
+        self.keep("Swapped", "data.from")
+        self.keep("Swapped", "data.to", optional=True)
+        self.keep("Moved", "data.from")
+        self.assertRaises(annal.InvalidArgument, store.append, new(stream, "Moved", {"from": 1, "to": 2}))
+        store.append(new(stream, "Moved", {"from": 1, "to": 2}, tags="seat:2"), new(stream, "Moved", {"from": 3}))
+        self.assertEqual([event.tags for event in store.read(stream)], [["seat:2", "seat:1"], ["seat:3"]])
+
+    def test_appends_that_wait_for_the_rules_keep_their_timeout(self):
+        async def main():
+            async with annal.AsyncClient("annal://127.0.0.1:1", renamed={"Reserved": Renamed("Held", "Held")}) as store:
+                appends = (store.append(new(self.stream, "Reserved"), timeout=0.5) for _ in range(100))
+                return await asyncio.gather(*appends, return_exceptions=True)
+
+        begun = time.monotonic()
+        self.assertTrue(all(isinstance(error, annal.AnnalError) for error in asyncio.run(main())))
+        self.assertLess(time.monotonic() - begun, 25)  # half of what they would take one after the other
+
     def test_appends_that_wait_for_the_rules_keep_their_order(self):
         async def main():
             async with annal.AsyncClient(self.url, renamed={"Reserved": Renamed("Held", "Held")}) as store:
                 appends = []
                 for number in range(200):
-                    appends.append(asyncio.create_task(store.append(new(self.stream, "T", number))))
+                    event = new(self.stream, "T" if number % 2 else "Held", number)
+                    appends.append(asyncio.create_task(store.append(event)))
                     await asyncio.sleep(0.001 if number < 20 else 0)
                 await asyncio.gather(*appends)
 
@@ -244,6 +273,19 @@ class StrictTest(EvolutionCase):
         ):
             self.assert_names_the_event(in_thread(call).exception(PATIENCE))
         self.assertEqual(len(list(self.strict.read(self.stream))), 2)
+
+    def test_a_query_for_an_unknown_type_fails_at_once(self):
+        never = self.of_type(["T", "Never"])
+        self.assertRaisesRegex(ValueError, "Never", self.strict.decide, never, self.fail)
+        self.assertRaisesRegex(ValueError, "Never", self.strict.read_model, self.name, never, self.model())
+        for register in self.strict.process, self.strict.group:
+            self.assertRaisesRegex(ValueError, "Never", register, self.name, never)
+
+    def test_timers_are_known(self):
+        timer, seen = f"{self.name}Timer-1", []
+        self.strict.append(annal.set_timer(timer, datetime.now(UTC)))
+        self.strict.decide(query(streams=timer), seen.extend)
+        self.assertEqual([event.type for event in seen], ["annal.TimerSet"])
 
     def test_registered_types_are_strict_unless_the_client_opts_out(self):
         types, seen = {"T": int}, []

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from types import MappingProxyType
+from unittest import mock
 
 from support import NodeCase
 
@@ -23,6 +24,11 @@ class Paid:
 
 
 @dataclass
+class Measured:
+    rate: float
+
+
+@dataclass
 class Priced:
     prices: frozendict[str, Decimal]
 
@@ -35,6 +41,15 @@ class ExactDataTest(NodeCase):
             data = self.connect(types=[Paid]).event(position=position).data
             self.assertEqual(data, Paid([Decimal(LONG), Decimal("0.1"), None], float(rate)))
             self.assertIs(type(data.rate), float)
+
+    def test_floats_are_parsed_once_unless_a_decimal_may_be_rounded(self) -> None:
+        self.store.append(
+            new(self.stream, "Measured", f'{{"rate": {LONG}}}'.encode()),
+            new(self.stream, "Paid", {"amounts": ["1.5"], "rate": 1 / 3, "ns": 1 << 60}),
+        )
+        with mock.patch("annal._events.with_exact_decimals", side_effect=AssertionError):
+            found = [event.data.rate for event in self.connect(types=[Measured, Paid]).read(self.stream)]
+        self.assertEqual(found, [float(LONG), 1 / 3])
 
     def test_any_mapping_is_a_json_object(self) -> None:
         store, priced = self.connect(types=[Priced], metadata=lambda: {"tenant": 7}), Priced(frozendict(a=Decimal(1)))
@@ -70,8 +85,13 @@ class ExactDataTest(NodeCase):
         for value in Room.BLUE, True, datetime(2027, 1, 1, tzinfo=UTC):
             wrong, booked = query(tags=f"room:{value}"), new(self.stream, "Booked", {"rooms": [value]})
             for deciding in store, given(store):
-                self.assertRaisesRegex(ValueError, "tag_of", deciding.decide, wrong, lambda _, one=booked: one)
-            self.assertRaisesRegex(ValueError, "tag_of", store.append, booked, condition=annal.Condition(wrong))
+                self.assertRaisesRegex(ValueError, "would miss", deciding.decide, wrong, lambda _, one=booked: one)
+            self.assertRaisesRegex(ValueError, "would miss", store.append, booked, condition=annal.Condition(wrong))
         self.assertEqual(store.count(self.query), 0)
         both = query(tags=f"room:{Room.BLUE}") | query(tags=tag_of("room:", Room.BLUE)) | query(tags="room:red")
         self.assertEqual(store.decide(both, lambda _: new(self.stream, "Booked", {"rooms": [Room.BLUE]})).version, 1)
+
+    def test_a_tag_that_only_the_queried_type_declares_is_checked_too(self) -> None:
+        store = self.connect(tags={"Blocked": Tag("data.room", "room:")})
+        blocked, booked = query(types="Blocked", tags=f"room:{Room.BLUE}"), new(self.stream, "T", {"room": Room.BLUE})
+        self.assertRaisesRegex(ValueError, "tag_of", store.decide, blocked, lambda _: booked)

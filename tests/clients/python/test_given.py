@@ -58,7 +58,8 @@ class GivenTest(unittest.TestCase):
     def test_update_folds_one_stream_and_rejects_unknown_types(self):
         store = given(self.client, new("A", Sold(1)), new("B", Sold(2)), new("A", Sold(4)), new("C", "Surprise"))
         add = lambda total, event: total + event.data.seat  # noqa: E731
-        self.assertEqual(store.update("A", add, lambda total: new("A", Sold(total)), 0, snapshot_every=1).version, 3)
+        sold = store.update("A", add, lambda total: new("A", Sold(total)), 0, snapshot_every=1, snapshot_type="v1")
+        self.assertEqual(sold.version, 3)
         store.expect(new("A", Sold(5)))
         self.assertRaises(annal.UnknownEventType, store.update, "C", add, self.fail, 0)
 

@@ -13,7 +13,7 @@ function annal() {
     close: () => store.close(),
     async read(count) {
       let total = 0;
-      for await (const event of store.read(undefined, { limit: count })) total += event.data.total;
+      for await (const event of store.read({}, { limit: count })) total += event.data.total;
       return total;
     },
     async subscription(count) {

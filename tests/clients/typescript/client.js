@@ -10,7 +10,7 @@ const { skipTime } = require("./simulated.js");
 
 const query = (items) =>
   items?.map(({ stream_prefix: streamPrefix, ...item }) => (streamPrefix ? { ...item, streamPrefix } : item));
-const target = (request) => request.stream ?? query(request.query);
+const target = (request) => request.stream ?? query(request.query) ?? {};
 
 const shown = ({ position, version, stream, type, data, tags }) => ({ position, version, stream, type, data, tags });
 const shownWith = (marks) => (event) => (marks ? { ...shown(event), erased: event.erased } : shown(event));
@@ -177,7 +177,7 @@ const requests = {
     const { signal } = ending;
     const warned = once(process, "warning", { signal }).then(([warning]) => warning.message);
     const failed = (async () => {
-      for await (const _ of store.follow(undefined, { signal }));
+      for await (const _ of store.follow({}, { signal }));
     })().catch((error) => error.message);
     return Promise.race([warned, failed, sleep(timeoutMs, null, { signal })]).finally(() => ending.abort());
   },

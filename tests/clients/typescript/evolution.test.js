@@ -205,7 +205,37 @@ it("a name that the kept rule of its type does not cover is rejected until it do
   );
 });
 
+it("a renamed type needs each tag of the kept rules, also of those that are kept later", async (context) => {
+  const keep = (name, field, optional = false) => {
+    const rule = { types: [name], categories: [test.name], field, prefix: "seat:", optional };
+    return test.store.call("tag_keep", { rules: JSON.stringify([rule]) }, { write: true });
+  };
+  const store = renaming("Reserved");
+  await store.append(event("Reserved", { from: 0 }));
+  await keep("Held", "data.from");
+  await keep("Held", "data.to", true);
+  await keep("Reserved", "data.from");
+  const { io } = store.requests;
+  const now = io.now.bind(io);
+  context.mock.method(io, "now", () => now() + 6000);
+  await assert.rejects(store.append(event("Reserved", { from: 1, to: 2 })), annal.InvalidArgument);
+  await store.append([{ ...event("Reserved", { from: 1, to: 2 }), tags: "seat:2" }, event("Reserved", { from: 3 })]);
+  assert.deepEqual(
+    (await all(store.read(test.stream, { after: 1 }))).map(({ tags }) => tags),
+    [["seat:2", "seat:1"], ["seat:3"]],
+  );
+});
+
 describe("strictTypes", () => {
+  it("rejects a query for an unknown type at once, and knows the types of timers", async () => {
+    const [store, never] = [test.connect({ strictTypes: ["T"] }), ofType(["T", "Never"])];
+    await assert.rejects(store.decide(never, assert.fail), /Never/);
+    assert.throws(() => store.readModel(test.name, never, memoryModel([])), /Never/);
+    for (const kind of ["process", "group"]) assert.throws(() => store[kind](test.name, never, assert.fail), /Never/);
+    await store.append(annal.setTimer(test.stream, new Date()));
+    await store.decide({ streams: test.stream }, ([{ type }]) => assert.equal(type, "annal.TimerSet"));
+  });
+
   it("fails decisions and stops consumers before an unknown event, whatever their policy", async () => {
     const known = await test.put([1]);
     const { position } = await test.store.append(event("Surprise"));

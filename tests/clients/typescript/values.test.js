@@ -11,6 +11,8 @@ const { all, useNode } = require("./fixture.js");
 
 const test = useNode();
 const event = (data, more) => ({ stream: test.stream, type: "T", data, ...more });
+/** Calls a function as another request would, outside the decision that is running. */
+const elsewhere = AsyncLocalStorage.snapshot();
 const stored = (store = test.store) => all(store.read(test.stream));
 
 describe("events and results", () => {
@@ -64,6 +66,35 @@ describe("events and results", () => {
     assert.deepEqual([JSON.stringify(data), ...copies], [json, json, "9007199254740993"]);
   });
 
+  it("keep a large number a number", async () => {
+    const numbers = [2 ** 53, -(2 ** 60), 1799520046596 * 1e6, 1e21, 2 ** 53 - 1];
+    await test.put([{ numbers, big: 2n ** 60n }, 2e16]);
+    assert.deepEqual(
+      (await stored()).map(({ data }) => data),
+      [{ numbers, big: 2n ** 60n }, 2e16],
+    );
+    const how = { initial: 0, fold: (sum) => sum + 5e15, snapshotEvery: 1, snapshotType: "v1" };
+    await test.store.update(test.stream, how, () => event(1));
+    assert.equal((await test.store.snapshotGet(test.stream)).data, 1e16);
+  });
+
+  it("can be sent as JSON with a large integer, even after an upcaster", async () => {
+    await test.put([Buffer.from('{"ids":[1234567890123456789]}'), Buffer.from("1234567890123456789")]);
+    const copying = test.connect({ upcast: { T: structuredClone } });
+    for (const one of await stored(copying)) assert.ok(JSON.stringify(one).includes(`"data":${one.dataBytes},`));
+  });
+
+  it("are never all selected by an undefined value", async () => {
+    await test.put([1]);
+    await assert.rejects(test.store.count(undefined), TypeError);
+    assert.ok((await test.store.count()) > 0);
+    for (const method of ["read", "follow"]) {
+      await assert.rejects(test.store[method](undefined, {}).next(), TypeError);
+      for await (const first of test.store[method]()) if (first) break;
+    }
+    assert.throws(() => test.store.streams({ prefix: undefined }), TypeError);
+  });
+
   it("can name a stream __proto__", async () => {
     const { version, versions } = await test.store.append({ stream: "__proto__", type: "T" });
     assert.deepEqual([version, Object.entries(versions)], [1, [["__proto__", 1]]]);
@@ -114,11 +145,46 @@ describe("a decision", () => {
     const seen = [];
     const refuse = async (events) => {
       seen.push(events.length);
-      await test.put([1]);
+      await elsewhere(() => test.put([1]));
       throw new RangeError("no funds");
     };
     await assert.rejects(test.store.decide({ streams: test.stream }, refuse), RangeError);
     assert.deepEqual(seen, [0, 1]);
+  });
+
+  it("is not repeated if it has written, even without waiting", async () => {
+    const [other, writes] = [test.connect(), []];
+    await other.head();
+    await test.store.decide({ streams: test.stream }, async () => void (await other.append(event(1))));
+    await test.store.decide({ streams: test.stream }, () => void writes.push(test.store.append(event(2))));
+    await Promise.all(writes);
+    assert.equal((await stored()).length, 2);
+  });
+
+  it("without events is repeated only if it has missed a change of its input", async () => {
+    const changes = [
+      [(stream) => test.store.streamDelete(stream), [[1], []]],
+      [(_, position) => test.store.erase({ positions: [position] }, { fields: ["data"] }), [[1], [null]]],
+      [(stream) => test.store.append({ stream, type: "T" }), [[1]]],
+    ];
+    for (const [index, [change, expected]] of changes.entries()) {
+      const [stream, seen] = [`${test.stream}.${index}`, []];
+      const { position } = await test.store.append(event(1, { stream, tags: stream }));
+      await test.store.decide({ tags: stream }, async (events) => {
+        if (seen.push(events.map(({ data }) => data)) === 1) await elsewhere(change, stream, position);
+      });
+      assert.deepEqual(seen, expected);
+    }
+  });
+
+  it("checks the spelling of a date that is stored as text, and of another type's tag", async () => {
+    const [store, day] = [test.connect({ tags: { Blocked: { field: "data.day", prefix: "day:" } } }), new Date(0)];
+    for (const made of [event({ day }), event({ day: day.toISOString() }, { type: "Blocked" })]) {
+      await assert.rejects(
+        store.decide({ tags: `day:${day}` }, () => made),
+        /tagOf/,
+      );
+    }
   });
 
   it("fails if its query misspells a declared tag", async () => {
@@ -163,6 +229,7 @@ describe("a codec", () => {
     const [accepted, rejected] = await stored(store);
     assert.deepEqual(accepted.data, ["x", "y"]);
     assert.throws(() => rejected.data, /event.erased/);
+    assert.deepEqual(JSON.parse(JSON.stringify(rejected)).data, { name: null });
   });
 
   it("cannot give an event another Temporal value on each read", async () => {

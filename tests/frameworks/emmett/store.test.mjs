@@ -124,6 +124,18 @@ describe("reading", () => {
     await assert.rejects(store.aggregateStream(stream, tank), { code: "STREAM_TRUNCATED" });
   });
 
+  it("accepts the truncated streams that `partial` names, also in a command handler", async () => {
+    const [stream, other] = [`Tank-${randomUUID()}`, `Well-${randomUUID()}`];
+    const store = getAnnalEventStore(client, { partial: (name) => name.startsWith("Tank-") });
+    for (const name of [stream, other]) {
+      await store.appendToStream(name, filled(1, 2));
+      await client.streamTruncate(name, 2);
+    }
+    const handle = CommandHandler(tank);
+    assert.deepEqual((await handle(store, stream, () => filled(3))).newState, { liters: 5 });
+    await assert.rejects(store.aggregateStream(other, tank), { code: "STREAM_TRUNCATED" });
+  });
+
   it("finds nothing in a stream that does not exist", () =>
     onBoth(async (store, stream) => [
       await read(store, stream),

@@ -164,6 +164,8 @@ class MethodsTest(ClusterCase):
         cases: list[tuple[str, object, str]] = [
             ("read_all", {"query": None}, "query"),
             ("count", {"query": None}, "query"),
+            ("stream_list", {"prefix": None}, "prefix"),
+            ("stream_list", {"category": None}, "category"),
             ("read_all", {"query": [{**order, "tags": None}]}, "query[0].tags"),
             ("group_put", {"group": "unset", "query": [{**order, "stream_prefix": None}]}, "query[0].stream_prefix"),
             ("append", {"condition": condition}, "condition.fail_if[0].types"),
@@ -514,6 +516,7 @@ class HealthTest(ClusterCase):
         self.assertEqual(self.what_failed(), (503, {"leader", "quorum"}))
         self.assertEqual(get(self.address, "/livez")[0], 200)
         self.assertEqual(post(self.address, "count", {"consistency": "local"})[0], 200)
+        self.assertEqual(post(self.address, "digest", {})[0], 200)
         self.assertIn(post(self.address, "count", {"timeout_ms": 200})[0], (503, 504))
 
 

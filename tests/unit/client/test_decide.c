@@ -192,6 +192,41 @@ static void nothing_may_be_the_decision(void **state)
 	assert_int_equal(script.appends, 0);
 }
 
+struct changing {
+	struct script *script;
+	uint64_t stored; /* what the node has after the first call */
+	size_t calls;
+};
+
+static void change_the_node(void *arg, const struct annal_event *events, size_t count,
+			    struct annal_append *append)
+{
+	struct changing *changing = arg;
+
+	(void)events, (void)count, (void)append;
+	changing->calls++;
+	changing->script->stored = changing->stored;
+}
+
+static void a_refusal_is_repeated_if_it_has_missed_an_event_or_a_removal(void **state)
+{
+	(void)state;
+	for (uint64_t stored = 1; stored <= 3; stored++) {
+		struct script script = {.stored = 2};
+		struct changing changing = {.script = &script, .stored = stored};
+		struct peers peers;
+
+		peers_begin(&peers, handle, &script, "");
+		struct annal_client *client = peers_client(&peers);
+
+		assert_int_equal(annal_decide(client, NULL, change_the_node, &changing, 0, NULL),
+				 ANNAL_OK);
+		annal_client_free(client);
+		peers_end(&peers);
+		assert_int_equal(changing.calls, stored == 2 ? 1 : 2);
+	}
+}
+
 static void options_without_a_size_are_rejected(void **state)
 {
 	struct script script = {.stored = 1};
@@ -247,6 +282,7 @@ int main(void)
 		cmocka_unit_test(another_stream_is_written_if_this_one_has_not_changed),
 		cmocka_unit_test(events_deleted_between_two_pages_are_dropped),
 		cmocka_unit_test(nothing_may_be_the_decision),
+		cmocka_unit_test(a_refusal_is_repeated_if_it_has_missed_an_event_or_a_removal),
 		cmocka_unit_test(options_without_a_size_are_rejected),
 		cmocka_unit_test(it_gives_up_when_the_time_is_over),
 		cmocka_unit_test(a_condition_of_the_decision_ends_it),

@@ -202,6 +202,9 @@ class AsyncioIo(Io):
             raise call.error
         return call.result
 
+    async def call_all(self, calls: Sequence[Call]) -> None:
+        await asyncio.gather(*(Io.call_all(self, [call]) for call in calls))
+
     def abort(self, call: Call) -> None:
         if self.loop is not None and not self.loop.is_closed():
             self.loop.call_soon_threadsafe(self.machine.abort, call)

@@ -458,6 +458,24 @@ class BlockingIo(Io):
             raise call.error
         return call.result
 
+    async def call_all(self, calls: Sequence[Call]) -> None:
+        def complete() -> None:
+            try:
+                for call in calls:
+                    self.machine.start(call)
+                for call in calls:
+                    self._wait(call, lambda: call.done)  # noqa: B023 - it is used only during this wait
+            except BaseException:
+                for call in calls:
+                    if not call.done:
+                        self.machine.cancel(call)
+                raise
+
+        if self._is_reentered():
+            await super().call_all(calls)
+        else:
+            self._locked(complete)
+
     async def _call_separately(self, call: Call) -> Any:
         io = BlockingIo(self.machine.sibling())
         try:

@@ -1,6 +1,8 @@
 """The base class of AsyncClient's parts: deadlines and requests."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from functools import partial
 from itertools import repeat
 from typing import TYPE_CHECKING, Any
@@ -21,12 +23,26 @@ TIMEOUT_MAX = 3600  # seconds; what is longer is mostly meant as milliseconds
 
 Observer = Callable[[Call], None]  # is told of a call that has ended
 
+_watches: ContextVar[tuple[set[str], ...]] = ContextVar("annal_write_watches", default=())
+
+
+@contextmanager
+def watching_writes(methods: set[str]) -> Iterator[None]:
+    """Add to `methods` each write that the enclosed code sends, also from a task that it starts."""
+    token = _watches.set((*_watches.get(), methods))
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # the garbage collector closes an abandoned task in another context
+            _watches.reset(token)
+
 
 class Calls:
     _machine: Machine
     _io: Io
     _registry: Registry
     _tracing: "Tracing | None"  # noqa: UP037 - unquoted, reading the annotations would raise NameError
+    _writes_sent = 0
 
     def _left(self, timeout: float | None) -> tuple[float, float]:
         """Seconds, and when they are over."""
@@ -53,6 +69,9 @@ class Calls:
     ) -> Any:
         sent = {name: value for name, value in params.items() if value is not None}
         seconds, _ = self._left(timeout)
+        self._writes_sent += writes
+        for methods in _watches.get() if writes else ():
+            methods.add(method)
         call = Call(
             method,
             sent,

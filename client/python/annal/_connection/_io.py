@@ -1,8 +1,10 @@
 """What the calls of a client need of whoever moves the bytes."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import suppress
 from typing import Any
 
+from .._errors import AnnalError
 from .._events import Batch
 from ._machine import Machine
 from ._node import Call
@@ -21,6 +23,12 @@ class Io:
     async def call(self, call: Call) -> Any:
         """Start it and wait for its end: its result, or its error raised."""
         raise NotImplementedError
+
+    async def call_all(self, calls: Sequence[Call]) -> None:
+        """Run the calls, concurrently if possible, until each has its result or its error."""
+        for call in calls:
+            with suppress(AnnalError):
+                await self.call(call)
 
     def abort(self, call: Call) -> None:
         """Make call() raise Closed. Safe to call from any thread and from signal handlers."""

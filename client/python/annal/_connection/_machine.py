@@ -448,9 +448,8 @@ class Machine:
     def call_lost(self, call: Call, why: str) -> None:
         """Its connection has ended."""
         if _is_deeper(call.params, PARAMS_DEPTH_MAX):  # for which a node ends the connection
-            call.finish(
-                error=ValueError(f"{call.method}: the parameters nest more than {PARAMS_DEPTH_MAX} levels deep")
-            )
+            too_deep = ValueError(f"{call.method}: the parameters nest more than {PARAMS_DEPTH_MAX} levels deep")
+            call.finish(error=too_deep)  # type: ignore[arg-type]
             return
         error = errors.Unavailable(why)
         call.maybe_happened |= call.to_leader

@@ -1,5 +1,6 @@
 /** Sends requests for the client's methods: deadlines, consistency, paging, and the events in responses. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect } from "node:util";
 import { AnnalError, NotFound } from "../errors.js";
 import type { RawEvent, StoredEvent } from "../events.js";
@@ -36,6 +37,13 @@ export type Consistency = "local" | "linearizable" | number;
 export type Answer = any;
 export type Params = Record<string, unknown>;
 
+const watches = new AsyncLocalStorage<readonly Set<string>[]>();
+
+/** Calls `work`, and adds to `methods` each write that it sends, even after it has returned. */
+export function watchingWrites<Result>(methods: Set<string>, work: () => Result): Result {
+  return watches.run([...(watches.getStore() ?? []), methods], work);
+}
+
 export class Requests {
   readonly io: Sockets;
 
@@ -67,6 +75,7 @@ export class Requests {
     }
     checkEncodable(params, method);
     const call = new Call(method, params, timeoutMs, how);
+    if (call.toLeader) for (const methods of watches.getStore() ?? []) methods.add(method);
     call.patient = !options.timeoutMs && !call.toLeader;
     try {
       return await this.io.call(call, signal);
