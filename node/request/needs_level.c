@@ -117,6 +117,11 @@ static bool refuse_level(struct request *request, const char *name, uint32_t lev
 	return false;
 }
 
+bool request_check_level(struct request *request, const char *name, uint32_t level)
+{
+	return store_level(request->node->store) >= level || refuse_level(request, name, level);
+}
+
 bool request_check_levels(struct request *request)
 {
 	uint32_t now = store_level(request->node->store);

@@ -34,7 +34,7 @@ enum erasure_field {
 	ERASE_TAGS = 4,
 	ERASE_ALL = 7,
 	ERASE_MASK = 8, /* from LEVEL_MASKS on, and never with ERASE_DATA */
-	/* From LEVEL_SAFE_DEFAULTS on, with ERASE_TAGS or ERASE_MASK (storage/tags/tag_copies.h). The leader sets it, never a request. */
+	/* From LEVEL_SAFE_DEFAULTS on (storage/tags/tag_copies.h). Alone, it marks the events as erased and removes nothing. */
 	ERASE_COPIES = 16,
 };
 

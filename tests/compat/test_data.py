@@ -196,7 +196,7 @@ class DataTest(ReleasedCase):
 
     def check_export(self, release: Release) -> None:
         cluster, then = self.one_node(), self.events(release)
-        done = run_tool(TOOL_FOLDER, "import", release.path("events.ndjson.zst"), url=cluster.url())
+        done = run_tool(TOOL_FOLDER, "import", release.path("events.ndjson.zst"), "--mark-erased", url=cluster.url())
         self.assertEqual(done.returncode, 0, done.stderr)
         parts = [{name: one[name] for name in OF_AN_IMPORT if name in one} for one in then]
         now = {one["id"]: one for one in exported(cluster.url())}

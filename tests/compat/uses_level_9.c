@@ -68,27 +68,34 @@ static void append_with_options(void)
 	wait_for(1);
 }
 
-static void append_one_more(void *arg, const struct annal_event *events, size_t count,
+static void append_one_more(void *arg, const struct annal_event *, size_t count,
 			    struct annal_append *append)
 {
-	static const struct annal_new_event event = {.type = "T"};
-	static const struct annal_write write = {
-		.stream = stream, .events = &event, .events_count = 1};
+	static size_t expected;
 
-	MUST(count == *(size_t *)arg && events[0].version == 5);
-	append->writes = &write;
+	MUST(count == expected++);
+	append->writes = arg;
 	append->writes_count = 1;
 }
 
-/* Stores versions 7 and 8. */
-static void decide(const struct annal_query *query)
+/* Decides on another stream, which has its first events, and stores versions 7 and 8 of this one. */
+static void decide(void)
 {
+	const struct annal_new_event events[] = {{.type = "T"}, {.type = "T"}};
+	char other[sizeof stream + 8];
+	const char *names[] = {other};
+	const struct annal_query_item item = {.streams = {names, 1}};
+	const struct annal_query query = {&item, 1};
+	struct annal_write write = {.stream = other, .events = events, .events_count = 1};
+	const struct annal_append append = {.writes = &write, .writes_count = 1};
 	MARKED(annal_append_result) result;
-	size_t expected = 2;
 
-	WRITES(result, annal_decide(client, query, append_one_more, &expected, 0, &result.it));
-	expected = 3;
-	WRITES(result, annal_update(client, stream, append_one_more, &expected, 0, &result.it));
+	snprintf(other, sizeof other, "Decided%s", stream);
+	WRITES(result, annal_decide(client, &query, append_one_more, &write, 0, &result.it));
+	WRITES(result, annal_update(client, other, append_one_more, &write, 0, &result.it));
+	MUST(result.it.version == 2);
+	write = (struct annal_write){.stream = stream, .events = events, .events_count = 2};
+	WRITES(result, annal_append(client, &append, &result.it));
 	MUST(result.it.version == 8);
 }
 
@@ -250,7 +257,7 @@ int main(int argc, char **argv)
 	name_stream();
 	use_client();
 	append_with_options();
-	decide(&query);
+	decide();
 	read_erased(erase(&query));
 	subscribe(&query);
 	use_retention();

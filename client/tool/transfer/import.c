@@ -277,12 +277,6 @@ static void tell_notes(const struct import *import)
 			      " erased events cannot be read, and were not marked; undelete their "
 			      "streams, or get the grant `read` for them",
 			      import->unreadable_marks);
-	if (import->unmarkable > 0)
-		tool_complain("import: %" PRIu64
-			      " events are not marked as erased, because they have data, metadata "
-			      "and tags; repeat their original `annal erase` by ID. Never pass "
-			      "masked data to --replace, which stores it permanently",
-			      import->unmarkable);
 	if (import->adjusted > 0)
 		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64
 			      " events was not preserved, because the store had later records, or "

@@ -1,5 +1,5 @@
 /*
- * Marks the events that a file lists as erased, by erasing a field that they lack. Only events that
+ * Marks the events that a file lists as erased, with an erasure that removes nothing. Only events that
  * this run appended, or found unmarked with the file's content, are marked. This requires
  * --mark-erased, because an erasure advances the log's time beyond the timestamps of later files.
  *
@@ -11,27 +11,23 @@
 #include "base/mp.h"
 #include "client/tool/shared/progress.h"
 #include <stdlib.h>
+#include <string.h>
 
 #define ERASURE_EVENTS    4096u /* the limit of the `erase` method */
 #define ERASURES_TOGETHER 256u
 
 struct mark {
 	uint64_t position, version;
-	enum tool_field field;
+	const char *field;
 	uint32_t stream; /* an entry of `mark_streams` */
 };
 
-/*
- * Returns TOOL_FIELD_UNKNOWN if no field is absent. The data cannot then serve as a replacement, because that is stored permanently. Metadata
- * comes last because it may hold `original_created`.
- */
-static enum tool_field choose_field(const struct tool_line *line)
+/* Returns the field to erase. An event that lacks its data or its tags must not gain tags later, which erasing that field ensures. */
+static const char *choose_field(const struct tool_line *line)
 {
 	if (line->data_size == 0)
-		return TOOL_FIELD_DATA;
-	if (line->tags_count == 0)
-		return TOOL_FIELD_TAGS;
-	return line->metadata_size == 0 ? TOOL_FIELD_METADATA : TOOL_FIELD_UNKNOWN;
+		return "data";
+	return line->tags_count == 0 ? "tags" : "none";
 }
 
 void import_erased_add(struct import *import, uint32_t index, uint64_t position, uint64_t version)
@@ -41,10 +37,6 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 	const char *stream = batch_stream(batch, index);
 	struct mark mark = {.position = position, .version = version, .field = choose_field(line)};
 
-	if (mark.field == TOOL_FIELD_UNKNOWN) {
-		import->unmarkable++;
-		return;
-	}
 	import->unmarked++;
 	if (!import->arguments->marks_erased)
 		return;
@@ -57,10 +49,9 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 static int compare(const void *left, const void *right)
 {
 	const struct mark *a = left, *b = right;
+	const int order = strcmp(a->field, b->field);
 
-	if (a->field != b->field)
-		return a->field < b->field ? -1 : 1;
-	return (a->stream > b->stream) - (a->stream < b->stream);
+	return order != 0 ? order : (a->stream > b->stream) - (a->stream < b->stream);
 }
 
 /* Prepares one erasure for the first of `count` marks. Returns the number that it covers. */
@@ -72,14 +63,14 @@ static uint32_t prepare_erasure(const struct import *import, const struct mark *
 	uint32_t covered = 1;
 
 	while (covered < count && covered < ERASURE_EVENTS &&
-	       marks[covered].field == marks->field &&
+	       strcmp(marks[covered].field, marks->field) == 0 &&
 	       (!by_stream || marks[covered].stream == marks->stream))
 		covered++;
 	mp_write_map(params, by_stream ? 5 : 4);
 	mp_put_string(params, "reason", "imported as erased");
 	mp_put_bool(params, "keep_snapshots", true);
 	mp_put_array(params, "fields", 1);
-	mp_write_string(params, tool_field_names[marks->field]);
+	mp_write_string(params, marks->field);
 	if (by_stream)
 		mp_put_string(
 			params, "stream",
@@ -127,6 +118,6 @@ void import_erased_mark(struct import *import)
 			if (!import->calls[i].is_due)
 				settle_erasure(import, &import->calls[i]);
 	}
-	if (import->unmarkable + import->unreadable_marks > 0 && !import->stop)
+	if (import->unreadable_marks > 0 && !import->stop)
 		import_stop(import, TOOL_REFUSED);
 }

@@ -128,7 +128,7 @@ struct import {
 
 	struct buffer marks;     /* the events to mark as erased */
 	struct map mark_streams; /* their stream names */
-	uint64_t marked, unmarked, unmarkable;
+	uint64_t marked, unmarked;
 	uint64_t unreadable_marks; /* erased in the file, and deleted or forbidden in the store */
 
 	uint64_t lines[IMPORT_PASSES]; /* that each pass has read, except blank ones */

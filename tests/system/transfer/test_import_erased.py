@@ -92,5 +92,12 @@ class ImportErasedTest(Tool, LoginCase):
 
     def test_data_never_enters_the_permanent_record_of_an_erasure(self):
         path = self.file_of(erased(data="Anna", tags=["t"], metadata={}))
-        self.bad(REFUSED, "annal erase", *IMPORT, path)
-        self.assertEqual(self.marks(), [False])
+        self.good(*IMPORT, path)
+        [event] = self.good("export").lines()
+        self.assertEqual([event[key] for key in ("erased", "data", "tags", "metadata")], [True, "Anna", ["t"], {}])
+        listed = self.good("erasures", "--export").out
+        self.assertIn('"positions":', listed)
+        self.assertNotIn("Anna", listed)
+        self.assertNotIn(b"Anna".hex(), listed)
+        self.good("erase", "Order-1", "--yes")
+        self.assertNotIn("Anna", self.good("export").out)
