@@ -52,7 +52,7 @@ struct account_entry *account_table_find(const struct account_table *table, stru
 /* Returns the entry with that name, which is created empty if there is none. */
 struct account_entry *account_table_add(struct account_table *table, const char *who);
 /* Returns whether these grants, a MessagePack array, make an administrator. */
-bool account_grants_are_admin(struct span grants);
+bool account_grants_are_admin(struct span text);
 void account_write_who(enum account_kind kind, struct span name, char who[ACCOUNT_WHO_BYTES]);
 
 #endif
