@@ -58,6 +58,6 @@ int tool_query_build(struct tool_query *query, struct annal_query *into, struct 
 			.categories = strings_of(items[i].parts[QUERY_TEXT_CATEGORY]),
 			.streams = strings_of(items[i].parts[QUERY_TEXT_STREAM]),
 			.stream_prefix = items[i].prefix};
-	*into = (struct annal_query){query->items, count};
+	*into = (struct annal_query){count > 0 ? query->items : NULL, count};
 	return 0;
 }
