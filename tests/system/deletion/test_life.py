@@ -615,10 +615,9 @@ class ExportTest(ToolCase):
         for line in lines:
             line.update(stream=other, id=str(uuid.uuid4()))
         text = "".join(json.dumps(line) + "\n" for line in lines)
-        imported = self.good("import", self.file(text))
-        self.assertIn("4 events were imported without some of their fields", imported.err)
-        self.good("erase", other, "--versions", "1", "--yes")
-        self.assertIn("3 events were imported without", self.good("import", self.file(text)).err)
+        self.bad(REFUSED, "--mark-erased", "import", "--shift-times", self.file(text))
+        imported = self.good("import", "--shift-times", "--mark-erased", self.file(text))
+        self.assertIn("4 events were marked as erased", imported.err)
         self.assertEqual([line.get("data") for line in self.good("read", other).lines()], [None] * 4 + [5, 6, 7])
         wrong = json.dumps({"stream": other, "type": "T", "erased": 7})
         self.bad(REFUSED, '"erased"', "import", self.file(wrong))
@@ -633,23 +632,23 @@ class ExportTest(ToolCase):
             for stream in streams
         ]
         file = self.file("".join(json.dumps(line) + "\n" for line in lines))
-        self.assertEqual(self.good("import", file).json()["new"], 6)
+        self.assertEqual(self.good("import", "--shift-times", file).json()["new"], 6)
         self.good("erase", streams[0], "--versions", 2, "--yes")
         self.good("erase", streams[1], "--yes", "--replace", '{"name": "erased"}')
-        again = self.good("import", file).json()
+        again = self.good("import", "--shift-times", file).json()
         self.assertEqual((again["new"], again["already_there"], again["bad"]), (0, 6, 0))
         self.good("stream", "truncate", streams[0], "--before", 2)
-        again = self.good("import", file)
+        again = self.good("import", "--shift-times", file)
         self.assertEqual([again.json()[key] for key in ("events", "new", "already_there", "deleted")], [6, 0, 6, 1])
         self.assertIn("1 event(s) that this store has deleted", again.err)
         lines[5]["data"] = {"version": 3}
         other = self.file("".join(json.dumps(line) + "\n" for line in lines))
-        self.bad(REFUSED, f"{streams[2]}@2 has the same id but different content", "import", other)
+        self.bad(REFUSED, f"{streams[2]}@2 has the same id but different content", "import", "--shift-times", other)
         self.good("stream", "tombstone", streams[1])
         for line in lines:
             line["id"] = str(uuid.uuid4())
         new = self.file("".join(json.dumps(line) + "\n" for line in lines))
-        refused = self.bad(REFUSED, f"(stream {streams[1]})", "import", "--skip-bad", new)
+        refused = self.bad(REFUSED, f"(stream {streams[1]})", "import", "--shift-times", "--skip-bad", new)
         self.assertEqual((refused.json()["new"], refused.json()["bad"]), (4, 2))
 
 

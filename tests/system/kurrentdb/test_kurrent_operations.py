@@ -142,9 +142,9 @@ class GrantsTest(Calls, test_tool.Tool, GrpcCase):
         mine, other = self.unique("Mine-"), self.unique("Other-")
         for name in (mine, other, "$$" + mine, "$$" + other):
             self.written(name, [proposed()])
-        for grant, expected in (("read:*", {mine, other}), ("read:Mine-*", {mine})):
+        for grant, options, expected in (("read:*", (), {mine, other}), ("read:Mine-*", ("--prefix", "Mine-"), {mine})):
             url = self.cluster.url().replace(self.cluster.token(), self.token(grant))
-            names = {line["stream"] for line in self.good("export", url=url).lines()}
+            names = {line["stream"] for line in self.good("export", *options, url=url).lines()}
             self.assertEqual({name for name in (mine, other) if "$$" + name in names}, expected)
 
     def test_no_stream_conflicts_with_a_later_event_for_a_user_who_may_not_read(self):

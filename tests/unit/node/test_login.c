@@ -66,8 +66,8 @@ static void the_first_token_ends_with_the_first_administrator(void **state)
 
 	struct fake_client *anna = log_in(world, "{user: 'anna', password: 'long enough'}");
 
-	assert_says(call(world, anna, "user_delete", "{user: 'anna'}"), "log_position");
-	assert_says(call(world, first, "hello", arguments), "server");
+	assert_says(call(world, anna, "user_delete", "{user: 'anna'}"), "last administrator");
+	assert_says(call(world, first, "hello", arguments), "is disabled");
 	disconnect(anna);
 	disconnect(first);
 	close_world(world);

@@ -45,7 +45,7 @@ static const struct {
 	{"[{}]", "query[0]", "types, tags, categories, streams and stream_prefix"},
 	{"[{type: 'A', limit: 3}]", "query[0]", "did you mean `types`?"},
 	{"[{types: ['A'], Tag: ['b']}]", "query[0].Tag", "did you mean `tags`?"},
-	{"[{types: nil, tags: nil}]", "query[0]", "at least one of"},
+	{"[{types: nil, tags: ['t']}]", "query[0].types", "must not be null"},
 	{"[{types: 'A'}]", "query[0].types", "array of strings, not str"},
 	{"[{types: []}]", "query[0].types", "must not be empty"},
 	{"[{types: [3]}]", "query[0].types[0]", "must be a string, not int"},
@@ -175,7 +175,7 @@ static void test_all_has_no_items(void **state)
 	end(&trial);
 }
 
-/* Whatever the order of the keys is; unknown ones and nil are passed over. */
+/* The order of the keys does not matter, and unknown keys are ignored. */
 static void test_items_and_parts_are_taken(void **state)
 {
 	struct trial trial;
@@ -183,7 +183,7 @@ static void test_items_and_parts_are_taken(void **state)
 	(void)state;
 	decode(&trial, "[{stream_prefix: 'Ord', streams: ['Order-1', 'Order-2'], types: ['A'], "
 		       "tags: ['x', 'y'], categories: ['Order', 'a-b']}, "
-		       "{colour: [1], tags: ['z'], types: nil, 7: 'x'}]");
+		       "{colour: [1], tags: ['z'], 7: 'x'}]");
 	assert_true(trial.taken);
 	assert_int_equal(query_item_count(&trial.query), 2);
 	assert_names(&trial.query, 0, QUERY_TYPES, (const char *const[]){"A"}, 1);

@@ -713,7 +713,7 @@ static void nil_is_absent(void **state)
 		 "consistency: nil}",
 		 "", ""},
 		{"read_all",
-		 "{query: nil, system: nil, from: nil, direction: nil, limit: nil, max_bytes: nil, "
+		 "{system: nil, from: nil, direction: nil, limit: nil, max_bytes: nil, "
 		 "consistency: nil}",
 		 "", ""},
 		{"read_event", "{position: 1, id: nil, stream: nil, version: nil}", "", ""},
@@ -729,6 +729,7 @@ static void nil_is_absent(void **state)
 		{"cluster_transfer", "{id: nil}", "", ""},
 		{"append", "{stream: nil, events: []}", "INVALID_ARGUMENT", "stream"},
 		{"append", "{stream: 'nil-1', events: nil}", "INVALID_ARGUMENT", "events"},
+		{"read_all", "{query: nil}", "INVALID_ARGUMENT", "query"},
 		{"read_stream", "{stream: nil}", "INVALID_ARGUMENT", "stream"},
 		{"stream_info", "{stream: nil}", "INVALID_ARGUMENT", "stream"},
 		{"read_event", "{position: nil}", "INVALID_ARGUMENT", "position"},
