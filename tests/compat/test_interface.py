@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import subprocess
 import tempfile
 import time
@@ -13,7 +14,7 @@ from typing import Any
 import cases
 import http_cases
 from kept import from_json
-from nodes import BUILD, HERE, ROOT, program, use_build
+from nodes import BUILD, HERE, ROOT, program, run_tool, use_build
 from release import BASELINE
 from release_build import build_of, compile_program
 from released_case import ReleasedCase
@@ -23,6 +24,10 @@ from shape import differences
 ALLOWED = ("timeout_ms=20000", "read_from=any", "session=on", "follow=on", "client=uses%20all")
 URL_OPTIONS = "?" + "&".join([*ALLOWED, "user=u", "password=p", "token=t"])
 PROGRAMS = ("uses_all", "uses_level_9", "uses_level_13", "uses_level_14")
+# The current clients refuse these on the release's nodes. The changelog has the upgrade step.
+NEED_NEW_NODES = ("erase ", "tag add /dev/stdin --keep --dry-run")
+ERASING_PROGRAMS = ("uses_level_9", "uses_level_14")
+OLD_LEADER = "the leader runs annal 1.3"
 
 
 class InterfaceTest(ReleasedCase):
@@ -66,9 +71,15 @@ class InterfaceTest(ReleasedCase):
         cluster, folder = self.start(nodes)
         # A CLI cannot read a backup of a feature level that it does not know.
         reads_backups = () if clients == BUILD else ("verify {dir}/tool.annal", "verify {dir} --current", "backup --to")
-        self.check_commands(clients, cluster, folder, skipped=reads_backups)
+        refused = NEED_NEW_NODES if clients == BUILD else ()
+        self.check_commands(clients, cluster, folder, skipped=(*reads_backups, *refused))
+        for case in BASELINE.lines("tool.ndjson"):
+            if case["annal"].startswith(refused):
+                done = run_tool(clients, *shlex.split(case["annal"]), url=cluster.url(), stdin=case["stdin"].encode())
+                self.assertEqual(done.returncode, 1, done)
+                self.assertIn(OLD_LEADER, done.stderr.decode())
         cluster.leader().call("cluster_remove", {"id": 5, "timeout_ms": 30000}, 40)
-        self.check_programs(cluster, 6, os.path.join(clients, "libannal.a"))
+        self.check_programs(cluster, 6, os.path.join(clients, "libannal.a"), ERASING_PROGRAMS if refused else ())
         cluster.stop()
 
     def check_commands(self, build: str, cluster: Any, folder: str, skipped: tuple[str, ...] = ()) -> None:
@@ -101,8 +112,11 @@ class InterfaceTest(ReleasedCase):
             self.assertIn(part, now)
             self.assertEqual(differences(then, now[part]), [])
 
-    def check_programs(self, cluster: Any, number: int, library: str) -> None:
-        """Compiles the C programs with the release's header, and runs them with `library`."""
+    def check_programs(self, cluster: Any, number: int, library: str, refused: tuple[str, ...] = ()) -> None:
+        """Compiles the C programs with the release's header, and runs them with `library`.
+
+        Those in `refused` must run up to their erasure, which the library refuses.
+        """
         folder = tempfile.mkdtemp(dir=self.work)
         linked, url, new = [library], cluster.url(), cluster.add(number)
         if library.endswith(".so"):
@@ -114,7 +128,11 @@ class InterfaceTest(ReleasedCase):
                 path = os.path.join(folder, name)
                 compile_program(path, "-iquote", ROOT, "-I", BASELINE.folder, os.path.join(HERE, f"{name}.c"), *linked)
                 more = [folder, str(number), new.peer_address, new.address] if name == "uses_all" else []
-                self.run_well([path, url, *more])
+                if name in refused:
+                    done = subprocess.run([path, url], capture_output=True, text=True, timeout=120, check=False)
+                    self.assertIn(f"== ANNAL_OK: erase: {OLD_LEADER}", done.stdout + done.stderr)
+                else:
+                    self.run_well([path, url, *more])
 
     def run_well(self, command: list[str]) -> None:
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
