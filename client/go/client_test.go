@@ -344,10 +344,15 @@ func TestTagOfAgreesWithTheNodesRules(t *testing.T) {
 	wantEqual(t, client.Call(ctx, annal.MethodTagKeep, annal.Params{"rules": `[{"field": "data.v", "prefix": "v:"}]`}, nil), nil)
 	for _, value := range []any{"a\"b", -7, uint64(1 << 63), true, 2.0, 2.5, shade(1), annal.NewID(), time.Now(), "", nil,
 		[]int{1}, strings.Repeat("x", 254), "\x00"} {
-		result := must(client.Append(ctx, []annal.NewEvent{{Stream: "Tag-1", Type: "A", Data: annal.Params{"v": value}}}))
-		stored := must(annal.Collect(client.Read(ctx, annal.All(), annal.After(result.Position-1))))[0]
+		result, rejection := client.Append(ctx, []annal.NewEvent{{Stream: "Tag-1", Type: "A", Data: annal.Params{"v": value}}})
 		tag, err := annal.TagOf("v:", value)
-		wantEqual(t, tag, strings.Join(stored.Tags, ""))
+		if rejection != nil {
+			wantError(t, rejection, annal.ErrInvalidArgument)
+			wantEqual(t, tag, "")
+		} else {
+			stored := must(annal.Collect(client.Read(ctx, annal.All(), annal.After(result.Position-1))))[0]
+			wantEqual(t, tag, strings.Join(stored.Tags, ""))
+		}
 		wantEqual(t, err == nil, tag != "")
 	}
 }

@@ -56,7 +56,7 @@ class RollbackTest(kurrent_case.Calls, unittest.TestCase):  # type: ignore[misc]
     def use_new_version(self) -> None:
         """Uses everything that the new version writes differently, or that the release does not have."""
         self.retry(self.append_with_grpc)
-        self.good_tool("import", "-", stdin=json.dumps(IMPORTED).encode())
+        self.good_tool("import", "-", "--shift-times", stdin=json.dumps(IMPORTED).encode())
         self.upgrade.wait_for_churn()
         self.back_up()
         self.good_tool("compact")

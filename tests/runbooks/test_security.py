@@ -72,7 +72,7 @@ class SecurityTest(RunbookCase):
 
     @follows("reference/older-upgrades.md#Members and salts of release 0.1", "tls.md#Enable TLS on a running cluster")
     def test_enable_and_disable_tls(self, compare_members, enable):
-        self.deploy(lambda host: self.configure(host, "security", {"cluster-key-file": None}))
+        self.deploy(lambda host: self.configure(host, "security", {"cluster-key-file": None, "allow-plain": "yes"}))
         self.variables["ANNAL_URL"] = plain = "annal://db1:7001,db2:7001,db3:7001"
         self.start_application(url=plain)
         self.assertIn("db3:7001", compare_members.finish({"HOST:PORT": "db2:7001"}))
@@ -88,5 +88,5 @@ class SecurityTest(RunbookCase):
         self.restart_in_turn(lambda host: self.configure(host, "security", {"allow-plain": "yes"}))
         self.variables["ANNAL_URL"] = plain
         self.restart_application(plain)
-        self.restart_in_turn(lambda host: self.configure(host, "security", dict.fromkeys(settings)))
+        self.restart_in_turn(lambda host: self.configure(host, "security", {"cluster-key-file": None}))
         self.check_totals()

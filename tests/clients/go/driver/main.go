@@ -266,7 +266,9 @@ func (d *driver) decide(ctx context.Context, r *request) (any, error) {
 				}
 			}
 		}
-		seen = showEvents(history)
+		if seen = showEvents(history); r.Event.Type == "" {
+			return nil, nil
+		}
 		return convert(r.Event), nil
 	}
 	var result annal.AppendResult
