@@ -41,6 +41,7 @@ class Round:
         self.last = None
         settings = [f"timeout-ms={TIMEOUT_SECONDS * 1000}", "election-timeout-ms=2000"]
         settings += SMALLEST if seed % 5 == 0 else []
+        settings += ["allow-plain=yes"] if seed % 2 else []  # the requests create accounts
         self.cluster = Cluster(3 if seed % 3 == 0 else 1, settings, secure=seed % 2 == 0)
         self.reports = os.path.join(self.cluster.parent, "report")
         self.cluster.environment = os.environ | {
