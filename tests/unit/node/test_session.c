@@ -712,10 +712,8 @@ static void nil_is_absent(void **state)
 		 "{stream: 'nil-1', from: nil, direction: nil, limit: nil, max_bytes: nil, "
 		 "consistency: nil}",
 		 "", ""},
-		{"read_all",
-		 "{system: nil, from: nil, direction: nil, limit: nil, max_bytes: nil, "
-		 "consistency: nil}",
-		 "", ""},
+		{"read_all", "{system: nil, from: nil, direction: nil, limit: nil}", "", ""},
+		{"read_all", "{max_bytes: nil, consistency: nil}", "", ""},
 		{"read_event", "{position: 1, id: nil, stream: nil, version: nil}", "", ""},
 		{"stream_info", "{stream: 'nil-1', consistency: nil}", "", ""},
 		{"subscribe",
