@@ -3,6 +3,7 @@
 import json
 import uuid
 
+from annal_rpc import RpcError
 from cluster import Cluster
 from test_login import LoginCase
 from test_tool import REFUSED, Tool
@@ -101,3 +102,12 @@ class ImportErasedTest(Tool, LoginCase):
         self.assertNotIn(b"Anna".hex(), listed)
         self.good("erase", "Order-1", "--yes")
         self.assertNotIn("Anna", self.good("export").out)
+
+    def test_an_erasure_lists_at_most_four_fields(self):
+        self.event("Order-1", data=1)
+        request = {"stream": "Order-1", "versions": [1]}
+        with self.assertRaisesRegex(RpcError, "'fields' must be an array"):
+            self.cluster[1].call("erase", request | {"fields": ["none"] * 5})
+        self.assertEqual(self.marks(), [False])
+        self.cluster[1].call("erase", request | {"fields": ["none"] * 4})
+        self.assertEqual(self.marks(), [True])
