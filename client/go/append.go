@@ -1,9 +1,7 @@
 package annal
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 	"sync"
@@ -26,9 +24,14 @@ type AppendOption func(*appendOptions)
 
 type appendOptions struct {
 	expectations []expectation
-	conditions   []any
+	conditions   []failIf
 	checkpoint   Params
 	ack          Params
+}
+
+type failIf struct {
+	query Query
+	after uint64
 }
 
 type expectation struct {
@@ -53,7 +56,7 @@ func ExpectStream(stream string) AppendOption { return expect(stream, "stream_ex
 // FailIfMatch fails the append with [ErrConditionFailed] if any event after the position matches the query. With the
 // position 0 and a query for a tag, it keeps a value unique.
 func FailIfMatch(query Query, after uint64) AppendOption {
-	return func(o *appendOptions) { o.conditions = append(o.conditions, Params{"fail_if": query, "after": after}) }
+	return func(o *appendOptions) { o.conditions = append(o.conditions, failIf{query, after}) }
 }
 
 // WithCheckpoint stores a consumer's checkpoint with the events. The append fails with [ErrCheckpointConflict] if the
@@ -87,7 +90,7 @@ func (c *Client) appendIn(ctx context.Context, clusterID string, events []NewEve
 	buffer := appendBuffers.Get().(*[]byte)
 	defer appendBuffers.Put(buffer)
 	events = withDefaults(events)
-	request, err := encodeAppend(events, collect(options), (*buffer)[:0])
+	request, err := c.encodeAppend(events, collect(options), (*buffer)[:0])
 	if err != nil {
 		return AppendResult{}, err
 	}
@@ -148,7 +151,7 @@ func withDefaults(events []NewEvent) []NewEvent {
 }
 
 // encodeAppend builds the request in buf. Consecutive events of a stream form one write, so the log keeps their order.
-func encodeAppend(events []NewEvent, o appendOptions, buf []byte) (call, error) {
+func (c *Client) encodeAppend(events []NewEvent, o appendOptions, buf []byte) (call, error) {
 	// A stream's version must come before any further expectation, which can only be a state.
 	unused := slices.Clone(o.expectations)
 	slices.SortStableFunc(unused, func(a, b expectation) int { return a.rank() - b.rank() })
@@ -188,8 +191,17 @@ func encodeAppend(events []NewEvent, o appendOptions, buf []byte) (call, error) 
 	if checks != nil {
 		params["checks"] = checks
 	}
-	if o.conditions != nil {
-		params["condition"] = o.conditions
+	var conditions []any
+	for _, condition := range o.conditions {
+		query, err := c.resolve(condition.query)
+		if err != nil {
+			return call{}, err
+		} else if !query.isNothing() {
+			conditions = append(conditions, Params{"fail_if": query, "after": condition.after})
+		}
+	}
+	if conditions != nil {
+		params["condition"] = conditions
 	}
 	if o.checkpoint != nil {
 		params["checkpoint"] = o.checkpoint
@@ -205,31 +217,6 @@ func (e expectation) rank() int {
 		return 0
 	}
 	return 1
-}
-
-// A payloadEncoder encodes data and metadata with one reused buffer.
-type payloadEncoder struct {
-	buffer  bytes.Buffer
-	encoder *json.Encoder
-}
-
-// encode returns the bytes to store, which are valid until the next call.
-func (p *payloadEncoder) encode(value any) ([]byte, error) {
-	switch v := value.(type) {
-	case nil:
-		return nil, nil
-	case []byte:
-		return v, nil
-	case json.RawMessage:
-		return v, nil
-	}
-	if p.encoder == nil {
-		p.encoder = json.NewEncoder(&p.buffer)
-		p.encoder.SetEscapeHTML(false) // a text search must find "R&D"
-	}
-	p.buffer.Reset()
-	err := p.encoder.Encode(value)
-	return bytes.TrimSuffix(p.buffer.Bytes(), []byte("\n")), err
 }
 
 func (p *payloadEncoder) appendEvent(buf []byte, e *NewEvent) ([]byte, error) {

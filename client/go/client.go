@@ -2,10 +2,8 @@ package annal
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
-	"maps"
-	"sync/atomic"
+	"reflect"
 	"time"
 )
 
@@ -15,8 +13,6 @@ type Client struct {
 	logger *slog.Logger
 	turns  turns
 	slots  map[string]chan struct{} // by method, an element for each waiting call in progress
-
-	hasWarned atomic.Bool // about an Update of a truncated stream
 }
 
 // An Option configures a [Client]. All other settings are part of the URL.
@@ -60,14 +56,15 @@ func (c *Client) Close() { c.pool.close() }
 // Ping checks that a node responds. It requires no permission, so it can succeed although the token is missing or revoked.
 func (c *Client) Ping(ctx context.Context) error { return c.Call(ctx, MethodPing, nil, nil) }
 
-// Params holds the parameters of a [Client.Call]. A value can be nil, a boolean, number, string, []byte, [ID],
-// [Query] or [time.Time], or a slice or map of those.
+// Params holds the parameters of a [Client.Call]. A value can be nil, a boolean, number, string, []byte, UUID, [Query]
+// or [time.Time], or a slice or map of those. A [time.Duration] is rejected, because each parameter has its own unit.
 type Params = map[string]any
 
 // Call sends any method of the protocol reference, except for subscribe.
 //
-// The result is stored in the value that result points to, unless result is nil. A struct is filled in as by
-// [json.Unmarshal], with []byte for the protocol's bytes. A map[string]any gets int64 for integers.
+// The result is stored in the value that result points to, unless result is nil. A struct's fields are matched as by
+// [json.Unmarshal], and can also be an [ID], an [Event] or a [time.Time]. A string, []byte or [json.RawMessage] gets the
+// protocol's bytes as they are. An interface gets int64 for integers.
 //
 // Call fails over like other methods, and gives an ID to every write that takes one, such as a deletion or an erasure.
 // It does not repeat any other write whose outcome is unknown, but returns an error that matches [ErrOutcomeUnknown].
@@ -75,11 +72,27 @@ func (c *Client) Call(ctx context.Context, method string, params Params, result 
 	if method == MethodSubscribe || method == MethodUnsubscribe {
 		return invalid("Call cannot receive notifications; use Subscribe or SubscribeStream")
 	}
+	if v := reflect.ValueOf(result); result != nil && (v.Kind() != reflect.Pointer || v.IsNil()) {
+		return invalid("the result must be nil or a pointer to a value, but is a %T", result)
+	}
 	request := call{method: method, params: Params{}}
-	maps.Copy(request.params, params)
-	if methods[method]&byID != 0 && method != MethodAppend {
+	for name, value := range params {
+		var err error
+		if request.params[name], err = plain(value, c.resolveSome); err != nil {
+			return invalidParameter(name, err)
+		}
+	}
+	if params["id"] == (ID{}) {
+		delete(request.params, "id")
+	}
+	return c.doInto(ctx, request, result)
+}
+
+// doInto gives the request an ID if its method takes one, sends it, and stores the result unless that is nil.
+func (c *Client) doInto(ctx context.Context, request call, result any) error {
+	if methods[request.method]&byID != 0 && request.method != MethodAppend {
 		request.idempotent = true
-		if params["id"] == nil || params["id"] == (ID{}) {
+		if request.params["id"] == nil {
 			request.params["id"] = NewID()
 		}
 	}
@@ -89,15 +102,9 @@ func (c *Client) Call(ctx context.Context, method string, params Params, result 
 	}
 	if fields, ok := result.(*map[string]any); ok {
 		*fields = r.fields
-		return nil
-	}
-	text, err := json.Marshal(r.fields)
-	if err == nil {
-		err = json.Unmarshal(text, result)
-	}
-	if err != nil {
-		failure := invalid("%s has succeeded, but its result does not fit into %T: %w", method, result, err)
-		failure.OutcomeUnknown = methods[method]&writes != 0 // any other error promises that nothing was stored
+	} else if err := assignTo(result, r.fields); err != nil {
+		failure := invalid("%s has succeeded, but its result does not fit into %T: %w", request.method, result, err)
+		failure.OutcomeUnknown = methods[request.method]&writes != 0 // any other error promises that nothing was stored
 		return failure
 	}
 	return nil

@@ -154,14 +154,6 @@ func TestLeavingTheLoopClosesASubscriptionsConnection(t *testing.T) {
 	waitFor(t, "only the client's own connection", func() bool { return strings.Count(stacks(), "annal.(*conn).read(") == 1 })
 }
 
-func TestAnEmptyQueryOrListDoesNotMatchEverything(t *testing.T) {
-	client := connect(t, "")
-	for _, query := range []annal.Query{nil, {}, {{Tags: []string{}}}} {
-		_, err := client.Count(ctx, query)
-		wantError(t, err, annal.ErrInvalidArgument)
-	}
-}
-
 func TestAppendingTheSameSliceTwiceStoresItTwice(t *testing.T) {
 	client, events := connect(t, ""), one("Twice-1", "A")
 	must(client.Append(ctx, events))
@@ -368,22 +360,21 @@ func secureNode(t *testing.T) string {
 	return annaltest.NewNode(t, "--cluster-key-file", key).URL + "&timeout_ms=120000"
 }
 
-func TestASubscriptionThatResumesRejectsANarrowToken(t *testing.T) {
+func TestASubscriptionRejectsANarrowToken(t *testing.T) {
 	url := secureNode(t)
 	admin := connect(t, url)
 	must(admin.Append(ctx, one("Mine-1", "A")))
 	var made struct{ Token string }
 	wantEqual(t, admin.Call(ctx, annal.MethodTokenMake, annal.Params{"token": "few", "grants": []string{"reader:Mine-*"}}, &made), nil)
 	client := connect(t, "annals://"+made.Token+url[strings.Index(url, "@"):])
-	first := func(query annal.Query, options ...annal.ReadOption) error {
-		for _, err := range client.Subscribe(ctx, query, options...) {
+	first := func(query annal.Query) error {
+		for _, err := range client.Subscribe(ctx, query) {
 			return err
 		}
 		return errors.New("the subscription has ended")
 	}
-	wantEqual(t, first(annal.All()), nil)
-	wantEqual(t, first(category("Mine"), annal.InCluster("")), nil)
-	wantError(t, first(annal.All(), annal.InCluster("")), annal.ErrAccessDenied)
+	wantEqual(t, first(category("Mine")), nil)
+	wantError(t, first(annal.All()), annal.ErrAccessDenied)
 }
 
 func TestCallTakesRawJSON(t *testing.T) {

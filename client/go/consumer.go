@@ -32,6 +32,9 @@ type Consumer struct {
 	Query Query
 	// FromEnd makes a consumer without a checkpoint skip the events that exist when it first runs.
 	FromEnd bool
+	// Widen lets Query be wider than the one that the consumer has run with. "deliver" or "skip" says what happens to the
+	// earlier events that only the new query matches.
+	Widen string
 	// Retry repeats a failed event until it succeeds, while later events wait. By default, a failure stops the consumer.
 	// To skip an event, return nil from the handler.
 	Retry bool
@@ -50,12 +53,13 @@ func (c *Client) RunConsumer(ctx context.Context, consumer Consumer, handle Hand
 	if handle == nil {
 		return invalid("the handler is nil")
 	}
-	if err := consumer.Query.check(); err != nil {
+	var err error
+	if consumer.Query, err = c.resolveSome(consumer.Query); err != nil {
 		return err // before the claim creates a checkpoint
 	}
 	r := &consumerRun{Consumer: consumer, client: c, handle: handle,
 		log: c.log().With("consumer", consumer.Name), holder: processName() + ":" + NewID().String()}
-	err := r.run(ctx)
+	err = r.run(ctx)
 	if r.epoch != 0 {
 		r.store(context.Background(), farewellWait)
 		if err != nil {
@@ -84,6 +88,11 @@ type consumerRun struct {
 	verifyAt  time.Time
 	failedAt  uint64 // the position of the latest failure
 	failures  int    // at that position
+
+	wasCurrent  bool   // the stored query was once this run's, so a wider one is from a later release
+	passed      Query  // the query before it was widened
+	passedUntil uint64 // the events of that query are done up to this position
+	hidden      hiddenStreams
 }
 
 func (r *consumerRun) run(ctx context.Context) error {
@@ -127,24 +136,52 @@ func (r *consumerRun) report(err error) {
 	r.client.tell(MethodClaimFail, params)
 }
 
-// claim acquires or renews the claim, and returns the stored checkpoint and the cluster's ID.
-func (r *consumerRun) claim(ctx context.Context, clusterID string) (Checkpoint, string, error) {
-	params := Params{"consumer": r.Name, "holder": r.holder, "ttl_ms": claimDuration.Milliseconds()}
+// claim acquires or renews the claim, and returns the stored checkpoint.
+func (r *consumerRun) claim(ctx context.Context, clusterID string, params Params) (Checkpoint, response, error) {
+	params["consumer"], params["holder"], params["ttl_ms"] = r.Name, r.holder, claimDuration.Milliseconds()
 	if r.FromEnd {
 		params["at_end"] = true
 	}
 	request := call{method: MethodClaim, params: params, idempotent: true, clusterID: clusterID, timeout: r.client.pool.config.timeout}
 	result, err := r.client.do(ctx, request)
 	if err != nil {
-		return Checkpoint{}, "", err
+		return Checkpoint{}, result, err
 	}
 	checkpoint := Checkpoint{result.uint("position"), result.uint("epoch")}
-	return checkpoint, result.clusterID, result.check()
+	return checkpoint, result, result.check()
+}
+
+// acquire claims the consumer with its query, so that the leader can reject a wider one. It also returns the cluster's ID.
+func (r *consumerRun) acquire(ctx context.Context) (Checkpoint, string, error) {
+	params := Params{"query": r.Query}
+	if r.wasCurrent {
+		params["keep_query"] = true
+	} else if r.Widen != "" {
+		params["widen"] = r.Widen
+	}
+	checkpoint, result, err := r.claim(ctx, "", params)
+	if failure := asError(err); failure.Code == ErrInvalidArgument && failure.text("argument") == "query" && r.Widen == "" {
+		checkpoint, result, err = r.claim(ctx, "", Params{}) // below feature level 22, the cluster stores no query
+	} else if err == nil || errors.Is(err, ErrClaimHeld) {
+		r.wasCurrent = r.wasCurrent || asError(err).Fields["narrower"] != true
+		r.Widen = "" // otherwise, two releases could take the claim from each other forever
+	}
+	if err != nil {
+		return Checkpoint{}, "", err
+	}
+	r.passedUntil = 0
+	if passed, ok := result.fields["passed"].(map[string]any); ok {
+		r.passedUntil, _ = toUint(passed["until"])
+		if r.passed, err = queryOf(passed["query"]); err != nil {
+			return Checkpoint{}, "", corrupt(err)
+		}
+	}
+	return checkpoint, result.clusterID, nil
 }
 
 // session returns why it has ended.
-func (r *consumerRun) session(ctx context.Context) error {
-	checkpoint, clusterID, err := r.claim(ctx, "")
+func (r *consumerRun) session(parent context.Context) error {
+	checkpoint, clusterID, err := r.acquire(parent)
 	if err != nil {
 		r.mayHold = (r.mayHold || errors.Is(err, ErrOutcomeUnknown)) && !errors.Is(err, ErrClaimHeld)
 		return err
@@ -156,7 +193,7 @@ func (r *consumerRun) session(ctx context.Context) error {
 	r.mayHold, r.clusterID, r.epoch, r.stored = true, clusterID, checkpoint.Epoch, checkpoint.Position
 	r.storeAt, r.verifyAt = time.Now().Add(storeInterval), time.Now().Add(claimDuration/3)
 
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(parent)
 	renewing := make(chan struct{})
 	go func() {
 		defer close(renewing)
@@ -167,10 +204,13 @@ func (r *consumerRun) session(ctx context.Context) error {
 		<-renewing
 	}()
 	err = r.follow(ctx)
-	if _, handlerFailed := errors.AsType[*HandlerError](err); ctx.Err() != nil && !handlerFailed {
-		return context.Cause(ctx)
+	switch _, handlerFailed := errors.AsType[*HandlerError](err); {
+	case handlerFailed || ctx.Err() == nil:
+		return err
+	case parent.Err() != nil:
+		return parent.Err() // its cause can be the failure of another consumer
 	}
-	return err
+	return context.Cause(ctx)
 }
 
 // renew keeps the claim while a slow handler runs. It returns when ctx ends, or the claim is lost or may have expired.
@@ -178,7 +218,7 @@ func (r *consumerRun) renew(ctx context.Context, clusterID string, epoch uint64)
 	heldUntil := time.Now().Add(claimDuration)
 	for delay := claimDuration / 3; r.client.sleep(ctx, delay); {
 		askedAt := time.Now()
-		checkpoint, _, err := r.claim(ctx, clusterID)
+		checkpoint, _, err := r.claim(ctx, clusterID, Params{})
 		switch {
 		case err == nil && checkpoint.Epoch == epoch:
 			heldUntil, delay = askedAt.Add(claimDuration), claimDuration/3
@@ -193,8 +233,9 @@ func (r *consumerRun) renew(ctx context.Context, clusterID string, epoch uint64)
 
 func (r *consumerRun) follow(ctx context.Context) error {
 	s := r.client.newSubscription("query", r.Query, readOptions{after: r.done, clusterID: r.clusterID})
-	s.needsAll, s.combinesFrom = true, consumerBacklog
+	s.combinesFrom = consumerBacklog
 	defer s.disconnect()
+	r.hidden.resume(r.done, max(r.epoch, r.client.pool.sessionPosition()))
 	for {
 		batch, err := s.next(ctx, time.After(storeInterval))
 		if err != nil {
@@ -212,6 +253,9 @@ func (r *consumerRun) follow(ctx context.Context) error {
 				return err
 			}
 			r.done = reached
+		}
+		if err := r.handleUndeleted(ctx, batch); err != nil {
+			return err
 		}
 		if batch.Lifecycle != nil && r.OnLifecycle != nil {
 			if err := r.OnLifecycle(ctx, *batch.Lifecycle); err != nil {
@@ -234,7 +278,11 @@ func handlerFailure(ctx context.Context, position uint64, err error) error {
 
 // handleEvent appends the event's output together with the checkpoint `reached`.
 func (r *consumerRun) handleEvent(ctx context.Context, event Event, reached uint64) error {
-	if event.Attempt = 1; event.Position == r.failedAt {
+	if event.Position <= r.passedUntil && r.passed.matches(event) {
+		return nil
+	}
+	event.Attempt = 1
+	if event.Position == r.failedAt {
 		event.Attempt += r.failures
 	}
 	var out Output
@@ -244,7 +292,7 @@ func (r *consumerRun) handleEvent(ctx context.Context, event Event, reached uint
 	if len(out.events) == 0 {
 		return nil
 	}
-	request, err := out.encode(r.Name, event, collect(out.options))
+	request, err := out.encode(r.client, r.Name, event, collect(out.options))
 	for request.clusterID = r.clusterID; err == nil; {
 		before := r.stored
 		request.params["checkpoint"] = r.checkpointAt(reached)
@@ -299,7 +347,7 @@ func (r *consumerRun) tend(ctx context.Context, storeNow bool) error {
 	}
 	if err == nil && time.Now().After(r.verifyAt) {
 		var checkpoint Checkpoint
-		if checkpoint, _, err = r.claim(ctx, r.clusterID); err == nil {
+		if checkpoint, _, err = r.claim(ctx, r.clusterID, Params{}); err == nil {
 			err = r.learn(checkpoint)
 		}
 		r.verifyAt = time.Now().Add(claimDuration / 3)

@@ -2,10 +2,14 @@ package annal
 
 // Decide and Update use optimistic concurrency: read, decide, append on the condition that nothing has changed, and
 // start again after a conflict. Each attempt reads everything again, because events can be deleted or erased.
+//
+// The reads are linearizable. A decision that appends nothing has no condition to reveal a stale input, and it cannot be
+// repeated on a second read either, because the client cannot tell whether it has sent writes of its own.
 
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -17,104 +21,154 @@ import (
 // side effects. If it returns an error, nothing is appended, and the caller gets that error unchanged.
 type Decision func(history []Event) ([]NewEvent, error)
 
+// An UpdateOption is [Partial] or [RequestID].
+type UpdateOption interface{ applyToUpdate(*decisionOptions) }
+
+// A HistoryOption says which history a decision accepts.
+type HistoryOption func(*decisionOptions)
+
+type requestOption string
+
+type decisionOptions struct {
+	partial bool
+	request *string
+}
+
+func (f HistoryOption) applyToUpdate(o *decisionOptions)  { f(o) }
+func (id requestOption) applyToUpdate(o *decisionOptions) { o.request = new(string(id)) }
+
+func newDecisionOptions[Option UpdateOption](options []Option) (o decisionOptions) {
+	for _, option := range options {
+		option.applyToUpdate(&o)
+	}
+	return o
+}
+
+// Partial accepts the remaining events of a truncated stream, instead of failing with [ErrStreamTruncated].
+func Partial() HistoryOption { return func(o *decisionOptions) { o.partial = true } }
+
+// RequestID makes an update idempotent, so it can be repeated after [ErrOutcomeUnknown]. If an update of the same stream
+// has stored events under this ID, and they have not been deleted, the result describes those and is a Duplicate.
+// The events get their IDs from the request's, and must have none of their own.
+func RequestID(id string) UpdateOption { return requestOption(id) }
+
 // Decide enforces a rule across streams. It reads the events that match the query, and appends what decide returns, on
 // the condition that no further matching event has been stored. Otherwise, it reads and decides again, and returns
 // [ErrConditionFailed] only if conflicts outlast the timeout. If decide returns no events, the result is zero.
+// If the query names a stream that was truncated, the error is [ErrStreamTruncated].
 //
 // If the error matches [ErrOutcomeUnknown], the decision may have been stored. To retry, call Decide again with a
 // decision that recognizes its own earlier events in the history.
-func (c *Client) Decide(ctx context.Context, query Query, decide Decision) (AppendResult, error) {
-	return c.retryConflicts(ctx, query, decide, func() (b basis, err error) {
-		for page, err := range c.pages(ctx, MethodReadAll, Params{"query": query, "marks": true}, "") {
-			if err != nil {
-				return b, err
-			} else if page.fields["narrowed"] == true {
-				return b, narrowed()
-			}
-			b = basis{append(b.events, page.events...), []AppendOption{FailIfMatch(query, page.uint("head"))}, page.clusterID}
-			if err := page.check(); err != nil {
-				return b, err
-			}
+func (c *Client) Decide(ctx context.Context, query Query, decide Decision, options ...HistoryOption) (AppendResult, error) {
+	resolved, err := c.resolve(query)
+	if err != nil {
+		return AppendResult{}, err
+	}
+	return c.retryConflicts(ctx, resolved, func() (p proposal, err error) {
+		var history []Event
+		if !resolved.isNothing() {
+			var head uint64
+			history, head, p.clusterID, err = c.readHistory(ctx, resolved, newDecisionOptions(options))
+			p.unchanged = []AppendOption{FailIfMatch(query, head)}
 		}
-		return b, nil
+		if err == nil {
+			p.events, err = decide(history)
+		}
+		return p, err
 	})
+}
+
+func (c *Client) readHistory(ctx context.Context, query Query, o decisionOptions) (history []Event, head uint64, clusterID string, err error) {
+	var last []Event
+	for page, err := range c.pages(ctx, MethodReadAll, Params{"query": query, "marks": true, "consistency": "linearizable"}, "") {
+		if err != nil {
+			return nil, 0, "", err
+		} else if page.fields["narrowed"] == true {
+			return nil, 0, "", narrowed()
+		}
+		history, last, head, clusterID = append(history, page.events...), page.events, page.uint("head"), page.clusterID
+		if err := page.check(); err != nil {
+			return nil, 0, "", err
+		}
+	}
+	if !o.partial {
+		err = c.checkComplete(ctx, query, last, head)
+	}
+	return history, head, clusterID, err
+}
+
+// checkComplete fails if a stream that the query names is truncated. A page is read at one moment, so a stream whose
+// first event is in the last page was complete then.
+func (c *Client) checkComplete(ctx context.Context, query Query, lastPage []Event, head uint64) error {
+	var streams []string
+	for _, f := range query.filters {
+		streams = append(streams, f.Streams...)
+	}
+	for _, e := range lastPage {
+		if e.Version == 1 {
+			streams = slices.DeleteFunc(streams, func(stream string) bool { return stream == e.Stream })
+		}
+	}
+	failures := make([]error, len(streams))
+	var checks sync.WaitGroup
+	for i, stream := range streams {
+		checks.Go(func() {
+			start, err := c.streamStart(ctx, stream, head)
+			if start.State == "live" && start.First > start.Recreated {
+				err = truncated(stream, start.First, "")
+			}
+			failures[i] = err
+		})
+	}
+	checks.Wait()
+	return cmp.Or(failures...)
+}
+
+// A streamStart says where a stream's readable events begin, and where its history does. Events from before the stream
+// was deleted and recreated are not part of its history.
+type streamStart struct {
+	State     string
+	First     uint64 `json:"first_version"`
+	Recreated uint64 `json:"recreated_version"`
+}
+
+func (c *Client) streamStart(ctx context.Context, stream string, head uint64) (streamStart, error) {
+	start := streamStart{Recreated: 1}
+	err := c.Call(ctx, MethodStreamInfo, Params{"stream": stream, "consistency": Params{"at_least": head}}, &start)
+	if errors.Is(err, ErrStreamNotFound) {
+		err = nil
+	}
+	return start, err
+}
+
+func truncated(stream string, firstVersion uint64, fix string) *Error {
+	err := newError(ErrStreamTruncated, "the events of %s before version %d were truncated%s; "+
+		"if the decision does not need them, pass annal.Partial()", stream, firstVersion, fix)
+	err.Fields = Params{"stream": stream}
+	return err
 }
 
 // Update is like [Client.Decide] for a rule within one stream, which does not have to exist yet. The append requires
 // that the stream is unchanged, and lasting conflicts give [ErrWrongExpectedVersion]. Events without a Stream are
 // appended to this stream.
 //
-// Update uses no snapshots. If the stream was truncated, the history lacks the removed events, and the client logs
-// one warning.
-func (c *Client) Update(ctx context.Context, stream string, decide Decision) (AppendResult, error) {
-	decideInStream := func(history []Event) ([]NewEvent, error) {
-		events, err := decide(history)
-		events = slices.Clone(events)
-		for i := range events {
-			events[i].Stream = cmp.Or(events[i].Stream, stream)
-		}
-		return events, err
-	}
-	return c.retryConflicts(ctx, Query{{Streams: []string{stream}}}, decideInStream, func() (basis, error) {
-		for {
-			if b, isComplete, err := c.loadStream(ctx, stream); isComplete || err != nil {
-				return b, err
-			}
-		}
-	})
+// Update reads the whole stream each time. For a stream that grows, use [Fold.Update] with snapshots.
+func (c *Client) Update(ctx context.Context, stream string, decide Decision, options ...UpdateOption) (AppendResult, error) {
+	all := Fold[[]Event]{Apply: func(history *[]Event, e Event) error {
+		*history = append(*history, e)
+		return nil
+	}}
+	return all.Update(ctx, c, stream, decide, options...)
 }
 
-// A basis is the input of a decision, with the options that detect a change to it.
-type basis struct {
-	events    []Event
+// A proposal is the output of a decision, with the options that detect a change to its input.
+type proposal struct {
+	events    []NewEvent
 	unchanged []AppendOption
 	clusterID string
 }
 
-// loadStream reads a stream. The result is incomplete if events were removed between two pages.
-func (c *Client) loadStream(ctx context.Context, stream string) (b basis, isComplete bool, err error) {
-	params := Params{"stream": stream, "marks": true}
-	// A deletion and an undelete keep the version, so the stream's state is checked too.
-	var state AppendOption
-	for page, err := range c.pages(ctx, MethodReadStream, params, "") {
-		if err != nil {
-			if asError(err).Code == ErrStreamNotFound {
-				return basis{unchanged: []AppendOption{ExpectVersion(stream, 0)}}, true, nil
-			}
-			return b, false, err
-		}
-		if from, isLater := params["from"].(uint64); isLater && page.uint("first_version") > from {
-			return b, false, nil
-		} else if !isLater {
-			if state = ExpectNoStream(stream); page.text("state") == "live" {
-				state = ExpectStream(stream)
-				c.warnIfTruncated(ctx, stream, page.uint("first_version"))
-			}
-		}
-		b = basis{append(b.events, page.events...), []AppendOption{ExpectVersion(stream, page.uint("version")), state}, page.clusterID}
-		if err := page.check(); err != nil {
-			return b, false, err
-		}
-	}
-	return b, true, nil
-}
-
-// warnIfTruncated warns once per client if a stream lacks events, other than those from before it was recreated.
-func (c *Client) warnIfTruncated(ctx context.Context, stream string, firstVersion uint64) {
-	if firstVersion <= 1 || c.hasWarned.Load() {
-		return
-	}
-	info, err := c.do(ctx, call{method: MethodStreamInfo, params: Params{"stream": stream}})
-	if err != nil {
-		return
-	}
-	if recreated, _ := toUint(info.fields["recreated_version"]); recreated < firstVersion && !c.hasWarned.Swap(true) {
-		c.log().Warn("annal: the stream was truncated, so Update decides without its earlier events",
-			"stream", stream, "first_version", firstVersion)
-	}
-}
-
-func (c *Client) retryConflicts(ctx context.Context, query Query, decide Decision, load func() (basis, error)) (AppendResult, error) {
+func (c *Client) retryConflicts(ctx context.Context, query Query, propose func() (proposal, error)) (AppendResult, error) {
 	timeout := c.pool.config.timeout
 	deadline, hasDeadline := ctx.Deadline()
 	if hasDeadline {
@@ -127,20 +181,17 @@ func (c *Client) retryConflicts(ctx context.Context, query Query, decide Decisio
 		if key != "" && !isQueued {
 			queuedAt := time.Now()
 			defer c.turns.take(ctx, key, time.Until(lastStart))()
-			if isQueued = true; !hasDeadline {
+			isQueued = true
+			if !hasDeadline {
 				lastStart = lastStart.Add(time.Since(queuedAt))
 			}
 		}
 		begun := time.Now()
-		b, err := load()
-		if err != nil {
+		p, err := propose()
+		if err != nil || len(p.events) == 0 {
 			return AppendResult{}, err
 		}
-		events, err := decide(b.events)
-		if err != nil || len(events) == 0 {
-			return AppendResult{}, err
-		}
-		result, err := c.appendIn(ctx, b.clusterID, events, b.unchanged)
+		result, err := c.appendIn(ctx, p.clusterID, p.events, p.unchanged)
 		// After an unknown outcome, a second decision could be stored beside the first.
 		conflict := asError(err)
 		conflict.Unconfirmed = nil
@@ -148,12 +199,10 @@ func (c *Client) retryConflicts(ctx context.Context, query Query, decide Decisio
 		if !isConflict || time.Now().After(lastStart) {
 			return result, err
 		}
-		c.pool.advance(b.clusterID, conflict.number("position"))
-		key = turnKey(query[0])
+		key = turnKey(query.filters[0])
 		for _, e := range conflict.Conflicts {
-			c.pool.advance(b.clusterID, e.Position)
-			if i := slices.IndexFunc(query, func(f Filter) bool { return f.matches(e) }); i >= 0 {
-				key = turnKey(query[i])
+			if i := slices.IndexFunc(query.filters, func(f filter) bool { return f.matches(e) }); i >= 0 {
+				key = turnKey(query.filters[i])
 			}
 		}
 		if isQueued { // so the winner is probably another process, which no queue holds back
@@ -163,59 +212,25 @@ func (c *Client) retryConflicts(ctx context.Context, query Query, decide Decisio
 	}
 }
 
-// turns queues the goroutines whose decisions have conflicted, so that they stop wasting each other's attempts.
-// Correctness never depends on it.
-type turns struct {
-	mu     sync.Mutex
-	queues map[string]*queue
+// requestEventID returns the ID of a request's event at an index.
+func requestEventID(stream, request string, index int) ID {
+	return derivedID(derivedID(ID{}, stream), fmt.Sprintf("%s/%d", request, index))
 }
 
-type queue struct {
-	holder chan struct{}
-	users  int
-}
-
-func turnKey(f Filter) string { return fmt.Sprintf("%q", f) }
-
-// contended returns the key of a queue for one of the query's filters, or "" if there is none.
-func (t *turns) contended(query Query) string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for i := 0; i < len(query) && len(t.queues) > 0; i++ {
-		if key := turnKey(query[i]); t.queues[key] != nil {
-			return key
+// findRequest describes the events that a request has stored. If there are none, the result is zero.
+func (c *Client) findRequest(ctx context.Context, stream, request string) (AppendResult, error) {
+	var result AppendResult
+	for index := 0; ; index++ {
+		var found struct{ Event Event }
+		err := c.Call(ctx, MethodReadEvent, Params{"id": requestEventID(stream, request, index), "consistency": "linearizable"}, &found)
+		if errors.Is(err, ErrNotFound) {
+			return result, nil
+		} else if err != nil {
+			return AppendResult{}, err
 		}
-	}
-	return ""
-}
-
-// take waits for the caller's turn, but no longer than patience, and returns the function that ends the turn.
-func (t *turns) take(ctx context.Context, key string, patience time.Duration) (end func()) {
-	t.mu.Lock()
-	q := t.queues[key]
-	if q == nil {
-		if q = (&queue{holder: make(chan struct{}, 1)}); t.queues == nil {
-			t.queues = map[string]*queue{}
+		if index == 0 {
+			result = AppendResult{FirstPosition: found.Event.Position, Versions: map[string]uint64{}, Duplicate: true}
 		}
-		t.queues[key] = q
-	}
-	q.users++
-	t.mu.Unlock()
-	holds := false
-	select {
-	case q.holder <- struct{}{}:
-		holds = true
-	case <-ctx.Done():
-	case <-time.After(patience):
-	}
-	return func() {
-		if holds {
-			<-q.holder
-		}
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if q.users--; q.users == 0 {
-			delete(t.queues, key)
-		}
+		result.Position, result.Versions[found.Event.Stream] = found.Event.Position, found.Event.Version
 	}
 }

@@ -20,6 +20,9 @@ const (
 	ErrClosed      Code = "CLOSED"      // the client is closed
 	ErrOtherStore  Code = "OTHER_STORE" // the store was restored or recreated, so earlier positions are meaningless
 	ErrProtocol    Code = "PROTOCOL"    // a response is corrupt
+
+	// ErrStreamTruncated means that a decision would lack the first events of a stream. See [Partial].
+	ErrStreamTruncated Code = "STREAM_TRUNCATED"
 )
 
 var (
@@ -128,7 +131,7 @@ func otherStore() *Error {
 }
 
 func narrowed() *Error {
-	return newError(ErrAccessDenied, "the account may read only some of the streams that the query can match, "+
+	return newError(ErrAccessDenied, "the account is not allowed to read all streams that the query can match, "+
 		"so events would be missed; limit the query to readable categories or streams, or extend the grant")
 }
 

@@ -70,7 +70,7 @@ func ExampleFailIfMatch() {
 	tags := []string{"email:ada@example.com"}
 	for _, stream := range []string{"User-1", "User-2"} {
 		events := []annal.NewEvent{{Stream: stream, Type: "Registered", Tags: tags}}
-		_, err := client.Append(ctx, events, annal.FailIfMatch(annal.Query{{Tags: tags}}, 0))
+		_, err := client.Append(ctx, events, annal.FailIfMatch(annal.Tags(tags...), 0))
 		fmt.Println(stream, "finds the address taken:", errors.Is(err, annal.ErrConditionFailed))
 	}
 	// Output:
@@ -85,7 +85,7 @@ func ExampleClient_Decide() {
 	errFull := errors.New("the course is full")
 	tags := []string{"course:go"}
 	for _, student := range []string{"ada", "bob", "eve"} {
-		_, err := client.Decide(ctx, annal.Query{{Tags: tags}}, func(history []annal.Event) ([]annal.NewEvent, error) {
+		_, err := client.Decide(ctx, annal.Tags(tags...), func(history []annal.Event) ([]annal.NewEvent, error) {
 			if len(history) >= 2 {
 				return nil, errFull
 			}
@@ -133,7 +133,7 @@ func ExampleClient_Subscribe() {
 		log.Fatal(err)
 	}
 
-	for batch, err := range client.Subscribe(ctx, annal.Query{{Categories: []string{"Guest"}}}) {
+	for batch, err := range client.Subscribe(ctx, annal.Categories("Guest")) {
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -162,7 +162,7 @@ func ExampleClient_RunConsumer() {
 		log.Fatal(err)
 	}
 
-	consumer := annal.Consumer{Name: "welcome", Query: annal.Query{{Types: []string{"SignedUp"}}}, Retry: true}
+	consumer := annal.Consumer{Name: "welcome", Query: annal.Types("SignedUp"), Retry: true}
 	err := client.RunConsumer(ctx, consumer, func(ctx context.Context, event annal.Event, out *annal.Output) error {
 		fmt.Println("welcome,", event.Stream)
 		stop() // a service would keep running
@@ -183,7 +183,7 @@ func ExampleClient_RunGroup() {
 		log.Fatal(err)
 	}
 
-	group := annal.Group{Name: "labels", Query: annal.Query{{Types: []string{"Packed"}}}, Concurrency: 4}
+	group := annal.Group{Name: "labels", Query: annal.Types("Packed"), Concurrency: 4}
 	err := client.RunGroup(ctx, group, func(ctx context.Context, event annal.Event, out *annal.Output) error {
 		out.Append([]annal.NewEvent{{Stream: event.Stream, Type: "Labeled"}})
 		stop() // a service would keep running
@@ -192,7 +192,7 @@ func ExampleClient_RunGroup() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(client.Count(context.Background(), annal.Query{{Types: []string{"Labeled"}}}))
+	fmt.Println(client.Count(context.Background(), annal.Types("Labeled")))
 	// Output: 1 <nil>
 }
 

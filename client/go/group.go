@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 )
@@ -80,6 +79,10 @@ type groupRun struct {
 func (g *groupRun) run(parent context.Context) error {
 	if g.handle == nil || g.Concurrency < 0 || g.Concurrency > maxConcurrency || (g.Unordered && g.KeyTag != "") {
 		return invalid("a group needs a handler, a Concurrency of at most %d, and at most one of KeyTag and Unordered", maxConcurrency)
+	}
+	var err error
+	if g.Query, err = g.client.resolveSome(g.Query); err != nil {
+		return err
 	}
 	g.log, g.member = g.client.log().With("group", g.Name), processName()
 	clusterID, err := g.join(parent)
@@ -206,7 +209,7 @@ func (g *groupRun) handleBatch(ctx context.Context, l *lease) (handled int, err 
 		if ok, err := l.begin(ctx, event.Position); !ok || ctx.Err() != nil {
 			return handled, err
 		}
-		if !slices.ContainsFunc(g.Query, func(f Filter) bool { return f.matches(event) }) {
+		if !g.Query.mayHaveMatched(event) {
 			return handled, invalid("the group %q delivered the event at position %d, which does not match this worker's "+
 				"query; the group was widened, or reset with another query", g.Name, event.Position)
 		}
@@ -248,7 +251,7 @@ func (g *groupRun) handleEvent(ctx context.Context, l *lease, event Event) (fail
 	if g.isTimers {
 		options.requireUnchanged(event)
 	}
-	request, err := out.encode(g.Name, event, options)
+	request, err := out.encode(g.client, g.Name, event, options)
 	if err == nil {
 		err = l.appendAndFinish(ctx, request, event.Position)
 	}

@@ -58,7 +58,7 @@ func (e *HandlerError) Error() string {
 func (e *HandlerError) Unwrap() error { return e.Err }
 
 // encode returns the append that stores the output of a consumer's handler for the event cause.
-func (o *Output) encode(consumer string, cause Event, options appendOptions) (call, error) {
+func (o *Output) encode(c *Client, consumer string, cause Event, options appendOptions) (call, error) {
 	if options.checkpoint != nil || options.ack != nil {
 		return call{}, invalid("a handler's output takes neither WithCheckpoint nor WithAck")
 	}
@@ -88,7 +88,7 @@ func (o *Output) encode(consumer string, cause Event, options appendOptions) (ca
 		}
 		events[i] = e
 	}
-	return encodeAppend(withDefaults(events), options, nil)
+	return c.encodeAppend(withDefaults(events), options, nil)
 }
 
 // derivedID returns a UUID of version 5.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -272,22 +273,11 @@ func (b *logBuffer) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestTheClientWarnsOfEventsThatADecisionOrAGroupMisses(t *testing.T) {
+func TestTheClientWarnsOfEventsThatAGroupMisses(t *testing.T) {
 	var logged logBuffer
 	client := must(annal.Open("", annal.WithLogger(slog.New(slog.NewTextHandler(&logged, nil)))))
 	t.Cleanup(client.Close)
 	call := func(method string, params annal.Params) { wantEqual(t, client.Call(ctx, method, params, nil), nil) }
-	add := func([]annal.Event) ([]annal.NewEvent, error) { return one("", "A"), nil }
-	must(client.Update(ctx, "Cut-1", add))
-	call(annal.MethodStreamDelete, annal.Params{"stream": "Cut-1"})
-	must(client.Update(ctx, "Cut-1", add))
-	must(client.Update(ctx, "Cut-1", add))
-	wantEqual(t, strings.Count(logged.String(), "truncated"), 0)
-	call(annal.MethodStreamTruncate, annal.Params{"stream": "Cut-1", "before": 3})
-	must(client.Update(ctx, "Cut-1", add))
-	must(client.Update(ctx, "Cut-1", add))
-	wantEqual(t, strings.Count(logged.String(), "truncated"), 1)
-
 	call(annal.MethodRetentionPut, annal.Params{"category": "Brief", "max_age_s": 60})
 	background(t, func(ctx context.Context) error {
 		group := annal.Group{Name: "late", Query: category("Brief"), Delay: time.Hour}
@@ -309,9 +299,22 @@ func TestAWiderGroupGetsTheEarlierEventsIfItSaysSo(t *testing.T) {
 	stop := background(t, run)
 	wantEqual(t, <-streams, "Narrow-1")
 	stop()
-	group.Query = append(group.Query, category("Wider")...)
+	group.Query = group.Query.Or(category("Wider"))
 	wantError(t, run(ctx), annal.ErrInvalidArgument)
 	group.Widen = "deliver"
 	background(t, run)
 	wantEqual(t, <-streams, "Wider-1")
+}
+
+// An errgroup ends its context with the first task's error as the cause.
+func TestAConsumerDoesNotReportTheCauseOfItsContext(t *testing.T) {
+	client := connect(t, "")
+	position := must(client.Append(ctx, one("Blame-1", "A"))).Position
+	shared, cancel := context.WithCancelCause(ctx)
+	go func() {
+		client.WaitCheckpoint(ctx, "blame", position)
+		cancel(&annal.HandlerError{Position: position, Err: errors.New("another consumer's bug")})
+	}()
+	handle := func(context.Context, annal.Event, *annal.Output) error { return nil }
+	wantEqual(t, client.RunConsumer(shared, annal.Consumer{Name: "blame", Query: category("Blame")}, handle), nil)
 }

@@ -20,7 +20,6 @@ type readOptions struct {
 	skipErased  bool
 	consistency any
 	clusterID   string
-	resumes     bool // the caller stores its position
 }
 
 func newReadOptions(options []ReadOption) readOptions {
@@ -60,12 +59,7 @@ func AtLeast(position uint64) ReadOption {
 
 // InCluster fails with [ErrOtherStore] unless the cluster has this ID, or the ID is empty. A restore assigns positions
 // again, so store [Batch.ClusterID] with a position, and pass both when you resume.
-//
-// A stored position must not pass over any event. So with this option, a subscription also fails with [ErrAccessDenied] if
-// the account may read only a part of its query.
-func InCluster(id string) ReadOption {
-	return func(o *readOptions) { o.clusterID, o.resumes = id, true }
-}
+func InCluster(id string) ReadOption { return func(o *readOptions) { o.clusterID = id } }
 
 // Read returns the events that match a query, in log order. It fetches one page at a time, and an error ends the
 // iteration:
@@ -79,7 +73,24 @@ func InCluster(id string) ReadOption {
 //
 // If the account may read only some streams, the events of the others are left out.
 func (c *Client) Read(ctx context.Context, query Query, options ...ReadOption) iter.Seq2[Event, error] {
-	return c.read(ctx, MethodReadAll, "query", query, newReadOptions(options))
+	query, err := c.resolve(query)
+	if err != nil {
+		return failed[Event](err)
+	}
+	return c.readQuery(ctx, query, newReadOptions(options))
+}
+
+// readQuery reads a resolved query.
+func (c *Client) readQuery(ctx context.Context, query Query, o readOptions) iter.Seq2[Event, error] {
+	if query.isNothing() {
+		o.limit = 0
+	}
+	return c.read(ctx, MethodReadAll, "query", query, o)
+}
+
+// failed returns an iteration that only has an error.
+func failed[T any](err error) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) { yield(*new(T), err) }
 }
 
 // ReadStream is like [Client.Read] for the events of one stream. A stream that does not exist has none.
@@ -101,6 +112,10 @@ func Collect(events iter.Seq2[Event, error]) ([]Event, error) {
 
 // Count returns the number of events that match a query.
 func (c *Client) Count(ctx context.Context, query Query) (uint64, error) {
+	query, err := c.resolve(query)
+	if err != nil || query.isNothing() {
+		return 0, err
+	}
 	r, err := c.do(ctx, call{method: MethodCount, params: Params{"query": query}})
 	if err != nil {
 		return 0, err
@@ -181,4 +196,9 @@ func (c *Client) pages(ctx context.Context, method string, params Params, cluste
 			params["from"], clusterID, events = next, page.clusterID, page.events
 		}
 	}
+}
+
+// readBetween reads a resolved query on a node that has reached the position `to`.
+func (c *Client) readBetween(ctx context.Context, query Query, after, to uint64) iter.Seq2[Event, error] {
+	return c.readQuery(ctx, query, newReadOptions([]ReadOption{After(after), To(to), AtLeast(to)}))
 }

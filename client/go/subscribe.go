@@ -60,8 +60,30 @@ const (
 //
 // The subscription starts when you range over it, and ends when you leave the loop. It survives failovers and outages.
 // It yields an error, as its last value, only if the context ends or the problem is permanent, such as a missing grant.
+// The account must be allowed to read all streams that the query can match.
 func (c *Client) Subscribe(ctx context.Context, query Query, options ...ReadOption) iter.Seq2[Batch, error] {
+	query, err := c.resolve(query)
+	if err != nil {
+		return failed[Batch](err)
+	} else if query.isNothing() {
+		return c.subscribeToNothing(ctx, newReadOptions(options))
+	}
 	return c.subscribe(ctx, "query", query, options)
+}
+
+// subscribeToNothing is live at once, and then waits for its end.
+func (c *Client) subscribeToNothing(ctx context.Context, o readOptions) iter.Seq2[Batch, error] {
+	return func(yield func(Batch, error) bool) {
+		if !yield(Batch{Position: o.after, ClusterID: o.clusterID, Live: true}, nil) {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			yield(Batch{}, contextError(ctx))
+		case <-c.pool.ctx.Done():
+			yield(Batch{}, closed())
+		}
+	}
 }
 
 // SubscribeStream is like [Client.Subscribe] for one stream, which does not have to exist yet. It counts in versions,
@@ -92,12 +114,10 @@ type subscription struct {
 	client       *Client
 	params       Params
 	ofStream     bool
-	needsAll     bool // a query that the account's grants narrow is an error
 	combinesFrom int  // gather combines notifications only if at least this many are queued
 	fromEnd      bool // until a node has said where the end is
 	after        uint64
 	clusterID    string
-	hasStarted   bool
 	isRetrying   bool // a denial has been answered with a new token
 	avoid        map[*node]time.Time
 	failures     int       // in a row
@@ -112,7 +132,7 @@ type subscription struct {
 }
 
 func (c *Client) newSubscription(key string, target any, o readOptions) *subscription {
-	s := &subscription{client: c, params: o.params(key, target), ofStream: key == "stream", needsAll: o.resumes,
+	s := &subscription{client: c, params: o.params(key, target), ofStream: key == "stream",
 		fromEnd: o.fromEnd, after: o.after, clusterID: o.clusterID, avoid: map[*node]time.Time{}}
 	s.params["window"], s.params["batch"] = windowEvents, pageEvents
 	s.params["timeout_ms"] = subscribeTimeout.Milliseconds()
@@ -265,15 +285,10 @@ func (s *subscription) connect(ctx context.Context) *Error {
 		return corrupt(r.err)
 	}
 	// Grants can change between connections, and positions pass over the events that the account may not read.
-	if r.fields["narrowed"] != true {
-		s.needsAll = true
-	} else if s.needsAll {
+	if r.fields["narrowed"] == true {
 		return narrowed()
-	} else if !s.hasStarted {
-		s.client.log().Warn("annal: the subscription skips the streams that this account may not read; " +
-			"resuming from a stored position will not deliver their events later")
 	}
-	s.clusterID, s.fromEnd, s.hasStarted, s.isRetrying = clusterID, false, true, false
+	s.clusterID, s.fromEnd, s.isRetrying = clusterID, false, false
 	s.failures, s.warnAt = 0, time.Time{}
 	return nil
 }

@@ -98,7 +98,7 @@ func one(stream, eventType string) []annal.NewEvent {
 	return []annal.NewEvent{{Stream: stream, Type: eventType}}
 }
 
-func category(name string) annal.Query { return annal.Query{{Categories: []string{name}}} }
+func category(name string) annal.Query { return annal.Categories(name) }
 
 // background runs a consumer, and returns the function that stops it and checks that it has ended cleanly.
 func background(t *testing.T, run func(context.Context) error) (stop func()) {

@@ -60,7 +60,7 @@ func (c *Client) HandleTimers(ctx context.Context, timers Timers, handle Handler
 	}
 	group := Group{
 		Name:        timers.Category + "-handler",
-		Query:       Query{{Categories: []string{timers.Category}, Types: []string{"annal.TimerDue"}}},
+		Query:       Categories(timers.Category).Types("annal.TimerDue"),
 		Concurrency: timers.Concurrency, MaxAttempts: timers.MaxAttempts, RetryDelay: timers.RetryDelay, Lease: timers.Lease,
 	}
 	return (&groupRun{Group: group, client: c, handle: handle, isTimers: true}).run(ctx)

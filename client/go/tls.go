@@ -19,8 +19,9 @@ const clusterName = "annal.cluster"
 
 // trust says which certificates a node may present.
 type trust struct {
-	fingerprints [][sha256.Size]byte // of cluster certificates; if there are any, nothing else is trusted
-	roots        *x509.CertPool      // nil for the system's authorities
+	fingerprints  [][sha256.Size]byte // of cluster certificates; if there are any, nothing else is trusted
+	roots         *x509.CertPool      // nil for the system's authorities
+	intermediates *x509.CertPool      // from the same file as the roots
 }
 
 // loadTrust interprets the URL option ca.
@@ -46,18 +47,21 @@ func (t *trust) loadFile(path string) error {
 	if err != nil {
 		return fmt.Errorf("ca must start with sha256: or name a readable file: %w", errors.Unwrap(err))
 	}
+	content = bytes.ReplaceAll(content, []byte("\ufeff"), nil) // concatenated files can each have a byte order mark
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
 		certificate, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			continue // a bundle can also hold keys, and certificates that Go rejects
 		}
 		if t.roots == nil {
-			t.roots = x509.NewCertPool()
+			t.roots, t.intermediates = x509.NewCertPool(), x509.NewCertPool()
 		}
 		if slices.Contains(certificate.DNSNames, clusterName) {
 			t.fingerprints = append(t.fingerprints, sha256.Sum256(block.Bytes))
 		} else if bytes.Equal(certificate.RawSubject, certificate.RawIssuer) {
 			t.roots.AddCert(certificate) // as in the other clients, a chain must end at a root
+		} else {
+			t.intermediates.AddCert(certificate)
 		}
 	}
 	if t.roots == nil {
@@ -67,8 +71,15 @@ func (t *trust) loadFile(path string) error {
 }
 
 func (t *trust) tlsConfig(host string) *tls.Config {
-	if len(t.fingerprints) == 0 {
-		return &tls.Config{MinVersion: tls.VersionTLS13, ServerName: host, RootCAs: t.roots}
+	if len(t.fingerprints) == 0 && t.roots == nil {
+		return &tls.Config{MinVersion: tls.VersionTLS13, ServerName: host}
+	} else if len(t.fingerprints) == 0 {
+		return &tls.Config{
+			MinVersion:         tls.VersionTLS13,
+			ServerName:         host,
+			InsecureSkipVerify: true, // the built-in verification cannot use the file's intermediates
+			VerifyConnection:   func(state tls.ConnectionState) error { return t.verifyChain(host, state.PeerCertificates) },
+		}
 	}
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -83,4 +94,15 @@ func (t *trust) tlsConfig(host string) *tls.Config {
 				"of this cluster; compare it with the output of annald --print-connection on that node", sum)}
 		},
 	}
+}
+
+func (t *trust) verifyChain(host string, chain []*x509.Certificate) error {
+	options := x509.VerifyOptions{DNSName: host, Roots: t.roots, Intermediates: t.intermediates.Clone()}
+	for _, certificate := range chain[1:] {
+		options.Intermediates.AddCert(certificate)
+	}
+	if _, err := chain[0].Verify(options); err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+	}
+	return nil
 }

@@ -2,7 +2,6 @@ package annal
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -282,49 +281,14 @@ type entries struct {
 
 func (e *entries) add(params Params) error {
 	for name, value := range params {
-		if query, ok := value.(Query); ok && len(query) == 0 {
-			return query.check()
+		value, err := plain(value, nil)
+		if err == nil {
+			e.data, err = msgp.AppendIntf(msgp.AppendString(e.data, name), value)
 		}
-		var err error
-		if e.data, err = msgp.AppendIntf(msgp.AppendString(e.data, name), plain(value)); err != nil {
-			return invalid("cannot encode the parameter %q: %w", name, err)
+		if err != nil {
+			return invalidParameter(name, err)
 		}
 		e.count++
 	}
 	return nil
-}
-
-// plain replaces this package's types with those that the encoder knows.
-func plain(value any) any {
-	switch v := value.(type) {
-	case ID:
-		return v[:]
-	case json.RawMessage:
-		return []byte(v)
-	case Query:
-		return v.wire()
-	case time.Time:
-		return v.UnixNano()
-	case []ID:
-		return plainList(v)
-	case []any:
-		return plainList(v)
-	case []Params:
-		return plainList(v)
-	case Params:
-		converted := make(Params, len(v))
-		for name, item := range v {
-			converted[name] = plain(item)
-		}
-		return converted
-	}
-	return value
-}
-
-func plainList[T any](list []T) []any {
-	converted := make([]any, len(list))
-	for i, item := range list {
-		converted[i] = plain(item)
-	}
-	return converted
 }

@@ -21,7 +21,7 @@ from typing import Any
 SLOW = {"fault", "within_ms", "sleep_ms"}
 # The release's cases that the current libraries reject on purpose. The changelog has their upgrade steps.
 REJECTED_BY_NEW_LIBRARIES = {
-    "a retried decision sees truncations and erasures": {"c", "python", "typescript"},
+    "a retried decision sees truncations and erasures": {"c", "go", "python", "typescript"},
     "a snapshot that is denied does not fail the update": {"python", "typescript"},
     "an update does not load the snapshot of another fold": {"python", "typescript"},
     "an update fails if only an unusable snapshot has the truncated events": {"python", "typescript"},

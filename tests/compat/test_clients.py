@@ -9,6 +9,7 @@ import sys
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import python_api
 from client_apis import NODE_TOOLS, TSC, output_of, python_api_of, typescript_api_of, typescript_modules
@@ -48,10 +49,33 @@ class ApiTest(unittest.TestCase):
             output_of(TSC, *options, "--typeRoots", os.path.join(NODE_TOOLS, "@types"), "--types", "node", program)
 
 
+# The changelog's upgrade steps for Go, as they apply to the release's driver.
+GO_UPGRADE = {
+    "annal.Query{{Tags: []string{r.Tag}}}": "annal.Tags(r.Tag)",
+    "converted = append(converted, annal.Filter(filter))": """item := annal.All()
+        if filter.Types != nil { item = item.Types(filter.Types...) }
+        if filter.Tags != nil { item = item.Tags(filter.Tags...) }
+        if filter.Categories != nil { item = item.Categories(filter.Categories...) }
+        if filter.Streams != nil { item = item.Streams(filter.Streams...) }
+        if filter.StreamPrefix != "" { item = item.StreamPrefix(filter.StreamPrefix) }
+        converted = converted.Or(item)""",
+}
+
+
+def upgrade_go_driver(directory: str) -> None:
+    for path in Path(directory).glob("*.go"):
+        text = path.read_text("utf-8")
+        for old, new in GO_UPGRADE.items():
+            text = text.replace(old, new)
+        path.write_text(text, "utf-8")
+
+
 def compile_go_driver(path: str, source: str, libraries: str) -> None:
     """Compiles the Go driver of the source tree `source` with the client of the source tree `libraries`."""
     module = shutil.copytree(os.path.join(source, "tests", "clients", "go"), f"{path}-source")
     go = (os.path.join(ROOT, "tests", "clients", "go", "go.sh"), "go", "-C", module)
+    if libraries != source:
+        upgrade_go_driver(os.path.join(module, "driver"))
     output_of(*go, "mod", "edit", f"-replace=annal={libraries}/client/go")
     output_of(*go, "build", "-mod=mod", "-o", path, "./driver")
 

@@ -36,7 +36,7 @@ func play(url string, pause time.Duration, number int, role string) error {
 	ctx := context.Background()
 	switch {
 	case role == "consumer":
-		group := annal.Group{Name: "go", Query: annal.Query{{Streams: []string{"Source-1"}}}, Lease: 3 * time.Second}
+		group := annal.Group{Name: "go", Query: annal.Streams("Source-1"), Lease: 3 * time.Second}
 		return client.RunGroup(ctx, group, func(_ context.Context, e annal.Event, _ *annal.Output) error {
 			report(e.Version)
 			return nil

@@ -52,26 +52,29 @@ type request struct {
 		Group, Lease string
 		Positions    []uint64
 	}
-	Meanwhile          []json.RawMessage
-	After              any
-	To                 *uint64
-	Limit              *int
-	Position           uint64
-	Count, Concurrency int
-	Backward, Life     bool
-	Faults             []string
-	SkipErased         bool            `json:"skip_erased"`
-	FromEnd            bool            `json:"from_end"`
-	OnError            string          `json:"on_error"`
-	TimeoutMS          int             `json:"timeout_ms"`
-	SleepMS            int             `json:"sleep_ms"`
-	LeaseMS            int             `json:"lease_ms"`
-	RetryMS            *int            `json:"retry_ms"`
-	MaxAttempts        *int            `json:"max_attempts"`
-	FailTimes          *int            `json:"fail_times"`
-	FailAt             json.RawMessage `json:"fail_at"`
-	ParkAt             json.RawMessage `json:"park_at"`
-	StopAt             json.RawMessage `json:"stop_at"`
+	Meanwhile               []json.RawMessage
+	After                   any
+	To                      *uint64
+	Limit                   *int
+	Position                uint64
+	Count, Concurrency      int
+	Backward, Life, Partial bool
+	Widen                   string
+	SnapshotEvery           uint64 `json:"snapshot_every"`
+	SnapshotType            string `json:"snapshot_type"`
+	Faults                  []string
+	SkipErased              bool            `json:"skip_erased"`
+	FromEnd                 bool            `json:"from_end"`
+	OnError                 string          `json:"on_error"`
+	TimeoutMS               int             `json:"timeout_ms"`
+	SleepMS                 int             `json:"sleep_ms"`
+	LeaseMS                 int             `json:"lease_ms"`
+	RetryMS                 *int            `json:"retry_ms"`
+	MaxAttempts             *int            `json:"max_attempts"`
+	FailTimes               *int            `json:"fail_times"`
+	FailAt                  json.RawMessage `json:"fail_at"`
+	ParkAt                  json.RawMessage `json:"park_at"`
+	StopAt                  json.RawMessage `json:"stop_at"`
 
 	fields object // the whole request, with the protocol's types
 }
@@ -127,7 +130,7 @@ func (d *driver) serve(line []byte) (any, error) {
 	case "unique":
 		events := convert(r.Events...)
 		events[0].Tags = append(events[0].Tags, r.Tag)
-		return showAppend(d.client.Append(ctx, events, annal.FailIfMatch(annal.Query{{Tags: []string{r.Tag}}}, 0)))
+		return showAppend(d.client.Append(ctx, events, annal.FailIfMatch(annal.Tags(r.Tag), 0)))
 	case "add_up":
 		return showAppend(d.client.Decide(ctx, r.Query.convert(), func(history []annal.Event) ([]annal.NewEvent, error) {
 			if len(history) >= *r.Limit {
@@ -201,7 +204,23 @@ func (q query) convert() (converted annal.Query) {
 		return annal.All()
 	}
 	for _, filter := range q {
-		converted = append(converted, annal.Filter(filter))
+		item := annal.All()
+		if filter.Types != nil {
+			item = item.Types(filter.Types...)
+		}
+		if filter.Tags != nil {
+			item = item.Tags(filter.Tags...)
+		}
+		if filter.Categories != nil {
+			item = item.Categories(filter.Categories...)
+		}
+		if filter.Streams != nil {
+			item = item.Streams(filter.Streams...)
+		}
+		if filter.StreamPrefix != "" {
+			item = item.StreamPrefix(filter.StreamPrefix)
+		}
+		converted = converted.Or(item)
 	}
 	return converted
 }
@@ -258,7 +277,7 @@ func (r *request) readOptions() (options []annal.ReadOption) {
 func (d *driver) decide(ctx context.Context, r *request) (any, error) {
 	var seen []object
 	calls := 0
-	decision := func(history []annal.Event) ([]annal.NewEvent, error) {
+	decision := func(history []object) ([]annal.NewEvent, error) {
 		if calls++; calls == 1 {
 			for _, other := range r.Meanwhile {
 				if _, err := d.serve(other); err != nil {
@@ -266,19 +285,36 @@ func (d *driver) decide(ctx context.Context, r *request) (any, error) {
 				}
 			}
 		}
-		if seen = showEvents(history); r.Event.Type == "" {
+		seen = append([]object{}, history...)
+		if r.Event.Type == "" {
 			return nil, nil
 		}
 		return convert(r.Event), nil
 	}
 	var result annal.AppendResult
 	var err error
-	if r.Stream != "" {
-		result, err = d.client.Update(ctx, r.Stream, decision)
+	var historyOptions []annal.HistoryOption
+	var options []annal.UpdateOption
+	if r.Partial {
+		historyOptions, options = append(historyOptions, annal.Partial()), append(options, annal.Partial())
+	}
+	onEvents := func(history []annal.Event) ([]annal.NewEvent, error) { return decision(showEvents(history)) }
+	if r.SnapshotEvery > 0 {
+		fold := annal.Fold[[]object]{Apply: collectData, Snapshots: annal.SnapshotEvery(r.SnapshotEvery, r.SnapshotType)}
+		result, err = fold.Update(ctx, d.client, r.Stream, decision, options...)
+	} else if r.Stream != "" {
+		result, err = d.client.Update(ctx, r.Stream, onEvents, options...)
 	} else {
-		result, err = d.client.Decide(ctx, r.Query.convert(), decision)
+		result, err = d.client.Decide(ctx, r.Query.convert(), onEvents, historyOptions...)
 	}
 	return object{"seen": seen, "calls": calls, "versions": result.Versions}, err
+}
+
+func collectData(state *[]object, e annal.Event) error {
+	var data any
+	err := json.Unmarshal(showData(e.Data), &data)
+	*state = append(*state, object{"data": data, "erased": e.Erased})
+	return err
 }
 
 func (d *driver) next(count int) (any, error) {

@@ -1,0 +1,101 @@
+package annal_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"annal"
+)
+
+type tally struct {
+	Count int
+	Last  time.Time
+}
+
+func countEvents(calls *int) annal.Fold[tally] {
+	return annal.Fold[tally]{Snapshots: annal.SnapshotEvery(100, "tally-v1"), Apply: func(state *tally, e annal.Event) error {
+		*calls++
+		state.Count, state.Last = state.Count+1, e.Created
+		return nil
+	}}
+}
+
+func addOne[State any](State) ([]annal.NewEvent, error) { return one("", "A"), nil }
+
+func TestAFoldOfALongStreamReadsOnlyTheEventsAfterItsSnapshot(t *testing.T) {
+	const count = 10_500 // more than one page
+	client, calls := connect(t, ""), 0
+	for range 3 {
+		must(client.Append(ctx, slices.Repeat(one("Tally-1", "A"), count/3)))
+	}
+	fold := countEvents(&calls)
+	must(fold.Update(ctx, client, "Tally-1", addOne))
+	wantEqual(t, calls, count)
+	must(fold.Update(ctx, client, "Tally-1", addOne))
+	wantEqual(t, calls, count+1)
+
+	version := must(fold.StoreSnapshot(ctx, client, "Tally-1"))
+	wantEqual(t, client.Call(ctx, annal.MethodStreamTruncate, annal.Params{"stream": "Tally-1", "before": version + 1}, nil), nil)
+	state, version, err := fold.Load(ctx, client, "Tally-1")
+	wantEqual(t, fmt.Sprint(state.Count, version, err), "10502 10502 <nil>")
+	_, err = client.Update(ctx, "Tally-1", addOne)
+	wantError(t, err, annal.ErrStreamTruncated)
+}
+
+func TestASnapshotWithOtherFieldsIsNotLoaded(t *testing.T) {
+	client, fold := connect(t, ""), countEvents(new(int))
+	must(client.Append(ctx, one("Shape-1", "A")))
+	for _, data := range []string{`{"Count": 7}`, `{"Count": 7, "Last": "2020-01-01T00:00:00Z", "More": 1}`, `null`} {
+		wantEqual(t, client.PutSnapshot(ctx, "Shape-1", annal.Snapshot{Version: 1, Type: "tally-v1", Data: []byte(data)}), nil)
+		state, _, err := fold.Load(ctx, client, "Shape-1")
+		wantEqual(t, fmt.Sprint(state.Count, err), "1 <nil>")
+	}
+	wantEqual(t, must(client.Snapshot(ctx, "Shape-1")).Type, "tally-v1")
+	wantEqual(t, client.DeleteSnapshots(ctx, "Shape-1"), nil)
+	_, err := client.Snapshot(ctx, "Shape-1")
+	wantError(t, err, annal.ErrNotFound)
+}
+
+func TestAStateThatJSONWouldChangeFailsBeforeTheAppend(t *testing.T) {
+	type state struct {
+		Any     any
+		Skipped int `json:"-"`
+		hidden  int
+	}
+	client := connect(t, "")
+	must(client.Append(ctx, one("Unsaved-1", "A")))
+	for _, value := range []state{{Any: 1}, {Skipped: 1}, {hidden: 1}} {
+		fold := annal.Fold[state]{Snapshots: annal.SnapshotEvery(1, "v1"), Apply: func(s *state, _ annal.Event) error {
+			*s = value
+			return nil
+		}}
+		_, err := fold.Update(ctx, client, "Unsaved-1", addOne)
+		wantError(t, err, annal.ErrInvalidArgument)
+	}
+	wantEqual(t, must(client.Count(ctx, category("Unsaved"))), 1)
+}
+
+func TestARepeatedRequestIsStoredOnceWhateverItDecidesThen(t *testing.T) {
+	client, canceled := loseAppendResult(t)
+	request, errRefused := annal.RequestID("r-1"), errors.New("refused")
+	deciding := func(count int, err error) annal.Decision {
+		return func([]annal.Event) ([]annal.NewEvent, error) { return slices.Repeat(one("", "A"), count), err }
+	}
+	_, err := client.Update(canceled, "Request-1", deciding(2, nil), request)
+	wantError(t, err, annal.ErrOutcomeUnknown)
+	stored := must(annal.Collect(client.ReadStream(ctx, "Request-1")))
+	want := fmt.Sprint(annal.AppendResult{FirstPosition: stored[0].Position, Position: stored[1].Position,
+		Versions: map[string]uint64{"Request-1": 2}, Duplicate: true})
+	for _, decide := range []annal.Decision{deciding(2, nil), deciding(1, nil), deciding(3, nil), deciding(0, nil), deciding(0, errRefused)} {
+		wantEqual(t, fmt.Sprint(must(client.Update(ctx, "Request-1", decide, request))), want)
+	}
+	wantEqual(t, must(client.Update(ctx, "Request-2", deciding(1, nil), request)).Duplicate, false)
+	_, err = client.Update(ctx, "Request-1", deciding(0, errRefused), annal.RequestID("r-2"))
+	wantEqual(t, err, errRefused)
+	_, err = client.Update(ctx, "Request-1", deciding(1, nil), annal.RequestID(""))
+	wantError(t, err, annal.ErrInvalidArgument)
+	wantEqual(t, must(client.Count(ctx, category("Request"))), 3)
+}
