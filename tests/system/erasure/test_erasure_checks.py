@@ -153,10 +153,13 @@ class TagCopyTest(CheckCase):
         done = self.erase(**masking("data.email", "data.city", "data.from", positions=[anna]))
         wanted = {anna: ["seat:K12", "person:8"], ben: ["email:ben@example.org", "city:Ulm", "person:8", "person:7"]}
 
-        def check(node: Any) -> None:
-            self.assert_indexed(node, wanted, f"email:{EMAIL}")
+        def check(node: Any, *gone: str) -> None:
+            self.assert_indexed(node, wanted, *gone)
             self.assertEqual(json.loads(read(node)[0][METADATA]), {"annal.tags": '["seat:K12"]', "n": 1})
 
+        # A condition on this tag would write the address to the Raft log again, so it waits until the files are searched.
+        gone = f"email:{EMAIL}"
+        self.assertEqual(read(self.node, query=by(gone)), [])
         check(self.node)
         (status,) = ask(self.node, "erasure_status", erasure=done["erasure"])["erasures"]
         self.assertEqual((status["fields"], len(json.loads(status["replacement"]))), (["mask"], 3))
@@ -167,15 +170,16 @@ class TagCopyTest(CheckCase):
         follower.stop()
         self.backup(self.node, "new")
         pathlib.Path(self.path("list")).write_text(self.good("erasures", "--export").out, encoding="utf-8")
-        check(self.join(2))
+        joined = self.join(2)
         self.wait_scrubbed(done["erasure"])
-        self.assertEqual(files_with(self.node.data, EMAIL.encode()), [])  # before a condition logs it again
-        check(self.node)
+        self.assertEqual(files_with(self.node.data, EMAIL.encode()), [])
+        check(joined, gone)
+        check(self.node, gone)
         self.stop_and_verify(self.node)
         for source in [self.path("old"), "--erasures", self.path("list")], [self.path("new")], [follower.directory]:
             node, _ = self.restored(*source)
             self.assertEqual(files_with(node.data, EMAIL.encode()), [])
-            check(node)
+            check(node, gone)
             self.stop_and_verify(node)
 
     def test_a_masked_event_can_still_gain_tags_but_then_loses_no_single_one(self) -> None:
