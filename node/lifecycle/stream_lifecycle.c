@@ -60,7 +60,7 @@ static bool get_before(struct request *request, uint64_t *before)
 	       request_arg_required(request, "before", "the version of the first event to keep");
 }
 
-/* Only a stream with an event can be tombstoned, so one without any gets a placeholder in the same item. */
+/* Only a stream with an event can be truncated or tombstoned, so one without any gets a placeholder in the same item. */
 static void add_placeholder(struct pending_write *write, struct span stream)
 {
 	uint8_t id[UUID_BYTES];
@@ -85,6 +85,15 @@ static bool get_unwritten(struct request *request, struct expectation *expectati
 					 : NULL);
 }
 
+/* The placeholder of a truncation takes the last version that is removed. */
+static bool check_unwritten_before(struct request *request, uint64_t before)
+{
+	return request_arg_check(request, "before",
+				 before < 2 || before > LIMIT_FIRST_VERSION + 1
+					 ? "must be between 2 and 2^52 + 1 with unwritten"
+					 : NULL);
+}
+
 static bool make_item(struct pending_write *write)
 {
 	struct life_write *life = (struct life_write *)write;
@@ -97,7 +106,11 @@ static bool make_item(struct pending_write *write)
 	if (!request_arg_writable_stream(request, &section.stream) ||
 	    !request_arg_id(request, id) || !get_expected(request, &expectation) ||
 	    (life->action == LIFE_TRUNCATE && !get_before(request, &section.number)) ||
-	    (life->action == LIFE_TOMBSTONE && !get_unwritten(request, &expectation)))
+	    !get_unwritten(request, &expectation))
+		return false;
+	const bool creates_emptied = expectation.written && life->action == LIFE_TRUNCATE;
+
+	if (creates_emptied && !check_unwritten_before(request, section.number))
 		return false;
 	if (life->action == LIFE_DELETE)
 		section.number = request->node->settings.undelete_seconds * NS_OF_SECOND;
@@ -109,6 +122,12 @@ static bool make_item(struct pending_write *write)
 	size_t offset = command_item_begin(&write->item);
 
 	command_item_add_expectation(&write->item, &expectation);
+	if (creates_emptied)
+		command_item_add_expectation(&write->item,
+					     &(struct expectation){.kind = EXPECTATION_BEHIND,
+								   .written = true,
+								   .version = section.number - 2,
+								   .stream = section.stream});
 	if (expectation.written)
 		add_placeholder(write, section.stream);
 	command_item_add_life(&write->item, &section);

@@ -37,7 +37,7 @@ struct followed {
 	uint64_t last_event;             /* its position */
 	uint64_t truncations, snapshots; /* the last versions of those system streams */
 	struct harm harm;
-	bool is_placeholder;               /* its last event only makes a tombstone possible */
+	bool is_placeholder; /* its last event only makes a tombstone or truncation possible */
 	bool keeps_policy, keeps_deletion; /* that came with an undone document */
 };
 
@@ -474,7 +474,11 @@ static void note_life(struct undo_survey *survey, const struct record *record,
 	if (stream == NULL)
 		return;
 	note_gap(survey, stream, name, life->version);
-	const bool is_undone = is_mistake(survey, record, name, kinds_of(stream, life));
+	/* The truncation that creates an emptied stream removes only its placeholder, which must not return. */
+	const bool is_creation =
+		life->action == LIFE_TRUNCATE && stream->is_placeholder && record->version == 1;
+	const bool is_undone =
+		!is_creation && is_mistake(survey, record, name, kinds_of(stream, life));
 
 	if (!is_undone)
 		skip_to(&stream->undone, life->version);

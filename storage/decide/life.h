@@ -18,7 +18,8 @@
  *
  *   a metadata document, and optionally a retention policy, before a truncation or deletion. If the stream is deleted or never
  *   existed, a truncation stores only these records.
- *   the first event of a stream that never existed, before its tombstone. Nobody ever sees that event.
+ *   the first event of a stream that never existed, before its tombstone, or from LEVEL_SAFE_DEFAULTS on before its truncation.
+ *   Nobody ever sees that event.
  */
 #ifndef STORAGE_DECIDE_LIFE_H
 #define STORAGE_DECIDE_LIFE_H

@@ -185,7 +185,9 @@ static bool has_known_records(const struct machine *machine)
 	enum retention_kind kind;
 	struct span name;
 
-	if (asked->action == LIFE_TOMBSTONE) {
+	if (asked->action == LIFE_TOMBSTONE ||
+	    (asked->action == LIFE_TRUNCATE && machine->level >= LEVEL_SAFE_DEFAULTS &&
+	     writes[0].target == machine->life.target)) {
 		const struct expectation *first = ARRAY(machine->expectations, struct expectation);
 
 		return count == 1 && writes[0].target == machine->life.target &&
@@ -216,8 +218,13 @@ static struct stream_facts facts_after_records(const struct machine *machine)
 	uint32_t count = COUNT(machine->writes, struct machine_write);
 	struct stream_facts facts =
 		ARRAY(machine->targets, struct machine_target)[machine->life.target].facts;
+	const struct expectation *expectations = ARRAY(machine->expectations, struct expectation);
 	struct record prior;
 
+	for (uint32_t i = 0; i < COUNT(machine->expectations, struct expectation); i++)
+		if (expectations[i].kind == EXPECTATION_BEHIND &&
+		    span_equal(expectations[i].stream, machine->life.asked.stream))
+			facts.version = expectations[i].version;
 	if (count > 0 &&
 	    record_parse(span_of(writes[count - 1].bytes, writes[count - 1].size), &prior) == 0)
 		life_note_prior(&prior, machine->life.asked.stream, &facts);

@@ -76,6 +76,8 @@ void life_note_prior(const struct record *prior, struct span stream, struct stre
 	struct retention retention;
 
 	if (span_equal(prior->stream, stream)) {
+		if (prior->version > 0) /* it has been stamped, and may begin an imported stream */
+			facts->version = prior->version - 1;
 		stream_count_record(facts, prior->created);
 	} else if (!span_extends(prior->stream, SYSTEM_METADATA_PREFIX) &&
 		   retention_parse(prior, &retention) == 0 && facts->state != STREAM_NONE) {

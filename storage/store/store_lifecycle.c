@@ -258,7 +258,7 @@ int store_life_begin(struct store *store, const struct record *record, const str
 			effect->events_hidden += hidden_count(&store->contents.hidden) - hidden;
 	}
 	if (rc == 0 && prior != NULL && span_equal(prior->stream, effect->targets[0].name)) {
-		/* The stream's only event arrives with its tombstone. */
+		/* The stream's only event arrives with its tombstone or truncation. */
 		hidden_set(&store->contents.hidden, prior->position);
 		effect->events_hidden++;
 		effect->targets[0].before.state = STREAM_LIVE;

@@ -21,10 +21,16 @@ void tool_call_read(struct tool_call *call, const struct annal_read *read)
 	call->read = copy;
 }
 
-void tool_call_stream(struct tool_call *call, const char *method, const char *stream)
+struct buffer *tool_call_session(struct tool_call *call, const char *method, uint32_t pairs)
 {
 	prepare(call, method);
-	mp_put_string(&call->params, "stream", stream);
+	call->pairs = pairs;
+	return &call->params;
+}
+
+void tool_call_stream(struct tool_call *call, const char *method, const char *stream)
+{
+	mp_put_string(tool_call_session(call, method, 1), "stream", stream);
 }
 
 struct buffer *tool_call_leader(struct tool_call *call, const char *method)
@@ -91,7 +97,7 @@ static bool start(struct annal_client *client, struct tool_call *call)
 		(void)wire_generic(&sent->request, call->method, buffer_span(&call->params), 0,
 				   &timeout_ms);
 	} else {
-		read_begin(client, sent, call->method, 1);
+		read_begin(client, sent, call->method, call->pairs);
 		buffer_append_span(&sent->request.bytes, buffer_span(&call->params));
 	}
 	if (call_rejects_size(client, sent))

@@ -14,6 +14,7 @@ struct tool_call {
 	struct annal_client *client;
 	const char *method; /* NULL: `read` is the request */
 	bool to_leader;
+	uint32_t pairs; /* of `params`, unless it goes to the leader */
 	struct buffer params;
 	struct annal_read read;
 	/* If set after preparing a read, this receives the page, which is valid only meanwhile. */
@@ -30,7 +31,9 @@ struct tool_call {
 
 /* Prepares a read of one page, with the marks of erased events. The pointers in `read` are borrowed. */
 void tool_call_read(struct tool_call *call, const struct annal_read *read);
-/* Prepares a method that reads within the session and takes only a stream. */
+/* Prepares a method that reads within the session. Returns the buffer for its `pairs` parameters, without a map header. */
+struct buffer *tool_call_session(struct tool_call *call, const char *method, uint32_t pairs);
+/* Prepares such a method that takes only a stream. */
 void tool_call_stream(struct tool_call *call, const char *method, const char *stream);
 /* Prepares a request to the leader. Returns the buffer for its map of parameters. */
 struct buffer *tool_call_leader(struct tool_call *call, const char *method);

@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "client/tool/shared/output.h"
 #include "client/tool/transfer/documents.h"
+#include "client/tool/transfer/states.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -55,6 +56,9 @@ struct sink {
 	struct buffer text, packed;
 	struct tool_documents documents;
 	uint64_t document_count;
+	bool has_states; /* it has whole streams */
+	struct tool_states states;
+	uint64_t state_count;
 };
 
 static bool ends_with(const char *text, const char *end)
@@ -115,6 +119,21 @@ static enum annal_code write_documents(struct annal_client *client, struct sink 
 	return code;
 }
 
+static enum annal_code write_states(struct annal_client *client, const struct annal_read *read,
+				    struct sink *sink, bool *written)
+{
+	enum annal_code code = tool_states_find(client, read->stream, read->query, &sink->states);
+
+	for (uint32_t i = 0;
+	     i < sink->states.candidates.count && code == ANNAL_OK && *written && !tool_interrupted;
+	     i += TOOL_STATE_STREAMS) {
+		code = tool_states_export(client, &sink->states, i, sink->how, &sink->text,
+					  &sink->state_count);
+		*written = sink->text.size < CHUNK_BYTES || write_out(sink, false);
+	}
+	return code;
+}
+
 static enum annal_code write_events(struct annal_client *client, const struct annal_read *read,
 				    struct sink *sink, uint64_t *count, bool *written)
 {
@@ -131,6 +150,8 @@ static enum annal_code write_events(struct annal_client *client, const struct an
 		buffer_append(&sink->text, "\n", 1);
 		++*count;
 		tool_documents_include(&sink->documents, event->stream);
+		if (sink->has_states)
+			tool_states_include(&sink->states, event);
 		if (sink->text.size >= CHUNK_BYTES && !write_out(sink, false)) {
 			*written = false;
 			break;
@@ -139,6 +160,8 @@ static enum annal_code write_events(struct annal_client *client, const struct an
 	annal_iterator_free(iterator);
 	if (code == ANNAL_OK)
 		code = write_documents(client, sink, written);
+	if (code == ANNAL_OK && sink->has_states && *written && !tool_interrupted)
+		code = write_states(client, read, sink, written);
 	if (code == ANNAL_OK && *written)
 		*written = write_out(sink, true) && fflush(sink->file) == 0;
 	return code;
@@ -189,6 +212,7 @@ static enum tool_exit close_sink(struct sink *sink, enum tool_exit outcome)
 	buffer_close(&sink->text);
 	buffer_close(&sink->packed);
 	map_close(&sink->documents.streams);
+	tool_states_close(&sink->states);
 	return outcome;
 }
 
@@ -252,7 +276,8 @@ static enum tool_exit run(struct tool *tool)
 				  .query = &tool->built_query,
 				  .limit = LIMIT_READ_EVENTS};
 	struct tool_stream_query of_stream;
-	struct sink sink = {0};
+	struct sink sink = {.has_states =
+				    !arguments->from.given && tool_states_apply_to(read.query)};
 	uint64_t count = 0;
 	bool written = true;
 
@@ -295,6 +320,11 @@ static enum tool_exit run(struct tool *tool)
 		fprintf(stderr,
 			"annal: export: the file also has %" PRIu64 " stream metadata documents\n",
 			sink.document_count);
+	if (to_file && outcome == TOOL_DONE && sink.state_count > 0)
+		fprintf(stderr,
+			"annal: export: the file also has the deletions, snapshots or retention "
+			"policies of %" PRIu64 " streams and categories\n",
+			sink.state_count);
 	return outcome;
 }
 

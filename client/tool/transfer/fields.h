@@ -39,7 +39,7 @@ extern const char *const tool_field_names[TOOL_FIELDS];
 
 /* What --map, --keep and --drop say. Zeroed: nothing. */
 struct tool_fields {
-	bool takes_documents; /* stream metadata documents are accepted (documents.h) */
+	bool takes_documents; /* metadata documents and states are accepted (documents.h, states.h) */
 	size_t count;
 	struct tool_field_rule {
 		const char *name; /* as in the file */

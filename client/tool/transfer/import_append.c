@@ -181,7 +181,7 @@ static bool try_to_fit(struct import *import, uint32_t index)
 	const struct batch_event *event = &import->sending->events[index];
 
 	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
-	       event->original == NULL && !event->line.is_document &&
+	       event->original == NULL && event->line.kind == TOOL_LINE_EVENT &&
 	       import_keeps_time(import, &event->line) == append->has_times &&
 	       merge_expectation(append, event->line.expect, batch_stream(import->sending, index));
 }

@@ -155,14 +155,14 @@ void import_call_all(struct import *import, uint32_t count)
 
 /* ---- batches ---- */
 
-/* Finds the positions of the stored events, up to the next metadata document. */
+/* Finds the positions of the stored events, up to the next line of another kind. */
 static void probe_batch(struct import *import)
 {
 	struct batch *batch = import->sending;
 	struct annal_error failure;
 	uint32_t end = batch->done;
 
-	for (; end < batch->count && !batch->events[end].line.is_document; end++)
+	for (; end < batch->count && batch->events[end].line.kind == TOOL_LINE_EVENT; end++)
 		import->probes[end] = (struct tool_probe){.stream = batch_stream(batch, end),
 							  .id = batch->events[end].line.id};
 	tool_probe_all(import->tool->client, &import->probes[batch->done], end - batch->done,
@@ -238,8 +238,10 @@ static void step(struct import *import)
 	settle(import);
 	if (batch->done == batch->count || import->stop)
 		return;
-	if (batch->events[batch->done].line.is_document)
+	if (batch->events[batch->done].line.kind == TOOL_LINE_DOCUMENT)
 		import_documents(import);
+	else if (tool_line_is_state(&batch->events[batch->done].line))
+		import_states(import);
 	else if (batch->has_held && batch->probed_until <= batch->done)
 		probe_batch(import);
 	else
@@ -257,7 +259,7 @@ static void find_originals(struct import *import)
 		uint32_t first = (uint32_t)*map_put(&import->ids,
 						    span_of(event->line.id, ANNAL_ID_BYTES), i);
 
-		if (first != i && !event->line.is_document &&
+		if (first != i && event->line.kind == TOOL_LINE_EVENT &&
 		    strcmp(batch_stream(batch, first), batch_stream(batch, i)) == 0)
 			event->original = &batch->events[first];
 	}

@@ -16,6 +16,7 @@
 #include "base/checksum.h"
 #include "base/clock.h"
 #include "base/time_text.h"
+#include "base/uuid.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
 #include <inttypes.h>
@@ -41,12 +42,14 @@ struct stream {
 	uint32_t new_part;                        /* the part of the input that has `new_line` */
 	bool must_continue; /* events without IDs are stored, and no new line has followed yet */
 	bool has_new_without_id;
+	bool existed;   /* the store had it when its state was checked */
+	bool has_state; /* the input has an accepted state for it */
 };
 
 /* The result is valid until the next call. Names are hashed, because there may be many long ones. */
-static struct stream *find_stream(struct import_check *check, const char *name)
+static struct stream *find_stream(struct import_check *check, struct span name)
 {
-	uint64_t hash = checksum64(name, strlen(name));
+	uint64_t hash = checksum64(name.data, name.size);
 	uint64_t offset =
 		*map_put(&check->stream_offsets, span_of(&hash, sizeof hash), check->streams.size);
 
@@ -114,6 +117,10 @@ static struct batch_event *parse(struct import *import, enum import_pass pass, s
 	*event = (struct batch_event){.number = number, .index = ++import->lines[pass]};
 	if (tool_line_parse(text, &import->fields, &event->line, &batch->bytes, error) != 0)
 		return NULL;
+	if (tool_line_is_state(&event->line) && !event->line.has_id) {
+		uuid7_generate(event->line.id);
+		event->line.has_id = true;
+	}
 	if (event->line.has_id)
 		return event;
 	if (check->derivation == DERIVE_FROM_LINE) {
@@ -122,7 +129,8 @@ static struct batch_event *parse(struct import *import, enum import_pass pass, s
 	}
 	if (check->derivation == DERIVE_UNDECIDED)
 		derive_line_id(text, number, event->line_id);
-	struct stream *stream = find_stream(check, batch_stream(batch, batch->count));
+	struct stream *stream =
+		find_stream(check, span_of_string(batch_stream(batch, batch->count)));
 
 	tool_line_derive_id(&event->line, batch->bytes.data, ++stream->without_id[pass],
 			    import->arguments->from);
@@ -175,7 +183,7 @@ static void choose_derivation(struct import *import, uint32_t most)
 			memcpy(batch->events[i].line.id, batch->events[i].line_id, ANNAL_ID_BYTES);
 }
 
-/* Versions are needed only for stored events without IDs, and for the streams that get a retention policy. */
+/* Versions are needed only for stored events without IDs, and for the streams that get a policy or a state. */
 static void probe_batch(struct import *import)
 {
 	const struct batch *batch = import->filling;
@@ -184,13 +192,11 @@ static void probe_batch(struct import *import)
 	choose_derivation(import, 1);
 	choose_derivation(import, BATCH_EVENTS);
 	for (uint32_t i = 0; i < batch->count; i++) {
-		const bool is_document = batch->events[i].line.is_document;
+		const struct tool_line *line = &batch->events[i].line;
 
 		import->probes[i] = (struct tool_probe){
-			.stream = batch_stream(batch, i) +
-				  (is_document ? strlen(TOOL_DOCUMENT_PREFIX) : 0),
-			.id = batch->events[i].line.id};
-		needs_versions |= is_document;
+			.stream = tool_line_subject(line, batch->bytes.data), .id = line->id};
+		needs_versions |= line->kind != TOOL_LINE_EVENT;
 		lacks_ids |= !batch->events[i].line.has_id;
 	}
 	if (import->stop)
@@ -205,8 +211,11 @@ static void probe_batch(struct import *import)
 /* Returns -EINVAL if the node would reject the line, whatever the store contains. */
 static int check_limits(struct import *import, const struct tool_line *line, struct error *error)
 {
-	if (line->is_document) {
-		const char *problem = import_document_problem(line, import->filling->bytes.data);
+	if (line->kind != TOOL_LINE_EVENT) {
+		const uint8_t *bytes = import->filling->bytes.data;
+		const char *problem = tool_line_is_state(line)
+					      ? import_state_problem(line, bytes)
+					      : import_document_problem(line, bytes);
 
 		return problem == NULL ? 0 : error_set(error, -EINVAL, "%s", problem);
 	}
@@ -309,7 +318,7 @@ static void reject_shifted(struct import *import, const struct batch_event *even
 
 void import_check_reject_held(struct import *import, uint64_t number, const char *name)
 {
-	uint64_t successor = find_stream(&import->check, name)->successor_line;
+	uint64_t successor = find_stream(&import->check, span_of_string(name))->successor_line;
 	char advice[128] = "Sort the file by version";
 
 	if (successor >= number)
@@ -399,15 +408,40 @@ static void check_new(struct import *import, struct stream *stream, const struct
 	stream->new_part = import->check.part;
 }
 
+bool import_check_is_imported(struct import *import, struct span name)
+{
+	const struct stream *stream = find_stream(&import->check, name);
+
+	return stream->position > 0 || stream->has_state ||
+	       (stream->new_line != 0 && stream->new_part < import->check.part);
+}
+
+bool import_check_had_stream(struct import *import, const char *name)
+{
+	return find_stream(&import->check, span_of_string(name))->existed;
+}
+
+static bool check_state(struct import *import, const struct batch_event *event,
+			const struct tool_probe *probe)
+{
+	if (import->check.is_store_empty)
+		return true;
+	if (!import_state_check(import, event, probe))
+		return false;
+	if (event->line.kind == TOOL_LINE_STREAM_STATE) {
+		struct stream *stream = find_stream(&import->check, span_of_string(probe->stream));
+
+		stream->existed = probe->version > 0;
+		stream->has_state = event->line.version > 0;
+	}
+	return true;
+}
+
 /* Returns false if the document's retention policy could delete events that are not the file's. */
 static bool check_policy(struct import *import, const struct batch_event *document,
 			 const struct tool_probe *probe)
 {
-	const struct stream *stream = find_stream(&import->check, probe->stream);
-
-	/* If an earlier run or part has stored some of the file's events, the stream's version proves nothing. */
-	if (probe->version == 0 || stream->position > 0 ||
-	    (stream->new_line != 0 && stream->new_part < import->check.part))
+	if (probe->version == 0 || import_check_is_imported(import, span_of_string(probe->stream)))
 		return true;
 	import_tell_bad(
 		import, document->number,
@@ -424,7 +458,7 @@ static bool check_event(struct import *import, const struct batch_event *event,
 {
 	struct import_check *check = &import->check;
 	const struct tool_line *line = &event->line;
-	struct stream *stream = find_stream(check, probe->stream);
+	struct stream *stream = find_stream(check, span_of_string(probe->stream));
 	bool differs = false, is_stored = probe->position > 0;
 	bool repeats =
 		line->has_id && repeats_id(check, line, import->filling->bytes.data, &differs);
@@ -477,11 +511,15 @@ void import_check_flush(struct import *import)
 	if (!check->is_store_empty && batch->count > 0)
 		probe_batch(import);
 	for (uint32_t i = 0; i < batch->count && !import->stop; i++) {
+		const struct batch_event *event = &batch->events[i];
+		auto check_line = tool_line_is_state(&event->line)         ? check_state
+				  : event->line.kind == TOOL_LINE_DOCUMENT ? check_policy
+									   : check_event;
+
 		unprobed.stream = batch_stream(batch, i);
-		if (!(batch->events[i].line.is_document ? check_policy : check_event)(
-			    import, &batch->events[i],
-			    check->is_store_empty ? &unprobed : &import->probes[i]))
-			set_add(&check->skipped, batch->events[i].index);
+		if (!check_line(import, event,
+				check->is_store_empty ? &unprobed : &import->probes[i]))
+			set_add(&check->skipped, event->index);
 	}
 	batch->count = 0;
 	buffer_clear(&batch->bytes);
@@ -502,7 +540,7 @@ void import_check_line(struct import *import, struct span text, uint64_t number)
 		event = NULL;
 	/* The node checks the order of metadata documents, so only their policies are checked here. */
 	batch->count +=
-		event != NULL && (!event->line.is_document ||
+		event != NULL && (event->line.kind != TOOL_LINE_DOCUMENT ||
 				  import_document_has_limit(&event->line, batch->bytes.data));
 	if (batch_is_full(batch) || (event == NULL && !import->arguments->skip_bad))
 		import_check_flush(import);
@@ -527,6 +565,6 @@ struct batch_event *import_check_admit(struct import *import, struct span text, 
 	const char *name = batch_stream(import->filling, import->filling->count);
 
 	event->is_held = set_has(&check->held, event->index) ||
-			 event->index < find_stream(check, name)->successor_index;
+			 event->index < find_stream(check, span_of_string(name))->successor_index;
 	return event;
 }

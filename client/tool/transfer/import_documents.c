@@ -6,8 +6,6 @@
 
 #include "base/mp_tree.h"
 
-#define PREFIX_BYTES (sizeof TOOL_DOCUMENT_PREFIX - 1)
-
 struct policy {
 	json_int_t max_age_s, max_count;
 };
@@ -53,7 +51,7 @@ static void write_params(const struct tool_line *line, const uint8_t *bytes, str
 	bool has_policy = read_policy(line, bytes, &policy);
 
 	mp_write_map(params, has_policy ? 6 : 4);
-	mp_put_string(params, "stream", (const char *)bytes + line->stream_at + PREFIX_BYTES);
+	mp_put_string(params, "stream", tool_line_subject(line, bytes));
 	mp_put_bin(params, "id", span_of(line->id, ANNAL_ID_BYTES));
 	mp_put_bin(params, "data", span_of(bytes + line->data_at, line->data_size));
 	mp_put_u64(params, "expected_version", line->version - 1);
@@ -71,7 +69,8 @@ static uint32_t prepare_puts(struct import *import)
 	uint32_t count = 0;
 
 	for (uint32_t i = batch->done;
-	     i < batch->count && batch->events[i].line.is_document && !import->stop; i++) {
+	     i < batch->count && batch->events[i].line.kind == TOOL_LINE_DOCUMENT && !import->stop;
+	     i++) {
 		struct batch_event *document = &batch->events[i];
 
 		if (document->match == MATCH_SETTLED ||

@@ -15,6 +15,10 @@
 
 #define IMPORT_CHANGED "the file changed during the import; run the command again to resume"
 
+#define IMPORT_OTHER_EVENTS                                                                        \
+	"the store has other events there, which this line's deletion, snapshot or retention "     \
+	"policy must not affect. Use --skip-bad to import the rest"
+
 enum import_pass { IMPORT_CHECKING, IMPORT_STORING, IMPORT_PASSES };
 
 /* What the store has under the ID of an event of the file. */
@@ -210,6 +214,20 @@ void import_check_flush(struct import *import);
 struct batch_event *import_check_admit(struct import *import, struct span text, uint64_t number);
 /* Reports a held event that is not stored. */
 void import_check_reject_held(struct import *import, uint64_t number, const char *name);
+/* Returns whether an earlier run or part has stored some of the file's lines for this stream. */
+bool import_check_is_imported(struct import *import, struct span name);
+/* Returns whether the store had this stream when its state was checked. */
+bool import_check_had_stream(struct import *import, const char *name);
+
+/* ---- import_states.c ---- */
+
+/* Returns why this line is not a valid state, or NULL. */
+const char *import_state_problem(const struct tool_line *line, const uint8_t *bytes);
+/* Returns false, and reports the line of `filling`, if its state does not fit what the store has. */
+bool import_state_check(struct import *import, const struct batch_event *event,
+			const struct tool_probe *probe);
+/* Settles the next state of `sending`, and those that follow it. */
+void import_states(struct import *import);
 
 /* ---- import_documents.c ---- */
 

@@ -31,6 +31,22 @@ struct parts {
 	char map[200]; /* what --map would make of the unknown ones */
 };
 
+static const char *const prefixes[TOOL_LINE_KINDS] = {
+	"", TOOL_DOCUMENT_PREFIX, TOOL_STREAM_STATE_PREFIX, TOOL_CATEGORY_STATE_PREFIX};
+
+static enum tool_line_kind kind_of(struct span stream)
+{
+	for (enum tool_line_kind kind = TOOL_LINE_DOCUMENT; kind < TOOL_LINE_KINDS; kind++)
+		if (span_extends(stream, prefixes[kind]))
+			return kind;
+	return TOOL_LINE_EVENT;
+}
+
+const char *tool_line_subject(const struct tool_line *line, const uint8_t *bytes)
+{
+	return (const char *)bytes + line->stream_at + strlen(prefixes[line->kind]);
+}
+
 static int wrong(struct error *error, const char *key, const char *problem)
 {
 	return error_set(error, -EINVAL, "\"%s\" %s: " WANTED, key, problem);
@@ -194,10 +210,9 @@ static int take_name(const struct parts *parts, enum tool_field field, size_t *i
 	if (status != 0)
 		return status;
 	struct span name = span_of(bytes->data + at, bytes->size - at);
-	const size_t prefix = sizeof TOOL_DOCUMENT_PREFIX - 1;
+	const size_t prefix = strlen(prefixes[kind_of(name)]);
 
-	if (field == TOOL_FIELD_STREAM && parts->takes_documents &&
-	    span_extends(name, TOOL_DOCUMENT_PREFIX))
+	if (field == TOOL_FIELD_STREAM && parts->takes_documents)
 		name = span_of(name.data + prefix, name.size - prefix);
 	const char *problem = field == TOOL_FIELD_STREAM ? text_stream_name_problem(name)
 							 : text_new_label_problem(name);
@@ -590,7 +605,8 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 {
 	int status = take_name(parts, TOOL_FIELD_STREAM, &line->stream_at, bytes, error);
 
-	line->is_document = status == 0 && bytes->data[line->stream_at] == '$';
+	if (status == 0)
+		line->kind = kind_of(span_of_string((const char *)bytes->data + line->stream_at));
 	if (status == 0)
 		status = take_name(parts, TOOL_FIELD_TYPE, &line->type_at, bytes, error);
 	if (status == 0)
@@ -611,7 +627,8 @@ static int take_all(const struct parts *parts, struct tool_line *line, struct bu
 		status = take_erased(parts->values[TOOL_FIELD_ERASED], line, error);
 	if (status == 0)
 		status = take_place(parts, line, error);
-	if (status == 0 && line->is_document && (!line->has_id || line->version == 0))
+	if (status == 0 && line->kind == TOOL_LINE_DOCUMENT &&
+	    (!line->has_id || line->version == 0))
 		status = wrong(error, "stream",
 			       "names a metadata document, which requires \"id\" and \"version\"");
 	if (status == 0 && line->data_size + line->metadata_size > LIMIT_EVENT_BYTES)

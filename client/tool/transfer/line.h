@@ -25,8 +25,21 @@
 
 #define TOOL_DOCUMENT_PREFIX "$$" /* of the stream that holds another stream's metadata documents */
 
+#define TOOL_STREAM_STATE_PREFIX   "$state-" /* see states.h */
+#define TOOL_CATEGORY_STATE_PREFIX "$category-"
+
+/* What a line describes. The prefix of its stream tells. */
+enum tool_line_kind {
+	TOOL_LINE_EVENT,
+	TOOL_LINE_DOCUMENT,
+	TOOL_LINE_STREAM_STATE,
+	TOOL_LINE_CATEGORY_STATE,
+	TOOL_LINE_KINDS
+};
+
 /* Offsets in `bytes`, so that many lines can share one buffer that grows. */
 struct tool_line {
+	enum tool_line_kind kind;
 	uint8_t id[ANNAL_ID_BYTES];
 	bool has_id;               /* else `id` is zeroed: tool_line_derive_id() */
 	size_t stream_at, type_at; /* zero-terminated */
@@ -38,13 +51,20 @@ struct tool_line {
 	struct annal_expect expect;
 	uint64_t version;  /* in its stream, as the file says; 0: it does not … */
 	bool from_zero;    /* … or counts from 0, which annal does not */
-	bool is_document;  /* stream metadata, and not an event */
 	bool erased;       /* before it was exported */
 	bool exported;     /* by annal, so where and when it was is known to be given anew: */
 	uint64_t position; /* 0: not said */
 	bool has_created;
 	int64_t created_ns;
 };
+
+static inline bool tool_line_is_state(const struct tool_line *line)
+{
+	return line->kind == TOOL_LINE_STREAM_STATE || line->kind == TOOL_LINE_CATEGORY_STATE;
+}
+
+/* Returns the stream or category that the line is about: its `stream`, without the prefix of its kind. */
+const char *tool_line_subject(const struct tool_line *line, const uint8_t *bytes);
 
 /* 0, or -EINVAL with a message that says what is wrong and what is wanted; then `bytes` is as it was. */
 int tool_line_parse(struct span text, const struct tool_fields *fields, struct tool_line *line,
