@@ -288,13 +288,13 @@ check:
 	@$(MAKE) --no-print-directory libraft runtimes
 	@tests/check.sh
 
-# Longer runs of the randomized suites, the full static analysis, arm64, and the KurrentDB clients that are slow to install.
+# The slow integration suites, longer runs of the randomized suites, the full static analysis, arm64, and the KurrentDB clients that are slow to install.
 check-long: all $(B)/model/shifted_clock.so
+	@$(MAKE) --no-print-directory check-integration-long
 	@$(MAKE) --no-print-directory compat TESTS='long_upgrade long_clients'
 	@$(MAKE) --no-print-directory check-kurrent PART=java
 	@$(MAKE) --no-print-directory check-kurrent PART=rust
 	@$(MAKE) --no-print-directory check-bundlers check-tracing-guide
-	@$(MAKE) --no-print-directory check-hosts PART=servers
 	@$(MAKE) --no-print-directory check-laptop
 	@[ "$$(uname -m)" != x86_64 ] || $(MAKE) --no-print-directory check-windows
 	@$(MAKE) --no-print-directory lint TIDY_STATES=225000
@@ -303,7 +303,7 @@ check-long: all $(B)/model/shifted_clock.so
 	@$(MODEL) --only long_catch_up slow_collector busy_reads catch_up_under_erasures unverified_restore
 	@$(POINT_IN_TIME) --points 150
 	@$(MAKE) --no-print-directory sweep
-	@$(MAKE) --no-print-directory system TESTS='--jobs 2 long_tagging'
+	@$(MAKE) --no-print-directory system TESTS='--jobs 2 long_tagging long_undo'
 	@$(MAKE) --no-print-directory check-timers ARGS='--seeds 3'
 	@$(MAKE) --no-print-directory timer-mutants
 	@$(MAKE) --no-print-directory sim-whole SEEDS=101-200
@@ -457,7 +457,7 @@ Test (docs/internals/testing.md lists every suite)
   make failover           kill and freeze nodes, and check each guarantee
   make check-network      run the clients on networks that go silent
   make check              lint, unit and system tests
-  make check-integration  packages, frameworks, web UI, ASan (ONLY=check-page)
+  make check-integration  frameworks, runbooks and the web UI (ONLY=check-go)
   make check-long         the long-running suites
   make hunt               look for new faults with fresh seeds (MINUTES=60)
   make lint|unit|system   one part of `make check` (LAYER=raft, TESTS=test_append)

@@ -1,7 +1,8 @@
 # check-frameworks: the clients with other projects' packages. Those in requirements.txt are installed into build/frameworks.
 #         PART=emmett runs one of the parts; PART=eventsourcing TESTS=Applications selects tests of a part.
 FRAMEWORK_PARTS     := eventsourcing emmett postgres python typescript
-INTEGRATION_SUITES  += $(FRAMEWORK_PARTS:%=check-frameworks.%)
+LONG_SUITES         += check-frameworks.postgres
+INTEGRATION_SUITES  += $(filter-out %.postgres,$(FRAMEWORK_PARTS:%=check-frameworks.%))
 INTEGRATION_SERVERS += postgresql pgbouncer
 INTEGRATION_SETUP   += $(FRAMEWORKS)/.complete
 FRAMEWORKS := build/frameworks

@@ -2,7 +2,7 @@
 #         ARGS='--seed 7 --seconds 600', or ARGS='--seed 7 --requests 500 --verbose'
 #         Without ARGS it uses fixed seeds, for one plain node and for three nodes with TLS and authentication.
 GENERATOR = ANNAL_BIN_DIR=$(abspath $(SANITIZED_BUILD)) $(PYTHON) tests/generator/run.py
-INTEGRATION_SUITES += generate
+LONG_SUITES += generate
 
 generate:
 	@+$(call make_sanitized,all)

@@ -1,7 +1,6 @@
 # check-hosts: the first services inside web servers, task queues and test runners. TESTS=test_forks selects tests.
-#         PART=common is what CI runs. PART=servers adds uWSGI, uvicorn and Celery, and is part of check-long.
-INTEGRATION_SUITES  += check-hosts.common
-INTEGRATION_SERVERS += postgresql
+#         PART=common has the test runners, gunicorn and eventlet, and PART=servers uWSGI, uvicorn and Celery.
+LONG_SUITES += check-hosts.common check-hosts.servers
 HOSTS := build/hosts
 HOST_TESTS_common  := test_runners test_forks test_servers.GunicornTest test_servers.EventletTest test_servers.NodeClusterTest
 HOST_TESTS_servers := test_servers.UwsgiTest test_servers.UvicornTest test_servers.CeleryTest

@@ -4,8 +4,9 @@
 #         PART=proxies uses HAProxy and nginx, and Traefik if TRAEFIK names its program.
 #         The clients of PART=java and PART=rust are slow to install, so only check-long runs them.
 KURRENT_PARTS        := go python node seats proxies
-INTEGRATION_SUITES   += $(KURRENT_PARTS:%=check-kurrent.%)
-INTEGRATION_SERVERS  += haproxy
+LONG_SUITES          += check-kurrent.proxies
+LONG_SERVERS         += haproxy
+INTEGRATION_SUITES   += $(filter-out %.proxies,$(KURRENT_PARTS:%=check-kurrent.%))
 INTEGRATION_PACKAGES += $(if $(shell command -v go),,golang-go)
 INTEGRATION_SETUP    += $(INTERPOSE) $(KURRENT_CLIENTS)/python/.complete $(KURRENT_CLIENTS)/node/.complete
 KURRENT_CLIENTS ?= build/kurrent

@@ -1,5 +1,5 @@
 # check-limits: the limits that are too expensive for the system tests, at full size.   TESTS=test_full_size.SizeTest
-INTEGRATION_SUITES += check-limits
+LONG_SUITES += check-limits
 
 check-limits: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) PYTHONPATH=tests/limits $(PYTHON) tests/system/run.py --jobs 2 $(or $(TESTS),test_full_size)

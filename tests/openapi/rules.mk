@@ -2,7 +2,7 @@
 #         The tools in requirements.txt are installed into build/openapi from the network.
 #         SEED=7 EXAMPLES_PER_METHOD=500 generates other and more requests; TESTS=OpenApiTest.test_… runs one test.
 OPENAPI_TOOLS := build/openapi
-INTEGRATION_SUITES += check-openapi
+LONG_SUITES += check-openapi
 
 $(OPENAPI_TOOLS)/.complete: tests/openapi/requirements.txt
 	@echo "  FETCH Schemathesis and openapi-python-client into $(OPENAPI_TOOLS)"

@@ -3,8 +3,8 @@
 #         It needs root or sudo. SUITES='bookworm trixie' names the Debian releases;
 #         the default is this machine's.
 SUITES ?= $(shell sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-INTEGRATION_SUITES   += check-packages
-INTEGRATION_PACKAGES += $(PACKAGES_OF_PACKAGES) debootstrap iproute2
+LONG_SUITES   += check-packages
+LONG_PACKAGES += $(PACKAGES_OF_PACKAGES) debootstrap iproute2
 
 check-packages: deb wheel
 	@cluster/install-packages.sh debootstrap iproute2
@@ -34,10 +34,10 @@ check-entry-points: all $(CONTAINER_TOOLS)/.complete build/kurrent/python/.compl
 #         file. It also pushes the image and the chart to a registry on loopback. It needs root or sudo.
 #         TESTS=NodeTest selects tests.
 PODMAN_PACKAGES := podman docker-compose runc netavark catatonit iptables nftables iproute2
-INTEGRATION_SUITES   += check-containers
-INTEGRATION_PACKAGES += $(PODMAN_PACKAGES)
-INTEGRATION_SERVERS  += docker-registry
-INTEGRATION_SETUP    += $(LINKED_PROGRAMS) build/kubernetes/helm/.complete
+LONG_SUITES   += check-containers
+LONG_PACKAGES += $(PODMAN_PACKAGES)
+LONG_SERVERS  += docker-registry
+LONG_SETUP    += $(LINKED_PROGRAMS) build/kubernetes/helm/.complete
 AS_ROOT          = $$([ "$$(id -u)" = 0 ] || echo sudo)
 IN_PODMAN        = $(AS_ROOT) env ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) -B
 

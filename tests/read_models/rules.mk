@@ -1,7 +1,11 @@
 # check-read-models: the read model helpers of Python and TypeScript under seeded faults and migrations, with SQLite
 #         and with PostgreSQL behind PgBouncer.
 #         ARGS='--seed 7 --driver python --database sqlite --kind provided'
-INTEGRATION_SUITES += check-read-models
+#         PART=sample runs Python with SQLite and TypeScript with PostgreSQL, and the faults of sound transactions.
+LONG_SUITES        += check-read-models
+INTEGRATION_SUITES += check-read-models.sample
+READ_MODEL_CLASSES = $(if $(filter sample,$(PART)),PythonSqliteTest PgTest)
+READ_MODEL_FAULTS  = $(if $(filter sample,$(PART)),--driver python --driver pg --kind provided)
 READ_MODEL_DRIVERS := build/typescript/drivers
 
 $(READ_MODEL_DRIVERS)/.complete: tests/read_models/rules.mk
@@ -15,11 +19,11 @@ check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_M
 	@tests/integration/unpack-server.sh postgresql pgbouncer
 	@export ANNAL_BIN_DIR=$(abspath $(B)) \
 	    NODE_PATH=$(abspath build/typescript/user/node_modules):$(abspath $(READ_MODEL_DRIVERS)/node_modules); \
-	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_tables.py &&) \
-	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_production.py &&) \
-	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_deletions.py &&) \
-	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_plans.py &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_tables.py $(READ_MODEL_CLASSES) &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_production.py $(READ_MODEL_CLASSES) &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_deletions.py $(READ_MODEL_CLASSES) &&) \
+	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_plans.py $(READ_MODEL_CLASSES) &&) \
 	    $(if $(ARGS),,PYTHONPATH=client/python:tests/frameworks build/frameworks/bin/python tests/read_models/template_strings.py &&) \
-	    build/frameworks/bin/python tests/read_models/faults.py $(ARGS)
+	    build/frameworks/bin/python tests/read_models/faults.py $(or $(ARGS),$(READ_MODEL_FAULTS))
 
 .PHONY: check-read-models

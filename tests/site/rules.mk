@@ -1,6 +1,7 @@
 # check-site: builds the manual's web site, and checks its links, navigation, search index and API pages.
 # check-first-service: runs the first-service pages.     TESTS=FirstServiceTest.test_python runs one.
-INTEGRATION_SUITES += check-site check-first-service
+LONG_SUITES        += check-site
+INTEGRATION_SUITES += check-first-service
 INTEGRATION_SETUP  += build/typescript/drivers/.complete
 TYPED_TESTS        += $(wildcard tests/site/*.py)
 

@@ -1,11 +1,9 @@
 """An undo must leave each event as its twin, which has met the same erasures in a stream that was never deleted."""
 
 import itertools
-import re
 
 from annal_rpc import DATA, METADATA, STREAM, TAGS, event, new_id
 from tag_case import TagCase, ask, by, encode, head, read
-from test_backup import annald
 
 FIELDS = (
     ["tags"],
@@ -22,7 +20,14 @@ ERASURES = list(itertools.product(FIELDS, ("by tag", "by stream")))
 CASES = list(itertools.product(itertools.product(ERASURES, repeat=2), (0, 1)))
 
 
-class TwinTest(TagCase):
+class CollectingCase(TagCase):
+    def is_collected(self):
+        ask(self.node, "append", stream="P-1", events=[event("P")])
+        self.skip(1, 600)
+        return ask(self.node, "erase", query=by("canary"), dry_run=True)["events"] == 0
+
+
+class TwinTest(CollectingCase):
     def erase(self, number, step):
         fields, selection = CASES[number][0][step]
         query = by(f"c:{number}") if selection == "by tag" else [{"streams": [f"S-{number}", f"T-{number}"]}]
@@ -35,11 +40,6 @@ class TwinTest(TagCase):
         for number, (_, early) in enumerate(CASES):
             for step in range(early) if before_deletion else range(early, 2):
                 self.erase(number, step)
-
-    def is_collected(self):
-        ask(self.node, "append", stream="P-1", events=[event("P")])
-        self.skip(1, 600)
-        return ask(self.node, "erase", query=by("canary"), dry_run=True)["events"] == 0
 
     def test_two_erasures_in_each_order(self):
         for number, category in itertools.product(range(len(CASES)), "ST"):
@@ -127,30 +127,3 @@ class TwinTest(TagCase):
         ask(node, "stream_undelete", stream="V-2")
         self.assertEqual([one[DATA] for one in read(node, query=[{"types": ["A"]}])], [b""])
         self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
-
-    def test_too_little_memory_for_the_repeated_erasures_fails_the_restore(self):
-        def undo(*options):
-            node, _ = self.restored(follower.directory, "--undo", "deletion:V-1", "--since", str(point), *options)
-            self.other.wait_writable()
-            self.assertEqual({one[DATA] for one in read(node, query=[{"types": ["A"]}])}, {b"209"})
-            self.assertEqual(read(node, query=[{"types": ["A"]}], erased="skip"), [])
-
-        for _ in range(10):
-            ask(self.node, "append", stream="V-1", events=[event("A", b"{}", tags=["canary"]) for _ in range(1000)])
-        ask(self.node, "append", stream="V-1", events=[event("B")])
-        follower = self.follow()
-        point = ask(self.node, "stream_tombstone", stream="V-1")["position"]
-        self.wait_backed_up(follower)
-        self.skip(0, 7200)
-        self.until(self.is_collected)
-        for run in range(210):
-            ask(self.node, "append", stream="V-2", events=[event("B", b"{}")])
-            more = {"replacement": encode(run), "until": head(self.node), "id": new_id()}
-            ask(self.node, "erase", query=[{"categories": ["V"]}], fields=["data"], **more)
-        self.wait_backed_up(follower)
-
-        arguments = ("--undo", "deletion:V-1", "--since", str(point), "--data", self.path("small"))
-        code, output = annald("restore", follower.directory, *arguments, "--config", self.node.conf)
-        self.assertEqual((code, re.findall(r"too little memory.* --memory-bytes (\w+)", output)), (1, ["513MiB"]))
-        undo("--memory-bytes", "513MiB")
-        undo("--until", str(point))
