@@ -41,7 +41,7 @@ def exported(url: str) -> list[dict[str, Any]]:
     done = run_tool(TOOL_FOLDER, "export", "-", url=url)
     if done.returncode != 0:
         raise AssertionError(done.stderr.decode())
-    return events_of(done.stdout)
+    return [line for line in events_of(done.stdout) if not line["stream"].startswith(("$state-", "$category-"))]
 
 
 class DataTest(ReleasedCase):

@@ -21,7 +21,8 @@ check-integration-long: INTEGRATION_SUITES = $(LONG_SUITES)
 check-integration-long: INTEGRATION_PACKAGES += $(LONG_PACKAGES)
 check-integration-long: INTEGRATION_SERVERS += $(LONG_SERVERS)
 check-integration-long: INTEGRATION_SETUP += $(LONG_SETUP)
-check-integration check-integration-long: deps
+check-integration-long: check-integration
+check-integration: deps
 	@cluster/install-packages.sh $(INTEGRATION_PACKAGES)
 	@tests/integration/unpack-server.sh $(INTEGRATION_SERVERS)
 	@IN_MEMORY='$(INTEGRATION_IN_MEMORY)' tests/integration/run.sh '$(INTEGRATION_SETUP)' \

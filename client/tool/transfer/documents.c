@@ -151,9 +151,9 @@ static enum annal_code read_documents(struct annal_client *client, struct export
 	return ANNAL_OK;
 }
 
-enum annal_code tool_documents_export(struct annal_client *client,
-				      const struct tool_documents *documents, uint32_t first,
-				      enum tool_payload how, struct buffer *into, uint64_t *count)
+enum annal_code tool_documents_export(struct annal_client *client, struct tool_documents *documents,
+				      uint32_t first, enum tool_payload how, struct buffer *into,
+				      uint64_t *count)
 {
 	uint32_t entries = MIN(documents->streams.count - first, TOOL_DOCUMENT_STREAMS);
 	struct exported *streams = memory_zeroed(entries, sizeof *streams);
@@ -178,6 +178,9 @@ enum annal_code tool_documents_export(struct annal_client *client,
 	for (uint32_t i = 0; i < entries; i++) {
 		buffer_append_span(into, buffer_span(&streams[i].lines));
 		*count += streams[i].count;
+		if (streams[i].policy.size > 0)
+			(void)map_put(&documents->policies,
+				      span_of_string(streams[i].name + PREFIX_BYTES), 0);
 		buffer_close(&streams[i].lines);
 		buffer_close(&streams[i].policy);
 	}

@@ -11,11 +11,12 @@
 
 #define TOOL_DOCUMENT_STREAMS 500u
 
-/* The streams whose documents an export includes. Starts zeroed; close `streams` with map_close. */
+/* The streams whose documents an export includes. Starts zeroed; close its maps with map_close. */
 struct tool_documents {
-	struct map streams; /* name -> 1 if it is included */
-	bool is_filtered;   /* only streams with an exported event are included */
-	bool is_unlisted;   /* the user may not list the documents, so any stream may have some */
+	struct map streams;  /* name -> 1 if it is included */
+	struct map policies; /* the streams whose exported documents carry their policy */
+	bool is_filtered;    /* only streams with an exported event are included */
+	bool is_unlisted;    /* the user may not list the documents, so any stream may have some */
 };
 
 /* Finds the streams that have documents. `stream` is the only one to export, or NULL. */
@@ -27,8 +28,8 @@ void tool_documents_include(struct tool_documents *documents, struct annal_bytes
  * Appends the lines for up to TOOL_DOCUMENT_STREAMS entries of `streams`, from `first` on, and adds
  * their number to `count`.
  */
-enum annal_code tool_documents_export(struct annal_client *client,
-				      const struct tool_documents *documents, uint32_t first,
-				      enum tool_payload how, struct buffer *into, uint64_t *count);
+enum annal_code tool_documents_export(struct annal_client *client, struct tool_documents *documents,
+				      uint32_t first, enum tool_payload how, struct buffer *into,
+				      uint64_t *count);
 
 #endif

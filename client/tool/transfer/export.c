@@ -124,6 +124,7 @@ static enum annal_code write_states(struct annal_client *client, const struct an
 {
 	enum annal_code code = tool_states_find(client, read->stream, read->query, &sink->states);
 
+	sink->states.documented = &sink->documents.policies;
 	for (uint32_t i = 0;
 	     i < sink->states.candidates.count && code == ANNAL_OK && *written && !tool_interrupted;
 	     i += TOOL_STATE_STREAMS) {
@@ -212,6 +213,7 @@ static enum tool_exit close_sink(struct sink *sink, enum tool_exit outcome)
 	buffer_close(&sink->text);
 	buffer_close(&sink->packed);
 	map_close(&sink->documents.streams);
+	map_close(&sink->documents.policies);
 	tool_states_close(&sink->states);
 	return outcome;
 }

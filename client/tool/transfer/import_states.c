@@ -24,7 +24,6 @@ struct state {
 
 	/* What is left to do. */
 	bool needs_stream, needs_ending, needs_snapshot, needs_policy;
-	uint64_t policy_revision;
 	bool has_written;
 	const char *problem; /* why the line is rejected */
 };
@@ -120,12 +119,11 @@ static void take_policy(struct import *, struct state *state, const struct tool_
 	const uint64_t max_age_s = tool_call_number(call, "max_age_s");
 	const uint64_t max_count = tool_call_number(call, "max_count");
 
-	state->policy_revision = tool_call_number(call, "revision");
 	state->needs_policy =
 		max_age_s != (uint64_t)state->max_age_s || max_count != (uint64_t)state->max_count;
-	if (state->needs_policy && max_age_s + max_count > 0)
-		state->problem = "the store has another retention policy for it. Use --skip-bad to "
-				 "keep that policy";
+	if (state->needs_policy && tool_call_number(call, "revision") > 0)
+		state->problem = "the store has changed or removed this retention policy, or has "
+				 "another. Use --skip-bad to keep it as it is";
 }
 
 static void get_snapshot(struct import *, struct state *state, struct tool_call *call)
@@ -185,7 +183,7 @@ static void put_policy(struct import *, struct state *state, struct tool_call *c
 
 	uuid7_generate(id); /* for retries */
 	mp_put_bin(params, "id", span_of(id, sizeof id));
-	mp_put_u64(params, "if_revision", state->policy_revision);
+	mp_put_u64(params, "if_revision", 0);
 	if (state->max_age_s > 0)
 		mp_put_i64(params, "max_age_s", state->max_age_s);
 	if (state->max_count > 0)

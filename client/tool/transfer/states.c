@@ -212,7 +212,8 @@ static void ask_about(const struct tool_states *states, const struct map_entry *
 	state->type = "live";
 	if ((candidate->value & MAY_HAVE_SNAPSHOT) != 0)
 		tool_call_stream(&state->calls[ASK_EFFECTIVE_POLICY], "retention_get", state->name);
-	if ((candidate->value & MAY_HAVE_POLICY) != 0) {
+	if ((candidate->value & MAY_HAVE_POLICY) != 0 &&
+	    (!is_stream || map_get(states->documented, span_of_string(state->name)) == NULL)) {
 		struct buffer *params =
 			tool_call_session(&state->calls[ASK_POLICY], "retention_get", 2);
 

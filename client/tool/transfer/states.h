@@ -22,6 +22,8 @@
 struct tool_states {
 	struct map exported;   /* stream -> its last exported version, and flags */
 	struct map candidates; /* the `stream` of each possible line -> what it may have */
+	const struct map *
+		documented; /* the streams whose policy is already in the export; set it before the lines are made */
 };
 
 /* Returns whether the query selects streams with all of their events. */

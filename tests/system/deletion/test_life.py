@@ -602,7 +602,7 @@ class ExportTest(ToolCase):
             subject = Subject(self.connect(), self.new_stream("LifeExport"), what)
             whole = what == ERASED
             query = ("--query", f"stream={subject.name}")
-            lines = self.good("export", *query).lines()
+            lines = [line for line in self.good("export", *query).lines() if line["stream"] == subject.name]
             self.assertEqual([line["version"] for line in lines], list(range(1, 8)) if whole else subject.left, what)
             self.assertEqual(
                 [line.get("erased") for line in lines], ([True] * 4 if whole else []) + [None] * len(lines[-3:])

@@ -157,7 +157,7 @@ class TagCopyTest(CheckCase):
             self.assert_indexed(node, wanted, *gone)
             self.assertEqual(json.loads(read(node)[0][METADATA]), {"annal.tags": '["seat:K12"]', "n": 1})
 
-        # A condition on this tag would write the address to the Raft log again, so it waits until the files are searched.
+        # A condition on this tag would write the address to the Raft log again, so it follows the search of the files.
         gone = f"email:{EMAIL}"
         self.assertEqual(read(self.node, query=by(gone)), [])
         check(self.node)

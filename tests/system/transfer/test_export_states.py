@@ -133,6 +133,15 @@ class StatesTest(TagCase):
         self.assertEqual(len(read(copy[1])), 3 * len(streams) + 1)
         self.assertEqual([ask(copy[1], "load", stream=stream)["snapshot"] for stream in streams], [None] * 5)
 
+    def test_a_repeated_import_does_not_restore_a_removed_policy(self):
+        add(self.node, "W-1", 1)
+        ask(self.node, "retention_put", stream="W-1", max_count=1)
+        path = self.export()
+        ask(self.node, "retention_put", stream="W-1")
+        add(self.node, "W-1", 2)
+        self.bad(REFUSED, "removed this retention policy", "import", path)
+        self.assertEqual(len(read(self.node)), 3)
+
     def test_a_repeated_import_does_not_restore_an_erased_snapshot(self):
         close_books(self.node, "W-1", kept=1, state=b'"Anna"')
         ask(self.node, "snapshot_put", stream="W-1", version=3, data=b'"Anna"')
