@@ -103,24 +103,17 @@ static bool is_unset(struct annal_strings part)
 	return false;
 }
 
-/*
- * Detects a list that has an array but no names, as a lookup without results leaves it. Omitting it
- * would widen the erasure. A caller that supplies arrays for all lists omits them by their count.
- */
+/* Detects a list that has an array but no names, as a lookup without results leaves it. */
 static bool has_empty_list(const struct annal_query *query)
 {
 	for (size_t i = 0; query != NULL && i < query->count; i++) {
 		const struct annal_query_item *item = &query->items[i];
 		const struct annal_strings lists[] = {item->types, item->tags, item->categories,
 						      item->streams};
-		bool any_empty = false, any_null = false;
 
-		for (size_t k = 0; k < sizeof lists / sizeof lists[0]; k++) {
-			any_empty |= lists[k].items != NULL && lists[k].count == 0;
-			any_null |= lists[k].items == NULL;
-		}
-		if (any_empty && any_null)
-			return true;
+		for (size_t k = 0; k < sizeof lists / sizeof lists[0]; k++)
+			if (lists[k].items != NULL && lists[k].count == 0)
+				return true;
 	}
 	return false;
 }

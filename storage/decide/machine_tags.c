@@ -44,7 +44,8 @@ static void reject_missed(const struct machine *machine, uint32_t event, uint32_
 	else
 		snprintf(outcome->message, sizeof outcome->message,
 			 "event %u (%s) gets no tag from %s, which strict tag rule %" PRIu64
-			 " requires: %s; set the field, or make the rule optional",
+			 " requires: %s; set it, or keep an optional rule and `annal tag stop` "
+			 "this one",
 			 event, type, field, set->kept[rule].id, result->problem);
 }
 

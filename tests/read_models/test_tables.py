@@ -558,7 +558,9 @@ class PostgresTables:
         self.assertEqual(self.texts("app.notes"), ["Asia/Tokyo;a"] * 4)
 
     def test_a_setting_that_no_transaction_can_repeat_is_rejected(self):
-        for setting in "DO $$ BEGIN SET timezone = 'UTC'; END $$", "SET default_transaction_read_only = off":
+        function = "CREATE FUNCTION f() RETURNS text LANGUAGE sql AS $$ SELECT set_config('a.b', 'c', false) $$"
+        block = "DO $$ BEGIN SET timezone = 'UTC'; END $$"
+        for setting in block, f"{function}; SELECT f()", "SET default_transaction_read_only = off":
             self.assert_stops("makes a setting", schema=SCHEMA + setting)
 
     def test_a_value_under_an_exclusion_constraint_can_pass_to_another_stream(self):

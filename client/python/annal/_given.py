@@ -64,8 +64,12 @@ class _History:
         first = len(self._log)
         appended = self._duplicate(made) or self._append(made, time.time_ns())
         writes = [{"stream": raw[4], "events": [{"type": raw[5], "tags": raw[8]}]} for raw in self._log[first:]]
-        check_queried_tags(self._store._registry, [query], made, writes)
-        self._store._registry.check_update(updated, writes)
+        try:
+            check_queried_tags(self._store._registry, [query], made, writes)
+            self._store._registry.check_update(updated, writes)
+        except ValueError:
+            self._log = self._log[:first]  # a real store is not reached
+            raise
         return appended
 
     def _duplicate(self, events: Sequence[NewEvent]) -> Appended | None:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from ._codecs import Codec, EventTypes, Upcast, check_unchanged, codec_of, from_bytes, is_model, to_bytes
 from ._errors import UnknownEventType
 from ._fast_encoder import FastEncoder, compile_encoder
-from ._log import log, visible
+from ._log import visible
 from ._query import Names, Query, name_list
 from ._tags import DeclaredTags, Tag, TagRule
 lazy from ._events import Event
@@ -166,7 +166,6 @@ class Registry:
         strict = bool(self.codecs) if strict is None else strict
         self.is_strict = strict is not False
         self._known = {*self.codecs, *renamed, *(() if isinstance(strict, bool) else name_list(strict, "strict_types"))}
-        self._warned_types: set[str] = set()
         if self.is_strict and not self._known:
             raise ValueError("strict_types would reject every event; register the types, or pass a list of their names")
         self._known.update(OWN_TYPES)
@@ -275,15 +274,14 @@ class Registry:
             )
 
     def check_update(self, stream: str, writes: Iterable[Mapping[str, Any]]) -> None:
-        """If types are strict, warn once of each type with which update() would block the next update of its stream."""
+        """If types are strict, raise ValueError for a type that would block the next update() of its stream."""
         if not self.is_strict:
             return
         for name in (event["type"] for write in writes if write["stream"] == stream for event in write["events"]):
             name = name.decode(errors="replace") if isinstance(name, bytes) else name
-            if not (name in self._known or name in self.all_names or name in self._warned_types):
-                self._warned_types.add(name)
-                problem = f"the type {name} is not registered, so any later update() of {stream} will fail"
-                log.warning("%s; add it to 'types', 'renamed' or 'strict_types'", problem)
+            if not (name in self._known or name in self.all_names):
+                problem = f"the type {name} is not registered, so any later update() of {stream} would fail"
+                raise ValueError(visible(f"{problem}; add it to 'types', 'renamed' or 'strict_types'"))
 
     def checking(self, handler: Callable[[Event], Any]) -> Callable[[Event], Any]:
         """Return a handler that calls check_known() first."""

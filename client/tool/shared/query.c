@@ -40,7 +40,8 @@ int tool_query_add(struct tool_query *query, enum tool_query_part part, const ch
 
 static struct annal_strings strings_of(struct query_text_names part)
 {
-	return (struct annal_strings){.items = part.names, .count = part.count};
+	return (struct annal_strings){.items = part.count > 0 ? part.names : NULL,
+				      .count = part.count};
 }
 
 int tool_query_build(struct tool_query *query, struct annal_query *into, struct error *error)

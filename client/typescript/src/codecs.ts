@@ -74,7 +74,7 @@ export function decode(codec: Codec, json: unknown, what: string): unknown {
 
 /** Returns the bytes to store for a value. */
 export function encode(codec: Codec | undefined, value: unknown): Uint8Array {
-  return toBytes(codec === undefined || isSchema(codec) ? value : codec.encode(value));
+  return toBytes(codec === undefined || isSchema(codec) ? value : codec.encode(value), codec !== undefined);
 }
 
 /** Returns the value that a reader gets for stored bytes. */

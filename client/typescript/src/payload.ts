@@ -45,8 +45,20 @@ function keepOrReject(this: Record<string, unknown>, name: string, value: unknow
   return value;
 }
 
-/** Encodes a payload: bytes are unchanged, null and undefined are empty, and anything else becomes JSON. */
-export function toBytes(value: unknown): Uint8Array {
+/** Like keepOrReject(), but also throws for a bigint that would be read back as a number. */
+function keepType(this: Record<string, unknown>, name: string, value: unknown): unknown {
+  if (typeof value === "bigint" && Number.isSafeInteger(Number(value)))
+    throw new TypeError(
+      `${value}n would be read back as a number; pass a number or a string, or register a codec that restores the bigint`,
+    );
+  return keepOrReject.call(this, name, value);
+}
+
+/**
+ * Encodes a payload: bytes are unchanged, null and undefined are empty, and anything else becomes JSON.
+ * `hasCodec` says that a codec decides what readers get.
+ */
+export function toBytes(value: unknown, hasCodec = false): Uint8Array {
   if (value instanceof Uint8Array) return value;
   if (value === undefined || value === null) return NO_BYTES;
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
@@ -55,8 +67,8 @@ export function toBytes(value: unknown): Uint8Array {
   try {
     text = JSON.stringify(value);
   } catch {
-    // A replacer is slow, so it is used only now. It accepts a bigint, and any other error is thrown again.
-    return Buffer.from(JSON.stringify(value, keepOrReject));
+    // A replacer is slow, so it is used only now. It can accept a bigint, and any other error is thrown again.
+    return Buffer.from(JSON.stringify(value, hasCodec ? keepOrReject : keepType));
   }
   if (text === undefined) throw new TypeError(`a ${typeof value} cannot be encoded as JSON`);
   if (LONG_INTEGER.test(text)) return Buffer.from(JSON.stringify(value, keepOrReject));

@@ -8,7 +8,7 @@ import { entriesOf, isRecord, refuseUnknown } from "./options.js";
 import { NOT_JSON, parseJson } from "./payload.js";
 import { type Names, nameList, type QueryItem } from "./query.js";
 import { type Tag, TagRule } from "./tags.js";
-import { visible, warn } from "./warnings.js";
+import { visible } from "./warnings.js";
 
 /** The other names of an event type. */
 export interface Renamed {
@@ -69,7 +69,6 @@ export class Registry {
   private readonly written = new Map<string, string>();
   /** Undefined unless types are strict. */
   private readonly known: ReadonlySet<string> | undefined;
-  private readonly warnedTypes = new Set<string>();
 
   constructor({ upcast = {}, types = {}, renamed = {}, strictTypes: strict, tags = {} }: RegistryOptions) {
     this.upcasters = new Map(entriesOf<Upcaster>(upcast, "upcast"));
@@ -199,15 +198,13 @@ export class Registry {
     throw new UnknownEventType(message, { type, position, stream });
   }
 
-  /** If types are strict, warns once of each type with which update() would block the next update of its stream. */
+  /** If types are strict, throws a TypeError for a type with which update() would block the next update of its stream. */
   checkUpdate(updated: string, events: readonly { stream: string; wire: { type: string } }[]): void {
     if (!this.known) return;
     for (const { stream, wire } of events) {
-      if (stream !== updated || this.known.has(this.currentName(wire.type)) || this.warnedTypes.has(wire.type))
-        continue;
-      this.warnedTypes.add(wire.type);
-      const problem = `the type ${wire.type} is not registered, so any later update() of ${stream} will fail`;
-      warn(`${problem}; add it to 'types', 'renamed' or 'strictTypes'`);
+      if (stream !== updated || this.known.has(this.currentName(wire.type))) continue;
+      const problem = `the type ${wire.type} is not registered, so any later update() of ${stream} would fail`;
+      throw new TypeError(visible(`${problem}; add it to 'types', 'renamed' or 'strictTypes'`));
     }
   }
 }

@@ -122,7 +122,7 @@ export class TagRule {
 export function tagOf(prefix: string, value: string | number | bigint | boolean | { toJSON(): unknown }): string {
   const rule = new TagRule({ field: "data", prefix, optional: true }, "tagOf()");
   try {
-    const [stored] = parse(toBytes([value])) as unknown[];
+    const [stored] = parse(toBytes([value], true)) as unknown[];
     const [tag] = rule.tagsOf(stored);
     if (tag === undefined) throw new TypeError("an absent or empty value gives no tag");
     return tag;

@@ -296,15 +296,13 @@ class StrictTest(EvolutionCase):
             self.connect(types=types, strict_types=strict_types).decide(self.query, seen.append)
         self.assertEqual(list(map(len, seen)), [2, 2])
 
-    def test_only_an_update_of_the_same_stream_warns_of_an_unknown_type(self):
+    def test_only_an_update_of_the_same_stream_rejects_an_unknown_type(self):
         own, other = f"{self.stream}a", f"{self.stream}b"
         for store in (self.strict, given(self.connect(strict_types=["T"]))):
-            with self.assertLogs("annal", "WARNING") as logs:
-                store.update(own, lambda *_: 0, lambda _: [new(own, "T"), new(other, "Audit")], 0)
-                appended = store.update(own, lambda *_: 0, lambda _: [new(own, "Closed"), new(own, "Closed")], 0)
-                store.decide(annal.query(streams=own, types="T"), lambda _: new(own, "Noted"))
-            self.assertEqual(appended.version, 3)
-            self.assertEqual(["Closed" in line for line in logs.output if "not registered" in line], [True])
+            store.update(own, lambda *_: 0, lambda _: [new(own, "T"), new(other, "Audit")], 0)
+            with self.assertRaisesRegex(ValueError, "Closed is not registered"):
+                store.update(own, lambda *_: 0, lambda _: [new(own, "T"), new(own, "Closed")], 0)
+            self.assertEqual(store.decide(annal.query(streams=own, types="T"), lambda _: new(own, "Noted")).version, 2)
 
     def test_an_update_accepts_a_known_type_as_bytes(self):
         own = f"{self.stream}a"

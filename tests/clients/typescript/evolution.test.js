@@ -266,16 +266,13 @@ describe("strictTypes", () => {
     assert.deepEqual(seen, [2, 2]);
   });
 
-  it("warns once of an unknown type, only in an update of the same stream", async () => {
+  it("rejects an unknown type, only in an update of the same stream", async () => {
     for (const one of [test.connect({ strictTypes: ["T"] }), given(test.connect({ strictTypes: ["T"] }))]) {
       const update = (...events) => one.update(test.stream, { initial: 0, fold: () => 0 }, () => events);
       const closed = () => ({ tags: new Set([test.stream]), type: "Closed" });
-      test.warnings.length = 0;
       await update(event("T"), { stream: `${test.stream}b`, type: "Audit" });
-      assert.equal((await update(closed(), closed())).version, 3);
-      await one.decide(ofType("T"), () => event("Noted"));
-      await test.warned("Closed is not registered");
-      assert.equal(test.warnings.filter((message) => message.includes("not registered")).length, 1);
+      await assert.rejects(update(event("T"), closed()), /^TypeError: the type Closed is not registered/);
+      assert.equal((await one.decide(ofType("T"), () => event("Noted"))).version, 2);
     }
   });
 

@@ -66,6 +66,14 @@ describe("events and results", () => {
     assert.deepEqual([JSON.stringify(data), ...copies], [json, json, "9007199254740993"]);
   });
 
+  it("take a small bigint only if a codec reads it back", async () => {
+    await assert.rejects(test.put([{ seat: 17n }]), /^TypeError: 17n would be read back as a number/);
+    const Sold = { encode: (data) => data, decode: ({ seat }) => ({ seat: BigInt(seat) }) };
+    const typed = test.connect({ types: { Sold } });
+    await typed.append({ stream: test.stream, type: "Sold", data: { seat: 17n } });
+    assert.deepEqual((await Array.fromAsync(typed.read(test.stream)))[0].data, { seat: 17n });
+  });
+
   it("keep a large number a number", async () => {
     const numbers = [2 ** 53, -(2 ** 60), 1799520046596 * 1e6, 1e21, 2 ** 53 - 1];
     await test.put([{ numbers, big: 2n ** 60n }, 2e16]);

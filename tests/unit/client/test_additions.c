@@ -160,7 +160,7 @@ static void a_lost_deletion_is_asked_for_again(void **state)
 static void an_erasure_with_an_unset_part_is_not_sent(void **state)
 {
 	static const char *const names[] = {"T", NULL};
-	const struct annal_strings unset[] = {{names, 2}, {names + 1, 1}, {NULL, 1}};
+	const struct annal_strings unset[] = {{names, 2}, {names + 1, 1}, {NULL, 1}, {names, 0}};
 	struct script script = {0};
 	struct peers peers;
 	struct annal_client *client = begin(&peers, &script);
@@ -168,7 +168,10 @@ static void an_erasure_with_an_unset_part_is_not_sent(void **state)
 
 	(void)state;
 	for (size_t i = 0; i < sizeof unset / sizeof unset[0]; i++) {
-		const struct annal_query_item item = {.types = {names, 1}, .tags = unset[i]};
+		const struct annal_query_item item = {.types = {names, 1},
+						      .tags = unset[i],
+						      .categories = {names, 1},
+						      .streams = {names, 1}};
 		const struct annal_query query = {&item, 1};
 		const struct annal_erase erase = {.query = &query, .until = 1};
 

@@ -195,7 +195,7 @@ static struct annal_strings any_strings(json_t *model, const char *key)
 
 	for (size_t i = 0; i < count; i++)
 		items[i] = any_text(list, NULL);
-	return (struct annal_strings){items, count};
+	return (struct annal_strings){count > 0 ? items : NULL, count};
 }
 
 static struct annal_query any_query(json_t *list)

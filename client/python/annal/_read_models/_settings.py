@@ -18,6 +18,8 @@ NESTED = re.compile(
     r"\bset_config\s*\((?![^()]*,\s*true\s*\))|(?:[;']|\b(?:BEGIN|THEN|ELSE|LOOP))\s*SET\s++(?!LOCAL\b|CONSTRAINTS\b)",
     FLAGS,
 )
+RUNS_CODE = re.compile(r"(DO|SELECT|WITH|CALL)\b", FLAGS)
+ROUTINE = re.compile(r"CREATE\s+(OR\s+REPLACE\s+)?(FUNCTION|PROCEDURE)\b", FLAGS)
 SEARCH_PATH = re.compile(r"SET LOCAL (search_path|SCHEMA)\b|SELECT[^']*'search_path'", FLAGS)
 
 
@@ -27,7 +29,7 @@ class Settings(NamedTuple):
     search_path: str  # those of them that set the search path
 
 
-def _for_transaction(text: str, code: str) -> str | None:
+def _for_transaction(text: str, code: str, may_be_called: bool) -> str | None:
     """Return the statement that makes this setting for one transaction, or None if it is no setting."""
     if not UNREPEATABLE.match(code):
         if found := SET.match(code):
@@ -36,7 +38,7 @@ def _for_transaction(text: str, code: str) -> str | None:
             return f"SET LOCAL {found[1]} {'DEFAULT' if len(found[1].split()) > 1 else 'TO DEFAULT'}"
         if found := SET_CONFIG.fullmatch(code):
             return f"{text[: found.end(1)]}true{text[found.start(2) :]}"
-        if not (re.match(r"(DO|SELECT|WITH)\b", code, FLAGS) and NESTED.search(text)):
+        if not ((RUNS_CODE.match(code) or (may_be_called and ROUTINE.match(code))) and NESTED.search(text)):
             return None
     raise ValueError(
         f"`schema` makes a setting that a new connection would lack, in {' '.join(text.split())[:80]!r}; use a plain"
@@ -47,9 +49,10 @@ def _for_transaction(text: str, code: str) -> str | None:
 def settings_of(schema: str) -> Settings:
     """Raises ValueError if a setting cannot be made for one transaction."""
     settings, rewritten, copied, commits = [], "", 0, False
+    calls = any(RUNS_CODE.match(one[0]) and not SET_CONFIG.fullmatch(one[0]) for one in statements_of(schema))
     for statement in statements_of(schema):
         commits |= bool(re.match(r"(COMMIT|END)\b", statement[0], FLAGS))
-        if setting := _for_transaction(schema[statement.start() : statement.end()], statement[0]):
+        if setting := _for_transaction(schema[statement.start() : statement.end()], statement[0], calls):
             settings.append(f"{setting}\n;")  # the statement can end with a comment
             rewritten, copied = rewritten + schema[copied : statement.start()] + setting, statement.end()
     search_path = "".join(filter(SEARCH_PATH.match, settings))

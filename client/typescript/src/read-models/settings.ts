@@ -14,6 +14,8 @@ const SET_CONFIG = /^(SELECT\s+(?:pg_catalog\.)?set_config\s*\([^()]*,\s*)false\
 const UNREPEATABLE = /^(SET\s+(SESSION\s+)?(CHARACTERISTICS\b|default_transaction_)|RESET\s+ALL\b)/i;
 const NESTED =
   /\bset_config\s*\((?![^()]*,\s*true\s*\))|(?:[;']|\b(?:BEGIN|THEN|ELSE|LOOP))\s*SET\s+(?!\s|LOCAL\b|CONSTRAINTS\b)/i;
+const RUNS_CODE = /^(DO|SELECT|WITH|CALL)\b/i;
+const ROUTINE = /^CREATE\s+(OR\s+REPLACE\s+)?(FUNCTION|PROCEDURE)\b/i;
 const SEARCH_PATH = /^(SET LOCAL (search_path|SCHEMA)\b|SELECT[^']*'search_path')/i;
 
 export interface Settings {
@@ -26,13 +28,13 @@ export interface Settings {
 }
 
 /** Returns the statement that makes this setting for one transaction, or undefined if it is no setting. */
-function forTransaction(text: string, code: string): string | undefined {
+function forTransaction(text: string, code: string, mayBeCalled: boolean): string | undefined {
   if (!UNREPEATABLE.test(code)) {
     const [set, reset, call] = [SET.exec(code)?.[0], RESET.exec(code)?.[1], SET_CONFIG.exec(code)?.[1]];
     if (set) return `SET LOCAL ${text.slice(set.length)}`;
     if (reset) return `SET LOCAL ${reset} ${/\s/.test(reset) ? "DEFAULT" : "TO DEFAULT"}`;
     if (call) return `${text.slice(0, call.length)}true${text.slice(call.length + "false".length)}`;
-    if (!(/^(DO|SELECT|WITH)\b/i.test(code) && NESTED.test(text))) return undefined;
+    if (!((RUNS_CODE.test(code) || (mayBeCalled && ROUTINE.test(code))) && NESTED.test(text))) return undefined;
   }
   throw new TypeError(
     `\`schema\` makes a setting that a new connection would lack, in '${text.replace(/\s+/g, " ").slice(0, 80)}'; ` +
@@ -44,9 +46,10 @@ function forTransaction(text: string, code: string): string | undefined {
 export function settingsOf(schema: string): Settings {
   const settings = [];
   let [rewritten, copied, commits] = ["", 0, false];
+  const calls = [...statementsOf(schema)].some(([code]) => RUNS_CODE.test(code) && !SET_CONFIG.test(code));
   for (const { 0: code, index } of statementsOf(schema)) {
     commits ||= /^(COMMIT|END)\b/i.test(code);
-    const setting = forTransaction(schema.slice(index, index + code.length), code);
+    const setting = forTransaction(schema.slice(index, index + code.length), code, calls);
     if (!setting) continue;
     settings.push(`${setting}\n;`); // the statement can end with a comment
     [rewritten, copied] = [rewritten + schema.slice(copied, index) + setting, index + code.length];
