@@ -20,7 +20,15 @@ type AppendResult struct {
 }
 
 // An AppendOption adds a requirement to an append, or something that is stored atomically with its events.
-type AppendOption func(*appendOptions)
+type AppendOption interface{ applyToAppend(*appendOptions) }
+
+// A Condition is an [AppendOption] that a handler's [Output] takes too.
+type Condition func(*appendOptions)
+
+type progressOption func(*appendOptions)
+
+func (f Condition) applyToAppend(o *appendOptions)      { f(o) }
+func (f progressOption) applyToAppend(o *appendOptions) { f(o) }
 
 type appendOptions struct {
 	expectations []expectation
@@ -39,38 +47,38 @@ type expectation struct {
 	value  any // a version, "no_stream" or "stream_exists"
 }
 
-func expect(stream string, value any) AppendOption {
+func expect(stream string, value any) Condition {
 	return func(o *appendOptions) { o.expectations = append(o.expectations, expectation{stream, value}) }
 }
 
 // ExpectVersion fails the append with [ErrWrongExpectedVersion] unless the stream is at this version. A stream that
 // has never had an event is at version 0. Like all expectations, it can name a stream that the append does not write.
-func ExpectVersion(stream string, version uint64) AppendOption { return expect(stream, version) }
+func ExpectVersion(stream string, version uint64) Condition { return expect(stream, version) }
 
 // ExpectNoStream fails the append with [ErrWrongExpectedVersion] unless the stream is new or deleted.
-func ExpectNoStream(stream string) AppendOption { return expect(stream, "no_stream") }
+func ExpectNoStream(stream string) Condition { return expect(stream, "no_stream") }
 
 // ExpectStream fails the append with [ErrWrongExpectedVersion] if the stream is new or deleted.
-func ExpectStream(stream string) AppendOption { return expect(stream, "stream_exists") }
+func ExpectStream(stream string) Condition { return expect(stream, "stream_exists") }
 
 // FailIfMatch fails the append with [ErrConditionFailed] if any event after the position matches the query. With the
 // position 0 and a query for a tag, it keeps a value unique.
-func FailIfMatch(query Query, after uint64) AppendOption {
+func FailIfMatch(query Query, after uint64) Condition {
 	return func(o *appendOptions) { o.conditions = append(o.conditions, failIf{query, after}) }
 }
 
 // WithCheckpoint stores a consumer's checkpoint with the events. The append fails with [ErrCheckpointConflict] if the
 // stored epoch is higher. [Client.RunConsumer] does this for you.
 func WithCheckpoint(consumer string, checkpoint Checkpoint) AppendOption {
-	return func(o *appendOptions) {
+	return progressOption(func(o *appendOptions) {
 		o.checkpoint = Params{"consumer": consumer, "position": checkpoint.Position, "epoch": checkpoint.Epoch}
-	}
+	})
 }
 
 // WithAck acknowledges events of a consumer group with the append, which fails with [ErrLeaseLost] unless the lease
 // holds them. [Client.RunGroup] does this for you.
 func WithAck(group, lease string, positions ...uint64) AppendOption {
-	return func(o *appendOptions) { o.ack = Params{"group": group, "lease": lease, "positions": positions} }
+	return progressOption(func(o *appendOptions) { o.ack = Params{"group": group, "lease": lease, "positions": positions} })
 }
 
 // Append stores events in one or more streams, in the order given: all of them, or none. When it returns without an
@@ -80,17 +88,17 @@ func WithAck(group, lease string, positions ...uint64) AppendOption {
 // [ErrOutcomeUnknown], you can retry just as safely by appending [Error.Unconfirmed] with the same options. The caller's
 // slice is not changed.
 func (c *Client) Append(ctx context.Context, events []NewEvent, options ...AppendOption) (AppendResult, error) {
-	return c.appendIn(ctx, "", events, options)
+	return c.appendIn(ctx, "", events, collect(options))
 }
 
 var appendBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // appendIn appends, unless clusterID is set and is not the cluster's ID.
-func (c *Client) appendIn(ctx context.Context, clusterID string, events []NewEvent, options []AppendOption) (AppendResult, error) {
+func (c *Client) appendIn(ctx context.Context, clusterID string, events []NewEvent, o appendOptions) (AppendResult, error) {
 	buffer := appendBuffers.Get().(*[]byte)
 	defer appendBuffers.Put(buffer)
 	events = withDefaults(events)
-	request, err := c.encodeAppend(events, collect(options), (*buffer)[:0])
+	request, err := c.encodeAppend(ctx, events, o, (*buffer)[:0])
 	if err != nil {
 		return AppendResult{}, err
 	}
@@ -110,9 +118,9 @@ func (c *Client) appendIn(ctx context.Context, clusterID string, events []NewEve
 	return AppendResult{}, err
 }
 
-func collect(options []AppendOption) (o appendOptions) {
+func collect[Option AppendOption](options []Option) (o appendOptions) {
 	for _, option := range options {
-		option(&o)
+		option.applyToAppend(&o)
 	}
 	return o
 }
@@ -150,8 +158,16 @@ func withDefaults(events []NewEvent) []NewEvent {
 	return events
 }
 
-// encodeAppend builds the request in buf. Consecutive events of a stream form one write, so the log keeps their order.
-func (c *Client) encodeAppend(events []NewEvent, o appendOptions, buf []byte) (call, error) {
+// encodeAppend builds the request in buf, and sets the events' types.
+// Consecutive events of a stream form one write, so the log keeps their order.
+func (c *Client) encodeAppend(ctx context.Context, events []NewEvent, o appendOptions, buf []byte) (call, error) {
+	for i := 0; i < len(events) && len(c.types.declared) > 0; i++ {
+		if err := c.types.prepare(&events[i]); err != nil {
+			return call{}, err
+		} else if err := c.checkTagRules(ctx, events[i]); err != nil {
+			return call{}, err
+		}
+	}
 	// A stream's version must come before any further expectation, which can only be a state.
 	unused := slices.Clone(o.expectations)
 	slices.SortStableFunc(unused, func(a, b expectation) int { return a.rank() - b.rank() })

@@ -52,6 +52,16 @@ type attempts struct {
 }
 
 func (c *Client) do(ctx context.Context, request call) (response, error) {
+	if c.tracer == nil {
+		return c.send(ctx, request)
+	}
+	ctx = c.tracer.TraceCallStart(ctx, request.method)
+	r, err := c.send(ctx, request)
+	c.tracer.TraceCallEnd(ctx, request.method, err)
+	return r, err
+}
+
+func (c *Client) send(ctx context.Context, request call) (response, error) {
 	a := attempts{call: request, pool: c.pool, traits: toLeader | writes}
 	if known, ok := methods[a.method]; ok {
 		a.traits = known
@@ -238,7 +248,7 @@ func (a *attempts) examine(got reply, n *node, c *conn) (time.Duration, bool) {
 	a.uncertain = a.uncertain || unknown
 	a.last = err
 	switch {
-	case err.Code == ErrUnauthenticated && a.pool.config.tokenFile != "":
+	case err.Code == ErrUnauthenticated && a.pool.config.renewsToken():
 		a.pool.reauthenticate(c, err)
 		a.last = newError(ErrUnreachable, "%s: %s", c.address, err.Message)
 	case !err.isTransient() || (unknown && !a.idempotent) || (err.Code == ErrNotLeader && a.params["forward"] == false):

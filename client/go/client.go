@@ -1,6 +1,7 @@
 package annal
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"reflect"
@@ -9,18 +10,14 @@ import (
 
 // A Client is a handle for a cluster. It is safe for concurrent use, and a program needs only one.
 type Client struct {
-	pool   *pool
-	logger *slog.Logger
-	turns  turns
-	slots  map[string]chan struct{} // by method, an element for each waiting call in progress
+	pool     *pool
+	logger   *slog.Logger
+	tracer   Tracer
+	types    registry
+	monitors monitors
+	turns    turns
+	slots    map[string]chan struct{} // by method, an element for each waiting call in progress
 }
-
-// An Option configures a [Client]. All other settings are part of the URL.
-type Option func(*Client)
-
-// WithLogger sets the logger for problems that no call returns, such as an outage that a subscription waits out, or a
-// handler's failure. The default is [slog.Default].
-func WithLogger(logger *slog.Logger) Option { return func(c *Client) { c.logger = logger } }
 
 // Open returns a client for a connection URL, such as
 //
@@ -29,7 +26,7 @@ func WithLogger(logger *slog.Logger) Option { return func(c *Client) { c.logger 
 //
 // An empty URL stands for the environment variable ANNAL_URL, or else for ports 7001 to 7003 on 127.0.0.1.
 //
-// Open only checks the URL. The client connects when it is first used, so a service can start before its cluster.
+// Open only checks its arguments. The client connects when it is first used, so a service can start before its cluster.
 // Call [Client.Ping] to check the connection.
 func Open(url string, options ...Option) (*Client, error) {
 	var err error
@@ -45,6 +42,9 @@ func Open(url string, options ...Option) (*Client, error) {
 	c := &Client{pool: newPool(cfg), slots: newSlots()}
 	for _, option := range options {
 		option(c)
+	}
+	if err := cmp.Or(cfg.checkOptions(), c.types.index()); err != nil {
+		return nil, err
 	}
 	return c, nil
 }

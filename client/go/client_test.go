@@ -350,14 +350,14 @@ func TestTagOfAgreesWithTheNodesRules(t *testing.T) {
 }
 
 // secureNode returns the URL of a node that requires tokens, with an administrator's token.
-func secureNode(t *testing.T) string {
+func secureNode(t *testing.T, flags ...string) string {
 	key := filepath.Join(t.TempDir(), "key")
 	annald := "annald"
 	if bin := os.Getenv("ANNAL_BIN_DIR"); bin != "" {
 		annald = filepath.Join(bin, annald)
 	}
 	must(exec.Command(annald, "--make-cluster-key", key).Output())
-	return annaltest.NewNode(t, "--cluster-key-file", key).URL + "&timeout_ms=120000"
+	return annaltest.NewNode(t, append(flags, "--cluster-key-file", key)...).URL + "&timeout_ms=120000"
 }
 
 func TestASubscriptionRejectsANarrowToken(t *testing.T) {

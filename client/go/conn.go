@@ -114,11 +114,17 @@ type conn struct {
 // dial connects to a node and authenticates. With prove, the path must also carry large packets. The timeout is
 // that of the handshake. The caller must call shutdown on the connection, and should call monitor.
 func dial(ctx context.Context, cfg *config, address string, prove bool, timeout time.Duration, notifications chan notification) (*conn, *Error) {
-	hello, err := cfg.helloParams()
+	dialing, stopDialing := context.WithTimeout(ctx, dialTimeout)
+	defer stopDialing()
+	hello, err := cfg.helloParams(dialing)
 	if err != nil {
 		return nil, newError(ErrUnreachable, "%w", err)
 	}
-	socket, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
+	connect := cfg.dial
+	if connect == nil {
+		connect = new(net.Dialer).DialContext
+	}
+	socket, err := connect(dialing, "tcp", address)
 	if err != nil {
 		return nil, newError(ErrUnreachable, "%v", err)
 	}
@@ -132,7 +138,7 @@ func dial(ctx context.Context, cfg *config, address string, prove bool, timeout 
 	stream := socket
 	if cfg.trust != nil {
 		host, _, _ := net.SplitHostPort(address)
-		secure := tls.Client(socket, cfg.trust.tlsConfig(host))
+		secure := tls.Client(socket, cfg.tlsConfig(host))
 		if err := secure.HandshakeContext(ctx); err != nil {
 			socket.Close()
 			if _, isPlain := errors.AsType[tls.RecordHeaderError](err); isPlain {

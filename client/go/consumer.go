@@ -10,7 +10,6 @@ package annal
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"time"
 )
 
@@ -48,17 +47,21 @@ type Consumer struct {
 //
 // RunConsumer waits out failovers and outages, also if the handler returns an error that matches [ErrUnavailable]. When
 // ctx ends, it stores its progress and returns nil. Otherwise, it returns a [*HandlerError], or a permanent error such
-// as [ErrAccessDenied].
+// as [ErrAccessDenied] or [ErrUnknownType].
 func (c *Client) RunConsumer(ctx context.Context, consumer Consumer, handle Handler) error {
-	if handle == nil {
-		return invalid("the handler is nil")
-	}
-	var err error
-	if consumer.Query, err = c.resolveSome(consumer.Query); err != nil {
+	return c.monitored("consumer", consumer.Name, func(m *monitor) error {
+		if handle == nil {
+			return invalid("the handler is nil")
+		}
+		return (&consumerRun{Consumer: consumer, client: c, handle: handle, log: m}).runAndRelease(ctx)
+	})
+}
+
+func (r *consumerRun) runAndRelease(ctx context.Context) (err error) {
+	if r.Query, err = r.client.resolveSome(r.Query); err != nil {
 		return err // before the claim creates a checkpoint
 	}
-	r := &consumerRun{Consumer: consumer, client: c, handle: handle,
-		log: c.log().With("consumer", consumer.Name), holder: processName() + ":" + NewID().String()}
+	r.holder = processName() + ":" + NewID().String()
 	err = r.run(ctx)
 	if r.epoch != 0 {
 		r.store(context.Background(), farewellWait)
@@ -67,7 +70,7 @@ func (c *Client) RunConsumer(ctx context.Context, consumer Consumer, handle Hand
 		}
 	}
 	if r.mayHold {
-		c.tell(MethodRelease, Params{"consumer": r.Name, "holder": r.holder})
+		r.client.tell(MethodRelease, Params{"consumer": r.Name, "holder": r.holder})
 	}
 	return err
 }
@@ -76,7 +79,7 @@ type consumerRun struct {
 	Consumer
 	client *Client
 	handle Handler
-	log    *slog.Logger
+	log    *monitor
 	holder string
 
 	mayHold   bool // the claim may be this run's
@@ -108,6 +111,7 @@ func (r *consumerRun) run(ctx context.Context) error {
 			}
 			delay := min(100*time.Millisecond<<min(r.failures, 6), claimDuration/2)
 			r.failures++
+			r.log.set(Retrying, err)
 			r.log.Warn("annal: the handler failed; retrying", "position", failure.Position, "attempt", r.failures, "error", failure.Err)
 			r.store(ctx, farewellWait)
 			r.report(err)
@@ -115,6 +119,7 @@ func (r *consumerRun) run(ctx context.Context) error {
 			r.client.sleep(ctx, delay)
 		case ctx.Err() != nil:
 		case errors.Is(err, ErrClaimHeld):
+			r.log.set(Standby, nil)
 			r.client.sleep(ctx, claimDuration/10)
 		case errors.Is(err, errRestart) || errors.Is(err, ErrOtherStore):
 			r.log.Warn("annal: resuming from the stored checkpoint", "cause", err)
@@ -285,14 +290,18 @@ func (r *consumerRun) handleEvent(ctx context.Context, event Event, reached uint
 	if event.Position == r.failedAt {
 		event.Attempt += r.failures
 	}
+	if _, err := r.client.types.find(event.Type); err != nil {
+		return err // no retry can help, but a newer release may know the type
+	}
 	var out Output
-	if err := r.handle(ctx, event, &out); err != nil {
+	handle := func(ctx context.Context, event Event) error { return r.handle(ctx, event, &out) }
+	if err := r.client.callHandler(ctx, r.Name, event, handle); err != nil {
 		return handlerFailure(ctx, event.Position, err)
 	}
 	if len(out.events) == 0 {
 		return nil
 	}
-	request, err := out.encode(r.client, r.Name, event, collect(out.options))
+	request, err := out.encode(ctx, r.client, r.Name, event, collect(out.conditions))
 	for request.clusterID = r.clusterID; err == nil; {
 		before := r.stored
 		request.params["checkpoint"] = r.checkpointAt(reached)
@@ -340,6 +349,9 @@ func (r *consumerRun) learn(checkpoint Checkpoint) error {
 
 // tend runs between events. It stores the progress when that is due, and notices a checkpoint that was moved.
 func (r *consumerRun) tend(ctx context.Context, storeNow bool) error {
+	if r.done >= r.failedAt {
+		r.log.set(Running, nil)
+	}
 	err := ctx.Err()
 	if err == nil && (storeNow || time.Now().After(r.storeAt)) {
 		err = r.store(ctx, r.client.pool.config.timeout)

@@ -69,7 +69,7 @@ func (c *Client) Decide(ctx context.Context, query Query, decide Decision, optio
 		if !resolved.isNothing() {
 			var head uint64
 			history, head, p.clusterID, err = c.readHistory(ctx, resolved, newDecisionOptions(options))
-			p.unchanged = []AppendOption{FailIfMatch(query, head)}
+			p.unchanged = []Condition{FailIfMatch(query, head)}
 		}
 		if err == nil {
 			p.events, err = decide(history)
@@ -93,6 +93,9 @@ func (c *Client) readHistory(ctx context.Context, query Query, o decisionOptions
 	}
 	if !o.partial {
 		err = c.checkComplete(ctx, query, last, head)
+	}
+	if err == nil {
+		err = c.types.decodeAll(history)
 	}
 	return history, head, clusterID, err
 }
@@ -164,7 +167,7 @@ func (c *Client) Update(ctx context.Context, stream string, decide Decision, opt
 // A proposal is the output of a decision, with the options that detect a change to its input.
 type proposal struct {
 	events    []NewEvent
-	unchanged []AppendOption
+	unchanged []Condition
 	clusterID string
 }
 
@@ -191,7 +194,7 @@ func (c *Client) retryConflicts(ctx context.Context, query Query, propose func()
 		if err != nil || len(p.events) == 0 {
 			return AppendResult{}, err
 		}
-		result, err := c.appendIn(ctx, p.clusterID, p.events, p.unchanged)
+		result, err := c.appendIn(ctx, p.clusterID, p.events, collect(p.unchanged))
 		// After an unknown outcome, a second decision could be stored beside the first.
 		conflict := asError(err)
 		conflict.Unconfirmed = nil

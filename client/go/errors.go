@@ -23,6 +23,10 @@ const (
 
 	// ErrStreamTruncated means that a decision would lack the first events of a stream. See [Partial].
 	ErrStreamTruncated Code = "STREAM_TRUNCATED"
+	// ErrUnknownType means that an event's type is not among those of [WithTypes].
+	ErrUnknownType Code = "UNKNOWN_EVENT_TYPE"
+	// ErrEventData means that an event's data does not fit its registered type.
+	ErrEventData Code = "EVENT_DATA"
 )
 
 var (
@@ -46,7 +50,8 @@ type Error struct {
 
 	// Violations lists the expectations that have failed, for [ErrWrongExpectedVersion].
 	Violations []Violation
-	// Conflicts holds up to 64 KiB of the events that have caused [ErrWrongExpectedVersion] or [ErrConditionFailed].
+	// Conflicts holds up to 64 KiB of the events that have caused [ErrWrongExpectedVersion] or [ErrConditionFailed],
+	// as they are stored.
 	Conflicts []Event
 	// Fields holds the node's error as the protocol reference describes it, with the types that [Client.Call] uses.
 	Fields map[string]any

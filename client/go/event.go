@@ -22,6 +22,9 @@ type Event struct {
 	Metadata []byte
 	Tags     []string
 
+	// Value holds the data as the Go type that [WithTypes] has registered, for a type switch. It is nil if the event's
+	// type is not registered, or if an erasure has removed the data.
+	Value any
 	// Erased is true if an erasure has removed or overwritten any of the data, metadata or tags.
 	Erased bool
 	// Attempt counts the deliveries of this event to a [Handler], from 1. It is 0 in reads and subscriptions.
@@ -51,8 +54,10 @@ type NewEvent struct {
 	// Stream defaults to the first tag, with "-" in place of its first ":", or else to "event-" and the ID. In
 	// [Client.Update], it defaults to the updated stream.
 	Stream string
-	Type   string
-	// Data and Metadata are encoded as JSON. A []byte or [json.RawMessage] is stored as it is, and nil as no bytes.
+	// Type can be left out if Data has a type that [WithTypes] has registered.
+	Type string
+	// Data and Metadata are encoded as JSON, and the append fails if that would omit a field that is set, such as an
+	// unexported one. A []byte or [json.RawMessage] is stored as it is, and nil as no bytes.
 	Data     any
 	Metadata any
 	// Tags let a query find the event in any stream. See [TagOf].

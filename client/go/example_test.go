@@ -139,7 +139,7 @@ func ExampleClient_Subscribe() {
 		}
 		for _, event := range batch.Events {
 			fmt.Println(event.Stream, event.Type)
-			if err := client.Call(ctx, annal.MethodStreamDelete, annal.Params{"stream": event.Stream}, nil); err != nil {
+			if _, err := client.DeleteStream(ctx, event.Stream); err != nil {
 				log.Fatal(err)
 			}
 		}
@@ -225,12 +225,13 @@ func ExampleClient_Call() {
 		log.Fatal(err)
 	}
 
-	var result struct {
-		Events int `json:"events"`
+	var info struct {
+		State   string `json:"state"`
+		Version uint64 `json:"version"`
 	}
-	err := client.Call(ctx, annal.MethodErase, annal.Params{"stream": "Customer-7", "versions": []int{1}}, &result)
-	fmt.Println(result.Events, err)
-	// Output: 1 <nil>
+	err := client.Call(ctx, annal.MethodStreamInfo, annal.Params{"stream": "Customer-7"}, &info)
+	fmt.Println(info.State, info.Version, err)
+	// Output: live 1 <nil>
 }
 
 func ExampleTagOf() {

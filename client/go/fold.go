@@ -137,13 +137,13 @@ type loaded[State any] struct {
 }
 
 // unchanged returns the expectations of an append. A deletion and an undelete keep the version.
-func (l *loaded[State]) unchanged(stream string) []AppendOption {
+func (l *loaded[State]) unchanged(stream string) []Condition {
 	if l.isLive {
-		return []AppendOption{ExpectVersion(stream, l.version), ExpectStream(stream)}
+		return []Condition{ExpectVersion(stream, l.version), ExpectStream(stream)}
 	} else if l.version > 0 {
-		return []AppendOption{ExpectVersion(stream, l.version), ExpectNoStream(stream)}
+		return []Condition{ExpectVersion(stream, l.version), ExpectNoStream(stream)}
 	}
-	return []AppendOption{ExpectVersion(stream, 0)}
+	return []Condition{ExpectVersion(stream, 0)}
 }
 
 var errRemovedMeanwhile = errors.New("events were removed between two pages")
@@ -184,6 +184,9 @@ func (f Fold[State]) loadInto(ctx context.Context, c *Client, stream string, o d
 	// The events of the first page follow the snapshot, so they are useless without it.
 	for usesPage := snapshot == nil || l.restored > 0; ; usesPage = true {
 		if usesPage {
+			if err := c.types.decodeAll(page.events); err != nil {
+				return err
+			}
 			for _, event := range page.events {
 				if err := f.Apply(&l.state, event); err != nil {
 					return err

@@ -38,7 +38,7 @@ func TestAFoldOfALongStreamReadsOnlyTheEventsAfterItsSnapshot(t *testing.T) {
 	wantEqual(t, calls, count+1)
 
 	version := must(fold.StoreSnapshot(ctx, client, "Tally-1"))
-	wantEqual(t, client.Call(ctx, annal.MethodStreamTruncate, annal.Params{"stream": "Tally-1", "before": version + 1}, nil), nil)
+	must(client.TruncateStream(ctx, "Tally-1", version+1))
 	state, version, err := fold.Load(ctx, client, "Tally-1")
 	wantEqual(t, fmt.Sprint(state.Count, version, err), "10502 10502 <nil>")
 	_, err = client.Update(ctx, "Tally-1", addOne)

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"sync"
 	"time"
 )
@@ -62,7 +61,8 @@ func (e parkError) Error() string { return string(e) }
 // parked for an operator, while only that stream waits.
 //
 // RunGroup waits out failovers and outages. When ctx ends, it waits for the running handlers, stores their outputs and
-// returns nil. It returns an error only if the problem is permanent, such as a missing grant or a deleted group.
+// returns nil. It returns an error only if the problem is permanent, such as a missing grant, a deleted group or
+// [ErrUnknownType].
 func (c *Client) RunGroup(ctx context.Context, group Group, handle Handler) error {
 	return (&groupRun{Group: group, client: c, handle: handle}).run(ctx)
 }
@@ -72,11 +72,18 @@ type groupRun struct {
 	client   *Client
 	handle   Handler
 	isTimers bool
-	log      *slog.Logger
+	log      *monitor
 	member   string
 }
 
-func (g *groupRun) run(parent context.Context) error {
+func (g *groupRun) run(ctx context.Context) error {
+	return g.client.monitored("group", g.Name, func(m *monitor) error {
+		g.log, g.member = m, processName()
+		return g.runWorkers(ctx)
+	})
+}
+
+func (g *groupRun) runWorkers(parent context.Context) error {
 	if g.handle == nil || g.Concurrency < 0 || g.Concurrency > maxConcurrency || (g.Unordered && g.KeyTag != "") {
 		return invalid("a group needs a handler, a Concurrency of at most %d, and at most one of KeyTag and Unordered", maxConcurrency)
 	}
@@ -84,11 +91,11 @@ func (g *groupRun) run(parent context.Context) error {
 	if g.Query, err = g.client.resolveSome(g.Query); err != nil {
 		return err
 	}
-	g.log, g.member = g.client.log().With("group", g.Name), processName()
 	clusterID, err := g.join(parent)
 	if err != nil {
 		return ignoreStop(parent, err)
 	}
+	g.log.set(Running, nil)
 	ctx, stop := context.WithCancel(parent)
 	defer stop()
 	var workers sync.WaitGroup
@@ -167,6 +174,9 @@ func (g *groupRun) work(ctx context.Context, clusterID string) error {
 	for ctx.Err() == nil {
 		l := &lease{group: g, name: NewID().String(), clusterID: clusterID}
 		err := l.fetch(ctx, limit, timeouts)
+		if err == nil {
+			g.log.set(Running, nil)
+		}
 		if len(l.events) > 0 {
 			begun := time.Now()
 			var handled int
@@ -236,8 +246,12 @@ func (g *groupRun) handleEvent(ctx context.Context, l *lease, event Event) (fail
 			return nil, nil
 		}
 	}
+	if _, err := g.client.types.find(event.Type); err != nil {
+		return nil, err // a newer release may know the type, so the event must not be parked
+	}
 	var out Output
-	if failure := g.handle(ctx, event, &out); failure != nil {
+	handle := func(ctx context.Context, event Event) error { return g.handle(ctx, event, &out) }
+	if failure := g.client.callHandler(ctx, g.Name, event, handle); failure != nil {
 		if hasEnded(ctx) {
 			return nil, contextError(ctx)
 		}
@@ -247,11 +261,11 @@ func (g *groupRun) handleEvent(ctx context.Context, l *lease, event Event) (fail
 		l.finish(event.Position)
 		return nil, nil
 	}
-	options := collect(out.options)
+	options := collect(out.conditions)
 	if g.isTimers {
 		options.requireUnchanged(event)
 	}
-	request, err := out.encode(g.client, g.Name, event, options)
+	request, err := out.encode(ctx, g.client, g.Name, event, options)
 	if err == nil {
 		err = l.appendAndFinish(ctx, request, event.Position)
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"regexp"
 	"strings"
@@ -31,8 +30,8 @@ type Handler func(ctx context.Context, event Event, out *Output) error
 
 // An Output collects the events that a [Handler] produces.
 type Output struct {
-	events  []NewEvent
-	options []AppendOption
+	events     []NewEvent
+	conditions []Condition
 }
 
 // Append adds events to the output, with expectations and conditions as in [Client.Append]. They are encoded and stored
@@ -40,9 +39,9 @@ type Output struct {
 //
 // Events without an ID get one that is derived from the handled event, so even a replay stores them only once. Their
 // metadata gets a causation_id and a correlation_id.
-func (o *Output) Append(events []NewEvent, options ...AppendOption) {
+func (o *Output) Append(events []NewEvent, conditions ...Condition) {
 	o.events = append(o.events, events...)
-	o.options = append(o.options, options...)
+	o.conditions = append(o.conditions, conditions...)
 }
 
 // A HandlerError is the failure that has stopped a consumer: the handler's error, or the rejection of its output.
@@ -57,11 +56,21 @@ func (e *HandlerError) Error() string {
 
 func (e *HandlerError) Unwrap() error { return e.Err }
 
-// encode returns the append that stores the output of a consumer's handler for the event cause.
-func (o *Output) encode(c *Client, consumer string, cause Event, options appendOptions) (call, error) {
-	if options.checkpoint != nil || options.ack != nil {
-		return call{}, invalid("a handler's output takes neither WithCheckpoint nor WithAck")
+// callHandler decodes a stored event, and passes it to handle.
+func (c *Client) callHandler(ctx context.Context, consumer string, event Event, handle func(context.Context, Event) error) error {
+	if err := c.types.decode(&event); err != nil {
+		return err
+	} else if c.tracer == nil {
+		return handle(ctx, event)
 	}
+	ctx = c.tracer.TraceHandlerStart(ctx, consumer, event)
+	err := handle(ctx, event)
+	c.tracer.TraceHandlerEnd(ctx, consumer, err)
+	return err
+}
+
+// encode returns the append that stores the output of a consumer's handler for the event cause.
+func (o *Output) encode(ctx context.Context, c *Client, consumer string, cause Event, options appendOptions) (call, error) {
 	var inherited map[string]json.RawMessage
 	json.Unmarshal(cause.Metadata, &inherited) // metadata that is not a JSON object has no correlation ID
 	causeID := json.RawMessage(`"` + cause.ID.String() + `"`)
@@ -88,7 +97,7 @@ func (o *Output) encode(c *Client, consumer string, cause Event, options appendO
 		}
 		events[i] = e
 	}
-	return c.encodeAppend(withDefaults(events), options, nil)
+	return c.encodeAppend(context.WithoutCancel(ctx), withDefaults(events), options, nil)
 }
 
 // derivedID returns a UUID of version 5.
@@ -120,12 +129,15 @@ func blamesWorker(err error) bool {
 
 // persist repeats an idempotent call while the cluster is unavailable. The end of ctx does not interrupt an attempt, so
 // that finished work is stored, but it prevents the next one.
-func (c *Client) persist(ctx context.Context, log *slog.Logger, request call) (response, error) {
+func (c *Client) persist(ctx context.Context, log *monitor, request call) (response, error) {
 	request.idempotent = true
 	upload := time.Duration(len(request.encoded.data)) * time.Second / slowestUpload
 	for attempt := 0; ; attempt++ {
 		request.timeout = c.pool.config.timeout + upload<<min(attempt, 6)
 		r, err := c.do(context.WithoutCancel(ctx), request)
+		if err == nil && attempt > 0 {
+			log.set(Running, nil)
+		}
 		if err == nil || !errors.Is(err, ErrUnavailable) || !c.waitOut(ctx, log, err) {
 			return r, err
 		}
@@ -133,8 +145,9 @@ func (c *Client) persist(ctx context.Context, log *slog.Logger, request call) (r
 }
 
 // waitOut logs an outage and pauses. It returns false if ctx has ended.
-func (c *Client) waitOut(ctx context.Context, log *slog.Logger, err error) bool {
+func (c *Client) waitOut(ctx context.Context, log *monitor, err error) bool {
 	if ctx.Err() == nil {
+		log.set(Retrying, err)
 		log.Warn("annal: the cluster is unavailable; retrying", "error", err)
 		c.sleep(ctx, outageRest)
 	}

@@ -53,7 +53,7 @@ type pool struct {
 	clusterName string
 	clusterID   string
 	position    uint64 // the highest that this client has seen in that cluster
-	revoked     bool   // a node has ended a session of the token file, and none has accepted a new one
+	revoked     bool   // a node has ended the session of a renewable token, and none has accepted a new one
 }
 
 func newPool(cfg *config) *pool {
@@ -179,7 +179,7 @@ func (p *pool) hopeless() *Error {
 
 // isRejection reports whether every node would fail a handshake with this error, now and later.
 func (p *pool) isRejection(err *Error) bool {
-	if reason := err.text("reason"); p.config.tokenFile != "" {
+	if reason := err.text("reason"); p.config.renewsToken() {
 		if reason == "unknown_key" || reason == "expired" || reason == "not_yet_valid" || (reason == "no_account" && !p.revoked) {
 			return false
 		}
@@ -398,7 +398,7 @@ func (p *pool) redirect(n *node, c *conn, leader string) {
 	p.observe(n, c)
 }
 
-// reauthenticate replaces a connection whose session has ended, so that the token file is read again.
+// reauthenticate replaces a connection whose session has ended, so that the client gets a new token.
 func (p *pool) reauthenticate(c *conn, cause *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

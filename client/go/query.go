@@ -115,7 +115,7 @@ func (c *Client) resolve(q Query) (Query, error) {
 	if q.hasEmptyPrefix {
 		return Query{}, invalid("the query's stream prefix is empty; use annal.All() to match every event")
 	}
-	return q, nil
+	return c.types.expand(q)
 }
 
 // resolveSome is like resolve for the calls that have no meaning without a query that can match.

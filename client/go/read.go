@@ -8,8 +8,24 @@ import (
 
 const pageEvents = 1000
 
-// A ReadOption adjusts a read or a subscription. Its numbers are versions for a stream, and positions for a query.
-type ReadOption func(*readOptions)
+// A ReadOption adjusts a read. Its numbers are versions for a stream, and positions for a query.
+type ReadOption interface{ applyToRead(*readOptions) }
+
+// A SubscribeOption adjusts a subscription. Its numbers are versions for a stream, and positions for a query.
+type SubscribeOption interface{ applyToSubscription(*readOptions) }
+
+// A CommonOption is both a [ReadOption] and a [SubscribeOption].
+type CommonOption func(*readOptions)
+
+type (
+	readOnly      func(*readOptions)
+	subscribeOnly func(*readOptions)
+)
+
+func (f CommonOption) applyToRead(o *readOptions)          { f(o) }
+func (f CommonOption) applyToSubscription(o *readOptions)  { f(o) }
+func (f readOnly) applyToRead(o *readOptions)              { f(o) }
+func (f subscribeOnly) applyToSubscription(o *readOptions) { f(o) }
 
 type readOptions struct {
 	after       uint64
@@ -20,46 +36,47 @@ type readOptions struct {
 	skipErased  bool
 	consistency any
 	clusterID   string
+	asStored    bool // the events are not decoded
 }
 
 func newReadOptions(options []ReadOption) readOptions {
 	o := readOptions{to: math.MaxUint64, limit: math.MaxInt}
 	for _, option := range options {
-		option(&o)
+		option.applyToRead(&o)
 	}
 	return o
 }
 
 // After leaves out the events up to and including n, in either direction.
-func After(n uint64) ReadOption { return func(o *readOptions) { o.after = n } }
+func After(n uint64) CommonOption { return func(o *readOptions) { o.after = n } }
 
-// To leaves out the events after n, in either direction. It does not apply to subscriptions.
-func To(n uint64) ReadOption { return func(o *readOptions) { o.to = n } }
+// To leaves out the events after n, in either direction.
+func To(n uint64) ReadOption { return readOnly(func(o *readOptions) { o.to = n }) }
 
-// Limit ends a read after n events. It does not apply to subscriptions.
-func Limit(n int) ReadOption { return func(o *readOptions) { o.limit = n } }
+// Limit ends a read after n events.
+func Limit(n int) ReadOption { return readOnly(func(o *readOptions) { o.limit = n }) }
 
-// Backward reads the newest event first. It does not apply to subscriptions.
-func Backward() ReadOption { return func(o *readOptions) { o.backward = true } }
+// Backward reads the newest event first.
+func Backward() ReadOption { return readOnly(func(o *readOptions) { o.backward = true }) }
 
 // FromEnd starts a subscription with the events that are appended after its first [Batch].
-func FromEnd() ReadOption { return func(o *readOptions) { o.fromEnd = true } }
+func FromEnd() SubscribeOption { return subscribeOnly(func(o *readOptions) { o.fromEnd = true }) }
 
-// SkipErased leaves out the events that have been erased. It applies only to queries.
-func SkipErased() ReadOption { return func(o *readOptions) { o.skipErased = true } }
+// SkipErased leaves out the events that have been erased.
+func SkipErased() CommonOption { return func(o *readOptions) { o.skipErased = true } }
 
 // Linearizable includes every write that was acknowledged to any client before the read. By default, a read includes
 // this client's writes and whatever it has read or received before.
-func Linearizable() ReadOption { return func(o *readOptions) { o.consistency = "linearizable" } }
+func Linearizable() CommonOption { return func(o *readOptions) { o.consistency = "linearizable" } }
 
 // AtLeast includes everything up to a log position, such as that of another client's append.
-func AtLeast(position uint64) ReadOption {
+func AtLeast(position uint64) CommonOption {
 	return func(o *readOptions) { o.consistency = Params{"at_least": position} }
 }
 
 // InCluster fails with [ErrOtherStore] unless the cluster has this ID, or the ID is empty. A restore assigns positions
 // again, so store [Batch.ClusterID] with a position, and pass both when you resume.
-func InCluster(id string) ReadOption { return func(o *readOptions) { o.clusterID = id } }
+func InCluster(id string) CommonOption { return func(o *readOptions) { o.clusterID = id } }
 
 // Read returns the events that match a query, in log order. It fetches one page at a time, and an error ends the
 // iteration:
@@ -126,8 +143,8 @@ func (c *Client) Count(ctx context.Context, query Query) (uint64, error) {
 
 func (c *Client) read(ctx context.Context, method, key string, target any, o readOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		if o.fromEnd || o.limit < 0 {
-			yield(Event{}, invalid("a read takes neither FromEnd nor a negative Limit"))
+		if o.limit < 0 {
+			yield(Event{}, invalid("the Limit of a read must not be negative"))
 			return
 		}
 		if o.to <= o.after || o.limit == 0 {
@@ -154,7 +171,17 @@ func (c *Client) read(ctx context.Context, method, key string, target any, o rea
 				return
 			}
 			for _, event := range page.events {
-				if left--; !yield(event, nil) || left == 0 {
+				if o.skipErased && event.Erased {
+					continue
+				}
+				if len(c.types.declared) > 0 && !o.asStored {
+					if event, err = c.types.decoded(event); err != nil {
+						yield(Event{}, err)
+						return
+					}
+				}
+				left--
+				if !yield(event, nil) || left == 0 {
 					return
 				}
 			}
@@ -166,7 +193,7 @@ func (c *Client) read(ctx context.Context, method, key string, target any, o rea
 // params returns the parameters that reads and subscriptions share.
 func (o readOptions) params(key string, target any) Params {
 	params := Params{key: target, "marks": true}
-	if o.skipErased {
+	if o.skipErased && key == "query" { // for a stream, the client skips them
 		params["erased"] = "skip"
 	}
 	if o.consistency != nil {
@@ -198,7 +225,7 @@ func (c *Client) pages(ctx context.Context, method string, params Params, cluste
 	}
 }
 
-// readBetween reads a resolved query on a node that has reached the position `to`.
+// readBetween reads a resolved query on a node that has reached the position `to`, and leaves the events as stored.
 func (c *Client) readBetween(ctx context.Context, query Query, after, to uint64) iter.Seq2[Event, error] {
-	return c.readQuery(ctx, query, newReadOptions([]ReadOption{After(after), To(to), AtLeast(to)}))
+	return c.readQuery(ctx, query, readOptions{after: after, to: to, limit: math.MaxInt, consistency: Params{"at_least": to}, asStored: true})
 }

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"iter"
 	"maps"
-	"math"
+	"slices"
 	"time"
 )
 
@@ -61,12 +61,12 @@ const (
 // The subscription starts when you range over it, and ends when you leave the loop. It survives failovers and outages.
 // It yields an error, as its last value, only if the context ends or the problem is permanent, such as a missing grant.
 // The account must be allowed to read all streams that the query can match.
-func (c *Client) Subscribe(ctx context.Context, query Query, options ...ReadOption) iter.Seq2[Batch, error] {
+func (c *Client) Subscribe(ctx context.Context, query Query, options ...SubscribeOption) iter.Seq2[Batch, error] {
 	query, err := c.resolve(query)
 	if err != nil {
 		return failed[Batch](err)
 	} else if query.isNothing() {
-		return c.subscribeToNothing(ctx, newReadOptions(options))
+		return c.subscribeToNothing(ctx, newSubscribeOptions(options))
 	}
 	return c.subscribe(ctx, "query", query, options)
 }
@@ -88,26 +88,42 @@ func (c *Client) subscribeToNothing(ctx context.Context, o readOptions) iter.Seq
 
 // SubscribeStream is like [Client.Subscribe] for one stream, which does not have to exist yet. It counts in versions,
 // and has no lifecycle notifications. To get those, subscribe to a query for the stream.
-func (c *Client) SubscribeStream(ctx context.Context, stream string, options ...ReadOption) iter.Seq2[Batch, error] {
+func (c *Client) SubscribeStream(ctx context.Context, stream string, options ...SubscribeOption) iter.Seq2[Batch, error] {
 	return c.subscribe(ctx, "stream", stream, options)
 }
 
-func (c *Client) subscribe(ctx context.Context, key string, target any, options []ReadOption) iter.Seq2[Batch, error] {
+func (c *Client) subscribe(ctx context.Context, key string, target any, options []SubscribeOption) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
-		o := newReadOptions(options)
-		if o.backward || o.to != math.MaxUint64 || o.limit != math.MaxInt || (o.fromEnd && o.after > 0) {
-			yield(Batch{}, invalid("a subscription takes neither Backward, To nor Limit, and only one of After and FromEnd"))
+		o := newSubscribeOptions(options)
+		if o.fromEnd && o.after > 0 {
+			yield(Batch{}, invalid("a subscription takes only one of After and FromEnd"))
 			return
 		}
 		s := c.newSubscription(key, target, o)
 		defer s.disconnect()
 		for {
 			batch, err := s.next(ctx, nil)
-			if !yield(batch, err) || err != nil {
+			if o.skipErased {
+				batch.Events = slices.DeleteFunc(batch.Events, func(e Event) bool { return e.Erased })
+			}
+			if err == nil {
+				err = c.types.decodeAll(batch.Events)
+			}
+			if err != nil {
+				yield(Batch{}, err)
+				return
+			} else if !yield(batch, nil) {
 				return
 			}
 		}
 	}
+}
+
+func newSubscribeOptions(options []SubscribeOption) (o readOptions) {
+	for _, option := range options {
+		option.applyToSubscription(&o)
+	}
+	return o
 }
 
 type subscription struct {
@@ -211,7 +227,7 @@ func (s *subscription) batch() Batch {
 func (s *subscription) recover(ctx context.Context, err *Error) bool {
 	s.disconnect()
 	isDenial := (err.Code == ErrAccessDenied || err.Code == ErrUnauthenticated) && err.Fields != nil
-	if isDenial && s.client.pool.config.tokenFile != "" && (!s.isRetrying || err.text("reason") == "expired") {
+	if isDenial && s.client.pool.config.renewsToken() && (!s.isRetrying || err.text("reason") == "expired") {
 		s.isRetrying = true
 	} else if !err.isTransient() && err.Code != ErrInternal {
 		return false

@@ -2,6 +2,7 @@ package annal
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -70,7 +71,12 @@ func (t *trust) loadFile(path string) error {
 	return nil
 }
 
-func (t *trust) tlsConfig(host string) *tls.Config {
+func (c *config) tlsConfig(host string) *tls.Config {
+	if own := c.tls.Clone(); own != nil {
+		own.ServerName = cmp.Or(own.ServerName, host)
+		return own
+	}
+	t := c.trust
 	if len(t.fingerprints) == 0 && t.roots == nil {
 		return &tls.Config{MinVersion: tls.VersionTLS13, ServerName: host}
 	} else if len(t.fingerprints) == 0 {

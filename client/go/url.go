@@ -2,6 +2,8 @@ package annal
 
 import (
 	"cmp"
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -22,7 +24,7 @@ const (
 	maxTimeout = time.Hour
 )
 
-// config is a parsed connection URL.
+// config is a parsed connection URL, and the options that concern connections.
 type config struct {
 	addresses []string
 	timeout   time.Duration
@@ -32,6 +34,11 @@ type config struct {
 	hello     map[string]string // client, user, password and token
 	tokenFile string
 	trust     *trust // nil without TLS
+
+	// These come from options.
+	tls   *tls.Config
+	dial  func(ctx context.Context, network, address string) (net.Conn, error)
+	token func(ctx context.Context) (string, error)
 }
 
 // urlFromEnvironment returns ANNAL_URL or the default. A misspelled variable must not select the local cluster.
@@ -166,9 +173,25 @@ func isAddress(text string) bool {
 	return err == nil && port > 0
 }
 
+// checkOptions rejects the options that contradict the URL.
+func (c *config) checkOptions() error {
+	switch {
+	case c.tls != nil && (c.trust == nil || c.trust.roots != nil || len(c.trust.fingerprints) > 0):
+		return invalid("WithTLSConfig requires a URL that starts with annals:// and has no option ca")
+	case c.token != nil && cmp.Or(c.hello["user"], c.hello["password"], c.hello["token"], c.tokenFile) != "":
+		return invalid("WithToken cannot be combined with credentials in the URL")
+	case c.exposesSecret(c.addresses...):
+		return invalid("credentials require an encrypted connection; start the URL with annals://")
+	}
+	return nil
+}
+
+// renewsToken reports whether a new connection can have another token than the last.
+func (c *config) renewsToken() bool { return c.tokenFile != "" || c.token != nil }
+
 // exposesSecret reports whether a password or token would travel to another machine without encryption.
 func (c *config) exposesSecret(addresses ...string) bool {
-	if c.trust != nil || cmp.Or(c.hello["password"], c.hello["token"], c.tokenFile) == "" {
+	if c.trust != nil || (cmp.Or(c.hello["password"], c.hello["token"]) == "" && !c.renewsToken()) {
 		return false
 	}
 	return slices.ContainsFunc(addresses, func(address string) bool {
@@ -181,12 +204,21 @@ func (c *config) exposesSecret(addresses ...string) bool {
 var tokenPattern = regexp.MustCompile(`^[!-~]+$`)
 
 // helloParams returns the parameters of a handshake. Another program renews the token file, so it is read each time.
-func (c *config) helloParams() (Params, error) {
+func (c *config) helloParams(ctx context.Context) (Params, error) {
 	params := Params{"client": "annal-go", "strict": true, "read_ahead": true}
 	for name, value := range c.hello {
 		params[name] = value
 	}
-	if c.tokenFile != "" {
+	if c.token != nil {
+		token, err := c.token(ctx)
+		if err == nil && !tokenPattern.MatchString(token) {
+			err = errors.New("it is empty, or has white space or a character that is not ASCII")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("cannot get a token: %w", err)
+		}
+		params["token"] = token
+	} else if c.tokenFile != "" {
 		content, err := os.ReadFile(c.tokenFile)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the token file: %w", err)

@@ -51,6 +51,15 @@ class ApiTest(unittest.TestCase):
 
 # The changelog's upgrade steps for Go, as they apply to the release's driver.
 GO_UPGRADE = {
+    "var options []annal.AppendOption": "var options []annal.Condition",
+    "value any) annal.AppendOption": "value any) annal.Condition",
+    "Subscribe(ctx, r.Query.convert(), r.readOptions()": "Subscribe(ctx, r.Query.convert(), r.subscribeOptions()",
+    "SubscribeStream(ctx, r.Stream, r.readOptions()": "SubscribeStream(ctx, r.Stream, r.subscribeOptions()",
+    "func (r *request) readOptions()": """func (r *request) subscribeOptions() (options []annal.SubscribeOption) {
+            for _, option := range r.readOptions() { options = append(options, option.(annal.SubscribeOption)) }
+            return options
+        }
+        func (r *request) readOptions()""",
     "annal.Query{{Tags: []string{r.Tag}}}": "annal.Tags(r.Tag)",
     "converted = append(converted, annal.Filter(filter))": """item := annal.All()
         if filter.Types != nil { item = item.Types(filter.Types...) }

@@ -1,4 +1,4 @@
-// Package annaltest starts a temporary annal node for tests.
+// Package annaltest starts a temporary annal node for tests, and fires timers ahead of their time.
 //
 // It runs the program annald, which it looks for in the directory ANNAL_BIN_DIR, or else in the build of the checkout
 // that this module is in, and then in the PATH.

@@ -115,7 +115,7 @@ func (c *consumer) handle(_ context.Context, e annal.Event, out *annal.Output) e
 	}
 	if c.Category != "" {
 		stream := c.Category + e.Stream[len(e.Category()):]
-		var options []annal.AppendOption
+		var options []annal.Condition
 		if c.Expect != nil {
 			options = append(options, expectation(stream, c.Expect))
 		}

@@ -150,9 +150,9 @@ func (d *driver) serve(line []byte) (any, error) {
 	case "count":
 		return d.client.Count(ctx, r.Query.convert())
 	case "follow":
-		batches := d.client.Subscribe(ctx, r.Query.convert(), r.readOptions()...)
+		batches := d.client.Subscribe(ctx, r.Query.convert(), r.subscribeOptions()...)
 		if r.Stream != "" {
-			batches = d.client.SubscribeStream(ctx, r.Stream, r.readOptions()...)
+			batches = d.client.SubscribeStream(ctx, r.Stream, r.subscribeOptions()...)
 		}
 		d.pull, _ = iter.Pull2(batches)
 		d.wantsLife, d.pending = r.Life, nil
@@ -225,7 +225,7 @@ func (q query) convert() (converted annal.Query) {
 	return converted
 }
 
-func expectation(stream string, value any) annal.AppendOption {
+func expectation(stream string, value any) annal.Condition {
 	switch value {
 	case "no_stream":
 		return annal.ExpectNoStream(stream)
@@ -251,6 +251,13 @@ func (r *request) appendOptions() (options []annal.AppendOption) {
 	}
 	if r.Ack != nil {
 		options = append(options, annal.WithAck(r.Ack.Group, r.Ack.Lease, r.Ack.Positions...))
+	}
+	return options
+}
+
+func (r *request) subscribeOptions() (options []annal.SubscribeOption) {
+	for _, option := range r.readOptions() {
+		options = append(options, option.(annal.SubscribeOption))
 	}
 	return options
 }
