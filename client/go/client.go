@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"reflect"
+	"sync"
 	"time"
 )
 
@@ -15,6 +16,7 @@ type Client struct {
 	tracer   Tracer
 	types    registry
 	monitors monitors
+	covered  sync.Map // by cluster and pair of queries, the position up to which checkAwaited has compared them
 	turns    turns
 	slots    map[string]chan struct{} // by method, an element for each waiting call in progress
 }

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"annal"
-	"annal/annaltest"
+	annal "annal.example/annal.git/client/go"
+	"annal.example/annal.git/client/go/annaltest"
 )
 
 func TestInvalidURLsAreRejectedWithoutShowingSecrets(t *testing.T) {
@@ -151,7 +151,7 @@ func TestLeavingTheLoopClosesASubscriptionsConnection(t *testing.T) {
 		must(batch, err)
 		break
 	}
-	waitFor(t, "only the client's own connection", func() bool { return strings.Count(stacks(), "annal.(*conn).read(") == 1 })
+	waitFor(t, "only the client's own connection", func() bool { return strings.Count(stacks(), packagePath+".(*conn).read(") == 1 })
 }
 
 func TestAppendingTheSameSliceTwiceStoresItTwice(t *testing.T) {

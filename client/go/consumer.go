@@ -8,6 +8,7 @@ package annal
 // the store is restored, or a failed event is retried.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -79,6 +80,7 @@ type consumerRun struct {
 	Consumer
 	client *Client
 	handle Handler
+	model  *modelRun // takes the place of the handler
 	log    *monitor
 	holder string
 
@@ -117,7 +119,7 @@ func (r *consumerRun) run(ctx context.Context) error {
 			r.report(err)
 			// The retry reads the event again in a new session, because the event may be erased during the delay.
 			r.client.sleep(ctx, delay)
-		case ctx.Err() != nil:
+		case ctx.Err() != nil || err == errResume:
 		case errors.Is(err, ErrClaimHeld):
 			r.log.set(Standby, nil)
 			r.client.sleep(ctx, claimDuration/10)
@@ -159,7 +161,9 @@ func (r *consumerRun) claim(ctx context.Context, clusterID string, params Params
 // acquire claims the consumer with its query, so that the leader can reject a wider one. It also returns the cluster's ID.
 func (r *consumerRun) acquire(ctx context.Context) (Checkpoint, string, error) {
 	params := Params{"query": r.Query}
-	if r.wasCurrent {
+	if r.model != nil {
+		clear(params) // its bookmark has the query
+	} else if r.wasCurrent {
 		params["keep_query"] = true
 	} else if r.Widen != "" {
 		params["widen"] = r.Widen
@@ -189,10 +193,13 @@ func (r *consumerRun) session(parent context.Context) error {
 	checkpoint, clusterID, err := r.acquire(parent)
 	if err != nil {
 		r.mayHold = (r.mayHold || errors.Is(err, ErrOutcomeUnknown)) && !errors.Is(err, ErrClaimHeld)
+		if r.model != nil && errors.Is(err, ErrClaimHeld) {
+			return cmp.Or(r.model.standBy(parent), err)
+		}
 		return err
 	}
 	// Progress that is not stored yet survives, unless somebody has moved the checkpoint.
-	if clusterID != r.clusterID || checkpoint.Position < r.stored || checkpoint.Position > r.done {
+	if r.model != nil || clusterID != r.clusterID || checkpoint.Position < r.stored || checkpoint.Position > r.done {
 		r.done = checkpoint.Position
 	}
 	r.mayHold, r.clusterID, r.epoch, r.stored = true, clusterID, checkpoint.Epoch, checkpoint.Position
@@ -208,7 +215,11 @@ func (r *consumerRun) session(parent context.Context) error {
 		cancel(nil)
 		<-renewing
 	}()
-	err = r.follow(ctx)
+	if r.model != nil {
+		err = r.model.follow(ctx, clusterID, checkpoint.Epoch)
+	} else {
+		err = r.follow(ctx)
+	}
 	switch _, handlerFailed := errors.AsType[*HandlerError](err); {
 	case handlerFailed || ctx.Err() == nil:
 		return err

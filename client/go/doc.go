@@ -8,18 +8,21 @@
 //	}
 //	defer client.Close()
 //
+// With [WithTypes], events are appended and read as the application's structs.
+//
 // # Writing and reading
 //
 // [Client.Append] stores events atomically, with optional expectations and conditions. [Client.Update] and
 // [Client.Decide] read events, call your function, and append its result unless the events have changed meanwhile.
+// A [Fold] does that from a stream's snapshot.
 // [Client.Read], [Client.ReadStream], [Client.Subscribe] and [Client.SubscribeStream] return iterators.
-// [Client.Call] sends any other method of the protocol.
+// [Client.Erase], [Client.Mask] and [Client.DeleteStream] remove data, and [Client.Call] sends any other method of the protocol.
 //
 // # Handling events
 //
 // [Client.RunConsumer] handles events in log order, in one instance at a time. [Client.RunGroup] shares them among
 // many workers, and [Client.HandleTimers] handles the timers that [SetTimer] has set. All three store a handler's
-// output exactly once.
+// output exactly once. The package annalpgx keeps a read model in PostgreSQL, and [Client.Health] reports on all of them.
 //
 // # Deadlines and failover
 //

@@ -27,6 +27,8 @@ const (
 	ErrUnknownType Code = "UNKNOWN_EVENT_TYPE"
 	// ErrEventData means that an event's data does not fit its registered type.
 	ErrEventData Code = "EVENT_DATA"
+	// ErrNeedsRebuild means that a read model's rows could differ from those that a rebuild would give.
+	ErrNeedsRebuild Code = "NEEDS_REBUILD"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"log"
 	"time"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 // The examples find their cluster through ANNAL_URL.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 type tally struct {

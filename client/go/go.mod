@@ -1,7 +1,17 @@
-module annal
+module annal.example/annal.git/client/go
 
 go 1.27.0
 
-require github.com/tinylib/msgp v1.6.5
+require (
+	github.com/jackc/pgx/v5 v5.14.1
+	github.com/tinylib/msgp v1.6.5
+	golang.org/x/sync v0.25.0
+)
 
-require github.com/philhofer/fwd v1.2.1 // indirect
+require (
+	github.com/jackc/pgpassfile v1.0.0 // indirect
+	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
+	github.com/philhofer/fwd v1.2.1 // indirect
+	golang.org/x/text v0.45.0 // indirect
+)

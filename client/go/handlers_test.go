@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 func waitUntilIdle(t *testing.T, client *annal.Client, group string, position uint64) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 func streamsOf(t *testing.T, client *annal.Client, query annal.Query) string {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 func TestEraseCoversExactlyItsQuery(t *testing.T) {

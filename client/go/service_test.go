@@ -21,8 +21,8 @@ import (
 	"testing"
 	"time"
 
-	"annal"
-	"annal/annaltest"
+	annal "annal.example/annal.git/client/go"
+	"annal.example/annal.git/client/go/annaltest"
 )
 
 // issue returns a certificate for 127.0.0.1, which signs itself unless it has an issuer.

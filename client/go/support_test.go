@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"reflect"
 	"runtime"
 	"strings"
 	"sync"
@@ -17,11 +18,13 @@ import (
 	"testing"
 	"time"
 
-	"annal"
-	"annal/annaltest"
+	annal "annal.example/annal.git/client/go"
+	"annal.example/annal.git/client/go/annaltest"
 )
 
 const patience = 2 * time.Minute
+
+var packagePath = reflect.TypeFor[annal.Client]().PkgPath()
 
 var ctx = context.Background()
 
@@ -36,7 +39,7 @@ func TestMain(m *testing.M) {
 	log.SetOutput(os.Stderr)
 	status := m.Run()
 	// The node must still run, because its end would also end leaked connections.
-	if !eventually(func() bool { return !strings.Contains(stacks(), "\nannal.") }) {
+	if !eventually(func() bool { return !strings.Contains(stacks(), "\n"+packagePath+".") }) {
 		fmt.Printf("FAIL: goroutines have leaked:\n%s\n", stacks())
 		status = 1
 	}

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"testing"
 
-	"annal"
-	"annal/annaltest"
+	annal "annal.example/annal.git/client/go"
+	"annal.example/annal.git/client/go/annaltest"
 )
 
 type (

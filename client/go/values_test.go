@@ -11,7 +11,7 @@ import (
 	"time"
 	"uuid"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 type (

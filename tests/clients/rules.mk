@@ -32,7 +32,7 @@ INTEGRATION_SETUP    += build/go/application
 WITH_GO              := $(abspath tests/clients/go/go.sh)
 
 build/go/driver build/go/application: GO_FLAGS := -race
-build/go/driver build/go/application build/go/bench: build/go/%: always
+build/go/driver build/go/application build/go/bench build/go/readmodels: build/go/%: always
 	@echo "  GO    $@"
 	@$(WITH_GO) go build -C tests/clients/go $(GO_FLAGS) -o $(abspath $@) ./$*
 
@@ -48,7 +48,7 @@ check-go: build/go/staticcheck
 	@CGO_ENABLED=0 $(WITH_GO) go build -C client/go ./...
 else ifeq ($(PART),tests)
 check-go: all
-	@ANNAL_BIN_DIR=$(abspath $(B)) $(WITH_GO) go test -C client/go -race -count=1 -run '$(TESTS)' ./...
+	@ANNAL_BIN_DIR=$(abspath $(B)) $(WITH_GO) go test -C client/go -race -count=1 -run '$(TESTS)' .
 else ifeq ($(PART),cases)
 check-go:
 	@$(MAKE) --no-print-directory check-clients CLIENT=go

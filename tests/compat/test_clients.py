@@ -50,7 +50,9 @@ class ApiTest(unittest.TestCase):
 
 
 # The changelog's upgrade steps for Go, as they apply to the release's driver.
+GO_MODULE = "annal.example/annal.git/client/go"
 GO_UPGRADE = {
+    '\t"annal"\n': f'\tannal "{GO_MODULE}"\n',
     "var options []annal.AppendOption": "var options []annal.Condition",
     "value any) annal.AppendOption": "value any) annal.Condition",
     "Subscribe(ctx, r.Query.convert(), r.readOptions()": "Subscribe(ctx, r.Query.convert(), r.subscribeOptions()",
@@ -83,9 +85,12 @@ def compile_go_driver(path: str, source: str, libraries: str) -> None:
     """Compiles the Go driver of the source tree `source` with the client of the source tree `libraries`."""
     module = shutil.copytree(os.path.join(source, "tests", "clients", "go"), f"{path}-source")
     go = (os.path.join(ROOT, "tests", "clients", "go", "go.sh"), "go", "-C", module)
+    name = "annal"
     if libraries != source:
+        name = GO_MODULE
         upgrade_go_driver(os.path.join(module, "driver"))
-    output_of(*go, "mod", "edit", f"-replace=annal={libraries}/client/go")
+        output_of(*go, "mod", "edit", "-droprequire=annal", "-dropreplace=annal", f"-require={name}@v0.0.0")
+    output_of(*go, "mod", "edit", f"-replace={name}={libraries}/client/go")
     output_of(*go, "build", "-mod=mod", "-o", path, "./driver")
 
 

@@ -3,7 +3,7 @@
 
 Each worker runs its models in one database (surroundings.py). Two of them have a parent table with a row per
 stream, and a child table with a row per event. The third keeps a unique login, which streams give up and take over.
-The first model meets the faults that worker.py or worker.js injects. The others have the default policy, and must never
+The first model meets the faults that its worker injects. The others have the default policy, and must never
 stop. Readers keep transactions open, and migrations lock, rename or forbid tables.
 
 A seed determines the writes, the foreign key, the failure policy, the faults and the migrations. Once the checkpoint
@@ -44,6 +44,8 @@ KINDS = {
 }
 # The other drivers share the code that notices a broken transaction with one of these.
 DRIVERS_FOR_ALL_KINDS = ("python", "libsql", "pg")
+# Go's models own their transactions, and their apply() returns nothing but an error.
+GO_KINDS, NOT_IN_GO = ("provided", "apply_commits", "apply_rolls_back"), ("garbage", "discard")
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS {name}_totals (id text, stream text UNIQUE, total bigint, PRIMARY KEY ({parent_key}));
 CREATE TABLE IF NOT EXISTS {name} (position bigint, stream text, version bigint, owner text {key})"""
@@ -104,6 +106,8 @@ class Trial:
             database.provide(self.models[-1]["schema"])
         self.faults, self.causes = KINDS[kind]
         self.policy = self.random.choice(["retry", "skip"]) if self.faults else "stop"
+        if driver == "pgx":  # it has no policy "skip"
+            self.faults, self.policy = [fault for fault in self.faults if fault not in NOT_IN_GO], "retry"
         self.poison = 0.1 if self.policy == "skip" and kind != "apply_rolls_back" else 0
         self.runs = 0
         self.worker = None
@@ -245,7 +249,7 @@ def main():
                 database = stack.enter_context(Sqlite())
             for driver in [one for one in options.driver or DRIVERS if name in DRIVERS[one][2]]:
                 for kind in options.kind or KINDS:
-                    if kind == "provided" or driver in DRIVERS_FOR_ALL_KINDS:
+                    if driver in DRIVERS_FOR_ALL_KINDS or kind in (GO_KINDS if driver == "pgx" else ["provided"]):
                         print(f"seed {options.seed}, {driver}, {name}, {kind}: ", end="", flush=True)
                         trial = Trial(store, url, database, driver, kind, options.seed)
                         stops = trial.run()

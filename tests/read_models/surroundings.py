@@ -24,6 +24,7 @@ DRIVERS = {
     "better-sqlite3": ("node", "js", ["sqlite"]),
     "node:sqlite": ("node", "js", ["sqlite"]),
     "pg": ("node", "js", ["postgres"]),
+    "pgx": (os.path.join(ROOT, "build", "go", "readmodels"), None, ["postgres"]),
 }
 MIGRATIONS = ["lock", "rename", "forbid"]
 BOOKMARKS = "CREATE TABLE annal_bookmarks (note text DEFAULT 'an extra column', value text, name text PRIMARY KEY)"
@@ -43,7 +44,7 @@ server_round_robin = 1
 def start_worker(driver, program, settings, **options):
     command, extension, _ = DRIVERS[driver]
     paths = os.pathsep.join([CLIENT, os.environ.get("PYTHONPATH", "")])
-    words = [command, os.path.join(HERE, f"{program}.{extension}"), settings]
+    words = [command, os.path.join(HERE, f"{program}.{extension}"), settings] if extension else [command, settings]
     return subprocess.Popen(words, env={**os.environ, "PYTHONPATH": paths}, **options)
 
 

@@ -1,6 +1,7 @@
 """Saves the files of each first-service page, runs its commands, and compares what they print.
 
-The packages that other suites have installed take the place of the page's setup.
+The packages that other suites have installed take the place of the page's setup. The page for Go needs PostgreSQL, so
+tests/read_models/test_go.py runs it.
 """
 
 import os
@@ -15,7 +16,6 @@ from contextlib import closing
 from importlib import import_module
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 # These modules have no type annotations. The first one adds the second one's directory to the path.
 cluster = import_module("cluster")
@@ -48,13 +48,13 @@ def checkpoints_of(client: Any, consumer: str) -> int:
     return int(max(version for _, version, _, _, stream, *_ in records if stream == f"$checkpoint-{consumer}"))
 
 
-class FirstServiceTest(unittest.TestCase):
+class PageTest(unittest.TestCase):
     def setUp(self) -> None:
         self.project = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="annal-test-")))
         stop = [cluster.SCRIPT, "stop", "--dir", self.project / "cluster"]
         self.addCleanup(subprocess.run, stop, capture_output=True)
 
-    def follow(self, page: str) -> None:
+    def follow(self, page: str, more_variables: dict[str, str] | None = None) -> None:
         base_port = cluster.free_base_port()
         ports = {"7200": base_port, "7280": base_port + 201}
         text = re.sub(r"\b72[08]0\b", lambda port: str(ports[port[0]]), (ROOT / page).read_text("utf-8"))
@@ -64,7 +64,7 @@ class FirstServiceTest(unittest.TestCase):
         variables = {"REPO": str(ROOT), "PYTHONPATH": str(ROOT / "client/python")}
         variables["PATH"] = os.path.dirname(cluster.program("annal")) + os.pathsep + os.environ["PATH"]
         variables |= {"NO_COLOR": "1", "npm_config_progress": "false", "npm_config_update_notifier": "false"}
-        shell = tutorial.Shell(os.environ | variables)
+        shell = tutorial.Shell(os.environ | variables | (more_variables or {}))
         self.addCleanup(shell.close)
         shell.run(f"cd '{self.project}'")
         for name, block in steps:
@@ -73,6 +73,8 @@ class FirstServiceTest(unittest.TestCase):
             else:
                 tutorial.check_steps(self, shell, block.replace("python3", sys.executable))
 
+
+class FirstServiceTest(PageTest):
     def check_one_batch_per_append(self, *command: str) -> None:
         """Runs the page's service. A subscription may also report its position twice per second."""
         nodes = cluster.Cluster(1).start()
@@ -91,11 +93,6 @@ class FirstServiceTest(unittest.TestCase):
         counts["transactions"] = database.execute("SELECT count(*) / 2 FROM transactions").fetchone()[0]
         most = SALES + 2 * (time.monotonic() - begun) + 2
         self.assertTrue(all(SALES <= count <= most for count in counts.values()), counts)
-
-    def test_go(self) -> None:
-        # Go prints nothing while it compiles SQLite for the first time.
-        with mock.patch.object(tutorial, "SILENCE_SECONDS", 900):
-            self.follow("docs/first-service-go.md")
 
     def test_python(self) -> None:
         self.follow("docs/first-service-python.md")

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 const startTimeout = time.Minute

@@ -1,18 +1,20 @@
-module annal/tests
+module annal.example/tests
 
 go 1.27.0
 
 require (
-	annal v0.0.0
+	annal.example/annal.git/client/go v0.0.0
 	github.com/jackc/pgx/v5 v5.14.1
 )
 
 require (
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	github.com/philhofer/fwd v1.2.1 // indirect
 	github.com/tinylib/msgp v1.6.5 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/text v0.45.0 // indirect
 )
 
-replace annal => ../../../client/go
+replace annal.example/annal.git/client/go => ../../../client/go

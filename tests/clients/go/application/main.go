@@ -13,7 +13,7 @@ import (
 	"time"
 	"unsafe"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 // monotonicSeconds reads the clock that the runner uses. Go exposes only differences of it.

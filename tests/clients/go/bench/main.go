@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 
 	"github.com/jackc/pgx/v5"
 )

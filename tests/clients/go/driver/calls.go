@@ -1,6 +1,6 @@
 package main
 
-// The operations for which the Go client has no function of its own go through Call, as they do in an application.
+// These operations go through Call, because the cases check more of their results than the typed methods return.
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 	"maps"
 	"slices"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 func (r *request) some(names ...string) object {

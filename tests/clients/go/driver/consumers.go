@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 var logsToStderr atomic.Bool

@@ -17,7 +17,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"annal"
+	annal "annal.example/annal.git/client/go"
 )
 
 type object = map[string]any

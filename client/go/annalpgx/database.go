@@ -1,0 +1,244 @@
+package annalpgx
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	annal "annal.example/annal.git/client/go"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+const (
+	// An instance that freezes in a transaction must not block a takeover forever.
+	limitIdle = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
+	// Instances take turns creating tables. While a statement of the schema waits for a lock, queries queue up behind it.
+	beginSetUp = "BEGIN ISOLATION LEVEL READ COMMITTED; " + limitIdle + "; SELECT pg_advisory_xact_lock(hashtext('annal_bookmarks'))"
+	limitLocks = "SET LOCAL lock_timeout = '1500ms'"
+
+	createBookmarks = "CREATE TABLE IF NOT EXISTS annal_bookmarks (name text PRIMARY KEY, value text NOT NULL)"
+	selectBookmark  = "SELECT value FROM annal_bookmarks WHERE name = $1"
+	selectSettings  = "SELECT concat(current_user, string_agg(name || setting, '' ORDER BY name)) FROM pg_settings WHERE source = 'session'"
+	selectSharing   = `SELECT name FROM annal_bookmarks WHERE name <> $1 AND substring(value FROM '\[.*')::jsonb -> 0 -> 'tables' ?| $2`
+)
+
+// SQLSTATE codes, and the first two characters of their classes.
+const (
+	dataException         = "22"
+	constraintViolation   = "23"
+	failedTransaction     = "25P02"
+	accessOrSyntax        = "42"
+	insufficientPrivilege = "42501"
+	syntaxError           = "42601"
+	raisedByTrigger       = "P0"
+)
+
+func hasState(err error, prefixes ...string) bool {
+	failure, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(failure.Code, prefix) })
+}
+
+// An outage is an error of the database that can pass, as after a failover or during a migration.
+type outage struct{ error }
+
+func (outage) Is(target error) bool { return target == annal.ErrUnavailable }
+func (o outage) Unwrap() error      { return o.error }
+
+// classify marks the result of a statement as an outage, unless the statement or its values are at fault.
+func classify(err error) error {
+	if err == nil || errors.Is(err, pgx.ErrTxCommitRollback) ||
+		hasState(err, dataException, constraintViolation, failedTransaction, syntaxError, raisedByTrigger) {
+		return err
+	}
+	return outage{err}
+}
+
+type database struct{ *Model }
+
+func (database) IsViolation(err error) bool {
+	return hasState(err, constraintViolation, raisedByTrigger)
+}
+
+func (d database) Bookmark(ctx context.Context) (bookmark string, err error) {
+	err = d.DB.QueryRow(ctx, selectBookmark, d.Name).Scan(&bookmark)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return "", d.fault(annal.ErrNeedsRebuild, "must be rebuilt, because it has no bookmark")
+	}
+	return bookmark, classify(err)
+}
+
+func (d database) Transact(ctx context.Context, work func(annal.ModelTx) error) error {
+	return d.transact(ctx, "BEGIN; "+limitIdle, func(tx transaction) error { return work(tx) })
+}
+
+func (d database) transact(ctx context.Context, begin string, work func(transaction) error) error {
+	tx, err := d.DB.BeginTx(ctx, pgx.TxOptions{BeginQuery: begin})
+	if err != nil {
+		return classify(err)
+	}
+	defer tx.Rollback(ctx)
+	if err := work(transaction{d.Model, tx}); err != nil {
+		return err
+	}
+	return classify(tx.Commit(ctx))
+}
+
+func (d database) Prepare(ctx context.Context) error {
+	return d.transact(ctx, beginSetUp+"; "+limitLocks, func(t transaction) error {
+		if err := t.create(ctx, createBookmarks); err != nil {
+			return err
+		}
+		bookmark, exists, err := t.find(ctx, selectBookmark, d.Name)
+		if err != nil {
+			return err
+		} else if exists && bookmark != "" {
+			// The schema would create the table empty, without the rows of the events so far.
+			const selectMissing = "SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) IS NULL"
+			if table, isMissing, err := t.find(ctx, selectMissing, d.Tables); err != nil {
+				return err
+			} else if isMissing {
+				return outage{fmt.Errorf("the table %s of the read model %q is missing; restore it, or rebuild the model", table, d.Name)}
+			}
+		}
+		if err := t.setUp(ctx); !exists && hasState(err, accessOrSyntax) { // a new model has no migration to wait for
+			return d.fault(annal.ErrInvalidArgument, "cannot start: %v", err)
+		} else if err != nil || exists {
+			return err
+		}
+		for _, table := range d.Tables {
+			if _, hasRows, err := t.find(ctx, "SELECT '' FROM "+table+" LIMIT 1"); err != nil {
+				return err
+			} else if hasRows {
+				return d.fault(annal.ErrNeedsRebuild, "must be rebuilt, because it has no bookmark, but its table %s has rows; "+
+					"a rebuild deletes them, so let Apply write any initial rows", table)
+			}
+		}
+		return t.exec(ctx, "INSERT INTO annal_bookmarks (name, value) VALUES ($1, '')", d.Name)
+	})
+}
+
+func (d database) Reset(ctx context.Context, bookmark string) error {
+	return d.transact(ctx, beginSetUp, func(t transaction) error {
+		if err := t.create(ctx, createBookmarks); err != nil {
+			return err
+		}
+		// This waits for the running instance's transaction, and makes its next one fail.
+		const upsert = "INSERT INTO annal_bookmarks (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = $2"
+		if err := t.exec(ctx, upsert, d.Name, bookmark); err != nil {
+			return err
+		} else if err := t.exec(ctx, limitLocks); err != nil {
+			return err
+		} else if err := t.setUp(ctx); err != nil {
+			return err
+		}
+		return t.DeleteAll(ctx)
+	})
+}
+
+type transaction struct {
+	model *Model
+	tx    pgx.Tx
+}
+
+func (t transaction) exec(ctx context.Context, sql string, args ...any) error {
+	_, err := t.tx.Exec(ctx, sql, args...)
+	return classify(err)
+}
+
+// find returns the text in a query's first row, if there is one.
+func (t transaction) find(ctx context.Context, sql string, args ...any) (text string, found bool, err error) {
+	if err = t.tx.QueryRow(ctx, sql, args...).Scan(&text); errors.Is(err, pgx.ErrNoRows) {
+		return "", false, nil
+	}
+	return text, err == nil, classify(err)
+}
+
+// create runs a schema, unless the role may not. The tables' owner must then have run it.
+func (t transaction) create(ctx context.Context, schema string) error {
+	err := t.exec(ctx, "SAVEPOINT annal_schema")
+	if err == nil && schema != "" {
+		err = t.exec(ctx, schema)
+	}
+	if hasState(err, insufficientPrivilege) {
+		return t.exec(ctx, "ROLLBACK TO annal_schema")
+	} else if hasState(err, accessOrSyntax) {
+		return t.model.fault(annal.ErrInvalidArgument, "has an invalid Schema: %v", err)
+	}
+	return err
+}
+
+// setUp runs the model's schema, and checks what the plans rely on.
+func (t transaction) setUp(ctx context.Context) error {
+	m := t.model
+	before, _, err := t.find(ctx, selectSettings)
+	if err != nil {
+		return err
+	} else if err := t.create(ctx, m.Schema); err != nil {
+		return err
+	}
+	if after, _, err := t.find(ctx, selectSettings); err != nil {
+		return err
+	} else if after != before {
+		return m.fault(annal.ErrInvalidArgument, "changes a setting in its Schema, which other connections would lack; "+
+			"set it in the database's URL, or with ALTER ROLE")
+	}
+	if other, isShared, err := t.find(ctx, selectSharing, m.Name, m.Tables); err != nil {
+		return err
+	} else if isShared {
+		return m.fault(annal.ErrInvalidArgument, "shares a table with the read model %q, whose rows it could delete; "+
+			"if that one is retired, delete its row in annal_bookmarks", other)
+	}
+	for i := 0; i < len(m.Tables) && m.OnRemoval == annal.Replay; i++ {
+		if err := t.exec(ctx, "SELECT stream FROM "+m.Tables[i]+" LIMIT 0"); err != nil {
+			return fmt.Errorf("the plan Replay needs the column stream in the table %s: %w", m.Tables[i], err)
+		}
+	}
+	return nil
+}
+
+func (t transaction) SwapBookmark(ctx context.Context, old, new string) (bool, error) {
+	tag, err := t.tx.Exec(ctx, "UPDATE annal_bookmarks SET value = $3 WHERE name = $1 AND value = $2", t.model.Name, old, new)
+	return tag.RowsAffected() == 1, classify(err)
+}
+
+func (t transaction) Apply(ctx context.Context, event annal.Event) error {
+	return t.blame(t.model.Apply(ctx, unending{t.tx}, event))
+}
+
+func (t transaction) Forget(ctx context.Context, change annal.Lifecycle) error {
+	return t.blame(t.model.Forget(ctx, unending{t.tx}, change))
+}
+
+// blame classifies an error of the application's function only if the database has caused it.
+func (t transaction) blame(err error) error {
+	if hasState(err, "") || t.tx.Conn().IsClosed() {
+		return classify(err)
+	}
+	return err
+}
+
+func (t transaction) DeleteStreams(ctx context.Context, streams []string) error {
+	return t.deleteWhere(ctx, "stream = ANY($1)", streams)
+}
+
+func (t transaction) DeleteAll(ctx context.Context) error { return t.deleteWhere(ctx, "true") }
+
+// deleteWhere uses one statement for all tables, so that the foreign keys between them impose no order.
+func (t transaction) deleteWhere(ctx context.Context, condition string, args ...any) error {
+	parts := make([]string, len(t.model.Tables))
+	for i, table := range t.model.Tables {
+		parts[i] = fmt.Sprintf("annal_deleted_%d AS (DELETE FROM %s WHERE %s)", i, table, condition)
+	}
+	return t.exec(ctx, "WITH "+strings.Join(parts, ", ")+" SELECT", args...)
+}
+
+// unending is the transaction that the application gets.
+type unending struct{ pgx.Tx }
+
+var errEnding = errors.New("annalpgx: the read model ends its transactions itself; return an error to roll back")
+
+func (unending) Commit(context.Context) error   { return errEnding }
+func (unending) Rollback(context.Context) error { return errEnding }

@@ -1,0 +1,319 @@
+package annal
+
+// A read model is a consumer that keeps its position in its own database. Each transaction swaps the bookmark, so two
+// instances can never apply the same event. The checkpoint only mirrors the bookmark, for waits and for operators.
+//
+// The holder of the claim does the work. If it does not keep this instance's database current, it must be using another
+// one, and this instance works too, without storing a checkpoint. Whoever loses a swap starts again from the bookmark.
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+)
+
+const erasedGap = 50 // one read covers erased positions that are at most this far apart
+
+var errResume = errors.New("the read model continues from its stored bookmark")
+
+type modelRun struct {
+	*ReadModel
+	consumer   *consumerRun
+	client     *Client
+	isPrepared bool
+	text       string // the stored bookmark
+	at         bookmark
+	refilledAt uint64 // the last refill has covered every change up to this position
+}
+
+// failure returns an error of the database or the application as one that the consumer's policy applies to.
+func (m *modelRun) failure(ctx context.Context, position uint64, err error) error {
+	_, isHandlers := errors.AsType[*HandlerError](err)
+	if err == nil || err == errResume || isHandlers || (asError(err).Code != "" && asError(err).Code != ErrEventData) {
+		return err
+	}
+	return handlerFailure(ctx, position, err)
+}
+
+func (m *modelRun) prepare(ctx context.Context) error {
+	if m.isPrepared {
+		return nil
+	}
+	err := m.Database.Prepare(ctx)
+	m.isPrepared = err == nil
+	return err
+}
+
+// standBy runs instead of a session while another instance holds the claim. It returns nil if there is nothing to do.
+func (m *modelRun) standBy(ctx context.Context) error {
+	if err := m.prepare(ctx); err != nil {
+		return m.failure(ctx, 0, err)
+	}
+	published, clusterID, err := m.published(ctx) // comes first, because it never passes its own database's bookmark
+	if err != nil {
+		return err
+	}
+	text, err := m.Database.Bookmark(ctx)
+	if b, _ := parseBookmark(text); err != nil || published == 0 || (b.clusterID == clusterID && b.position >= published) {
+		return m.failure(ctx, 0, err)
+	}
+	return m.follow(ctx, clusterID, 0)
+}
+
+func (m *modelRun) published(ctx context.Context) (position uint64, clusterID string, err error) {
+	r, err := m.client.do(ctx, call{method: MethodCheckpointGet, params: Params{"consumer": m.Name, "consistency": "linearizable"}})
+	if errors.Is(err, ErrNotFound) {
+		return 0, "", nil
+	} else if err != nil {
+		return 0, "", err
+	}
+	position = r.uint("position")
+	return position, r.clusterID, r.check()
+}
+
+// resume loads the bookmark, and fails if the rows could differ from those of a rebuild.
+func (m *modelRun) resume(ctx context.Context, clusterID string, epoch uint64) error {
+	if err := m.prepare(ctx); err != nil {
+		return err
+	}
+	text, b, err := m.load(ctx, clusterID)
+	if err == nil {
+		err = m.client.checkCovers(ctx, m.Name, b.query, m.Query, 0, b.position)
+	}
+	if err == nil {
+		err = m.client.checkCovers(ctx, m.Name, m.Query, b.query, 0, b.position)
+	}
+	if err == nil {
+		m.text, m.at, m.refilledAt = text, bookmark{clusterID, epoch, b.position, m.Query, m.Tables, b.taggings}, 0
+		_, err = m.client.checkTaggings(ctx, m.Name, &m.at)
+	}
+	return err
+}
+
+// follow applies events until it fails. Without the claim, the epoch is 0.
+func (m *modelRun) follow(ctx context.Context, clusterID string, epoch uint64) error {
+	if err := m.resume(ctx, clusterID, epoch); err != nil {
+		return m.failure(ctx, 0, err)
+	}
+	r := m.consumer
+	s := m.client.newSubscription("query", m.Query, readOptions{after: m.at.position, clusterID: clusterID})
+	defer s.disconnect()
+	for batch, verifyAt := (Batch{Live: true}), time.Now().Add(storeInterval); ; {
+		if m.at.position >= r.failedAt {
+			r.failures = 0
+			r.log.set(Running, nil)
+		}
+		var err error
+		if epoch != 0 {
+			r.done = m.at.position
+			err = r.tend(ctx, batch.Live) // the first call also corrects a checkpoint that is ahead
+		}
+		if err != nil {
+			return err
+		}
+		before := m.at.position
+		if batch, err = s.next(ctx, time.After(storeInterval)); err != nil {
+			return err
+		} else if err := m.take(ctx, batch); err != nil {
+			return m.failure(ctx, batch.Position, err)
+		}
+		if time.Now().After(verifyAt) {
+			if err := m.verify(ctx, batch.Live && m.at.position == before); err != nil {
+				return m.failure(ctx, 0, err)
+			}
+			verifyAt = time.Now().Add(storeInterval)
+		}
+	}
+}
+
+// verify notices a rebuild, a restored database, added tags and a free claim, even while no event arrives.
+func (m *modelRun) verify(ctx context.Context, isIdle bool) error {
+	text, err := m.Database.Bookmark(ctx)
+	if err != nil {
+		return err
+	} else if text != m.text {
+		return errResume
+	}
+	if wereTagged, err := m.client.checkTaggings(ctx, m.Name, &m.at); err != nil {
+		return err
+	} else if wereTagged {
+		// The subscription can be ahead of the checked position, so it starts again.
+		if err := m.commit(ctx, m.at.position, func(ModelTx) error { return nil }); err != nil {
+			return err
+		}
+		return errResume
+	}
+	if m.at.epoch != 0 {
+		return nil
+	}
+	if _, _, err := m.consumer.acquire(ctx); !errors.Is(err, ErrClaimHeld) {
+		m.consumer.mayHold = true
+		return errResume // the next session has the claim, or meets the error
+	}
+	// A node reports progress over records such as checkpoints only when a new subscription catches up.
+	published, _, err := m.published(ctx)
+	if err == nil && isIdle && published > m.at.position {
+		return errResume
+	}
+	return err
+}
+
+// commit does the work and moves the bookmark, in one transaction.
+func (m *modelRun) commit(ctx context.Context, position uint64, work func(ModelTx) error) error {
+	next := m.at
+	next.position = position
+	text := next.String()
+	err := m.Database.Transact(ctx, func(tx ModelTx) error {
+		if swapped, err := tx.SwapBookmark(ctx, m.text, unfinished); err != nil {
+			return err
+		} else if !swapped {
+			return errResume
+		} else if err := work(tx); err != nil {
+			return err
+		}
+		swapped, err := tx.SwapBookmark(ctx, unfinished, text)
+		if err == nil && !swapped {
+			// The application has rolled back the start. If its later statements have committed, so does this mark.
+			tx.SwapBookmark(ctx, m.text, unfinished)
+			return needsRebuild(m.Name, partialCommit)
+		}
+		return err
+	})
+	if err == nil {
+		m.text, m.at = text, next
+	}
+	return err
+}
+
+func (m *modelRun) take(ctx context.Context, batch Batch) error {
+	change := batch.Lifecycle
+	// A count limit's notification can repeat the last position.
+	if batch.Position <= m.refilledAt || (change == nil && batch.Position <= m.at.position) {
+		return nil
+	} else if change != nil {
+		return m.remove(ctx, *change, batch.Position)
+	}
+	events := slices.DeleteFunc(batch.Events, func(e Event) bool { return e.Position <= m.at.position })
+	err := m.commit(ctx, batch.Position, func(tx ModelTx) error {
+		for _, event := range events {
+			if err := m.apply(ctx, tx, event); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil || m.OnRemoval == Forget || !m.Database.IsViolation(err) {
+		return err
+	}
+	// A model that lags never receives removed events, so a valid event can collide with a row that one of them would
+	// have changed.
+	if m.OnRemoval == Refill {
+		return m.refill(ctx)
+	}
+	var streams []string
+	for _, event := range events {
+		streams = append(streams, event.Stream)
+	}
+	return m.replay(ctx, streams, batch.Position)
+}
+
+func (m *modelRun) apply(ctx context.Context, tx ModelTx, event Event) error {
+	if event.Erased && len(event.Data) == 0 && m.OnRemoval != Forget {
+		return nil
+	} else if _, err := m.client.types.find(event.Type); err != nil {
+		return err
+	} else if err := m.client.callHandler(ctx, m.Name, event, tx.Apply); err != nil {
+		return handlerFailure(ctx, event.Position, err)
+	}
+	return nil
+}
+
+func (m *modelRun) applyAll(ctx context.Context, tx ModelTx, events iter.Seq2[Event, error]) error {
+	for event, err := range events {
+		if err == nil {
+			err = m.apply(ctx, tx, event)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// remove carries out the model's plan.
+func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64) error {
+	if m.OnRemoval == Forget {
+		return m.commit(ctx, position, func(tx ModelTx) error {
+			if err := tx.Forget(ctx, change); err != nil {
+				return handlerFailure(ctx, position, err)
+			} else if change.Kind != Undeleted {
+				return nil
+			}
+			return m.applyAll(ctx, tx, m.client.readBetween(ctx, m.Query.Streams(change.Stream), 0, position))
+		})
+	}
+	streams := []string{change.Stream}
+	if change.Kind == Erased {
+		var err error
+		if streams, err = m.streamsAt(ctx, change.Positions, position); err != nil {
+			return err
+		}
+	}
+	if m.OnRemoval == Refill && len(streams) > 0 {
+		return m.refill(ctx)
+	}
+	return m.replay(ctx, streams, position)
+}
+
+// streamsAt returns the streams in which the erased events may have matched the query.
+func (m *modelRun) streamsAt(ctx context.Context, erased []uint64, position uint64) (streams []string, err error) {
+	erased = slices.Sorted(slices.Values(erased))
+	for first, last := 0, 0; first < len(erased); first = last + 1 {
+		for last = first; last+1 < len(erased) && erased[last+1]-erased[last] <= erasedGap; {
+			last++
+		}
+		o := newReadOptions([]ReadOption{After(erased[first] - 1), To(erased[last]), AtLeast(position)})
+		o.asStored = true
+		for event, err := range m.client.readQuery(ctx, m.Query.withoutTags(), o) {
+			if err != nil {
+				return nil, err
+			} else if _, isErased := slices.BinarySearch(erased, event.Position); isErased {
+				streams = append(streams, event.Stream)
+			}
+		}
+	}
+	return streams, nil
+}
+
+func (m *modelRun) replay(ctx context.Context, streams []string, position uint64) error {
+	streams = slices.Compact(slices.Sorted(slices.Values(streams)))
+	return m.commit(ctx, position, func(tx ModelTx) (err error) {
+		if len(streams) > 0 {
+			err = tx.DeleteStreams(ctx, streams)
+		}
+		for i := 0; i < len(streams) && err == nil; i++ {
+			err = m.applyAll(ctx, tx, m.client.readBetween(ctx, m.Query.Streams(streams[i]), 0, position))
+		}
+		return err
+	})
+}
+
+// refill applies all events up to the log's head, and so covers every notification that is waiting.
+func (m *modelRun) refill(ctx context.Context) error {
+	var page struct{ Head uint64 }
+	err := m.client.Call(ctx, MethodReadAll, Params{"query": m.Query, "limit": 1, "consistency": "linearizable"}, &page)
+	if err == nil {
+		err = m.commit(ctx, page.Head, func(tx ModelTx) error {
+			if err := tx.DeleteAll(ctx); err != nil {
+				return err
+			}
+			return m.applyAll(ctx, tx, m.client.readBetween(ctx, m.Query, 0, page.Head))
+		})
+	}
+	if err == nil {
+		m.refilledAt = page.Head
+	}
+	return err
+}
