@@ -202,6 +202,9 @@ func (r *consumerRun) session(parent context.Context) error {
 	if r.model != nil || clusterID != r.clusterID || checkpoint.Position < r.stored || checkpoint.Position > r.done {
 		r.done = checkpoint.Position
 	}
+	if clusterID != r.clusterID && r.clusterID != "" {
+		r.failedAt = 0
+	}
 	r.mayHold, r.clusterID, r.epoch, r.stored = true, clusterID, checkpoint.Epoch, checkpoint.Position
 	r.storeAt, r.verifyAt = time.Now().Add(storeInterval), time.Now().Add(claimDuration/3)
 

@@ -45,6 +45,23 @@ func TestAFoldOfALongStreamReadsOnlyTheEventsAfterItsSnapshot(t *testing.T) {
 	wantError(t, err, annal.ErrStreamTruncated)
 }
 
+func BenchmarkFoldUpdate(b *testing.B) {
+	client, fold := must(annal.Open("")), countEvents(new(int))
+	defer client.Close()
+	for _, length := range []int{100, 40_000} {
+		b.Run(fmt.Sprint(length), func(b *testing.B) {
+			stream := "Timed-" + annal.NewID().String()
+			for range length / 100 {
+				must(client.Append(ctx, slices.Repeat(one(stream, "A"), 100)))
+			}
+			must(fold.Update(ctx, client, stream, addOne))
+			for b.Loop() {
+				must(fold.Update(ctx, client, stream, addOne))
+			}
+		})
+	}
+}
+
 func TestASnapshotWithOtherFieldsIsNotLoaded(t *testing.T) {
 	client, fold := connect(t, ""), countEvents(new(int))
 	must(client.Append(ctx, one("Shape-1", "A")))

@@ -86,7 +86,9 @@ func TestTheTokenFunctionAndTheDialerServeEachConnection(t *testing.T) {
 	}))
 	must(client.Append(ctx, one("Token-1", "A")))
 	used := tokens.Load()
-	wantEqual(t, admin.Call(ctx, annal.MethodTokenRevoke, annal.Params{"token": fmt.Sprint("t", used)}, nil), nil)
+	for i := range used { // the client may have begun a second connection
+		admin.Call(ctx, annal.MethodTokenRevoke, annal.Params{"token": fmt.Sprint("t", i+1)}, nil)
+	}
 	must(client.Append(ctx, one("Token-1", "A")))
 	wantEqual(t, tokens.Load() > used && dials.Load() > 1, true)
 	for _, contradicting := range []string{url, "annal://db:1"} {

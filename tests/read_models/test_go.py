@@ -28,7 +28,7 @@ class GoTest(unittest.TestCase):
         cls.server = cls.enterClassContext(closing(import_module("server").Server()))
 
     def check_package(self, package: str, database: str) -> None:
-        command = ["go", "test", "-count=1", "-vet=off", "-v", package]
+        command = ["go", "test", "-count=1", "-parallel=4", "-vet=off", "-v", package]
         variables = os.environ | {"DATABASE_URL": self.server.create(database)}
         done = subprocess.run(command, cwd=CLIENT, env=variables, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)

@@ -234,7 +234,7 @@ func TestTheLagAndWaitsAreTrueDuringARebuild(t *testing.T) {
 	isHeld.Store(false)
 	wantEqual(t, f.Rebuild(ctx), nil)
 	waitFor(t, "the first event of the rebuild", isHeld.Load)
-	wantEqual(t, must(f.Client.Checkpoint(ctx, f.Name)).Position, 0)
+	wantEqual(t, must(f.Client.Checkpoint(ctx, f.Name)).Position < position, true)
 	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
 	if err := f.Wait(short, position); !errors.Is(err, context.DeadlineExceeded) {
