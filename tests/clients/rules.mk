@@ -45,7 +45,7 @@ ifeq ($(PART),lint)
 check-go: build/go/staticcheck
 	@for module in client/go tests/clients/go; do \
 	    (cd $$module && $(WITH_GO) sh -ec 'gofmt -d . | (! grep .); go vet ./...; $(abspath $<) ./...') || exit 1; done
-	@CGO_ENABLED=0 $(WITH_GO) go build -C client/go ./...
+	@CGO_ENABLED=0 $(WITH_GO) go build -C client/go . ./annaltest
 else ifeq ($(PART),tests)
 check-go: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(WITH_GO) go test -C client/go -race -count=1 -run '$(TESTS)' .
