@@ -27,7 +27,8 @@ func TestEraseCoversExactlyItsQuery(t *testing.T) {
 	wantEqual(t, must(client.Erase(ctx, category("Erased"), annal.Until(preview.Until), annal.KeepTags(), annal.Reason("test"))).Events, count)
 	wantEqual(t, len(must(annal.Collect(client.ReadStream(ctx, "Erased-1", annal.SkipErased())))), 1)
 	wantEqual(t, must(client.Count(ctx, category("Erased").Tags("seat:1"))), count+1)
-	must(client.Erase(ctx, category("Erased")))
+	all := must(client.Erase(ctx, category("Erased")))
+	wantEqual(t, all.Until < all.Position, true)
 	wantEqual(t, len(must(annal.Collect(client.Read(ctx, category("Erased"), annal.SkipErased())))), 0)
 }
 

@@ -174,6 +174,8 @@ func (r *registry) decodeAll(events []Event) error {
 	return nil
 }
 
+var errNullData = errors.New("the data is null")
+
 func (t *EventType) decode(e *Event) (err error) {
 	data := e.Data
 	if len(data) == 0 && e.Erased {
@@ -181,13 +183,15 @@ func (t *EventType) decode(e *Event) (err error) {
 		return nil
 	} else if len(data) == 0 && (t.goType.Size() == 0 || t.upcast != nil) {
 		data = []byte("{}")
+	} else if string(data) == "null" && t.goType.Kind() == reflect.Struct && t.goType.Size() > 0 {
+		return errNullData // JSON would give the zero struct
 	}
 	if t.upcast != nil {
 		var fields map[string]any
 		if err := unmarshalExactly(data, &fields); err != nil {
 			return err
 		} else if fields == nil {
-			return errors.New("the data is null")
+			return errNullData
 		} else if err := t.upcast(*e, fields); err != nil {
 			return err
 		}
@@ -215,7 +219,9 @@ func (r *registry) prepare(e *NewEvent) error {
 		return nil
 	}
 	goType := reflect.TypeOf(e.Data)
-	if goType != nil && goType.Kind() == reflect.Pointer {
+	if goType != nil && goType.Kind() == reflect.Pointer && reflect.ValueOf(e.Data).IsNil() {
+		return invalid("the event's data is a nil %s", goType)
+	} else if goType != nil && goType.Kind() == reflect.Pointer {
 		goType = goType.Elem()
 	}
 	t := r.byGoType[goType]

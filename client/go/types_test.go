@@ -45,7 +45,7 @@ func TestRegisteredTypesNameAndDecodeEvents(t *testing.T) {
 		"[Charged {4611686018427387905 } Charged {2 } Settled {} annal.TimerCanceled <nil>]")
 	for want, events := range map[annal.Code][]annal.NewEvent{
 		annal.ErrUnknownType:     {{Type: "Other"}, {Data: 7}},
-		annal.ErrInvalidArgument: {{Type: "Settled", Data: charged{}}},
+		annal.ErrInvalidArgument: {{Type: "Settled", Data: charged{}}, {Data: (*charged)(nil)}},
 		annal.ErrEventData:       {{Type: "Charged"}, {Type: "Charged", Data: annal.Params{"amount": 1}}},
 	} {
 		for _, event := range events {
@@ -68,6 +68,7 @@ func TestAnEventThatTheTypesWouldMisreadFailsEveryReader(t *testing.T) {
 		{"Charged", `{"amount": 5}`, annal.ErrEventData}, // a renamed JSON tag
 		{"Charged", `{"cents": 1.5}`, annal.ErrEventData},
 		{"Charged", ``, annal.ErrEventData},
+		{"Charged", `null`, annal.ErrEventData},
 	} {
 		stream := fmt.Sprint("Misread-", i)
 		query := annal.Streams(stream)
