@@ -412,8 +412,12 @@ int backup_dir_list_later(struct backup_dir *dir, const char *path,
 		struct backup_entry *entry = &dir->entries[i];
 
 		backup_dir_inspect(dir, entry);
-		if (entry->position > header->position &&
-		    memcmp(entry->cluster_id, header->cluster_id, sizeof header->cluster_id) == 0) {
+		const bool lacks_header = entry->state == BACKUP_ENTRY_BAD && entry->name != NULL &&
+					  entry->position == 0 && ends_with(entry->name, SUFFIX);
+
+		if (lacks_header || (entry->position > header->position &&
+				     memcmp(entry->cluster_id, header->cluster_id,
+					    sizeof header->cluster_id) == 0)) {
 			dir->entries[kept++] = *entry;
 		} else {
 			memory_free(entry->name);

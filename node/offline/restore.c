@@ -144,6 +144,45 @@ static int check_erasures_fit(const struct backup_erased *erased, struct error *
 		(uint64_t)((wanted + MIB - 1) / MIB));
 }
 
+/* An erasure of a higher level raises the store's, after which the previous release cannot open it. */
+static int check_hold(const struct restore *restore, struct error *error)
+{
+	const uint64_t hold = restore->settings.max_feature_level, level = restore->manifest.level;
+
+	if (hold == 0 || level <= MAX(hold, restore->header.level))
+		return 0;
+	return error_set(error, -EINVAL,
+			 "the later erasures require feature level %" PRIu64
+			 ", but max-feature-level is %" PRIu64 "; raise or remove that setting",
+			 level, hold);
+}
+
+static int check_snapshots(const struct restore *restore, struct error *error)
+{
+	const struct backup_erased *erased = restore->survey.erased;
+
+	if (erased == NULL || restore->allows_unverified ||
+	    backup_erased_unverified(erased).size == 0)
+		return 0;
+	return error_set(error, -EINVAL,
+			 "the unverified snapshots that are listed above may contain erased data. "
+			 "Restore again with --allow-unverified, and then erase those that do");
+}
+
+/* The cluster had collected some events before it added the tags, so the erasure neither lists nor matches them. */
+static int check_later_tags(const struct restore *restore, struct error *error)
+{
+	const struct backup_survey *survey = &restore->survey;
+
+	if (!survey->is_tagged_later || survey->erased == NULL || restore->allows_unverified ||
+	    !backup_erased_has_later_tags(survey->erased))
+		return 0;
+	return error_set(error, -EINVAL,
+			 "tags were added after the restore point, and a later erasure by tag may "
+			 "miss events that lack them. Restore a later point, or pass "
+			 "--allow-unverified, add the tags again, and repeat those erasures");
+}
+
 static int fill(struct restore *restore, struct error *error)
 {
 	struct backup_reader *reader = NULL;
@@ -161,6 +200,10 @@ static int fill(struct restore *restore, struct error *error)
 		status = check_erasures_fit(restore->survey.erased, error);
 	if (status == 0 && !restore->join)
 		restore_print_contents(restore);
+	if (status == 0)
+		status = check_hold(restore, error);
+	if (status == 0)
+		status = check_snapshots(restore, error);
 	if (status == 0)
 		status = finish(restore, error);
 	if (reader != NULL)
@@ -250,11 +293,12 @@ static int check_headers(const struct backup_dir *dir, struct error *error)
 		const struct backup_entry *entry = &dir->entries[i];
 
 		if (entry->state == BACKUP_ENTRY_BAD && entry->name != NULL && entry->position == 0)
-			return error_set(error, -EBADMSG,
-					 "%s; it may be the newest backup. If you do not need it, "
-					 "move it away, or pass the file that you want to restore "
-					 "instead of the directory",
-					 entry->problem);
+			return error_set(
+				error, -EBADMSG,
+				"%s; it may be the newest backup. If you do not need it, "
+				"move it away, or restore one file and pass the later erasures "
+				"with --erasures",
+				entry->problem);
 	}
 	return 0;
 }
@@ -324,6 +368,8 @@ static int list_later_files(struct restore *restore, struct error *error)
 	int status = backup_dir_list_later(&restore->later, restore->later_path, &restore->header,
 					   error);
 
+	if (status == 0 && restore->survey.newer.path == NULL)
+		return check_headers(&restore->later, error);
 	/* A user may have access to the file alone. */
 	return status == -EACCES ? 0 : status;
 }
@@ -564,6 +610,8 @@ int restore_run(struct restore *restore)
 		status = restore_undo_report(&restore->undo, &restore->plan, &error);
 	if (status == 0 && restore->tags != NULL)
 		status = try_tags(restore, &error);
+	if (status == 0)
+		status = check_later_tags(restore, &error);
 	if (status != 0)
 		return reject(restore, status, &error);
 	restore_consumers_report(&restore->consumers, &restore->undo);

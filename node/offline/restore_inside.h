@@ -20,7 +20,8 @@ struct restore {
 	struct backup_until until;
 	struct backup_plan plan;
 	bool join, is_dry_run;
-	bool joins_itself; /* --replace: settings.node_id is a random ID */
+	bool allows_unverified; /* erased data may return */
+	bool joins_itself;      /* --replace: settings.node_id is a random ID */
 	struct backup_survey survey;
 	bool is_surveyed;
 	bool has_snapshots, lacks_records; /* among the surveyed items */

@@ -34,6 +34,7 @@ static const char usage[] =
 	"                    `annal erasures --export`\n"
 	"  --trust-erasures  accept NEWER although it cannot prove that it has the backup's "
 	"history\n"
+	"  --allow-unverified  restore although an erasure may miss snapshots or untagged events\n"
 	"  --tags FILE       add tags to the events of a backup file, by the rules in FILE;\n"
 	"                    with --dry-run and without BACKUP, only check the syntax of FILE\n"
 	"  --allow-missed    with --tags: continue although a rule cannot tag some of its events\n"
@@ -93,6 +94,7 @@ static int take_options(struct restore *restore, int *argc, char **argv, struct 
 	restore->join = subcommand_take_flag(argc, argv, "--join");
 	restore->joins_itself = subcommand_take_flag(argc, argv, "--replace");
 	restore->is_dry_run = subcommand_take_flag(argc, argv, "--dry-run");
+	restore->allows_unverified = subcommand_take_flag(argc, argv, "--allow-unverified");
 	restore->undo.is_preview = restore->is_dry_run;
 	restore->survey.undo = restore->undo.count > 0 ? &restore->undo : NULL;
 	restore->survey.newer.is_trusted = subcommand_take_flag(argc, argv, "--trust-erasures");

@@ -135,8 +135,8 @@ static void print_unverified(const struct restore *restore)
 	file_flush_stdout();
 	fprintf(stderr,
 		"annald: warning: a snapshot of events that the backup lacks can contain erased "
-		"data. If there are such snapshots, the restore lists their streams as unverified, "
-		"but a dry run does not. For each listed stream that an erasure concerns, run "
+		"data. If there are such snapshots, the restore lists their streams, and requires "
+		"--allow-unverified. For each listed stream that an erasure concerns, run "
 		"`annal erase STREAM --versions 1` after the node has started\n");
 }
 
@@ -148,10 +148,6 @@ static void warn_of_tags(const struct restore *restore)
 		fprintf(stderr, "annald: warning: tags were added after the restore point, so "
 				"conditions and queries now overlook events. Add the tags again. "
 				"Events that were erased since then cannot get them back\n");
-	if (survey->is_tagged_later && survey->missed > 0)
-		fprintf(stderr, "annald: warning: an erasure by such a tag misses the events that "
-				"the cluster had already garbage-collected; repeat those erasures "
-				"once the tags are back\n");
 	if (survey->has_later_rules)
 		fprintf(stderr, "annald: warning: the kept tag rules changed after the restore "
 				"point. Check `annal tag list`, and repeat `annal tag add --keep` "

@@ -45,6 +45,8 @@ int backup_erased_check_snapshots(struct backup_erased *erased, struct store *st
 /* Returns the names of the streams that have unverified snapshots, as consecutive MessagePack binary values. */
 struct span backup_erased_unverified(const struct backup_erased *erased);
 
+/* Returns whether an erasure after the restore point selects events by a tag. */
+bool backup_erased_has_later_tags(const struct backup_erased *erased);
 /* Whether an erasure can leave snapshots unverified. Unlike their list, this is known before the store is filled. */
 bool backup_erased_is_unsure(const struct backup_erased *erased);
 /* After a pass, returns the memory that a node needs for an undo's repeated erasures, or 0 if it has enough. Otherwise, none is repeated. */

@@ -45,7 +45,11 @@ struct backup_survey {
 	void *arg;
 
 	const struct backup_entry *unreadable; /* the file of a plan at which a read has failed */
-	uint32_t missed;                       /* erasures after the restore point */
+	struct {
+		char path[PATH_MAX];
+		uint64_t position, hash;
+	} neighbor;      /* the last item of a later file that the restored log must have too */
+	uint32_t missed; /* erasures after the restore point */
 	struct later_accounts accounts;
 	bool knows_accounts;  /* no later change to an account can be in a missing file */
 	bool is_tagged_later; /* events were tagged after the restore point */

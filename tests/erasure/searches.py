@@ -125,7 +125,8 @@ def search_restore(world, backup, place, *options, **expectations):
     directory = os.path.join(world.directory, "restored")
     world.counts["restores"] += 1
     conf = world.bed.up[0].conf
-    printed = world.bed.must_run("annald", "restore", backup, *options, "--data", directory, "--config", conf)
+    options = (*options, "--allow-unverified", "--data", directory, "--config", conf)
+    printed = world.bed.must_run("annald", "restore", backup, *options)
     unverified = re.findall(r"^unverified snapshots: (.*)$", printed.decode(), re.MULTILINE)
     for person in (person for person in world.people if person.stream in unverified and person.first_kept == 1):
         world.report("unverified", f"{place} names {person.stream}, which has all its events")

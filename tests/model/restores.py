@@ -112,7 +112,7 @@ def start_restored(session, backup, path, count):
     shutil.rmtree(node.data)
     if path and "lists-" in path:
         check_cut_list(session, node, backup, path)
-    options = ("--erasures", path, *trust) if path else ()
+    options = ("--erasures", path, "--allow-unverified", *trust) if path else ()
     output = bed.must_run("annald", "restore", backup.path, *options, "--data", node.data, "--config", node.conf)
     unverified = set(re.findall(r"^unverified snapshots: (.*)$", output.decode(), re.MULTILINE))
     found = markers.search(node.data)  # before the node runs: erased data must never have been written

@@ -18,24 +18,17 @@
 
 struct mark {
 	uint64_t position, version;
-	const char *field;
+	bool lacks_data; /* erasing its data marks it at any feature level */
 	uint32_t stream; /* an entry of `mark_streams` */
 };
-
-/* Returns the field to erase. An event that lacks its data or its tags must not gain tags later, which erasing that field ensures. */
-static const char *choose_field(const struct tool_line *line)
-{
-	if (line->data_size == 0)
-		return "data";
-	return line->tags_count == 0 ? "tags" : "none";
-}
 
 void import_erased_add(struct import *import, uint32_t index, uint64_t position, uint64_t version)
 {
 	const struct batch *batch = import->sending;
 	const struct tool_line *line = &batch->events[index].line;
 	const char *stream = batch_stream(batch, index);
-	struct mark mark = {.position = position, .version = version, .field = choose_field(line)};
+	struct mark mark = {
+		.position = position, .version = version, .lacks_data = line->data_size == 0};
 
 	import->unmarked++;
 	if (!import->arguments->marks_erased)
@@ -49,7 +42,7 @@ void import_erased_add(struct import *import, uint32_t index, uint64_t position,
 static int compare(const void *left, const void *right)
 {
 	const struct mark *a = left, *b = right;
-	const int order = strcmp(a->field, b->field);
+	const int order = a->lacks_data - b->lacks_data;
 
 	return order != 0 ? order : (a->stream > b->stream) - (a->stream < b->stream);
 }
@@ -63,14 +56,14 @@ static uint32_t prepare_erasure(const struct import *import, const struct mark *
 	uint32_t covered = 1;
 
 	while (covered < count && covered < ERASURE_EVENTS &&
-	       strcmp(marks[covered].field, marks->field) == 0 &&
+	       marks[covered].lacks_data == marks->lacks_data &&
 	       (!by_stream || marks[covered].stream == marks->stream))
 		covered++;
 	mp_write_map(params, by_stream ? 5 : 4);
 	mp_put_string(params, "reason", "imported as erased");
 	mp_put_bool(params, "keep_snapshots", true);
 	mp_put_array(params, "fields", 1);
-	mp_write_string(params, marks->field);
+	mp_write_string(params, marks->lacks_data ? "data" : "none");
 	if (by_stream)
 		mp_put_string(
 			params, "stream",

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import time
 
-from annal_rpc import Connection, RpcError
+from annal_rpc import Connection, RpcError, event
 from case import Case
 from cluster import SMALL_SEGMENTS, Cluster, program
 from follower import Follower, files
@@ -163,6 +163,27 @@ class RestoreTest(RestoreCase):
                 self.assertFalse(os.path.exists(self.path("restored")))
                 code, output = self.try_restore(*source, "--erasures", self.path("list"))
                 self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
+
+    def test_a_later_file_with_another_history_or_without_a_header_stops_the_restore(self):
+        node, nightly = self.cluster[1], pathlib.Path(self.path("nightly"))
+        nightly.mkdir()
+        node.call("append", {"stream": "Setup-1", "events": [event()]})
+        node.stop()
+        shutil.copytree(node.data, self.path("snapshot"))
+        for name, count in ("reverted", 5), ("current", 1):
+            node.restart()
+            self.cluster.wait_writable()
+            node.call("append", {"stream": name, "events": [event() for _ in range(count)]})
+            self.backup(node, f"nightly/{name}.annal")
+            node.stop()
+            shutil.rmtree(node.data)
+            shutil.copytree(self.path("snapshot"), node.data)
+        for problem in "reverted.annal has another history", "may be the newest backup":
+            code, output = annald("restore", str(nightly / "current.annal"), "--dry-run")
+            self.assertEqual((code > 0, problem in output), (True, True), output)
+            (nightly / "reverted.annal").write_bytes(b"")
+        (nightly / "reverted.annal").unlink()
+        self.assertEqual(annald("restore", str(nightly / "current.annal"), "--dry-run")[0], 0)
 
     def test_a_copy_that_lacks_a_counted_erasure_or_the_requested_position_is_rejected(self):
         position = self.add("Customer-1", b"<secret>")

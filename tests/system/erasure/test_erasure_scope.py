@@ -273,8 +273,10 @@ class ScopeTest(BackupCase):
 
         node = self.cluster[1]
         node.stop()
-        for erasures, named in (("by-name", []), ("by-tag", ["Cut-1"])):
-            output = self.replace_data(node, self.path("old"), "--erasures", self.path(erasures))
+        code, output = annald("restore", self.path("old"), "--erasures", self.path("by-tag"), "--data", self.path("no"))
+        self.assertEqual((code, "Restore again with --allow-unverified" in output), (1, True), output)
+        for erasures, named, *accepts in (("by-name", []), ("by-tag", ["Cut-1"], "--allow-unverified")):
+            output = self.replace_data(node, self.path("old"), "--erasures", self.path(erasures), *accepts)
             self.assertEqual(re.findall(r"^unverified snapshots: (.*)$", output, re.MULTILINE), named)
             code, preview = annald("restore", self.path("old"), "--erasures", self.path(erasures), "--dry-run")
             self.assertEqual((code, "can contain erased data" in preview), (0, bool(named)), preview)

@@ -8,6 +8,7 @@ from pathlib import Path
 from annal_rpc import DATA, TAGS, RpcError, event, new_id
 from cluster import program
 from tag_case import RULE, SHORT_LOG, TagCase, add_batches, ask, by, head, pad, read, sell
+from test_backup import annald
 
 
 def append_unless(node, tag):
@@ -132,7 +133,7 @@ class OneNodeTest(TagCase):
         events = read(self.restored(*undo)[0], query=[{"types": ["A"]}])
         self.assertEqual([(found[DATA], found[TAGS]) for found in events], [(b"", [])] * 55)
 
-    def test_a_restore_before_a_tagging_warns_of_erasures_by_its_tags(self):
+    def test_a_restore_before_a_tagging_stops_at_erasures_by_its_tags(self):
         sell(self.node, "Gone-1", 50)
         before = sell(self.node, "S-1", 5)
         follower = self.follow()
@@ -143,9 +144,11 @@ class OneNodeTest(TagCase):
         self.wait_backed_up(follower)
         other = self.other_cluster(self.segments)
         other.stop()
-        warning = "repeat those erasures"
-        self.assertIn(warning, self.replace_data(other[1], follower.directory, "--until", str(before)))
-        self.assertNotIn(warning, self.replace_data(other[1], follower.directory))
+        earlier = (follower.directory, "--until", str(before))
+        code, output = annald("restore", *earlier, "--dry-run")
+        self.assertEqual((code, "repeat those erasures" in output), (1, True), output)
+        self.replace_data(other[1], *earlier, "--allow-unverified")
+        self.replace_data(other[1], follower.directory)
 
     def test_a_batch_does_not_use_the_reserve_of_a_full_disk(self):
         sell(self.node, "S-1", 10)

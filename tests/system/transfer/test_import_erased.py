@@ -33,6 +33,7 @@ class ImportErasedTest(Tool, LoginCase):
 
     def test_remaining_fields_are_kept_and_a_rerun_erases_nothing(self):
         lines = [erased(), erased(metadata=1, tags=["t"]), erased(data=1, metadata=2), erased(data=1, tags=["t"])]
+        lines[2]["metadata"] = {"annal.tags": ["seat:K12"]}
         path = self.file_of(*lines, lines[0])
         self.assertIn("4 events were marked", self.good(*IMPORT, path).err)
         for line, stored in zip(lines, self.good("export").lines(), strict=True):
