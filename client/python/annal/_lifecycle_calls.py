@@ -130,7 +130,10 @@ class LifecycleCalls(Calls):
         request |= {"allow_state_loss": allow_state_loss, "allow_unverified": allow_unverified}
         if allow_absent and "mask" not in request["fields"]:
             raise ValueError("'allow_absent' requires 'mask'")
-        return await self._erase(request, QUERY_TIMEOUT if timeout is None and query is not None else timeout)
+        if timeout is None and query is not None:
+            await self._call("ping", {}, None)  # an outage must end the call within the usual timeout
+            timeout = QUERY_TIMEOUT
+        return await self._erase(request, timeout)
 
     async def _erase(self, request: dict[str, Any], timeout: float | None) -> Erasure:
         async def send(**more: Any) -> Any:

@@ -358,6 +358,8 @@ export class Client<Events = AnyEvents> {
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
     const request = eraseToWire(which, how);
     request.query &&= this.registry.expand(request.query);
+    // An outage must end the call within the usual timeout.
+    if (request.query && options.timeoutMs === undefined) await this.requests.send("ping", {}, options);
     const timed = request.query ? { ...options, timeoutMs: options.timeoutMs ?? QUERY_TIMEOUT_MS } : options;
     const check = (samples: number[]) => findBadPlaceholder(this.requests, samples, how, options);
     const send = (params: Params) => this.end("erase", params, timed, "erase_checks");

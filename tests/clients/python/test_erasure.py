@@ -2,9 +2,11 @@
 
 import asyncio
 import functools
+import socket
 import unittest
 from unittest import mock
 
+import annal
 from annal import AsyncClient, Timeout
 from annal._erasure import read_erasure
 
@@ -26,6 +28,12 @@ class ErasureTest(unittest.TestCase):
         last = response(unverified_snapshots=["A-2"], next_unverified=None)
         both = read_erasure(response(unverified_snapshots=["A-1"], next_unverified="cursor"), [last])
         self.assertEqual((both.unverified_snapshots, both.more_unverified, both.events), (("A-1", "A-2"), False, 1))
+
+    def test_an_outage_ends_an_erasure_by_query_within_the_usual_timeout(self):
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            with annal.connect(f"annal://127.0.0.1:{unused.getsockname()[1]}?timeout_ms=100") as store:
+                self.assertRaises(annal.Unavailable, store.erase, annal.query(tags="t"), until=1)
 
     def test_a_stored_erasure_is_returned_although_a_page_of_its_list_fails(self):
         responses = [response(unverified_snapshots=["A-1"], next_unverified="cursor"), Timeout("no response")]
