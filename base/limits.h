@@ -38,6 +38,7 @@
 #define LIMIT_CONDITIONS        64u        /* of one append */
 #define LIMIT_CONSUMER_BYTES    1024u  /* name of a consumer, see storage/format/system_record.h */
 #define LIMIT_HOLDER_BYTES      255u   /* who holds a consumer */
+#define LIMIT_FORMER_QUERIES    16u    /* that are remembered for one consumer */
 #define LIMIT_CLAIMS            65536u /* whose end the leader remembers at once */
 #define LIMIT_STREAM_METADATA_BYTES (64 * KIB)
 #define LIMIT_ACCOUNT_NAME_BYTES    64u /* of a user or token */

@@ -25,7 +25,7 @@ static struct call *begin(struct annal_client *client, const char *method, const
 
 struct claim_options {
 	const struct annal_query *query; /* NULL: none */
-	bool at_end, skips;
+	bool at_end, skips, narrows;
 };
 
 static enum annal_code acquire(struct annal_client *client, const char *consumer,
@@ -33,7 +33,8 @@ static enum annal_code acquire(struct annal_client *client, const char *consumer
 			       struct annal_claim *claim)
 {
 	struct call *call = begin(client, "claim", consumer, holder,
-				  3u + options.at_end + options.skips + (options.query != NULL));
+				  3u + options.at_end + options.skips + options.narrows +
+					  (options.query != NULL));
 	struct annal_claim decoded = {0};
 	struct span answer;
 	const struct decode_field fields[] = {{"epoch", DECODE_U64, &decoded.epoch},
@@ -47,6 +48,8 @@ static enum annal_code acquire(struct annal_client *client, const char *consumer
 		mp_put_bool(&call->request.bytes, "at_end", true);
 	if (options.skips)
 		wire_write_text(&call->request.bytes, "widen", "skip");
+	if (options.narrows)
+		mp_put_bool(&call->request.bytes, "narrow", true);
 	if (options.query != NULL) {
 		mp_write_string(&call->request.bytes, "query");
 		wire_write_query(&call->request.bytes, options.query);
@@ -79,16 +82,17 @@ enum annal_code annal_claim_at_end(struct annal_client *client, const char *cons
 
 enum annal_code annal_claim_query(struct annal_client *client, const char *consumer,
 				  const char *holder, uint32_t ttl_ms,
-				  const struct annal_query *query, bool skip_earlier,
+				  const struct annal_query *query, unsigned allow,
 				  struct annal_claim *claim)
 {
 	REQUIRE(client, query, claim);
-	enum annal_code code =
-		acquire(client, consumer, holder, ttl_ms,
-			(struct claim_options){.query = query, .skips = skip_earlier}, claim);
+	const struct claim_options options = {.query = query,
+					      .skips = (allow & ANNAL_WIDEN_SKIP) != 0,
+					      .narrows = (allow & ANNAL_NARROW) != 0};
+	enum annal_code code = acquire(client, consumer, holder, ttl_ms, options, claim);
 
 	/* The cluster cannot store a query yet. */
-	if (code == ANNAL_INVALID_ARGUMENT && !skip_earlier &&
+	if (code == ANNAL_INVALID_ARGUMENT && !options.skips &&
 	    span_equal_string(decode_span(client->error.public.argument), "query"))
 		return annal_claim(client, consumer, holder, ttl_ms, claim);
 	return code;

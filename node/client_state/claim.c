@@ -5,11 +5,11 @@
 #include "base/map.h"
 #include "base/memory.h"
 #include "base/text.h"
+#include "node/client_state/claim_query.h"
 #include "node/net/error_answer.h"
 #include "node/read/system_read.h"
 #include "node/request/methods.h"
 #include "node/request/query_decode.h"
-#include "node/request/query_includes.h"
 #include "node/write/append_answer.h"
 #include "node/write/pending_write.h"
 #include "storage/format/reasons.h"
@@ -39,21 +39,13 @@ struct claims {
 	struct buffer states;
 };
 
-/* How the request's query relates to the stored one. */
-enum query_change {
-	QUERY_SAME, /* or the request has none */
-	QUERY_FIRST,
-	QUERY_NARROWER,
-	QUERY_WIDER, /* it adds anything, even if it also drops something */
-};
-
 struct claim {
 	struct pending_write write;   /* first */
 	struct span consumer, holder; /* point into the request */
 	uint64_t ttl_ms;
 	struct span query;      /* the same; empty: none */
 	bool widens, delivers;  /* `widen` is given, and is "deliver" */
-	bool keeps_query;       /* a narrower query is to be rejected */
+	bool narrows;           /* `narrow` is true */
 	uint64_t granted;       /* the epoch that this request has acquired, or 0 */
 	struct failure failure; /* for claim_fail */
 	bool releases, starts_at_end;
@@ -63,9 +55,8 @@ struct claim {
 	/* By the worker: what is stored. */
 	int status;
 	uint64_t head, position, epoch, stored_ttl_ms;
-	uint64_t deleted_at; /* the position of the checkpoint's deletion, or 0 */
-	enum query_change change;
-	uint64_t until; /* see storage/decide/checkpoint.h; write.item holds `passed` */
+	uint64_t deleted_at;        /* the position of the checkpoint's deletion, or 0 */
+	struct claim_query queries; /* loaded only if the request has a query */
 	struct failure stored_failure;
 	uint8_t stored_holder[LIMIT_HOLDER_BYTES];
 	size_t stored_holder_bytes; /* 0: nobody holds it */
@@ -124,18 +115,13 @@ static void answer_holder(struct claim *claim)
 {
 	struct buffer *answer = &claim->write.answer;
 	struct claim_state *state = state_of(claim);
-	bool has_passed = claim->query.size > 0 && claim->until > claim->position;
+	bool has_passed = claim_query_count_passed(&claim->queries, claim->position) > 0;
 
 	state->until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
 	state->is_renewed = true;
 	mp_write_map(answer, 4u + (claim->deleted_at > 0) + has_passed);
-	if (has_passed) {
-		mp_write_string(answer, "passed");
-		mp_write_map(answer, 2);
-		mp_put_u64(answer, "until", claim->until);
-		mp_write_string(answer, "query");
-		buffer_append_span(answer, buffer_span(&claim->write.item));
-	}
+	if (has_passed)
+		claim_query_put_passed(&claim->queries, claim->position, answer);
 	if (claim->deleted_at > 0)
 		mp_put_bool(answer, "recreated", true);
 	mp_put_u64(answer, "epoch", claim->epoch);
@@ -155,10 +141,7 @@ static void answer_held(struct claim *claim, uint64_t until_ms)
 	snprintf(message, sizeof message,
 		 "this consumer is claimed by '%.*s' until that claim expires",
 		 (int)claim->stored_holder_bytes, (const char *)claim->stored_holder);
-	error_answer_begin(answer, 3u + (claim->change == QUERY_NARROWER), STATUS_CLAIM_HELD,
-			   message);
-	if (claim->change == QUERY_NARROWER)
-		mp_put_bool(answer, "narrower", true);
+	error_answer_begin(answer, 3, STATUS_CLAIM_HELD, message);
 	mp_put_str(answer, "holder", span_of(claim->stored_holder, claim->stored_holder_bytes));
 	write_expires(claim, answer, until_ms);
 	mp_put_u64(answer, "retry_after_ms", left_ms > 0 ? (uint64_t)left_ms : 0);
@@ -250,29 +233,6 @@ static void record_failure(struct claim *claim)
 
 /* ---- looking, on a worker ---- */
 
-/* Sets `change`, and keeps the former query that the claim may have to store or report. Returns false if a query is corrupt. */
-static bool compare_queries(struct claim *claim, const struct system_checkpoint *stored)
-{
-	struct query_problem problem;
-	struct query ours, theirs;
-
-	if (claim->query.size == 0 || stored->query.size == 0)
-		return true;
-	query_init(&ours);
-	query_init(&theirs);
-	bool is_valid = query_decode(claim->query, "query", false, &ours, &problem) &&
-			query_decode(stored->query, "query", false, &theirs, &problem);
-
-	claim->change = !query_includes(&theirs, &ours)   ? QUERY_WIDER
-			: !query_includes(&ours, &theirs) ? QUERY_NARROWER
-							  : QUERY_SAME;
-	claim->until = stored->until > stored->position ? stored->until : 0;
-	buffer_append_span(&claim->write.item, claim->until > 0 ? stored->passed : stored->query);
-	query_close(&ours);
-	query_close(&theirs);
-	return is_valid;
-}
-
 static int parse_stored(struct claim *claim, struct span bytes)
 {
 	struct system_checkpoint stored;
@@ -280,8 +240,7 @@ static int parse_stored(struct claim *claim, struct span bytes)
 
 	if (record_parse(bytes, &record) != 0 || system_checkpoint_parse(&record, &stored) != 0 ||
 	    stored.holder.size > sizeof claim->stored_holder ||
-	    stored.failure.size > sizeof claim->stored_failure.reason ||
-	    !compare_queries(claim, &stored))
+	    stored.failure.size > sizeof claim->stored_failure.reason)
 		return error_set(
 			&claim->error, -EBADMSG,
 			"cannot read the consumer's checkpoint: the stored record is corrupt");
@@ -298,7 +257,10 @@ static int parse_stored(struct claim *claim, struct span bytes)
 						 .reason_bytes = stored.failure.size};
 	if (stored.failure.size > 0)
 		memcpy(claim->stored_failure.reason, stored.failure.data, stored.failure.size);
-	return 0;
+	if (claim->query.size == 0 || !stored.has_query)
+		return 0;
+	return claim_query_load(&claim->queries, claim->write.request->node->store, claim->consumer,
+				&stored, claim->query, &claim->error);
 }
 
 static int look(struct claim *claim)
@@ -311,9 +273,7 @@ static int look(struct claim *claim)
 	claim->position = claim->epoch = claim->deleted_at = claim->stored_holder_bytes = 0;
 	claim->stored_failure.reason_bytes = 0;
 	claim->head = page.head;
-	claim->change = claim->query.size > 0 ? QUERY_FIRST : QUERY_SAME;
-	claim->until = 0;
-	buffer_clear(&claim->write.item);
+	claim_query_clear(&claim->queries);
 	if (rc == 0 && page.count > 0)
 		rc = parse_stored(claim, buffer_span(&page.records));
 	buffer_close(&page.records);
@@ -350,9 +310,14 @@ static void add_failure(const struct claim *claim, struct system_checkpoint *che
 	checkpoint->failed_at = failure->position;
 }
 
-static bool rewinds(const struct claim *claim)
+static bool changes_query(const struct claim *claim)
 {
-	return claim->change == QUERY_WIDER && claim->delivers;
+	return claim->queries.adds || claim->queries.drops;
+}
+
+static bool stores_query(const struct claim *claim)
+{
+	return changes_query(claim) || (claim->query.size > 0 && claim->queries.stored.size == 0);
 }
 
 /* What was seen must still be so when it is decided. */
@@ -362,14 +327,15 @@ static void propose(struct claim *claim)
 	const uint64_t end = claim->deleted_at > 0 ? claim->deleted_at : claim->head;
 	struct system_checkpoint checkpoint = {.position = claim->starts_at_end ? end : 0,
 					       .ttl_ms = claim->ttl_ms,
-					       .query = claim->query};
+					       .has_query = stores_query(claim),
+					       .until = UINT64_MAX};
 	struct buffer *item = &claim->write.item;
 	struct record_fields fields;
 	uint8_t id[UUID_BYTES];
 	struct buffer text;
 
-	if (rewinds(claim))
-		checkpoint.passed = buffer_span(item);
+	if (claim->queries.adds && claim->delivers)
+		checkpoint.until = claim_query_done_until(&claim->queries, claim->query);
 	if (claim->releases)
 		add_failure(claim, &checkpoint);
 	else
@@ -379,6 +345,8 @@ static void propose(struct claim *claim)
 	buffer_clear(item);
 	size_t offset = command_item_begin(item);
 
+	if (checkpoint.has_query)
+		claim_query_add_record(&claim->queries, claim->consumer, claim->query, item);
 	command_item_add_checkpoint_section(item, &asked, &fields);
 	command_item_end(item, offset);
 	buffer_close(&text);
@@ -400,27 +368,33 @@ static void on_barrier(void *arg, uint64_t position)
 		look_anew(claim);
 }
 
-/* A wider query takes the claim at once, so that an instance with the former query passes over no more events. */
-static void widen(struct claim *claim)
+/* A declared change takes the claim at once, so that an instance with the former query handles no more events. */
+static void change_query(struct claim *claim)
 {
+	const struct claim_query *queries = &claim->queries;
 	struct request *request = claim->write.request;
 
-	if (claim->widens && claim->until == 0) {
-		propose(claim);
-		return;
-	}
-	if (claim->widens)
-		request_answer_invalid(
-			request, "widen",
-			"the consumer has not finished its last change of the query; "
-			"try again when its checkpoint has reached position %llu",
-			(unsigned long long)claim->until);
-	else
+	if (queries->adds && !claim->widens) {
 		request_answer_invalid(
 			request, "widen",
 			"query is wider than the consumer's, so it can match events that the "
 			"consumer has passed over; to change it, set 'widen' to \"deliver\" or "
 			"\"skip\", which says what happens to such events");
+	} else if (queries->drops && !claim->narrows) {
+		request_answer_invalid(
+			request, "narrow",
+			"query is narrower than the consumer's, so this instance would pass over "
+			"events; run the release that has the current query, or set 'narrow' if "
+			"those events are no longer to be handled");
+	} else if (queries->adds && !claim->delivers && queries->is_unfinished) {
+		request_answer_invalid(
+			request, "widen",
+			"the consumer is still handling the earlier events of its last wider "
+			"query; try again when it has caught up, or set 'widen' to \"deliver\"");
+	} else {
+		propose(claim);
+		return;
+	}
 	write_end(&claim->write);
 }
 
@@ -431,17 +405,11 @@ static void decide(struct claim *claim)
 	uint64_t until_ms = held ? state_of(claim)->until_ms : 0;
 	bool is_running = until_ms > (uint64_t)clock_monotonic_ms();
 
-	if (claim->change == QUERY_WIDER) {
-		widen(claim);
-	} else if (claim->change == QUERY_NARROWER && claim->keeps_query) {
-		request_answer_invalid(
-			claim->write.request, "keep_query",
-			"the consumer's query was widened, so this instance would pass "
-			"over events; replace it with one that has the wider query");
-		write_end(&claim->write);
+	if (changes_query(claim)) {
+		change_query(claim);
 	} else if (held && !own && is_running) {
 		answer_held(claim, until_ms);
-	} else if (own && !claim->releases && claim->change == QUERY_SAME &&
+	} else if (own && !claim->releases && !stores_query(claim) &&
 		   (is_running || claim->epoch == claim->granted)) {
 		answer_holder(claim);
 	} else if (claim->releases && !own && !claim->is_current) {
@@ -518,9 +486,10 @@ static void on_done(struct proposal *proposal, enum proposal_result result)
 	} else if (claim->overtaken) {
 		write->request->maybe_proposed = false; /* it did nothing */
 		look_anew(claim);
-	} else if (write->code == STATUS_OK && (rewinds(claim) || claim->until > 0)) {
+	} else if (write->code == STATUS_OK &&
+		   (changes_query(claim) || claim->queries.is_unfinished)) {
 		claim->granted = claim->epoch;
-		look_anew(claim); /* only the stored record has `passed` and `until` */
+		look_anew(claim); /* only the stored records say what has been passed */
 	} else if (write->code == STATUS_OK && !claim->releases) {
 		answer_holder(claim);
 	} else {
@@ -566,7 +535,7 @@ static bool get_query(struct request *request, struct claim *claim)
 
 	query_close(&query);
 	if (!is_valid || !request_arg_str(request, "widen", &widen) ||
-	    !request_arg_bool(request, "keep_query", &claim->keeps_query) ||
+	    !request_arg_bool(request, "narrow", &claim->narrows) ||
 	    (is_given && !request_arg_raw(request, "query", &claim->query)))
 		return false;
 	claim->widens = arguments_given(&request->arguments, "widen");
@@ -575,6 +544,8 @@ static bool get_query(struct request *request, struct claim *claim)
 		return request_arg_check(request, "widen", "must be \"deliver\" or \"skip\"");
 	if (claim->widens && !is_given)
 		return request_arg_check(request, "widen", "requires 'query'");
+	if (claim->narrows && !is_given)
+		return request_arg_check(request, "narrow", "requires 'query'");
 	/* Clients leave out a `query` that is rejected, for the sake of clusters that cannot store it. */
 	return request_arg_check(request, "consumer",
 				 claim->query.size > LIMIT_GROUP_QUERY_BYTES
@@ -615,6 +586,11 @@ static void begin(struct pending_write *write)
 		write_end(write);
 }
 
+static void close_claim(struct pending_write *write)
+{
+	claim_query_clear(&((struct claim *)write)->queries);
+}
+
 void method_claim(struct request *request)
 {
 	static const struct write_kind kind = {
@@ -622,6 +598,7 @@ void method_claim(struct request *request)
 		.begin = begin,
 		.decided = on_decided,
 		.done = on_done,
+		.close = close_claim,
 	};
 
 	write_route(request, &kind);

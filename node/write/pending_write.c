@@ -75,6 +75,8 @@ static struct request *free_write(struct pending_write *write)
 		write_line_leave(write);
 	if (write->large != NULL)
 		large_write_end(write->large);
+	if (write->kind->close != NULL)
+		write->kind->close(write);
 	request->node->writes_in_flight--;
 	clear_buffer(&write->item);
 	clear_buffer(&write->answer);

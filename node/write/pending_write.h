@@ -48,6 +48,8 @@ struct write_kind {
 	void (*decided)(struct proposal *proposal, const struct outcome *outcome);
 	/* Ends in write_answer() or write_lost(), now or later. NULL: at once, whatever the result is. */
 	void (*done)(struct proposal *proposal, enum proposal_result result);
+	/* Frees what the write owns, however it has ended. May be NULL. */
+	void (*close)(struct pending_write *write);
 };
 
 /* What an item may hide or restore: the versions below `before`, except for the last `keep` ones. */

@@ -44,18 +44,17 @@ static bool carry_claim(const struct system_checkpoint *stored, struct system_ch
 /* Returns whether it has changed *value. */
 static bool carry_query(const struct system_checkpoint *stored, struct system_checkpoint *value)
 {
-	if (stored->query.size == 0 || value->deleted)
-		return false;
-	if (value->query.size == 0)
-		value->query = stored->query;
-	if (value->passed.size > 0) {
-		value->until = stored->position;
-		value->position = 0;
-	} else if (value->position >= stored->position && value->position < stored->until) {
-		value->passed = stored->passed;
-		value->until = stored->until;
+	if (value->has_query) {
+		if (value->position > value->until)
+			value->position = value->until;
+		value->until = stored->position > stored->until ? stored->position : stored->until;
+	} else if (stored->has_query && !value->deleted) {
+		bool lowers = value->position < stored->position && value->position < stored->until;
+
+		value->has_query = true;
+		value->until = lowers ? value->position : stored->until;
 	}
-	return true;
+	return value->has_query;
 }
 
 enum checkpoint_verdict checkpoint_decide(const struct checkpoint_ask *ask,

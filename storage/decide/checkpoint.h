@@ -6,9 +6,10 @@
  * twice, and whoever held the consumer before is fenced off by the same record. Records that the holder stores later
  * carry the claim on, since the last one is all that is kept: a new leader finds there who holds the consumer.
  *
- * A claim can also store the consumer's query, which every later record carries on. A claim that has `passed` rewinds the
- * checkpoint to 0, so that the consumer gets the events that only its new query matches. `until` becomes the former position. Both
- * are carried on until the checkpoint reaches `until` again, or is moved back.
+ * A claim that stores a query (node/client_state/claim_query.h) has `until`: the highest position that the checkpoint may keep.
+ * It is lower than the stored position if the consumer is to get earlier events. In the stored record, `until` is the furthest
+ * position that the checkpoint had reached. Later records carry it on, and one that moves the checkpoint back lowers it too, so that
+ * a rewind repeats every event.
  */
 #ifndef STORAGE_CHECKPOINT_H
 #define STORAGE_CHECKPOINT_H

@@ -56,11 +56,6 @@ void system_record_fields(uint8_t id[UUID_BYTES], const char *type, const struct
 	fields->tag_count = 0;
 }
 
-static uint32_t query_pairs(const struct system_checkpoint *checkpoint)
-{
-	return checkpoint->query.size == 0 ? 0 : checkpoint->passed.size == 0 ? 1 : 3;
-}
-
 static void write_checkpoint(const struct system_checkpoint *checkpoint, struct buffer *text)
 {
 	if (checkpoint->deleted) {
@@ -69,15 +64,11 @@ static void write_checkpoint(const struct system_checkpoint *checkpoint, struct 
 	}
 	size_t more = checkpoint->holder.size + checkpoint->group.size + checkpoint->failure.size;
 
-	mp_write_map(text, (more > 0 ? 4u : 2u) + query_pairs(checkpoint));
+	mp_write_map(text, (more > 0 ? 4u : 2u) + checkpoint->has_query);
 	mp_put_u64(text, "position", checkpoint->position);
 	mp_put_u64(text, "epoch", checkpoint->epoch);
-	if (query_pairs(checkpoint) > 0)
-		mp_put_bin(text, "query", checkpoint->query);
-	if (query_pairs(checkpoint) > 1) {
-		mp_put_bin(text, "passed", checkpoint->passed);
+	if (checkpoint->has_query)
 		mp_put_u64(text, "until", checkpoint->until);
-	}
 	if (checkpoint->group.size > 0) {
 		mp_put_u64(text, "keep", checkpoint->keep);
 		mp_put_bin(text, "group", checkpoint->group);
@@ -140,15 +131,6 @@ void system_snapshot_fields(struct span stream, const struct system_snapshot *sn
 			     fields);
 }
 
-/* Reads `query`, `passed` and `until`. Returns the number of the map's other pairs, which include any malformed ones. */
-static uint32_t read_query(const msgpack_object *map, struct system_checkpoint *checkpoint)
-{
-	(void)mp_bin(mp_get(map, "query"), &checkpoint->query);
-	if (checkpoint->query.size > 0 && mp_u64(mp_get(map, "until"), &checkpoint->until))
-		(void)mp_bin(mp_get(map, "passed"), &checkpoint->passed);
-	return mp_pairs(map) - query_pairs(checkpoint);
-}
-
 static bool read_claim(const msgpack_object *map, struct system_checkpoint *checkpoint)
 {
 	return mp_str(mp_get(map, "holder"), &checkpoint->holder) && checkpoint->holder.size > 0 &&
@@ -179,7 +161,8 @@ int system_checkpoint_parse(const struct record *record, struct system_checkpoin
 	    !mp_u64(mp_get(map, "position"), &checkpoint->position) ||
 	    !mp_u64(mp_get(map, "epoch"), &checkpoint->epoch))
 		return -EBADMSG;
-	uint32_t pairs = read_query(map, checkpoint);
+	checkpoint->has_query = mp_u64(mp_get(map, "until"), &checkpoint->until);
+	uint32_t pairs = mp_pairs(map) - checkpoint->has_query;
 
 	if (pairs == 2)
 		return 0;

@@ -6,10 +6,10 @@
  *   $checkpoint-<consumer>   $checkpoint            {position: u64, epoch: u64}, and while the epoch is that of a
  *                                                   claim {…, holder: str, ttl_ms: u64}. From feature level 14 on, the
  *                                                   release of a failed holder has {…, failure: str, failed_at: u64}. From level
- *                                                   22 on, any of them can have {…, query: bin}, and with that
- *                                                   {…, passed: bin, until: u64} (storage/decide/checkpoint.h)
+ *                                                   22 on, any of them can have {…, until: u64} (storage/decide/checkpoint.h)
  *                            $checkpoint-deleted    {}
  *   $checkpoint-$group-<name> $checkpoint           {position: u64, epoch: u64, keep: u64, group: bin}
+ *   $query-<consumer>        $query                 see node/client_state/claim_query.h; from feature level 22 on
  *   $snapshot-<stream>       $snapshot              {version: u64, type: str, data: bin}
  *                            $snapshot-deleted      {}: all snapshots before it
  *   $$<stream>               $metadata              not a map: the bytes that the client gave; from feature level 12 on
@@ -31,6 +31,7 @@
 
 #define SYSTEM_CHECKPOINT_PREFIX "$checkpoint-"
 #define SYSTEM_GROUP_PREFIX      SYSTEM_CHECKPOINT_PREFIX "$group-"
+#define SYSTEM_QUERY_PREFIX      "$query-"
 #define SYSTEM_SNAPSHOT_PREFIX   "$snapshot-"
 #define SYSTEM_METADATA_PREFIX   "$$"
 #define SYSTEM_USER_PREFIX       "$user-"
@@ -52,9 +53,8 @@ struct system_checkpoint {
 	uint64_t keep;
 	struct span failure; /* the reason that the last holder has reported; empty: none */
 	uint64_t failed_at;  /* the position of the event that failed; 0: none */
-	struct span query;   /* of the consumer, as MessagePack; empty: unknown */
-	struct span passed;  /* a former query, whose events up to `until` are done; empty: none */
-	uint64_t until;
+	bool has_query;      /* the consumer has a stored query, and the record has `until` */
+	uint64_t until;      /* the former queries' events can be done up to this position */
 };
 
 struct system_snapshot {

@@ -547,14 +547,14 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         start: Start = "beginning",
         batch: int = 1,
         widen: Widen | None = None,
+        narrow: bool = False,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as a handler that run() calls for each matching event. It returns the events
         to append, or None.
 
         Its results are stored exactly once, despite crashes and concurrent instances, because they are appended
-        atomically with the checkpoint `name`. One instance works while the others wait.
-        The handler is called again for an event whose results were not stored, so external side effects can happen
-        twice. New events derive their IDs, correlation_id and causation_id from the handled event.
+        atomically with the checkpoint `name`. One instance works while the others wait. External side effects can
+        happen twice. New events derive their IDs, correlation_id and causation_id from the handled event.
 
         `on_error` says what happens when the handler fails: "stop" this consumer, "retry" with backoff, "skip" the
         event, or a function of (error, event, attempt) that returns one of these. With start="end", a process without
@@ -563,9 +563,9 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         With `batch`, the results of up to that many waiting events are stored in one append, which saves round trips.
         The handler then does not find the batch's earlier results in the store.
 
-        A query that is wider than the process's last one requires `widen`, which says whether to "deliver" or "skip"
-        the events that the process has passed over."""
-        return self._decorator(Process(self, name, self._registry.handled(query), on_error, start, batch, widen))
+        A wider query than the last needs `widen`, to "deliver" or "skip" earlier events; a narrower one, `narrow`."""
+        query = self._registry.handled(query)
+        return self._decorator(Process(self, name, query, on_error, start, batch, widen, narrow))
 
     def group[HandlerT: Handler](
         self,

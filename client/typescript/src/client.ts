@@ -434,7 +434,7 @@ export class Client<Events = AnyEvents> {
     handler: (event: StoredEvent<Events, Asked<Events, Asking>>) => Made<Events> | Promise<Made<Events>>,
     options: ProcessOptions<StoredEvent<Events, Asked<Events, Asking>>> = {},
   ): void {
-    refuseUnknown(options, ["onError", "start", "batch", "widen"], "process()");
+    refuseUnknown(options, ["onError", "start", "batch", "widen", "narrow"], "process()");
     const process = new Process(
       this as never,
       name,

@@ -18,7 +18,7 @@ import type {
   ReadEventMetadataWithGlobalPosition,
 } from "@event-driven-io/emmett";
 import type { Client } from "./client.js";
-import { Process } from "./consumers/process.js";
+import { Process, type ProcessOptions } from "./consumers/process.js";
 import { Interrupted } from "./consumers/runner.js";
 import { AccessDenied, CheckpointConflict } from "./errors.js";
 import type { StoredEvent } from "./events.js";
@@ -46,6 +46,8 @@ export interface AnnalConsumerOptions extends MessageConsumerOptions {
   query?: Query;
   /** Lets a processor select more events than before, and says whether to "deliver" or "skip" the earlier ones. */
   widen?: "deliver" | "skip";
+  /** Lets a processor select fewer events than before. */
+  narrow?: boolean;
 }
 
 type Durable<Options> = Omit<Options, "checkpoints" | "processingScope">;
@@ -93,7 +95,7 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
   isRunning = false;
   private readonly query: Query;
   private readonly context: AnnalHandlerContext<EventStore>;
-  private readonly widen: AnnalConsumerOptions["widen"];
+  private readonly change: Pick<ProcessOptions, "widen" | "narrow">;
   private readonly durable = new Map<AnyProcessor, Process>();
   private runners: Runner[] = [];
   private running: Promise<void> = Promise.resolve();
@@ -104,11 +106,11 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
     eventStore: EventStore,
     options: AnnalConsumerOptions,
   ) {
-    refuseUnknown(options, ["consumerId", "processors", "query", "widen"], "consumer()");
+    refuseUnknown(options, ["consumerId", "processors", "query", "widen", "narrow"], "consumer()");
     this.consumerId = options.consumerId ?? newId();
     this.processors = [...(options.processors ?? [])];
     this.query = options.query ?? {};
-    this.widen = options.widen;
+    this.change = { widen: options.widen, narrow: options.narrow };
     this.context = { eventStore, client };
   }
 
@@ -183,7 +185,7 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
       if (result?.type === "STOP") runner.stop();
     };
     const prepare = () => this.adoptCheckpoint(processor.id, name);
-    const options = { storeEach: true, prepare, begin, widen: this.widen };
+    const options = { storeEach: true, prepare, begin, ...this.change };
     const runner = new Process(client, name, narrow(this.query, types), handle, options);
     this.durable.set(processor, runner);
     this.processors.push(processor);

@@ -204,9 +204,8 @@ static enum annal_code follow(struct worker *worker)
 	struct annal_claim claimed;
 	pthread_t keeper;
 	const struct process *process = worker->process;
-	enum annal_code code =
-		annal_claim_query(worker->client, process->name, worker->holder, process->claim_ms,
-				  &process->query, false, &claimed);
+	enum annal_code code = annal_claim_query(worker->client, process->name, worker->holder,
+						 process->claim_ms, &process->query, 0, &claimed);
 
 	if (code != ANNAL_OK)
 		return code;

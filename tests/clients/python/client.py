@@ -89,7 +89,7 @@ class Consumer:
         if "faults" in request:
             logging.basicConfig()
         options = some(request, "on_error", "lease_ms", "max_attempts", "retry_ms", "concurrency", "batch")
-        options |= some(request, "widen")
+        options |= some(request, "widen", "narrow")
         start = "end" if request.get("from_end") else "beginning"
         getattr(store, request["do"])(request["name"], query(request["query"]), start=start, **options)(self.handle)
         self.thread = threading.Thread(target=self.run, daemon=True)

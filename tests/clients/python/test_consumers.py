@@ -415,6 +415,16 @@ class ClaimTest(ConsumerCase):
                 frozen.kill()
             self.assertEqual((calls, frozen.stdout.read()), ([1, 2, 3], ""))
 
+    def test_removals_cost_at_most_one_checkpoint_per_second(self):
+        last = self.append(*range(20))
+        self.start(self.recorder()[1])
+        self.store.checkpoint_wait(self.name, last)
+        began, head = time.monotonic(), self.store.head()
+        for before in range(2, 21):
+            self.store.stream_truncate(self.stream, before)
+        self.store.checkpoint_wait(self.name, head + 19)
+        self.assertLessEqual(self.store.head() - head - 19, time.monotonic() - began + 3)
+
     def test_a_follow_loop_that_stores_only_events_and_empty_batches_reaches_the_end_of_an_append(self):
         batches = self.store.follow(annal.query(streams=f"In-{self.name}"))
         self.assertTrue(next(batch for batch in batches if batch.live).live)

@@ -185,7 +185,8 @@ const requests = {
   async process(request) {
     const { name, on_error: onError } = request;
     const report = { calls: [], erased: [], running: true, error: null };
-    const options = { onError, start: request.from_end ? "end" : undefined, widen: request.widen };
+    const { widen, narrow } = request;
+    const options = { onError, start: request.from_end ? "end" : undefined, widen, narrow };
     store.process(name, query(request.query), handlerOf(request, report), options);
     return start(name, report);
   },

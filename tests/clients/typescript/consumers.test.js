@@ -22,6 +22,18 @@ const query = () => ({ categories: test.name });
 const checkpoint = async () => (await test.store.checkpointGet(test.name, { consistency: "linearizable" })).position;
 
 describe("a process", () => {
+  it("stores at most one checkpoint per second for removals", async () => {
+    const { store, name } = test;
+    const last = await test.put(Array.from({ length: 20 }, (_, data) => data));
+    store.process(name, query(), () => {});
+    store.run();
+    await store.checkpointWait(name, last);
+    const [began, head] = [performance.now(), await store.head()];
+    for (let before = 2; before <= 20; before++) await store.streamTruncate(test.stream, before);
+    await store.checkpointWait(name, head + 19);
+    assert.ok((await store.head()) - head - 19 <= (performance.now() - began) / 1000 + 3);
+  });
+
   it("lets a function choose the action for each attempt", async () => {
     const { store, name } = test;
     const last = await test.put([1, 2, 3]);

@@ -84,8 +84,16 @@ void client_claim(struct whole_client *client)
 	char holder[HOLDER_ROOM];
 
 	snprintf(holder, sizeof holder, "client-%u", client->number);
-	enum annal_code code = annal_claim(handle, WHOLE_CLAIMED_CONSUMER, holder,
-					   (uint32_t)os_between(50, 3000), &claim);
+	const uint32_t ttl_ms = (uint32_t)os_between(50, 3000);
+	/* Every third client has a query, and every sixth a wider one. A change of the query takes the claim at once. */
+	const struct annal_query_item item = {
+		.types = {(const char *[]){"A", "B"}, client->number % 6 == 0 ? 2 : 1}};
+	const struct annal_query query = {&item, 1};
+	enum annal_code code =
+		client->number % 3 == 0
+			? annal_claim_query(handle, WHOLE_CLAIMED_CONSUMER, holder, ttl_ms, &query,
+					    ANNAL_WIDEN_SKIP | ANNAL_NARROW, &claim)
+			: annal_claim(handle, WHOLE_CLAIMED_CONSUMER, holder, ttl_ms, &claim);
 
 	if (code == ANNAL_CLAIM_HELD)
 		whole_saw(WHOLE_SEEN_HELD);

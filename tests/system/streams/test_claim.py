@@ -47,8 +47,9 @@ class ClaimTest(SharedCase):
         self.assert_error("INVALID_ARGUMENT", self.client, "claim", params("b", wide), argument="widen")
         second = self.client.call("claim", params("b", wide, widen="deliver"))
         self.assertEqual((second["position"], second["passed"]), (0, {"query": narrow, "until": 7}))
-        self.assert_error("CLAIM_HELD", self.client, "claim", params("a", narrow), narrower=True)
-        self.assert_error("INVALID_ARGUMENT", self.client, "claim", params("a", narrow, keep_query=True))
+        self.assert_error(
+            "INVALID_ARGUMENT", self.client, "claim", params("a", narrow, widen="skip"), argument="narrow"
+        )
         put(3, second["epoch"])
         self.assert_error("INVALID_ARGUMENT", self.client, "claim", params("c", "all", widen="skip"), argument="widen")
         self.client.call("release", {"consumer": self.consumer, "holder": "b"})
@@ -59,6 +60,26 @@ class ClaimTest(SharedCase):
         self.assertNotIn("passed", self.client.call("claim", params("c", wide)))
         self.client.call("checkpoint_delete", {"consumer": self.consumer})
         self.assertNotIn("passed", self.client.call("claim", params("d", "all")))
+
+    def test_former_queries_are_remembered_outside_the_checkpoint(self) -> None:
+        def run(types: str, to: int, **more: Any) -> dict[str, Any]:
+            names = {"consumer": self.consumer, "holder": types, "ttl_ms": 60_000}
+            found = self.client.call("claim", {**names, "query": of(types), **more})
+            self.client.call("checkpoint_put", {"consumer": self.consumer, "position": to, "epoch": found["epoch"]})
+            return found
+
+        def of(types: str) -> list[dict[str, list[str]]]:
+            return [{"types": [name * 100 for name in types]}]
+
+        run("AB", 5)
+        self.assertEqual(run("A", 9, narrow=True)["position"], 5)
+        again = run("AB", 6, widen="deliver")
+        self.assertEqual((again["position"], again["passed"]), (5, {"query": of("A"), "until": 9}))
+        wider = run("ABC", 7, widen="deliver")
+        passed = {"query": of("AB"), "until": 6, "older": [{"query": of("A"), "until": 9}]}
+        self.assertEqual((wider["position"], wider["passed"]), (0, passed))
+        records = self.client.call("read_stream", {"stream": f"$checkpoint-{self.consumer}"})["events"]
+        self.assertNotIn("A" * 100, str(records))
 
     def test_renewing_writes_nothing(self) -> None:
         first = self.claim("a")

@@ -58,6 +58,7 @@ static void checkpoints_are_read_back(void **state)
 		{.position = UINT64_MAX},
 		{.position = 65536, .epoch = UINT64_MAX},
 		{.position = 3, .epoch = 4, .holder = span_of_string("me"), .ttl_ms = 5000},
+		{.position = 3, .has_query = true, .until = 9},
 		{.deleted = true},
 	};
 	uint8_t id[UUID_BYTES], id_before[UUID_BYTES] = {0};
@@ -78,6 +79,7 @@ static void checkpoints_are_read_back(void **state)
 		memcpy(id_before, id, UUID_BYTES);
 		assert_int_equal(system_checkpoint_parse(&record, &read), 0);
 		assert_int_equal(read.deleted, cases[i].deleted);
+		assert_int_equal(read.until, cases[i].until);
 		assert_int_equal(read.position, cases[i].position);
 		assert_int_equal(read.epoch, cases[i].epoch);
 		assert_true(span_equal(read.holder, cases[i].holder));

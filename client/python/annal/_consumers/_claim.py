@@ -35,9 +35,15 @@ class Claim:
     """One run's claim. Create it when the run starts, so that forked processes are different holders."""
 
     def __init__(
-        self, io: Io, consumer: str, at_end: bool = False, query: Query | None = None, widen: Widen | None = None
+        self,
+        io: Io,
+        consumer: str,
+        at_end: bool = False,
+        query: Query | None = None,
+        widen: Widen | None = None,
+        narrow: bool = False,
     ) -> None:
-        """The leader stores `query` with the checkpoint, and accepts a wider one only with `widen`."""
+        """The leader stores `query` with the checkpoint, and accepts another one only with `widen` or `narrow`."""
         self.seconds = CLAIM_SECONDS
         self.epoch = 0
         """The fencing token, or 0 until the claim is first acquired."""
@@ -45,10 +51,11 @@ class Claim:
         """Another instance may be working after this time. Renewals move it forward, and a lost claim sets it to 0."""
         self.was_deleted = False
         """The checkpoint was deleted. The consumer clears this when it has logged that."""
-        self.passed: tuple[Query, int] = Query(()), 0
-        """A former query, whose events up to that position are done."""
-        self._query, self._widen = query, widen
-        self._was_current = False  # the stored query was once this one, so a wider one is from a later release
+        self.passed: list[tuple[Query, int]] = []
+        """Former queries, whose events up to those positions are done."""
+        self._query = query
+        # Only the first claim declares a change. Otherwise, two releases could take the claim from each other forever.
+        self._change = {name: value for name, value in (("widen", widen), ("narrow", narrow)) if value}
         self._io = io
         self._names = {"consumer": consumer, "holder": new_holder()}
         self._at_end = at_end  # where a claim or a renewal creates the checkpoint again after a deletion
@@ -63,16 +70,16 @@ class Claim:
             try:
                 self._requested = True
                 response = await self._request_with_query()
-            except errors.ClaimHeld as held:
+            except errors.ClaimHeld:
                 self._requested = False
-                self._note_accepted(bool(held.fields.get("narrower")))
+                self._change = {}
                 if not await sleep(self.seconds / 10):
                     return False
             else:
-                self._note_accepted(False)
+                self._change = {}
                 self.epoch = int(response["epoch"])
-                passed = response.get("passed", {"query": "all", "until": 0})
-                self.passed = Query(() if passed["query"] == "all" else tuple(passed["query"])), passed["until"]
+                passed = [response["passed"], *response["passed"].get("older", ())] if "passed" in response else []
+                self.passed = [(Query(() if p["query"] == "all" else tuple(p["query"])), p["until"]) for p in passed]
                 self.held_until = asked_at + self.seconds
                 self._stop_renewing = self._io.repeat(self._renew, self.seconds / 3)
                 return True
@@ -80,17 +87,14 @@ class Claim:
     async def _request_with_query(self) -> Any:
         timeout = self._io.machine.address.timeout
         if self._query is not None:
-            more = {"keep_query": True} if self._was_current else {"widen": self._widen} if self._widen else {}
             try:
-                return await self._request(self._io, timeout, query=self._query.to_wire(), **more)
+                return await self._request(self._io, timeout, query=self._query.to_wire(), **self._change)
             except errors.InvalidArgument as error:
-                if self._widen or error.argument != "query":  # otherwise, the cluster cannot store a query yet
+                if (
+                    "widen" in self._change or error.argument != "query"
+                ):  # otherwise, the cluster cannot store a query yet
                     raise
         return await self._request(self._io, timeout)
-
-    def _note_accepted(self, is_narrower: bool) -> None:
-        self._was_current |= not is_narrower
-        self._widen = None  # otherwise, two releases could take the claim from each other forever
 
     async def is_current(self) -> bool:
         """Ask the leader whether the claim is still held under the same epoch."""

@@ -225,6 +225,7 @@ class SingleConsumer(Consumer):
     """A consumer of which one instance works while the others wait."""
 
     wants_life = False
+    stores_each_life = True  # otherwise, a lifecycle notification waits for the periodic checkpoint
     follows_checkpoint = True  # moving the checkpoint moves the consumer
     wake_at = math.inf  # when a wait for events ends at the latest, so that _tend() runs
 
@@ -326,7 +327,7 @@ class SingleConsumer(Consumer):
                     return
                 if batch is not None:
                     await self._take(batch)
-                    if batch.live:
+                    if batch.live and (self.stores_each_life or not batch.life):
                         await self._store()
                 await self._tend()
         finally:

@@ -31,6 +31,7 @@ lazy from .._client import AsyncClient
 class Process(SingleConsumer):
     handler: Callable[[Event], Any]
     wants_life = True
+    stores_each_life = False
 
     def __init__(
         self,
@@ -41,11 +42,12 @@ class Process(SingleConsumer):
         start: Start,
         batch: int,
         widen: Widen | None,
+        narrow: bool,
     ) -> None:
         super().__init__(store, name, query, on_error, start)
         if widen not in (None, "deliver", "skip"):
             raise ValueError(f"invalid widen {widen!r}: expected 'deliver' or 'skip'")
-        self.batch, self.widen = check_batch(batch), widen
+        self.batch, self.widen, self.narrow = check_batch(batch), widen, narrow
         self._live_at = 0  # no event up to this position was left out of the current subscription
         self._known_at = 0  # the current subscription sees every change up to this position
         self._hidden: dict[str, int] = {}  # by deleted stream: the position after which events may have been left out
@@ -53,7 +55,7 @@ class Process(SingleConsumer):
         self._batch_end = 0, 0  # the positions of the current batch's last event, and of the batch itself
 
     def _new_claim(self) -> Claim:
-        return Claim(self.io, self.name, self.start == "end", self.query, self.widen)
+        return Claim(self.io, self.name, self.start == "end", self.query, self.widen, self.narrow)
 
     async def _prepare(self) -> None:
         """Start a run without a checkpoint at the end of the log. A claim would start it at an earlier deletion."""
@@ -98,8 +100,10 @@ class Process(SingleConsumer):
 
     def _was_passed(self, event: Event) -> bool:
         """Return whether the event was handled before the query was widened."""
-        former, until = self.claim.passed
-        return event.position <= until and matches(former, event.stream, event.stored_type, event.tags)
+        return any(
+            event.position <= until and matches(former, event.stream, event.stored_type, event.tags)
+            for former, until in self.claim.passed
+        )
 
     async def _take(self, batch: Batch) -> None:
         if batch.life:
@@ -108,7 +112,7 @@ class Process(SingleConsumer):
                 return
         if batch.live:
             self._live_at = batch.position
-        if self.done < self.claim.passed[1]:
+        if any(self.done < until for _, until in self.claim.passed):
             batch = Batch([event for event in batch if not self._was_passed(event)], batch.position, batch.live)
         size = self.batch
         self._batch_end = batch[-1].position if batch else 0, batch.position

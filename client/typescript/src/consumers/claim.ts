@@ -45,13 +45,12 @@ export class Claim {
   atEnd = false;
   /** Set when the checkpoint was deleted. The consumer clears it. */
   wasDeleted = false;
-  /** The leader stores it with the checkpoint, and accepts a wider one only with `widen`. */
+  /** The leader stores it with the checkpoint, and accepts another one only with `change`. */
   query: Query | undefined;
-  widen: "deliver" | "skip" | undefined;
-  /** A former query, whose events up to that position are done. */
-  passed: { query: Query; until: number } | undefined;
-  /** Whether the stored query was once this one, so that a wider one is from a later release. */
-  private wasCurrent = false;
+  /** Only the first claim declares a change. Otherwise, two releases could take the claim from each other forever. */
+  change: { widen?: "deliver" | "skip"; narrow?: true } = {};
+  /** Former queries, whose events up to those positions are done. */
+  passed: { query: Query; until: number }[] = [];
   private readonly holder = newHolder();
   private held = false;
   private timer: NodeJS.Timeout | undefined;
@@ -76,28 +75,23 @@ export class Claim {
   }
 
   private async requestWithQuery(): Promise<Answer> {
-    const { query, widen } = this;
-    const more = this.wasCurrent ? { keep_query: true } : widen && { widen };
+    const { query, change } = this;
     try {
-      return await this.request(query ? { query: queryToWire(query), ...more } : {});
+      return await this.request(query ? { query: queryToWire(query), ...change } : {});
     } catch (error) {
-      if (widen || !(error instanceof InvalidArgument && error.argument === "query")) throw error;
+      if (change.widen || !(error instanceof InvalidArgument && error.argument === "query")) throw error;
       return this.request({}); // the cluster cannot store a query yet
     }
-  }
-
-  private noteAccepted(isNarrower: boolean): void {
-    this.wasCurrent ||= !isNarrower;
-    this.widen = undefined; // otherwise, two releases could take the claim from each other forever
   }
 
   /** Tries to acquire the claim, and starts renewing it. Returns false if another instance holds it. */
   async acquire(): Promise<boolean> {
     await this.stopRenewing();
     const granted = await this.requestWithQuery().catch(unlessHeld);
-    this.noteAccepted(granted instanceof ClaimHeld && granted.fields.narrower === true);
+    this.change = {};
     if (granted instanceof ClaimHeld) return false;
-    this.passed = granted.passed && { query: queryFromWire(granted.passed.query), until: granted.passed.until };
+    const passed = granted.passed ? [granted.passed, ...(granted.passed.older ?? [])] : [];
+    this.passed = passed.map(({ query, until }) => ({ query: queryFromWire(query), until }));
     if (granted.recreated) this.wasDeleted = true;
     [this.epoch, this.lost, this.renewed, this.held] = [granted.epoch, false, undefined, true];
     this.renewIn(Claim.ttlMs / 3);
@@ -146,7 +140,7 @@ export class Claim {
   /** Gives up the claim, so that a standby does not have to wait until it expires. Never throws. */
   async release(): Promise<void> {
     await this.stopRenewing();
-    this.wasDeleted = this.wasCurrent = false;
+    this.wasDeleted = false;
     if (this.epoch === 0) return;
     this.epoch = 0;
     const params = { consumer: this.consumer, holder: this.holder };

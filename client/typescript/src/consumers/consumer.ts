@@ -11,6 +11,7 @@
 
 import { inspect } from "node:util";
 import type { Client } from "../client.js";
+import { clearTimeout, setTimeout } from "../clock.js";
 import type { Subscription } from "../connection/subscription.js";
 import { CheckpointConflict, Closed, OtherStore, Unavailable, UnknownEventType } from "../errors.js";
 import { type Batch, checkpointToWire, type NewCheckpoint, type StoredEvent } from "../events.js";
@@ -89,6 +90,9 @@ export abstract class Consumer extends Runner {
   /** Whether take() also receives lifecycle notifications. */
   protected abstract readonly life: boolean;
 
+  /** If false, a lifecycle notification waits for the periodic checkpoint. */
+  protected readonly storesEachLife: boolean = true;
+
   /** Whether moving the checkpoint moves the consumer. */
   protected readonly followsCheckpoint: boolean = true;
 
@@ -144,12 +148,14 @@ export abstract class Consumer extends Runner {
       for (;;) {
         subscription.cancelled = false;
         await this.checkIn();
-        const batch = await io.next(subscription);
+        const owes = !this.storesEachLife && this.done > this.stored;
+        const timer = owes ? setTimeout(() => this.wake(), Math.max(this.storeAt - io.now(), 0)) : undefined;
+        const batch = await io.next(subscription).finally(() => clearTimeout(timer));
         if (batch === undefined && subscription.ended) throw new Interrupted();
         if (batch === undefined && this.leavesWhenIdle()) return;
-        if (batch === undefined) continue;
-        await this.take(batch);
-        if (batch.live || this.isCheckpointDue()) await this.storeProgress();
+        if (batch !== undefined) await this.take(batch);
+        const isUrgent = batch?.live && (this.storesEachLife || !batch.life);
+        if (isUrgent || ((batch || owes) && this.isCheckpointDue())) await this.storeProgress();
       }
     } finally {
       io.unfollow(subscription);

@@ -43,6 +43,8 @@ export interface ProcessOptions<Event = StoredEvent> extends ConsumerOptions<Eve
    * process has passed over.
    */
   widen?: "deliver" | "skip" | undefined;
+  /** Allows a query that lacks a part of the process's last one. */
+  narrow?: boolean | undefined;
 }
 
 /** The options that the Emmett adapter adds. */
@@ -68,6 +70,7 @@ type Result = Finished | { error: unknown };
 
 export class Process extends Consumer {
   protected readonly life = true;
+  protected override readonly storesEachLife = false;
   /** No event up to this position was left out of the current subscription. */
   private liveAt = 0;
   /** The current subscription sees every change up to this position. */
@@ -94,7 +97,8 @@ export class Process extends Consumer {
     this.claim.atEnd = startsAtEnd(options.start);
     if (![undefined, "deliver", "skip"].includes(options.widen))
       throw new TypeError(`invalid widen ${inspect(options.widen)}: expected 'deliver' or 'skip'`);
-    [this.claim.query, this.claim.widen] = [query, options.widen];
+    this.claim.query = query;
+    this.claim.change = { ...(options.widen && { widen: options.widen }), ...(options.narrow && { narrow: true }) };
   }
 
   /** Stores the starting position before the first claim, which would resume at an earlier checkpoint's deletion. */
@@ -155,8 +159,7 @@ export class Process extends Consumer {
 
   /** Returns whether the event was handled before the query was widened. */
   private wasPassed(event: StoredEvent): boolean {
-    const { passed } = this.claim;
-    return passed !== undefined && event.position <= passed.until && matches(passed.query, event);
+    return this.claim.passed.some(({ query, until }) => event.position <= until && matches(query, event));
   }
 
   protected async take({ events: all, life, live, position }: Batch): Promise<void> {
@@ -164,7 +167,7 @@ export class Process extends Consumer {
     this.results.clear();
     if (life) await this.takeLife(life, position, live);
     if (live) this.liveAt = position;
-    const events = this.claim.passed ? all.filter((event) => !this.wasPassed(event)) : all;
+    const events = this.claim.passed.length > 0 ? all.filter((event) => !this.wasPassed(event)) : all;
     this.batchEnd = { event: events.at(-1)?.position ?? 0, batch: position };
     for (const [index, event] of events.entries()) {
       while (event.position > this.done) {
