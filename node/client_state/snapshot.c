@@ -17,7 +17,7 @@
 #include "node/write/append.h"
 #include "node/write/append_answer.h"
 #include "node/write/late_snapshots.h"
-#include "node/write/pending_write.h"
+#include "node/write/write_line.h"
 #include "storage/format/erasure.h"
 
 #include <errno.h>
@@ -171,17 +171,17 @@ static bool get_type(struct request *request, struct span *type)
 }
 
 /*
- * Makes the item fail if an erasure follows the read. One that is applied already gives an expectation that never holds, so that
- * the response keeps its place among those of the connection's other writes.
+ * Makes the item fail if an erasure in the stream follows the read. A known one gives an expectation that never holds, so that the
+ * response keeps its place among those of the connection's other writes.
  */
-static void expect_no_erasure(struct put *put)
+static void expect_no_erasure(struct put *put, struct span stream)
 {
-	struct store *store = put->write.request->node->store;
+	struct node *node = put->write.request->node;
 	struct expectation erasures = {.kind = EXPECTATION_VERSION,
-				       .version = store_last_erasure(store),
 				       .stream = span_of_string(ERASURE_STREAM)};
 
-	if (store_has_erased_after(store, put->head))
+	if (!erased_streams_is_intact(write_lines_erased_streams(node), node->store, stream,
+				      put->head, &erasures.version))
 		erasures.version = INT64_MAX;
 	command_item_add_expectation(&put->write.item, &erasures);
 }
@@ -206,7 +206,7 @@ static bool make_put(struct pending_write *write)
 	check.version = snapshot.version;
 	command_item_add_expectation(&write->item, &check);
 	if (put->head != UINT64_MAX)
-		expect_no_erasure(put);
+		expect_no_erasure(put, check.stream);
 	add_record(write, check.stream, &snapshot, (struct expectation){.kind = EXPECTATION_ANY});
 	command_item_end(&write->item, offset);
 	late_snapshots_begin_put(request->node, &put->proposed, check.stream);

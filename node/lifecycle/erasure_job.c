@@ -1,5 +1,6 @@
 #include "node/lifecycle/erasure_job.h"
 
+#include "base/hash.h"
 #include "node/lifecycle/state_loss.h"
 
 #include <errno.h>
@@ -16,6 +17,8 @@ void erasure_job_close(struct erasure_job *job)
 	for (size_t i = 0; i < erasure_job_part_count(job); i++) {
 		buffer_close(&erasure_job_part(job, i)->snapshots);
 		buffer_close(&erasure_job_part(job, i)->scope);
+		buffer_close(&erasure_job_part(job, i)->frozen);
+		buffer_close(&erasure_job_part(job, i)->streams);
 	}
 	erasure_plan_close(&job->plan);
 	buffer_close(&job->positions);
@@ -57,6 +60,16 @@ bool erasure_job_add_snapshots(struct erasure_job *job, struct erasure_part *par
 
 /* ---- from one record's plan to the next ---- */
 
+static void append_hashes(struct buffer *into, const struct map *streams)
+{
+	for (uint32_t i = 0; i < streams->count; i++) {
+		const struct span stream = map_key(streams, &streams->entries[i]);
+		const uint64_t hash = hash64(stream.data, stream.size);
+
+		buffer_append(into, &hash, sizeof hash);
+	}
+}
+
 static void add_part(struct erasure_job *job)
 {
 	struct erasure_plan *plan = &job->plan;
@@ -65,11 +78,15 @@ static void add_part(struct erasure_job *job)
 		plan->may_have_collected && tag_trial_may_remove(&plan->tags, plan->fields);
 	struct erasure_part part = {.first = erasure_job_event_count(job),
 				    .count = erasure_plan_count(plan),
-				    .removes_copies = (plan->tags.removes || covers_backups) &&
-						      !plan->tags.has_frozen,
+				    .removes_copies = plan->tags.removes || covers_backups,
 				    .snapshot_count = plan->snapshot_count};
 
 	memcpy(part.id, plan->id, sizeof part.id);
+	buffer_append_span(&part.frozen, buffer_span(&plan->tags.frozen));
+	if (!plan->keeps_snapshots) {
+		append_hashes(&part.streams, &plan->streams);
+		append_hashes(&part.streams, &plan->snapshots);
+	}
 	erasure_scope_encode(&plan->scope, &part.scope);
 	buffer_append_span(&part.scope, buffer_span(&plan->terms));
 	buffer_append_span(&part.scope, buffer_span(&plan->snapshot_terms));
@@ -131,7 +148,8 @@ static void begin_next_plan(struct erasure_job *job)
 	plan->snapshot_bytes = plan->snapshot_count = 0;
 	buffer_clear(&plan->terms);
 	buffer_clear(&plan->snapshot_terms);
-	plan->more = plan->tags.removes = plan->tags.has_frozen = false;
+	plan->more = plan->tags.removes = false;
+	buffer_clear(&plan->tags.frozen);
 	buffer_clear(&plan->stored);
 	plan->erasure = (struct record){0};
 	buffer_close(&plan->scan.after);

@@ -22,6 +22,8 @@ struct erasure_part {
 	bool removes_copies;
 	uint32_t snapshot_count;
 	struct buffer snapshots, scope; /* as in struct erasure_record */
+	struct buffer frozen;           /* as in struct tag_trial */
+	struct buffer streams;          /* as in struct proposed_erasure */
 };
 
 struct erasure_job {

@@ -16,6 +16,9 @@ void erasure_job_encode(const struct erasure_job *job, const struct erasure_part
 	if (erasure_removes_derived_tags(fields)) {
 		buffer_append(&replacement, "", 1);
 		buffer_append_span(&replacement, buffer_span(&plan->tags.rules));
+		if (part->frozen.size > 0)
+			buffer_append(&replacement, "", 1);
+		buffer_append_span(&replacement, buffer_span(&part->frozen));
 	}
 	const struct erasure_record erasure = {
 		.count = part->count,

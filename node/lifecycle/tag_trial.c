@@ -8,8 +8,10 @@
 #include "storage/store/store_tag.h"
 #include "storage/tags/kurrent_tags.h"
 
-static_assert(1 + KEPT_RULES_BYTES_MAX + LIMIT_TAG_RULES + 1 <= ERASURE_RULES_BYTES_MAX,
-	      "a record has room for all kept rules");
+static_assert(1 + KEPT_RULES_BYTES_MAX + LIMIT_TAG_RULES + 2 +
+			      (1 + sizeof(uint64_t)) * ERASURE_POSITIONS_MAX <=
+		      ERASURE_RULES_BYTES_MAX,
+	      "a record has room for all kept rules, and can exempt all of its events");
 
 /* ---- the rules ---- */
 
@@ -57,7 +59,7 @@ void tag_trial_begin(struct tag_trial *trial, struct store *store, const struct 
 		return;
 	buffer_append_string(&trial->rules, "]");
 	trial->derived = memory_zeroed(1, sizeof *trial->derived);
-	const int rc = tag_rules_parse(&trial->derived->rules, buffer_span(&trial->rules), &error);
+	const int rc = tag_rules_parse(&trial->parsed, buffer_span(&trial->rules), &error);
 
 	ASSERT(rc == 0); /* they were parsed before */
 }
@@ -157,8 +159,8 @@ static struct verdict judge_mask(struct tag_trial *trial, const struct record *e
 	if (masked->values.size == 0)
 		return verdict;
 	if (trial->derived != NULL)
-		derived_tags_find(trial->derived, event, buffer_span(&masked->result.data),
-				  metadata);
+		derived_tags_find(trial->derived, &trial->parsed, event,
+				  buffer_span(&masked->result.data), metadata);
 	for (uint32_t i = 0; i < event->tag_count; i++)
 		judge_tag(trial, masked, event->tags[i], &verdict);
 	if (read_listed(trial, metadata))
@@ -185,9 +187,10 @@ int tag_trial_add(struct tag_trial *trial, struct store *store, const struct rec
 		verdict = judge_mask(trial, event, masked);
 	if (verdict.is_removed && (fields & ERASE_TAGS) == 0)
 		rc = check_history(trial, store, event->position, &is_frozen, error);
-	trial->removes |= verdict.is_removed && trial->can_remove;
+	trial->removes |= verdict.is_removed && trial->can_remove && !is_frozen;
 	trial->needs_level |= verdict.is_removed && !trial->can_remove;
-	trial->has_frozen |= is_frozen;
+	if (is_frozen)
+		mp_write_u64(&trial->frozen, event->position);
 	if ((verdict.stays || is_frozen || (verdict.is_removed && !trial->can_remove)) &&
 	    trial->staying++ == 0)
 		trial->first_staying = event->position;
@@ -206,6 +209,8 @@ void tag_trial_close(struct tag_trial *trial)
 		derived_tags_close(trial->derived);
 	memory_free(trial->derived);
 	buffer_close(&trial->rules);
+	tag_rules_close(&trial->parsed);
+	buffer_close(&trial->frozen);
 	map_close(&trial->tagged_masked);
 	buffer_close(&trial->listed);
 	buffer_close(&trial->text);

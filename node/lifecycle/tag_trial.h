@@ -10,14 +10,15 @@
 
 /* Starts zeroed. */
 struct tag_trial {
-	bool can_remove;              /* the cluster's feature level allows ERASE_COPIES */
-	struct buffer rules;          /* JSON: the kept rules that concern the mask; may be empty */
+	bool can_remove;     /* the cluster's feature level allows ERASE_COPIES */
+	struct buffer rules; /* JSON: the kept rules that concern the mask; may be empty */
+	struct tag_rules parsed;
 	struct derived_tags *derived; /* NULL if there are none */
 	bool removes;                 /* an event needs ERASE_COPIES; the caller resets it */
-	bool has_frozen;              /* an event must not get it; the same */
-	uint64_t staying;             /* events in which a copy stays */
-	uint64_t first_staying;       /* a position */
-	bool needs_level;             /* some of them stay only because of the feature level */
+	struct buffer frozen; /* MessagePack: the positions that must be exempt from it; the same */
+	uint64_t staying;     /* events in which a copy stays */
+	uint64_t first_staying; /* a position */
+	bool needs_level;       /* some of them stay only because of the feature level */
 
 	bool has_read_taggings;
 	struct map tagged_masked; /* the positions that a tagging lists as masked */

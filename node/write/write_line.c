@@ -10,6 +10,7 @@
 
 struct write_lines {
 	struct erased_ids *erased_ids;
+	struct erased_streams erased_streams;
 	struct overlong *overlong;
 	struct hash_table large_writes;
 };
@@ -35,6 +36,7 @@ struct write_lines *write_lines_new(struct node *node)
 void write_lines_free(struct write_lines *lines)
 {
 	erased_ids_free(lines->erased_ids);
+	erased_streams_close(&lines->erased_streams);
 	overlong_free(lines->overlong);
 	hash_table_close(&lines->large_writes);
 	memory_free(lines);
@@ -43,6 +45,11 @@ void write_lines_free(struct write_lines *lines)
 struct erased_ids *write_lines_erased_ids(struct node *node)
 {
 	return append_lines(node)->erased_ids;
+}
+
+struct erased_streams *write_lines_erased_streams(struct node *node)
+{
+	return &append_lines(node)->erased_streams;
 }
 
 struct overlong *write_lines_overlong(struct node *node)

@@ -18,6 +18,7 @@
 #ifndef NODE_WRITE_WRITE_LINE_H
 #define NODE_WRITE_WRITE_LINE_H
 
+#include "node/write/erased_streams.h"
 #include "node/write/overlong.h"
 #include "node/write/pending_write.h"
 
@@ -27,6 +28,7 @@ struct write_lines *write_lines_new(struct node *node);
 /* The workers must have ended. */
 void write_lines_free(struct write_lines *lines);
 struct erased_ids *write_lines_erased_ids(struct node *node);
+struct erased_streams *write_lines_erased_streams(struct node *node);
 struct overlong *write_lines_overlong(struct node *node);
 
 /* Takes a new write whose kind has make() or subject(), and starts it, now or later. */

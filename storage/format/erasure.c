@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/mp_tree.h"
 #include "storage/format/erasure_scope.h"
-#include "storage/format/mask.h"
 
 #include <errno.h>
 
@@ -104,6 +103,22 @@ struct span erasure_given(unsigned fields, struct span replacement)
 			   : replacement;
 }
 
+struct span erasure_rules(unsigned fields, struct span replacement, struct span *exempt)
+{
+	const size_t start = erasure_given(fields, replacement).size + 1;
+
+	*exempt = (struct span){0};
+	if (start >= replacement.size)
+		return (struct span){0};
+	const struct span rest = span_of(replacement.data + start, replacement.size - start);
+	const uint8_t *end = memchr(rest.data, 0, rest.size);
+
+	if (end == NULL)
+		return rest;
+	*exempt = span_of(end + 1, (size_t)(rest.data + rest.size - end - 1));
+	return span_of(rest.data, (size_t)(end - rest.data));
+}
+
 bool erasure_has_valid_mask(const struct erasure_record *erasure)
 {
 	struct error unused;
@@ -138,6 +153,17 @@ int erasure_parse(const struct record *record, struct erasure_record *erasure)
 void erasure_empty(const struct record *record, unsigned fields, struct span replacement,
 		   struct buffer *into)
 {
+	struct mask mask = {0};
+
+	if ((fields & ERASE_MASK) != 0)
+		mask_init(&mask, erasure_given(fields, replacement));
+	erasure_empty_parsed(record, fields, replacement, &mask, into);
+	mask_close(&mask);
+}
+
+void erasure_empty_parsed(const struct record *record, unsigned fields, struct span replacement,
+			  const struct mask *mask, struct buffer *into)
+{
 	size_t start = into->size;
 	struct mask_result masked = {0};
 	struct record_fields left = {.id = record->id,
@@ -149,11 +175,7 @@ void erasure_empty(const struct record *record, unsigned fields, struct span rep
 	if ((fields & ERASE_METADATA) == 0)
 		left.metadata = record->metadata;
 	if ((fields & ERASE_MASK) != 0) {
-		struct mask mask;
-
-		mask_init(&mask, erasure_given(fields, replacement));
-		mask_apply(&mask, left.data, left.metadata, &masked);
-		mask_close(&mask);
+		mask_apply(mask, left.data, left.metadata, &masked);
 		left.data = buffer_span(&masked.data);
 		left.metadata = buffer_span(&masked.metadata);
 	}

@@ -7,7 +7,8 @@
  *            positions     [u64, …], ascending: the events
  *            fields        u64, a set of enum erasure_field
  *            replacement   bin: the new data, or with ERASE_MASK the mask (mask.h). With ERASE_COPIES too, the mask is followed
- *                          by a zero byte and a JSON array of tag rules
+ *                          by a zero byte and a JSON array of tag rules, and optionally by another zero byte and the positions
+ *                          of the events that keep their tags, as MessagePack integers
  *            reason        str
  *            snapshots     [[stream, version], …]: snapshots of that version or later are erased too
  *            scope         bin (erasure_scope.h); optional, and only from LEVEL_SCOPES on. With it, `positions` may be empty
@@ -19,6 +20,7 @@
 #define STORAGE_ERASURE_H
 
 #include "base/mp.h"
+#include "storage/format/mask.h"
 #include "storage/format/record.h"
 
 #define ERASURE_STREAM           "$erasures"
@@ -26,7 +28,7 @@
 #define ERASURE_POSITIONS_MAX    4096u
 #define ERASURE_REASON_BYTES_MAX 255u
 #define ERASURE_DATA_BYTES_MAX   4096u      /* of the new data or the mask */
-#define ERASURE_RULES_BYTES_MAX  (17 * KIB) /* of what follows a mask */
+#define ERASURE_RULES_BYTES_MAX  (53 * KIB) /* of what follows a mask */
 
 enum erasure_field {
 	ERASE_DATA = 1,
@@ -62,6 +64,8 @@ static inline bool erasure_removes_derived_tags(unsigned fields)
 
 /* Returns the replacement as the request gave it, without any tag rules. */
 struct span erasure_given(unsigned fields, struct span replacement);
+/* Returns the tag rules after a mask, and sets *exempt to the packed positions after them. Both can be empty. */
+struct span erasure_rules(unsigned fields, struct span replacement, struct span *exempt);
 /* Append the data of the record. */
 void erasure_encode(const struct erasure_record *erasure, struct buffer *into);
 /* 0, or -EBADMSG: it is no such record. Spans point into the record. */
@@ -83,5 +87,8 @@ bool erasure_next_position(struct span *rest, uint64_t *position);
  */
 void erasure_empty(const struct record *record, unsigned fields, struct span replacement,
 		   struct buffer *into);
+/* The same with the replacement's mask already parsed. `mask` is ignored without ERASE_MASK. */
+void erasure_empty_parsed(const struct record *record, unsigned fields, struct span replacement,
+			  const struct mask *mask, struct buffer *into);
 
 #endif

@@ -132,7 +132,8 @@ static int is_dead(struct cleaning *cleaning, uint64_t position, bool may_read, 
 		 erasures_untagged_by(pass->erasures, position, cleaning->gc->state->position)) ||
 		was_dropped(cleaning, position) || is_hidden(pass->gone, position) ||
 		(is_tag && is_hidden(pass->tagless, position));
-	const bool is_retagged = is_tag && is_hidden(&pass->erasures->retagged, position);
+	const bool is_retagged = is_tag && is_hidden(&pass->erasures->retagged, position) &&
+				 erasures_may_mask_tag(pass->erasures, cleaning->name);
 
 	if (*dead || !((may_read && is_hidden(pass->hidden, position)) || is_retagged ||
 		       (is_tag && is_hidden(&pass->erasures->untagged, position))))

@@ -210,6 +210,8 @@ bool store_is_visible(struct store *store, uint64_t position, uint64_t *head);
 bool store_is_withheld(struct store *store, uint64_t position);
 /* Returns the number of the latest erasure, or 0. One atomic load. */
 uint64_t store_last_erasure(struct store *store);
+/* Returns the position of that erasure's record, or of a later one's. */
+uint64_t store_last_erasure_position(struct store *store);
 /* Returns whether reads omit data that was erased after this head. That begins just before the head reaches the erasure. */
 bool store_has_erased_after(struct store *store, uint64_t head);
 /* Whether an event has lost something by an erasure. Cheap. */

@@ -32,9 +32,14 @@ uint64_t store_last_erasure(struct store *store)
 	return atomic_load(&contents_of(store)->erasures.last);
 }
 
+uint64_t store_last_erasure_position(struct store *store)
+{
+	return atomic_load(&contents_of(store)->erasures.last_position);
+}
+
 bool store_has_erased_after(struct store *store, uint64_t head)
 {
-	return atomic_load(&contents_of(store)->erasures.last_position) > head;
+	return store_last_erasure_position(store) > head;
 }
 
 bool store_is_erased(struct store *store, uint64_t position)

@@ -363,9 +363,12 @@ static void sift_down(const struct list_cursor *cursors, uint32_t *heap, uint32_
 	heap[at] = moved;
 }
 
-static bool has_taken_tags(const struct matcher *matcher)
+/* Returns whether the group's list may hold events that have lost its tag. */
+static bool has_lost_tags(const struct matcher *matcher, const struct matcher_group *group)
 {
-	return matcher->erasures != NULL && erasures_have_taken_tags(matcher->erasures);
+	return group->is_tag && matcher->erasures != NULL &&
+	       (hidden_count(&matcher->erasures->untagged) > 0 ||
+		erasures_may_mask_tag(matcher->erasures, group->tag));
 }
 
 /* Finds out whether to skip a listed position: one that has lost the tag, or in a condition, where it would count, a hidden one. */
@@ -378,7 +381,8 @@ static int is_dead(struct matcher *matcher, const struct matcher_group *group, u
 
 	*dead = (erasures != NULL && is_hidden(&erasures->untagged, position)) ||
 		(matcher->decides && !matcher->counts_all && is_hidden(matcher->hidden, position));
-	if (*dead || erasures == NULL || !is_hidden(&erasures->retagged, position))
+	if (*dead || erasures == NULL || !is_hidden(&erasures->retagged, position) ||
+	    !erasures_may_mask_tag(erasures, group->tag))
 		return 0;
 	const int rc = get_record(matcher, position, &record, &hole, error);
 
@@ -646,10 +650,8 @@ struct list_cursor *matcher_single(struct matcher *matcher)
 	const struct matcher_item *item = items_of(matcher);
 
 	matcher_check(matcher);
-	bool has_dead = has_taken_tags(matcher);
-
 	if (item_count(matcher) != 1 || item->count != 1 || item->must_look ||
-	    groups_of(matcher)->count != 1 || (groups_of(matcher)->is_tag && has_dead))
+	    groups_of(matcher)->count != 1 || has_lost_tags(matcher, groups_of(matcher)))
 		return NULL;
 	return &cursors_of(matcher)[order_of(matcher)[groups_of(matcher)->first]];
 }
@@ -713,8 +715,6 @@ int matcher_add_between(struct matcher *matcher, uint64_t after, uint64_t last, 
 {
 	const struct matcher_group *groups = groups_of(matcher);
 	const struct between between = {.after = after, .last = last, .enough = enough};
-	bool all = matcher->counts_all ||
-		   (hidden_count(matcher->hidden) == 0 && !has_taken_tags(matcher));
 	int rc = 0;
 
 	matcher_check(matcher);
@@ -724,6 +724,9 @@ int matcher_add_between(struct matcher *matcher, uint64_t after, uint64_t last, 
 			struct list_cursor *list =
 				&cursors_of(matcher)[order_of(matcher)[groups[i].first + at]];
 			uint64_t *count = &counts[groups[i].number];
+			const bool all =
+				matcher->counts_all || (hidden_count(matcher->hidden) == 0 &&
+							!has_lost_tags(matcher, &groups[i]));
 
 			rc = all ? add_ranks(list, &between, count, error)
 				 : add_visible(matcher, &groups[i], list, &between, count, error);

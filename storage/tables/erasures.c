@@ -19,12 +19,19 @@ struct erasure {
 	struct erasure *next; /* a later one */
 	uint64_t version;     /* the number of the erasure */
 	uint64_t record;      /* the position of its record */
-	unsigned fields;
-	uint8_t *replacement;
-	size_t replacement_bytes;
+	struct parsed_erasure parsed;
+	uint8_t *replacement; /* `parsed` and `mask` point into it */
+	struct mask mask;
 	int64_t done_ms; /* 0: not yet */
 	size_t count;
 	struct pending_place places[];
+};
+
+/* Never changes, and stays until the store is closed. */
+struct rule_set {
+	struct rule_set *next;
+	struct buffer text;
+	struct tag_rules rules;
 };
 
 /* ---- the index of places; the lock is held ---- */
@@ -76,6 +83,7 @@ static void forget_first(struct erasures *erasures)
 			hidden_clear(&erasures->pending, position);
 	}
 	erasures->first = erasure->next;
+	mask_close(&erasure->mask);
 	memory_free(erasure->replacement);
 	memory_free(erasure);
 }
@@ -93,6 +101,12 @@ void erasures_close(struct erasures *erasures)
 {
 	while (erasures->first != NULL)
 		forget_first(erasures);
+	for (struct rule_set *set = erasures->rule_sets, *next; set != NULL; set = next) {
+		next = set->next;
+		buffer_close(&set->text);
+		tag_rules_close(&set->rules);
+		memory_free(set);
+	}
 	hash_table_close(&erasures->by_position);
 	memory_free(erasures->batch.positions);
 	hidden_close(&erasures->pending);
@@ -103,6 +117,33 @@ void erasures_close(struct erasures *erasures)
 	hidden_close(&erasures->dataless);
 	hidden_close(&erasures->lacking);
 	pthread_rwlock_destroy(&erasures->lock);
+}
+
+/* Returns the erasure's parsed tag rules, or NULL if it has no valid ones. */
+static const struct tag_rules *add_rules(struct erasures *erasures,
+					 const struct erasure_record *record)
+{
+	struct span exempt;
+	const struct span text = erasure_rules(record->fields, record->replacement, &exempt);
+	struct rule_set *set = erasures->rule_sets;
+	struct error ignored;
+
+	if (text.size == 0)
+		return NULL;
+	while (set != NULL && !span_equal(buffer_span(&set->text), text))
+		set = set->next;
+	if (set != NULL)
+		return &set->rules;
+	set = memory_zeroed(1, sizeof *set);
+	if (tag_rules_parse(&set->rules, text, &ignored) != 0) {
+		tag_rules_close(&set->rules);
+		memory_free(set);
+		return NULL;
+	}
+	buffer_append_span(&set->text, text);
+	set->next = erasures->rule_sets;
+	erasures->rule_sets = set;
+	return &set->rules;
 }
 
 static void note_events(struct erasures *erasures, const struct erasure_record *record)
@@ -123,8 +164,25 @@ static void note_events(struct erasures *erasures, const struct erasure_record *
 	}
 }
 
+static void parse_erasure(struct erasure *erasure, const struct erasure_record *asked,
+			  const struct tag_rules *rules)
+{
+	struct parsed_erasure *parsed = &erasure->parsed;
+
+	erasure->replacement = memory_copy(asked->replacement.data, asked->replacement.size);
+	*parsed = (struct parsed_erasure){
+		.fields = asked->fields,
+		.replacement = span_of(erasure->replacement, asked->replacement.size),
+		.mask = &erasure->mask,
+		.rules = rules};
+	(void)erasure_rules(parsed->fields, parsed->replacement, &parsed->exempt);
+	if ((parsed->fields & ERASE_MASK) != 0)
+		mask_init(&erasure->mask, erasure_given(parsed->fields, parsed->replacement));
+}
+
 static void add_pending(struct erasures *erasures, const struct record *record,
-			const struct erasure_record *asked, struct span snapshots)
+			const struct erasure_record *asked, const struct tag_rules *rules,
+			struct span snapshots)
 {
 	const struct erased_place *more = (const void *)snapshots.data;
 	size_t more_count = snapshots.size / sizeof *more;
@@ -135,9 +193,7 @@ static void add_pending(struct erasures *erasures, const struct record *record,
 
 	erasure->version = record->version;
 	erasure->record = record->position;
-	erasure->fields = asked->fields;
-	erasure->replacement = memory_copy(asked->replacement.data, asked->replacement.size);
-	erasure->replacement_bytes = asked->replacement.size;
+	parse_erasure(erasure, asked, rules);
 	while (erasure_next_position(&positions, &position))
 		add_place(erasures, erasure, (struct erased_place){.position = position});
 	for (size_t i = 0; i < more_count; i++)
@@ -154,12 +210,14 @@ static void add_pending(struct erasures *erasures, const struct record *record,
 void erasures_add(struct erasures *erasures, const struct record *record,
 		  const struct erasure_record *erasure, struct span snapshots, bool is_done)
 {
+	const struct tag_rules *rules = add_rules(erasures, erasure);
+
 	/* In this order, so that a thread that sees the number also sees the position. */
 	atomic_store(&erasures->last_position, record->position);
 	atomic_store(&erasures->last, record->version);
 	pthread_rwlock_wrlock(&erasures->lock);
 	if (!is_done)
-		add_pending(erasures, record, erasure, snapshots);
+		add_pending(erasures, record, erasure, rules, snapshots);
 	/* Under the lock, so that a read that finds an event emptied also finds it flagged, and the other way around. */
 	note_events(erasures, erasure);
 	pthread_rwlock_unlock(&erasures->lock);
@@ -230,11 +288,11 @@ static void apply_in_order(const struct erasures *erasures, struct record event,
 		qsort(found.data, count, sizeof(struct erasure *), compare_numbers);
 	for (size_t i = 0; i < count && sorted[i]->record <= head; i++) {
 		struct buffer *next = &steps[i % 2];
+		struct parsed_erasure step = sorted[i]->parsed;
 
+		step.fields |= common;
 		buffer_clear(next);
-		tag_copies_erase(&event, sorted[i]->fields | common,
-				 span_of(sorted[i]->replacement, sorted[i]->replacement_bytes),
-				 next);
+		tag_copies_erase_parsed(&event, &step, next);
 		int rc = record_parse(buffer_span(next), &event);
 
 		ASSERT(rc == 0);
@@ -266,13 +324,13 @@ bool erasures_apply(struct erasures *erasures, struct span bytes, uint64_t head,
 	     at = next_place(at)) {
 		if (at->erasure->record > head || !erasure_takes(&at->place, bytes))
 			continue;
-		fields |= at->erasure->fields;
-		if ((at->erasure->fields & ERASE_DATA) != 0 &&
+		fields |= at->erasure->parsed.fields;
+		if ((at->erasure->parsed.fields & ERASE_DATA) != 0 &&
 		    (replacing == NULL || replacing->version < at->erasure->version))
 			replacing = at->erasure;
 	}
 	if (replacing != NULL)
-		replacement = span_of(replacing->replacement, replacing->replacement_bytes);
+		replacement = replacing->parsed.replacement;
 	if (fields != 0 && record.stream.data[0] == '$') /* a snapshot or metadata */
 		erasure_empty(&record, ERASE_ALL, span_of(NULL, 0), into);
 	else if ((fields & ERASE_MASK) !=
@@ -308,28 +366,44 @@ bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t
 	pthread_rwlock_rdlock(&erasures->lock);
 	for (const struct pending_place *at = first_place(erasures, position); at != NULL;
 	     at = next_place(at))
-		if ((at->erasure->fields & ERASE_TAGS) != 0 && at->erasure->record < earliest)
+		if ((at->erasure->parsed.fields & ERASE_TAGS) != 0 &&
+		    at->erasure->record < earliest)
 			earliest = at->erasure->record;
 	pthread_rwlock_unlock(&erasures->lock);
 	return earliest == UINT64_MAX || earliest <= head;
+}
+
+bool erasures_may_mask_tag(const struct erasures *erasures, struct span tag)
+{
+	for (const struct rule_set *set = erasures->rule_sets; set != NULL; set = set->next)
+		if (tag_copies_may_derive(&set->rules, tag))
+			return true;
+	return false;
+}
+
+static bool has_tag(struct span record, struct span tag)
+{
+	struct record event;
+	const int rc = record_parse(record, &event);
+
+	ASSERT(rc == 0);
+	for (uint32_t i = 0; i < event.tag_count; i++)
+		if (span_equal(event.tags[i], tag))
+			return true;
+	return false;
 }
 
 bool erasures_leave_tag(struct erasures *erasures, struct span record, struct span tag,
 			uint64_t head)
 {
 	struct buffer erased = {0};
-	struct record event;
-	bool has_tag = false;
+	/* No erasure adds a tag, so a record that is rewritten already needs no further work. */
+	const bool stays =
+		has_tag(record, tag) && (!erasures_apply(erasures, record, head, &erased) ||
+					 has_tag(buffer_span(&erased), tag));
 
-	if (erasures_apply(erasures, record, head, &erased))
-		record = buffer_span(&erased);
-	const int rc = record_parse(record, &event);
-
-	ASSERT(rc == 0);
-	for (uint32_t i = 0; !has_tag && i < event.tag_count; i++)
-		has_tag = span_equal(event.tags[i], tag);
 	buffer_close(&erased);
-	return has_tag;
+	return stays;
 }
 
 bool erasures_have_taken_tags(const struct erasures *erasures)

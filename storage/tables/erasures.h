@@ -30,6 +30,7 @@ struct erased_place {
 };
 
 struct erasure;
+struct rule_set;
 
 /* Consecutive erasures whose records are rewritten together, so that each block is written once. */
 struct erasure_batch {
@@ -44,6 +45,8 @@ struct erasures {
 	struct erasure *waiting;        /* the first one that is not done */
 	struct hash_table by_position;  /* their places */
 	struct erasure_batch batch;     /* flush thread */
+	_Atomic(struct rule_set *)
+		rule_sets; /* the distinct tag rules of all masks; read without the lock */
 	/* These sets can be read without the lock. */
 	struct hidden pending;  /* the keys of `by_position` */
 	struct hidden untagged; /* events whose tags were erased */
@@ -96,6 +99,8 @@ bool erasures_untagged_by(struct erasures *erasures, uint64_t position, uint64_t
  */
 bool erasures_cover_reason(const struct erasures *erasures, uint64_t event, uint64_t stored);
 
+/* A quick test. Returns false if no mask has removed the tag from any event, and otherwise erasures_leave_tag decides. */
+bool erasures_may_mask_tag(const struct erasures *erasures, struct span tag);
 /* Returns whether the event has the tag after the erasures up to position `head`. */
 bool erasures_leave_tag(struct erasures *erasures, struct span record, struct span tag,
 			uint64_t head);

@@ -17,8 +17,8 @@ static bool contains(const struct span *tags, uint32_t count, struct span tag)
 	return false;
 }
 
-void derived_tags_find(struct derived_tags *derived, const struct record *event, struct span data,
-		       struct span metadata)
+void derived_tags_find(struct derived_tags *derived, const struct tag_rules *rules,
+		       const struct record *event, struct span data, struct span metadata)
 {
 	const struct record *before = &derived->before.tagged;
 	const struct record *after = &derived->after.tagged;
@@ -26,11 +26,11 @@ void derived_tags_find(struct derived_tags *derived, const struct record *event,
 
 	derived->count = 0;
 	untagged.tag_count = 0;
-	if (!tagger_apply(&derived->before, &derived->rules, &untagged, false))
+	if (!tagger_apply(&derived->before, rules, &untagged, false))
 		return;
 	untagged.data = data;
 	untagged.metadata = metadata;
-	(void)tagger_apply(&derived->after, &derived->rules, &untagged, false);
+	(void)tagger_apply(&derived->after, rules, &untagged, false);
 	for (uint32_t i = 0; i < before->tag_count; i++)
 		if (!contains(after->tags, after->tag_count, before->tags[i]))
 			derived->lost[derived->count++] = before->tags[i];
@@ -43,9 +43,17 @@ bool derived_tags_has(const struct derived_tags *derived, struct span tag)
 
 void derived_tags_close(struct derived_tags *derived)
 {
-	tag_rules_close(&derived->rules);
 	tagger_close(&derived->before);
 	tagger_close(&derived->after);
+}
+
+bool tag_copies_may_derive(const struct tag_rules *rules, struct span tag)
+{
+	for (uint32_t i = 0; i < rules->count; i++)
+		if (rules->all[i].source == TAG_SOURCE_KURRENT ||
+		    span_begins_with(tag, buffer_span(&rules->all[i].prefix)))
+			return true;
+	return false;
 }
 
 /* ---- the list in the metadata ---- */
@@ -130,40 +138,66 @@ static void append_without(const struct record *event, const struct derived_tags
 }
 
 static void append_without_derived(const struct record *event, const struct record *masked,
-				   struct span rules, struct buffer *into)
+				   const struct tag_rules *rules, struct buffer *into)
 {
-	struct derived_tags *derived = memory_zeroed(1, sizeof *derived);
-	struct error ignored;
+	struct derived_tags derived = {0};
 
-	if (tag_rules_parse(&derived->rules, rules, &ignored) == 0)
-		derived_tags_find(derived, event, masked->data, masked->metadata);
-	append_without(masked, derived, into);
-	derived_tags_close(derived);
-	memory_free(derived);
+	derived_tags_find(&derived, rules, event, masked->data, masked->metadata);
+	append_without(masked, &derived, into);
+	derived_tags_close(&derived);
+}
+
+static bool is_exempt(struct span exempt, uint64_t event)
+{
+	for (uint64_t position; exempt.size > 0 && erasure_next_position(&exempt, &position);)
+		if (position == event)
+			return true;
+	return false;
+}
+
+void tag_copies_erase_parsed(const struct record *event, const struct parsed_erasure *erasure,
+			     struct buffer *into)
+{
+	const unsigned fields = erasure->fields;
+	const bool erases_tags = (fields & ERASE_TAGS) != 0;
+
+	if ((fields & ERASE_COPIES) == 0 ||
+	    (!erases_tags &&
+	     (erasure->rules == NULL || is_exempt(erasure->exempt, event->position)))) {
+		erasure_empty_parsed(event, fields, erasure->replacement, erasure->mask, into);
+		return;
+	}
+	struct buffer bytes = {0};
+	struct record erased;
+
+	erasure_empty_parsed(event, fields, erasure->replacement, erasure->mask, &bytes);
+	const int rc = record_parse(buffer_span(&bytes), &erased);
+
+	ASSERT(rc == 0);
+	if (erases_tags)
+		append_without(&erased, NULL, into);
+	else
+		append_without_derived(event, &erased, erasure->rules, into);
+	buffer_close(&bytes);
 }
 
 void tag_copies_erase(const struct record *event, unsigned fields, struct span replacement,
 		      struct buffer *into)
 {
-	if ((fields & ERASE_COPIES) == 0) {
-		erasure_empty(event, fields, replacement, into);
-		return;
-	}
-	const size_t rules_at = erasure_given(fields, replacement).size + 1;
-	struct buffer bytes = {0};
-	struct record erased;
+	struct mask mask = {0};
+	struct parsed_erasure erasure = {
+		.fields = fields, .replacement = replacement, .mask = &mask};
+	const struct span text = erasure_rules(fields, replacement, &erasure.exempt);
+	struct tag_rules *rules = text.size > 0 ? memory_zeroed(1, sizeof *rules) : NULL;
+	struct error ignored;
 
-	erasure_empty(event, fields, replacement, &bytes);
-	const int rc = record_parse(buffer_span(&bytes), &erased);
-
-	ASSERT(rc == 0);
-	if ((fields & ERASE_TAGS) != 0)
-		append_without(&erased, NULL, into);
-	else if (rules_at < replacement.size)
-		append_without_derived(
-			event, &erased,
-			span_of(replacement.data + rules_at, replacement.size - rules_at), into);
-	else
-		buffer_append_span(into, erased.bytes);
-	buffer_close(&bytes);
+	if ((fields & ERASE_MASK) != 0)
+		mask_init(&mask, erasure_given(fields, replacement));
+	if (rules != NULL && tag_rules_parse(rules, text, &ignored) == 0)
+		erasure.rules = rules;
+	tag_copies_erase_parsed(event, &erasure, into);
+	if (rules != NULL)
+		tag_rules_close(rules);
+	memory_free(rules);
+	mask_close(&mask);
 }

@@ -111,6 +111,27 @@ class SnapshotTest(CheckCase):
         ask(self.node, "snapshot_put", **put | {"data": b"clean"}, head=erased)
         self.assertEqual(self.snapshot("S-1")["data"], b"clean")
 
+    def test_erasures_in_other_streams_reject_no_snapshot(self) -> None:
+        put = {"stream": "Wallet-1", "version": 1, "data": b"300", "head": self.add({}, stream="Wallet-1")}
+        last = self.add({}, count=40)
+        with self.node.connect() as eraser, self.node.connect() as writer:
+            erasing = [eraser.begin("erase", {"positions": [last - number]}) for number in range(40)]
+            for one in erasing:
+                writer.call("snapshot_put", put)
+                one.wait(60)
+        ask(self.node, "snapshot_put", **put)
+
+    def test_a_restarted_node_rejects_a_snapshot_from_before_an_erasure(self) -> None:
+        first, put = self.add({"name": "Anna"}), {"stream": "S-1", "version": 1, "data": b"Anna"}
+        erased = self.erase(positions=[first])["position"]
+        self.node.kill()
+        self.node.restart()
+        self.erase(positions=[self.add({}, stream="S-2")])
+        with self.assertRaises(RpcError) as raised:
+            ask(self.node, "snapshot_put", **put, head=first)
+        self.assertEqual(raised.exception.code, "CONDITION_FAILED")
+        ask(self.node, "snapshot_put", **put, head=erased)
+
     def test_a_snapshot_that_races_with_an_erasure_is_rejected_or_erased(self) -> None:
         with self.node.connect() as eraser, self.node.connect() as writer:
             for number in range(20):
@@ -189,7 +210,14 @@ class TagCopyTest(CheckCase):
         add_batches(self.node, include_masked=True)
         for node in self.node, self.join(2):
             self.assert_indexed(node, {position: ["phone:555-0100", "u:1"]}, f"email:{EMAIL}")
-        self.assert_needs("allow_tag_copies", **masking("data.phone", positions=[position]))
+        other = self.add({"email": "ben@example.org", "phone": "555-0100"})
+        request = masking("data.phone", positions=[position, other])
+        self.assert_needs("allow_tag_copies", **request)
+        self.backup(self.node, "old")
+        self.assertEqual(self.erase(**request, allow_tag_copies=True)["remains"]["tag_copies"], 1)
+        pathlib.Path(self.path("list")).write_text(self.good("erasures", "--export").out, encoding="utf-8")
+        for node in self.node, self.restored(self.path("old"), "--erasures", self.path("list"))[0]:
+            self.assert_indexed(node, {position: ["phone:555-0100", "u:1"], other: ["email:ben@example.org"]})
 
     def test_a_writers_own_tag_must_be_erased_or_accepted(self) -> None:
         data = {"email": EMAIL, "who": {"name": "Bo"}, "customer": {"id": 7}, "age": 7, "kind": "seat"}
