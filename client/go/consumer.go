@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -35,6 +36,8 @@ type Consumer struct {
 	// Widen lets Query be wider than the one that the consumer has run with. "deliver" or "skip" says what happens to the
 	// earlier events that only the new query matches.
 	Widen string
+	// Narrow lets Query lack a part of the one that the consumer has run with.
+	Narrow bool
 	// Retry repeats a failed event until it succeeds, while later events wait. By default, a failure stops the consumer.
 	// To skip an event, return nil from the handler.
 	Retry bool
@@ -94,10 +97,14 @@ type consumerRun struct {
 	failedAt  uint64 // the position of the latest failure
 	failures  int    // at that position
 
-	wasCurrent  bool   // the stored query was once this run's, so a wider one is from a later release
-	passed      Query  // the query before it was widened
-	passedUntil uint64 // the events of that query are done up to this position
-	hidden      hiddenStreams
+	passed []formerQuery
+	hidden hiddenStreams
+}
+
+// A formerQuery is one that the consumer had before it was widened. Its events are done up to a position.
+type formerQuery struct {
+	query Query
+	until uint64
 }
 
 func (r *consumerRun) run(ctx context.Context) error {
@@ -158,31 +165,41 @@ func (r *consumerRun) claim(ctx context.Context, clusterID string, params Params
 	return checkpoint, result, result.check()
 }
 
-// acquire claims the consumer with its query, so that the leader can reject a wider one. It also returns the cluster's ID.
+// acquire claims the consumer with its query, so that the leader can reject an undeclared change. It also returns the
+// cluster's ID.
 func (r *consumerRun) acquire(ctx context.Context) (Checkpoint, string, error) {
-	params := Params{"query": r.Query}
-	if r.model != nil {
-		clear(params) // its bookmark has the query
-	} else if r.wasCurrent {
-		params["keep_query"] = true
-	} else if r.Widen != "" {
+	params := Params{}
+	if r.model == nil { // a read model's bookmark has its query
+		params["query"] = r.Query
+	}
+	if r.Widen != "" {
 		params["widen"] = r.Widen
 	}
+	if r.Narrow {
+		params["narrow"] = true
+	}
 	checkpoint, result, err := r.claim(ctx, "", params)
-	if failure := asError(err); failure.Code == ErrInvalidArgument && failure.text("argument") == "query" && r.Widen == "" {
+	argument := asError(err).text("argument")
+	if r.Widen == "" && (argument == "query" || (argument == "narrow" && r.Narrow)) {
 		checkpoint, result, err = r.claim(ctx, "", Params{}) // below feature level 22, the cluster stores no query
-	} else if err == nil || errors.Is(err, ErrClaimHeld) {
-		r.wasCurrent = r.wasCurrent || asError(err).Fields["narrower"] != true
-		r.Widen = "" // otherwise, two releases could take the claim from each other forever
+	}
+	if err == nil || errors.Is(err, ErrClaimHeld) {
+		r.Widen, r.Narrow = "", false // otherwise, two releases could take the claim from each other forever
 	}
 	if err != nil {
 		return Checkpoint{}, "", err
 	}
-	r.passedUntil = 0
-	if passed, ok := result.fields["passed"].(map[string]any); ok {
-		r.passedUntil, _ = toUint(passed["until"])
-		if r.passed, err = queryOf(passed["query"]); err != nil {
-			return Checkpoint{}, "", corrupt(err)
+	r.passed = nil
+	if latest, ok := result.fields["passed"].(map[string]any); ok {
+		older, _ := latest["older"].([]any)
+		for _, entry := range append(older, latest) {
+			fields, _ := entry.(map[string]any)
+			until, _ := toUint(fields["until"])
+			query, err := queryOf(fields["query"])
+			if err != nil {
+				return Checkpoint{}, "", corrupt(err)
+			}
+			r.passed = append(r.passed, formerQuery{query, until})
 		}
 	}
 	return checkpoint, result.clusterID, nil
@@ -297,7 +314,7 @@ func handlerFailure(ctx context.Context, position uint64, err error) error {
 
 // handleEvent appends the event's output together with the checkpoint `reached`.
 func (r *consumerRun) handleEvent(ctx context.Context, event Event, reached uint64) error {
-	if event.Position <= r.passedUntil && r.passed.matches(event) {
+	if slices.ContainsFunc(r.passed, func(p formerQuery) bool { return event.Position <= p.until && p.query.matches(event) }) {
 		return nil
 	}
 	event.Attempt = 1

@@ -172,6 +172,9 @@ func (c *Client) sendErasure(ctx context.Context, params Params, isDryRun bool) 
 	request := call{method: MethodErase, params: maps.Clone(params)}
 	request.params["dry_run"] = isDryRun
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+		if err := c.Ping(ctx); err != nil { // an outage must end the call within the usual timeout
+			return r, err
+		}
 		request.timeout = erasureTimeout
 	}
 	err = c.doInto(ctx, request, &r)

@@ -47,7 +47,7 @@ func (d *driver) start(r *request) *consumer {
 	go func() {
 		defer close(c.stopped)
 		if r.Do == "process" {
-			options := annal.Consumer{Name: r.Name, Query: r.Query.convert(), FromEnd: r.FromEnd, Retry: r.OnError == "retry", Widen: r.Widen}
+			options := annal.Consumer{Name: r.Name, Query: r.Query.convert(), FromEnd: r.FromEnd, Retry: r.OnError == "retry", Widen: r.Widen, Narrow: r.Narrow}
 			c.err = d.client.RunConsumer(ctx, options, c.handle)
 			return
 		}

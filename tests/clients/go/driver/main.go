@@ -52,29 +52,29 @@ type request struct {
 		Group, Lease string
 		Positions    []uint64
 	}
-	Meanwhile               []json.RawMessage
-	After                   any
-	To                      *uint64
-	Limit                   *int
-	Position                uint64
-	Count, Concurrency      int
-	Backward, Life, Partial bool
-	Widen                   string
-	SnapshotEvery           uint64 `json:"snapshot_every"`
-	SnapshotType            string `json:"snapshot_type"`
-	Faults                  []string
-	SkipErased              bool            `json:"skip_erased"`
-	FromEnd                 bool            `json:"from_end"`
-	OnError                 string          `json:"on_error"`
-	TimeoutMS               int             `json:"timeout_ms"`
-	SleepMS                 int             `json:"sleep_ms"`
-	LeaseMS                 int             `json:"lease_ms"`
-	RetryMS                 *int            `json:"retry_ms"`
-	MaxAttempts             *int            `json:"max_attempts"`
-	FailTimes               *int            `json:"fail_times"`
-	FailAt                  json.RawMessage `json:"fail_at"`
-	ParkAt                  json.RawMessage `json:"park_at"`
-	StopAt                  json.RawMessage `json:"stop_at"`
+	Meanwhile                       []json.RawMessage
+	After                           any
+	To                              *uint64
+	Limit                           *int
+	Position                        uint64
+	Count, Concurrency              int
+	Backward, Life, Narrow, Partial bool
+	Widen                           string
+	SnapshotEvery                   uint64 `json:"snapshot_every"`
+	SnapshotType                    string `json:"snapshot_type"`
+	Faults                          []string
+	SkipErased                      bool            `json:"skip_erased"`
+	FromEnd                         bool            `json:"from_end"`
+	OnError                         string          `json:"on_error"`
+	TimeoutMS                       int             `json:"timeout_ms"`
+	SleepMS                         int             `json:"sleep_ms"`
+	LeaseMS                         int             `json:"lease_ms"`
+	RetryMS                         *int            `json:"retry_ms"`
+	MaxAttempts                     *int            `json:"max_attempts"`
+	FailTimes                       *int            `json:"fail_times"`
+	FailAt                          json.RawMessage `json:"fail_at"`
+	ParkAt                          json.RawMessage `json:"park_at"`
+	StopAt                          json.RawMessage `json:"stop_at"`
 
 	fields object // the whole request, with the protocol's types
 }
