@@ -79,7 +79,7 @@ static int write_events(struct read_job *job, struct store *store, bool at_once)
 	const struct dealt *dealt = job->request->kept;
 	struct buffer *into = &job->result, erased = {0};
 	uint64_t positions[LIMIT_GROUP_FETCH_EVENTS];
-	uint32_t erased_count = 0;
+	const uint64_t head = store_head(store);
 
 	for (uint32_t i = 0; i < dealt->count; i++)
 		positions[i] = dealt->deliveries[i].position;
@@ -87,10 +87,13 @@ static int write_events(struct read_job *job, struct store *store, bool at_once)
 	(void)buffer_reserve(into, job->range.bytes_max);
 	mp_write_map(into, 5);
 	mp_put_array(into, "events", dealt->count);
+	const size_t start = into->size;
 	int rc = store_read_positions(store, positions, dealt->count, at_once, into, &job->error);
 
 	if (rc != 0)
 		return rc;
+	const uint32_t erased_count = store_flag_erased(store, into, start, head, &erased);
+
 	mp_put_array(into, "attempts", dealt->count);
 	for (uint32_t i = 0; i < dealt->count; i++)
 		mp_write_u64(into, dealt->deliveries[i].attempt);
@@ -99,12 +102,6 @@ static int write_events(struct read_job *job, struct store *store, bool at_once)
 		mp_write_u64(into, dealt->deliveries[i].key);
 	mp_put_u64(into, "lease_ms", dealt->lease_ms);
 	mp_put_u64(into, "log_position", dealt->log_position);
-	/* This follows the reads, so that it includes an event that was erased just before it was read. */
-	for (uint32_t i = 0; i < dealt->count; i++)
-		if (store_is_erased(store, dealt->deliveries[i].position)) {
-			mp_write_u64(&erased, dealt->deliveries[i].position);
-			erased_count++;
-		}
 	if (erased_count > 0) {
 		into->data[0]++; /* the map has one more pair */
 		mp_put_array(into, "erased", erased_count);

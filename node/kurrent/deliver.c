@@ -85,21 +85,30 @@ static bool needs_target(const struct reader *reader, const struct record *recor
 
 /* ---- events ---- */
 
-static void send_event(struct grpc_call *call, struct reader *reader, struct record *record)
+/* Removes what was erased while a record waited for its link's target, or for the client. The record then points into `current`. */
+static void make_current(struct store *store, struct record *record, struct buffer *current)
 {
 	struct record rewritten;
+
+	if (!store_is_erased(store, record->position))
+		return;
+	store_append_current(store, record->bytes, current);
+	if (record_parse(buffer_span(current), &rewritten) == 0)
+		*record = rewritten;
+}
+
+static void send_event(struct grpc_call *call, struct reader *reader, struct record *record)
+{
 	const struct link_target *link = find_target(reader, record->position);
 	struct buffer current = {0};
+	struct buffer current_target = {0};
 	struct record target;
 	bool has_target = link != NULL && link->result.size > 0 &&
 			  kurrent_link_target(buffer_span(&link->result), &target);
 
-	/* The record may have waited for its link's target, or for the client. */
-	if (store_is_erased(reader->style.store, record->position)) {
-		store_append_current(reader->style.store, record->bytes, &current);
-		if (record_parse(buffer_span(&current), &rewritten) == 0)
-			record = &rewritten;
-	}
+	make_current(reader->style.store, record, &current);
+	if (has_target)
+		make_current(reader->style.store, &target, &current_target);
 	/* An erased document is empty, which clients cannot parse as JSON. */
 	if (reader->source.kind == KURRENT_SOURCE_METADATA && record->data.size == 0)
 		record->data = span_of_string("{}");
@@ -111,6 +120,7 @@ static void send_event(struct grpc_call *call, struct reader *reader, struct rec
 	proto_end_long(out, event);
 	grpc_send_end(call);
 	buffer_close(&current);
+	buffer_close(&current_target);
 }
 
 static enum kurrent_verdict test(const struct reader *reader, const struct record *record,

@@ -22,7 +22,8 @@ static void append_streams(struct buffer *message, const struct map *streams)
 		append_name(message, map_key(streams, &streams->entries[i]));
 	}
 	if (streams->count > NAMES_SHOWN)
-		buffer_append_string(message, " and more, which a dry run lists");
+		buffer_append_format(message, " and %" PRIu32 " more",
+				     streams->count - NAMES_SHOWN);
 }
 
 /* Begins another element of a list of problems. Returns false if the list is long enough. */
@@ -55,6 +56,13 @@ static bool check_paths(const struct erasure_job *job, struct buffer *message)
 			append_name(message, map_key(&trial->absent, &trial->absent.entries[i]));
 		}
 	}
+	if (problems == 0 && trial->missed_at != 0 && begin_problem(message, &problems)) {
+		buffer_append_format(message,
+				     "the event at position %" PRIu64
+				     " has, under another key, a value of ",
+				     trial->missed_at);
+		append_name(message, buffer_span(&trial->mask.paths[trial->missed_path].name));
+	}
 	if (problems > 0)
 		buffer_append_string(message,
 				     ". Check the spelling, mask a key's former names too, "
@@ -68,24 +76,44 @@ static void explain_tags(const struct erasure_plan *plan, struct buffer *message
 
 	buffer_append_format(message, "%s in %" PRIu64 " event(s), first at position %" PRIu64 ". ",
 			     erases_tags ? "the erased tags would stay under annal.tags"
-					 : "a tag would keep a masked value",
+					 : "a tag would keep an erased value",
 			     plan->tags.staying, plan->tags.first_staying);
 	if (plan->tags.needs_level)
 		buffer_append_string(message, "Feature level 22 removes such copies. ");
-	buffer_append_format(message,
-			     "Add \"%s\" to the fields to erase, or pass allow_tag_copies to keep "
-			     "these copies",
-			     erases_tags ? "metadata" : "tags");
+	buffer_append_format(
+		message, "Pass allow_tag_copies to keep these copies, or add %s",
+		erases_tags ? "\"metadata\" to the fields to erase"
+			    : "\"tags\" to the fields to erase. That removes all tags of the "
+			      "selected events, so conditions no longer see what they reserve");
+}
+
+/* Adds the streams, other than those that lose their state, whose snapshots may hold erased data. */
+static void find_others(const struct erasure_job *job, const struct map *streams,
+			struct map *others)
+{
+	for (uint32_t i = 0; i < streams->count; i++)
+		if (map_get(&job->losing_state, map_key(streams, &streams->entries[i])) == NULL)
+			(void)map_put(others, map_key(streams, &streams->entries[i]), 0);
 }
 
 static void explain_state_loss(const struct erasure_job *job, struct buffer *message)
 {
+	struct map others = {0};
+
+	find_others(job, &job->plan.all_snapshots, &others);
+	find_others(job, &job->plan.unverified, &others);
 	buffer_append_string(message, "the erasure would destroy the snapshots that are the only "
 				      "state of the truncated stream(s) ");
 	append_streams(message, &job->losing_state);
-	buffer_append_string(message,
-			     ". If they hold nothing to erase, pass keep_snapshots. Otherwise, "
-			     "save them, pass allow_state_loss, and store cleaned copies");
+	buffer_append_string(message, ". Save them, pass allow_state_loss, and store cleaned "
+				      "copies. If they hold nothing to erase, ");
+	if (others.count > 0) {
+		buffer_append_string(message, "first erase separately in ");
+		append_streams(message, &others);
+		buffer_append_string(message, ", whose snapshots would also stay, and only then ");
+	}
+	buffer_append_string(message, "pass keep_snapshots");
+	map_close(&others);
 }
 
 static void explain_unverified(const struct erasure_job *job, struct buffer *message)
@@ -94,8 +122,19 @@ static void explain_unverified(const struct erasure_job *job, struct buffer *mes
 			     "selected events may have been garbage-collected, but survive in the "
 			     "snapshots of the stream(s) ");
 	append_streams(message, &job->plan.unverified);
-	buffer_append_string(message, ". Erase version 1 of each stream whose snapshots hold such "
-				      "data, and pass allow_unverified to keep the others");
+	buffer_append_string(message,
+			     ". If they are unrelated, add categories or streams to the query. "
+			     "Otherwise, erase version 1 of each stream whose snapshots hold such "
+			     "data, and pass allow_unverified to keep the others");
+}
+
+/* Begins the explanation of another problem. *first becomes the parameter for the first one. */
+static void begin_reason(struct buffer *message, const char **first, const char *parameter)
+{
+	if (*first != NULL)
+		buffer_append_string(message, ". Also, ");
+	else
+		*first = parameter;
 }
 
 const char *erasure_check(const struct erasure_job *job, struct buffer *message)
@@ -105,18 +144,24 @@ const char *erasure_check(const struct erasure_job *job, struct buffer *message)
 
 	if (job->numbers.size > 0 || plan->is_resumed)
 		return NULL;
-	if (!job->allows_absent && !check_paths(job, message)) {
+	if (!job->allows_absent && !check_paths(job, message))
 		parameter = "allow_absent";
-	} else if (!job->allows_tag_copies && plan->tags.staying > 0) {
-		parameter = "allow_tag_copies";
+	if (!job->allows_tag_copies && plan->tags.staying > 0) {
+		begin_reason(message, &parameter, "allow_tag_copies");
 		explain_tags(plan, message);
-	} else if (!job->allows_state_loss && job->losing_state.count > 0) {
-		parameter = "allow_state_loss";
+	}
+	if (!job->allows_state_loss && job->losing_state.count > 0) {
+		begin_reason(message, &parameter, "allow_state_loss");
 		explain_state_loss(job, message);
-	} else if (!job->allows_unverified && plan->unverified.count > 0) {
-		parameter = "allow_unverified";
+	}
+	if (!job->allows_unverified && plan->unverified.count > 0) {
+		begin_reason(message, &parameter, "allow_unverified");
 		explain_unverified(job, message);
 	}
+	if (parameter != NULL && !job->knows_options)
+		buffer_append_string(message,
+				     ". The clients of release 1.3 cannot send the allow_* "
+				     "options, so use a client or CLI of release 2.0");
 	if (parameter != NULL)
 		buffer_append(message, "", 1);
 	return parameter;

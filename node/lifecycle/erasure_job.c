@@ -186,7 +186,7 @@ static void begin(struct erasure_job *job, struct store *store)
 	job->by = job->plan.by;
 	job->from = job->plan.from;
 	memcpy(job->id, job->plan.id, sizeof job->id);
-	tag_trial_begin(&job->plan.tags, store, &job->plan.trial.mask);
+	tag_trial_begin(&job->plan.tags, store, job->plan.fields, &job->plan.trial.mask);
 	job->stage = JOB_RECORDS;
 }
 

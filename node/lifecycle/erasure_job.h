@@ -29,6 +29,7 @@ struct erasure_part {
 struct erasure_job {
 	struct erasure_plan plan; /* the caller sets what is asked for */
 	bool allows_absent, allows_state_loss, allows_unverified, allows_tag_copies;
+	bool knows_options; /* the request has allow_absent, which the current libraries always send */
 
 	struct buffer positions; /* u64, ascending */
 	struct map streams;      /* of all events → the first version that goes */

@@ -1,6 +1,7 @@
 #include "node/lifecycle/erasure_plan.h"
 
 #include "base/assert.h"
+#include "base/compare.h"
 #include "base/mp_tree.h"
 #include "node/request/arguments.h"
 #include "storage/format/life.h"
@@ -336,9 +337,12 @@ static int add_event(struct erasure_plan *plan, struct store *store, const struc
 		plan->misfit = record->position;
 		return -EINVAL;
 	}
+	if ((plan->fields & ERASE_MASK) != 0)
+		mask_trial_compare(&plan->trial, record, store_is_erased(store, record->position));
 	buffer_append(&plan->positions, &record->position, sizeof record->position);
 	(void)map_put(&plan->types, record->type, 1);
-	int rc = tag_trial_add(&plan->tags, store, record, plan->fields, &plan->trial, error);
+	int rc = tag_trial_add(&plan->tags, store, record, plan->fields, plan->replacement,
+			       &plan->trial, error);
 
 	if (rc != 0 || (first != NULL && *first <= record->version))
 		return rc;
@@ -444,13 +448,6 @@ static int step_wanted(struct erasure_plan *plan, struct store *store, bool *aga
 
 /* ---- metadata documents ---- */
 
-static int compare(const void *a, const void *b)
-{
-	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
-
-	return (left > right) - (left < right);
-}
-
 /* Sorts positions, and keeps each of the lowest ERASURE_POSITIONS_MAX once. */
 static void sort(struct buffer *buffer)
 {
@@ -459,7 +456,7 @@ static void sort(struct buffer *buffer)
 
 	if (count == 0)
 		return;
-	qsort(positions, count, sizeof positions[0], compare);
+	qsort(positions, count, sizeof positions[0], compare_u64);
 	for (size_t i = 1; i < count && kept < ERASURE_POSITIONS_MAX; i++)
 		if (positions[i] != positions[kept - 1])
 			positions[kept++] = positions[i];
@@ -579,9 +576,8 @@ static int step_query(struct erasure_plan *plan, struct store *store, bool *agai
 
 /* ---- the scope of a query ---- */
 
-/* Returns true if the item matches every event of the stream. */
-static bool covers_stream(const struct query *query, const struct query_item *item,
-			  struct span stream)
+bool erasure_item_covers_stream(const struct query *query, const struct query_item *item,
+				struct span stream)
 {
 	const struct record any_event = {.stream = stream};
 
@@ -603,7 +599,8 @@ static int check_named_stream(struct erasure_plan *plan, struct store *store,
 
 	*has_gaps = *has_gaps || (status.version > 0 && status.count < status.version);
 	if (rc == 0 && plan->scope.from == 1 && !plan->more &&
-	    map_get(&plan->streams, stream) == NULL && covers_stream(&plan->query, item, stream))
+	    map_get(&plan->streams, stream) == NULL &&
+	    erasure_item_covers_stream(&plan->query, item, stream))
 		rc = is_collected(plan, store, stream, 1, &collected, error);
 	return collected ? add_snapshots(plan, store, &event, error) : rc;
 }

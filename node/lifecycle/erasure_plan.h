@@ -101,6 +101,10 @@ bool erasure_plan_resume(struct erasure_plan *plan, struct span cursor);
 int erasure_plan_step(struct erasure_plan *plan, struct store *store, bool *again,
 		      struct error *error);
 
+/* Returns true if the item matches every event of the stream. */
+bool erasure_item_covers_stream(const struct query *query, const struct query_item *item,
+				struct span stream);
+
 static inline uint32_t erasure_plan_count(const struct erasure_plan *plan)
 {
 	return (uint32_t)(plan->positions.size / sizeof(uint64_t));

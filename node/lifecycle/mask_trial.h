@@ -16,6 +16,13 @@ struct mask_trial {
 	struct map
 		absent; /* type → the set of paths for which some of its selected events lack a key */
 	uint32_t types_checked; /* entries of `absent` */
+	/* These find a key that was renamed with its type. Their keys are the hashes of strings. */
+	struct map removed; /* → the set of paths at which the mask overwrites the string */
+	struct map left; /* → the set of paths that the events lack whose data keeps the string */
+	struct map left_at; /* → the position of such an event */
+	uint64_t missed_at; /* the position of an event that keeps a removed string; 0: none */
+	uint32_t missed_path;
+	struct buffer text;
 	/* Of the last event. */
 	struct mask_result result;
 	struct buffer values; /* struct mask_value */
@@ -24,6 +31,11 @@ struct mask_trial {
 /* Counts the event. Returns false, with a message that quotes none of its contents, if the mask does not fit it. */
 bool mask_trial_add(struct mask_trial *trial, const struct record *event, unsigned fields,
 		    struct error *error);
+/*
+ * Compares the strings of the event that mask_trial_add has just accepted with those of the earlier ones, and may set trial->missed_at.
+ * The values of an event that `is_erased` already may be placeholders, so they are not searched for.
+ */
+void mask_trial_compare(struct mask_trial *trial, const struct record *event, bool is_erased);
 /*
  * Looks for the absent paths of one type in its oldest and newest events, because all selected ones may be from before a rename, or
  * after it. Call it until *again is false. Returns 0, or a negative errno with a message. Worker.

@@ -1,5 +1,7 @@
 #include "node/lifecycle/state_loss.h"
 
+#include "base/compare.h"
+#include "base/hash.h"
 #include "node/read/snapshot_find.h"
 
 #include <errno.h>
@@ -7,38 +9,76 @@
 
 #define STEP_STREAMS 32U
 /* Bounds each search. One that is given up counts as a loss. */
-#define STEPS_MAX 16U
+#define LOOKS_MAX 1024U
 
-enum presence { ABSENT, PRESENT, UNKNOWN };
+struct usable {
+	enum { ABSENT, PRESENT, UNKNOWN } presence;
+	uint64_t type; /* a hash */
+};
 
-/* Looks for a snapshot up to `max_version` that the stream's remaining events can continue. */
-static int find_usable(struct store *store, struct span stream, const struct stream_status *status,
-		       uint64_t max_version, enum presence *presence, struct error *error)
+/* Gets the status that the stream has now, or would have after an undelete that is still possible. */
+static int get_undeleted_status(struct store *store, struct span stream,
+				struct stream_status *status, struct error *error)
 {
-	struct snapshot_found found = {0};
-	uint64_t from = 0;
-	uint32_t steps = 0;
-	int rc = 0;
+	const int rc = store_stream_status(store, stream, status, error);
+	struct store_status now;
 
-	*presence = ABSENT;
-	snapshot_pass_old(&found, status);
-	if (max_version < found.least)
-		return 0;
-	do
-		rc = snapshot_find(store, stream, max_version, &from, &found, error);
-	while (rc == 0 && from != 0 && ++steps < STEPS_MAX);
-	if (found.found || from != 0)
-		*presence = found.found ? PRESENT : UNKNOWN;
-	buffer_close(&found.record);
-	return rc;
+	if (rc != 0 || status->state != STREAM_DELETED || status->undelete_until == 0)
+		return rc;
+	store_get_status(store, &now);
+	if (status->undelete_until >= now.created) {
+		status->state = STREAM_LIVE;
+		status->first_version = status->kept_from;
+	}
+	return 0;
 }
 
-static int compare(const void *a, const void *b)
+/* Returns true if the search ends at this record. `old` counts the snapshots below `min_version`. */
+static bool look_at(struct span bytes, uint64_t min_version, uint64_t max_version, uint32_t *old,
+		    struct usable *usable)
 {
-	const uint64_t left = *(const uint64_t *)a;
-	const uint64_t right = *(const uint64_t *)b;
+	struct system_snapshot snapshot;
+	struct record record;
 
-	return (left > right) - (left < right);
+	if (record_parse(bytes, &record) != 0 || system_snapshot_parse(&record, &snapshot) != 0)
+		return false; /* it was erased */
+	if (snapshot.deleted || snapshot.version < min_version)
+		return snapshot.deleted || ++*old == SNAPSHOT_OLD_MAX;
+	if (snapshot.version <= max_version)
+		*usable = (struct usable){PRESENT, hash64(snapshot.type.data, snapshot.type.size)};
+	return usable->presence == PRESENT;
+}
+
+/* Looks for a snapshot up to `max_version` that the stream's remaining events can continue. Unlike snapshot_find, it sees those of a deleted stream. */
+static int find_usable(struct store *store, struct span stream, const struct stream_status *status,
+		       uint64_t max_version, struct usable *usable, struct error *error)
+{
+	struct stream_status snapshots = {0};
+	struct buffer record = {0};
+	struct buffer name = {0};
+	uint32_t old = 0;
+
+	if (max_version < status->first_version - 1)
+		return 0;
+	system_stream_name(SYSTEM_SNAPSHOT_PREFIX, stream, &name);
+	int rc = get_undeleted_status(store, buffer_span(&name), &snapshots, error);
+	struct record_place place = {.stream = buffer_span(&name), .version = snapshots.version};
+
+	for (; rc == 0 && place.version > 0 && place.version >= snapshots.first_version;
+	     place.version--) {
+		if (snapshots.version - place.version == LOOKS_MAX) {
+			usable->presence = UNKNOWN;
+			break;
+		}
+		buffer_clear(&record);
+		rc = store_read_kept(store, &place, &record, error);
+		if (rc == 0 && look_at(buffer_span(&record), status->first_version - 1, max_version,
+				       &old, usable))
+			break;
+	}
+	buffer_close(&record);
+	buffer_close(&name);
+	return rc == -ENOENT || rc == -EIDRM ? 0 : rc;
 }
 
 /* Sets *position to that of an event, or to 0 if it does not exist or was collected. */
@@ -57,12 +97,10 @@ static int find_position(struct store *store, struct span stream, uint64_t versi
 static bool selects_whole_stream(const struct erasure_job *job, struct span stream)
 {
 	const struct query *query = &job->plan.query;
-	const struct record any_event = {.stream = stream};
 
 	for (uint32_t i = 0;
 	     job->by == ERASE_BY_QUERY && job->from == 1 && i < query_item_count(query); i++)
-		if (query_item(query, i)->count[QUERY_TYPES] == 0 &&
-		    query_item_matches(query, query_item(query, i), &any_event))
+		if (erasure_item_covers_stream(query, query_item(query, i), stream))
 			return true;
 	return false;
 }
@@ -109,7 +147,7 @@ static int check_selection(const struct erasure_job *job, struct store *store, s
 	     version++) {
 		rc = find_position(store, stream, version, &position, error);
 		*is_selected = bsearch(&position, job->positions.data, erasure_job_event_count(job),
-				       sizeof position, compare) != NULL;
+				       sizeof position, compare_u64) != NULL;
 	}
 	return rc;
 }
@@ -119,20 +157,23 @@ static int check_stream(const struct erasure_job *job, struct store *store, stru
 			uint64_t erased_from, bool *is_lost, struct error *error)
 {
 	struct stream_status status = {0};
-	enum presence before = ABSENT;
-	enum presence after = ABSENT;
+	struct usable before = {0};
+	struct usable after = {0};
 	bool is_selected = false;
-	int rc = store_stream_status(store, stream, &status, error);
+	int rc = get_undeleted_status(store, stream, &status, error);
 
 	/* Events from before a stream was deleted and recreated are not part of its state. */
 	if (rc == 0 && status.state == STREAM_LIVE && status.first_version > 1 &&
 	    status.first_version > status.recreated_version)
 		rc = find_usable(store, stream, &status, UINT64_MAX, &before, error);
-	if (rc == 0 && before != ABSENT)
-		rc = find_usable(store, stream, &status, erased_from - 1, &after, error);
-	if (rc == 0 && before != ABSENT && after != PRESENT)
-		rc = check_selection(job, store, stream, &status, &is_selected, error);
-	*is_lost = before != ABSENT && after != PRESENT && !is_selected;
+	if (rc != 0 || before.presence == ABSENT)
+		return rc;
+	rc = find_usable(store, stream, &status, erased_from - 1, &after, error);
+	/* A program ignores snapshots of another type than the one that it stores. */
+	if (rc != 0 || (after.presence == PRESENT && after.type == before.type))
+		return rc;
+	rc = check_selection(job, store, stream, &status, &is_selected, error);
+	*is_lost = !is_selected;
 	return rc;
 }
 

@@ -38,30 +38,50 @@ static bool is_concerned(const struct tag_rules *rules, const struct tag_rule *r
 	return false;
 }
 
-void tag_trial_begin(struct tag_trial *trial, struct store *store, const struct mask *mask)
+static void add_rule(struct buffer *array, const struct kept_rule *rule)
+{
+	buffer_append_string(array, array->size == 0 ? "[" : ",");
+	buffer_append_span(array, buffer_span(&rule->json));
+}
+
+static void end_rules(struct buffer *array, struct tag_rules *rules)
 {
 	struct error error;
 
+	if (array->size == 0)
+		return;
+	buffer_append_string(array, "]");
+	const int rc = tag_rules_parse(rules, buffer_span(array), &error);
+
+	ASSERT(rc == 0); /* they were parsed before */
+}
+
+void tag_trial_begin(struct tag_trial *trial, struct store *store, unsigned fields,
+		     const struct mask *mask)
+{
+	const bool erases_payload = (fields & (ERASE_DATA | ERASE_METADATA)) != 0;
+	struct buffer payload_rules = {0};
+
 	trial->can_remove = store_level(store) >= LEVEL_SAFE_DEFAULTS;
-	if (mask->count == 0)
+	if ((fields & ERASE_TAGS) != 0)
 		return;
 	struct kept_rules *set = memory_zeroed(1, sizeof *set);
 
 	(void)store_get_tag_rules(store, set);
-	for (uint32_t i = 0; i < set->rules.count; i++)
-		if (is_concerned(&set->rules, &set->rules.all[i], mask)) {
-			buffer_append_string(&trial->rules, trial->rules.size == 0 ? "[" : ",");
-			buffer_append_span(&trial->rules, buffer_span(&set->kept[i].json));
-		}
+	for (uint32_t i = 0; i < set->rules.count; i++) {
+		if (is_concerned(&set->rules, &set->rules.all[i], mask))
+			add_rule(&trial->rules, &set->kept[i]);
+		/* The tags in `annal.tags` are the writer's own, which the request chooses to keep. */
+		if (erases_payload && set->rules.all[i].source != TAG_SOURCE_KURRENT)
+			add_rule(&payload_rules, &set->kept[i]);
+	}
 	kept_rules_close(set);
 	memory_free(set);
-	if (trial->rules.size == 0)
-		return;
-	buffer_append_string(&trial->rules, "]");
-	trial->derived = memory_zeroed(1, sizeof *trial->derived);
-	const int rc = tag_rules_parse(&trial->parsed, buffer_span(&trial->rules), &error);
-
-	ASSERT(rc == 0); /* they were parsed before */
+	end_rules(&trial->rules, &trial->parsed);
+	end_rules(&payload_rules, &trial->payload_rules);
+	buffer_close(&payload_rules);
+	for (uint32_t i = 0; i < trial->parsed.count; i++)
+		trial->masked_rules |= (uint64_t)is_masked(&trial->parsed.all[i], mask) << i;
 }
 
 /* ---- events that were tagged while masked ---- */
@@ -128,7 +148,7 @@ static void judge_tag(struct tag_trial *trial, const struct mask_trial *masked, 
 {
 	const struct mask_value *values = (const void *)masked->values.data;
 
-	if (trial->derived != NULL && derived_tags_has(trial->derived, tag)) {
+	if (derived_tags_has(&trial->derived, tag)) {
 		verdict->is_removed = true;
 		return;
 	}
@@ -158,9 +178,8 @@ static struct verdict judge_mask(struct tag_trial *trial, const struct record *e
 
 	if (masked->values.size == 0)
 		return verdict;
-	if (trial->derived != NULL)
-		derived_tags_find(trial->derived, &trial->parsed, event,
-				  buffer_span(&masked->result.data), metadata);
+	derived_tags_find(&trial->derived, &trial->parsed, event, buffer_span(&masked->result.data),
+			  metadata);
 	for (uint32_t i = 0; i < event->tag_count; i++)
 		judge_tag(trial, masked, event->tags[i], &verdict);
 	if (read_listed(trial, metadata))
@@ -170,8 +189,59 @@ static struct verdict judge_mask(struct tag_trial *trial, const struct record *e
 	return verdict;
 }
 
+static bool has_tag(const struct record *event, struct span tag)
+{
+	for (uint32_t i = 0; i < event->tag_count; i++)
+		if (span_equal(event->tags[i], tag))
+			return true;
+	return false;
+}
+
+/*
+ * Returns whether an earlier erasure may have overwritten a masked field, and left its tag. The value is gone, so the evidence is that
+ * the field gives none of the event's tags, while a tag with the rule's prefix has no source.
+ */
+static bool has_orphaned_tag(struct tag_trial *trial, const struct record *event)
+{
+	struct tagger *with_tags = &trial->derived.before;
+	struct tagger *without_tags = &trial->derived.after;
+	struct record untagged = *event;
+
+	untagged.tag_count = 0;
+	(void)tagger_apply(with_tags, &trial->parsed, event, false);
+	(void)tagger_apply(without_tags, &trial->parsed, &untagged, false);
+	for (uint32_t rule = 0; rule < trial->parsed.count; rule++) {
+		const enum tag_outcome outcome = with_tags->results[rule].outcome;
+		const struct span prefix = buffer_span(&trial->parsed.all[rule].prefix);
+
+		if ((trial->masked_rules >> rule & 1) == 0 || outcome == TAG_NOT_COVERED ||
+		    outcome == TAG_PRESENT)
+			continue;
+		for (uint32_t i = 0; i < event->tag_count; i++)
+			if (event->tags[i].data[0] != '$' &&
+			    span_begins_with(event->tags[i], prefix) &&
+			    !has_tag(&without_tags->tagged, event->tags[i]))
+				return true;
+	}
+	return false;
+}
+
+/* Returns whether the event has a tag that a kept rule derives from a payload that is erased completely. */
+static bool has_payload_tag(struct tag_trial *trial, const struct record *event, unsigned fields,
+			    struct span replacement)
+{
+	derived_tags_find(&trial->derived, &trial->payload_rules, event,
+			  (fields & ERASE_DATA) != 0 ? replacement : event->data,
+			  (fields & ERASE_METADATA) != 0 ? (struct span){0} : event->metadata);
+	for (uint32_t i = 0; i < trial->derived.count; i++)
+		if (has_tag(event, trial->derived.lost[i]))
+			return true;
+	return false;
+}
+
 int tag_trial_add(struct tag_trial *trial, struct store *store, const struct record *event,
-		  unsigned fields, const struct mask_trial *masked, struct error *error)
+		  unsigned fields, struct span replacement, const struct mask_trial *masked,
+		  struct error *error)
 {
 	const bool is_mask = (fields & ERASE_MASK) != 0;
 	struct verdict verdict = {0};
@@ -185,6 +255,11 @@ int tag_trial_add(struct tag_trial *trial, struct store *store, const struct rec
 			trial, is_mask ? buffer_span(&masked->result.metadata) : event->metadata);
 	else if (is_mask && (fields & ERASE_TAGS) == 0)
 		verdict = judge_mask(trial, event, masked);
+	if (trial->masked_rules != 0 && masked->result.reached != 0 &&
+	    store_is_erased(store, event->position))
+		verdict.stays |= has_orphaned_tag(trial, event);
+	if (trial->payload_rules.count > 0)
+		verdict.stays |= has_payload_tag(trial, event, fields, replacement);
 	if (verdict.is_removed && (fields & ERASE_TAGS) == 0)
 		rc = check_history(trial, store, event->position, &is_frozen, error);
 	trial->removes |= verdict.is_removed && trial->can_remove && !is_frozen;
@@ -205,9 +280,8 @@ bool tag_trial_may_remove(const struct tag_trial *trial, unsigned fields)
 
 void tag_trial_close(struct tag_trial *trial)
 {
-	if (trial->derived != NULL)
-		derived_tags_close(trial->derived);
-	memory_free(trial->derived);
+	derived_tags_close(&trial->derived);
+	tag_rules_close(&trial->payload_rules);
 	buffer_close(&trial->rules);
 	tag_rules_close(&trial->parsed);
 	buffer_close(&trial->frozen);

@@ -7,7 +7,6 @@
 #include <errno.h>
 
 #define STEP_RECORDS 64u /* looked at in one step, when the last snapshot is not the one */
-#define OLD_MAX      32u /* passed over in one step */
 
 enum look { LOOK_ON, LOOK_FOUND, LOOK_NONE };
 
@@ -29,7 +28,7 @@ static int look_at(struct span bytes, uint64_t max_version, struct snapshot_foun
 	if (snapshot.deleted)
 		*look = LOOK_NONE;
 	else if (snapshot.version < found->least)
-		*look = ++*old < OLD_MAX ? LOOK_ON : LOOK_NONE;
+		*look = ++*old < SNAPSHOT_OLD_MAX ? LOOK_ON : LOOK_NONE;
 	else if (snapshot.version <= max_version)
 		*look = LOOK_FOUND;
 	if (*look != LOOK_FOUND)

@@ -5,6 +5,8 @@
 #include "storage/format/system_record.h"
 #include "storage/store/store.h"
 
+#define SNAPSHOT_OLD_MAX 32U /* unusable snapshots that one step passes over */
+
 /* The spans of the snapshot point into `record`. */
 struct snapshot_found {
 	uint64_t

@@ -220,6 +220,12 @@ bool store_is_erased(struct store *store, uint64_t position);
 bool store_is_reason_erased(struct store *store, uint64_t event, uint64_t stored);
 /* Appends the positions of the erased events among `records` as MessagePack integers. Returns their number. */
 uint32_t store_find_erased(struct store *store, struct span records, struct buffer *positions);
+/*
+ * Like store_find_erased for the records from offset `start` on, which were read at `head` or later. It also rewrites those that it
+ * lists, so that none is flagged as erased and still has its data.
+ */
+uint32_t store_flag_erased(struct store *store, struct buffer *records, size_t start, uint64_t head,
+			   struct buffer *positions);
 /* Appends a record that was read a moment ago, without what has been erased since. */
 void store_append_current(struct store *store, struct span record, struct buffer *into);
 /* Whether an erasure has taken something of this record, a snapshot maybe, since it was read a moment ago. */

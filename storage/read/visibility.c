@@ -68,6 +68,35 @@ uint32_t store_find_erased(struct store *store, struct span records, struct buff
 	return count;
 }
 
+uint32_t store_flag_erased(struct store *store, struct buffer *records, size_t start, uint64_t head,
+			   struct buffer *positions)
+{
+	const size_t listed = positions->size;
+	const struct span read = span_of(records->data + start, records->size - start);
+	uint32_t count = store_find_erased(store, read, positions);
+
+	if (count == 0 || !store_has_erased_after(store, head))
+		return count;
+	struct mp_reader reader = mp_reader_of(read);
+	struct buffer current = {0};
+
+	/* One test decides both, because another erasure can be applied at any moment. */
+	positions->size = listed;
+	count = 0;
+	for (struct span record; mp_read_raw(&reader, &record);)
+		if (store_is_erased(store, record_position(record.data))) {
+			mp_write_u64(positions, record_position(record.data));
+			count++;
+			store_append_current(store, record, &current);
+		} else {
+			buffer_append_span(&current, record);
+		}
+	records->size = start;
+	buffer_append_span(records, buffer_span(&current));
+	buffer_close(&current);
+	return count;
+}
+
 void store_append_current(struct store *store, struct span record, struct buffer *into)
 {
 	if (!erasures_apply(&contents_of(store)->erasures, record, UINT64_MAX, into))

@@ -1,6 +1,7 @@
 #include "storage/tables/erasures.h"
 
 #include "base/assert.h"
+#include "base/compare.h"
 #include "base/container_of.h"
 #include "base/memory.h"
 #include "base/thread.h"
@@ -429,13 +430,6 @@ uint64_t erasures_next_position(struct erasures *erasures)
 	return position;
 }
 
-static int compare_positions(const void *a, const void *b)
-{
-	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
-
-	return (left > right) - (left < right);
-}
-
 const struct erasure_batch *erasures_batch(struct erasures *erasures, uint64_t head)
 {
 	struct erasure_batch *batch = &erasures->batch;
@@ -459,7 +453,7 @@ const struct erasure_batch *erasures_batch(struct erasures *erasures, uint64_t h
 	size_t count = all.size / sizeof *positions;
 
 	if (count > 1)
-		qsort(all.data, count, sizeof *positions, compare_positions);
+		qsort(all.data, count, sizeof *positions, compare_u64);
 	batch->positions = memory_zeroed(count + 1, sizeof *positions);
 	for (size_t i = 0; i < count; i++)
 		if (i == 0 || positions[i] != positions[i - 1])

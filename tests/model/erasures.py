@@ -156,7 +156,8 @@ def check_rejection(state, params, outcome):
     if option not in ALLOWANCES or params.get(option) or params.get("keep_snapshots") or params.get("dry_run"):
         return
     if option == "allow_state_loss":
-        is_possible = any(map(has_only_snapshots, state.streams.values()))
+        deleted = (one for one in state.streams.values() if one.state == "deleted" and one.first > max(one.begun, 1))
+        is_possible = any(map(has_only_snapshots, state.streams.values())) or any(one.snapshots for one in deleted)
     else:
         is_possible = any(one.snapshots and (one.first_version() > 1 or one.begun) for one in state.streams.values())
     if is_possible:

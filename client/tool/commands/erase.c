@@ -4,7 +4,6 @@
 #include "base/clock.h"
 #include "client/c/erase.h"
 #include "client/tool/commands/erase_mask.h"
-#include "client/tool/commands/erase_tags.h"
 #include "client/tool/shared/arguments.h"
 #include "client/tool/shared/cell.h"
 #include "client/tool/shared/confirm.h"
@@ -367,12 +366,8 @@ static bool names_metadata_stream(const struct annal_query *query)
 	return false;
 }
 
-static void print_notes(struct tool *tool, const struct annal_erase *erase, const struct sum *sum)
+static void print_notes(const struct annal_erase *erase, const struct sum *sum)
 {
-	const json_t *types = json_object_get(sum->remains, "types");
-	const json_int_t type_count =
-		json_integer_value(json_object_get(sum->remains, "type_count"));
-
 	if (erase->replacement.size > 0)
 		tool_complain("erase: note: %s is permanent, so it must not contain personal data",
 			      (erase->fields & ANNAL_ERASE_MASK) != 0 ? "a placeholder"
@@ -385,14 +380,13 @@ static void print_notes(struct tool *tool, const struct annal_erase *erase, cons
 		tool_complain("erase: note: the last position in the log is %llu, so the erasure "
 			      "applies only up to that position",
 			      (unsigned long long)sum->until);
-	if (sum->events == 0 && sum->first_position > 0)
+	if (sum->events == 0 && sum->snapshots > 0)
+		tool_complain("erase: note: the selected events were garbage-collected, so the "
+			      "erasure applies only to snapshots and backups");
+	else if (sum->events == 0 && sum->first_position > 0)
 		tool_complain("erase: note: no stored event matches the selection; check it for "
 			      "typos. The erasure still applies to matching events that were "
 			      "deleted but remain in backups or on disk");
-	if (sum->events > 0)
-		tool_erase_warn_of_rules(tool, erase->fields,
-					 (size_t)type_count > json_array_size(types) ? NULL
-										     : types);
 }
 
 /* ---- the command ---- */
@@ -444,7 +438,7 @@ static enum tool_exit run(struct tool *tool)
 	const char *rejection = json_string_value(json_object_get(sum.remains, "rejection"));
 
 	if (code == ANNAL_OK)
-		print_notes(tool, erase, &sum);
+		print_notes(erase, &sum);
 	if (code != ANNAL_OK) {
 		status = tool_failed(tool->client, "erase");
 		if (code == ANNAL_INVALID_ARGUMENT && names_metadata_stream(erase->query))

@@ -77,6 +77,23 @@ class RequestTest(CheckCase):
         self.erase(**masking("data.customer", "data.buyer", positions=[old, new], allow_absent=True))
         self.assertNotIn("Anna", repr(read(self.node)))
 
+    def test_a_key_that_was_renamed_with_its_type_is_not_missed(self) -> None:
+        old = self.add({"name": "Anna", "city": "Bonn"}, "Registered")
+        new = self.add({"full_name": "Anna", "city": "Bonn", "shop": "Bonn"}, "RegisteredV2")
+        for path, missed in ("data.full_name", old), ("data.name", new):
+            message = self.assert_needs("allow_absent", **masking(path, positions=[old, new]))
+            self.assertIn(f"position {missed}", message)
+            self.assertNotIn("Anna", message)
+        self.erase(**masking("data.name", "data.full_name", "data.city", positions=[old, new]))
+        self.assertNotIn("Anna", repr(read(self.node)))
+
+    def test_a_rejection_names_every_problem_and_the_clients_that_cannot_solve_it(self) -> None:
+        request = masking("data.name", "data.nmae", positions=[self.add({"name": "Anna"}, tags=["to:anna"])])
+        message = self.assert_needs("allow_absent", **request)
+        self.assertIn("allow_tag_copies", message)
+        self.assertIn("release 1.3", message)
+        self.assertNotIn("release 1.3", self.assert_needs("allow_absent", **request, allow_absent=False))
+
 
 class SnapshotTest(CheckCase):
     def truncated(self, stream: str) -> int:
@@ -100,6 +117,34 @@ class SnapshotTest(CheckCase):
         self.erase(positions=[self.truncated("S-2")], allow_state_loss=True)
         self.erase(query=by("early:S-3"), until=self.truncated("S-3"))
         self.assertEqual([self.snapshot(f"S-{number}") for number in (1, 2, 3)], [None] * 3)
+
+    def test_keeping_snapshots_is_advised_only_after_those_of_other_streams_are_erased(self) -> None:
+        person = self.add({"name": "Anna"}, stream="Person-7")
+        ask(self.node, "snapshot_put", stream="Person-7", version=1, data=b"Anna")
+        request = masking("data.name", positions=[person, self.truncated("Wallet-7")])
+        self.assertIn("'Person-7'", self.assert_needs("allow_state_loss", **request))
+        self.erase(**request | {"positions": [person]})
+        self.assertNotIn("'Person-7'", self.assert_needs("allow_state_loss", **request))
+        self.erase(**request, keep_snapshots=True)
+        self.assertEqual((self.snapshot("Person-7"), self.snapshot("Wallet-7")["data"]), (None, b"300"))
+
+    def test_a_stream_that_can_be_undeleted_keeps_its_state(self) -> None:
+        deleted, tombstoned = self.truncated("S-1"), self.truncated("S-2")
+        ask(self.node, "stream_delete", stream="S-1")
+        ask(self.node, "stream_tombstone", stream="S-2")
+        self.assert_needs("allow_state_loss", **masking("data.name", positions=[deleted]))
+        self.erase(**masking("data.name", positions=[tombstoned]))
+        self.erase(query=[{"streams": ["S-1"]}], until=head(self.node))
+
+    def test_an_older_snapshot_is_a_state_only_if_it_has_the_type_of_the_latest(self) -> None:
+        self.truncated("S-1")
+        for version, kind in (4, ""), (5, "v2"):
+            request = {"positions": [self.add({})]}
+            ask(self.node, "snapshot_put", stream="S-1", version=version, type=kind, data=b"400")
+            if kind:
+                self.assert_needs("allow_state_loss", **request)
+            else:
+                self.erase(**request)
 
     def test_a_snapshot_from_before_an_erasure_is_rejected(self) -> None:
         first, put = self.add({"name": "Anna"}), {"stream": "S-1", "version": 1, "data": b"Anna"}
@@ -162,6 +207,10 @@ class TagCopyTest(CheckCase):
             except RpcError as error:
                 self.assertEqual((error.code, error.fields.get("position")), ("CONDITION_FAILED", positions[0]), tag)
 
+    def last_tags(self) -> list[str]:
+        last = read(self.node)[-1]
+        return [*last[TAGS], *json.loads(last[METADATA] or b"{}").get("annal.tags", [])]
+
     def test_derived_tags_go_with_their_value_from_every_copy(self) -> None:
         city = {**EMAIL_RULE, "field": "data.city", "prefix": "city:"}
         people = [{**EMAIL_RULE, "field": f"data.{role}", "prefix": "person:"} for role in ("from", "to")]
@@ -221,7 +270,12 @@ class TagCopyTest(CheckCase):
 
     def test_a_writers_own_tag_must_be_erased_or_accepted(self) -> None:
         data = {"email": EMAIL, "who": {"name": "Bo"}, "customer": {"id": 7}, "age": 7, "kind": "seat"}
+        data |= {"name": "Özlem Łukasz Иван", "account": {"kind": "account"}}
         rows = [
+            ("data.email", f"{EMAIL}:newsletter", True),
+            ("data.account", "account:7", False),
+            ("data.name", "name:özlem łukasz иван", True),
+            ("data.name", "name:üzlem łukasz иван", False),
             ("data.email", "mail:Anna@Example.org", True),
             ("data.email", f"{EMAIL}/inbox", True),
             ("data.who", "user:bo", True),
@@ -232,14 +286,40 @@ class TagCopyTest(CheckCase):
             ("data.kind", "seat:K12", False),
         ]
         for path, tag, holds in rows:
-            for where in {"tags": [tag]}, {"metadata": encode({"annal.tags": [tag]})}:
+            for where in {"tags": [tag]}, {"metadata": f'{{"annal.tags": ["{tag}"]}}'.encode()}:
                 request = masking(path, positions=[self.add(data, **where)])
                 if holds:
                     self.assertNotIn(EMAIL, self.assert_needs("allow_tag_copies", **request))
                 self.erase(**request, allow_tag_copies=holds)
-                self.assertIn(tag, repr(read(self.node)[-1]))
+                self.assertIn(tag, self.last_tags())
                 self.erase(**masking(path, positions=[self.add(data, **where)]) | {"fields": ["mask", "tags"]})
-                self.assertNotIn(tag, repr(read(self.node)[-1]))
+                self.assertNotIn(tag, self.last_tags())
+
+    def test_a_second_mask_finds_the_tag_that_the_first_has_left(self) -> None:
+        left = self.add({"email": EMAIL}, tags=[f"email:{EMAIL}"])
+        self.erase(**masking("data.email", positions=[left]), allow_tag_copies=True)
+        self.keep(EMAIL_RULE)
+        for placeholder in None, "x":
+            request = masking(positions=[left]) | {"replacement": encode({"data.email": placeholder})}
+            self.assert_needs("allow_tag_copies", **request)
+        ordinary = self.add({"email": EMAIL, "note": 1}, tags=["seat:K12"])
+        for path in "data.note", "data.email", "data.email":
+            self.erase(**masking(path, positions=[ordinary]))
+
+    def test_a_derived_tag_that_outlasts_its_payload_must_be_accepted(self) -> None:
+        self.keep(EMAIL_RULE)
+        position = self.add({"email": EMAIL, "note": 1}, metadata=b"{}")
+        self.assert_needs("allow_tag_copies", positions=[position], fields=["data"])
+        self.erase(positions=[position], fields=["metadata"])
+        self.erase(positions=[position], fields=["data"], replacement=encode({"email": EMAIL}))
+        self.erase(positions=[self.add({"email": EMAIL}, "B", tags=["seat:K12"])], fields=["data"])
+        self.erase(positions=[position], fields=["data"], allow_tag_copies=True)
+
+    def test_a_mask_removes_a_tag_of_a_rule_without_a_prefix_from_the_index(self) -> None:
+        self.keep({"types": ["A"], "field": "annal.tags"})
+        position = self.add({}, metadata=encode({"annal.tags": ["anna"]}), tags=["seat:K12"])
+        self.erase(**masking('metadata."annal.tags"', positions=[position]))
+        self.assert_indexed(self.node, {position: ["seat:K12"]}, "anna")
 
     def test_erased_tags_leave_the_metadata_too(self) -> None:
         for listed, left in ("a,b", ""), (["a"], []):

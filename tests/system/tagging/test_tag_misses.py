@@ -111,17 +111,6 @@ class RenameTest(KeepCase):
 
 
 class WarningsTest(KeepCase):
-    def warns(self, words, *options):
-        return words in self.good("erase", "S-1", "--dry-run", *options).err
-
-    def test_an_erasure_names_the_rule_whose_tag_stays(self):
-        keep(self.node, {**RULE, "field": "data.who.email"}, {**RULE, "types": ["B"], "field": "data.ip"})
-        append(self.node, b'{"who": {"email": "a@example.org", "name": "A"}, "ip": 1}')
-        self.assertTrue(self.warns("rule 1 copies data.who.email", "--fields", "data"))
-        for options in [], ["--mask", "data.who.email"], ["--fields", "data,tags"], ["--fields", "metadata"]:
-            self.assertFalse(self.warns("rule 1 copies", *options), options)
-        self.assert_exit(self.annal("erase", "S-1", "--fields", "data"), 1, "rule 1 copies", "--yes")
-
     def test_an_import_after_a_kept_rule_must_accept_later_timestamps(self):
         line = {"stream": "S-1", "type": "A", "data": {"u": 1}, "created": "2020-01-01T00:00:00Z"}
         self.assert_exit(self.tag([RULE], "--keep", "--yes"), 0, "Import any history first")

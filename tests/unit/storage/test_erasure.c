@@ -167,6 +167,41 @@ static void what_is_erased_is_gone_and_all_else_is_there(void **state)
 		run((i & 1) != 0, (i & 2) != 0);
 }
 
+static void a_page_that_an_erasure_overtakes_is_flagged_and_rewritten(void **state)
+{
+	const struct read_range range = {.limit = 3, .bytes_max = MIB};
+	struct stream_status status;
+	struct buffer flagged = {0};
+	struct feed_place place;
+	struct page page = {0};
+	struct error error;
+	uint64_t index = 0;
+
+	(void)state;
+	feed_place_init(&place, true);
+	struct store *store = feed_store(&place);
+
+	while (index < 3)
+		add_event(store, ++index);
+	assert_ok(store_read_stream(store, span_of_string("Customer-1"), &range, &page, &status,
+				    &error));
+	erase(store, ++index, (const uint64_t[]){3}, 1, ERASE_ALL);
+	assert_int_equal(store_flag_erased(store, &page.records, 0, page.head, &flagged), 1);
+	assert_true(span_equal_string(buffer_span(&flagged), "\3"));
+	struct mp_reader reader = mp_reader_of(buffer_span(&page.records));
+
+	for (uint64_t position = 1; position <= 3; position++) {
+		struct span record;
+
+		assert_true(mp_read_raw(&reader, &record));
+		check_record(record, position);
+	}
+	buffer_close(&flagged);
+	buffer_close(&page.records);
+	store_close(store);
+	feed_place_close(&place);
+}
+
 static bool file_has(const char *folder, const char *text)
 {
 	static uint8_t bytes[8 * MIB];
@@ -540,6 +575,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(what_is_erased_is_gone_and_all_else_is_there),
+		cmocka_unit_test(a_page_that_an_erasure_overtakes_is_flagged_and_rewritten),
 		cmocka_unit_test(a_copy_of_the_tables_has_nothing_of_it),
 		cmocka_unit_test(the_last_event_of_a_stream_that_ended_says_nothing),
 		cmocka_unit_test(a_node_that_pulls_starts_again_after_each_record),
