@@ -55,6 +55,7 @@
 #include "node/read/read_queue.h"
 #include "node/request/deadline.h"
 #include "node/subscribe/notify.h"
+#include "node/timer/scheduler.h"
 #include "node/write/append.h"
 #include "node/write/pending_write.h"
 #include "storage/tables/kv.h"
@@ -140,6 +141,7 @@ static void on_changed(void *arg)
 	leader_contact_changed(node->contact);
 	member_monitor_changed(node->member_monitor);
 	groups_role_changed(node->groups);
+	scheduler_wake(node->scheduler);
 	router_changed(node->router);
 	read_points_role_changed(node->read_points);
 	notifier_role_changed(node->notifier);
@@ -167,6 +169,7 @@ static void on_applied(void *arg, uint64_t first, uint64_t last)
 		groups_applied(node->groups, last);
 	if (node->awaited_by.checkpoints)
 		checkpoint_waits_applied(node->checkpoint_waits, first, last);
+	scheduler_wake(node->scheduler);
 }
 
 static void on_pull(void *arg, const struct manifest *manifest)
@@ -325,6 +328,7 @@ static void begin_services(struct node *node)
 	node->sampler = sampler_new(node);
 	node->certificates = certificates_new(node);
 	node->expirer = expirer_new(node);
+	node->scheduler = scheduler_new(node);
 	node->scrubber = scrubber_new(node);
 }
 
@@ -549,6 +553,7 @@ static void take_down(struct node *node)
 	backup_service_free(node->backup);
 	access_free(node->access);
 	expirer_free(node->expirer);
+	scheduler_free(node->scheduler);
 	scrubber_free(node->scrubber);
 	leader_contact_free(node->contact);
 	stall_watch_free(node->stall_watch);

@@ -25,6 +25,7 @@ static const char *const reads[] = {
 	"stream_list",
 	"tag_digest",
 	"tag_list",
+	"timer_list",
 	"token_list",
 	"type_list",
 	"user_list",

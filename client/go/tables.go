@@ -91,6 +91,7 @@ const (
 	MethodTagKeep          = "tag_keep"
 	MethodTagList          = "tag_list"
 	MethodTagStop          = "tag_stop"
+	MethodTimerList        = "timer_list"
 	MethodTokenList        = "token_list"
 	MethodTokenMake        = "token_make"
 	MethodTokenRevoke      = "token_revoke"
@@ -163,6 +164,7 @@ var methods = map[string]traits{
 	MethodTagKeep:          toLeader | writes,
 	MethodTagList:          inSession,
 	MethodTagStop:          toLeader | writes,
+	MethodTimerList:        inSession,
 	MethodTokenList:        inSession,
 	MethodTokenMake:        toLeader | writes,
 	MethodTokenRevoke:      toLeader | writes,

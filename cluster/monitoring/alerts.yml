@@ -100,6 +100,18 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the group {{ $labels.group }} has reached max_parked and delivers nothing; retry or skip its parked events"
+      - alert: AnnalTimersLate
+        expr: max by (job) (annal_timers_late_seconds) > 60
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the leader has had due timers left to fire for {{ $value | humanizeDuration }}"
+      - alert: AnnalTimersUnhandled
+        expr: max by (job, category) (annal_timers_unhandled) == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: timers of the category {{ $labels.category }} have fired, but no group takes them; start their handler"
       # A continuous backup confirms even while the cluster is idle. This series outlives the node that received the last
       # confirmation, and ends only with the job.
       - record: job:annal_backup_follow_timestamp_seconds:max

@@ -5,6 +5,7 @@
 #include "node/client_state/checkpoint.h"
 
 #include "base/assert.h"
+#include "base/format/timer.h"
 #include "base/text.h"
 #include "node/net/error_answer.h"
 #include "node/read/read_job.h"
@@ -37,6 +38,13 @@ bool checkpoint_get_consumer(struct request *request, struct span *consumer)
 	return request_arg_check(request, "consumer", wrong);
 }
 
+bool checkpoint_has_suffix(struct span consumer, const char *suffix)
+{
+	const size_t size = text_category(consumer).size;
+
+	return span_equal_string(span_of(consumer.data + size, consumer.size - size), suffix);
+}
+
 /* ---- writes ---- */
 
 /* Makes an item that has only the checkpoint. */
@@ -51,6 +59,8 @@ static void make_item(struct pending_write *write, struct span consumer,
 
 	buffer_init(&text);
 	system_checkpoint_fields(consumer, checkpoint, id, &text, &fields);
+	if (checkpoint_has_suffix(consumer, TIMER_HOLD_SUFFIX))
+		command_item_keep_time(&write->item);
 	command_item_add_checkpoint_section(&write->item, asked, &fields);
 	command_item_end(&write->item, offset);
 	buffer_close(&text);
@@ -210,10 +220,8 @@ static int write_entry(struct read_job *job, struct store *store, struct span co
 {
 	struct stored stored;
 
-	/* Group journals are not listed. They are not read either, so that a corrupt one cannot fail the page. */
-	if (span_begins_with(
-		    consumer,
-		    span_of_string(&SYSTEM_GROUP_PREFIX[sizeof SYSTEM_CHECKPOINT_PREFIX - 1])))
+	/* Group journals and the timers' cursor are not listed. They are not read either, so that a corrupt one cannot fail the page. */
+	if (consumer.data[0] == '$')
 		return 0;
 	int rc = find_stored(store, consumer, &stored, &job->error);
 

@@ -10,6 +10,9 @@ struct store;
 /* The argument `consumer`. False: it is missing or wrong, and the request has been answered. */
 bool checkpoint_get_consumer(struct request *request, struct span *consumer);
 
+/* Returns whether a consumer's name is a category and this suffix, which begins with '-'. */
+bool checkpoint_has_suffix(struct span consumer, const char *suffix);
+
 /* What this node has applied. On a worker. */
 struct checkpoint_found {
 	bool stored;

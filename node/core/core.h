@@ -48,6 +48,7 @@ struct read_queue;
 struct offload;
 struct page_pool;
 struct router;
+struct scheduler;
 struct scrubber;
 struct session_handlers;
 struct read_points;
@@ -101,6 +102,7 @@ struct node {
 	struct sampler *sampler;
 	struct certificates *certificates;
 	struct expirer *expirer;
+	struct scheduler *scheduler;
 	struct scrubber *scrubber;
 	/* Records first…last can be read since just now: tells the parts that records are awaited by. */
 	void (*applied)(void *node, uint64_t first, uint64_t last);

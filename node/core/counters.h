@@ -16,6 +16,7 @@
 	X(append_duplicates, "Appends that were already stored")                                   \
 	X(append_conflicts, "Appends rejected by a version, condition, ID or checkpoint conflict") \
 	X(append_overloads, "Appends rejected because of overload")                                \
+	X(timers_fired, "Timers that this node has fired as the leader")                           \
 	X(forwarded, "Requests forwarded to the leader")                                           \
 	X(forwarded_again, "Appends forwarded again after a leader change")                        \
 	X(bytes_in, "Bytes received from clients")                                                 \

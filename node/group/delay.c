@@ -7,7 +7,7 @@
  */
 #include "node/group/group.h"
 
-#include "base/time_text.h"
+#include "base/text.h"
 
 #define NS_PER_MS 1000000
 /* How often the leader asks again while the cluster's clock is unconfirmed. */
@@ -98,59 +98,65 @@ struct group_progress group_progress_now(const struct group *group)
 struct policy_search {
 	const struct group_definition *definition;
 	bool may_name;
-	struct buffer *warning;
+	struct buffer *problem;
 };
 
-static bool expires_too_early(const struct group_definition *definition, enum retention_kind kind,
-			      struct span name, uint64_t max_age_s)
+static bool deletes_too_early(const struct group_definition *definition, enum retention_kind kind,
+			      struct span name, const struct retention *retention)
 {
-	return max_age_s > 0 && max_age_s <= definition->settings.delay_ms / 1000 &&
+	const uint64_t delay_ms = definition->settings.delay_ms, age_s = retention->max_age_s;
+
+	return delay_ms > 0 &&
+	       (retention->max_count > 0 || (age_s > 0 && age_s <= delay_ms / 1000)) &&
 	       query_covers(&definition->query, name, kind == RETENTION_CATEGORY);
 }
 
-static bool warn_if_covered(void *arg, enum retention_kind kind, struct span name,
-			    const struct retention_setting *setting)
+static bool describe_if_too_early(void *arg, enum retention_kind kind, struct span name,
+				  const struct retention_setting *setting)
 {
 	const struct policy_search *search = arg;
-	uint64_t max_age_s = setting->retention.max_age_s;
-	char age[32], delay[32];
+	char printable[64];
 
-	if (!expires_too_early(search->definition, kind, name, max_age_s))
+	if (!deletes_too_early(search->definition, kind, name, &setting->retention))
 		return false;
-	time_text_format_duration(max_age_s * 1000, age);
-	time_text_format_duration(search->definition->settings.delay_ms, delay);
-	buffer_append_format(search->warning, "the group's query can match %s%s",
-			     search->may_name ? "" : "a ",
+	buffer_append_format(search->problem, "%s %s", search->may_name ? "the" : "a",
 			     kind == RETENTION_CATEGORY ? "category" : "stream");
+	text_copy_name(name, printable, sizeof printable);
 	if (search->may_name)
-		buffer_append_format(search->warning, " '%.*s',", (int)name.size,
-				     (const char *)name.data);
-	buffer_append_format(search->warning,
-			     " whose events expire after %s and so cannot be delivered after a "
-			     "delay of %s; lengthen the retention, shorten the delay or narrow the "
-			     "query",
-			     age, delay);
+		buffer_append_format(search->problem, " '%s'", printable);
 	return true;
 }
 
-void group_warn_of_retention(const struct group *group, bool may_name, struct buffer *warning)
+bool group_check_delay(struct request *request, const struct group_definition *definition,
+		       bool may_name)
 {
-	struct policy_search search = {group->table->definition, may_name, warning};
+	struct buffer problem = {0};
 
-	if (group_delay_ns(group) > 0)
-		store_find_policy(group->groups->node->store, warn_if_covered, &search);
+	if (definition->settings.delay_ms > 0)
+		store_find_policy(request->node->store, describe_if_too_early,
+				  &(struct policy_search){definition, may_name, &problem});
+	const bool is_safe = problem.size == 0;
+
+	if (!is_safe)
+		groups_reject_if_leading(
+			request, "delay_ms",
+			"the group's query can match %.*s, whose retention policy can delete "
+			"events "
+			"before they are due; narrow the query, or give the policy no count limit "
+			"and an age above the delay",
+			(int)problem.size, (const char *)problem.data);
+	buffer_close(&problem);
+	return is_safe;
 }
 
-const char *groups_check_retention(struct groups *groups, enum retention_kind kind,
-				   struct span name, uint64_t max_age_s)
+bool groups_need_longer(struct groups *groups, enum retention_kind kind, struct span name,
+			const struct retention *retention)
 {
 	struct group *group;
 
 	TAILQ_FOREACH (group, &groups->all, in_service)
 		if (group->table != NULL &&
-		    expires_too_early(group->table->definition, kind, name, max_age_s))
-			return "these events will expire before a consumer group with a delay can "
-			       "deliver them; lengthen the retention, or find the group with "
-			       "`annal group list` and shorten its delay";
-	return NULL;
+		    deletes_too_early(group->table->definition, kind, name, retention))
+			return true;
+	return false;
 }

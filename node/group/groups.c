@@ -291,6 +291,7 @@ static void on_tick(uv_timer_t *timer)
 			if (groups->ticks % REVIEW_TICKS == 0)
 				group_find_deletions(group);
 			group_follow_deletions(group);
+			group_check_parked_timers(group);
 			group_purge_reasons(group, status.erased);
 			group_update_cursor(group);
 			group_table_release_passes(group->table);

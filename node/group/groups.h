@@ -46,12 +46,11 @@ void groups_applied(struct groups *groups, uint64_t last);
 void groups_visit(struct groups *groups,
 		  void (*visit)(void *arg, const struct group_metrics *metrics), void *arg);
 
-/*
- * Returns a warning if a maximum age would delete events before a loaded group's delay has passed, or else NULL. The warning
- * describes no group, because the client may not be allowed to see it.
- */
-const char *groups_check_retention(struct groups *groups, enum retention_kind kind,
-				   struct span name, uint64_t max_age_s);
+/* Returns whether a policy could delete events before a loaded group's delay has passed. */
+bool groups_need_longer(struct groups *groups, enum retention_kind kind, struct span name,
+			const struct retention *retention);
+/* Returns whether a group selects the annal.TimerDue events of a category, or may do so once it is loaded. */
+bool groups_handle_timers(struct groups *groups, struct span category);
 
 /*
  * Finds out whether this node's journals no longer need a record with the failure reason of an erased event.

@@ -12,6 +12,7 @@
 #include "node/metrics/account_stats.h"
 #include "node/metrics/sampler.h"
 #include "node/metrics/stats.h"
+#include "node/timer/scheduler.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/resource.h>
@@ -259,6 +260,30 @@ static void write_groups(struct buffer *into, struct node *node)
 	buffer_close(&collected);
 }
 
+struct timer_report {
+	struct buffer *into;
+	struct groups *groups;
+};
+
+static void write_timer_category(void *arg, struct span category)
+{
+	const struct timer_report *report = arg;
+
+	buffer_append_string(report->into, "annal_timers_unhandled");
+	write_label(report->into, "category", category);
+	buffer_append_format(report->into, " %d\n",
+			     !groups_handle_timers(report->groups, category));
+}
+
+static void write_timers(struct buffer *into, struct node *node)
+{
+	begin(into, "annal_timers_unhandled", "gauge",
+	      "1 if no consumer group takes the timers of a category that this leader has fired in "
+	      "the last day, otherwise 0");
+	scheduler_visit_fired(node->scheduler, write_timer_category,
+			      &(struct timer_report){into, node->groups});
+}
+
 static void write_sample(struct buffer *into, struct node *node)
 {
 	const struct sample *found = sampler_get(node->sampler);
@@ -376,6 +401,7 @@ void metrics_write(struct buffer *into, struct node *node, const struct session 
 	write_stats(into, node);
 	write_sample(into, node);
 	write_groups(into, node);
+	write_timers(into, node);
 	write_tokens(into, node);
 	write_accounts(into, node, session);
 	backup_service_get_status(node->backup, &backup);

@@ -3,7 +3,6 @@
  * and a truncation or deletion.
  */
 #include "base/assert.h"
-#include "node/group/groups.h"
 #include "node/lifecycle/stream_lifecycle.h"
 #include "node/request/methods.h"
 #include "node/write/append.h"
@@ -115,7 +114,9 @@ static bool make_item(struct pending_write *write)
 	struct record_fields policy;
 	uint8_t policy_id[UUID_BYTES];
 
-	if (!get_arguments(write->request, &arguments))
+	if (!get_arguments(write->request, &arguments) ||
+	    !retention_check(write->request, RETENTION_STREAM, arguments.stream,
+			     &arguments.retention))
 		return false;
 	system_stream_name(SYSTEM_METADATA_PREFIX, arguments.stream, &name);
 	const struct record_fields document = {.id = arguments.id,
@@ -147,9 +148,6 @@ static bool make_item(struct pending_write *write)
 		add_life(write, &arguments);
 	command_item_end(&write->item, offset);
 	note_deletion(write, &arguments);
-	((struct policy_write *)write)->warning =
-		groups_check_retention(write->request->node->groups, RETENTION_STREAM,
-				       arguments.stream, arguments.retention.max_age_s);
 	buffer_close(&name);
 	buffer_close(&policy_text);
 	return true;
@@ -158,7 +156,6 @@ static bool make_item(struct pending_write *write)
 static void decided(struct proposal *proposal, const struct outcome *outcome)
 {
 	struct pending_write *write = (struct pending_write *)proposal;
-	const char *warning = ((struct policy_write *)proposal)->warning;
 
 	write->code = outcome->code;
 	if (outcome->code != STATUS_OK) {
@@ -166,19 +163,16 @@ static void decided(struct proposal *proposal, const struct outcome *outcome)
 		return;
 	}
 	ASSERT(outcome->stream_count >= 1);
-	mp_write_map(&write->answer, 4u + (warning != NULL));
+	mp_write_map(&write->answer, 4);
 	mp_put_u64(&write->answer, "version", outcome->streams[0].version);
 	mp_put_u64(&write->answer, "position", outcome->first_position);
 	mp_put_i64(&write->answer, "created", outcome->created);
 	mp_put_bool(&write->answer, "duplicate", outcome->duplicate);
-	if (warning != NULL)
-		mp_put_string(&write->answer, "warning", warning);
 }
 
 void method_metadata_put(struct request *request)
 {
-	static const struct write_kind kind = {
-		.bytes = sizeof(struct policy_write), .make = make_item, .decided = decided};
+	static const struct write_kind kind = {.make = make_item, .decided = decided};
 
 	write_route(request, &kind);
 }

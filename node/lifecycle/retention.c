@@ -15,6 +15,7 @@
 #include "node/write/append_answer.h"
 #include "node/write/write_line.h"
 #include "storage/format/retention_record.h"
+#include "storage/timers.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -26,6 +27,11 @@ static_assert(LIMIT_STREAM_NAME_BYTES + 32u <= RECORD_STREAM_BYTES_MAX, "a prefi
 struct whose {
 	enum retention_kind kind;
 	struct span name;
+};
+
+struct policy_write {
+	struct pending_write write;
+	bool is_stored; /* by this retention_put, and not by an earlier attempt */
 };
 
 /* ---- the arguments ---- */
@@ -63,6 +69,40 @@ static bool get_whose(struct request *request, struct whose *whose)
 
 /* ---- retention_put ---- */
 
+bool retention_check(struct request *request, enum retention_kind kind, struct span name,
+		     const struct retention *retention)
+{
+	const char *argument = retention->max_count > 0 ? "max_count" : "max_age_s";
+	bool has_timers = false;
+	struct error error;
+
+	if (retention->max_count == 0 && retention->max_age_s == 0)
+		return true;
+	/* This reads more than the index of types only in a store that has timers. */
+	const int rc = timers_are_in(request->node->store,
+				     kind == RETENTION_STREAM ? QUERY_STREAMS : QUERY_CATEGORIES,
+				     name, &has_timers, &error);
+
+	if (rc == 0 && !has_timers &&
+	    !groups_need_longer(request->node->groups, kind, name, retention))
+		return true;
+	if (request_answer_if_unsure(request)) /* an earlier leader may have stored the policy */
+		return false;
+	if (rc != 0)
+		request_answer_error(request, STATUS_INTERNAL, "%s", error.message);
+	else if (has_timers)
+		request_answer_invalid(request, argument,
+				       "timers cannot have a retention policy: it could delete "
+				       "pending ones, and let a replay fire the others again");
+	else /* the client may not be allowed to see the group */
+		request_answer_invalid(
+			request, argument,
+			"the policy could delete events before a consumer group with a delay "
+			"delivers them; set no count limit and an age above the delay, or find the "
+			"group with `annal group list` and narrow its query");
+	return false;
+}
+
 static bool make_put(struct pending_write *write)
 {
 	struct request *request = write->request;
@@ -77,7 +117,8 @@ static bool make_put(struct pending_write *write)
 	    !request_arg_u64(request, "max_age_s", 1, LIMIT_RETENTION_AGE_S,
 			     &retention.max_age_s) ||
 	    !request_arg_u64(request, "max_count", 1, LIMIT_FIRST_VERSION, &retention.max_count) ||
-	    !request_arg_u64(request, "if_revision", 0, UINT64_MAX, &expectation.version))
+	    !request_arg_u64(request, "if_revision", 0, UINT64_MAX, &expectation.version) ||
+	    !retention_check(request, whose.kind, whose.name, &retention))
 		return false;
 	if (arguments_given(&request->arguments, "if_revision"))
 		expectation.kind = EXPECTATION_VERSION;
@@ -86,8 +127,6 @@ static bool make_put(struct pending_write *write)
 	if (retention.max_count > 0 && whose.kind == RETENTION_STREAM)
 		write->deletion = (struct write_deletion){DELETION_OF_STREAM, whose.name,
 							  UINT64_MAX, retention.max_count};
-	((struct policy_write *)write)->warning = groups_check_retention(
-		write->request->node->groups, whose.kind, whose.name, retention.max_age_s);
 	buffer_init(&text);
 	retention_fields(whose.kind, whose.name, &retention, id, &text, &fields);
 	expectation.stream = fields.stream;
@@ -116,7 +155,6 @@ static void write_other_revision(struct buffer *into, const struct outcome *outc
 static void put_decided(struct proposal *proposal, const struct outcome *outcome)
 {
 	struct pending_write *write = (struct pending_write *)proposal;
-	const char *warning = ((struct policy_write *)proposal)->warning;
 
 	write->code = outcome->code;
 	if (outcome->code == STATUS_WRONG_EXPECTED_VERSION && outcome->violation_count == 1) {
@@ -129,11 +167,9 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	}
 	ASSERT(outcome->stream_count == 1);
 	((struct policy_write *)proposal)->is_stored = !outcome->duplicate;
-	mp_write_map(&write->answer, 2u + (warning != NULL));
+	mp_write_map(&write->answer, 2);
 	mp_put_u64(&write->answer, "revision", outcome->streams[0].version);
 	mp_put_u64(&write->answer, "position", outcome->position);
-	if (warning != NULL)
-		mp_put_string(&write->answer, "warning", warning);
 }
 
 /* Replaces the count limit that make_put() has announced by the one that is in force. */

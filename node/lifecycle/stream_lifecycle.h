@@ -4,14 +4,11 @@
 
 #include "node/write/pending_write.h"
 #include "storage/format/outcome.h"
+#include "storage/format/retention_record.h"
 
-/* A write that can set a retention policy. */
-struct policy_write {
-	struct pending_write write;
-	const char *warning; /* for the result; may be NULL */
-	bool is_stored;      /* by this retention_put, and not by an earlier attempt */
-};
-
+/* Returns false, and responds with an error, if a new retention policy could delete timers, or delayed events before they are due. */
+bool retention_check(struct request *request, enum retention_kind kind, struct span name,
+		     const struct retention *retention);
 /* Appends the error map for an outcome other than OK. */
 void lifecycle_write_rejection(struct buffer *into, const struct outcome *outcome);
 

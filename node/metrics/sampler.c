@@ -7,6 +7,7 @@
 #include "base/format/import_checkpoint.h"
 #include "base/memory.h"
 #include "base/memory_limit.h"
+#include "base/text.h"
 #include "node/client_state/checkpoint.h"
 #include "node/core/core.h"
 #include "node/metrics/next_events.h"
@@ -14,6 +15,7 @@
 #include "storage/format/erasure.h"
 #include "storage/format/record.h"
 #include "storage/format/system_record.h"
+#include "storage/timers.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -185,6 +187,20 @@ static size_t keep_slowest(struct buffer *candidates)
 	return SAMPLER_CONSUMERS;
 }
 
+/* Returns false for the node's own checkpoints, those of imports, and those that the schedulers of release 1.3 have left. */
+static bool follows_log(struct store *store, struct span consumer)
+{
+	bool is_scheduler = false;
+	struct error ignored;
+
+	if (checkpoint_has_suffix(consumer, "-scheduler") && consumer.data[0] != '-')
+		(void)timers_are_in(store, QUERY_CATEGORIES, text_category(consumer), &is_scheduler,
+				    &ignored);
+	return !is_scheduler && consumer.data[0] != '$' &&
+	       !span_extends(consumer, IMPORT_CHECKPOINT_PREFIX) &&
+	       !checkpoint_has_suffix(consumer, TIMER_HOLD_SUFFIX);
+}
+
 /* Adds the consumers among a page of checkpoint streams, and counts them in *total. */
 static void add_candidates(struct store *store, const struct name_page *page,
 			   struct buffer *candidates, uint32_t *total, struct sample *found)
@@ -195,9 +211,7 @@ static void add_candidates(struct store *store, const struct name_page *page,
 		struct checkpoint_found checkpoint;
 		struct error error;
 
-		if (span_extends(stream, SYSTEM_GROUP_PREFIX) ||
-		    span_extends(name, IMPORT_CHECKPOINT_PREFIX) ||
-		    name.size > LIMIT_STREAM_NAME_BYTES)
+		if (!follows_log(store, name) || name.size > LIMIT_STREAM_NAME_BYTES)
 			continue;
 		int rc = checkpoint_find(store, name, &checkpoint, &error);
 

@@ -21,6 +21,7 @@
 #include "node/read/read_queue.h"
 #include "node/request/methods.h"
 #include "node/subscribe/notify.h"
+#include "node/timer/scheduler.h"
 #include <stdio.h>
 #include <sys/resource.h>
 
@@ -30,7 +31,7 @@ struct stats_now {
 	uint64_t uptime_ms, connections, requests_in_flight, unsent_bytes;
 	uint64_t rss_max_bytes, cpu_ms, memory_limit, memory_bound, diverged_members, store_corrupt,
 		level;
-	uint64_t checkpoint_wait_reads, stalled, major_faults;
+	uint64_t checkpoint_wait_reads, stalled, major_faults, timers_late_ms;
 	const struct intake_stats *intake;
 	const struct node_settings *settings;
 	struct store_status store;
@@ -79,6 +80,7 @@ static void take_now(struct node *node, struct stats_now *now)
 	}
 	now->unsent_bytes = node->unsent_bytes;
 	now->intake = intake_stats(router_intake(node->router));
+	now->timers_late_ms = scheduler_late_ms(node->scheduler);
 	now->input = node->input;
 	now->settings = &node->settings;
 	now->level = store_level(node->store);

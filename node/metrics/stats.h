@@ -43,6 +43,8 @@ struct request;
 	  "How far the voters' clocks differ while the time is disputed, otherwise 0")             \
 	X(log_ahead_ms, (uint64_t)now->log_ahead_ms,                                               \
 	  "How far the last timestamp is in the future, if by more than five minutes")             \
+	X(timers_late_ms, now->timers_late_ms,                                                     \
+	  "How long the leader has had due timers left to fire, otherwise 0")                      \
 	X(durable_position, now->store.durable_position, "Last position flushed to the database")  \
 	X(events, now->store.event_count, "Events stored")                                         \
 	X(streams, now->store.stream_count, "Streams ever written")                                \

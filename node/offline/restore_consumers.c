@@ -83,6 +83,7 @@ void restore_consumers_visit(struct restore_consumers *consumers, const struct b
 	struct system_checkpoint checkpoint;
 
 	if (!system_is_checkpoint_stream(record->stream) ||
+	    span_extends(record->stream, SYSTEM_TIMERS_PREFIX) ||
 	    system_checkpoint_parse(record, &checkpoint) != 0)
 		return;
 	const uint64_t index = *map_put(&consumers->names, record->stream, count);
@@ -150,7 +151,7 @@ static void print_warning(struct span stream, uint64_t handled)
 	/* A consumer that has started since the restore has a new epoch, so none can be printed. */
 	if (is_group)
 		fprintf(stderr,
-			"annald: warning: group %s may have skipped events or timers while they "
+			"annald: warning: group %s may have skipped events while they "
 			"were hidden. To deliver them, and all later events again, run: "
 			"annal group reset --after %" PRIu64 " %s%s\n",
 			name, handled, options_end, name);

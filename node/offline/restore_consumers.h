@@ -1,5 +1,5 @@
 /*
- * Names the consumers that may have skipped events while a mistake hid them, such as a group whose timers came due meanwhile.
+ * Names the consumers that may have skipped events while a mistake hid them, such as a group whose delayed events came due meanwhile.
  * For each, it finds a position up to which the consumer had handled everything, so that a reset repeats as little as possible.
  */
 #ifndef NODE_OFFLINE_RESTORE_CONSUMERS_H

@@ -16,7 +16,10 @@ static const struct row {
 	METHODS_AND_FEATURES(X, SINCE){.method = ""}};
 #define ROW_COUNT (sizeof rows / sizeof rows[0])
 
-/* The features of LEVEL_LOWEST. The clients of release 1.3 reject a call unless `hello` names its feature. */
+/*
+ * The features that need no level above LEVEL_LOWEST. The clients of release 1.3 reject a call unless `hello` names its feature.
+ * That release lacks only `timers`, which says that this node fires them when it leads.
+ */
 static const char *const base_features[] = {"strict",
 					    "account_stats",
 					    "advance",
@@ -57,6 +60,7 @@ static const char *const base_features[] = {"strict",
 					    "tag_add",
 					    "tag_keep",
 					    "text",
+					    "timers",
 					    "to",
 					    "truncate_before",
 					    "unverified_from",

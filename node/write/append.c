@@ -436,6 +436,7 @@ struct append_service *append_service_new(struct node *node)
 	service->lines = write_lines_new(node);
 	append_decoder_init(&service->decoder, node->settings.max_append, node->settings.max_event);
 	service->decoder.clock = &node->clock;
+	service->decoder.store = node->store;
 	return service;
 }
 

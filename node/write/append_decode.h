@@ -30,6 +30,7 @@ struct append_decoder {
 	struct buffer text;   /* of the checkpoint's record */
 	struct salts salts;
 	const struct cluster_clock *clock; /* NULL: this node's clock */
+	struct store *store;               /* for its retention policies; NULL: there are none */
 };
 
 void append_decoder_init(struct append_decoder *decoder, uint64_t max_append, uint64_t max_event);

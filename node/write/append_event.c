@@ -1,8 +1,10 @@
 /* Events of an append: from their maps to records, whose position, version and time are set when they are applied. */
 #include "node/write/append_decoding.h"
 
+#include "base/format/timer.h"
 #include "base/random.h"
 #include "base/text.h"
+#include "storage/store/store.h"
 #include <stdio.h>
 
 /* The values of one event map, raw; no data when absent. */
@@ -171,6 +173,26 @@ static bool read_tags(struct decode *decode, struct span raw, struct record_fiel
 	return true;
 }
 
+static bool check_timer(struct decode *decode, const struct record_fields *fields)
+{
+	struct store *store = decode->decoder->store;
+	uint32_t count;
+
+	if (!span_equal_string(fields->type, TIMER_SET))
+		return true;
+	/* An imported timer may have lost its tags to an erasure. */
+	if (timer_parse_tags(fields->tags, fields->tag_count, &count) < 0 &&
+	    (count > 0 || decode->date == 0))
+		return decode_refuse(
+			decode, "tags",
+			"must have exactly one due time like " TIMER_TAG_PREFIX TIMER_TIME_FORM
+			", in the years 1970 to 9999, because the type is " TIMER_SET);
+	return store == NULL || !store_has_count_limit(store, fields->stream) ||
+	       decode_refuse(decode, "type",
+			     "is " TIMER_SET ", but the stream has a count limit, with which a "
+			     "replay could fire timers again; run `annal retention remove`");
+}
+
 static bool count_bytes(struct decode *decode, const struct record_fields *fields)
 {
 	const struct append_decoder *decoder = decode->decoder;
@@ -227,7 +249,7 @@ static bool decode_event(struct decode *decode, struct span stream, struct mp_re
 	    (parts.metadata.data != NULL &&
 	     !read_content(decode, "metadata", parts.metadata, &fields.metadata)) ||
 	    !read_id(decode, parts.id, id) || !read_tags(decode, parts.tags, &fields) ||
-	    !count_bytes(decode, &fields))
+	    !check_timer(decode, &fields) || !count_bytes(decode, &fields))
 		return false;
 	add_sealed(&decode->decoder->salts, decode->item, &fields, decode->date);
 	return true;

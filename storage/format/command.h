@@ -151,6 +151,11 @@ void command_item_add_dated(struct buffer *buffer, const struct record_fields *f
 			    uint64_t salt, int64_t date);
 /* `count`: 1, for all events of the item, or as many as there are. */
 void command_item_add_created(struct buffer *buffer, const int64_t *created, uint32_t count);
+/* Gives the item's records the log's last timestamp, so that they do not shift the timestamps of a later import. */
+static inline void command_item_keep_time(struct buffer *buffer)
+{
+	command_item_add_created(buffer, &(const int64_t){0}, 1);
+}
 void command_item_add_life(struct buffer *buffer, const struct life_section *life);
 void command_item_add_alias(struct buffer *buffer, const uint8_t id[UUID_BYTES]);
 void command_item_end(struct buffer *buffer, size_t item_offset);

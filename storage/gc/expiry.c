@@ -1,6 +1,7 @@
 #include "storage/gc/expiry.h"
 
 #include "base/assert.h"
+#include "base/format/timer.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "storage/store/store_inside.h"
@@ -240,6 +241,19 @@ static bool is_truncated(struct expiry *expiry, struct span stream, uint64_t ver
 	       status.state == STREAM_LIVE && version < status.first_version;
 }
 
+static bool is_timer(struct expiry *expiry, struct span stream, uint64_t version)
+{
+	struct buffer bytes = {0};
+	struct record record;
+	struct error ignored;
+	const bool is_found =
+		store_read_version(expiry->store, stream, version, &bytes, &ignored) == 0 &&
+		record_parse(buffer_span(&bytes), &record) == 0 && timer_is_type(record.type);
+
+	buffer_close(&bytes);
+	return is_found;
+}
+
 /* Narrows the range until `young` is the first version that is not known to be as old as `cutoff`, or truncated. */
 static int find_younger(struct expiry *expiry, struct span stream, struct dated old,
 			struct dated *young, int64_t cutoff, struct error *error)
@@ -264,13 +278,15 @@ static int find_younger(struct expiry *expiry, struct span stream, struct dated 
 	return 0;
 }
 
-/* `old`: an event of `cutoff` or before. */
-static int expire_stream(struct expiry *expiry, struct span stream, struct dated old,
-			 int64_t cutoff, struct error *error)
+/* `event` is of `cutoff` or before. */
+static int expire_stream(struct expiry *expiry, const struct record *event, int64_t cutoff,
+			 struct error *error)
 {
+	const struct span stream = event->stream;
+	const struct dated old = {event->version, event->created};
 	struct stream_status status;
 
-	if (map_get(&expiry->settled, stream) != NULL)
+	if (timer_is_type(event->type) || map_get(&expiry->settled, stream) != NULL)
 		return 0;
 	int rc = store_stream_status(expiry->store, stream, &status, error);
 
@@ -279,7 +295,7 @@ static int expire_stream(struct expiry *expiry, struct span stream, struct dated
 	struct dated young = {.version = status.version, .created = status.updated};
 
 	if (young.created <= cutoff)
-		young.version++;
+		young.version += !is_timer(expiry, stream, young.version);
 	else
 		rc = find_younger(expiry, stream, old, &young, cutoff, error);
 	if (rc != 0)
@@ -332,16 +348,15 @@ static int look_at_stream(struct expiry *expiry, struct aged *aged, struct span 
 	int64_t cutoff = cutoff_of(expiry, aged), created = expiry->now;
 	struct stream_status status;
 	struct page page = {0};
+	struct record first = {0};
 
 	buffer_init(&page.records);
 	int rc = store_read_stream(expiry->store, stream, &range, &page, &status, error);
 
-	if (rc == 0 && page.count > 0)
-		created = record_created(page.records.data);
+	if (rc == 0 && page.count > 0 && record_parse(buffer_span(&page.records), &first) == 0)
+		created = first.created;
 	if (rc == 0 && created <= cutoff) {
-		const struct dated old = {record_version(page.records.data), created};
-
-		rc = expire_stream(expiry, stream, old, cutoff, error);
+		rc = expire_stream(expiry, &first, cutoff, error);
 		rest(expiry, aged);
 	} else if (rc == 0) {
 		wait_for(expiry, aged, created);
@@ -372,9 +387,7 @@ static int take_page(struct expiry *expiry, struct aged *aged, const struct page
 			return 0;
 		if (retentions_get(&expiry->retentions, RETENTION_STREAM, record.stream)
 			    .retention.max_age_s == 0)
-			rc = expire_stream(expiry, record.stream,
-					   (struct dated){record.version, record.created}, cutoff,
-					   error);
+			rc = expire_stream(expiry, &record, cutoff, error);
 		aged->after = record.position;
 	}
 	return rc;

@@ -12,6 +12,8 @@
  *   settings ─► due? ─► oldest event ─► younger? ─► next look when it is old enough
  *                                       older? ───► truncate its stream behind the last event that is old, in one item
  *
+ * Timers never expire: a pending one must fire, and the IDs of the others keep a replay from setting them again.
+ *
  * A changed policy or an undelete makes only its own stream or category due.
  *
  * An item holds only if the settings that it was made for are still the last ones. One thread at a time.

@@ -501,7 +501,7 @@ static void add_entry(struct name_page *page, struct span name, uint64_t count)
 	page->count++;
 }
 
-/* Lists streams. One gathering may yield no name, if all its streams were deleted recently. */
+/* Lists streams, or tags, including those without readable events. One gathering may yield no name, if all its streams were deleted recently. */
 static int list_streams(struct listing *listing, struct error *error)
 {
 	struct gathering *gathering = &listing->gathering;
@@ -589,15 +589,17 @@ static int list_counted(struct listing *listing, struct error *error)
 int store_list_names(struct store *store, const struct name_range *range, struct name_page *page,
 		     struct error *error)
 {
-	static const enum tables_list kinds[] = {TABLES_STREAMS, TABLES_CATEGORIES, TABLES_TYPES};
+	static const enum tables_list kinds[] = {TABLES_STREAMS, TABLES_CATEGORIES, TABLES_TYPES,
+						 TABLES_TAGS};
 	struct listing listing = {.contents = contents_of(store), .rest = *range, .page = page};
 
 	ASSERT(range->limit >= 1 && range->limit <= LIMIT_NAMES);
 	listing.gathering = (struct gathering){.range = &listing.rest, .kind = kinds[range->kind]};
 	page->count = 0;
 	page->end = false;
-	int rc = range->kind == NAMES_STREAMS ? list_streams(&listing, error)
-					      : list_counted(&listing, error);
+	int rc = range->kind == NAMES_STREAMS || range->kind == NAMES_TAGS
+			 ? list_streams(&listing, error)
+			 : list_counted(&listing, error);
 
 	buffer_close(&listing.after);
 	buffer_close(&listing.gathering.found);

@@ -127,7 +127,7 @@ void store_cancel_count(struct store *store, struct query_tally *tally);
 
 /* ---- names ---- */
 
-enum name_kind { NAMES_STREAMS, NAMES_CATEGORIES, NAMES_TYPES };
+enum name_kind { NAMES_STREAMS, NAMES_CATEGORIES, NAMES_TYPES, NAMES_TAGS };
 
 struct name_range {
 	enum name_kind kind;
@@ -142,7 +142,8 @@ struct name_range {
 
 struct name_entry {
 	uint32_t offset, size; /* of the name in name_page.text */
-	uint64_t count; /* a stream's version; the readable events of a category or type, never 0 */
+	uint64_t
+		count; /* a stream's version; the readable events of a category or type, never 0; for a tag, not exact */
 };
 
 /* Names in the order of their bytes. Names over 400 bytes come in the order of their keys (tables/tables.h). */

@@ -404,6 +404,15 @@ bool store_may_have_counted(struct store *store, struct span stream)
 	return store_policy_may_have_counted(&own) || store_policy_may_have_counted(&inherited);
 }
 
+bool store_has_count_limit(struct store *store, struct span stream)
+{
+	pthread_mutex_lock(&store->retentions_lock);
+	const uint64_t count = retentions_max_count(&store->retentions, stream);
+
+	pthread_mutex_unlock(&store->retentions_lock);
+	return count > 0;
+}
+
 bool store_has_life(struct store *store)
 {
 	return atomic_load_explicit(&store->has_life, memory_order_acquire);

@@ -105,6 +105,8 @@ bool store_has_life(struct store *store);
 bool store_has_retention(struct store *store);
 /* Returns whether a count limit applies to the stream, or may have before its policy was changed. Any thread. */
 bool store_may_have_counted(struct store *store, struct span stream);
+/* Returns whether a count limit applies to the stream now. Any thread. */
+bool store_has_count_limit(struct store *store, struct span stream);
 /* Returns whether a policy has a count limit, or may have had one before it was changed. */
 bool store_policy_may_have_counted(const struct retention_setting *setting);
 typedef bool store_policy_visitor(void *arg, enum retention_kind kind, struct span name,

@@ -187,7 +187,7 @@ TOOL: list[tuple[str, str]] = [
     ("append Kept-1 --type Kept --data '{}'", ""),
     ("tag list", ""),
     ("tag stop 1 --yes -o json", ""),
-    ("timers run Reminder-7", ""),  # with a valid category, it runs until it is stopped
+    ("timers list Reminder --late --limit 1", ""),
     ("ready --node 1", ""),
     ("compact --node 1", ""),
     ("compact --cancel", ""),
@@ -344,6 +344,7 @@ METHODS: list[tuple[str, dict[str, Any]]] = [
     ("stream_list", {"prefix": "Order", "category": "Order", "after": "Order-1", "limit": 1}),
     ("stream_list", {"limit": 1}),
     ("category_list", {"prefix": "O", "after": "A", "limit": 10}),
+    ("timer_list", {"category": "Reminder", "after": "0:0", "limit": 1}),
     ("type_list", {"prefix": "O", "after": "A", "limit": 1}),
     ("count", {"query": QUERY}),
     ("position_at", {"time": 0}),

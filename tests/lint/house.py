@@ -23,8 +23,8 @@ LINES = {
     "raft": ["format", "log", "peer", "guard", "engine", "members", "commit", TOP],
     "node": [
         "core", "net", "request", "access", "leader", "catch_up", "read", "write", "client_state",
-        "subscribe", "backup", "cluster", "accounts", "group", "lifecycle", "metrics", "grpc", "kurrent", "http",
-        "offline", TOP,
+        "subscribe", "backup", "cluster", "accounts", "group", "lifecycle", "timer", "metrics", "grpc", "kurrent",
+        "http", "offline", TOP,
     ],
     "client": ["c", "tool/shared", "tool/transfer", "tool/backup", "tool/commands", "tool/bench", "tool", TOP],
 }  # fmt: skip

@@ -305,6 +305,7 @@ class Requests:
             ("user_list", {}),
             ("token_list", {}),
             ("tag_list", {}),
+            ("timer_list", {}),
             ("retention_get", {"category": self.random.choice(CATEGORIES)}),
             ("digest", {}),
         ]

@@ -252,6 +252,11 @@ def tag_list(_state, _params, response, _now):
     expect({"rules": []}, response)
 
 
+def timer_list(_state, _params, response, _now):
+    """This workload sets no timer. tests/timers and the whole-node simulator compare pending ones."""
+    expect({"timers": [], "end": True}, response)
+
+
 def digest(state, _params, response, _now):
     """The hash depends on random salts, so it is compared between nodes instead."""
     expect({"position": state.head}, response)
@@ -262,7 +267,7 @@ CHECKS = {
     for check in (
         read_stream, load, read_all, read_event, stream_info, stream_list, category_list, type_list, count,
         position_at, checkpoint_get, checkpoint_wait, checkpoint_list, snapshot_get, retention_get, erasure_status,
-        erasure_list, user_list, token_list, tag_list, digest,
+        erasure_list, user_list, token_list, tag_list, timer_list, digest,
     )
 }  # fmt: skip
 
@@ -278,6 +283,8 @@ def node_independent(method, response):
         return None
     if method == "erasure_list":  # anchors depend on the records that a node still has
         return [{**one, "anchors": None} for one in response.get("erasures", ())]
+    if method == "timer_list":  # without the clock
+        return response.get("timers")
     if method == "digest":
         return {"hash": response.get("hash")}
     return {key: value for key, value in response.items() if key != "message"}

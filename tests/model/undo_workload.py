@@ -12,7 +12,7 @@ from undo_world import World, category_of
 
 NAMES = [f"{category}-{number}" for category in ("Account", "Cart") for number in range(1, 7)]
 STEP_S = 2400  # the clocks jump by multiples of this, and every time limit lies halfway between two multiples
-GROUP = "timers"
+GROUP = "lagging"
 KINDS = {
     "delete": ["deletion"],
     "tombstone": ["deletion"],
@@ -182,14 +182,14 @@ class Workload:
         if self.request("erase", **self.random.choice(selections)):
             self.apply("erase", name, erased.version)
 
-    def fire_timers(self):
+    def deliver(self):
         lease = self.new_id().hex()
         response = self.request("group_fetch", group=GROUP, lease=lease, wait_ms=50, limit=self.random.choice((3, 100)))
         positions = [each[POSITION] for each in response["events"]] if response else []
         if positions:
             self.request("group_ack", group=GROUP, lease=lease, positions=positions)
         self.delivered |= set(positions)
-        self.counts["timers"] += len(positions)
+        self.counts["delivered"] += len(positions)
 
     def jump(self, steps=2):
         self.before_collection()
@@ -208,7 +208,7 @@ class Workload:
     def run(self, steps):
         weights = {
             self.append: 40, self.snapshot: 14, self.delete: 7, self.undelete: 6, self.truncate: 5, self.limit: 3,
-            self.document: 4, self.tombstone: 2, self.erase: 2, self.reuse_id: 6, self.fire_timers: 6, self.jump: 2,
+            self.document: 4, self.tombstone: 2, self.erase: 2, self.reuse_id: 6, self.deliver: 6, self.jump: 2,
             self.expire: 1, self.collect_garbage: 1,
         }  # fmt: skip
         for step in self.random.choices(list(weights), list(weights.values()), k=steps):
@@ -218,7 +218,7 @@ class Workload:
 
     def create_group(self):
         query = [{"categories": ["Account", "Cart"]}]
-        self.request("group_put", group=GROUP, query=query, key="none", delay_ms=STEP_S // 2 * 1000)
+        self.request("group_put", group=GROUP, query=query, key="none")
 
     def tick(self):
         """Brings the log's time up to the clock's. Returns the new head."""

@@ -53,6 +53,10 @@ tests:
       - {series: 'annal_group_events{job="bad", instance="a", group="billing", state="parked"}', values: "3x400"}
       - {series: 'annal_group_halted{job="good", instance="a", group="billing"}', values: "0x400"}
       - {series: 'annal_group_halted{job="bad", instance="a", group="billing"}', values: "0x300 1x100"}
+      - {series: 'annal_timers_late_seconds{job="good", instance="a"}', values: "0x340 90x10 0x50"}
+      - {series: 'annal_timers_late_seconds{job="bad", instance="a"}', values: "0x300 600x100"}
+      - {series: 'annal_timers_unhandled{job="good", instance="a", category="Reminder"}', values: "0x340 1x10 0x50"}
+      - {series: 'annal_timers_unhandled{job="bad", instance="a", category="Reminder"}', values: "1x400"}
       - {series: 'annal_errors_total{job="good", instance="a", method="append", code="INTERNAL"}', values: "3x400"}
       - {series: 'annal_errors_total{job="bad", instance="b", method="append", code="INTERNAL"}', values: "0x350 1x50"}
       - {series: 'annal_clock_seconds{instance="a"}', values: "0+10x400"}
@@ -126,6 +130,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: bad, group: billing}
             exp_annotations: {summary: "bad: the group billing has reached max_parked and delivers nothing; retry or skip its parked events"}
+      - alertname: AnnalTimersLate
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: bad}
+            exp_annotations: {summary: "bad: the leader has had due timers left to fire for 10m 0s"}
+      - alertname: AnnalTimersUnhandled
+        eval_time: 3600s
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: bad, category: Reminder}
+            exp_annotations: {summary: "bad: timers of the category Reminder have fired, but no group takes them; start their handler"}
       - alertname: AnnalNodeStalled
         eval_time: 3600s
         exp_alerts:

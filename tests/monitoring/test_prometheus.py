@@ -94,7 +94,7 @@ class Prometheus:
         try:
             with urllib.request.urlopen(url, timeout=PATIENCE_SECONDS) as answer:
                 return json.load(answer)["data"]
-        except (ConnectionError, urllib.error.URLError):
+        except ConnectionError, urllib.error.URLError:
             return None
 
     def query(self, expression: str) -> list[dict[str, Any]]:
@@ -241,10 +241,11 @@ class EncryptedTest(unittest.TestCase):
         self.addCleanup(prometheus.close)
         self.tool("append", "Order-1", "--type", "OrderPlaced")
         self.tool("append", "Order-1", "--type", "OrderPaid")
+        self.tool("append", "Reminder-1", "--type", "annal.TimerSet", "--tag", "annal.due:2020-03-01T09:00:00Z")
         self.tool("checkpoint", "put", "mailer", "1")
         with self.cluster.leader().connect() as connection:
             park_one(connection, max_parked=1)
-        known = names - {"AnnalNoLeader", "AnnalBackupOld", "AnnalBackupBehind"}
+        known = names - {"AnnalNoLeader", "AnnalBackupOld", "AnnalBackupBehind", "AnnalTimersUnhandled"}
         prometheus.wait_for_alerts(known)
         self.tool("backup", os.path.join(self.cluster.parent, "backup.annal"))
         cluster_id = self.cluster[1].call("hello")["cluster_id"]
@@ -252,7 +253,7 @@ class EncryptedTest(unittest.TestCase):
         self.tool("checkpoint", "delete", "mailer")
         self.cluster.leader().call("group_delete", {"group": "billing"})
         known -= {"AnnalBackupMissing", "AnnalConsumerBehind", *(name for name in names if "Group" in name)}
-        known |= {"AnnalBackupOld", "AnnalBackupBehind"}
+        known |= {"AnnalBackupOld", "AnnalBackupBehind", "AnnalTimersUnhandled"}
         prometheus.wait_for_alerts(known)
 
 

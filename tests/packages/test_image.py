@@ -112,17 +112,6 @@ class NodeTest(Case):
             url = self.start(7001, OPEN, *options)
             self.assertEqual(self.types(url), stored)
 
-    def test_the_image_runs_a_timer_scheduler(self):
-        url = self.start(7001, OPEN)
-        options = ["--network", "container:node", "--env", "ANNAL_URL=annal://127.0.0.1:7001"]
-        options += ["--entrypoint", "annal", "--no-healthcheck"]
-        podman("run", "--detach", "--name", "scheduler", *options, self.image, "timers", "run", "Order")
-        self.annal(url, "append", "Order-1", "--type", "annal.TimerSet", "--tag", "annal.due:2020-03-01T09:00:00Z")
-        until(lambda: self.types(url) == ["annal.TimerSet", "annal.TimerDue"], self.logs)
-        podman("stop", "--time", "120", "scheduler")
-        self.assertEqual(podman("wait", "scheduler"), "0", self.logs())
-        podman("rm", "scheduler")
-
     def test_a_node_finds_its_memory_limit_and_serves_slow_subscribers_within_it(self):
         url = self.start(7001, OPEN, "--memory", "512m", "--memory-swap", "512m")
         events = self.work / "events.ndjson"

@@ -351,6 +351,21 @@ class ChromiumTest(Common, OwnCase):
         self.assertRegex(self.texts("[data-name=stage]")[0], "^node 1: (hidden|removed|scrubbed)$")
         self.assertEqual(self.browser.complaints(), [])
 
+    def test_timers_are_listed_by_due_time_until_they_fire(self) -> None:
+        self.client.call("checkpoint_put", {"consumer": "Held-annal.import", "position": 0})
+        for stream, year in ("Later-1", 2999), ("Held-1", 2020):
+            timer = {"type": "annal.TimerSet", "data": b"{}", "tags": [f"annal.due:{year}-03-01T09:00:00Z"]}
+            self.append(self.client, stream, events=[timer])
+        self.look("timers")
+        self.see_all("[data-name=timer]", "Held-1", "Later-1")
+        self.see("late by", "[data-name=state].bad")
+        self.see("fires in", "[data-name=state]:not(.bad)")
+        self.find("[name=category]").send_keys("Held", Keys.ENTER)
+        self.see_all("[data-name=timer]", "Held-1")
+        self.client.call("checkpoint_delete", {"consumer": "Held-annal.import"})
+        self.see("No timer is pending")
+        self.assertEqual(self.browser.complaints(), [])
+
     def test_messages_name_commands(self) -> None:
         self.look("group", name="absent")
         self.see("annal group put", "[role=alert]")

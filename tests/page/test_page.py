@@ -121,7 +121,7 @@ class EventsTest(OwnCase):
         self.append(self.client, self.stream, 30)
         self.client.call("checkpoint_put", {"consumer": "page", "position": 1})
         self.browser.driver.set_window_size(500, 850)
-        for view in ("events", "streams", "live", "consumers", "erasures", "cluster", "append"):
+        for view in ("events", "streams", "live", "consumers", "timers", "erasures", "cluster", "append"):
             self.look(f"#/{view}")
             self.browser.wait_for(view, lambda: self.browser.text("main") and not self.browser.all(".loading"))
             self.assertLessEqual(self.browser.overflow(), 0, view)

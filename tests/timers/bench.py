@@ -1,13 +1,14 @@
-"""Measures on one node what pending timers cost a scheduler, and how fast timers with one due time are handled."""
+"""Measures on one node what pending timers cost, how late timers fire, and how fast a burst is fired and handled."""
 
 import argparse
 import os
 import random
+import statistics
 import struct
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -18,17 +19,15 @@ from world import HERE, MODULES
 import annal
 
 WORKERS = {"Python": [sys.executable, __file__, "--worker"], "TypeScript": ["node", HERE / "bench_worker.js"]}
-IDLE_S = 15
 DAY_S = 86400
+BATCH = 1000
+RATE = 1000  # timers per second
 
 
-def work(category, role):
+def work(category):
     store = annal.connect()
-    if role == "scheduler":
-        store.timer_scheduler(category)
-    else:
-        register = store.on_timer(category, concurrency=4, batch=100)
-        register(lambda due: annal.new(f"Out-{due.stream}", f"{category}Done"))
+    register = store.on_timer(category, concurrency=4, batch=100)
+    register(lambda due: annal.new(f"Out-{due.stream}", f"{category}Done"))
     store.run()
 
 
@@ -40,100 +39,154 @@ def heap_mib(pid):
     return int(Path(f"/proc/{pid}/status").read_text().split("RssAnon:")[1].split()[0]) / 1024
 
 
+def p99_ms(seconds):
+    return statistics.quantiles(seconds, n=100, method="inclusive")[98] * 1000
+
+
 class Bench:
-    def __init__(self, cluster):
-        self.cluster = cluster
+    def __init__(self, cluster, seconds):
+        self.cluster, self.node, self.seconds = cluster, cluster[1], seconds
         self.store = annal.connect(cluster.url() + "?timeout_ms=600000")
         self.made = self.ahead = 0
 
+    def now(self):
+        return datetime.now(UTC) + timedelta(seconds=self.ahead)
+
     def add(self, category, delays_s):
-        now = datetime.now(UTC) + timedelta(seconds=self.ahead)
-        for start in range(0, len(delays_s), 2000):
-            some = enumerate(delays_s[start : start + 2000], self.made + start)
-            appended = self.store.append(annal.set_timer(f"{category}-{n}", now + timedelta(0, s)) for n, s in some)
+        now = self.now()
+        for start in range(0, len(delays_s), BATCH):
+            some = enumerate(delays_s[start : start + BATCH], self.made + start)
+            self.store.append(annal.set_timer(f"{category}-{n}", now + timedelta(0, s)) for n, s in some)
         self.made += len(delays_s)
-        return appended.position
 
     def jump(self, seconds):
         self.ahead += seconds
         with open(self.cluster.environment["SHIFTED_CLOCK"], "r+b") as file:
             file.write(struct.pack("q", self.ahead))
 
-    @contextmanager
-    def worker(self, language, category, role, position):
-        """Yields the process ID, once the scheduler has reached the position."""
+    def seconds_until(self, query, count):
+        """Waits for this many matching events, and returns the time from the first to the last."""
+        while self.store.count(query) < count:
+            time.sleep(0.2)
+        first, last = (next(self.store.read(query, backward=backward, limit=1)) for backward in (False, True))
+        return max((last.created - first.created).total_seconds(), 0.001)
+
+    def append_rate(self, count):
+        """Returns the events per second of batched appends to a stream each. The requests are built beforehand."""
+        event = {"type": "Noted", "data": b"{}"}
+        writes = [{"stream": f"Plain-{self.made + n}", "events": [event]} for n in range(count)]
+        self.made += count
+        with self.node.connect() as connection:
+            begun = time.monotonic()
+            for start in range(0, count, BATCH):
+                connection.call("append", {"writes": writes[start : start + BATCH]})
+            return count / (time.monotonic() - begun)
+
+    def light_client(self, is_done):
+        """Returns the p99 latency in ms of single appends, until is_done()."""
+        latencies = []
+        while len(latencies) < 2 or not is_done():
+            begun = time.monotonic()
+            self.store.append(annal.new("Light-1", "Noted"))
+            latencies.append(time.monotonic() - begun)
+            time.sleep(0.005)
+        return p99_ms(latencies)
+
+    def pending(self):
+        """The restart leaves only the memory that the store needs, without that of recent appends."""
+        self.node.stop()
+        self.node.restart()
+        self.add("T", [-1])
+        while self.store.stream_info(f"T-{self.made - 1}").version < 2:
+            time.sleep(0.1)
+        time.sleep(2)
+        pid, head = self.node.pid(), self.node.call("ping")["head"]
+        before = cpu_ms(pid)
+        time.sleep(self.seconds)
+        idle, written = (cpu_ms(pid) - before) / self.seconds, self.node.call("ping")["head"] - head
+        print(f"  idle: {heap_mib(pid):.0f} MiB, CPU {idle:.1f} ms/s, {written} records written")
+        print(f"  batched appends: {self.append_rate(50 * BATCH):,.0f} per second", flush=True)
+
+    def lateness(self, group, count, due_of):
+        """Returns the p99 in ms from an event's due time to its delivery."""
+        late = []
+        while len(late) < count:
+            lease = self.store.group_fetch(group, limit=1000, wait_ms=2000)
+            now = self.now()
+            late += [(now - due_of(event)).total_seconds() for event in lease.events]
+            if lease.events:
+                self.store.group_ack(lease, [event.position for event in lease.events])
+        return p99_ms(late)
+
+    def steady(self):
+        count, delay = RATE * self.seconds, timedelta(seconds=2)
+        self.store.group_put("timers", annal.query(categories="Steady", types=DUE))
+        self.store.group_put("delayed", annal.query(categories="Delayed"), delay_ms=2000)
+        for group, make, due_of in (
+            (
+                "timers",
+                lambda n: annal.set_timer(f"Steady-{n}", self.now() + delay),
+                lambda event: datetime.fromisoformat(event.data["due"]),
+            ),
+            ("delayed", lambda n: annal.new(f"Delayed-{n}", "Noted"), lambda event: event.created + delay),
+        ):
+            with ThreadPoolExecutor(1) as pool:
+                late, begun = pool.submit(self.lateness, group, count, due_of), time.monotonic()
+                for start in range(0, count, 10):
+                    time.sleep(max(0, begun + start / RATE - time.monotonic()))
+                    self.store.append(make(n) for n in range(start, start + 10))
+                print(f"  {group}: p99 lateness {late.result():.0f} ms", flush=True)
+
+    def burst(self, count):
+        self.add("Burst", [3000] * count)
+        until = time.monotonic() + self.seconds
+        alone = self.light_client(lambda: time.monotonic() > until)
+        self.jump(3001)
+        with ThreadPoolExecutor(1) as pool:
+            firing = pool.submit(self.seconds_until, annal.query(categories="Burst", types=DUE), count)
+            beside = self.light_client(firing.done)
+        print(f"  fired: {count / firing.result():,.0f} per second; batched appends: {self.append_rate(count):,.0f}")
+        print(f"  a light client's p99: {beside:.1f} ms meanwhile, {alone:.1f} ms before", flush=True)
+
+    def handling(self, language, count):
+        self.add(language, [-1] * count)
         environment = {**os.environ, "ANNAL_URL": self.cluster.url(), "NODE_PATH": MODULES}
-        with subprocess.Popen([*WORKERS[language], category, role], env=environment) as process:
+        before = self.node.call("stats")["requests"]
+        with subprocess.Popen([*WORKERS[language], language], env=environment) as worker:
             try:
-                self.store.checkpoint_wait(f"{category}-scheduler", position)
-                yield process.pid
+                seconds = self.seconds_until(annal.query(types=f"{language}Done"), count)
             finally:
-                process.terminate()
-
-    def wait(self, query, count):
-        """Returns the timestamp of the last matching event, once there are that many."""
-        while (found := self.store.count(query)) < count:
-            if sys.stdout.isatty():
-                print(f"  {found:,} of {count:,}", end="\r", flush=True)
-            time.sleep(1)
-        return next(self.store.read(query, backward=True, limit=1)).created
-
-    def pending(self, language, position):
-        """One scheduler follows all timers from the beginning, and a second one continues from its checkpoint."""
-        stored = self.store.checkpoint_get("T-scheduler")
-        self.store.checkpoint_put("T-scheduler", 0, epoch=stored.epoch if stored else 0)
-        due, begun = annal.query(types=DUE), time.monotonic()
-        with self.worker(language, "T", "scheduler", position) as pid:
-            print(f"  {language}: first pass {time.monotonic() - begun:.1f} s, {heap_mib(pid):.0f} MiB", flush=True)
-        with self.worker(language, "T", "scheduler", self.add("T", [-1])) as pid:
-            fired = self.store.count(due)
-            after = self.add("T", [random.uniform(2, IDLE_S) for _ in range(200)])
-            self.wait(due, fired + 200)
-            late = max(
-                one.created - datetime.fromisoformat(one.data["due"]) for one in self.store.read(due, after=after)
-            )
-            before = cpu_ms(pid)
-            time.sleep(IDLE_S)
-            idle = (cpu_ms(pid) - before) / IDLE_S
-            print(f"  {language}: {heap_mib(pid):.0f} MiB, idle CPU {idle:.1f} ms/s, {late.total_seconds():.3f} s late")
-
-    def restart(self, language):
-        self.jump(DAY_S)
-        position, begun = self.add("T", [-1]), time.monotonic()
-        with self.worker(language, "T", "scheduler", position):
-            print(f"  {language}: caught up {time.monotonic() - begun:.1f} s after an outage of a day", flush=True)
-
-    def burst(self, language, count):
-        with self.worker(language, language, "handler", self.add(language, [3000] * count)):
-            self.jump(3001)
-            due = annal.query(categories=language, types=DUE)
-            ends = [self.wait(query, count) for query in (annal.query(types=f"{language}Done"), due)]
-            handled, fired = ((end - next(self.store.read(due, limit=1)).created).total_seconds() for end in ends)
-            print(f"  {language}: fired in {fired:.1f} s, handled in {handled:.1f} s", flush=True)
+                worker.terminate()
+        requests = (self.node.call("stats")["requests"] - before) / count
+        print(f"  {language}: {count / seconds:,.0f} per second, {requests:.2f} requests per timer", flush=True)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--pending", type=int, nargs="*", default=[1000, 1_000_000], help="in ascending order")
-    parser.add_argument("--burst", type=int, default=100_000, help="the number of timers with one due time")
-    parser.add_argument("--worker", nargs=2, help=argparse.SUPPRESS)
+    parser.add_argument("--pending", type=int, nargs="*", default=[1000, 10_000_000], help="in ascending order")
+    parser.add_argument("--burst", type=int, default=1_000_000, help="the number of timers with one due time")
+    parser.add_argument("--handled", type=int, default=100_000, help="the number of timers for each batch handler")
+    parser.add_argument("--seconds", type=int, default=15, help="of each steady measurement")
+    parser.add_argument("--worker", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.worker:
-        work(*options.worker)
+        work(options.worker)
         return
     cluster = Cluster(1)
     cluster.shift_clocks(0)
     try:
-        bench = Bench(cluster.start())
+        bench = Bench(cluster.start(), options.seconds)
         for before, count in zip([0, *options.pending], options.pending):
             print(f"{count:,} pending timers", flush=True)
-            position = bench.add("T", [random.randrange(30 * DAY_S, 365 * DAY_S) for _ in range(count - before)])
-            for language in WORKERS:
-                bench.pending(language, position)
-                bench.restart(language)
+            bench.add("T", [random.randrange(30 * DAY_S, 365 * DAY_S) for _ in range(count - before)])
+            bench.pending()
+        print(f"{RATE:,} per second", flush=True)
+        bench.steady()
         print(f"{options.burst:,} timers with one due time", flush=True)
+        bench.burst(options.burst)
+        print(f"{options.handled:,} timers for a batch handler", flush=True)
         for language in WORKERS:
-            bench.burst(language, options.burst)
+            bench.handling(language, options.handled)
     finally:
         cluster.close()
 

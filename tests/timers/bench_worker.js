@@ -1,9 +1,8 @@
-/** The TypeScript worker of bench.py. Its arguments are the category, and "scheduler" or "handler". */
+/** The TypeScript worker of bench.py. Its argument is the category. */
 
-const [category, role] = process.argv.slice(2);
+const category = process.argv[2];
 const store = require("@annal/client").connect();
 
 const handle = ({ stream }) => ({ stream: `Out-${stream}`, type: `${category}Done` });
-if (role === "scheduler") store.timerScheduler(category);
-else store.onTimer(category, handle, { concurrency: 4, batch: 100 });
+store.onTimer(category, handle, { concurrency: 4, batch: 100 });
 store.run();

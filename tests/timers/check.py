@@ -1,10 +1,9 @@
-"""Sets, moves and cancels timers under faults, with all kinds of scheduler together. history.py is the judge."""
+"""Sets, moves and cancels timers under faults, with all kinds of handler together. history.py is the judge."""
 
 import argparse
 import os
 import random
 import shutil
-import signal
 import subprocess
 import threading
 import time
@@ -16,7 +15,7 @@ from world import LIBRARIES, World
 
 import annal
 
-KINDS = ["python", "cli", "typescript", "asyncio"]
+KINDS = ["python", "typescript", "asyncio"]
 
 
 def set_many(world, rng, earliest, latest):
@@ -79,27 +78,30 @@ def worker_kill(world, rng):
 
 
 def freeze(world, rng):
-    """Freezes the active scheduler until another has taken over."""
+    """Freezes the leader until another has taken over."""
 
     def fault():
-        active = world.workers[world.kinds[-1]]
-        active.send_signal(signal.SIGSTOP)
+        leader = world.cluster.leader()
+        leader.pause()
         world.tick()
-        active.send_signal(signal.SIGCONT)
+        leader.resume()
 
-    world.stop_workers()
-    world.start_workers()
     under_load(world, rng, fault)
 
 
+def store_cursor(world, rng):
+    """Fires so many timers that the leader stores its cursor."""
+    position = world.store.head()
+    world.store.append(world.timer(rng.getrandbits(48), -9999, "Unhandled") for _ in range(200))
+    world.until("the cursor is stored", lambda: world.has_cursor_after(position))
+
+
 def outage(world, rng):
-    for seconds in 3000, 30 * 86400:  # a successor looks up each second, or reads all timers
-        set_many(world, rng, 100, 1.2 * seconds)
-        world.settle()
-        world.stop_workers()
-        world.jump(seconds)
-        world.wait_for_clocks()
-        world.start_workers()
+    set_many(world, rng, 100, 40 * 86400)
+    store_cursor(world, rng)
+    world.cluster.stop()
+    world.jump(30 * 86400)
+    world.start_nodes()
 
 
 def undelete(world, rng):
@@ -112,6 +114,17 @@ def undelete(world, rng):
     require_unfired(world, deleted, "stale firing")
     for stream in deleted:
         world.store.stream_undelete(stream)
+
+
+def retention(world, _rng):
+    """A policy that precedes the timers expires other events, but no timer."""
+    for stream in "T-aged", "Aged-1":
+        world.store.retention_put(stream, max_age_s=60)
+    world.store.append(world.timer("aged", 9000), annal.new("Aged-1", "Noted"))
+    world.jump(700)
+    world.until("an event expires", lambda: not list(world.store.read("Aged-1")))
+    if not list(world.store.read("T-aged", consistency="linearizable")):
+        raise Violation("expired")
 
 
 def wrong_clock(world, rng):
@@ -127,21 +140,24 @@ def wrong_clock(world, rng):
 
 
 def clock_back(world, rng):
-    """Timestamps cannot go back, so they reveal neither an early timer nor how far a scheduler has swept."""
+    """Timestamps cannot go back, so they reveal neither an early timer nor how far the leader has swept."""
     world.settle()
     world.jump(-7200)
     world.wait_for_clocks()
-    for _ in range(3):  # until the scheduler has read the clock again
+    for _ in range(3):  # until the leader has read the clock again
         time.sleep(0.5)
         world.tick()
     streams = set_many(world, rng, 3000, 4000)
     world.tick()
     world.tick()
     require_unfired(world, streams, "early")
-    world.stop_workers()
+    store_cursor(world, rng)
     world.jump(7200)
     world.wait_for_clocks()
-    world.start_workers()
+
+
+def ids_of(world, streams):
+    return {event.id for event in world.store.read(annal.query(streams=streams), consistency="linearizable")}
 
 
 def restore(world, rng):
@@ -150,19 +166,23 @@ def restore(world, rng):
     backup = os.path.join(cluster.parent, "backup")
     run = {"check": True, "capture_output": True, "env": cluster.environment}
     set_many(world, rng, -1, 3)
-    set_many(world, rng, 500, 600)
+    streams = set_many(world, rng, 500, 600)
     subprocess.run([program("annal"), "backup", backup, "--url", cluster.url() + "?timeout_ms=60000"], **run)
     world.jump(700)
     world.wait_for_clocks()
     world.settle()
+    before = ids_of(world, streams)
     cluster.stop()
     shutil.rmtree(node.data)
     subprocess.run([program("annald"), "restore", backup, "--data", node.data, "--config", node.conf], **run)
     world.start_node(node)
+    world.settle()
+    if ids_of(world, streams) != before:
+        raise Violation("other ID", before)
 
 
-REPEATABLE = [races, leader_kill, worker_kill, freeze, outage, undelete, wrong_clock, clock_back]
-SCENARIOS = {scenario.__name__: scenario for scenario in [*REPEATABLE, restore]}
+ORDER = [races, leader_kill, worker_kill, freeze, outage, undelete, retention, wrong_clock, clock_back, restore]
+SCENARIOS = {scenario.__name__: scenario for scenario in ORDER}
 
 
 def check(names, seed, kinds, libraries=LIBRARIES):
@@ -182,13 +202,12 @@ def check(names, seed, kinds, libraries=LIBRARIES):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--seeds", type=int, default=1, help="four give each kind of worker each role")
+    parser.add_argument("--seeds", type=int, default=1)
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
     parser.add_argument("--kinds", nargs="+", choices=KINDS, help="the workers; by default all")
     options = parser.parse_args()
     for seed in range(options.seed, options.seed + options.seeds):
-        first = seed % len(KINDS)
-        check(options.only, seed, options.kinds or KINDS[first:] + KINDS[:first])
+        check(options.only, seed, options.kinds or KINDS)
     print(f"checked {options.seeds * len(options.only)} scenarios")
 
 

@@ -1,4 +1,4 @@
-"""Judges timers by the log alone. It shares no code with the clients' timers."""
+"""Judges timers by the log alone. It shares no code with the product."""
 
 from collections import Counter
 from datetime import datetime
@@ -12,6 +12,16 @@ class Violation(Exception):
 
 def second_of(text):
     return datetime.fromisoformat(text.removeprefix(TAG)).timestamp()
+
+
+def judge_list(events, listed, from_second):
+    """Compares the pending timers from that due second on with the listed ones."""
+    last = {event.stream: event for event in events}.values()
+    pending = sorted((event.tags[0].removeprefix(TAG), event.position) for event in last if event.type == SET)
+    both = pending, [(timer["due"], timer["position"]) for timer in listed]
+    expected, found = ([one for one in some if second_of(one[0]) >= from_second] for some in both)
+    if found != expected:
+        raise Violation("wrong list", set(found) ^ set(expected))
 
 
 def judge(events, settled_position, settled_second):
@@ -36,7 +46,7 @@ def judge(events, settled_position, settled_second):
             origins[event.stream] = event
         last[event.stream] = event
     for stream, event in last.items():
-        if event.type in (SET, DUE):
+        if event.type == SET or (event.type == DUE and not stream.startswith("Unhandled-")):
             timer = origins[stream]
             if timer.position <= settled_position and second_of(timer.tags[0]) <= settled_second:
                 raise Violation("lost", event, timer.tags)

@@ -1,4 +1,4 @@
-"""mutants.py [WORD...]: plants bugs in copies of the clients, and requires that check.py names the rule each breaks."""
+"""mutants.py [WORD...]: plants bugs in the node and the clients. check.py must name the rule that each one breaks."""
 
 import os
 import shlex
@@ -9,55 +9,23 @@ import tempfile
 from pathlib import Path
 
 from check import check
-from cluster import ROOT
+from cluster import ROOT, program
 from history import Violation
 from world import LIBRARIES
 
-# By name: the scenario, the rule, and the text with its replacement in Python, compiled TypeScript and C.
-MUTANTS = {
-    "no-version": (
-        "races", "stale firing",
-        ("timer.stream: timer.version", "timer.stream: 'any'"),
-        ("[timer.stream, timer.version]", "[timer.stream, 'any']"),
-        ("{ANNAL_EXPECT_VERSION, timer->version}", "{ANNAL_EXPECT_ANY, 0}"),
-    ),
-    "no-guard": (
-        "races", "stale output",
-        ("{event.stream: event.version}", "{}"),
-        ("[[stream, version]]", "[]"),
-    ),
-    "no-overdue": (
-        "races", "lost",
-        ("fire(events, BEFORE_ALL,", "fire(events, self.swept,"),
-        ("fire(events, timers_js_1.BEFORE_ALL,", "fire(events, this.swept,"),
-        ("followed, TIMER_BEFORE_ALL,", "followed, scheduler->swept_s,"),
-    ),
-    "resume-now": (
-        "outage", "lost",
-        ("self.newest if last else SECOND_MAX", "SECOND_MAX"),
-        ("this.swept = last ?", "this.swept = false ?"),
-        ("page != NULL ? scheduler->newest_s : TIMER_SECOND_MAX", "TIMER_SECOND_MAX"),
-    ),
-    "no-undelete": ("undelete", "lost", *[('"undeleted"', '"never"')] * 3),
-    "node-clock": (
-        "wrong_clock", "early",
-        ('if "cluster_time" in pong:', 'if pong.update(cluster_time=pong["time"]) is None:'),
-        ("pong.cluster_time !== undefined", "(pong.cluster_time = pong.time)"),
-        ('"cluster_time"', '"time"'),
-    ),
-    "no-step-back": (
-        "clock_back", "early",
-        ("min(self.swept, now)", "now if self.swept == SECOND_MAX else self.swept"),
-        ("Math.min(this.swept, now)", "this.swept > 1e11 ? now : this.swept"),
-        ("if (now_s < scheduler->swept_s)", "if (scheduler->swept_s == TIMER_SECOND_MAX)"),
-    ),
-    "eager-checkpoint": (
-        "clock_back", "lost",
-        ("self.newest <= self.swept", "True"),
-        ("this.newest <= this.swept", "true"),
-        ("scheduler->newest_s <= scheduler->swept_s", "true"),
-    ),
-}  # fmt: skip
+# The name, the scenario, the rule, the program, and a text with its replacement. tests/defects/sim-whole has the races.
+MUTANTS = [
+    ("no-guard", "races", "stale output", "python", "{event.stream: event.version}", "{}"),
+    ("no-guard", "races", "stale output", "typescript", "[[stream, version]]", "[]"),
+    ("no-overdue", "races", "lost", "node", "due > search->until ||", "due != search->until ||"),
+    ("resume-now", "outage", "lost", "node", "(int64_t)stored.epoch}", "TIMER_SECOND_MAX}"),
+    ("no-undelete", "undelete", "lost", "node", "part == QUERY_TYPES}", "false}"),
+    ("expires", "retention", "expired", "node", "timer_is_type(", "0 && timer_is_type("),
+    ("own-clock", "wrong_clock", "early", "node", "? now_ns / SECOND_NS", "? clock_realtime_ns() / SECOND_NS"),
+    ("no-step-back", "clock_back", "lost", "node", "second > scheduler->now_s)", "second > TIMER_SECOND_MAX)"),
+    ("random-id", "restore", "other ID", "node", "rc == 0 || rc == -EIDRM", "true"),
+]
+NODE_SOURCES = ["storage/timers.c", "storage/gc/expiry.c", "node/timer/scheduler.c"]
 
 
 def mutate_library(kind, directory, old, new):
@@ -71,21 +39,22 @@ def mutate_library(kind, directory, old, new):
     return copy
 
 
-def mutate_cli(_, directory, old, new):
-    """Links the CLI with one changed source file, which takes the place of the archive's member."""
-    (path,) = [path for path in Path(ROOT, "client/tool/commands").glob("timer*.c") if old in path.read_text()]
-    source, mutant = Path(directory, path.name), Path(directory, "annal")
+def mutate_node(_, directory, old, new):
+    """Links annald with one changed source file, which takes the place of the archive's member."""
+    path = next(path for name in reversed(NODE_SOURCES) if old in (path := Path(ROOT, name)).read_text())
+    source, mutant = Path(directory, path.name), Path(directory, "annald")
     source.write_text(path.read_text().replace(old, new))
-    command = [*shlex.split(os.environ["CLI_COMPILE"]), "-w", source, *shlex.split(os.environ["CLI_LINK"])]
+    command = [*shlex.split(os.environ["NODE_COMPILE"]), "-w", source, *shlex.split(os.environ["NODE_LINK"])]
     subprocess.run([*command, "-o", mutant], cwd=ROOT, check=True)
+    Path(directory, "annal").symlink_to(program("annal"))
     return mutant
 
 
 def broken_rule(kind, scenario, old, new):
     with tempfile.TemporaryDirectory() as directory:
-        copy = (mutate_cli if kind == "cli" else mutate_library)(kind, directory, old, new)
+        copy = (mutate_node if kind == "node" else mutate_library)(kind, directory, old, new)
         try:
-            check([scenario], 1, [kind], {**LIBRARIES, kind: copy})
+            check([scenario], 1, ["python" if kind == "node" else kind], {**LIBRARIES, kind: copy})
         except Violation as violation:
             return violation.args[0]
     return None
@@ -93,12 +62,11 @@ def broken_rule(kind, scenario, old, new):
 
 def main():
     results = []
-    for name, (scenario, rule, *edits) in MUTANTS.items():
-        for kind, edit in zip(LIBRARIES, edits):
-            if all(word in (name, kind) for word in sys.argv[1:]):
-                found = broken_rule(kind, scenario, *edit)
-                results.append(found == rule)
-                print(f"{kind}, {name}: expected {rule!r}, found {found!r}", flush=True)
+    for name, scenario, rule, kind, old, new in MUTANTS:
+        if all(word in (name, kind) for word in sys.argv[1:]):
+            found = broken_rule(kind, scenario, old, new)
+            results.append(found == rule)
+            print(f"{kind}, {name}: expected {rule!r}, found {found!r}", flush=True)
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1
 

@@ -1,7 +1,4 @@
-"""worker.py python|asyncio|handler: handles the timers of the category T for check.py, like worker.js.
-
-A `handler` has no scheduler of its own.
-"""
+"""worker.py python|asyncio: handles the timers of the category T for check.py, like worker.js."""
 
 import asyncio
 import random
@@ -33,8 +30,6 @@ def run_blocking():
             store.append(annal.cancel_timer(due.stream))
         return output(due)
 
-    if sys.argv[1] == "handler":
-        del store._client._consumers["T-scheduler"]
     store.run()
 
 

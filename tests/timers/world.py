@@ -7,10 +7,12 @@ import sys
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import takewhile
 from pathlib import Path
 
+from annal_rpc import STREAM
 from cluster import ROOT, Cluster, program
-from history import Violation, judge
+from history import Violation, judge, judge_list, second_of
 
 import annal
 
@@ -19,9 +21,10 @@ MODULES = Path(ROOT, "build/typescript/user/node_modules")
 LIBRARIES = {
     "python": Path(ROOT, "client/python/annal"),
     "typescript": MODULES / "@annal/client/dist",
-    "cli": Path(program("annal")),
+    "node": Path(program("annald")),
 }
 PATIENCE_S = 180
+MUTANT_PATIENCE_S = 30
 
 
 class World:
@@ -38,9 +41,9 @@ class World:
         for node in self.cluster.nodes.values():
             Path(self.clock_of(node)).write_bytes(bytes(16 * 8))
         self.jump(86400)  # so the workers' own clocks are wrong
-        for node in self.cluster.nodes.values():
-            self.start_node(node)
-        self.start_workers()
+        self.start_nodes()
+        for kind in self.kinds:
+            self.start_worker(kind)
 
     def close(self, failed):
         for kind in list(self.workers):
@@ -75,14 +78,17 @@ class World:
 
     def start_node(self, node):
         self.cluster.environment["SHIFTED_CLOCK"] = self.clock_of(node)
+        self.cluster.environment["ANNAL_BIN_DIR"] = str(self.libraries["node"].parent)
         node.restart()
+
+    def start_nodes(self):
+        for node in self.cluster.nodes.values():
+            self.start_node(node)
 
     def start_worker(self, kind, options=""):
         command = [sys.executable, HERE / "worker.py", kind]
         if kind == "typescript":
             command = ["node", HERE / "worker.js", self.libraries[kind]]
-        elif kind == "cli":
-            command = [self.libraries[kind], "timers", "run", "T", "Unused"]
         paths = {"PYTHONPATH": self.libraries["python"].parent, "NODE_PATH": MODULES}
         environment = {**os.environ, **paths, "ANNAL_URL": self.cluster.url() + options}
         with open(os.path.join(self.cluster.parent, f"{kind}.log"), "ab") as log:
@@ -93,34 +99,23 @@ class World:
         worker.kill()
         worker.wait()
 
-    def start_workers(self):
-        """Starts one worker of each kind. The kinds take turns at being the active scheduler."""
-        first, *others = self.kinds
-        self.kinds = [*others, first]
-        epoch = self.checkpoint().epoch
-        self.start_worker(first)
-        self.until("a scheduler has the claim", lambda: self.checkpoint().epoch > epoch)
-        for kind in others or ["handler"] * (first == "cli"):  # the CLI only fires timers
-            self.start_worker(kind)
-
-    def stop_workers(self):
-        for worker in self.workers.values():
-            worker.terminate()
-        for kind, worker in self.workers.items():
-            if worker.wait(PATIENCE_S) != 0 and kind == "cli":
-                raise Violation("unclean stop", kind)
-        self.workers.clear()
-
     # ---- timers ----
 
-    def timer(self, name, seconds):
-        return annal.set_timer(f"T-{name}", datetime.fromtimestamp(self.now() + seconds, UTC))
+    def timer(self, name, seconds, category="T"):
+        return annal.set_timer(f"{category}-{name}", datetime.fromtimestamp(self.now() + seconds, UTC))
 
-    def checkpoint(self):
-        return self.store.checkpoint_get("T-scheduler", consistency="linearizable") or annal.Checkpoint("", 0)
+    def has_cursor_after(self, position):
+        records = self.cluster.leader().call("read_all", {"system": True, "from": position})["events"]
+        return any(record[STREAM].startswith("$checkpoint-$timers-") for record in records)
 
-    def until(self, goal, condition):
-        deadline = time.monotonic() + PATIENCE_S
+    def listed(self):
+        page = {"end": False, "next": None}
+        while not page["end"]:
+            page = self.store.call("timer_list", {"after": page["next"], "consistency": "linearizable"})
+            yield from page["timers"]
+
+    def until(self, goal, condition, rule="stalled"):
+        deadline = time.monotonic() + (PATIENCE_S if self.libraries is LIBRARIES else MUTANT_PATIENCE_S)
         while True:
             with suppress(annal.NotFound):
                 if condition():
@@ -129,7 +124,7 @@ class World:
                 if worker.poll() is not None:
                     raise Violation("worker ended", kind)
             if time.monotonic() > deadline:
-                raise Violation("stalled", f"waited in vain until {goal}")
+                raise Violation(rule, f"waited in vain until {goal}")
             time.sleep(0.1)
 
     def tick(self):
@@ -138,10 +133,17 @@ class World:
         self.until("a timer fires", lambda: self.store.stream_info("T-tick").version > version)
 
     def settle(self):
-        """Waits until the consumers claim to have handled all that is due now, and then judges the log."""
+        """Waits until the cluster claims to have handled all that is due now, and then judges the log."""
         second = int(self.now())
         position = self.store.append(annal.cancel_timer("T-mark")).position
-        self.until("the scheduler has caught up", lambda: self.checkpoint().position >= position)
+
+        def have_fired():
+            due = takewhile(lambda timer: second_of(timer["due"]) <= second, self.listed())
+            return all(timer["position"] > position for timer in due)
+
+        self.until("the due timers have fired", have_fired, "lost")
         head = self.store.head()
         self.until("the handlers have caught up", lambda: self.store.group_get("T-handler").floor >= head)
-        return judge(self.store.read(consistency="linearizable"), position, second)
+        events = list(self.store.read(consistency="linearizable"))
+        judge_list(events, list(self.listed()), self.now() + PATIENCE_S)
+        return judge(events, position, second)

@@ -118,8 +118,6 @@ class PythonTest(Spans, Case):
             [one["attributes"]["db.response.status_code"] for one in self.named("append Mail")],
         )
         self.assertEqual([span["name"] for span in self.spans.values() if span["failed"]], [])
-        consumers = {span["attributes"].get("messaging.consumer.group.name") for span in self.named("append Reminder")}
-        self.assertIn("Reminder-scheduler", consumers)
 
     def test_handlers_continue_the_traces_of_the_other_language(self):
         self.play(self.other, "request")

@@ -25,7 +25,6 @@ from ._consumers._consumer import Consumer, ConsumerStatus, OnError, Start
 from ._consumers._group import Group
 from ._consumers._process import Process
 from ._consumers._timer_group import TimerGroup
-from ._consumers._timer_scheduler import TimerScheduler
 from ._events import (
     Appended,
     Batch,
@@ -618,28 +617,20 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         max_parked: int | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as the handler of a category's timers, which set_timer() sets. run() then
-        runs the consumer CATEGORY-scheduler and the group CATEGORY-handler.
+        runs the group CATEGORY-handler.
 
         The handler receives an annal.TimerDue event in the timer's stream, with the due time in data["due"]. Its result
         and the options are as in group(). The result is discarded if the timer has been canceled or set again
         meanwhile. External side effects can happen twice."""
-        scheduler = TimerScheduler(self, category)
         options = {"lease_ms": lease_ms, "max_attempts": max_attempts, "retry_ms": retry_ms, "max_parked": max_parked}
-        return self._decorator(TimerGroup(self, category, concurrency, batch, member, options), scheduler)
+        return self._decorator(TimerGroup(self, category, concurrency, batch, member, options))
 
-    def timer_scheduler(self, category: str) -> None:
-        """Register only the consumer CATEGORY-scheduler, which appends annal.TimerDue to each timer that is due. Use it
-        instead of on_timer() if the handlers are written in another language."""
-        self._register(TimerScheduler(self, category))
-
-    def _decorator[HandlerT: Handler](
-        self, consumer: Process | Group, *companions: Consumer
-    ) -> Callable[[HandlerT], HandlerT]:
+    def _decorator[HandlerT: Handler](self, consumer: Process | Group) -> Callable[[HandlerT], HandlerT]:
         def register(handler: HandlerT) -> HandlerT:
             if not callable(handler):
                 raise TypeError(f"invalid handler {handler!r} for {consumer}: expected a function")
             consumer.check_callable(handler, "handler")
-            self._register(consumer, *companions)
+            self._register(consumer)
             # A group checks the types itself.
             consumer.handler = handler if isinstance(consumer, Group) else self._registry.checking(handler)
             if consumer.start == "end":
@@ -664,11 +655,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
             raise ValueError(f"read model {name!r} not found; register it with read_model() first")
         await projection.rebuild()
 
-    def _register(self, *consumers: Consumer) -> None:
-        for consumer in consumers:
-            if consumer.name in self._consumers:
-                raise ValueError(f"consumer '{consumer.name}' is already registered")
-        self._consumers.update({consumer.name: consumer for consumer in consumers})
+    def _register(self, consumer: Consumer) -> None:
+        if consumer.name in self._consumers:
+            raise ValueError(f"consumer '{consumer.name}' is already registered")
+        self._consumers[consumer.name] = consumer
 
     async def run(self, *names: str) -> None:
         """Run the named processes, groups and read models, or all of them, until stop() is called. A consumer that

@@ -390,7 +390,7 @@ class Client:
         max_parked: int | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Register the decorated function as the handler of a category's timers, which set_timer() sets. run() then
-        runs the consumer CATEGORY-scheduler and the group CATEGORY-handler.
+        runs the group CATEGORY-handler.
 
         The handler receives an annal.TimerDue event in the timer's stream, with the due time in data["due"]. Its result
         and the options are as in group(). The result is discarded if the timer has been canceled or set again
@@ -405,11 +405,6 @@ class Client:
             retry_ms=retry_ms,
             max_parked=max_parked,
         )
-
-    def timer_scheduler(self, category: str) -> None:
-        """Register only the consumer CATEGORY-scheduler, which appends annal.TimerDue to each timer that is due. Use it
-        instead of on_timer() if the handlers are written in another language."""
-        self._client.timer_scheduler(category)
 
     def read_model(self, name: str, query: Query, model: ReadModel, *, on_error: OnError = "stop") -> None:
         """Register a read model that run() keeps up to date with the matching events, deletions and erasures.

@@ -225,8 +225,6 @@ class Tracing:
     ) -> Any:
         """Call send() with the other arguments. The outputs of several handlers each stay in their own trace."""
         writes = request["writes"] or ()
-        if not writes and how["store"]:  # a timer scheduler reads the clock
-            return await send(method, request, *rest, **how)
         origins = list(dict.fromkeys(write.origin for write in writes if isinstance(write, _OutputWrite)))
         categories = {_category(write["stream"], write["events"][0].get("tags", ())) for write in writes}
         category, is_shared = categories.pop() if len(categories) == 1 else None, len(origins) > 1

@@ -14,17 +14,20 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Any, overload
+from uuid import uuid5
 
 from . import _clock, _test_container
 from ._client import AsyncClient
 from ._client_blocking import Client
 from ._connection._blocking import run
-from ._consumers._parked_timers import ParkedTimers
+from ._consumers._outputs import metadata_of
 from ._errors import AnnalError, NotFound, Unavailable
+from ._events import new
 from ._given import AsyncGiven as AsyncGiven
 from ._given import Given as Given
 from ._given import given as given
-from ._timers import BEFORE_ALL, SET, Timers, check_category, second_of
+from ._query import query
+from ._timers import DUE, SET, TAG, changed_streams, check_category, exists, second_of, text_of
 
 START_SECONDS = 60.0
 POLL_SECONDS = 0.01
@@ -207,6 +210,12 @@ def fire_timers(store: Client | AsyncClient, group: str, *, timeout: float = 30.
     return None
 
 
+async def _is_replaced_timer(store: AsyncClient, position: int) -> bool:
+    """Return whether the leader is about to skip this parked event."""
+    event = await store.event(position=position)
+    return event.type == DUE and (await store.stream_info(event.stream)).version > event.version
+
+
 async def _fire_timers(store: AsyncClient, group: str, timeout: float) -> None:
     deadline, head, has_fired = _clock.now() + timeout, await store.head(), False
     while True:
@@ -218,7 +227,8 @@ async def _fire_timers(store: AsyncClient, group: str, timeout: float) -> None:
             if status.floor >= head:
                 return
             for parked in status.parked_events:
-                raise AnnalError(f"group {group!r} has parked event {parked.position}: {parked.reason}")
+                if not await _is_replaced_timer(store, parked.position):
+                    raise AnnalError(f"group {group!r} has parked event {parked.position}: {parked.reason}")
             if status.delay_ms > 0 and not has_fired:
                 await store.call("group_put", {"group": group, "fire": True}, write=True)
                 has_fired = True
@@ -248,7 +258,16 @@ def fire_due_timers(
 
 
 async def _fire_due_timers(store: AsyncClient, category: str, until: int, timeout: float) -> None:
-    every = [{"categories": [category], "types": [SET]}]
-    await Timers(store).fire_matching(every, await store.head(), BEFORE_ALL, until)
-    await ParkedTimers(store, category).skip_obsolete()
+    last = {event.stream: event async for event in store.read(query(categories=category), consistency="linearizable")}
+    for timer in last.values():
+        due = next((tag.removeprefix(TAG) for tag in timer.tags if tag.startswith(TAG)), None)
+        if timer.stored_type != SET or due is None or due > text_of(until):
+            continue
+        metadata = metadata_of(timer) | (store._tracing.context_of(timer) if store._tracing else {})
+        fired = new(timer.stream, DUE, {"due": due}, metadata=metadata, id=uuid5(timer.id, DUE))
+        try:
+            await store._append([fired], timer.version, None, None, None, "", checks=[exists(timer.stream)])
+        except AnnalError as error:
+            if not changed_streams(error):
+                raise
     await _fire_timers(store, f"{category}-handler", timeout)

@@ -1,115 +1,108 @@
-/* `annal timers run`: one scheduler (timer_scheduler.h) for each category, each on its own thread. */
+/* `annal timers list`: the pending timers, in the order of their due times. */
 #include "client/tool/commands/commands.h"
 
-#include "base/thread.h"
-#include "client/tool/commands/timer_scheduler.h"
+#include "base/format/timer.h"
+#include "base/mp.h"
+#include "client/tool/shared/output.h"
 
-#include <string.h>
-#include <time.h>
-#include <unistd.h>
-
-#define CATEGORIES_MAX 64
-#define POLL_US        100000
-/* Longer than a call's timeout, and shorter than the time that Docker allows for a stop. */
-#define STOP_SECONDS 7
+#define PAGE_TIMERS 1000u
 
 struct arguments {
-	bool unused;
+	uint64_t limit; /* of all pages together; 0: none */
+	bool late;
 };
 
-struct category_thread {
-	const struct tool *tool;
-	const char *category;
-	atomic_bool *stop;
-	pthread_t thread;
-	enum tool_exit outcome;
+static const struct tool_verb verbs[] = {{"list", 0, 1, "timers list [CATEGORY]"}, {0}};
+
+static const struct tool_option options[] = {
+	{"late", 0, NULL, "Only timers whose time has passed", TOOL_FLAG(late)},
+	{"limit", 'n', "N", "List at most N timers", TOOL_NUMBER(limit, 1, INT64_MAX)},
+	{0},
 };
 
-static_assert(sizeof((struct tool *)0)->words / sizeof(char *) > CATEGORIES_MAX,
-	      "the verb and every category fit");
-
-static const struct tool_verb verbs[] = {{"run", 1, CATEGORIES_MAX, "timers run CATEGORY..."}, {0}};
-
-static void check(struct argp_state *state, struct arguments *arguments)
+/* Returns the page that follows `previous`, or the first one if that is NULL. Returns NULL if the call fails. */
+static json_t *ask_page(struct tool *tool, const json_t *previous)
 {
-	const struct tool *tool = state->input;
+	const struct arguments *arguments = tool->arguments;
+	const char *after = json_string_value(json_object_get(previous, "next"));
+	const char *category = tool->word_count > 1 ? tool->words[1] : NULL;
+	struct buffer params = {0};
+	struct annal_bytes result;
 
-	(void)arguments;
-	for (size_t i = 1; i < tool->word_count; i++) {
-		const char *category = tool->words[i];
+	mp_write_map(&params, 1u + (after != NULL) + (category != NULL));
+	mp_put_u64(&params, "limit",
+		   arguments->limit > 0 && arguments->limit < PAGE_TIMERS ? arguments->limit
+									  : PAGE_TIMERS);
+	if (after != NULL)
+		mp_put_string(&params, "after", after);
+	if (category != NULL)
+		mp_put_string(&params, "category", category);
+	const enum annal_code code =
+		annal_call(tool->client, ANNAL_TARGET_READ, "timer_list",
+			   (struct annal_bytes){params.data, params.size}, &result);
 
-		if (category[0] == '\0' || strchr(category, '-') != NULL ||
-		    strlen(category) > LIMIT_STREAM_NAME_BYTES - strlen("-scheduler"))
-			argp_error(
-				state,
-				"'%s' is not a valid category: expected a name without '-', such "
-				"as Reminder for the timer Reminder-7",
-				category);
-		for (size_t earlier = 1; earlier < i; earlier++)
-			if (strcmp(tool->words[earlier], category) == 0)
-				argp_error(state, "the category '%s' is given twice", category);
-	}
+	buffer_close(&params);
+	return code == ANNAL_OK ? tool_json_from_msgpack(span_of(result.data, result.size)) : NULL;
 }
 
-/* A scheduler that fails stops the others, so that a supervisor notices. */
-static void *run_category(void *arg)
+/* Returns whether the list continues. */
+static bool print_page(const struct arguments *arguments, struct tool_rows *rows, json_t *page)
 {
-	struct category_thread *one = arg;
+	const int64_t now_s = json_integer_value(json_object_get(page, "time")) / 1000000000;
+	const json_t *timers = json_object_get(page, "timers");
 
-	one->outcome = timer_scheduler_run(one->tool, one->category, one->stop);
-	*one->stop = true;
-	return NULL;
+	for (size_t i = 0; i < json_array_size(timers); i++) {
+		json_t *timer = json_array_get(timers, i);
+		const char *due = json_string_value(json_object_get(timer, "due"));
+		const bool is_late = due != NULL && timer_parse_time(span_of_string(due)) <= now_s;
+
+		if (arguments->late && !is_late)
+			return false;
+		json_object_set_new(timer, "late", json_boolean(is_late));
+		tool_rows_print(rows, json_incref(timer));
+		if (rows->count == arguments->limit)
+			return false;
+	}
+	return json_is_false(json_object_get(page, "end"));
 }
 
 static enum tool_exit run(struct tool *tool)
 {
-	struct category_thread threads[CATEGORIES_MAX];
-	size_t count = tool->word_count - 1;
-	enum tool_exit outcome = TOOL_DONE;
-	atomic_bool stop = false;
-	struct timespec deadline;
-	bool is_stuck = false;
+	static const struct tool_column columns[] = {{"due", "DUE", -20},
+						     {"stream", "STREAM", -40},
+						     {"position", "POSITION", 12},
+						     {"late", "LATE", -5}};
+	json_t *page = ask_page(tool, NULL);
+	struct tool_rows rows;
 
-	tool_catch_interruption();
-	signal(SIGPIPE, SIG_IGN); /* timers must fire even if nobody reads the messages */
-	for (size_t i = 0; i < count; i++) {
-		threads[i] = (struct category_thread){
-			.tool = tool, .category = tool->words[1 + i], .stop = &stop};
-		thread_start(&threads[i].thread, run_category, &threads[i]);
+	if (page == NULL)
+		return tool_failed(tool->client, "timers");
+	tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
+	while (page != NULL && print_page(tool->arguments, &rows, page)) {
+		json_t *previous = page;
+
+		page = ask_page(tool, previous);
+		json_decref(previous);
 	}
-	while (!tool_interrupted && !stop)
-		usleep(POLL_US);
-	stop = true;
-	clock_gettime(CLOCK_REALTIME, &deadline);
-	deadline.tv_sec += STOP_SECONDS;
-	for (size_t i = 0; i < count; i++) {
-		if (pthread_timedjoin_np(threads[i].thread, NULL, &deadline) != 0)
-			is_stuck = true;
-		else if (outcome == TOOL_DONE)
-			outcome = threads[i].outcome;
-	}
-	/* In an outage, several calls can time out in a row. Ending during one is as safe as a crash: the claim expires. */
-	if (is_stuck)
-		_exit((int)outcome);
-	return outcome;
+	const bool has_failed = page == NULL;
+
+	tool_rows_end(&rows);
+	json_decref(page);
+	return has_failed ? tool_failed(tool->client, "timers") : TOOL_DONE;
 }
 
 const struct tool_command tool_timers = {
 	.name = "timers",
-	.operands = "run CATEGORY...",
-	.summary = "Fire timers when they are due.",
+	.operands = "list [CATEGORY]",
+	.summary = "List pending timers by due time.",
 	.details =
-		"`run` is the scheduler for handlers in any language: it appends annal.TimerDue to "
-		"each due timer of these categories. Start several for fault tolerance. One works "
-		"while the others stand by, also beside the schedulers of the Python and "
-		"TypeScript "
-		"libraries. It waits out an outage, and exits with code 0 on SIGINT or SIGTERM. It "
-		"requires the grant writer:CATEGORY-*.\n\n"
-		"Example:\n"
-		"  annal timers run Reminder Renewal",
+		"The leader fires each timer when it is due, so a timer is normally late only for "
+		"a moment.\n\n"
+		"Examples:\n"
+		"  annal timers list Reminder --limit 20\n"
+		"  annal timers list --late",
+	.option_table = options,
 	.verbs = verbs,
-	.check = check,
 	.arguments_size = sizeof(struct arguments),
-	.client_options = "", /* starts no session; each scheduler has its own client */
 	.run = run,
 };

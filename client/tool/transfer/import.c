@@ -130,6 +130,7 @@ static void store_line(struct import *import, struct span text, uint64_t number)
 	if (event == NULL)
 		return;
 	event->size = batch->bytes.size - event->line.stream_at;
+	(void)import_timers_note(import, batch, event);
 	batch->has_held |= event->is_held;
 	batch->count++;
 	if (tool_line_has_blanks(&event->line, batch->bytes.data) && import->with_blanks++ == 0)
@@ -237,6 +238,7 @@ static void free_import(struct import *import)
 	map_close(&import->append.streams);
 	map_close(&import->renumbered);
 	map_close(&import->ids);
+	map_close(&import->timer_categories);
 	tool_calls_free(import->calls, BATCH_EVENTS);
 	buffer_close(&import->marks);
 	buffer_close(&import->tag_list);
@@ -310,6 +312,7 @@ static void import_source(struct import *import)
 	import->waiting_since_ns = clock_monotonic_ns();
 	if (import->arguments->marks_erased)
 		import_erased_mark(import);
+	import_timers_release(import);
 	if (import->outcome == TOOL_DONE && import->bad > 0)
 		import->outcome = TOOL_REFUSED;
 	tool_progress_clear();

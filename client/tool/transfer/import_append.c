@@ -106,6 +106,8 @@ static void note_appended(struct import *import, const struct annal_append_resul
 	}
 	if (import->first_appended == 0)
 		import->first_appended = result->first_position;
+	if (append->held.data != NULL)
+		*map_put(&import->timer_categories, append->held, 0) = true;
 	import->stored += append->count;
 }
 
@@ -174,12 +176,15 @@ static bool merge_expectation(struct import_append *append, struct annal_expect 
 	return first->kind == ANNAL_EXPECT_VERSION && first->version == before;
 }
 
-/* The node takes timestamps for all events of an append or for none. */
+/* The node takes timestamps for all events of an append or for none, and one checkpoint. */
 static bool try_to_fit(struct import *import, uint32_t index)
 {
 	struct import_append *append = &import->append;
 	const struct batch_event *event = &import->sending->events[index];
+	const struct span unheld = import_timers_note(import, import->sending, event);
 
+	if (unheld.data != NULL && append->held.data != NULL && !span_equal(unheld, append->held))
+		return false;
 	return append->count < import->append_limit && event->position == 0 && !event->is_held &&
 	       event->original == NULL && event->line.kind == TOOL_LINE_EVENT &&
 	       import_keeps_time(import, &event->line) == append->has_times &&
@@ -212,6 +217,9 @@ static void add_event(struct import *import, uint32_t at)
 	uint64_t first = *map_put(&append->streams, span_of_string(stream), write);
 	bool is_first = first == write;
 
+	if (append->held.data == NULL)
+		append->held =
+			import_timers_note(import, import->sending, &import->sending->events[at]);
 	append->counts[first] = is_first ? 1 : append->counts[first] + 1;
 	append->indexes[index] = at;
 	tool_line_event(line, import->sending->bytes.data, &append->events[index],
@@ -243,6 +251,7 @@ void import_append_start(struct import *import)
 
 	append->count = append->writes_count = 0;
 	append->retry = false;
+	append->held = (struct span){0};
 	append->has_times = import_keeps_time(import, &batch->events[batch->done].line);
 	map_clear(&append->streams);
 	add_event(import, batch->done);
@@ -255,12 +264,17 @@ void import_append_start(struct import *import)
 	}
 	options.each_created_ns = append->has_times ? append->created_ns : NULL;
 	options.first_versions = append->first_versions;
+	struct buffer name = {0};
+	const struct annal_checkpoint hold = {.consumer =
+						      import_timers_hold_name(append->held, &name)};
 	const struct annal_append request = {.writes = append->writes,
+					     .checkpoint = append->held.data != NULL ? &hold : NULL,
 					     .writes_count = append->writes_count,
 					     .timeout_ms = import_timeout_ms(import)};
 	enum annal_code code =
 		annal_append_async_with(client, &request, &options, on_response, import);
 
+	buffer_close(&name);
 	if (code != ANNAL_OK)
 		on_response(import, code, NULL, annal_client_error(client));
 }

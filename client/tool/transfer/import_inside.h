@@ -78,6 +78,7 @@ struct import_append {
 	bool has_times; /* otherwise, the events get the current time */
 	int64_t created_ns[BATCH_EVENTS];
 	uint64_t first_versions[BATCH_EVENTS];
+	struct span held; /* the category whose timers this append begins to hold; no data: none */
 };
 
 struct arguments {
@@ -129,6 +130,8 @@ struct import {
 	int64_t latest_ns;       /* the log's last timestamp, as far as it is known */
 	uint64_t max_event;      /* the node's setting */
 	struct buffer tag_list;  /* that method's result, once a stored event has differed */
+
+	struct map timer_categories; /* of the timers so far -> whether this run has held them */
 
 	struct buffer marks;     /* the events to mark as erased */
 	struct map mark_streams; /* their stream names */
@@ -244,6 +247,16 @@ void import_documents(struct import *import);
 void import_stored_compare(struct import *import);
 /* Counts or reports an event of `sending` according to its match. */
 void import_stored_settle(struct import *import, uint32_t index);
+
+/* ---- import_timers.c ---- */
+
+/* Notes the category of an event that sets a timer. Returns that category unless it is held already, and otherwise no data. */
+struct span import_timers_note(struct import *import, const struct batch *batch,
+			       const struct batch_event *event);
+/* Returns the name of the checkpoint that holds a category's timers, which is valid until the buffer changes. */
+const char *import_timers_hold_name(struct span category, struct buffer *name);
+/* Lets the timers fire or, if the import has stopped, reports that they stay held. Call it once, at the end. */
+void import_timers_release(struct import *import);
 
 /* ---- import_erased.c ---- */
 

@@ -373,8 +373,7 @@ export class Appender {
     const how = { toLeader: true, hasIds: writes !== undefined, store };
     const send = (params: Params, observe?: Observer) =>
       this.requests.send("append", params, options, observe ? { ...how, observe } : how);
-    const tracing = store && !writes ? undefined : this.requests.tracing; // a timer scheduler only reads the clock
-    const answer: Answer = await (tracing?.append(request, send, sender) ?? send(request));
+    const answer: Answer = await (this.requests.tracing?.append(request, send, sender) ?? send(request));
     const appended: Appended = {
       firstPosition: answer.first_position ?? answer.position,
       position: answer.position,

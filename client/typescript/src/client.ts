@@ -20,7 +20,6 @@ import { type GroupOptions, GroupWorker, type Handled } from "./consumers/group-
 import { Process, type ProcessOptions } from "./consumers/process.js";
 import { RenewalThread } from "./consumers/renewal-thread.js";
 import { type ConsumerStatus, Consumers } from "./consumers/runner.js";
-import { TimerScheduler } from "./consumers/timer-scheduler.js";
 import { TIMER_OPTIONS, type TimerOptions, TimerWorker } from "./consumers/timer-worker.js";
 import { type DecideOptions, decide, type Fold, update } from "./decisions.js";
 import {
@@ -81,7 +80,7 @@ import { EventReader } from "./reader.js";
 import { type FollowOptions, follow, type ReadOptions, read, readOne } from "./reads.js";
 import { Registry, type Renamed } from "./registry.js";
 import type { Tag } from "./tags.js";
-import { DUE, type TimerDue } from "./timers.js";
+import { checkCategory, DUE, type TimerDue } from "./timers.js";
 import { nanosecondsOf, type Time } from "./times.js";
 import { type OpenTelemetry, Tracing } from "./tracing.js";
 import { warn } from "./warnings.js";
@@ -476,8 +475,7 @@ export class Client<Events = AnyEvents> {
   }
 
   /**
-   * Register the handler of a category's timers, which setTimer() sets. run() then runs the consumer CATEGORY-scheduler
-   * and the group CATEGORY-handler.
+   * Register the handler of a category's timers, which setTimer() sets. run() then runs the group CATEGORY-handler.
    *
    * The handler receives an annal.TimerDue event in the timer's stream. Its result and the options are as in group().
    * The result is discarded if the timer has been canceled or set again meanwhile. External side effects can happen
@@ -489,19 +487,10 @@ export class Client<Events = AnyEvents> {
     options: TimerOptions = {},
   ): void {
     refuseUnknown(options, TIMER_OPTIONS, "onTimer()");
-    const scheduler = new TimerScheduler(this as never, category);
+    const due = { categories: checkCategory(category), types: DUE };
     this.renewals ??= new RenewalThread(this.requests.machine);
-    const due = { categories: category, types: DUE };
     const worker = new TimerWorker(this as never, `${category}-handler`, due, handler as never, options, this.renewals);
-    this.consumers.add(worker, scheduler);
-  }
-
-  /**
-   * Register only the consumer CATEGORY-scheduler, which appends annal.TimerDue to each timer that is due. Use it instead
-   * of onTimer() if the handlers are written in another language.
-   */
-  timerScheduler(category: string): void {
-    this.consumers.add(new TimerScheduler(this as never, category));
+    this.consumers.add(worker);
   }
 
   /**

@@ -10,10 +10,12 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { type Client, connect } from "./client.js";
 import { now, sleep } from "./clock.js";
-import { ParkedTimers } from "./consumers/parked-timers.js";
+import { metadataOf } from "./consumers/outputs.js";
 import { AnnalError, NotFound, Unavailable } from "./errors.js";
+import type { StoredEvent } from "./events.js";
+import { idFromName } from "./ids.js";
 import { runContainer } from "./test-container.js";
-import { BEFORE_ALL, checkCategory, SET, secondOf, Timers } from "./timers.js";
+import { changedStreams, checkCategory, DUE, exists, SET, secondOf, TAG, textOf } from "./timers.js";
 import type { Time } from "./times.js";
 
 export { type Given, given } from "./given.js";
@@ -224,6 +226,12 @@ export async function startNode(settings: Readonly<Record<string, string>> = {})
   );
 }
 
+/** Returns whether the leader is about to skip this parked event. */
+async function isReplacedTimer(store: Pick<Client, "call">, position: number): Promise<boolean> {
+  const [, version, , , stream, type] = (await store.call("read_event", { position })).event;
+  return type === DUE && (await store.call("stream_info", { stream })).version > version;
+}
+
 /**
  * Make the pending events of a group with a delay due now, and wait until its workers have handled them. Later events,
  * such as the handler's own, keep their delay. A worker must be running or starting. Throws AnnalError if an event is
@@ -242,7 +250,8 @@ export async function fireTimers(
     });
     if (status && status.floor >= head) return;
     const parked = status?.parkedEvents[0];
-    if (parked) throw new AnnalError(`group '${group}' has parked event ${parked.position}: ${parked.reason}`);
+    if (parked && !(await isReplacedTimer(store, parked.position)))
+      throw new AnnalError(`group '${group}' has parked event ${parked.position}: ${parked.reason}`);
     if (status && status.delayMs > 0 && !hasFired) {
       await store.call("group_put", { group, fire: true }, { write: true });
       hasFired = true;
@@ -265,8 +274,19 @@ export async function fireDueTimers<Events>(
   until: Time,
   options: { timeoutMs?: number } = {},
 ): Promise<void> {
-  const [every, second] = [{ categories: checkCategory(category), types: SET }, secondOf(until)];
-  await new Timers(store.appender).fireMatching(every, await store.head(), BEFORE_ALL, second);
-  await new ParkedTimers(store.appender.requests, category).skipObsolete();
+  const [categories, latest] = [checkCategory(category), textOf(secondOf(until))];
+  const { appender } = store;
+  const last = new Map<string, StoredEvent>();
+  for await (const event of store.read({ categories }, { consistency: "linearizable" }))
+    last.set(event.stream, event as StoredEvent);
+  for (const [stream, timer] of last) {
+    const due = timer.tags.find((tag) => tag.startsWith(TAG))?.slice(TAG.length);
+    if (timer.type !== SET || due === undefined || due > latest) continue;
+    const metadata = { ...metadataOf(timer), ...appender.requests.tracing?.contextOf(timer) };
+    const fired = { stream, type: DUE, data: { due }, metadata, id: idFromName(timer.id, DUE) };
+    await appender.append([fired], { expect: timer.version }, { checks: [exists(stream)] }).catch((error) => {
+      if (changedStreams(error).size === 0) throw error;
+    });
+  }
   await fireTimers(store, `${category}-handler`, options);
 }

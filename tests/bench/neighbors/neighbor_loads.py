@@ -177,10 +177,13 @@ def poison_events(job: Job) -> None:
 
 def timers(job: Job) -> None:
     store, due = annal.connect(job.url + "&timeout_ms=60000"), datetime.now(UTC)
+    hold = "Reminder-annal.import"  # so that all timers become due while the others are measured
+    store.checkpoint_put(hold, 0)
     for first in range(0, 50_000, 2000):
         store.append(annal.set_timer(f"Reminder-{number}", due) for number in range(first, first + 2000))
     store.on_timer("Reminder", concurrency=4, batch=100)(lambda _: job.count())
     job.begin()
+    store.checkpoint_delete(hold)
     store.run()
 
 

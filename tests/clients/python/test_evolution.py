@@ -283,7 +283,7 @@ class StrictTest(EvolutionCase):
 
     def test_timers_are_known(self):
         timer, seen = f"{self.name}Timer-1", []
-        self.strict.append(annal.set_timer(timer, datetime.now(UTC)))
+        self.strict.append(annal.set_timer(timer, datetime(2999, 1, 1, tzinfo=UTC)))
         self.strict.decide(query(streams=timer), seen.extend)
         self.assertEqual([event.type for event in seen], ["annal.TimerSet"])
 

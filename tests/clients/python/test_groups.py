@@ -308,5 +308,4 @@ class TimersTest(GroupCase):
         for expected in ([1, 10, 2, 11], [1, 10, 2, 11, 3, 12]):
             testing.fire_timers(self.store, self.name, timeout=PATIENCE)
             self.assertEqual([event.data for event in self.store.read(self.stream)], expected)
-        self.store.retention_put(self.stream, max_age_s=LONG_MS // 1000)
-        self.assertIn("will expire", self.logged[-1])
+        self.assertRaises(annal.InvalidArgument, self.store.retention_put, self.stream, max_age_s=LONG_MS // 1000)

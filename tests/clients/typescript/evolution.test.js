@@ -232,7 +232,7 @@ describe("strictTypes", () => {
     await assert.rejects(store.decide(never, assert.fail), /Never/);
     assert.throws(() => store.readModel(test.name, never, memoryModel([])), /Never/);
     for (const kind of ["process", "group"]) assert.throws(() => store[kind](test.name, never, assert.fail), /Never/);
-    await store.append(annal.setTimer(test.stream, new Date()));
+    await store.append(annal.setTimer(test.stream, new Date("2999-01-01")));
     await store.decide({ streams: test.stream }, ([{ type }]) => assert.equal(type, "annal.TimerSet"));
   });
 

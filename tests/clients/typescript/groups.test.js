@@ -321,8 +321,6 @@ describe("timers", () => {
     const stored = (await all(test.store.read(query()))).map(({ data }) => data);
     assert.deepEqual(stored, [1, 10, 2, 11, 3, 12]);
 
-    const warned = once(process, "warning");
-    await test.store.retentionPut({ category: test.name }, { maxAgeS: 600 });
-    assert.match((await warned)[0].message, /will expire/);
+    await assert.rejects(test.store.retentionPut({ category: test.name }, { maxAgeS: 600 }), /with a delay/);
   });
 });

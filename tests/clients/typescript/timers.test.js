@@ -24,7 +24,6 @@ const remind = (due) => ({ stream: `Out-${t.name}`, type: "Reminded", data: name
 const outputs = async () => (await all(t.store.read(`Out-${t.name}`))).map(({ data }) => data).sort();
 const fired = async () => (await all(t.store.read({ categories: t.name, types: "annal.TimerDue" }))).map(nameOf);
 const fire = (at) => fireDueTimers(t.store, t.name, at, { timeoutMs: 60_000 });
-const catchUp = ({ position }) => t.store.checkpointWait(timer("scheduler"), position);
 const warnings = (text) => new Set(t.warnings.filter((line) => line.includes(text))).size;
 
 test("a Temporal value is a time if it names an instant", async () => {
@@ -60,14 +59,13 @@ test("a time is rounded up, and bad arguments are rejected at the call", async (
   assert.throws(() => cancelTimer(""), TypeError);
   for (const category of ["", "T-1", undefined]) {
     assert.throws(() => t.store.onTimer(category, remind), TypeError);
-    assert.throws(() => t.store.timerScheduler(category), TypeError);
   }
   for (const option of ["key", "start", "create", "delayMs", "widen"]) {
     assert.throws(() => t.store.onTimer("T", remind, { [option]: undefined }), TypeError);
   }
-  t.store.timerScheduler("T");
+  t.store.onTimer("T", remind);
   assert.throws(() => t.store.onTimer("T", remind), TypeError);
-  assert.deepEqual(Object.keys(t.store.consumerStatus()), ["T-scheduler"]);
+  assert.deepEqual(Object.keys(t.store.consumerStatus()), ["T-handler"]);
 });
 
 test("the helper fires only pending timers that are due", async () => {
@@ -94,7 +92,7 @@ test("timers with IDs are idempotent", async () => {
 test("a parked timer is skipped once it is canceled or set again", async () => {
   t.store.onTimer(t.name, async (due) => {
     if (due.version > 2) return remind(due);
-    if (nameOf(due) === "racing") await catchUp(await set(["racing"], PAST));
+    if (nameOf(due) === "racing") await set(["racing"], PAST);
     throw new Park("no");
   });
   const reach = (names, parked) =>
@@ -121,7 +119,6 @@ test("a timer that changes during its handler has no output and no failure", asy
     return { events: [remind(due), setTimer(due.stream, FUTURE)], expect: { [due.stream]: "any" } };
   };
   t.store.onTimer(t.name, handle, { maxAttempts: 1, batch: 8 });
-  await t.store.retentionPut({ category: t.name }, { maxCount: 1 });
   await set(Object.keys(changes), PAST);
   t.store.run();
   await fire(PAST);
@@ -131,8 +128,8 @@ test("a timer that changes during its handler has no output and no failure", asy
 test("the handler is not called for a timer that was canceled or erased after firing", async () => {
   const calls = [];
   t.store.onTimer(t.name, (due) => void calls.push(nameOf(due)));
-  t.store.run({ names: [timer("scheduler")] });
-  await catchUp(await set(["a", "b", "c"], PAST));
+  await set(["a", "b", "c"], PAST);
+  await until(async () => (await fired()).length === 3);
   await t.store.append(cancelTimer(timer("a")));
   await t.store.erase({ stream: timer("b"), versions: [2] }, { fields: ["metadata"] });
   await t.store.erase({ stream: timer("c"), versions: [1, 2] });
@@ -150,70 +147,25 @@ test("a conflict on another stream is a failed attempt", async () => {
   assert.deepEqual(await outputs(), [2]);
 });
 
-test("a stream that is deleted just before firing stays deleted", async () => {
-  const appended = await set(["a", "b", "c"], PAST);
-  t.store.appender.preparations.push(async () => {
-    await t.store.streamDelete(timer("a"));
-    await t.store.streamTombstone(timer("b"));
-  });
-  t.store.timerScheduler(t.name);
+test("a batch notices cancellations", async () => {
+  const [numbers, calls] = [[...Array(60).keys()], []];
+  t.store.onTimer(t.name, (due) => void calls.push(Number(nameOf(due))), { batch: 100 });
+  await set(numbers, PAST);
+  await until(async () => (await fired()).length === numbers.length);
+  await t.store.append(numbers.filter((n) => n % 2).map((n) => cancelTimer(timer(n))));
   t.store.run();
-  await catchUp(appended);
-  assert.deepEqual(await fired(), ["c"]);
+  await fire(PAST);
+  assert.deepEqual(
+    calls,
+    numbers.filter((n) => n % 2 === 0),
+  );
 });
 
-test("malformed timers are logged and block no other", async () => {
-  const times = [
-    "",
-    "2001-01-01T00:00:00.000Z",
-    "2001-02-30T00:00:00Z",
-    "2001-01-01T24:00:00Z",
-    "0001-01-01T00:00:00Z",
-  ];
-  const bad = [[], [PAST_TAG, "annal.due:x"], ...times.map((text) => [`annal.due:${text}`])];
-  const odd = ["{", '{"correlation_id": "\\ud800"}', '{"correlation_id": 1e999}'].map((text) => Buffer.from(text));
-  await t.store.retentionPut({ category: t.name }, { maxAgeS: 86400 });
-  const appended = await t.store.append([
-    ...bad.map((tags, n) => ({ stream: timer(`bad${n}`), type: "annal.TimerSet", tags })),
-    ...[1, 2].map((n) => ({ stream: timer(`other${n}`), type: "Other", tags: PAST_TAG })),
-    ...odd.map((metadata, n) => ({ ...setTimer(timer(n), PAST), data: Buffer.from("{"), metadata })),
-  ]);
-  t.store.timerScheduler(t.name);
-  t.store.run();
-  await catchUp(appended);
-  assert.deepEqual(await fired(), ["0", "1", "2"]);
-  assert.deepEqual(["no valid due time", "not a timer event", "retention policy"].map(warnings), [bad.length, 1, 1]);
-});
-
-test("a rewound scheduler fires what it has missed and repeats nothing", async () => {
-  await t.store.checkpointPut(timer("scheduler"), (await set(["missed"], PAST)).position);
-  t.store.timerScheduler(t.name);
-  t.store.run();
-  const appended = await set(["seen"], PAST);
-  await catchUp(appended);
-  const { epoch } = await t.store.checkpointGet(timer("scheduler"));
-  await t.store.checkpointPut(timer("scheduler"), 0, { epoch });
-  await catchUp(appended);
-  assert.deepEqual(await fired(), ["seen", "missed"]);
-});
-
-test("an unconfirmed clock that is ahead fires nothing early", async () => {
-  const { requests } = t.store.appender;
-  const send = requests.send.bind(requests);
-  const pong = { time: 2n ** 63n - 1n, role: "leader", other_members: 2 };
-  requests.send = async (method, ...rest) => (method === "ping" ? pong : send(method, ...rest));
-  t.store.timerScheduler(t.name);
-  t.store.run();
-  await set(["tomorrow"], new Date(Date.now() + 86_400_000));
-  await catchUp(await set(["past"], PAST));
-  assert.deepEqual(await fired(), ["past"]);
-});
-
-test("many timers fire with strict types, a writer grant and a low append limit", async () => {
+test("timers are handled with strict types and a writer grant", async () => {
   const directory = mkdtempSync(join(tmpdir(), "annal-timers-"));
   const key = join(directory, "key");
   execFileSync(join(process.env.ANNAL_BIN_DIR, "annald"), ["--make-cluster-key", key]);
-  const node = await startNode({ "cluster-key-file": key, "max-append": "32K", "max-event": "16K" });
+  const node = await startNode({ "cluster-key-file": key });
   try {
     const url = new URL(node.url);
     url.searchParams.set("timeout_ms", "60000");
@@ -226,9 +178,9 @@ test("many timers fire with strict types, a writer grant and a low append limit"
     await t.store.append({ ...setTimer(timer("soon"), new Date(Date.now() + 1000)), metadata: { correlation_id: 7 } });
     await until(async () => (await outputs()).length > 0);
     assert.equal((await t.store.event({ stream: `Out-${t.name}`, version: 1 })).metadata.correlation_id, 7);
-    await set([...Array(600).keys()], FUTURE);
+    await set([...Array(20).keys()], FUTURE);
     await fire(FUTURE);
-    assert.equal((await outputs()).length, 601);
+    assert.equal((await outputs()).length, 21);
   } finally {
     await t.store.close();
     await node.stop();

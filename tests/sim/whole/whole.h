@@ -151,6 +151,8 @@ void whole_cold_wrap(const struct kv_operations *memory, struct kv_operations *o
 	X(GROUP_DROPPED, "deleted events dropped by groups")                                       \
 	X(GROUP_BOOKMARKED, "streams bookmarked")                                                  \
 	X(GROUP_COLLECTED, "loads from a shortened journal")                                       \
+	X(TIMER_FIRED, "timers fired")                                                             \
+	X(TIMER_CURSOR, "cursors of the timers stored")                                            \
 	X(INCREMENT, "increments of a backup written")                                             \
 	X(PACKED, "compressed blocks written")                                                     \
 	X(PACKED_SEARCHED, "compressed frames searched after a scrub")                             \
@@ -368,6 +370,12 @@ void whole_large_start(void);   /* `extra` ends with the scenario */
 /* ---- whole_copies.c: a scenario with copied and emptied disks, instead of the usual programs ---- */
 
 void whole_copies_start(void); /* `extra` ends with the scenario */
+
+/* ---- whole_timer.c: timers under the usual faults, instead of the usual programs ---- */
+
+void whole_timers_start(void);      /* `extra` ends with `ending` */
+bool whole_timers_have_fired(void); /* all but those that are due weeks from now */
+void whole_timers_read(void);       /* compares every node's list; then `reader` ends */
 
 /* ---- whole_sick.c: a scenario with nodes that are alive but cannot keep up ---- */
 

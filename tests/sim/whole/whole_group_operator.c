@@ -141,6 +141,11 @@ void group_widen(struct whole_client *client, uint32_t number)
 	call_add_number(&call, "if_revision", group->table.revision);
 	if (!call_write(&call) || call.code == ANNAL_WRONG_EXPECTED_VERSION)
 		return;
+	if (call.code == ANNAL_INVALID_ARGUMENT && whole.limits.has_delays &&
+	    span_equal_string(field_bytes(span_of(call.error->fields.data, call.error->fields.size),
+					  "argument"),
+			      "delay_ms"))
+		return; /* the wider query reaches a retention policy */
 	if (group_is_absent(&call) ||
 	    (group->widened_at <= call.floor && group->changed_at <= call.floor))
 		os_violation("group_put neither widens group %s nor fails as it may", group->name);

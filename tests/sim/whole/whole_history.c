@@ -234,6 +234,9 @@ static void take_record(const struct record *record, uint64_t hash, int64_t writ
 		{"$user-", account_take_record},
 		{"$token-", account_take_record},
 		{"$checkpoint-$group-", group_take_record},
+		{"$stream-" WHOLE_TIMER_PREFIX, timer_take_life},
+		{"$checkpoint-" WHOLE_TIMER_PREFIX, timer_take_checkpoint},
+		{"$checkpoint-$timers-", timer_take_checkpoint},
 	};
 
 	ASSERT(model.head + 1 < WHOLE_RECORDS_MAX);
@@ -248,7 +251,9 @@ static void take_record(const struct record *record, uint64_t hash, int64_t writ
 		.created = record->created,
 		.written = written > record->created ? written : record->created,
 		.version = record->version};
-	if (record->stream.data[0] != '$')
+	if (span_extends(record->stream, WHOLE_TIMER_PREFIX))
+		timer_take_event(record);
+	else if (record->stream.data[0] != '$')
 		take_event(record);
 	for (size_t i = 0; i < sizeof system_streams / sizeof system_streams[0]; i++)
 		if (span_begins_with(record->stream, span_of_string(system_streams[i].prefix)))

@@ -249,6 +249,10 @@ void snapshot_take_record(const struct record *record);   /* whole_snapshot.c */
 void checkpoint_take_record(const struct record *record); /* whole_checkpoint.c */
 void group_take_record(const struct record *record);      /* whole_group_model.c */
 void account_take_record(const struct record *record);    /* whole_access.c */
+#define WHOLE_TIMER_PREFIX "Timer-"
+void timer_take_event(const struct record *record); /* whole_timer.c */
+void timer_take_life(const struct record *record);
+void timer_take_checkpoint(const struct record *record);
 
 /* Returns the position of the erasure with this number. */
 uint64_t erasure_position(uint64_t number);

@@ -104,6 +104,12 @@ static bool is_rejected(const struct call *call, const void *arg, uint64_t head)
 {
 	const struct change *change = arg;
 
+	/* The leader's groups are ahead of the log, so any of them may have a delay that the policy is too short for. */
+	if (call->code == ANNAL_INVALID_ARGUMENT)
+		return whole.limits.has_delays &&
+		       (change->retention.max_count > 0 ||
+			(change->retention.max_age_s > 0 &&
+			 change->retention.max_age_s * 1000 <= WHOLE_DELAY_MS_MAX));
 	return call->code == ANNAL_WRONG_EXPECTED_VERSION && change->if_revision != ANY &&
 	       (change->position == 0 || change->position > head) &&
 	       change->if_revision != policy_of(change->target, head)->revision;

@@ -25,6 +25,7 @@
 #define DRAIN_NS            (120 * OS_SECOND)
 #define SCENARIO_SEEDS      25 /* one of this many seeds runs each scenario */
 #define FIRST_SCENARIO_SEED 13
+#define TIMERS_SEED         12 /* of each SCENARIO_SEEDS */
 #define SCRUB_NS            (150 * OS_SECOND)
 
 struct whole whole;
@@ -398,6 +399,25 @@ static void run_workload(void)
 	restart();
 }
 
+static void run_timers(void)
+{
+	whole_timers_start();
+	whole_members_start();
+	faults();
+	await(all_run, SETTLE_NS, "not every node runs, or not every one is replaced");
+	whole.calm_at = os.now;
+	whole.ending = true;
+	await(clients_ended, SETTLE_NS, "not every client has ended");
+	os.wall_jump_ns += 24 * WHOLE_HOUR_NS;
+	await(whole_timers_have_fired, SETTLE_NS, "not every due timer has fired");
+	whole.silent_at = os.now;
+	await(nodes_agree, AGREE_NS, "not every node has the same log");
+	if (os.violated)
+		return;
+	whole_timers_read();
+	await(reader_ended, 60 * OS_SECOND, "not every node has listed its timers");
+}
+
 static void run_program(void (*start)(void))
 {
 	start();
@@ -440,6 +460,8 @@ void whole_run(const struct whole_options *options, struct whole_outcome *outcom
 		run_program(whole_large_start);
 	else if (scenario == WHOLE_FAULT_COPY_ALONE)
 		run_program(whole_copies_start);
+	else if (scenario == WHOLE_FAULT_COUNT && options->seed % SCENARIO_SEEDS == TIMERS_SEED)
+		run_timers();
 	else
 		run_workload();
 	stop();

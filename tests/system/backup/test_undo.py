@@ -447,6 +447,24 @@ class DependentRecordsTest(FollowCase):
         self.run_commands(commands)
         self.assertEqual(deliver("timers"), [hidden, later])
 
+    def test_an_undo_fires_the_timers_that_it_revives(self):
+        def set_timers(names, year):
+            timer = {"type": "annal.TimerSet", "data": b"{}", "tags": [f"annal.due:{year}-03-01T09:00:00Z"]}
+            self.call("append", writes=[{"stream": f"Alarm-{name}", "events": [timer]} for name in names])
+
+        def has_cursor():
+            return self.call("stream_list", prefix="$checkpoint-$timers-")["streams"]
+
+        self.call("checkpoint_put", consumer="Alarm-annal.import", position=0)
+        set_timers(["revived"], 2020)
+        self.begin_mistake()
+        self.call("stream_tombstone", stream="Alarm-revived")
+        self.call("checkpoint_delete", consumer="Alarm-annal.import")
+        set_timers(range(200), 2021)
+        self.until(has_cursor)
+        self.assertNotIn("run: annal", self.undo("deletion:Alarm"))
+        self.until(lambda: self.call("stream_info", stream="Alarm-revived")["version"] == 2)
+
     def run_commands(self, commands):
         for command in commands:
             words = ["bash", "-c", f'"$0" --url "$1" {command}', program("annal"), self.cluster.url()]

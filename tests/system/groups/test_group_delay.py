@@ -6,7 +6,7 @@ import subprocess
 import time
 from typing import Any
 
-from annal_rpc import CREATED, event
+from annal_rpc import CREATED, RpcError, event
 from case import OwnCase, SharedCase
 from cluster import program
 from test_group import GroupCalls
@@ -107,29 +107,37 @@ class DelayTest(DelayCalls, SharedCase):
         for is_scanned in (False, True):
             self.name_group()
             self.put(delay_ms=0 if is_scanned else HOUR_MS)
-            self.client.call("retention_put", {"stream": f"{self.category}-counted", "max_count": 1})
             self.write("tombstoned")
-            soft, truncated, counted = self.write("soft"), self.write("truncated", 2), self.write("counted", 2)
+            soft, truncated = self.write("soft"), self.write("truncated", 2)
             self.put(delay_ms=HOUR_MS)
             self.client.call("stream_tombstone", {"stream": f"{self.category}-tombstoned"})
             self.client.call("stream_delete", {"stream": f"{self.category}-soft"})
             self.client.call("stream_truncate", {"stream": f"{self.category}-truncated", "before": 2})
             self.put(delay_ms=1)
-            self.assertCountEqual(self.take(2), [truncated[1], counted[1]])
+            self.assertEqual(self.take(1), [truncated[1]])
             self.assertEqual(self.fetch()[1], [])
             self.client.call("stream_undelete", {"stream": f"{self.category}-soft"})
             self.assertEqual(self.take(1), soft)
 
 
-class RetentionWarningTest(DelayCalls, OwnCase):
+class RetentionTest(DelayCalls, OwnCase):
     nodes = 1
 
-    def test_only_a_policy_that_can_delete_a_pending_event_gives_a_warning(self) -> None:
+    def problem(self, method: str, params: dict[str, Any]) -> str:
+        """Returns the message with which the request is rejected, or an empty one."""
+        try:
+            self.client.call(method, params)
+        except RpcError as error:
+            self.assertEqual(error.code, "INVALID_ARGUMENT")
+            return str(error)
+        return ""
+
+    def test_a_delay_is_rejected_only_if_a_policy_can_delete_a_pending_event(self) -> None:
         self.client = self.connect(self.cluster.leader())
         self.name_group()
         self.client.call("retention_put", {"category": "Cart", "max_age_s": 3600})
         self.client.call("retention_put", {"stream": "Order-1", "max_age_s": 60})
-        self.client.call("retention_put", {"category": "Sale", "max_count": 5})
+        self.client.call("retention_put", {"category": "Tick", "max_count": 5})
         cases: list[tuple[Any, int, str | None]] = [
             ({"categories": ["Sale", "Cart"]}, HOUR_MS, "'Cart'"),
             ({"categories": ["Sale", "Cart"]}, HOUR_MS - 1, None),
@@ -142,36 +150,40 @@ class RetentionWarningTest(DelayCalls, OwnCase):
             ({"streams": ["Order-2"]}, HOUR_MS, None),
             ({"types": ["Placed"]}, 60_000, "'Order-1'"),
             ({"types": ["Placed"]}, 0, None),
+            ({"categories": ["Tick"]}, 1, "'Tick'"),
             ({"types": ["Placed"], "categories": ["Sale"]}, HOUR_MS, None),
         ]
         for item, delay_ms, named in cases:
             with self.subTest(item=item, delay_ms=delay_ms):
-                warning = self.call("group_put", query=[item], delay_ms=delay_ms, reset=True).get("warning")
-                self.assertEqual(warning is None, named is None, warning)
-                self.assertIn(named or "", warning or "")
+                group = {"group": self.group, "delay_ms": delay_ms}
+                self.call("group_put", query=[item], delay_ms=0, reset=True)
+                problem = self.problem("group_put", {**group, "query": [item]})
+                self.assertEqual(problem == "", named is None, problem)
+                self.assertIn(named or "", problem)
                 # A request without a query needs no grant to read, so it learns no names.
-                warning = self.call("group_put", delay_ms=delay_ms).get("warning")
-                self.assertEqual(warning is None, named is None, warning)
-                self.assertNotRegex(warning or "", "Order|Cart")
+                problem = self.problem("group_put", group)
+                self.assertEqual(problem == "", named is None, problem)
+                self.assertNotRegex(problem, "Order|Cart|Tick")
+                self.assertEqual(self.call("group_get")["delay_ms"], 0 if named else delay_ms)
 
-    def test_a_policy_that_is_set_after_the_group_gives_a_warning_without_its_name(self) -> None:
+    def test_a_policy_that_is_set_after_the_group_is_rejected_without_its_name(self) -> None:
         self.client = self.connect(self.cluster.leader())
         self.name_group()
         self.call("group_put", query=[{"categories": ["Sale"], "types": ["Placed"]}], delay_ms=HOUR_MS)
         cases: list[tuple[str, dict[str, Any], bool]] = [
             ("retention_put", {"category": "Sale", "max_age_s": 3600}, True),
             ("retention_put", {"category": "Sale", "max_age_s": 3601}, False),
-            ("retention_put", {"category": "Sale", "max_count": 1}, False),
+            ("retention_put", {"category": "Sale", "max_count": 1}, True),
             ("retention_put", {"category": "Sales", "max_age_s": 1}, False),
             ("retention_put", {"stream": "Sale-1", "max_age_s": 1}, True),
             ("metadata_put", {"stream": "Sale-2", "max_age_s": 1}, True),
             ("metadata_put", {"stream": "Sale-2"}, False),
         ]
-        for method, params, warns in cases:
+        for method, params, is_rejected in cases:
             with self.subTest(method=method, params=params):
-                result = self.client.call(method, params)
-                self.assertEqual("warning" in result, warns, result)
-                self.assertNotIn(self.group, result.get("warning", ""))
+                problem = self.problem(method, params)
+                self.assertEqual(problem != "", is_rejected, problem)
+                self.assertNotIn(self.group, problem)
 
 
 class ClockTest(DelayCalls, OwnCase):
@@ -244,16 +256,15 @@ class ToolTest(DelayCalls, OwnCase):
         command = [program("annal"), noun, *words, "--url", self.cluster.url(), "--timeout", "60000"]
         return subprocess.run([*command, "--output", output], capture_output=True, text=True, check=False)
 
-    def test_the_cli_sets_and_shows_a_delay_and_prints_the_warning(self) -> None:
+    def test_the_cli_sets_and_shows_a_delay(self) -> None:
         self.client = self.connect(self.cluster.leader())
         self.name_group()
-        self.client.call("retention_put", {"category": self.category, "max_age_s": 600})
         (position,) = self.write("a")
         for invalid in ("900", "3654d"):
             self.assertEqual(self.annal("put", self.group, "--all", "--delay", invalid).returncode, 2)
-        self.assertIn("warning:", self.annal("put", self.group, "--all", "--delay", "15m").stderr)
+        self.assertEqual(self.annal("put", self.group, "--all", "--delay", "15m").returncode, 0)
         shorten = self.annal("put", self.category, "--category", "--max-age", "9m", noun="retention")
-        self.assertIn("warning:", shorten.stderr)
+        self.assertEqual(shorten.returncode, 2)
         self.assertRegex(self.annal("list", output="table").stdout, r"DELAY\n.* 15m\n")
         self.assert_pending(position, 900_000)
         self.assertRegex(json.loads(self.annal("get", self.group).stdout)["next_due"], r"^\d{4}-.*Z$")

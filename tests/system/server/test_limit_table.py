@@ -484,7 +484,7 @@ class GroupTest(GroupCase):
     @limit("Delay of a group")
     def test_delay(self):
         entries = self.methods(
-            "group_put", lambda ms: {"group": "g", "query": NOTHING, "delay_ms": ms}, self.delete_group
+            "group_put", lambda ms: {"group": "g", "query": [{"streams": ["q"]}], "delay_ms": ms}, self.delete_group
         )
         self.probe(3653 * 86_400_000, INVALID, entries)
 

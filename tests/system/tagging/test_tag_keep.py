@@ -201,9 +201,7 @@ class AppendTest(KeepCase):
         for events in small, large, erased:
             position = ask(self.node, "append", stream="S-1", events=events)["position"]
         ask(self.node, "erase", positions=[position])
-        self.assert_exit(
-            self.tag([RULE], "--keep", "--yes", "--allow-missed", "--allow-unseen"), 0, "warning: erased"
-        )
+        self.assert_exit(self.tag([RULE], "--keep", "--yes", "--allow-missed", "--allow-unseen"), 0, "warning: erased")
         last = head(self.node)
         for events in small, large, erased:
             self.assertTrue(ask(self.node, "append", stream="S-1", events=events)["duplicate"])
@@ -222,7 +220,7 @@ class AppendTest(KeepCase):
         self.assert_exit(self.tag([rule], "--keep", "--yes", "--allow-missed"), 1, "list the types")
         keep(self.node, rule)
         self.rejection("INVALID_ARGUMENT", append, self.node, b"{}", kind="B")
-        for kind in "annal.TimerSet", "$>":
+        for kind in "annal.TimerDue", "$>":
             self.assertEqual(tags_at(self.node, append(self.node, b"{}", kind=kind)["position"]), [])
 
     def test_events_with_old_timestamps_and_a_checkpoint(self):

@@ -27,6 +27,7 @@
 #include "node/request/deadline.h"
 #include "node/request/request.h"
 #include "node/subscribe/notify.h"
+#include "node/timer/scheduler.h"
 #include "node/write/append.h"
 #include "node/write/pending_write.h"
 #include "tests/kv/kv_memory.h"
@@ -402,6 +403,7 @@ static inline void whole_node_init(struct whole_node *whole)
 	whole->node.notifier = notifier_new(&whole->node);
 	whole->node.catch_up = catch_up_new(&whole->node);
 	whole->node.groups = groups_new(&whole->node, NULL); /* no group here has a delay */
+	whole->node.scheduler = scheduler_new(&whole->node);
 }
 
 /* Sessions are gone. */
@@ -421,6 +423,7 @@ static inline void whole_node_close(struct whole_node *whole)
 	catch_up_free(whole->node.catch_up);
 	whole->node.stopping = true;
 	groups_free(whole->node.groups);
+	scheduler_free(whole->node.scheduler);
 	read_points_free(whole->node.read_points);
 	read_queue_free(whole->node.read_queue);
 	page_pool_free(whole->node.page_pool);

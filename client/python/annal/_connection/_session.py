@@ -23,6 +23,7 @@ READS = {
     "stream_list",
     "tag_digest",
     "tag_list",
+    "timer_list",
     "token_list",
     "type_list",
     "user_list",

@@ -1,1 +1,1 @@
-"""Single consumers, group workers and timer schedulers."""
+"""Single consumers and group workers."""

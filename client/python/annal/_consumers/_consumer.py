@@ -14,7 +14,6 @@ cluster that the positions belong to.
 import asyncio
 import inspect
 import logging
-import math
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
@@ -227,7 +226,6 @@ class SingleConsumer(Consumer):
     wants_life = False
     stores_each_life = True  # otherwise, a lifecycle notification waits for the periodic checkpoint
     follows_checkpoint = True  # moving the checkpoint moves the consumer
-    wake_at = math.inf  # when a wait for events ends at the latest, so that _tend() runs
 
     def __init__(
         self, store: AsyncClient, name: str, query: Query, on_error: OnError, start: Start = "beginning"
@@ -336,7 +334,7 @@ class SingleConsumer(Consumer):
 
     async def _next(self, subscription: Subscription) -> Batch | None:
         try:
-            batch = await self.io.next(subscription, min(self.io.now() + IDLE_SECONDS, self.wake_at))
+            batch = await self.io.next(subscription, self.io.now() + IDLE_SECONDS)
         except errors.OtherStore:
             pass
         else:

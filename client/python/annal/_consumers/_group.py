@@ -14,7 +14,7 @@ connection renews all leases, so a slow handler keeps its lease even if it block
 
 import logging
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -83,9 +83,9 @@ class Group(Consumer):
 
     # ---- for subclasses ----
 
-    async def _is_current(self, event: Event, is_first: bool) -> bool:
-        """Return False to acknowledge an event without calling the handler. `is_first` refers to its fetch."""
-        return True
+    async def _find_current(self, events: Sequence[Event]) -> dict[int, bool]:
+        """Decide, by position, for at least the first of the events whether to call the handler or only acknowledge."""
+        return {event.position: True for event in events}
 
     def _guard(self, handled: Handled) -> Handled:
         """Return the output with any further checks that its append needs."""
@@ -265,7 +265,8 @@ class Group(Consumer):
         held.overdue_at = until if len(held.lease.events) > 1 else math.inf
         outputs = Outputs(self.batch)
         handled = 0
-        for event in held.lease.events:
+        is_current: dict[int, bool] = {}
+        for index, event in enumerate(held.lease.events):
             if held.has_failed(event):
                 continue
             now = self.io.now()
@@ -281,7 +282,9 @@ class Group(Consumer):
                 await self._store(held, outputs.take())
                 raise
             handled += 1
-            await self._handle(held, event, outputs)
+            if event.position not in is_current:
+                is_current = await self._find_current(held.lease.events[index:])
+            await self._handle(held, event, is_current[event.position], outputs)
         await self._store(held, outputs.take())
         return handled
 
@@ -291,9 +294,8 @@ class Group(Consumer):
 
     # ---- events ----
 
-    async def _handle(self, held: HeldLease, event: Event, outputs: Outputs) -> None:
+    async def _handle(self, held: HeldLease, event: Event, is_current: bool, outputs: Outputs) -> None:
         begun_at = self.io.now()
-        is_current = await self._is_current(event, event is held.lease.events[0])
         try:
             if self.checks_types:
                 self.store._registry.check_known(event)

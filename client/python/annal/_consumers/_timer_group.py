@@ -1,19 +1,21 @@
 """The consumer group of on_timer(). It handles a TimerDue only while that is the last event of its stream.
 
-A read before the handler avoids needless side effects. The guarantee comes from the output's expected version. A
-linearizable read costs a commit, so with `batch`, only the first event of a fetch gets one, and the others build on it.
+A read before the handler avoids needless side effects. The guarantee comes from the output's expected version. With
+`batch`, one read covers that many events.
 """
 
+from collections.abc import Sequence
 from typing import Any
 
-from .. import _errors as errors
 from .._events import Event
 from .._query import query
-from .._timers import DUE, changed_streams, exists
+from .._timers import DUE, changed_streams, check_category, exists
 from .._writes import expect_of
 from ._group import Group
 from ._outputs import Handled
 lazy from .._client import AsyncClient
+
+READ_STREAMS_MAX = 500
 
 
 class TimerGroup(Group):
@@ -28,23 +30,24 @@ class TimerGroup(Group):
         member: str | None,
         options: dict[str, Any],
     ) -> None:
-        due, options = query(categories=category, types=DUE), {"key": "stream", **options}
+        due, options = query(categories=check_category(category), types=DUE), {"key": "stream", **options}
         super().__init__(store, f"{category}-handler", due, "beginning", True, concurrency, batch, member, options)
 
-    async def _is_current(self, event: Event, is_first: bool) -> bool:
-        if event.erased and b'"due"' not in event.data_bytes:
-            return False
-        request = {"stream": event.stream}
-        try:
-            if self.batch > 1 and not is_first:
-                at_least = max(self.io.machine.position, event.position)
-                info = await self._persist(lambda: self.store._read("stream_info", request, at_least, None))
-                if info["state"] == "live":  # otherwise, this node may have missed an undelete
-                    return bool(info["version"] == event.version)
-            info = await self._persist(lambda: self.store._read("stream_info", request, "linearizable", None))
-        except errors.StreamNotFound:
-            return False
-        return (info["state"], info["version"]) == ("live", event.version)
+    async def _join(self) -> None:
+        await self.store.call("ping", write=True, needs="timers")  # a leader of release 1.3 would fire no timer
+        await super()._join()
+
+    async def _find_current(self, events: Sequence[Event]) -> dict[int, bool]:
+        events = events[: min(self.batch, READ_STREAMS_MAX)]
+        streams = query(streams=list({event.stream for event in events}))
+
+        async def read_last() -> dict[str, Event]:
+            since = self.store.read(streams, after=events[0].position - 1, consistency="linearizable")
+            return {event.stream: event async for event in since}
+
+        last = await self._persist(read_last)
+        current = {event.position for event in last.values() if not event.erased or b'"due"' in event.data_bytes}
+        return {event.position: event.position in current for event in events}
 
     def _guard(self, handled: Handled) -> Handled:
         event = handled.cause

@@ -21,6 +21,7 @@ export const READS = new Set([
   "stream_list",
   "tag_digest",
   "tag_list",
+  "timer_list",
   "token_list",
   "type_list",
   "user_list",

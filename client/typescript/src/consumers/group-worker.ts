@@ -154,8 +154,11 @@ export class GroupWorker extends Runner {
   /** Whether `strictTypes` applies. */
   protected readonly checksTypes: boolean = true;
 
-  /** Returns false to acknowledge an event without calling the handler. `isFirst` refers to its fetch. */
-  protected isCurrent?(event: Delivered, isFirst: boolean): Promise<boolean>;
+  /** A feature that the leader must have. */
+  protected readonly needs: string | undefined;
+
+  /** Decides, by position, for at least the first of the events whether to call the handler or only acknowledge. */
+  protected findCurrent?(events: readonly Delivered[]): Promise<Map<number, boolean>>;
 
   /** Returns the output with any further checks that its append needs. */
   protected guard(output: Finished<Delivered>): Finished<Delivered> {
@@ -217,6 +220,8 @@ export class GroupWorker extends Runner {
     this.loops = Array.from({ length: this.concurrency }, () => new AbortController());
     try {
       const { signal } = this.loops[0] as AbortController;
+      const { needs } = this;
+      if (needs) await this.persist(() => this.client.call("ping", {}, { write: true, needs, signal }));
       await this.persist(() => this.put({ signal }));
       this.leaseMs = (await this.persist(() => this.client.groupGet(this.name, { limit: 1, signal }))).leaseMs;
       await Promise.all(this.loops.map((loop) => this.loop(loop.signal).catch(onError)));
@@ -268,11 +273,14 @@ export class GroupWorker extends Runner {
       const begunAt = io.now();
       const outputs = new Outputs<Delivered>(this.batch);
       let handled = 0;
+      let isCurrent = new Map<number, boolean>();
       try {
         for (;;) {
           const event = await lease.next();
           if (!event || signal.aborted) break;
-          await this.handle(event, lease, outputs, handled === 0);
+          if (this.findCurrent && fetched && !isCurrent.has(event.position))
+            isCurrent = await this.findCurrent(fetched.events.filter(({ position }) => position >= event.position));
+          await this.handle(event, lease, outputs, isCurrent.get(event.position) ?? true);
           handled++;
         }
       } finally {
@@ -339,12 +347,11 @@ export class GroupWorker extends Runner {
     event: Delivered,
     lease: HeldLease,
     outputs: Outputs<Delivered>,
-    isFirst: boolean,
+    isCurrent: boolean,
   ): Promise<void> {
     const { handler, client, requests } = this;
     const begunAt = requests.io.now();
     let output: Finished<Delivered>;
-    const isCurrent = !this.isCurrent || (await this.isCurrent(event, isFirst));
     try {
       if (this.checksTypes) client.appender.registry.checkKnown(event);
       const encode = (handled: Handled) => finish(client.appender, this.name, event, ...outputOf(handled));

@@ -152,10 +152,9 @@ export class Consumers {
     return Object.fromEntries(all.map(({ name, running, error }) => [name, { running: running !== undefined, error }]));
   }
 
-  add(...consumers: Runner[]): void {
-    const taken = consumers.find(({ name }) => this.byName.has(name));
-    if (taken) throw new TypeError(`consumer '${taken.name}' is already registered`);
-    for (const consumer of consumers) this.byName.set(consumer.name, consumer);
+  add(consumer: Runner): void {
+    if (this.byName.has(consumer.name)) throw new TypeError(`consumer '${consumer.name}' is already registered`);
+    this.byName.set(consumer.name, consumer);
   }
 
   find(name: string): Runner | undefined {

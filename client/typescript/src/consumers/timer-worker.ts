@@ -1,12 +1,12 @@
 /**
  * The group worker of onTimer(). It handles a TimerDue only while that is the last event of its stream.
  *
- * A read before the handler avoids needless side effects. The guarantee comes from the output's expected version. A
- * linearizable read costs a commit, so with `batch`, only the first event of a fetch gets one, and the others build on it.
+ * A read before the handler avoids needless side effects. The guarantee comes from the output's expected version. With
+ * `batch`, one read covers that many events.
  */
 
 import { expectOf } from "../append.js";
-import { unlessMissing } from "../connection/requests.js";
+import type { StoredEvent } from "../events.js";
 import type { Delivered } from "../groups.js";
 import { changedStreams, exists } from "../timers.js";
 import { type GroupOptions, GroupWorker } from "./group-worker.js";
@@ -15,18 +15,23 @@ import type { Finished } from "./outputs.js";
 /** The options of onTimer(), which have the same meaning as in group(). */
 export type TimerOptions = Omit<GroupOptions, "key" | "start" | "create" | "delayMs" | "widen">;
 export const TIMER_OPTIONS = ["concurrency", "batch", "member", "leaseMs", "maxAttempts", "retryMs", "maxParked"];
+const READ_STREAMS_MAX = 500;
 
 export class TimerWorker extends GroupWorker {
   protected override readonly checksTypes = false;
+  protected override readonly needs = "timers"; // a leader of release 1.3 would fire no timer
 
-  protected override async isCurrent(event: Delivered, isFirst: boolean): Promise<boolean> {
-    const { stream, version } = event;
-    if (event.erased && !Buffer.from(event.dataBytes).includes('"due"')) return false;
-    const read = (consistency: number | "linearizable") =>
-      unlessMissing(this.persist(() => this.requests.query("stream_info", { stream }, { consistency })));
-    let info = this.batch > 1 && !isFirst ? await read(Math.max(this.client.position, event.position)) : null;
-    if (info?.state !== "live") info = await read("linearizable"); // that node may have missed an undelete
-    return info?.state === "live" && info.version === version;
+  protected override async findCurrent(fetched: readonly Delivered[]): Promise<Map<number, boolean>> {
+    const events = fetched.slice(0, Math.min(this.batch, READ_STREAMS_MAX));
+    const streams = [...new Set(events.map(({ stream }) => stream))];
+    const after = Math.min(...events.map(({ position }) => position)) - 1;
+    const read = () => Array.fromAsync(this.client.read({ streams }, { after, consistency: "linearizable" }));
+    const last = new Map<string, StoredEvent>((await this.persist(read)).map((event) => [event.stream, event]));
+    const isCurrent = ({ stream, position }: Delivered) => {
+      const event = last.get(stream);
+      return event?.position === position && (!event.erased || Buffer.from(event.dataBytes).includes('"due"'));
+    };
+    return new Map(events.map((event) => [event.position, isCurrent(event)]));
   }
 
   protected override guard(output: Finished<Delivered>): Finished<Delivered> {

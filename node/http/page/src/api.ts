@@ -175,7 +175,7 @@ export async function call<T>(method: string, params: object = {}): Promise<T> {
 
 /** These methods read the node's own data, so that they work without a quorum. `Freshness` warns if it may be stale. */
 const LOCAL_READ =
-  /^(read_\w+|position_at|stream_info|erasure_\w+|(stream|category|type|checkpoint)_list|(checkpoint|snapshot|retention)_get)$/;
+  /^(read_\w+|position_at|stream_info|erasure_\w+|(stream|category|type|checkpoint|timer)_list|(checkpoint|snapshot|retention)_get)$/;
 
 /** For requests that the node responds to from memory, and that show whether it is alive. */
 export const PROMPTLY = { timeout_ms: 2000 };

@@ -16,12 +16,14 @@ import { Login } from "./login";
 import { address, currentRoute, keyOf, type Route } from "./route";
 import { Streams } from "./streams";
 import { Plain } from "./text";
+import { Timers } from "./timers";
 
 const VIEWS: Record<string, string> = {
   events: "Events",
   streams: "Streams",
   live: "Live",
   consumers: "Consumers",
+  timers: "Timers",
   erasures: "Erasures",
   cluster: "Cluster",
   accounts: "Accounts",
@@ -60,6 +62,8 @@ function view({ view: name, search }: Route): JSX.Element {
       return <ConsumerView key={key} search={search} />;
     case "group":
       return <GroupView key={key} search={search} />;
+    case "timers":
+      return <Timers key={key} search={search} />;
     case "erasures":
       return <Erasures key={key} search={search} />;
     case "cluster":
