@@ -66,6 +66,27 @@ static void make_item(struct pending_write *write, struct span consumer,
 	buffer_close(&text);
 }
 
+static bool get_hidden(struct request *request, struct span *hidden)
+{
+	uint32_t count = 0;
+	uint64_t position = 0;
+
+	if (!request_arg_raw(request, "hidden", hidden))
+		return false;
+	if (hidden->size == 0)
+		return true;
+	struct mp_reader reader = mp_reader_of(*hidden);
+	bool is_valid = mp_read_array(&reader, &count) && (count == 0 || count == 2);
+
+	for (uint32_t i = 0; is_valid && i < count; i++)
+		is_valid = mp_read_whole(&reader, &position);
+	if (count == 0)
+		*hidden = span_of_string("\x90"); /* the shortest form */
+	return request_arg_check(request, "hidden",
+				 is_valid ? NULL
+					  : "must be an array of two positions, or an empty one");
+}
+
 static bool make_put(struct pending_write *write)
 {
 	struct request *request = write->request;
@@ -78,6 +99,7 @@ static bool make_put(struct pending_write *write)
 	    !request_arg_u64(request, "epoch", 0, UINT64_MAX, &checkpoint.epoch) ||
 	    !request_arg_u64(request, "if_position", 0, UINT64_MAX, &asked.if_position) ||
 	    !request_arg_bool(request, "advance", &asked.advances) ||
+	    !get_hidden(request, &checkpoint.hidden) ||
 	    !request_arg_required(request, "position",
 				  "the last position that the consumer has processed"))
 		return false;

@@ -57,6 +57,7 @@ struct claim {
 	uint64_t head, position, epoch, stored_ttl_ms;
 	uint64_t deleted_at;        /* the position of the checkpoint's deletion, or 0 */
 	struct claim_query queries; /* loaded only if the request has a query */
+	struct buffer hidden;
 	struct failure stored_failure;
 	uint8_t stored_holder[LIMIT_HOLDER_BYTES];
 	size_t stored_holder_bytes; /* 0: nobody holds it */
@@ -119,7 +120,11 @@ static void answer_holder(struct claim *claim)
 
 	state->until_ms = (uint64_t)clock_monotonic_ms() + claim->ttl_ms;
 	state->is_renewed = true;
-	mp_write_map(answer, 4u + (claim->deleted_at > 0) + has_passed);
+	mp_write_map(answer, 4u + (claim->deleted_at > 0) + has_passed + (claim->hidden.size > 0));
+	if (claim->hidden.size > 0) {
+		mp_write_string(answer, "hidden");
+		buffer_append_span(answer, buffer_span(&claim->hidden));
+	}
 	if (has_passed)
 		claim_query_put_passed(&claim->queries, claim->position, answer);
 	if (claim->deleted_at > 0)
@@ -248,6 +253,7 @@ static int parse_stored(struct claim *claim, struct span bytes)
 	claim->position = stored.position;
 	claim->epoch = stored.epoch;
 	claim->stored_ttl_ms = stored.ttl_ms;
+	buffer_append_span(&claim->hidden, stored.hidden);
 	claim->stored_holder_bytes = stored.holder.size;
 	if (stored.holder.size > 0)
 		memcpy(claim->stored_holder, stored.holder.data, stored.holder.size);
@@ -274,6 +280,7 @@ static int look(struct claim *claim)
 	claim->stored_failure.reason_bytes = 0;
 	claim->head = page.head;
 	claim_query_clear(&claim->queries);
+	buffer_clear(&claim->hidden);
 	if (rc == 0 && page.count > 0)
 		rc = parse_stored(claim, buffer_span(&page.records));
 	buffer_close(&page.records);
@@ -588,7 +595,10 @@ static void begin(struct pending_write *write)
 
 static void close_claim(struct pending_write *write)
 {
-	claim_query_clear(&((struct claim *)write)->queries);
+	struct claim *claim = (struct claim *)write;
+
+	claim_query_clear(&claim->queries);
+	buffer_close(&claim->hidden);
 }
 
 void method_claim(struct request *request)

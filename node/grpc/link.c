@@ -464,6 +464,7 @@ static struct link *new_link(struct host *host, struct span authorization, const
 	link->host = host;
 	link->session = session_new(host->node, &transport, peer_name);
 	session_set_client(link->session, span_of_string("gRPC"));
+	session_set_grpc(link->session);
 	session_usage(link->session)->is_internal = host->service == NULL;
 	buffer_append_span(&link->authorization, authorization);
 	link->needs_hello = link->logging_in = authorization.size > 0;

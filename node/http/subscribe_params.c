@@ -58,9 +58,9 @@ static bool add_part(struct writer *writer, struct span name, struct span value)
 
 static bool add(struct writer *writer, struct span name, struct span value)
 {
-	static const char *const others[] = {"query",       "after",       "from",  "system",
-					     "need_leader", "consistency", "batch", "life",
-					     "erased",      "marks"};
+	static const char *const others[] = {"query",       "after",       "from",   "system",
+					     "need_leader", "consistency", "batch",  "life",
+					     "erased",      "marks",       "partial"};
 
 	if (!text_is_utf8(value)) {
 		snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
@@ -85,7 +85,7 @@ static bool add(struct writer *writer, struct span name, struct span value)
 	snprintf(writer->problem, JSON_PARAMS_PROBLEM_BYTES,
 		 "there is no parameter '%s'; valid parameters are stream, type, tag, category, "
 		 "stream_prefix, query, after, from, system, life, erased, marks, need_leader, "
-		 "consistency and batch",
+		 "partial, consistency and batch",
 		 shown);
 	return false;
 }

@@ -94,6 +94,8 @@ bool session_is_strict(const struct session *session);
 /* Marks a session that serves HTTP requests, whose caller may have sent its earlier ones to other nodes. */
 void session_set_http(struct session *session);
 bool session_is_http(const struct session *session);
+void session_set_grpc(struct session *session);
+bool session_is_grpc(const struct session *session);
 /* The transport is gone. Subscriptions end, and answers to requests in flight go nowhere. */
 void session_free(struct session *session);
 void session_receive(struct session *session, const uint8_t *bytes, size_t size);

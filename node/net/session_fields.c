@@ -73,6 +73,16 @@ bool session_is_http(const struct session *session)
 	return session->is_http;
 }
 
+void session_set_grpc(struct session *session)
+{
+	session->is_grpc = true;
+}
+
+bool session_is_grpc(const struct session *session)
+{
+	return session->is_grpc;
+}
+
 bool session_has_failed(const struct session *session)
 {
 	return session->failed;

@@ -42,7 +42,7 @@ struct session {
 	char peer_name[PEER_NAME_BYTES];
 	char client_name[CLIENT_NAME_BYTES]; /* empty: the client has not told its name */
 	bool strict;
-	bool is_http;
+	bool is_http, is_grpc;
 	bool held;    /* what follows waits until a login is decided */
 	bool peer;    /* the other side has shown the certificate of the cluster */
 	bool refused; /* for want of encryption */

@@ -83,8 +83,8 @@ static int read_records(struct history_page *page, struct store *store)
 	if (page->life)
 		return life_read_page(store,
 				      page->live_query != NULL ? &page->live_query->query : NULL,
-				      page->with_system, &page->range, &page->page, &page->expiries,
-				      &page->error);
+				      page->with_system, page->skips_undone, &page->range,
+				      &page->page, &page->expiries, &page->error);
 	if (page->live_stream != NULL)
 		return read_stream(page, store);
 	if (page->live_query != NULL)
@@ -206,6 +206,7 @@ void history_page_start(struct subscription *subscription, struct request *reque
 	page->passed = subscription->position;
 	page->with_system = subscription->with_system;
 	page->life = subscription->life;
+	page->skips_undone = session_is_grpc(subscription->subscriber->session);
 	page->batch = subscription->batch;
 	page->range = (struct read_range){
 		.from = (page->live_stream != NULL ? subscription->version

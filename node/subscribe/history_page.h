@@ -37,6 +37,7 @@ struct history_page {
 	struct read_range range; /* with is_live, the page is for feed_page_for_one() */
 	uint64_t head_before;    /* the store's head when the page was requested */
 	bool with_system, life;
+	bool skips_undone; /* KurrentDB's API has no event for an undelete, so it gets no deletion that was undone */
 	struct page page;
 	struct buffer expiries; /* see life_read_page */
 	struct stream_status stream;

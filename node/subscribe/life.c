@@ -103,7 +103,7 @@ static int read_events(struct store *store, const struct query *query, bool with
 struct scan {
 	struct store *store;
 	const struct query *query;
-	bool with_system;
+	bool with_system, skips_undone;
 	const struct read_range *range;
 	struct page *page;
 	struct buffer *expiries;
@@ -112,6 +112,23 @@ struct scan {
 	uint64_t first_head; /* of the page's first read */
 	bool is_full;
 };
+
+/* Clears *is_wanted if the record is a deletion whose events can be read again. */
+static int skip_undone(struct store *store, const struct record *record, bool *is_wanted,
+		       struct error *error)
+{
+	struct stream_status status;
+	struct life_record life;
+
+	if (!life_is_stream(record->stream) || life_parse(record, &life) != 0 ||
+	    life.action != LIFE_DELETE)
+		return 0;
+	int rc = store_stream_status(store, life_stream(record->stream), &status, error);
+
+	if (rc == 0 && status.count > 0 && status.first_version <= life.version)
+		*is_wanted = false;
+	return rc;
+}
 
 /* Takes the record and its notification about a count limit, unless they belong on the next page. */
 static int take_record(struct scan *scan, const struct record *record, size_t page_bytes,
@@ -130,6 +147,13 @@ static int take_record(struct scan *scan, const struct record *record, size_t pa
 	}
 	bool is_wanted = life_wants(scan->query, scan->with_system, record->bytes) &&
 			 !(range->skip_erased && store_is_erased(scan->store, record->position));
+
+	if (is_wanted && scan->skips_undone) {
+		int rc = skip_undone(scan->store, record, &is_wanted, error);
+
+		if (rc != 0)
+			return rc;
+	}
 	bool fits = page->count == 0 || (page->count < range->limit &&
 					 page_bytes + record->bytes.size <= range->bytes_max);
 
@@ -239,12 +263,13 @@ static bool has_notices(struct store *store)
 }
 
 int life_read_page(struct store *store, const struct query *query, bool with_system,
-		   const struct read_range *range, struct page *page, struct buffer *expiries,
-		   struct error *error)
+		   bool skips_undone, const struct read_range *range, struct page *page,
+		   struct buffer *expiries, struct error *error)
 {
 	struct scan scan = {.store = store,
 			    .query = query,
 			    .with_system = with_system,
+			    .skips_undone = skips_undone,
 			    .range = range,
 			    .page = page,
 			    .expiries = expiries};

@@ -22,7 +22,7 @@ void life_write_notice(struct buffer *into, uint64_t subscription, struct span b
 /* A page of what is wanted, as store_read_query gives one of events. On a worker. */
 /* `expiries` receives the notifications about count limits (struct count_limit_expiry), which must precede the page. */
 int life_read_page(struct store *store, const struct query *query, bool with_system,
-		   const struct read_range *range, struct page *page, struct buffer *expiries,
-		   struct error *error);
+		   bool skips_undone, const struct read_range *range, struct page *page,
+		   struct buffer *expiries, struct error *error);
 
 #endif

@@ -32,6 +32,23 @@ struct subscribe_arguments {
 	uint64_t batch;
 };
 
+/* The position of a narrowed subscription passes the events that it leaves out, and server-sent events have no result to say so. */
+static bool narrow(struct request *request, struct subscribe_arguments *arguments)
+{
+	bool partial = !session_is_http(request->session);
+
+	if (!request_arg_bool(request, "partial", &partial) ||
+	    !access_narrow(request, &arguments->query, &arguments->narrowed))
+		return false;
+	if (partial || !arguments->narrowed)
+		return true;
+	request_answer_error(request, STATUS_ACCESS_DENIED,
+			     "this account may read only a part of the query, so the subscription "
+			     "would pass over events; name the readable categories or streams in "
+			     "the query, or set 'partial' to true");
+	return false;
+}
+
 static bool get_what(struct request *request, struct subscribe_arguments *arguments)
 {
 	struct span stream = {0};
@@ -64,7 +81,7 @@ static bool get_what(struct request *request, struct subscribe_arguments *argume
 		return false;
 	}
 	if (query)
-		return access_narrow(request, &arguments->query, &arguments->narrowed);
+		return narrow(request, arguments);
 	if (stream.size == 0) {
 		request_answer_invalid(request, "stream",
 				       "missing parameter: either 'stream' or 'query' is required");

@@ -57,6 +57,19 @@ static bool carry_query(const struct system_checkpoint *stored, struct system_ch
 	return value->has_query;
 }
 
+/* Returns whether it has changed *value. */
+static bool carry_hidden(const struct system_checkpoint *stored, struct system_checkpoint *value)
+{
+	if (value->hidden.size == 1) { /* an empty array */
+		value->hidden.size = 0;
+		return true;
+	}
+	if (value->hidden.size > 0 || value->deleted)
+		return false;
+	value->hidden = stored->hidden;
+	return stored->hidden.size > 0;
+}
+
 enum checkpoint_verdict checkpoint_decide(const struct checkpoint_ask *ask,
 					  struct system_checkpoint *value, struct outcome *outcome)
 {
@@ -82,9 +95,10 @@ enum checkpoint_verdict checkpoint_decide(const struct checkpoint_ask *ask,
 	}
 	if (behind)
 		value->position = stored->position;
-	bool has_query = carry_query(stored, value);
+	bool has_query = carry_query(stored, value), has_hidden = carry_hidden(stored, value);
 
-	return (!claims && carry_claim(stored, value)) || claims || behind || has_query
+	return (!claims && carry_claim(stored, value)) || claims || behind || has_query ||
+			       has_hidden
 		       ? CHECKPOINT_CHANGED
 		       : CHECKPOINT_AS_ASKED;
 }

@@ -10,6 +10,8 @@
  * It is lower than the stored position if the consumer is to get earlier events. In the stored record, `until` is the furthest
  * position that the checkpoint had reached. Later records carry it on, and one that moves the checkpoint back lowers it too, so that
  * a rewind repeats every event.
+ *
+ * `hidden` belongs to the client. Later records carry it on until one replaces it, or removes it with an empty array.
  */
 #ifndef STORAGE_CHECKPOINT_H
 #define STORAGE_CHECKPOINT_H

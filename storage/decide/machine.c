@@ -240,7 +240,8 @@ static int add_checkpoint(struct machine *machine, struct span content, uint8_t 
 	    (checkpoint->value.group.size > 0) !=
 		    span_extends(record.stream, SYSTEM_GROUP_PREFIX) ||
 	    (checkpoint->value.group.size > 0 && (later || machine->level < LEVEL_GROUPS)) ||
-	    (checkpoint->value.has_query && machine->level < LEVEL_SAFE_DEFAULTS) ||
+	    ((checkpoint->value.has_query || checkpoint->value.hidden.size > 0) &&
+	     machine->level < LEVEL_SAFE_DEFAULTS) ||
 	    (later && (machine->level < LEVEL_CLAIMS ||
 		       (machine->writes.size > 0 && !checkpoint->value.has_query))))
 		return error_set(

@@ -64,11 +64,14 @@ static void write_checkpoint(const struct system_checkpoint *checkpoint, struct 
 	}
 	size_t more = checkpoint->holder.size + checkpoint->group.size + checkpoint->failure.size;
 
-	mp_write_map(text, (more > 0 ? 4u : 2u) + checkpoint->has_query);
+	mp_write_map(text,
+		     (more > 0 ? 4u : 2u) + checkpoint->has_query + (checkpoint->hidden.size > 0));
 	mp_put_u64(text, "position", checkpoint->position);
 	mp_put_u64(text, "epoch", checkpoint->epoch);
 	if (checkpoint->has_query)
 		mp_put_u64(text, "until", checkpoint->until);
+	if (checkpoint->hidden.size > 0)
+		mp_put_bin(text, "hidden", checkpoint->hidden);
 	if (checkpoint->group.size > 0) {
 		mp_put_u64(text, "keep", checkpoint->keep);
 		mp_put_bin(text, "group", checkpoint->group);
@@ -162,7 +165,8 @@ int system_checkpoint_parse(const struct record *record, struct system_checkpoin
 	    !mp_u64(mp_get(map, "epoch"), &checkpoint->epoch))
 		return -EBADMSG;
 	checkpoint->has_query = mp_u64(mp_get(map, "until"), &checkpoint->until);
-	uint32_t pairs = mp_pairs(map) - checkpoint->has_query;
+	(void)mp_bin(mp_get(map, "hidden"), &checkpoint->hidden);
+	uint32_t pairs = mp_pairs(map) - checkpoint->has_query - (checkpoint->hidden.size > 0);
 
 	if (pairs == 2)
 		return 0;

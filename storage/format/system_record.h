@@ -6,7 +6,7 @@
  *   $checkpoint-<consumer>   $checkpoint            {position: u64, epoch: u64}, and while the epoch is that of a
  *                                                   claim {…, holder: str, ttl_ms: u64}. From feature level 14 on, the
  *                                                   release of a failed holder has {…, failure: str, failed_at: u64}. From level
- *                                                   22 on, any of them can have {…, until: u64} (storage/decide/checkpoint.h)
+ *                                                   22 on, any of them can have {…, until: u64} and {…, hidden: bin} (storage/decide/checkpoint.h)
  *                            $checkpoint-deleted    {}
  *   $checkpoint-$group-<name> $checkpoint           {position: u64, epoch: u64, keep: u64, group: bin}
  *   $query-<consumer>        $query                 see node/client_state/claim_query.h; from feature level 22 on
@@ -55,6 +55,7 @@ struct system_checkpoint {
 	uint64_t keep;
 	struct span failure; /* the reason that the last holder has reported; empty: none */
 	uint64_t failed_at;  /* the position of the event that failed; 0: none */
+	struct span hidden;  /* the MessagePack array that checkpoint_put was given; empty: none */
 	bool has_query;      /* the consumer has a stored query, and the record has `until` */
 	uint64_t until;      /* the former queries' events can be done up to this position */
 };

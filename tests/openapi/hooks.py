@@ -19,6 +19,7 @@ QUERY = r"query.*"
 RULES_BEYOND_SCHEMA = {
     "append": r"|stream|events.*|writes.*|checks.*|condition.*|expected_version|first_version|created.*|ack.*",
     "backup_read": "offset|after|hash|cluster_id",
+    "checkpoint_put": "hidden",
     "claim": f"widen|narrow|{QUERY}",
     "cluster_add": "id|peer_address|client_address",
     "cluster_assign": "id",

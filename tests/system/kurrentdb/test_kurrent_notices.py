@@ -32,6 +32,14 @@ class DeletionNoticeTest(StreamsCase):
                 [("$$" + self.soft, "$metadata", b'{"$tb":%d}' % LAST), (self.hard, "$streamDeleted", b"")],
             )
 
+    def test_history_lacks_a_deletion_that_was_undone(self) -> None:
+        for stream in self.soft, self.hard:
+            self.native("stream_delete", stream=stream)
+        self.native("stream_undelete", stream=self.soft)
+        self.append(self.client, self.hard)
+        events = events_of(until_caught_up(self.follow(None, self.start)))
+        self.assertEqual([one.stream_identifier.stream_name.decode() for one in events], ["$$" + self.hard, self.hard])
+
     def test_a_filter_applies_to_them(self) -> None:
         self.delete()
         by_stream, by_type = {"stream_identifier": {"prefix": [self.category]}}, {"event_type": {"regex": r"^[^\$]"}}

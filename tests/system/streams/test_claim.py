@@ -81,6 +81,16 @@ class ClaimTest(SharedCase):
         records = self.client.call("read_stream", {"stream": f"$checkpoint-{self.consumer}"})["events"]
         self.assertNotIn("A" * 100, str(records))
 
+    def test_hidden_stays_until_it_is_removed(self) -> None:
+        put = {"consumer": self.consumer, "position": 3}
+        self.assert_error("INVALID_ARGUMENT", self.client, "checkpoint_put", {**put, "hidden": [1]}, argument="hidden")
+        self.client.call("checkpoint_put", {**put, "hidden": [1, 2]})
+        put["epoch"] = self.claim("a")["epoch"]
+        self.client.call("checkpoint_put", put)
+        self.assertEqual(self.claim("a")["hidden"], [1, 2])
+        self.client.call("checkpoint_put", {**put, "hidden": []})
+        self.assertNotIn("hidden", self.claim("a"))
+
     def test_renewing_writes_nothing(self) -> None:
         first = self.claim("a")
         before = self.client.call("ping")["head"]

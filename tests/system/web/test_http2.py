@@ -153,6 +153,14 @@ class Http2Test(GrpcCase):
         read_until(slow, lambda: slow.data.count(b'"Large"') == 40)
         self.assertEqual(slow.trailers["content-type"].split(";")[0], "text/event-stream")
 
+    def test_a_subscription_that_is_readable_only_in_part_needs_partial(self):
+        name = self.new_stream("part").replace(".", "-")
+        token = self.client.call("token_make", {"token": name, "grants": [f"read:{name}"]}, 60)["token"]
+        channel = self.channel(authorization="Bearer " + token)
+        self.assertEqual(response_of(begin(channel, "GET", "/v1/subscribe?tag=a"))[0], 403)
+        call = begin(channel, "GET", "/v1/subscribe?tag=a&partial=true")
+        read_until(call, lambda: b"caught_up" in call.data)
+
     def test_a_subscription_ends_when_its_token_is_revoked(self):
         name = self.new_stream("reader").replace(".", "-")
         token = self.client.call("token_make", {"token": name, "grants": ["reader:*"]}, 60)["token"]

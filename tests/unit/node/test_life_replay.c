@@ -77,8 +77,8 @@ static struct replay replay_pages(const struct query *query, struct read_range r
 
 		page.count = 0;
 		buffer_clear(&page.records);
-		assert_ok(
-			life_read_page(kept.store, query, false, &range, &page, &expiries, &error));
+		assert_ok(life_read_page(kept.store, query, false, false, &range, &page, &expiries,
+					 &error));
 		assert_true(page.count <= range.limit && (page.end || page.next > range.from));
 		buffer_append_span(&replay.records, buffer_span(&page.records));
 		buffer_append_span(&replay.expiries, buffer_span(&expiries));

@@ -53,6 +53,8 @@ class Claim:
         """The checkpoint was deleted. The consumer clears this when it has logged that."""
         self.passed: list[tuple[Query, int]] = []
         """Former queries, whose events up to those positions are done."""
+        self.hidden: list[int] = []
+        """The checkpoint's range of events that may have been passed while they were deleted."""
         self._query = query
         # Only the first claim declares a change. Otherwise, two releases could take the claim from each other forever.
         self._change = {name: value for name, value in (("widen", widen), ("narrow", narrow)) if value}
@@ -77,7 +79,7 @@ class Claim:
                     return False
             else:
                 self._change = {}
-                self.epoch = int(response["epoch"])
+                self.epoch, self.hidden = int(response["epoch"]), response.get("hidden", [])
                 passed = [response["passed"], *response["passed"].get("older", ())] if "passed" in response else []
                 self.passed = [(Query(() if p["query"] == "all" else tuple(p["query"])), p["until"]) for p in passed]
                 self.held_until = asked_at + self.seconds

@@ -10,8 +10,7 @@ half as many are tried, until the event that is to blame stands alone. The handl
 A handler that holds the GIL stops the renewals of its claim. Its instance keeps the finished work, and stores it when
 it has the claim again. Otherwise, two such instances would take the claim from each other forever.
 
-A subscription leaves out the events of a stream that is already deleted. So a process remembers the deletions that it
-meets while it catches up, and handles the events that it may have missed if one of them is undone.
+When a stream is undeleted, a process handles the events that it may have missed; see _hidden.py.
 """
 
 from collections.abc import Callable, Sequence
@@ -24,6 +23,7 @@ from .._query import Query, matches
 from .._read_models._replay import events_of
 from ._claim import Claim
 from ._consumer import OnError, Restart, SingleConsumer, Start
+from ._hidden import Hidden
 from ._outputs import AppendTimeout, Handled, Outputs, check_batch, encode, writes_of
 lazy from .._client import AsyncClient
 
@@ -48,9 +48,9 @@ class Process(SingleConsumer):
         if widen not in (None, "deliver", "skip"):
             raise ValueError(f"invalid widen {widen!r}: expected 'deliver' or 'skip'")
         self.batch, self.widen, self.narrow = check_batch(batch), widen, narrow
-        self._live_at = 0  # no event up to this position was left out of the current subscription
+        self._began_at = 0  # the position after which the current subscription has started
         self._known_at = 0  # the current subscription sees every change up to this position
-        self._hidden: dict[str, int] = {}  # by deleted stream: the position after which events may have been left out
+        self._hidden = Hidden()
         self._results: dict[int, tuple[Event, Handled | Exception]] = {}  # by position, until they are stored
         self._batch_end = 0, 0  # the positions of the current batch's last event, and of the batch itself
 
@@ -76,27 +76,46 @@ class Process(SingleConsumer):
         if not self.stored <= checkpoint <= self.done:  # otherwise, keep the progress that is not stored yet
             self.done, self._results = checkpoint, {}
         self.stored = checkpoint
-        self._hidden = {stream: after for stream, after in self._hidden.items() if after < self.done}
-        self._live_at = self.done
+        self._hidden.resume(self.done, self.claim.hidden)
+        self._began_at = self.done
         self._known_at = max(self.epoch, self.io.machine.position) * self.io.machine.address.session
 
     async def _take_life(self, life: Life, batch: Batch) -> None:
-        if life.what == "deleted" and not batch.live:
-            self._hidden.setdefault(life.stream, self._live_at)
-        elif life.what == "undeleted" and life.stream in self._hidden:
-            # After an earlier undelete, the subscription has delivered the events itself.
-            is_news = batch.position > self._known_at
-            for event in await events_of(self.store, self.query, [life.stream], batch.position) if is_news else ():
+        hidden = self._hidden
+        if life.what == "deleted":
+            hidden.note_deletion(life.stream, batch.position, batch.live)
+            if not batch.live and batch.position > hidden.to:  # the head also covers the next deletions
+                hidden.to = max(batch.position, await self.store.head())
+        elif life.what == "undeleted" and hidden.may_lack(life.stream):
+            # After an earlier undelete, the subscription has delivered its own part of the events.
+            to = batch.position if batch.position > self._known_at else self._began_at
+            events = await events_of(self.store, self.query, [life.stream], batch.position)
+            for event in hidden.missed(life.stream, events):
                 attempt = 1
-                while event.position > self._hidden[life.stream] and not self.stopping:
+                while event.position <= to and not self.stopping:
                     await self._tend()
                     if self._was_passed(event) or await self._handle(event, attempt):
-                        self._hidden[life.stream] = event.position
+                        hidden.streams[life.stream] = event.position
+                        break
                     attempt += 1
-            if not self.stopping:
-                del self._hidden[life.stream]
-        elif life.what == "tombstoned":
-            self._hidden.pop(life.stream, None)
+        if life.what in ("undeleted", "tombstoned") and not self.stopping:
+            hidden.streams.pop(life.stream, None)
+
+    async def _store_hidden(self, wanted: list[int]) -> None:
+        """Store the range before the checkpoint can pass an event in it."""
+        while wanted != self._hidden.stored:
+            request = {**Checkpoint(self.name, self.stored, self.epoch, self.stored).to_wire(), "hidden": wanted}
+            try:
+                await self.store._call("checkpoint_put", request, None, writes=True, store=self.cluster_id)
+            except errors.CheckpointConflict as conflict:
+                self._learn(conflict.position, conflict.epoch)
+                continue
+            except errors.OtherStore as error:
+                raise Restart(str(error)) from None
+            except errors.InvalidArgument as error:
+                if error.argument != "hidden":  # otherwise, the cluster cannot store it yet
+                    raise
+            self._hidden.stored = wanted
 
     def _was_passed(self, event: Event) -> bool:
         """Return whether the event was handled before the query was widened."""
@@ -111,7 +130,8 @@ class Process(SingleConsumer):
             if self.stopping:
                 return
         if batch.live:
-            self._live_at = batch.position
+            self._hidden.note_live(batch.position)
+        await self._store_hidden(self._hidden.range(batch.live))
         if any(self.done < until for _, until in self.claim.passed):
             batch = Batch([event for event in batch if not self._was_passed(event)], batch.position, batch.live)
         size = self.batch

@@ -51,6 +51,8 @@ export class Claim {
   change: { widen?: "deliver" | "skip"; narrow?: true } = {};
   /** Former queries, whose events up to those positions are done. */
   passed: { query: Query; until: number }[] = [];
+  /** The checkpoint's range of events that may have been passed while they were deleted. */
+  hidden: number[] = [];
   private readonly holder = newHolder();
   private held = false;
   private timer: NodeJS.Timeout | undefined;
@@ -90,6 +92,7 @@ export class Claim {
     const granted = await this.requestWithQuery().catch(unlessHeld);
     this.change = {};
     if (granted instanceof ClaimHeld) return false;
+    this.hidden = granted.hidden ?? [];
     const passed = granted.passed ? [granted.passed, ...(granted.passed.older ?? [])] : [];
     this.passed = passed.map(({ query, until }) => ({ query: queryFromWire(query), until }));
     if (granted.recreated) this.wasDeleted = true;

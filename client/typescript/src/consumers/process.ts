@@ -8,18 +8,26 @@
  * With `batch`, the handler runs ahead, and the outputs of several events share an append. If that append is rejected,
  * half as many are tried, until the event that is to blame stands alone. The handler is not called again for that.
  *
- * A subscription leaves out the events of a stream that is already deleted. So a process remembers the deletions that it
- * meets while it catches up, and handles the events that it may have missed if one of them is undone.
+ * When a stream is undeleted, a process handles the events that it may have missed; see hidden.ts.
  */
 
 import { inspect } from "node:util";
 import { eventList } from "../append.js";
 import type { Client } from "../client.js";
-import { AccessDenied, CheckpointConflict, OtherStore, Refused, Unauthenticated, Unavailable } from "../errors.js";
-import type { Batch, Life, Made, NewCheckpoint, StoredEvent } from "../events.js";
+import {
+  AccessDenied,
+  CheckpointConflict,
+  InvalidArgument,
+  OtherStore,
+  Refused,
+  Unauthenticated,
+  Unavailable,
+} from "../errors.js";
+import { type Batch, checkpointToWire, type Life, type Made, type NewCheckpoint, type StoredEvent } from "../events.js";
 import { matches, type Query } from "../query.js";
 import { eventsOf } from "../read-models/replay.js";
 import { Consumer, type ConsumerOptions } from "./consumer.js";
+import { Hidden } from "./hidden.js";
 import {
   type BatchOptions,
   checkBatch,
@@ -71,12 +79,11 @@ type Result = Finished | { error: unknown };
 export class Process extends Consumer {
   protected readonly life = true;
   protected override readonly storesEachLife = false;
-  /** No event up to this position was left out of the current subscription. */
-  private liveAt = 0;
+  /** The position after which the current subscription has started. */
+  private beganAt = 0;
   /** The current subscription sees every change up to this position. */
   private knownAt = 0;
-  /** By deleted stream: the position after which events may have been left out. */
-  private readonly hidden = new Map<string, number>();
+  private readonly hidden = new Hidden();
   private isPlaced = false;
   private readonly batch: number;
   /** By position, until they are stored. */
@@ -135,26 +142,50 @@ export class Process extends Consumer {
       await this.storeProgress();
     }
     const { machine } = this.requests;
-    for (const [stream, after] of this.hidden) if (after >= this.done) this.hidden.delete(stream);
-    this.liveAt = this.done;
+    this.hidden.resume(this.done, this.claim.hidden);
+    this.beganAt = this.done;
     this.knownAt = machine.address.session ? Math.max(this.epoch, machine.position) : 0;
     return this.done;
   }
 
   private async takeLife({ what, stream }: Life, position: number, live: boolean): Promise<void> {
     const { hidden } = this;
-    const after = hidden.get(stream);
-    if (what === "deleted" && !live) hidden.set(stream, after ?? this.liveAt);
-    // After an earlier undelete, the subscription has delivered the events itself.
-    if (what === "undeleted" && after !== undefined && position > this.knownAt) {
-      for (const event of await this.persist(() => eventsOf(this.client, this.query, [stream], position))) {
-        if (event.position <= after || this.wasPassed(event)) continue;
+    if (what === "deleted") hidden.noteDeletion(stream, position, live);
+    // The head also covers the next deletions.
+    if (what === "deleted" && !live && position > hidden.to)
+      hidden.to = Math.max(position, await this.persist(() => this.client.head()));
+    if (what === "undeleted" && hidden.mayLack(stream)) {
+      // After an earlier undelete, the subscription has delivered its own part of the events.
+      const to = position > this.knownAt ? position : this.beganAt;
+      const events = await this.persist(() => eventsOf(this.client, this.query, [stream], position));
+      for (const event of hidden.missed(stream, events)) {
+        if (event.position > to || this.wasPassed(event)) continue;
         await this.checkIn();
         await this.handle(event);
-        hidden.set(stream, event.position);
+        hidden.streams.set(stream, event.position);
       }
     }
-    if (what === "undeleted" || what === "tombstoned") hidden.delete(stream);
+    if (what === "undeleted" || what === "tombstoned") hidden.streams.delete(stream);
+  }
+
+  /** Stores the range before the checkpoint can pass an event in it. */
+  private async storeHidden(hidden: number[]): Promise<void> {
+    if (hidden.join() === this.hidden.stored.join()) return;
+    const put = async (checkpoint: NewCheckpoint) => {
+      const params = { ...checkpointToWire(checkpoint), hidden };
+      await this.requests.send("checkpoint_put", params, {}, { toLeader: true, store: this.store });
+      return checkpoint.position;
+    };
+    try {
+      if (!(await this.persist(() => this.writeCheckpoint(this.stored, put, { from: 0 })))) {
+        await this.checkIn(); // which reports a lost claim
+        throw new Interrupted();
+      }
+    } catch (error) {
+      // Otherwise, the cluster cannot store it yet.
+      if (!(error instanceof InvalidArgument && error.argument === "hidden")) throw error;
+    }
+    this.hidden.stored = hidden;
   }
 
   /** Returns whether the event was handled before the query was widened. */
@@ -166,7 +197,8 @@ export class Process extends Consumer {
     let size = this.batch;
     this.results.clear();
     if (life) await this.takeLife(life, position, live);
-    if (live) this.liveAt = position;
+    if (live) this.hidden.noteLive(position);
+    await this.storeHidden(this.hidden.range(live));
     const events = this.claim.passed.length > 0 ? all.filter((event) => !this.wasPassed(event)) : all;
     this.batchEnd = { event: events.at(-1)?.position ?? 0, batch: position };
     for (const [index, event] of events.entries()) {

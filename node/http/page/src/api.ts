@@ -241,7 +241,7 @@ export function follow(query: QueryItem[], listener: Listener): () => void {
   let after = "end";
 
   const listen = (): Promise<void> => {
-    const search = new URLSearchParams({ after, life: "true", marks: "true", consistency: "local" });
+    const search = new URLSearchParams({ after, life: "true", marks: "true", partial: "true", consistency: "local" });
     if (query.length > 0) search.set("query", JSON.stringify(query));
     let rest: string | undefined;
     return receive(`v1/subscribe?${search}`, { signal: ended.signal }, IDLE_MS, (text) => {
