@@ -68,6 +68,20 @@ class ReadModelTest(NodeCase):
             running.result(PATIENCE)
             self.store.checkpoint_put(self.name, checkpoint, epoch=self.store.checkpoint_get(self.name).epoch)
 
+    def test_a_standby_does_not_wait_for_a_locked_database(self):
+        names = {"consumer": self.name, "holder": "other"}
+        epoch = self.store.call("claim", {**names, "ttl_ms": 600_000}, write=True)["epoch"]
+        store = self.register()
+        with mock.patch.object(annal.AsyncClient, "checkpoint_get", mock.AsyncMock(return_value=None)) as looks:
+            in_thread(store.run)
+            self.until(lambda: looks.call_count > 1)
+            with closing(sqlite3.connect(self.path, timeout=PATIENCE)) as database:
+                database.execute("BEGIN IMMEDIATE")
+                before = looks.call_count
+                self.until(lambda: looks.call_count > before + 2)
+        self.store.call("release", names, write=True)
+        self.until(lambda: self.store.checkpoint_get(self.name).epoch > epoch)
+
     def test_a_model_that_leaves_out_its_connection_can_be_pickled(self):
         store = self.register(Portable)
         in_thread(store.run)

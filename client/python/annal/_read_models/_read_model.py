@@ -338,7 +338,8 @@ class Projection(SingleConsumer):
         which this program's queries may depend."""
         published, bookmark = await self.store.checkpoint_get(self.name), None
         try:
-            bookmark = await self._stored_bookmark()
+            # A database that stays locked has a writer, so it is not neglected.
+            bookmark = await self._stored_bookmark(self.io.now() + POLL_SECONDS if self._is_set_up else math.inf)
             self._is_set_up = True
         except Restart:
             raise
