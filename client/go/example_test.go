@@ -196,7 +196,6 @@ func ExampleClient_RunGroup() {
 	// Output: 1 <nil>
 }
 
-// The timers fire while `annal timers run Reminder` runs.
 func ExampleClient_HandleTimers() {
 	client, ctx := open(), context.Background()
 	defer client.Close()

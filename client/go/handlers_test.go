@@ -6,9 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -178,7 +176,7 @@ func TestAConsumerWithABacklogStoresFewCheckpoints(t *testing.T) {
 	}
 }
 
-func TestSetTimerSpellsTheDueTimeAsSchedulersRequire(t *testing.T) {
+func TestSetTimerSpellsTheDueTimeAsTheNodeRequires(t *testing.T) {
 	at := time.Date(2100, 3, 1, 13, 0, 0, 0, time.FixedZone("", 3600))
 	wantEqual(t, annal.SetTimer("T-1", at).Tags[0], "annal.due:2100-03-01T12:00:00Z")
 	wantEqual(t, annal.SetTimer("T-1", at.Add(1)).Tags[0], "annal.due:2100-03-01T12:00:01Z")
@@ -263,27 +261,11 @@ func TestAHandlerThatFailsAtTheDeadlineOfItsRunHasNotFailed(t *testing.T) {
 	wantEqual(t, client.RunConsumer(run, annal.Consumer{Name: "deadline", Query: category("Deadline")}, handle), nil)
 }
 
-// A logBuffer collects a client's warnings.
-type logBuffer struct{ text atomic.Value }
-
-func (b *logBuffer) String() string { return fmt.Sprint(b.text.Load()) }
-
-func (b *logBuffer) Write(line []byte) (int, error) {
-	b.text.Store(b.String() + string(line))
-	return len(line), nil
-}
-
-func TestTheClientWarnsOfEventsThatAGroupMisses(t *testing.T) {
-	var logged logBuffer
-	client := must(annal.Open("", annal.WithLogger(slog.New(slog.NewTextHandler(&logged, nil)))))
-	t.Cleanup(client.Close)
-	call := func(method string, params annal.Params) { wantEqual(t, client.Call(ctx, method, params, nil), nil) }
-	call(annal.MethodRetentionPut, annal.Params{"category": "Brief", "max_age_s": 60})
-	background(t, func(ctx context.Context) error {
-		group := annal.Group{Name: "late", Query: category("Brief"), Delay: time.Hour}
-		return client.RunGroup(ctx, group, func(context.Context, annal.Event, *annal.Output) error { return nil })
-	})
-	waitFor(t, "the group's warning", func() bool { return strings.Contains(logged.String(), "group=late") })
+func TestAGroupWhoseEventsWouldExpireBeforeItsDelayIsRejected(t *testing.T) {
+	client := connect(t, "")
+	wantEqual(t, client.SetCategoryRetention(ctx, "Brief", annal.Retention{MaxAge: time.Minute}), nil)
+	group := annal.Group{Name: "late", Query: category("Brief"), Delay: time.Hour}
+	wantError(t, client.RunGroup(ctx, group, func(context.Context, annal.Event, *annal.Output) error { return nil }), annal.ErrInvalidArgument)
 }
 
 func TestAWiderGroupGetsTheEarlierEventsIfItSaysSo(t *testing.T) {

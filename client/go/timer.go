@@ -1,6 +1,6 @@
 package annal
 
-// A timer is a stream, and only its last event counts. A scheduler appends annal.TimerDue when an annal.TimerSet is due.
+// A timer is a stream, and only its last event counts. The leader appends annal.TimerDue when an annal.TimerSet is due.
 // The handler's output requires that this is still the last event, so a cancellation always wins once it is stored.
 
 import (
@@ -15,8 +15,7 @@ import (
 // SetTimer returns the event that sets a timer, or moves it if it is pending. Append it like any other event, usually
 // with the event that causes it. Each timer has its own stream, such as "Reminder-7", in a category of timers only.
 //
-// The time is rounded up to a second, and a time in the past fires at once. Timers fire only while a scheduler runs
-// for their category: start `annal timers run CATEGORY`.
+// The time is rounded up to a second, and a time in the past fires at once.
 func SetTimer(stream string, at time.Time) NewEvent {
 	due := at.UTC().Add(time.Second - 1).Truncate(time.Second)
 	event := timerEvent(stream, "annal.TimerSet")
@@ -52,8 +51,8 @@ type Timers struct {
 // HandleTimers calls handle for each timer of a category that has become due, unless it was canceled or moved. The
 // event's stream names the timer, and its data is {"due": TIME}. To set the timer again, add [SetTimer] to the output.
 //
-// HandleTimers runs the group CATEGORY-handler as [Client.RunGroup] does. It does not fire the timers, which is the job
-// of `annal timers run CATEGORY`.
+// HandleTimers runs the group CATEGORY-handler as [Client.RunGroup] does. A timer that fires while no handler runs
+// waits for one.
 func (c *Client) HandleTimers(ctx context.Context, timers Timers, handle Handler) error {
 	if timers.Category == "" || strings.Contains(timers.Category, "-") {
 		return invalid(`invalid category %q: expected a name without "-", such as "Reminder" for "Reminder-7"`, timers.Category)

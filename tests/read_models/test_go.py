@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "client/go"
 sys.path[:0] = [str(ROOT / "tests" / name) for name in ("frameworks", "site", "system")]
 first_service: Any = import_module("test_first_service")
-GUIDES = ("conditional-appends", "consumer-groups", "read-models", "changing", "erasure")
+GUIDES = ("conditional-appends", "consumer-groups", "timers", "read-models", "changing", "erasure")
 
 
 class GoTest(unittest.TestCase):

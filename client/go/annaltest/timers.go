@@ -72,10 +72,23 @@ func waitForGroup(ctx context.Context, client *annal.Client, group string, posit
 			return err
 		}
 		for parked, err := range client.ParkedEvents(ctx, group) {
-			if err == nil {
-				err = fmt.Errorf("the group %s has parked the event at position %d: %s", group, parked.Position, parked.Reason)
+			if err != nil {
+				return err
+			} else if replaced, err := isReplaced(ctx, client, parked.Position); err != nil {
+				return err
+			} else if !replaced {
+				return fmt.Errorf("the group %s has parked the event at position %d: %s", group, parked.Position, parked.Reason)
 			}
-			return err
 		}
 	}
+}
+
+// isReplaced reports whether a parked timer was set again or canceled, so that the leader is about to skip it.
+func isReplaced(ctx context.Context, client *annal.Client, position uint64) (bool, error) {
+	var found struct{ Event annal.Event }
+	if err := client.Call(ctx, annal.MethodReadEvent, annal.Params{"position": position}, &found); err != nil {
+		return false, err
+	}
+	later, err := annal.Collect(client.ReadStream(ctx, found.Event.Stream, annal.After(found.Event.Version), annal.Limit(1)))
+	return len(later) > 0, err
 }
