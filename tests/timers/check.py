@@ -141,6 +141,7 @@ def wrong_clock(world, rng):
 
 def clock_back(world, rng):
     """Timestamps cannot go back, so they reveal neither an early timer nor how far the leader has swept."""
+    world.tick()
     world.settle()
     world.jump(-7200)
     world.wait_for_clocks()

@@ -17,8 +17,8 @@ from world import LIBRARIES
 MUTANTS = [
     ("no-guard", "races", "stale output", "python", "{event.stream: event.version}", "{}"),
     ("no-guard", "races", "stale output", "typescript", "[[stream, version]]", "[]"),
-    ("no-overdue", "races", "lost", "node", "due > search->until ||", "due != search->until ||"),
-    ("resume-now", "outage", "lost", "node", "(int64_t)stored.epoch}", "TIMER_SECOND_MAX}"),
+    ("no-overdue", "races", "lost", "node", "rc = take_timer(", "rc = !scheduler->sweeps ? 0 : take_timer("),
+    ("resume-now", "outage", "lost", "node", "= cursor.swept + 1", "= TIMER_SECOND_MAX"),
     ("no-undelete", "undelete", "lost", "node", "part == QUERY_TYPES}", "false}"),
     ("expires", "retention", "expired", "node", "timer_is_type(", "0 && timer_is_type("),
     ("own-clock", "wrong_clock", "early", "node", "? now_ns / SECOND_NS", "? clock_realtime_ns() / SECOND_NS"),

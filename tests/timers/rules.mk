@@ -12,7 +12,7 @@ check-timers:
 	@$(TIMERS_PYTHON) tests/timers/check.py $(or $(ARGS),--only races leader_kill outage undelete retention restore)
 
 timer-mutants:
-	@NODE_COMPILE='$(COMPILE)' NODE_LINK='$(B)/node/main.o $(B)/version.o $(WITH_node) $(LIBS_node)' \
+	@NODE_COMPILE='$(COMPILE)' NODE_LINK='$(filter-out $(CC),$(LINK)) $(B)/node/main.o $(B)/version.o $(WITH_node) $(LIBS_node)' \
 	    $(TIMERS_PYTHON) tests/timers/mutants.py $(ARGS)
 
 bench-timers:

@@ -130,7 +130,7 @@ class World:
     def tick(self):
         """Waits until a timer in the near future has fired."""
         version = self.store.append(self.timer("tick", 1)).version
-        self.until("a timer fires", lambda: self.store.stream_info("T-tick").version > version)
+        self.until("a timer fires", lambda: self.store.stream_info("T-tick").version > version, "lost")
 
     def settle(self):
         """Waits until the cluster claims to have handled all that is due now, and then judges the log."""
