@@ -253,7 +253,8 @@ class ScopeTest(BackupCase):
         self.assertRegex(refused.stderr, "'Cut-1', 'Cut-2'.*--allow-unverified")
         done = self.tool("erase", "--tag", TAG, "--allow-unverified", "--yes", "--output", "json")
         self.assertEqual(json.loads(done.stdout)["unverified_snapshots"], ["Cut-1", "Cut-2"])
-        self.assertEqual(self.tool("erase", "Cut-1", "--versions", "1", "--allow-state-loss", "--yes").returncode, 0)
+        done = self.tool("erase", "Cut-1", "--versions", "1", "--allow-state-loss", "--yes")
+        self.assertEqual((done.returncode, "typos" in done.stderr), (0, False))
         self.assertEqual(self.call("load", stream="Cut-1")["snapshot"], None)
         self.assertEqual(unverified(**by_tag), ["Cut-2"])
 
