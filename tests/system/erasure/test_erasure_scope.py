@@ -69,11 +69,11 @@ class ScopeTest(BackupCase):
         pathlib.Path(self.path(name)).write_text(done.stdout, encoding="utf-8")
         return done.stdout
 
-    def restore(self, backup: str, erasures: str, texts: list[bytes]) -> list[bytes]:
+    def restore(self, backup: str, erasures: str, texts: list[bytes], *options: str) -> list[bytes]:
         """Replaces the node's data. Returns the texts that its files contain."""
         node = self.cluster[1]
         node.stop()
-        self.replace_data(node, self.path(backup), "--erasures", self.path(erasures))
+        self.replace_data(node, self.path(backup), "--erasures", self.path(erasures), *options)
         found = [text for text in texts if files_with(node.data, text)]
         node.restart()
         self.cluster.wait_writable()
@@ -155,7 +155,9 @@ class ScopeTest(BackupCase):
         self.call("erase", query=[{"streams": ["Kept-1"]}], until=self.call("ping")["head"], keep_snapshots=True)
         self.assertEqual([stream for stream in named if self.call("load", stream=stream)["snapshot"]], kept)
         self.export("list")
-        self.assertEqual(self.restore("old", "list", [*map(secret, named)]), [secret(stream) for stream in kept])
+        # The erasure by tag cannot be tested against the collected events of the other streams.
+        found = self.restore("old", "list", [*map(secret, named)], "--allow-unverified")
+        self.assertEqual(found, [secret(stream) for stream in kept])
 
     def pages(self, **request: Any) -> list[list[str]]:
         """Sends an erasure, and returns all pages of its unverified snapshots."""
