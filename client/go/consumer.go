@@ -189,7 +189,10 @@ func (r *consumerRun) acquire(ctx context.Context) (Checkpoint, string, error) {
 	if err != nil {
 		return Checkpoint{}, "", err
 	}
-	r.passed = nil
+	r.passed, r.hidden.stored = nil, nil
+	if err := assignTo(&r.hidden.stored, result.fields["hidden"]); err != nil {
+		return Checkpoint{}, "", corrupt(err)
+	}
 	if latest, ok := result.fields["passed"].(map[string]any); ok {
 		older, _ := latest["older"].([]any)
 		for _, entry := range append(older, latest) {
@@ -277,6 +280,9 @@ func (r *consumerRun) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if err := r.trackHidden(ctx, batch); err != nil {
+			return err
+		}
 		for i, event := range batch.Events {
 			if err := r.tend(ctx, false); err != nil {
 				return err
@@ -289,9 +295,6 @@ func (r *consumerRun) follow(ctx context.Context) error {
 				return err
 			}
 			r.done = reached
-		}
-		if err := r.handleUndeleted(ctx, batch); err != nil {
-			return err
 		}
 		if batch.Lifecycle != nil && r.OnLifecycle != nil {
 			if err := r.OnLifecycle(ctx, *batch.Lifecycle); err != nil {
