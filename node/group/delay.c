@@ -141,9 +141,9 @@ bool group_check_delay(struct request *request, const struct group_definition *d
 		groups_reject_if_leading(
 			request, "delay_ms",
 			"the group's query can match %.*s, whose retention policy can delete "
-			"events "
-			"before they are due; narrow the query, or give the policy no count limit "
-			"and an age above the delay",
+			"events before they are due; give the policy no count limit and an age "
+			"above the delay, or narrow the query, which for an existing group takes a "
+			"reset after its floor",
 			(int)problem.size, (const char *)problem.data);
 	buffer_close(&problem);
 	return is_safe;

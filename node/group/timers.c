@@ -1,7 +1,7 @@
 /*
  * The groups that handle timers.
  *
- * The leader skips the parked events of a group CATEGORY-handler whose timers were canceled or set again. No handler would be
+ * The leader skips the parked events of a group CATEGORY-handler whose timers, in that category, were canceled or set again. No handler would be
  * called for such an event, and it would block the later timers of its stream. A stream's version never decreases, so the finding
  * cannot expire.
  */
@@ -65,7 +65,9 @@ static void run_check(struct work *work)
 	for (size_t i = 0; check->rc == 0 && i < check->positions.size / sizeof *positions; i++) {
 		int rc = group_find_event(store, positions[i], &bytes, &record, &check->error);
 
-		if (rc == -ENOENT || (rc == 0 && !span_equal_string(record.type, TIMER_DUE)))
+		if (rc == -ENOENT ||
+		    (rc == 0 && (!span_equal_string(record.type, TIMER_DUE) ||
+				 !is_handler_of(check->group, text_category(record.stream)))))
 			continue;
 		check->rc =
 			rc != 0 ? rc

@@ -72,19 +72,24 @@ static bool get_whose(struct request *request, struct whose *whose)
 bool retention_check(struct request *request, enum retention_kind kind, struct span name,
 		     const struct retention *retention)
 {
-	const char *argument = retention->max_count > 0 ? "max_count" : "max_age_s";
+	struct store *store = request->node->store;
+	struct retention added = *retention;
 	bool has_timers = false;
 	struct error error;
+	int rc = 0;
 
-	if (retention->max_count == 0 && retention->max_age_s == 0)
-		return true;
-	/* This reads more than the index of types only in a store that has timers. */
-	const int rc = timers_are_in(request->node->store,
-				     kind == RETENTION_STREAM ? QUERY_STREAMS : QUERY_CATEGORIES,
-				     name, &has_timers, &error);
+	/* A program may set the same policy at every start. */
+	if (added.max_count == store_own_count(store, kind, name))
+		added.max_count = 0;
+	const char *argument = added.max_count > 0 ? "max_count" : "max_age_s";
 
+	/* Age limits spare timers. This reads more than the index of types only in a store that has timers. */
+	if (added.max_count > 0)
+		rc = timers_are_in(store,
+				   kind == RETENTION_STREAM ? QUERY_STREAMS : QUERY_CATEGORIES,
+				   name, &has_timers, &error);
 	if (rc == 0 && !has_timers &&
-	    !groups_need_longer(request->node->groups, kind, name, retention))
+	    !groups_need_longer(request->node->groups, kind, name, &added))
 		return true;
 	if (request_answer_if_unsure(request)) /* an earlier leader may have stored the policy */
 		return false;
@@ -92,14 +97,15 @@ bool retention_check(struct request *request, enum retention_kind kind, struct s
 		request_answer_error(request, STATUS_INTERNAL, "%s", error.message);
 	else if (has_timers)
 		request_answer_invalid(request, argument,
-				       "timers cannot have a retention policy: it could delete "
+				       "timers cannot have a count limit: it could delete "
 				       "pending ones, and let a replay fire the others again");
 	else /* the client may not be allowed to see the group */
 		request_answer_invalid(
 			request, argument,
 			"the policy could delete events before a consumer group with a delay "
 			"delivers them; set no count limit and an age above the delay, or find the "
-			"group with `annal group list` and narrow its query");
+			"group with `annal group list`, and reset it after its floor with a "
+			"narrower query");
 	return false;
 }
 

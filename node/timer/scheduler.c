@@ -250,6 +250,10 @@ static void end_step(struct scheduler *scheduler)
 	if (!has_failed) {
 		scheduler->progress = scheduler->next;
 		note_fired(scheduler, now_ms);
+	} else {
+		map_clear(
+			&scheduler
+				 ->held); /* so that the next step looks at all held timers again */
 	}
 	note_since(&scheduler->behind_since_ms, has_failed || scheduler->has_more, now_ms);
 	note_since(&scheduler->held_since_ms, scheduler->progress.held_from != 0, now_ms);

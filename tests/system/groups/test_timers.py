@@ -93,29 +93,31 @@ class TimerTest(TimerCalls, OwnCase):
         self.assertEqual(self.fired(1)[0][STREAM], f"{self.category}-timer")
 
     def test_a_parked_timer_is_skipped_once_it_is_canceled(self) -> None:
-        group = {"group": f"{self.category}-handler"}
+        group, other = {"group": f"{self.category}-handler"}, {"group": "webhook-handler"}
         for name in "canceled", "kept":
             self.write(name, timer())
         positions = [due[POSITION] for due in self.fired(2)]
-        self.client.call("group_put", {**group, "query": [{"categories": [self.category], "types": [DUE]}]})
-        self.addCleanup(self.client.call, "group_delete", group)
-        self.client.call("group_fetch", {**group, "lease": "a", "wait_ms": 10_000})
         failures = [{"position": position, "reason": "bug", "park": True} for position in positions]
-        self.client.call("group_ack", {**group, "lease": "a", "failed": failures})
-        self.assertEqual(self.client.call("group_get", group)["parked"], 2)
+        for one in other, group:
+            self.client.call("group_put", {**one, "query": [{"categories": [self.category], "types": [DUE]}]})
+            self.addCleanup(self.client.call, "group_delete", one)
+            self.client.call("group_fetch", {**one, "lease": "a", "wait_ms": 10_000})
+            self.client.call("group_ack", {**one, "lease": "a", "failed": failures})
+            self.assertEqual(self.client.call("group_get", one)["parked"], 2)
         self.cancel("canceled")
         self.until(lambda: self.client.call("group_get", group)["parked"] == 1)
         self.assertEqual(self.client.call("group_get", group)["parked_events"][0]["position"], positions[1])
+        self.assertEqual(self.client.call("group_get", other)["parked"], 2)
 
-    def test_timers_and_retention_policies_exclude_each_other(self) -> None:
+    def test_timers_and_count_limits_exclude_each_other(self) -> None:
         self.client.call("retention_put", {"stream": f"{self.category}-counted", "max_count": 5})
         request = {"stream": f"{self.category}-counted", "events": [timer()]}
         self.assert_error("INVALID_ARGUMENT", self.client, "append", request, argument="events[0].type")
         self.write(1, timer(FUTURE))
         stream, category = {"stream": f"{self.category}-1"}, {"category": self.category}
         for method, whose in ("retention_put", stream), ("retention_put", category), ("metadata_put", stream):
-            for limit in "max_count", "max_age_s":
-                self.assert_error("INVALID_ARGUMENT", self.client, method, {**whose, limit: 9}, argument=limit)
+            self.assert_error("INVALID_ARGUMENT", self.client, method, {**whose, "max_count": 9}, argument="max_count")
+            self.client.call(method, {**whose, "max_age_s": 9})
             self.client.call(method, whose)
 
     def test_the_list_has_the_pending_timers_by_due_time(self) -> None:
