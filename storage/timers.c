@@ -238,14 +238,18 @@ int timers_are_in(struct store *store, enum query_part part, struct span name, b
 {
 	const struct read_range range = {.backward = true, .limit = 1, .bytes_max = 1};
 	struct page page = {0};
-	struct record last;
+	struct query query;
 	uint64_t seen = 0;
 	int rc = timers_exist(store, &seen, are_in, error);
 
+	query_init(&query);
+	query_add_item(&query);
+	query_add_name(&query, QUERY_TYPES, span_of_string(TIMER_SET));
+	query_add_name(&query, part, name);
 	if (rc == 0 && *are_in)
-		rc = read_named(store, part, name, (struct span){0}, &range, &page, error);
-	*are_in = rc == 0 && page.count > 0 &&
-		  record_parse(buffer_span(&page.records), &last) == 0 && timer_is_type(last.type);
+		rc = store_read_query(store, &query, &range, &page, error);
+	*are_in = rc == 0 && page.count > 0;
+	query_close(&query);
 	buffer_close(&page.records);
 	return rc;
 }

@@ -51,7 +51,7 @@ int64_t timers_next(struct span *found, struct record *timer);
 
 /* Finds out whether a timer was set after *seen, even a deleted one. If not, advances *seen to the head. */
 int timers_exist(struct store *store, uint64_t *seen, bool *exist, struct error *error);
-/* Finds out whether the last event of a category (QUERY_CATEGORIES) or a stream (QUERY_STREAMS) is a timer's. */
+/* Finds out whether a category (QUERY_CATEGORIES) or a stream (QUERY_STREAMS) has a timer. */
 int timers_are_in(struct store *store, enum query_part part, struct span name, bool *are_in,
 		  struct error *error);
 /* Finds out whether an import holds the category's timers back. */

@@ -8,6 +8,7 @@
 #include "node/group/group.h"
 
 #include "base/text.h"
+#include "storage/format/system_record.h"
 
 #define NS_PER_MS 1000000
 /* How often the leader asks again while the cluster's clock is unconfirmed. */
@@ -147,6 +148,33 @@ bool group_check_delay(struct request *request, const struct group_definition *d
 			(int)problem.size, (const char *)problem.data);
 	buffer_close(&problem);
 	return is_safe;
+}
+
+/* The groups are not listed yet in the first moments of a term, so this asks the store whether there are any. */
+static bool may_have_groups(struct store *store)
+{
+	const struct name_range range = {
+		.kind = NAMES_STREAMS, .prefix = span_of_string(SYSTEM_GROUP_PREFIX), .limit = 1};
+	struct name_page page = {0};
+	struct error ignored;
+	const bool may_have = store_list_names(store, &range, &page, &ignored) != 0 ||
+			      page.count > 0 || !page.end;
+
+	buffer_close(&page.entries);
+	buffer_close(&page.text);
+	return may_have;
+}
+
+bool groups_are_loading(struct groups *groups)
+{
+	const struct group *group;
+
+	if (!groups_are_listed(groups))
+		return may_have_groups(groups->node->store);
+	TAILQ_FOREACH (group, &groups->all, in_service)
+		if (group->state == GROUP_UNLOADED || group->state == GROUP_LOADING)
+			return true;
+	return false;
 }
 
 bool groups_need_longer(struct groups *groups, enum retention_kind kind, struct span name,

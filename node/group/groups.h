@@ -46,6 +46,8 @@ void groups_applied(struct groups *groups, uint64_t last);
 void groups_visit(struct groups *groups,
 		  void (*visit)(void *arg, const struct group_metrics *metrics), void *arg);
 
+/* Returns whether the definition of some group is not known yet. */
+bool groups_are_loading(struct groups *groups);
 /* Returns whether a policy could delete events before a loaded group's delay has passed. */
 bool groups_need_longer(struct groups *groups, enum retention_kind kind, struct span name,
 			const struct retention *retention);

@@ -114,7 +114,7 @@ static bool selects_firings(const struct query *query, struct span category)
 		    query_item_covers(query, item, category, true))
 			return true;
 	}
-	return query_is_all(query);
+	return false; /* a group for all events is an audit or an outbox, and no handler */
 }
 
 bool groups_handle_timers(struct groups *groups, struct span category)

@@ -83,6 +83,14 @@ bool retention_check(struct request *request, enum retention_kind kind, struct s
 		added.max_count = 0;
 	const char *argument = added.max_count > 0 ? "max_count" : "max_age_s";
 
+	if (added.max_count == 0 && added.max_age_s == 0)
+		return true;
+	if (groups_are_loading(request->node->groups)) {
+		if (!request_answer_if_unsure(request))
+			request_answer_retry(request, STATUS_OVERLOADED, "catching_up",
+					     "the consumer groups are being loaded");
+		return false;
+	}
 	/* Age limits spare timers. This reads more than the index of types only in a store that has timers. */
 	if (added.max_count > 0)
 		rc = timers_are_in(store,

@@ -292,6 +292,9 @@ static int expire_stream(struct expiry *expiry, const struct record *event, int6
 
 	if (rc != 0 || status.state != STREAM_LIVE)
 		return rc;
+	/* An event of any type can cancel a timer, and must then stay with it. */
+	if (old.version > status.first_version && is_timer(expiry, stream, status.first_version))
+		return 0;
 	struct dated young = {.version = status.version, .created = status.updated};
 
 	if (young.created <= cutoff)

@@ -63,7 +63,9 @@ static bool print_page(const struct arguments *arguments, struct tool_rows *rows
 		if (rows->count == arguments->limit)
 			return false;
 	}
-	return json_is_false(json_object_get(page, "end"));
+	const char *next = json_string_value(json_object_get(page, "next")); /* SECOND:POSITION */
+
+	return next != NULL && !(arguments->late && strtoll(next, NULL, 10) > now_s);
 }
 
 static enum tool_exit run(struct tool *tool)

@@ -114,6 +114,7 @@ class TimerTest(TimerCalls, OwnCase):
         request = {"stream": f"{self.category}-counted", "events": [timer()]}
         self.assert_error("INVALID_ARGUMENT", self.client, "append", request, argument="events[0].type")
         self.write(1, timer(FUTURE))
+        self.write(1, {"type": "Closed", "data": b""})
         stream, category = {"stream": f"{self.category}-1"}, {"category": self.category}
         for method, whose in ("retention_put", stream), ("retention_put", category), ("metadata_put", stream):
             self.assert_error("INVALID_ARGUMENT", self.client, method, {**whose, "max_count": 9}, argument="max_count")

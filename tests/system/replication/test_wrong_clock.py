@@ -16,6 +16,11 @@ MONTH = 30 * 86400
 SLACK_NS = 3600 * 10**9
 
 
+def is_heard(member):
+    """A node that has just restarted can be up to date before the leader has heard from it."""
+    return not member["unreachable_address"] and (member["last_contact_ms"] or 0) < 300
+
+
 class ClockCase(OwnCase):
     def give_own_clock(self, node, seconds):
         """Restarts the node with a clock that is this far ahead. Returns a function that moves the clock."""
@@ -37,7 +42,7 @@ class ClockCase(OwnCase):
     def lead(self, node):
         self.cluster.wait_converged()
         if (leader := self.cluster.leader()) is not node:
-            self.until(lambda: not any(each["unreachable_address"] for each in leader.call("cluster_status")["nodes"]))
+            self.until(lambda: all(map(is_heard, leader.call("cluster_status")["nodes"])))
             leader.call("cluster_transfer", {"id": node.number})
         self.assertIs(self.cluster.leader(), node)
         return self.connect(node)
