@@ -291,8 +291,10 @@ func (r *consumerRun) follow(ctx context.Context) error {
 			if i == len(batch.Events)-1 && batch.Lifecycle == nil {
 				reached = batch.Position // saves a second write for the records after the last event
 			}
-			if err := r.handleEvent(ctx, event, reached); err != nil {
-				return err
+			if !r.wasPassed(event) {
+				if err := r.handleEvent(ctx, event, reached); err != nil {
+					return err
+				}
 			}
 			r.done = reached
 		}
@@ -308,6 +310,11 @@ func (r *consumerRun) follow(ctx context.Context) error {
 	}
 }
 
+// wasPassed reports whether the event was handled before the query was widened.
+func (r *consumerRun) wasPassed(event Event) bool {
+	return slices.ContainsFunc(r.passed, func(p formerQuery) bool { return event.Position <= p.until && p.query.matches(event) })
+}
+
 func handlerFailure(ctx context.Context, position uint64, err error) error {
 	if hasEnded(ctx) {
 		return ctx.Err()
@@ -317,9 +324,6 @@ func handlerFailure(ctx context.Context, position uint64, err error) error {
 
 // handleEvent appends the event's output together with the checkpoint `reached`.
 func (r *consumerRun) handleEvent(ctx context.Context, event Event, reached uint64) error {
-	if slices.ContainsFunc(r.passed, func(p formerQuery) bool { return event.Position <= p.until && p.query.matches(event) }) {
-		return nil
-	}
 	event.Attempt = 1
 	if event.Position == r.failedAt {
 		event.Attempt += r.failures

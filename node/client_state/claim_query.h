@@ -1,5 +1,5 @@
 /*
- * A consumer's query and its former ones. They are the last record of `$query-CONSUMER`, which a claim writes only when the query
+ * A consumer's query and its former ones. They are the last record of `$selects-CONSUMER`, which a claim writes only when the query
  * changes. The record counts only while the checkpoint has `until` (storage/decide/checkpoint.h).
  *
  * Its data is an array: the query, and then each former query with the position up to which its events are done, the latest

@@ -9,7 +9,7 @@
  *                                                   22 on, any of them can have {…, until: u64} and {…, hidden: bin} (storage/decide/checkpoint.h)
  *                            $checkpoint-deleted    {}
  *   $checkpoint-$group-<name> $checkpoint           {position: u64, epoch: u64, keep: u64, group: bin}
- *   $query-<consumer>        $query                 see node/client_state/claim_query.h; from feature level 22 on
+ *   $selects-<consumer>      $query                 see node/client_state/claim_query.h; from feature level 22 on
  *   $checkpoint-$timers-<cluster> $checkpoint       {position: u64, epoch: u64}: the cursor of storage/timers.h; from level 22 on
  *   $snapshot-<stream>       $snapshot              {version: u64, type: str, data: bin}
  *                            $snapshot-deleted      {}: all snapshots before it
@@ -32,7 +32,7 @@
 
 #define SYSTEM_CHECKPOINT_PREFIX "$checkpoint-"
 #define SYSTEM_GROUP_PREFIX      SYSTEM_CHECKPOINT_PREFIX "$group-"
-#define SYSTEM_QUERY_PREFIX      "$query-"
+#define SYSTEM_QUERY_PREFIX      "$selects-"
 #define SYSTEM_TIMERS_PREFIX     SYSTEM_CHECKPOINT_PREFIX "$timers-"
 #define SYSTEM_SNAPSHOT_PREFIX   "$snapshot-"
 #define SYSTEM_METADATA_PREFIX   "$$"

@@ -24,7 +24,7 @@ struct arguments {
 	const char *path; /* NULL: stdout */
 	struct tool_place from;
 	const char *stream;
-	bool allow_stale;
+	bool allow_stale, has_events_only;
 };
 
 static void check(struct argp_state *state, struct arguments *arguments)
@@ -43,6 +43,8 @@ static const struct tool_option options[] = {
 	{"allow-stale", 0, NULL,
 	 "Export from a node that cannot reach a leader; acknowledged events may be missing",
 	 TOOL_FLAG(allow_stale)},
+	{"events-only", 0, NULL, "Omit deletions, snapshots and retention policies",
+	 TOOL_FLAG(has_events_only)},
 	{0},
 };
 
@@ -278,8 +280,8 @@ static enum tool_exit run(struct tool *tool)
 				  .query = &tool->built_query,
 				  .limit = LIMIT_READ_EVENTS};
 	struct tool_stream_query of_stream;
-	struct sink sink = {.has_states =
-				    !arguments->from.given && tool_states_apply_to(read.query)};
+	struct sink sink = {.has_states = !arguments->has_events_only && !arguments->from.given &&
+					  tool_states_apply_to(read.query)};
 	uint64_t count = 0;
 	bool written = true;
 

@@ -15,6 +15,7 @@
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/clock.h"
+#include "base/mp.h"
 #include "base/time_text.h"
 #include "base/uuid.h"
 #include "client/tool/shared/progress.h"
@@ -42,8 +43,8 @@ struct stream {
 	uint32_t new_part;                        /* the part of the input that has `new_line` */
 	bool must_continue; /* events without IDs are stored, and no new line has followed yet */
 	bool has_new_without_id;
-	bool existed;   /* the store had it when its state was checked */
-	bool has_state; /* the input has an accepted state for it */
+	bool existed;                     /* the store had it when its state was checked */
+	uint64_t stored_lines, new_lines; /* the latter are those of `new_part` */
 };
 
 /* The result is valid until the next call. Names are hashed, because there may be many long ones. */
@@ -363,6 +364,7 @@ static bool check_stored(struct import *import, struct stream *stream,
 			probe->stream);
 		return false;
 	}
+	stream->stored_lines++;
 	stream->position = probe->position;
 	stream->version = probe->version;
 	stream->must_continue |= !event->line.has_id;
@@ -405,15 +407,30 @@ static void check_new(struct import *import, struct stream *stream, const struct
 	stream->has_new_without_id |= !event->line.has_id;
 	if (stream->new_line == 0)
 		stream->new_line = event->number;
+	if (stream->new_part < import->check.part) {
+		stream->stored_lines += stream->new_lines;
+		stream->new_lines = 0;
+	}
+	stream->new_lines++;
 	stream->new_part = import->check.part;
 }
 
-bool import_check_is_imported(struct import *import, struct span name)
+bool import_check_is_imported(struct import *import, struct span name, uint64_t version)
 {
 	const struct stream *stream = find_stream(&import->check, name);
+	const uint64_t lines = stream->stored_lines +
+			       (stream->new_part < import->check.part ? stream->new_lines : 0);
 
-	return stream->position > 0 || stream->has_state ||
-	       (stream->new_line != 0 && stream->new_part < import->check.part);
+	if (version <= lines)
+		return true;
+	struct tool_call *call = &import->calls[0];
+	struct buffer *params = tool_call_leader(call, "stream_info");
+
+	mp_write_map(params, 1);
+	mp_put_str(params, "stream", name);
+	import_call_all(import, 1);
+	return !call->is_due && call->error.code == ANNAL_OK &&
+	       tool_call_number(call, "count") <= lines;
 }
 
 bool import_check_had_stream(struct import *import, const char *name)
@@ -428,12 +445,9 @@ static bool check_state(struct import *import, const struct batch_event *event,
 		return true;
 	if (!import_state_check(import, event, probe))
 		return false;
-	if (event->line.kind == TOOL_LINE_STREAM_STATE) {
-		struct stream *stream = find_stream(&import->check, span_of_string(probe->stream));
-
-		stream->existed = probe->version > 0;
-		stream->has_state = event->line.version > 0;
-	}
+	if (event->line.kind == TOOL_LINE_STREAM_STATE)
+		find_stream(&import->check, span_of_string(probe->stream))->existed =
+			probe->version > 0;
 	return true;
 }
 
@@ -441,7 +455,7 @@ static bool check_state(struct import *import, const struct batch_event *event,
 static bool check_policy(struct import *import, const struct batch_event *document,
 			 const struct tool_probe *probe)
 {
-	if (probe->version == 0 || import_check_is_imported(import, span_of_string(probe->stream)))
+	if (import_check_is_imported(import, span_of_string(probe->stream), probe->version))
 		return true;
 	import_tell_bad(
 		import, document->number,

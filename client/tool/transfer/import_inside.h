@@ -17,7 +17,7 @@
 
 #define IMPORT_OTHER_EVENTS                                                                        \
 	"the store has other events there, which this line's deletion, snapshot or retention "     \
-	"policy must not affect. Use --skip-bad to import the rest"
+	"policy must not affect. To import only the events, export them with --events-only"
 
 enum import_pass { IMPORT_CHECKING, IMPORT_STORING, IMPORT_PASSES };
 
@@ -217,8 +217,8 @@ void import_check_flush(struct import *import);
 struct batch_event *import_check_admit(struct import *import, struct span text, uint64_t number);
 /* Reports a held event that is not stored. */
 void import_check_reject_held(struct import *import, uint64_t number, const char *name);
-/* Returns whether an earlier run or part has stored some of the file's lines for this stream. */
-bool import_check_is_imported(struct import *import, struct span name);
+/* Returns whether the stream, which the store has at `version`, has no readable events but the file's. It can use `calls`. */
+bool import_check_is_imported(struct import *import, struct span name, uint64_t version);
 /* Returns whether the store had this stream when its state was checked. */
 bool import_check_had_stream(struct import *import, const char *name);
 

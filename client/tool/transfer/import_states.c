@@ -281,8 +281,9 @@ static const char *check_streams(struct import *import, const char *category)
 		annal_names_free(previous);
 		if (problem != NULL)
 			break;
-		for (size_t i = 0; i < page->count; i++)
-			if (!import_check_is_imported(import, decode_span(page->items[i].name)))
+		for (size_t i = 0; i < page->count && problem == NULL; i++)
+			if (!import_check_is_imported(import, decode_span(page->items[i].name),
+						      page->items[i].number))
 				problem = IMPORT_OTHER_EVENTS;
 		list.after = page->next;
 	} while (!page->end && problem == NULL);
@@ -299,8 +300,9 @@ bool import_state_check(struct import *import, const struct batch_event *event,
 	(void)read_state(&event->line, import->filling->bytes.data, &state);
 	state.event = event;
 	if (is_stream && probe->code == ANNAL_OK &&
-	    (probe->version == 0 || (state.ending == ENDING_NONE &&
-				     import_check_is_imported(import, span_of_string(state.name)))))
+	    (probe->version == 0 ||
+	     (state.ending == ENDING_NONE &&
+	      import_check_is_imported(import, span_of_string(state.name), probe->version))))
 		return true;
 	take_step(import, &steps[0], &state, 1);
 	take_step(import, &steps[1], &state, 1);

@@ -361,7 +361,7 @@ enum annal_code tool_states_export(struct annal_client *client, const struct too
 			code = client_fail(client, ANNAL_STREAM_TRUNCATED,
 					   "the stream '%.200s' got a snapshot or was truncated "
 					   "during the export, so the file would lack its state; "
-					   "run the export again, or export from a restored backup",
+					   "export from a restored backup, or pass --events-only",
 					   state->name);
 		else
 			*count += write_line(state, how, into);

@@ -111,6 +111,7 @@ class StatesTest(TagCase):
             (["--stream", "A-2"], {"$state-A-2"}),
             (["--type", "T"], set()),
             (["--from", "2"], set()),
+            (["--events-only"], set()),
         ]:
             self.assertEqual({line["stream"] for line in self.good("export", *options).lines()}, expected, options)
 
@@ -127,11 +128,24 @@ class StatesTest(TagCase):
         before = head(copy[1])
         for stream in streams:
             path = self.export("--category", stream.partition("-")[0])
-            self.bad(REFUSED, "--skip-bad", "import", path, "--shift-times", url=copy.url())
+            self.bad(REFUSED, "--events-only", "import", path, "--shift-times", url=copy.url())
         self.assertEqual(head(copy[1]), before)
         self.bad(REFUSED, [], "import", self.export(), "--shift-times", "--skip-bad", url=copy.url())
         self.assertEqual(len(read(copy[1])), 3 * len(streams) + 1)
         self.assertEqual([ask(copy[1], "load", stream=stream)["snapshot"] for stream in streams], [None] * 5)
+
+    def test_no_policy_deletes_the_events_that_only_an_archive_has(self):
+        streams, archive = ["Own-1", "Shared-1", "Documented-1"], self.new_store()
+        for stream in streams:
+            add(self.node, stream, 6)
+        self.good("import", self.export(), url=archive.url())
+        ask(self.node, "retention_put", stream="Own-1", max_count=2)
+        ask(self.node, "retention_put", category="Shared", max_count=2)
+        ask(self.node, "metadata_put", stream="Documented-1", data=b"{}", max_count=2)
+        for stream in streams:
+            add(self.node, stream, 1)
+        refused = self.bad(REFUSED, "other events", "import", self.export(), "--skip-bad", url=archive.url())
+        self.assertEqual((refused.json()["bad"], len(read(archive[1]))), (3, 21))
 
     def test_a_repeated_import_does_not_restore_a_removed_policy(self):
         add(self.node, "W-1", 1)

@@ -94,7 +94,7 @@ class Process(SingleConsumer):
                 attempt = 1
                 while event.position <= to and not self.stopping:
                     await self._tend()
-                    if self._was_passed(event) or await self._handle(event, attempt):
+                    if await self._handle(event, attempt):
                         hidden.streams[life.stream] = event.position
                         break
                     attempt += 1

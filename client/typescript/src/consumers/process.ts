@@ -159,7 +159,7 @@ export class Process extends Consumer {
       const to = position > this.knownAt ? position : this.beganAt;
       const events = await this.persist(() => eventsOf(this.client, this.query, [stream], position));
       for (const event of hidden.missed(stream, events)) {
-        if (event.position > to || this.wasPassed(event)) continue;
+        if (event.position > to) continue;
         await this.checkIn();
         await this.handle(event);
         hidden.streams.set(stream, event.position);
