@@ -74,6 +74,7 @@ struct pending_write {
 	struct erased_retry retry;
 	struct large_write *large; /* its entry in large_writes.h, or NULL */
 	bool is_large_deletion, is_holding;
+	enum : uint8_t { CONDITIONS_CHEAP, CONDITIONS_COSTLY, CONDITIONS_PREPARED } conditions;
 	struct write_line *line;
 	TAILQ_ENTRY(pending_write) in_line;
 	uint64_t term;

@@ -116,6 +116,39 @@ static void find_overlong(struct pending_write *write, const struct overlong *ov
 	}
 }
 
+/* ---- the conditions of an item ---- */
+
+static bool next_condition(struct span *sections, struct condition *condition)
+{
+	struct command_section section;
+	struct error ignored;
+
+	while (command_next_section(sections, &section))
+		if (section.tag == COMMAND_CONDITION &&
+		    command_parse_condition(section.content, condition, &ignored) == 0)
+			return true;
+	return false;
+}
+
+static bool has_costly_condition(const struct pending_write *write, struct store *store)
+{
+	struct condition condition;
+
+	for (struct span sections = sections_of(write); next_condition(&sections, &condition);)
+		if (store_must_prepare_condition(store, &condition))
+			return true;
+	return false;
+}
+
+static void prepare_conditions(struct pending_write *write, struct store *store)
+{
+	struct condition condition;
+
+	for (struct span sections = sections_of(write); next_condition(&sections, &condition);)
+		store_prepare_condition(store, &condition);
+	write->conditions = CONDITIONS_PREPARED;
+}
+
 /* ---- the work ---- */
 
 static void on_worked(struct node_post *post);
@@ -126,7 +159,9 @@ static void work(struct work *work)
 	const struct write_deletion *deletion = &write->deletion;
 	struct store *store = write->request->node->store;
 
-	if (deletion->kind == DELETION_NONE)
+	if (write->conditions == CONDITIONS_COSTLY)
+		prepare_conditions(write, store);
+	else if (deletion->kind == DELETION_NONE)
 		erased_ids_resolve(store, &write->retry);
 	else
 		write->is_large_deletion = store_prepare_deletion(store, deletion->name,
@@ -174,8 +209,14 @@ static bool needs_work(struct pending_write *write)
 	if (write->deletion.kind != DELETION_NONE && store_head(node->store) >= STORE_LARGE_CHANGE)
 		return true;
 	write->deletion.kind = DELETION_NONE;
-	return find_original(write) != NULL ||
-	       !erased_ids_check(lines->erased_ids, buffer_span(&write->item), &write->retry);
+	if (find_original(write) != NULL ||
+	    !erased_ids_check(lines->erased_ids, buffer_span(&write->item), &write->retry))
+		return true;
+	if (write->conditions == CONDITIONS_PREPARED || write->retry.is_stored ||
+	    !store_has_lost_tags(node->store) || !has_costly_condition(write, node->store))
+		return false;
+	write->conditions = CONDITIONS_COSTLY;
+	return true;
 }
 
 /* ---- the line ---- */

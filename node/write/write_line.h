@@ -3,6 +3,7 @@
  *
  *   - A write that may hide or restore very many events has their positions found first (store_prepare_deletion). Besides
  *     deletions, that is the append that applies a category's count limit to a long stream (overlong.h).
+ *   - A condition on a tag that a mask may have removed from very many events has those found first (store_prepare_condition).
  *   - A possible retry of an erased event has its ID looked up (erased_ids.h), if the event is compressed.
  *   - The retry of a large write waits while the original is being replicated (large_writes.h).
  *   - A snapshot waits for an earlier deletion of its stream's snapshots, which would otherwise remove it.

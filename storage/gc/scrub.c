@@ -73,6 +73,7 @@ static int note_scrubbed(struct store *store, struct error *error)
 	store->durable = state;
 	store->scrub_ms = clock_monotonic_ms() - store->scrub_begun_ms;
 	pthread_rwlock_unlock(&store->contents.tail.lock);
+	store_note_tags_scrubbed(store);
 	pthread_mutex_unlock(&store->apply_lock);
 	return 0;
 }

@@ -6,6 +6,8 @@
 
 #include <errno.h>
 
+#define READ_STEPS 16U /* the cost of reading a masked event to see whether it still has a tag */
+
 struct matcher_group {
 	uint32_t number;       /* in its item, before the groups are sorted */
 	uint32_t first, count; /* of its cursors, in matcher.order */
@@ -13,6 +15,7 @@ struct matcher_group {
 	uint64_t key;          /* the lowest key of its cursors */
 	bool is_tag;
 	struct span tag;
+	struct lost_tag *lost; /* may be NULL */
 };
 
 struct matcher_item {
@@ -178,6 +181,13 @@ static int add_places(struct matcher *matcher, const struct query_item *item,
 	return rc;
 }
 
+static void open_lost(struct matcher *matcher, struct matcher_group *group)
+{
+	if (matcher->lost_tags != NULL && erasures_may_mask_tag(matcher->erasures, group->tag))
+		group->lost = lost_tags_open(matcher->lost_tags, group->tag,
+					     group->size >= LOST_TAGS_LIST_MIN);
+}
+
 static int add_groups(struct matcher *matcher, const struct query_item *item,
 		      struct matcher_item *planned, struct error *error)
 {
@@ -194,6 +204,7 @@ static int add_groups(struct matcher *matcher, const struct query_item *item,
 		last_group(matcher)->is_tag = true;
 		last_group(matcher)->tag = tags[i];
 		rc = add_list(matcher, TABLES_TAGS, tags[i], error);
+		open_lost(matcher, last_group(matcher));
 	}
 	return rc;
 }
@@ -384,9 +395,15 @@ static int is_dead(struct matcher *matcher, const struct matcher_group *group, u
 	if (*dead || erasures == NULL || !is_hidden(&erasures->retagged, position) ||
 	    !erasures_may_mask_tag(erasures, group->tag))
 		return 0;
+	*dead = group->lost != NULL && lost_tag_has(group->lost, position);
+	if (*dead)
+		return 0;
 	const int rc = get_record(matcher, position, &record, &hole, error);
 
 	*dead = rc == 0 && !erasures_leave_tag(erasures, record, group->tag, UINT64_MAX);
+	if (*dead && group->lost != NULL)
+		lost_tag_add(group->lost, position);
+	matcher->steps -= matcher->steps < READ_STEPS ? matcher->steps : READ_STEPS;
 	return rc == -ENODATA ? 0 : rc;
 }
 
@@ -401,8 +418,12 @@ static int pass_dead(const struct matcher *matcher, struct list_cursor *cursor, 
 				  : list_cursor_step(cursor, error);
 }
 
+/*
+ * Moves the group to its first position at or after the key. Sets *is_paused if the steps run out among events
+ * that have lost the tag; the group then has no position before group->key.
+ */
 static int seek_group(struct matcher *matcher, struct matcher_group *group, uint64_t key,
-		      struct error *error)
+		      bool *is_paused, struct error *error)
 {
 	struct list_cursor *cursors = cursors_of(matcher);
 	uint32_t *heap = order_of(matcher) + group->first;
@@ -424,6 +445,9 @@ static int seek_group(struct matcher *matcher, struct matcher_group *group, uint
 			return rc;
 		sift_down(cursors, heap, group->count);
 		matcher->steps -= matcher->steps > 0;
+		*is_paused = dead && matcher->steps == 0;
+		if (*is_paused)
+			break;
 	}
 	group->key = cursors[heap[0]].key;
 	return 0;
@@ -440,18 +464,22 @@ static int seek_item(struct matcher *matcher, struct matcher_item *item, uint64_
 		     struct error *error)
 {
 	uint32_t at = 0, agreed = 0; /* agreed: how many groups in a row stand at the key */
+	/* An item's first seek must get somewhere, or an earlier item that uses up the steps would do so in every turn. */
+	const uint64_t must_pass = item->key == 0 ? key : 0;
 
 	while (agreed < item->count && key <= matcher->last_key) {
-		if (matcher->steps == 0 || matcher->rounds == 0) {
+		if ((matcher->steps == 0 && key > must_pass) || matcher->rounds == 0) {
 			item->is_candidate = false;
 			item->key = key;
 			return 0;
 		}
 		struct matcher_group *group = groups_of(matcher) + item->first + at;
-		int rc = seek_group(matcher, group, key, error);
+		bool is_paused = false;
+		int rc = seek_group(matcher, group, key, &is_paused, error);
 		if (rc != 0)
 			return rc;
 		agreed = group->key == key ? agreed + 1 : 1;
+		agreed -= is_paused;
 		key = group->key;
 		at = at + 1 < item->count ? at + 1 : 0;
 		matcher->rounds -= at == 0 && item->count > 1;

@@ -23,6 +23,7 @@
 #define STORAGE_MATCHER_H
 
 #include "storage/format/query.h"
+#include "storage/search/lost_tags.h"
 #include "storage/search/prefix_list.h"
 #include "storage/tables/block_reader.h"
 #include "storage/tables/erasures.h"
@@ -35,6 +36,7 @@ struct matcher {
 		*hidden;   /* set before it is opened: what it must not find; NULL: nothing */
 	bool finds_hidden; /* it does find it, as long as it was not removed */
 	struct erasures *erasures; /* tell which events have lost a tag; NULL: none has */
+	struct lost_tags *lost_tags; /* spares reading such events again; may be NULL */
 	const struct prefix_list *
 		listed; /* stands for the prefix, where prefix_list_serves; NULL: records are looked at */
 	const struct tail *tail; /* NULL: the matcher is open on the tables */

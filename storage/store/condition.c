@@ -285,6 +285,7 @@ int store_find_match(struct store *store, const struct query *query, uint64_t af
 	store->matcher.events_only = budget->events_only;
 	store->matcher.hidden = &store->contents.hidden;
 	store->matcher.erasures = &store->contents.erasures;
+	store->matcher.lost_tags = &store->lost_tags;
 	if (after < store->last_event)
 		rc = query_is_all(query) ? find_first_event(&deciding, &found, error)
 					 : decide_items(&deciding, query, &found, error);

@@ -255,6 +255,7 @@ void store_close(struct store *store)
 	warm_close(&store->warm);
 	machine_free(store->machine);
 	matcher_free(&store->matcher);
+	lost_tags_clear(&store->lost_tags);
 	buffer_close(&store->counts);
 	stream_cache_close(&store->cache);
 	tail_close(&store->contents.tail);

@@ -196,6 +196,12 @@ void store_warm_commands(struct store *store, const struct store_command *comman
  */
 bool store_prepare_deletion(struct store *store, struct span stream, uint64_t before,
 			    uint64_t keep);
+/* A quick test. Returns false if no condition needs a preparation. */
+bool store_has_lost_tags(const struct store *store);
+/* Returns whether a condition may meet many events that a mask has taken one of its tags from. It reads no event. */
+bool store_must_prepare_condition(struct store *store, const struct condition *condition);
+/* Shortens the apply of such a condition. No command's result depends on it. For a worker: it can take seconds. */
+void store_prepare_condition(struct store *store, const struct condition *condition);
 /*
  * Adds the names of a category's streams that would lose that many events to its count limit. Reads up to `rows` streams, starting
  * at the key `from`, which is initially the category. Advances that key, and empties it at the end. For a worker.

@@ -274,6 +274,7 @@ int store_erase(struct store *store, const struct record *record, struct error *
 		move_horizon(store, record->position);
 		erasures_add(&store->contents.erasures, record, &erasure, buffer_span(&snapshots),
 			     false);
+		store_note_masked(store, &erasure);
 	}
 	buffer_close(&snapshots);
 	return rc;
@@ -306,6 +307,8 @@ static int load_one(struct store *store, struct block_reader *blocks, uint64_t p
 	if (rc == 0)
 		erasures_add(&store->contents.erasures, &record, &erasure, buffer_span(&snapshots),
 			     is_done);
+	if (record.version > store->durable.scrubbed)
+		store_note_masked(store, &erasure);
 	buffer_close(&snapshots);
 	return rc;
 }

@@ -62,6 +62,13 @@ struct store {
 	bool has_masked_tags;      /* an ingest's masked events have the tags of all taggings */
 	bool failed;               /* an error left a command half applied: the store is stopped */
 
+	/* See store_lost_tags.c. These change under the apply lock. */
+	struct lost_tags lost_tags;
+	uint64_t lost_tags_forgotten;   /* how often */
+	_Atomic uint64_t masked_events; /* that may have lost a tag, and were not scrubbed when the store was opened */
+	_Atomic uint64_t masked_events_scrubbed; /* how many of them are scrubbed by now */
+	uint64_t masked_events_at_scrub;         /* masked_events when the last scrub ended */
+
 	uint64_t applied_index, applied_position; /* apply */
 	uint64_t stream_count;                    /* apply */
 	uint64_t last_event;      /* apply: position of the last record outside of system streams */
@@ -176,6 +183,11 @@ int store_change_prepared(struct store *store, struct list_reader *list, uint64_
 			  uint64_t last, bool hide, struct error *error);
 /* Frees the preparations that are too old, and all but the newest `most`. */
 void store_drop_prepared(struct store *store, uint32_t most);
+
+/* These keep store->lost_tags true, and require the apply lock: store_lost_tags.c. */
+void store_note_masked(struct store *store, const struct erasure_record *erasure);
+void store_note_tags_scrubbed(struct store *store);
+void store_forget_lost_tags(struct store *store);
 
 /* A record of `$erasures` is on its way into the tail: store_erase.c. */
 int store_erase(struct store *store, const struct record *record, struct error *error);

@@ -268,6 +268,36 @@ class TagCopyTest(CheckCase):
         for node in self.node, self.restored(self.path("old"), "--erasures", self.path("list"))[0]:
             self.assert_indexed(node, {position: ["phone:555-0100", "u:1"], other: ["email:ben@example.org"]})
 
+    def test_a_worker_prepares_a_condition_on_a_tag_that_many_events_have_lost(self) -> None:
+        self.keep({**EMAIL_RULE, "field": "data.city", "prefix": "city:"})
+        self.erase(positions=[self.add({}, "B")])
+        self.wait_scrubbed(1)  # the rest after this scrub keeps the masked events in the list of their tag
+        regains = self.add({"city": "Ulm", "born": "Ulm"})
+        self.add({"city": "Ulm"}, count=4200)
+        self.erase(**masking("data.city", query=by("city:Ulm"), until=head(self.node)))
+        keeps = self.add({"city": "Ulm"})
+        self.add({}, "C")
+        request = {"stream": "S-2", "events": [event()], "condition": {"fail_if": by("city:Ulm")}}
+
+        def first_match() -> int:
+            with self.assertRaises(RpcError) as raised:
+                ask(self.node, "append", **request)
+            self.assertEqual(raised.exception.code, "CONDITION_FAILED")
+            self.assertEqual(read(self.node, query=by("city:Ulm"))[0][POSITION], raised.exception.fields["position"])
+            return int(raised.exception.fields["position"])
+
+        self.assertEqual([first_match(), first_match()], [keeps, keeps])
+        self.assertEqual(ask(self.node, "count", query=[*by("city:Ulm"), {"types": ["C"]}])["count"], 2)
+
+        def is_prepared_or_scrubbed() -> bool:
+            (status,) = ask(self.node, "erasure_status", erasure=3)["erasures"]
+            return "prepared a condition" in self.node.log_text() or status["nodes"][0]["scrubbed"]
+
+        self.until(is_prepared_or_scrubbed, "the condition was not prepared", 120)
+        born = {"types": ["A"], "field": "data.born", "prefix": "city:", "optional": True}
+        add_batches(self.node, rule=born, include_masked=True)
+        self.assertEqual(first_match(), regains)
+
     def test_a_writers_own_tag_must_be_erased_or_accepted(self) -> None:
         data = {"email": EMAIL, "who": {"name": "Bo"}, "customer": {"id": 7}, "age": 7, "kind": "seat"}
         data |= {"name": "Özlem Łukasz Иван", "account": {"kind": "account"}}
