@@ -246,6 +246,7 @@ static void take_header(struct backup_entry *entry, const struct backup_header *
 	/* Times are printed in microseconds, and a printed time must select its own restore point. */
 	entry->time_ns -= entry->time_ns % 1000;
 	entry->made_ns = header->created - header->created % 1000;
+	entry->last_created_ns = header->last_created;
 	entry->after_hash = header->after_hash;
 	entry->hash = header->hash;
 	entry->erasures = header->erasures;

@@ -12,6 +12,7 @@
 #define LOOKS_MAX 1024U
 
 struct usable {
+	const struct erased_states *revived; /* given: erased snapshots that count; may be NULL */
 	enum { ABSENT, PRESENT, UNKNOWN } presence;
 	uint64_t type; /* a hash */
 };
@@ -40,13 +41,19 @@ static bool look_at(struct span bytes, uint64_t min_version, uint64_t max_versio
 	struct system_snapshot snapshot;
 	struct record record;
 
-	if (record_parse(bytes, &record) != 0 || system_snapshot_parse(&record, &snapshot) != 0)
+	if (record_parse(bytes, &record) != 0)
+		return false;
+	if (system_snapshot_parse(&record, &snapshot) != 0 &&
+	    (usable->revived == NULL ||
+	     !erased_states_find(usable->revived, record.position, &snapshot)))
 		return false; /* it was erased */
 	if (snapshot.deleted || snapshot.version < min_version)
 		return snapshot.deleted || ++*old == SNAPSHOT_OLD_MAX;
-	if (snapshot.version <= max_version)
-		*usable = (struct usable){PRESENT, hash64(snapshot.type.data, snapshot.type.size)};
-	return usable->presence == PRESENT;
+	if (snapshot.version > max_version)
+		return false;
+	usable->presence = PRESENT;
+	usable->type = hash64(snapshot.type.data, snapshot.type.size);
+	return true;
 }
 
 /* Looks for a snapshot up to `max_version` that the stream's remaining events can continue. Unlike snapshot_find, it sees those of a deleted stream. */
@@ -152,28 +159,27 @@ static int check_selection(const struct erasure_job *job, struct store *store, s
 	return rc;
 }
 
-/* Sets *is_lost if the state can be computed now, but not without the snapshots from version `erased_from` on. */
-static int check_stream(const struct erasure_job *job, struct store *store, struct span stream,
-			uint64_t erased_from, bool *is_lost, struct error *error)
+/*
+ * Sets *is_lost if the stream's state can be computed from its snapshots and the `revived` ones, but not from the stored ones up to
+ * `max_version`. *status becomes that of the stream.
+ */
+static int check_state(struct store *store, struct span stream, const struct erased_states *revived,
+		       uint64_t max_version, struct stream_status *status, bool *is_lost,
+		       struct error *error)
 {
-	struct stream_status status = {0};
-	struct usable before = {0};
+	struct usable before = {.revived = revived};
 	struct usable after = {0};
-	bool is_selected = false;
-	int rc = get_undeleted_status(store, stream, &status, error);
+	int rc = get_undeleted_status(store, stream, status, error);
 
 	/* Events from before a stream was deleted and recreated are not part of its state. */
-	if (rc == 0 && status.state == STREAM_LIVE && status.first_version > 1 &&
-	    status.first_version > status.recreated_version)
-		rc = find_usable(store, stream, &status, UINT64_MAX, &before, error);
+	if (rc == 0 && status->state == STREAM_LIVE && status->first_version > 1 &&
+	    status->first_version > status->recreated_version)
+		rc = find_usable(store, stream, status, UINT64_MAX, &before, error);
 	if (rc != 0 || before.presence == ABSENT)
 		return rc;
-	rc = find_usable(store, stream, &status, erased_from - 1, &after, error);
+	rc = find_usable(store, stream, status, max_version, &after, error);
 	/* A program ignores snapshots of another type than the one that it stores. */
-	if (rc != 0 || (after.presence == PRESENT && after.type == before.type))
-		return rc;
-	rc = check_selection(job, store, stream, &status, &is_selected, error);
-	*is_lost = !is_selected;
+	*is_lost = rc == 0 && (after.presence != PRESENT || after.type != before.type);
 	return rc;
 }
 
@@ -186,13 +192,56 @@ int state_loss_step(struct erasure_job *job, struct store *store, struct error *
 	     i++) {
 		const struct map_entry *entry = &snapshots->entries[job->states_checked++];
 		const struct span stream = map_key(snapshots, entry);
+		struct stream_status status = {0};
+		bool is_selected = false;
 		bool is_lost = false;
 
-		rc = check_stream(job, store, stream, entry->value, &is_lost, error);
+		rc = check_state(store, stream, NULL, entry->value - 1, &status, &is_lost, error);
 		if (is_lost)
+			rc = check_selection(job, store, stream, &status, &is_selected, error);
+		if (is_lost && !is_selected)
 			(void)map_put(&job->losing_state, stream, 1);
 	}
 	if (job->states_checked == snapshots->count)
 		job->stage = JOB_DONE;
+	return rc;
+}
+
+/* Finds out whether a restore has erased the data of every event that the snapshots stand in for. */
+static int check_dataless(const struct erased_states *erased, struct store *store,
+			  struct span stream, const struct stream_status *status, bool *is_selected,
+			  struct error *error)
+{
+	uint64_t position = 0;
+	int rc = 0;
+
+	*is_selected = true;
+	for (uint64_t version = status->recreated_version > 0 ? status->recreated_version : 1;
+	     rc == 0 && *is_selected && version < status->first_version; version++) {
+		rc = find_position(store, stream, version, &position, error);
+		*is_selected = erased_states_is_dataless(erased, position);
+	}
+	return rc;
+}
+
+int state_loss_find_restored(const struct erased_states *erased, struct store *store,
+			     struct map *lost, struct error *error)
+{
+	int rc = 0;
+
+	for (uint32_t i = 0; rc == 0 && i < erased->streams.count; i++) {
+		const struct map_entry *entry = &erased->streams.entries[i];
+		const struct span stream = map_key(&erased->streams, entry);
+		struct stream_status status = {0};
+		bool is_selected = entry->value != 0;
+		bool is_lost = false;
+
+		if (!is_selected)
+			rc = check_state(store, stream, erased, UINT64_MAX, &status, &is_lost, error);
+		if (is_lost)
+			rc = check_dataless(erased, store, stream, &status, &is_selected, error);
+		if (is_lost && !is_selected)
+			(void)map_put(lost, stream, 1);
+	}
 	return rc;
 }

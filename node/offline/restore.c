@@ -9,6 +9,7 @@
 #include "base/time_text.h"
 #include "node/cluster/auto_join.h"
 #include "node/core/data_dir.h"
+#include "node/lifecycle/state_loss.h"
 #include "node/offline/restore_undo.h"
 #include "node/offline/subcommand.h"
 #include "raft/offline.h"
@@ -157,12 +158,43 @@ static int check_hold(const struct restore *restore, struct error *error)
 			 level, hold);
 }
 
+/* Prints the streams whose only state the erasures have taken. Sets *has_any if there are such streams. */
+static int list_lost_states(const struct restore *restore, bool *has_any, struct error *error)
+{
+	struct map lost = {0};
+	const int status = state_loss_find_restored(backup_erased_states(restore->survey.erased),
+						    restore->store, &lost, error);
+
+	for (uint32_t i = 0; i < lost.count; i++) {
+		const struct span stream = map_key(&lost, &lost.entries[i]);
+
+		printf("loses its only state: %.*s\n", (int)stream.size, (const char *)stream.data);
+	}
+	file_flush_stdout();
+	*has_any = lost.count > 0;
+	map_close(&lost);
+	return status;
+}
+
 static int check_snapshots(const struct restore *restore, struct error *error)
 {
 	const struct backup_erased *erased = restore->survey.erased;
+	bool loses_state = false;
+	const int status = erased != NULL ? list_lost_states(restore, &loses_state, error) : 0;
 
-	if (erased == NULL || restore->allows_unverified ||
-	    backup_erased_unverified(erased).size == 0)
+	if (erased == NULL || status != 0)
+		return status;
+	const bool is_unverified =
+		!restore->allows_unverified && backup_erased_unverified(erased).size > 0;
+
+	if (loses_state && !restore->allows_state_loss)
+		return error_set(
+			error, -EINVAL,
+			"an erasure takes the snapshots that are the only state of the truncated "
+			"streams listed above. Restore a point after that erasure, or restore again "
+			"with --allow-state-loss%s, and store their snapshots again",
+			is_unverified ? " and --allow-unverified" : "");
+	if (!is_unverified)
 		return 0;
 	return error_set(error, -EINVAL,
 			 "the unverified snapshots that are listed above may contain erased data. "
@@ -323,6 +355,27 @@ static int check_newest_is_readable(const struct backup_dir *dir, struct error *
 				"apply. "
 				"Pass a list of them with --erasures, or move the file away",
 				entry->problem);
+	}
+	return 0;
+}
+
+/* Timestamps never decrease within one log, so a shorter backup with a later record is of another history, and the more recent one. */
+static int check_one_history(const struct backup_plan *plan, struct error *error)
+{
+	char shorter[PATH_MAX];
+	char longer[PATH_MAX];
+
+	for (const struct backup_entry *entry = plan->dir->entries; entry < plan->target; entry++) {
+		if (entry->state != BACKUP_ENTRY_GOOD || entry->position == plan->target->position ||
+		    entry->last_created_ns <= plan->target->last_created_ns)
+			continue;
+		backup_dir_path(plan->dir, entry, shorter);
+		backup_dir_path(plan->dir, plan->target, longer);
+		return error_set(error, -EINVAL,
+				 "%s has another history than %s: it ends at a lower position, but "
+				 "with a later record. Move the files of the abandoned history to "
+				 "another directory",
+				 shorter, longer);
 	}
 	return 0;
 }
@@ -597,6 +650,8 @@ int restore_run(struct restore *restore)
 					       : list_file(restore, &error);
 	if (status == 0)
 		status = make_plan(restore, &error);
+	if (status == 0)
+		status = check_one_history(&restore->plan, &error);
 	/* No other file can be closer to a position that the plan reaches. */
 	if (status == 0 && restore->plan.target->position != restore->until.position)
 		status = check_headers(&restore->dir, &error);

@@ -21,6 +21,7 @@ struct restore {
 	struct backup_plan plan;
 	bool join, is_dry_run;
 	bool allows_unverified; /* erased data may return */
+	bool allows_state_loss; /* erasures may take a truncated stream's only snapshots */
 	bool joins_itself;      /* --replace: settings.node_id is a random ID */
 	struct backup_survey survey;
 	bool is_surveyed;

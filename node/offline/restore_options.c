@@ -35,6 +35,7 @@ static const char usage[] =
 	"  --trust-erasures  accept NEWER although it cannot prove that it has the backup's "
 	"history\n"
 	"  --allow-unverified  restore although an erasure may miss snapshots or untagged events\n"
+	"  --allow-state-loss  restore although an erasure takes a truncated stream's only state\n"
 	"  --tags FILE       add tags to the events of a backup file, by the rules in FILE;\n"
 	"                    with --dry-run and without BACKUP, only check the syntax of FILE\n"
 	"  --allow-missed    with --tags: continue although a rule cannot tag some of its events\n"
@@ -95,6 +96,7 @@ static int take_options(struct restore *restore, int *argc, char **argv, struct 
 	restore->joins_itself = subcommand_take_flag(argc, argv, "--replace");
 	restore->is_dry_run = subcommand_take_flag(argc, argv, "--dry-run");
 	restore->allows_unverified = subcommand_take_flag(argc, argv, "--allow-unverified");
+	restore->allows_state_loss = subcommand_take_flag(argc, argv, "--allow-state-loss");
 	restore->undo.is_preview = restore->is_dry_run;
 	restore->survey.undo = restore->undo.count > 0 ? &restore->undo : NULL;
 	restore->survey.newer.is_trusted = subcommand_take_flag(argc, argv, "--trust-erasures");

@@ -10,6 +10,7 @@
 #define STORAGE_BACKUP_BACKUP_ERASED_H
 
 #include "storage/backup/backup_undo.h"
+#include "storage/backup/erased_states.h"
 #include "storage/format/erasure.h"
 #include "storage/store/store.h"
 
@@ -44,6 +45,8 @@ int backup_erased_check_snapshots(struct backup_erased *erased, struct store *st
 				  struct error *error);
 /* Returns the names of the streams that have unverified snapshots, as consecutive MessagePack binary values. */
 struct span backup_erased_unverified(const struct backup_erased *erased);
+/* After a pass, returns the snapshots that were erased although the restored cluster had them, or would have without a mistake. */
+const struct erased_states *backup_erased_states(const struct backup_erased *erased);
 
 /* Returns whether an erasure after the restore point selects events by a tag. */
 bool backup_erased_has_later_tags(const struct backup_erased *erased);

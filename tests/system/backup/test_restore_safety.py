@@ -178,6 +178,8 @@ class RestoreTest(RestoreCase):
             node.stop()
             shutil.rmtree(node.data)
             shutil.copytree(self.path("snapshot"), node.data)
+        code, output = annald("restore", str(nightly), "--dry-run")
+        self.assertEqual((code, "current.annal has another history" in output), (USAGE, True), output)
         for problem in "reverted.annal has another history", "may be the newest backup":
             code, output = annald("restore", str(nightly / "current.annal"), "--dry-run")
             self.assertEqual((code > 0, problem in output), (True, True), output)

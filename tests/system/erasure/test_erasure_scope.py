@@ -156,8 +156,34 @@ class ScopeTest(BackupCase):
         self.assertEqual([stream for stream in named if self.call("load", stream=stream)["snapshot"]], kept)
         self.export("list")
         # The erasure by tag cannot be tested against the collected events of the other streams.
-        found = self.restore("old", "list", [*map(secret, named)], "--allow-unverified")
+        found = self.restore("old", "list", [*map(secret, named)], "--allow-unverified", "--allow-state-loss")
         self.assertEqual(found, [secret(stream) for stream in kept])
+
+    def test_a_restore_names_the_streams_whose_only_state_it_erases(self) -> None:
+        for stream in "Collected-1", "Whole-1":
+            self.fill(stream)
+            self.call("stream_truncate", stream=stream, before=3)
+        self.collect_garbage()
+        for stream in "Part-1", "Selected-1", "Older-1", "Deleted-1", "Dropped-1":
+            self.fill(stream)
+            self.call("stream_truncate", stream=stream, before=3)
+        self.call("snapshot_put", stream="Older-1", version=3, data=b"later")
+        self.call("stream_delete", stream="Deleted-1")
+        self.call("snapshot_delete", stream="Dropped-1")
+        self.fill("Uncut-1")
+        self.backup(self.cluster[1], "old")
+        self.erase(streams=["Whole-1"])
+        for stream in "Collected-1", "Part-1", "Deleted-1", "Dropped-1", "Uncut-1":
+            self.call("erase", stream=stream, versions=[2])
+        self.call("erase", stream="Selected-1", versions=[1, 2])
+        self.call("erase", stream="Older-1", versions=[3])
+        self.export("list")
+        restore = ("restore", self.path("old"), "--erasures", self.path("list"), "--data")
+        for wanted, *options in (1, self.path("no")), (0, self.path("yes"), "--allow-state-loss"):
+            code, output = annald(*restore, *options)
+            self.assertEqual((code, "--allow-state-loss" in output), (wanted, wanted == 1), output)
+            named = re.findall(r"^loses its only state: (.*)$", output, re.MULTILINE)
+            self.assertEqual(named, ["Collected-1", "Part-1", "Deleted-1"])
 
     def pages(self, **request: Any) -> list[list[str]]:
         """Sends an erasure, and returns all pages of its unverified snapshots."""
