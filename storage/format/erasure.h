@@ -56,6 +56,12 @@ static inline bool erasure_is_stream(struct span stream)
 	return span_equal_string(stream, ERASURE_STREAM);
 }
 
+/* Returns whether an erasure of these fields changes no record, not even a metadata document, which any other one empties. */
+static inline bool erasure_only_marks(unsigned fields)
+{
+	return fields == ERASE_COPIES;
+}
+
 /* Returns whether an erasure of these fields removes single tags, which stay in the index until the next scrub. */
 static inline bool erasure_removes_derived_tags(unsigned fields)
 {

@@ -385,20 +385,25 @@ static void check_time(struct import *import, const struct batch_event *event)
 		MAX(check->newest_ns, keeps_time ? line->created_ns : import_now_ns(import));
 }
 
+static void check_erased(struct import *import, const struct batch_event *event)
+{
+	if (!event->line.erased || import->arguments->marks_erased || import->stop)
+		return;
+	import_tell_bad(import, event->number,
+			"this %s is erased, but would be stored as an ordinary one. To mark such "
+			"records, which requires the grants `read` and `erase`, run: %s "
+			"--mark-erased",
+			event->line.kind == TOOL_LINE_DOCUMENT ? "metadata document" : "event",
+			import->tool->typed);
+	import_stop(import, TOOL_REFUSED);
+}
+
 static void check_new(struct import *import, struct stream *stream, const struct batch_event *event,
 		      const struct tool_probe *probe)
 {
 	if (!event->line.has_id && stream->must_continue && probe->version > stream->version)
 		reject_edited(import, event->number, probe->stream);
-	if (event->line.erased && !import->arguments->marks_erased && !import->stop) {
-		import_tell_bad(import, event->number,
-				"this event is erased, but would be stored as an ordinary one. To "
-				"mark such "
-				"events, which requires the grants `read` and `erase`, run: %s "
-				"--mark-erased",
-				import->tool->typed);
-		import_stop(import, TOOL_REFUSED);
-	}
+	check_erased(import, event);
 	if (!import->stop)
 		check_time(import, event);
 	if (import->check.first_new_line == 0)
@@ -552,6 +557,8 @@ void import_check_line(struct import *import, struct span text, uint64_t number)
 
 	if (event != NULL && check_limits(import, &event->line, &error) != 0)
 		event = NULL;
+	if (event != NULL && event->line.kind == TOOL_LINE_DOCUMENT)
+		check_erased(import, event);
 	/* The node checks the order of metadata documents, so only their policies are checked here. */
 	batch->count +=
 		event != NULL && (event->line.kind != TOOL_LINE_DOCUMENT ||

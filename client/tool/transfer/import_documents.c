@@ -5,6 +5,7 @@
 #include "client/tool/transfer/import_inside.h"
 
 #include "base/mp_tree.h"
+#include <inttypes.h>
 
 struct policy {
 	json_int_t max_age_s, max_count;
@@ -87,13 +88,38 @@ static uint32_t prepare_puts(struct import *import)
 
 static void note_if_stored(struct tool_call *call, const struct annal_page *page)
 {
-	struct batch_event *document = call->arg;
+	struct batch *batch = call->arg;
+	struct batch_event *document = &batch->events[call->index];
+	const struct tool_line *line = &document->line;
 
-	if (page->count > 0 && memcmp(page->events[0].id, document->line.id, ANNAL_ID_BYTES) == 0)
-		document->position = page->events[0].position;
+	if (page->count == 0 || memcmp(page->events[0].id, line->id, ANNAL_ID_BYTES) != 0)
+		return;
+	const struct annal_bytes stored = page->events[0].data;
+
+	document->position = page->events[0].position;
+	if (!line->erased || annal_page_is_erased(page, document->position))
+		return;
+	document->match = span_equal(span_of(stored.data, stored.size),
+				     span_of(batch->bytes.data + line->data_at, line->data_size))
+				  ? MATCH_SAME
+				  : MATCH_DIFFERENT;
 }
 
-/* A document that was stored without the policy that it carries now gives a conflict, so read it. */
+static bool is_duplicate(const struct tool_call *call)
+{
+	MP_UNPACK(result, buffer_span(&call->result));
+	bool is_set = false;
+
+	return mp_bool(mp_get(result, "duplicate"), &is_set) && is_set;
+}
+
+/* A document that was stored without the policy that it carries now gives a conflict. An erased one may still lack its mark. */
+static bool must_read(const struct batch *batch, const struct tool_call *call)
+{
+	return call->error.code == ANNAL_EVENT_ID_CONFLICT ||
+	       (batch->events[call->index].line.erased && is_duplicate(call));
+}
+
 static void prepare_read(struct batch *batch, struct tool_call *call)
 {
 	uint32_t index = call->index;
@@ -103,25 +129,47 @@ static void prepare_read(struct batch *batch, struct tool_call *call)
 						  .limit = 1,
 						  .consistency = ANNAL_CONSISTENCY_LINEARIZABLE});
 	call->on_page = note_if_stored;
-	call->arg = &batch->events[index];
+	call->arg = batch;
 	call->index = index;
+}
+
+static void settle_stored(struct import *import, const struct tool_call *call)
+{
+	struct batch_event *document = &import->sending->events[call->index];
+
+	if (document->match == MATCH_DIFFERENT)
+		import_tell_bad(import, document->number,
+				"the metadata document %s@%" PRIu64
+				" is erased in the file, but this store has different content; "
+				"repeat the erasure here with annal erase, and then import again",
+				batch_stream(import->sending, call->index), document->line.version);
+	else
+		import->duplicates++;
+	if (document->match == MATCH_SAME)
+		import_erased_add(import, call->index, document->position, document->line.version);
+	document->match = MATCH_SETTLED;
+}
+
+static void settle_new(struct import *import, const struct tool_call *call)
+{
+	import->stored++;
+	if (import->sending->events[call->index].line.erased)
+		import_erased_add(import, call->index, tool_call_number(call, "position"),
+				  tool_call_number(call, "version"));
 }
 
 static void settle(struct import *import, const struct tool_call *call)
 {
 	const struct batch_event *document = &import->sending->events[call->index];
 	const char *stream = batch_stream(import->sending, call->index);
-	MP_UNPACK(result, buffer_span(&call->result));
-	bool is_duplicate = document->position != 0;
 
-	(void)mp_bool(mp_get(result, "duplicate"), &is_duplicate);
-	if (is_duplicate)
-		import->duplicates++;
-	else if (call->method == NULL)
+	if (document->position != 0 || (call->method != NULL && is_duplicate(call)))
+		settle_stored(import, call);
+	else if (call->method == NULL && call->error.code != ANNAL_ACCESS_DENIED)
 		import_tell_rejected(import, document->number, ANNAL_EVENT_ID_CONFLICT,
 				     "another record has the ID of this metadata document", stream);
 	else if (call->error.code == ANNAL_OK)
-		import->stored++;
+		settle_new(import, call);
 	else
 		import_tell_rejected(
 			import, document->number, call->error.code,
@@ -138,7 +186,7 @@ void import_documents(struct import *import)
 
 	import_call_all(import, count);
 	for (uint32_t i = 0; i < count; i++)
-		if (import->calls[i].error.code == ANNAL_EVENT_ID_CONFLICT)
+		if (must_read(import->sending, &import->calls[i]))
 			prepare_read(import->sending, &import->calls[i]);
 	import_call_all(import, count);
 	for (uint32_t i = 0; i < count; i++)

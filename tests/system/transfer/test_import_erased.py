@@ -104,11 +104,44 @@ class ImportErasedTest(Tool, LoginCase):
         self.good("erase", "Order-1", "--yes")
         self.assertNotIn("Anna", self.good("export").out)
 
-    def test_an_erasure_lists_at_most_four_fields(self):
+    def test_an_erased_metadata_document_stays_erased(self):
+        for version in range(3):
+            self.cluster[1].call("metadata_put", {"stream": "Order-1", "data": b"%d" % version})
+        self.good("erase", "$$Order-1", "--versions", "1", "--yes")
+        self.cluster[1].call("erase", {"stream": "$$Order-1", "versions": [2], "fields": ["none"]})
+        lines = self.good("export").lines()
+        wanted = [(None, True), (1, True), (2, None)]
+        self.assertEqual([(line.get("data"), line.get("erased")) for line in lines], wanted)
+
+        def copy(stream):
+            return [line | {"stream": stream, "id": str(uuid.uuid4())} for line in lines]
+
+        def stored(stream):
+            found = (line for line in self.good("export").lines() if line["stream"] == stream)
+            return [(line.get("data"), line.get("erased")) for line in found]
+
+        path = self.file_of(*copy("$$Order-2"))
+        self.bad(REFUSED, "--mark-erased", "import", path)
+        self.assertEqual(stored("$$Order-2"), [])
+        self.bad(REFUSED, "ACCESS_DENIED", *IMPORT, path, url=self.url_for("writer:*", "delete:*"))
+        self.good(*IMPORT, path)
+        before = self.erasures()
+        self.good(*IMPORT, path)
+        self.assertEqual((stored("$$Order-2"), self.erasures()), (wanted, before))
+        self.good(*IMPORT, self.file_of(*copy("$$Order-3")))
+        self.assertEqual(stored("$$Order-3"), wanted)
+        del lines[2]["data"]
+        self.bad(REFUSED, "different content", *IMPORT, self.file_of(lines[2] | {"erased": True}))
+        self.assertEqual(stored("$$Order-1"), wanted)
+
+    def test_a_mark_removes_nothing_and_excludes_other_fields(self):
         self.event("Order-1", data=1)
+        self.cluster[1].call("snapshot_put", {"stream": "Order-1", "version": 1, "data": b"state"})
         request = {"stream": "Order-1", "versions": [1]}
-        with self.assertRaisesRegex(RpcError, "'fields' must be an array"):
-            self.cluster[1].call("erase", request | {"fields": ["none"] * 5})
+        for fields in ["data"] * 5, ["none"] * 2, ["none", "data"], ["tags", "none"]:
+            with self.assertRaisesRegex(RpcError, "'fields' must be an array"):
+                self.cluster[1].call("erase", request | {"fields": fields})
         self.assertEqual(self.marks(), [False])
-        self.cluster[1].call("erase", request | {"fields": ["none"] * 4})
-        self.assertEqual(self.marks(), [True])
+        self.cluster[1].call("erase", request | {"fields": ["none"]})
+        self.assertEqual([(line["data"], line["erased"]) for line in self.good("export").lines()], [(1, True)])
+        self.assertEqual(self.cluster[1].call("snapshot_get", {"stream": "Order-1"})["data"], b"state")
