@@ -6,6 +6,8 @@
 
 #define NAMES_SHOWN 5U
 #define SHOWN_BYTES 80
+/* libannal cuts a longer message off, so such a message begins with a summary. */
+#define UNCUT_BYTES_MAX 511U
 
 static void append_name(struct buffer *message, struct span name)
 {
@@ -56,12 +58,13 @@ static bool check_paths(const struct erasure_job *job, struct buffer *message)
 			append_name(message, map_key(&trial->absent, &trial->absent.entries[i]));
 		}
 	}
-	if (problems == 0 && trial->missed_at != 0 && begin_problem(message, &problems)) {
+	if (problems == 0 && trial->renamed.missed_at != 0 && begin_problem(message, &problems)) {
 		buffer_append_format(message,
 				     "the event at position %" PRIu64
 				     " has, under another key, a value of ",
-				     trial->missed_at);
-		append_name(message, buffer_span(&trial->mask.paths[trial->missed_path].name));
+				     trial->renamed.missed_at);
+		append_name(message,
+			    buffer_span(&trial->mask.paths[trial->renamed.missed_path].name));
 	}
 	if (problems > 0)
 		buffer_append_string(message,
@@ -128,41 +131,66 @@ static void explain_unverified(const struct erasure_job *job, struct buffer *mes
 			     "data, and pass allow_unverified to keep the others");
 }
 
-/* Begins the explanation of another problem. *first becomes the parameter for the first one. */
-static void begin_reason(struct buffer *message, const char **first, const char *parameter)
+/* The parameters that the erasure needs, in the order of their explanations. */
+struct needs {
+	const char *parameters[4];
+	uint32_t count;
+};
+
+static void begin_reason(struct buffer *reasons, struct needs *needs, const char *parameter)
 {
-	if (*first != NULL)
-		buffer_append_string(message, ". Also, ");
-	else
-		*first = parameter;
+	if (needs->count > 0)
+		buffer_append_string(reasons, ". Also, ");
+	needs->parameters[needs->count++] = parameter;
+}
+
+static struct needs explain(const struct erasure_job *job, struct buffer *reasons)
+{
+	const struct erasure_plan *plan = &job->plan;
+	struct needs needs = {0};
+
+	if (!job->allows_absent && !check_paths(job, reasons))
+		needs.parameters[needs.count++] = "allow_absent";
+	if (!job->allows_tag_copies && plan->tags.staying > 0) {
+		begin_reason(reasons, &needs, "allow_tag_copies");
+		explain_tags(plan, reasons);
+	}
+	if (!job->allows_state_loss && job->losing_state.count > 0) {
+		begin_reason(reasons, &needs, "allow_state_loss");
+		explain_state_loss(job, reasons);
+	}
+	if (!job->allows_unverified && plan->unverified.count > 0) {
+		begin_reason(reasons, &needs, "allow_unverified");
+		explain_unverified(job, reasons);
+	}
+	if (needs.count > 0 && !job->knows_options)
+		buffer_append_string(reasons,
+				     ". The clients of release 1.3 cannot send the allow_* "
+				     "options, so use a client or CLI of release 2.0");
+	return needs;
+}
+
+static void summarize(const struct needs *needs, struct buffer *message)
+{
+	buffer_append_string(message, "as it is, the erasure needs ");
+	for (uint32_t i = 0; i < needs->count; i++)
+		buffer_append_format(message, "%s%s", i > 0 ? " and " : "", needs->parameters[i]);
+	buffer_append_string(message, ". In detail, as a dry run also reports: ");
 }
 
 const char *erasure_check(const struct erasure_job *job, struct buffer *message)
 {
-	const struct erasure_plan *plan = &job->plan;
-	const char *parameter = NULL;
+	struct buffer reasons = {0};
 
-	if (job->numbers.size > 0 || plan->is_resumed)
+	if (job->numbers.size > 0 || job->plan.is_resumed)
 		return NULL;
-	if (!job->allows_absent && !check_paths(job, message))
-		parameter = "allow_absent";
-	if (!job->allows_tag_copies && plan->tags.staying > 0) {
-		begin_reason(message, &parameter, "allow_tag_copies");
-		explain_tags(plan, message);
-	}
-	if (!job->allows_state_loss && job->losing_state.count > 0) {
-		begin_reason(message, &parameter, "allow_state_loss");
-		explain_state_loss(job, message);
-	}
-	if (!job->allows_unverified && plan->unverified.count > 0) {
-		begin_reason(message, &parameter, "allow_unverified");
-		explain_unverified(job, message);
-	}
-	if (parameter != NULL && !job->knows_options)
-		buffer_append_string(message,
-				     ". The clients of release 1.3 cannot send the allow_* "
-				     "options, so use a client or CLI of release 2.0");
-	if (parameter != NULL)
+	const struct needs needs = explain(job, &reasons);
+
+	if (reasons.size > UNCUT_BYTES_MAX)
+		summarize(&needs, message);
+	buffer_append_span(message, buffer_span(&reasons));
+	buffer_close(&reasons);
+	if (needs.count > 0)
 		buffer_append(message, "", 1);
-	return parameter;
+	return needs.parameters[0];
 }

@@ -54,16 +54,28 @@ static void write_names(struct buffer *into, const char *name, const struct map 
 		mp_write_str(into, map_key(names, &names->entries[i]));
 }
 
+/* Writes an event of each type, on which a client can try the replacement. */
+static void write_samples(struct buffer *into, const struct map *types)
+{
+	const uint32_t count =
+		types->count < ERASURE_NAMES_TOLD ? types->count : ERASURE_NAMES_TOLD;
+
+	mp_put_array(into, "samples", count);
+	for (uint32_t i = 0; i < count; i++)
+		mp_write_u64(into, types->entries[i].value);
+}
+
 static void write_remains(struct buffer *into, const struct erasure_job *job, const char *rejection)
 {
 	const struct erasure_plan *plan = &job->plan;
 	bool has_unverified =
 		plan->unverified.count > 0 || plan->cursor.size > 0 || plan->is_resumed;
 	bool is_mask = (plan->fields & ERASE_MASK) != 0;
+	bool is_replacement = !is_mask && plan->replacement.size > 0;
 	bool loses_state = job->losing_state.count > 0;
 
 	mp_put_map(into, "remains",
-		   4U + 2U * has_unverified + 2U * is_mask + loses_state +
+		   4U + 2U * has_unverified + 2U * is_mask + is_replacement + loses_state +
 			   (plan->tags.staying > 0) + (rejection != NULL));
 	write_names(into, "streams", &job->streams, ERASURE_NAMES_TOLD);
 	mp_put_u64(into, "stream_count", job->streams.count);
@@ -71,6 +83,8 @@ static void write_remains(struct buffer *into, const struct erasure_job *job, co
 	mp_put_u64(into, "type_count", plan->types.count);
 	if (is_mask)
 		mask_trial_write_remains(&plan->trial, into);
+	if (is_replacement)
+		write_samples(into, &plan->types);
 	if (plan->tags.staying > 0)
 		mp_put_u64(into, "tag_copies", plan->tags.staying);
 	if (rejection != NULL)

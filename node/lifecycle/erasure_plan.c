@@ -340,7 +340,7 @@ static int add_event(struct erasure_plan *plan, struct store *store, const struc
 	if ((plan->fields & ERASE_MASK) != 0)
 		mask_trial_compare(&plan->trial, record, store_is_erased(store, record->position));
 	buffer_append(&plan->positions, &record->position, sizeof record->position);
-	(void)map_put(&plan->types, record->type, 1);
+	*map_put(&plan->types, record->type, 0) = record->position;
 	int rc = tag_trial_add(&plan->tags, store, record, plan->fields, plan->replacement,
 			       &plan->trial, error);
 

@@ -68,7 +68,7 @@ struct erasure_plan {
 	struct tag_trial tags;
 	uint64_t
 		misfit; /* the position of an event that the mask does not fit, which fails the step */
-	struct map types;
+	struct map types;         /* → the position of the last event */
 	struct map all_snapshots; /* like `snapshots`, of the records that were planned before */
 	struct map unverified;    /* streams whose snapshots stay and may include covered events */
 	size_t unverified_bytes;  /* of their names */

@@ -3,17 +3,14 @@
 #include "base/hash.h"
 #include "base/json/scan.h"
 #include "base/text.h"
-#include "node/lifecycle/tag_search.h"
 #include "storage/format/erasure.h"
 
 #include <errno.h>
 #include <inttypes.h>
 
-#define SHOWN_BYTES      80
-#define SAMPLES_MAX      100U
-#define TYPE_EVENTS      64U    /* that are read at each end of a type's history */
-#define STRINGS_MAX      65536U /* that are remembered, of each kind */
-#define STRING_BYTES_MIN 4U     /* shorter ones are often equal by chance */
+#define SHOWN_BYTES 80
+#define SAMPLES_MAX 100U
+#define TYPE_EVENTS 64U /* that are read at each end of a type's history */
 
 /* Prefers the last event, which is the least likely to be truncated. */
 static void add_sample(struct mask_trial *trial, const struct record *event, uint64_t paths)
@@ -54,63 +51,17 @@ bool mask_trial_add(struct mask_trial *trial, const struct record *event, unsign
 	return false;
 }
 
-/* Takes the hash of the next string that is long enough. */
-static bool next_string(struct mask_trial *trial, struct span *json, uint64_t *hash)
-{
-	bool is_string = false;
-
-	for (struct span value; tag_search_next_value(json, &value, &is_string, &trial->text);)
-		if (is_string && value.size >= STRING_BYTES_MIN) {
-			*hash = hash64(value.data, value.size);
-			return true;
-		}
-	return false;
-}
-
-static uint64_t value_of(const struct map *map, uint64_t hash)
-{
-	const uint64_t *value = map_get(map, span_of(&hash, sizeof hash));
-
-	return value != NULL ? *value : 0;
-}
-
-static void note_missed(struct mask_trial *trial, uint64_t paths, uint64_t position)
-{
-	if (paths == 0 || trial->missed_at != 0)
-		return;
-	trial->missed_at = position;
-	trial->missed_path = (uint32_t)__builtin_ctzll(paths);
-}
-
 void mask_trial_compare(struct mask_trial *trial, const struct record *event, bool is_erased)
 {
 	const struct mask_value *values = (const void *)trial->values.data;
 	const uint64_t lacking = trial->result.lacking & ~trial->result.reached;
-	struct span data = scan_without_mark(buffer_span(&trial->result.data));
-	uint64_t hash = 0;
-	const struct span key = span_of(&hash, sizeof hash);
+	const struct span data = scan_without_mark(buffer_span(&trial->result.data));
 
 	for (size_t i = 0; !is_erased && i < trial->values.size / sizeof *values; i++)
-		for (struct span json = values[i].json;
-		     !trial->mask.paths[values[i].path].path.in_metadata &&
-		     next_string(trial, &json, &hash);) {
-			const uint64_t path = UINT64_C(1) << values[i].path;
-
-			note_missed(trial, value_of(&trial->left, hash) & path,
-				    value_of(&trial->left_at, hash));
-			if (trial->removed.count < STRINGS_MAX)
-				*map_put(&trial->removed, key, 0) |= path;
-		}
-	if (lacking == 0 || data.size == 0 || !scan_is_json(data))
-		return;
-	while (next_string(trial, &data, &hash)) {
-		note_missed(trial, value_of(&trial->removed, hash) & lacking, event->position);
-		if (trial->left.count < STRINGS_MAX &&
-		    (lacking & ~value_of(&trial->left, hash)) != 0) {
-			*map_put(&trial->left, key, 0) |= lacking;
-			*map_put(&trial->left_at, key, 0) = event->position;
-		}
-	}
+		if (!trial->mask.paths[values[i].path].path.in_metadata)
+			renamed_keys_add_value(&trial->renamed, values[i].path, values[i].json);
+	if (lacking != 0 && data.size > 0 && scan_is_json(data))
+		renamed_keys_add_event(&trial->renamed, event->position, lacking, data);
 }
 
 static int look_at_type(struct mask_trial *trial, struct store *store, struct span type,
@@ -187,10 +138,7 @@ void mask_trial_close(struct mask_trial *trial)
 	map_close(&trial->samples);
 	map_close(&trial->present);
 	map_close(&trial->absent);
-	map_close(&trial->removed);
-	map_close(&trial->left);
-	map_close(&trial->left_at);
-	buffer_close(&trial->text);
+	renamed_keys_close(&trial->renamed);
 	mask_result_close(&trial->result);
 	buffer_close(&trial->values);
 }

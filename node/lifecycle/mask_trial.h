@@ -3,6 +3,7 @@
 #define NODE_LIFECYCLE_MASK_TRIAL_H
 
 #include "base/map.h"
+#include "node/lifecycle/renamed_keys.h"
 #include "storage/format/mask.h"
 #include "storage/store/store.h"
 
@@ -16,13 +17,7 @@ struct mask_trial {
 	struct map
 		absent; /* type → the set of paths for which some of its selected events lack a key */
 	uint32_t types_checked; /* entries of `absent` */
-	/* These find a key that was renamed with its type. Their keys are the hashes of strings. */
-	struct map removed; /* → the set of paths at which the mask overwrites the string */
-	struct map left; /* → the set of paths that the events lack whose data keeps the string */
-	struct map left_at; /* → the position of such an event */
-	uint64_t missed_at; /* the position of an event that keeps a removed string; 0: none */
-	uint32_t missed_path;
-	struct buffer text;
+	struct renamed_keys renamed;
 	/* Of the last event. */
 	struct mask_result result;
 	struct buffer values; /* struct mask_value */
@@ -32,8 +27,8 @@ struct mask_trial {
 bool mask_trial_add(struct mask_trial *trial, const struct record *event, unsigned fields,
 		    struct error *error);
 /*
- * Compares the strings of the event that mask_trial_add has just accepted with those of the earlier ones, and may set trial->missed_at.
- * The values of an event that `is_erased` already may be placeholders, so they are not searched for.
+ * Passes the event that mask_trial_add has just accepted to trial->renamed. The values of an event that `is_erased` already may be
+ * placeholders, so they are not searched for.
  */
 void mask_trial_compare(struct mask_trial *trial, const struct record *event, bool is_erased);
 /*

@@ -237,7 +237,8 @@ int state_loss_find_restored(const struct erased_states *erased, struct store *s
 		bool is_lost = false;
 
 		if (!is_selected)
-			rc = check_state(store, stream, erased, UINT64_MAX, &status, &is_lost, error);
+			rc = check_state(store, stream, erased, UINT64_MAX, &status, &is_lost,
+					 error);
 		if (is_lost)
 			rc = check_dataless(erased, store, stream, &status, &is_selected, error);
 		if (is_lost && !is_selected)

@@ -87,10 +87,21 @@ class RequestTest(CheckCase):
         self.erase(**masking("data.name", "data.full_name", "data.city", positions=[old, new]))
         self.assertNotIn("Anna", repr(read(self.node)))
 
+    def test_an_object_counts_as_renamed_only_if_another_event_has_all_its_strings(self) -> None:
+        customer = {"id": "cust-42", "name": "Anna Meier"}
+        refers, before = self.add({"customerId": "cust-42"}, "Shipped"), self.add({"buyer": customer}, "Old")
+        placed = self.add({"customer": customer}, "Placed")
+        refers_later, after = self.add({"for": "cust-42"}, "Paid"), self.add(customer | {"total": 3}, "Flat")
+        for missed in before, after:
+            request = masking("data.customer", positions=[refers, placed, refers_later, missed])
+            self.assertIn(f"position {missed} ", self.assert_needs("allow_absent", **request))
+        self.erase(**masking("data.customer", positions=[refers, placed, refers_later]))
+
     def test_a_rejection_names_every_problem_and_the_clients_that_cannot_solve_it(self) -> None:
         request = masking("data.name", "data.nmae", positions=[self.add({"name": "Anna"}, tags=["to:anna"])])
         message = self.assert_needs("allow_absent", **request)
         self.assertIn("allow_tag_copies", message)
+        self.assertIn("allow_tag_copies", message[:500])  # libannal keeps no more
         self.assertIn("release 1.3", message)
         self.assertNotIn("release 1.3", self.assert_needs("allow_absent", **request, allow_absent=False))
 
@@ -153,6 +164,9 @@ class SnapshotTest(CheckCase):
         with self.assertRaises(RpcError) as raised:
             ask(self.node, "snapshot_put", **put, head=erased - 1)
         self.assertEqual((raised.exception.code, self.snapshot("S-1")), ("CONDITION_FAILED", None))
+        with self.assertRaises(RpcError) as raised:
+            ask(self.node, "snapshot_put", **put | {"version": 2}, head=erased - 1)
+        self.assertEqual([one["stream"] for one in raised.exception.fields["violations"]], ["S-1"])
         ask(self.node, "snapshot_put", **put | {"data": b"clean"}, head=erased)
         self.assertEqual(self.snapshot("S-1")["data"], b"clean")
 
