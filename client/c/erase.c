@@ -235,13 +235,34 @@ enum annal_code erase_with_result(struct annal_client *client, const struct anna
 	return call_erase(client, erase, NULL, 0, erasure, result);
 }
 
+/* Sends a cheap read that needs a quorum and the same grant, so that an outage ends the call within the client's own timeout. */
+static enum annal_code await_quorum(struct annal_client *client)
+{
+	struct buffer params = {0};
+	struct annal_bytes unused;
+
+	mp_write_map(&params, 2);
+	mp_put_u64(&params, "from", UINT32_MAX);
+	mp_put_string(&params, "consistency", "linearizable");
+	const enum annal_code code =
+		annal_call(client, ANNAL_TARGET_READ, "erasure_list",
+			   (struct annal_bytes){params.data, params.size}, &unused);
+
+	buffer_close(&params);
+	return code;
+}
+
 enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
 			    struct annal_erasure *erasure)
 {
 	REQUIRE(client, erase, erasure);
 	const bool needs_time =
 		erase->query != NULL && client->options.timeout_ms < ERASE_QUERY_TIMEOUT_MS;
+	const enum annal_code code =
+		needs_time && problem_of(erase) == NULL ? await_quorum(client) : ANNAL_OK;
 
+	if (code != ANNAL_OK)
+		return code;
 	return call_erase(client, erase, NULL, needs_time ? ERASE_QUERY_TIMEOUT_MS : 0, erasure,
 			  &(struct span){0});
 }

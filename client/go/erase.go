@@ -172,7 +172,9 @@ func (c *Client) sendErasure(ctx context.Context, params Params, isDryRun bool) 
 	request := call{method: MethodErase, params: maps.Clone(params)}
 	request.params["dry_run"] = isDryRun
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
-		if err := c.Ping(ctx); err != nil { // an outage must end the call within the usual timeout
+		// This cheap read needs a quorum and the same grant, so an outage ends the call within the usual timeout.
+		probe := Params{"from": uint64(math.MaxUint32), "consistency": "linearizable"}
+		if err := c.Call(ctx, MethodErasureList, probe, nil); err != nil {
 			return r, err
 		}
 		request.timeout = erasureTimeout

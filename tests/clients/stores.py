@@ -158,6 +158,11 @@ class Three:
                 if node is not leader:
                     leader.call("cluster_assign", {"id": node.number, "role": role, "timeout_ms": 120000}, 130)
             return
+        if name == "kill_followers":
+            for node in (node for node in self.cluster.nodes.values() if node is not leader):
+                node.kill()
+                self.struck.append(node)
+            return
         if name == "fill_leader":
             leader.configure("limits", "disk-free-bytes", "1000T")
             leader.reload()

@@ -46,7 +46,7 @@ class Erasure(_ErasureFields):
     streams_losing_state = cast("tuple[str, ...]", ())
     """Truncated streams whose state cannot be computed without the erased snapshots."""
     rejection = cast("str | None", None)
-    """In a dry run, why the node would reject the erasure."""
+    """In a dry run, why the node or this client would reject the erasure."""
 
 
 class ErasureNode(NamedTuple):

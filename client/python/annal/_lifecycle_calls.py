@@ -102,7 +102,7 @@ class LifecycleCalls(Calls):
 
         Raises InvalidArgument, and erases nothing, if the erasure could be incomplete or destroy a stream's only state.
         The error names the `allow_` option that lets it proceed. It is also raised if a mask does not fit an event, or
-        if this client could not decode a masked event. A dry run logs the reason as a warning."""
+        if this client could not decode the new data. A dry run logs the reason as a warning."""
         if query is not None and not isinstance(query, Query):
             raise TypeError(f"invalid query {query!r}: expected a query(); to erase a stream, pass query(streams=…)")
         if fields is None:
@@ -131,7 +131,8 @@ class LifecycleCalls(Calls):
         if allow_absent and "mask" not in request["fields"]:
             raise ValueError("'allow_absent' requires 'mask'")
         if timeout is None and query is not None:
-            await self._call("ping", {}, None)  # an outage must end the call within the usual timeout
+            # This cheap read needs a quorum and the same grant, so an outage ends the call within the usual timeout.
+            await self._call("erasure_list", {"from": 2**32 - 1, "consistency": "linearizable"}, None)
             timeout = QUERY_TIMEOUT
         return await self._erase(request, timeout)
 
@@ -139,14 +140,15 @@ class LifecycleCalls(Calls):
         async def send(**more: Any) -> Any:
             return await self._end("erase", request | more, timeout, "erase_checks")
 
-        tries_codecs = "mask" in request["fields"] and bool(self._registry.decoders)
+        tries_codecs = bool(request.get("replacement")) and bool(self._registry.decoders)
         answer = await send(dry_run=request["dry_run"] or tries_codecs)
         problem = await self._find_bad_placeholder(request, answer, timeout) if tries_codecs else None
         if request["dry_run"]:
-            if problem := answer["remains"].get("rejection", problem):
-                log.warning("erase(): this erasure would be rejected: %s", problem)
+            if rejection := ". Also, ".join(filter(None, (answer["remains"].get("rejection"), problem))):
+                answer["remains"]["rejection"] = rejection
+                log.warning("erase(): this erasure would be rejected: %s", rejection)
         elif problem:
-            raise InvalidArgument(problem, {"argument": "mask"})
+            raise InvalidArgument(problem, {"argument": "mask" if "mask" in request["fields"] else "replacement"})
         elif tries_codecs:
             answer = await send()
         pages, last = [], answer
@@ -159,7 +161,8 @@ class LifecycleCalls(Calls):
         return read_erasure(answer, pages)
 
     async def _find_bad_placeholder(self, request: dict[str, Any], preview: Any, timeout: float | None) -> str | None:
-        """Describe the first event among the samples of a dry run that the mask makes undecodable."""
+        """Describe the first event among the samples of a dry run that its mask or replacement makes undecodable."""
+        change, choice = ("masked", "placeholder") if "mask" in request["fields"] else ("replaced", "replacement")
         for position in preview["remains"]["samples"]:
             read = {"position": position, "consistency": {"at_least": position}}
             try:
@@ -171,7 +174,7 @@ class LifecycleCalls(Calls):
             if decode and breaks_decoding(decode, event, request["replacement"], request["fields"]):
                 return (
                     f"the upcaster or codec of {event.type!r} rejects the event at position {position} once it is"
-                    " masked; choose another placeholder, or make it accept such events"
+                    f" {change}; choose another {choice}, or make it accept such events"
                 )
         return None
 

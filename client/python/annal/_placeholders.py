@@ -1,4 +1,4 @@
-"""Tries a mask on a copy of an event, to find placeholders that the client's upcaster or codec would reject."""
+"""Tries a mask or replacement on a copy of an event, to find data that the client's upcaster or codec would reject."""
 
 import json
 import re
@@ -32,11 +32,13 @@ def _masked(stored: bytes, field: str, mask: Mapping[str, Any]) -> bytes:
     return stored
 
 
-def _accepts(decode: Upcast, event: Event, mask: Mapping[str, Any], metadata: bytes) -> bool:
+def _accepts(decode: Upcast, event: Event, stored: bytes, metadata: bytes, mask: Mapping[str, Any] | None) -> bool:
+    """`mask` is None for the event as it is now."""
     try:
-        data = from_bytes(_masked(event.data_bytes, "data", mask), event, "data")
+        data = from_bytes(_masked(stored, "data", mask or {}), event, "data")
         if isinstance(decode, Decoder):
-            decode(data, Envelope(event.stored_type, _masked(metadata, "metadata", mask), event.erased or bool(mask)))
+            metadata = _masked(metadata, "metadata", mask or {})
+            decode(data, Envelope(event.stored_type, metadata, event.erased or mask is not None))
         else:
             decode(data)
     except Exception:
@@ -44,8 +46,9 @@ def _accepts(decode: Upcast, event: Event, mask: Mapping[str, Any], metadata: by
     return True
 
 
-def breaks_decoding(decode: Upcast, event: Event, mask: bytes, fields: Sequence[str]) -> bool:
-    """Return whether the mask makes the event undecodable, or fails to correct an earlier mask that has."""
-    if not event.data_bytes or not (event.erased or _accepts(decode, event, {}, event.metadata_bytes)):
+def breaks_decoding(decode: Upcast, event: Event, replacement: bytes, fields: Sequence[str]) -> bool:
+    """Return whether an erasure makes the event undecodable, or fails to correct an earlier one that has."""
+    if event.data_bytes and not (event.erased or _accepts(decode, event, event.data_bytes, event.metadata_bytes, None)):
         return False
-    return not _accepts(decode, event, json.loads(mask), b"" if "metadata" in fields else event.metadata_bytes)
+    data, mask = (event.data_bytes, json.loads(replacement)) if "mask" in fields else (replacement, {})
+    return bool(data) and not _accepts(decode, event, data, b"" if "metadata" in fields else event.metadata_bytes, mask)

@@ -28,6 +28,7 @@ import {
   eraseToWire,
   type HowToErase,
   QUERY_TIMEOUT_MS,
+  QUORUM_PROBE,
   readErasureStatus,
   sendErasure,
   type ToErase,
@@ -357,12 +358,11 @@ export class Client<Events = AnyEvents> {
   async erase(which: ToErase, how: HowToErase = {}, options: Options = {}): Promise<Erasure> {
     const request = eraseToWire(which, how);
     request.query &&= this.registry.expand(request.query);
-    // An outage must end the call within the usual timeout.
-    if (request.query && options.timeoutMs === undefined) await this.requests.send("ping", {}, options);
+    if (request.query && options.timeoutMs === undefined) await this.requests.send(...QUORUM_PROBE, options);
     const timed = request.query ? { ...options, timeoutMs: options.timeoutMs ?? QUERY_TIMEOUT_MS } : options;
     const check = (samples: number[]) => findBadPlaceholder(this.requests, samples, how, options);
     const send = (params: Params) => this.end("erase", params, timed, "erase_checks");
-    return sendErasure(request, send, how.mask && !this.registry.isEmpty ? check : undefined);
+    return sendErasure(request, send, request.replacement && !this.registry.isEmpty ? check : undefined);
   }
 
   /** Return the latest erasures, or a single one, with each node's progress: hidden, removed and scrubbed. */

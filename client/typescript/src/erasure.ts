@@ -37,7 +37,7 @@ export interface HowToErase {
   allowStateLoss?: boolean;
   /** Accepts the snapshots in `unverifiedSnapshots`, which stay. */
   allowUnverified?: boolean;
-  /** New data for the events, instead of empty data. */
+  /** New data for the events, instead of empty data. If this client could not decode it, erase() throws InvalidArgument. */
   replacement?: unknown;
   /** Stored permanently, so it must not contain personal data. */
   reason?: string;
@@ -58,7 +58,7 @@ export interface Erasure {
   unmatched?: number;
   /** Truncated streams whose state cannot be computed without the erased snapshots. */
   streamsLosingState?: string[];
-  /** In a dry run, why the node would reject the erasure. */
+  /** In a dry run, why the node or this client would reject the erasure. */
   rejection?: string;
   /** The number of streams whose snapshots were erased. */
   snapshots: number;
@@ -107,6 +107,8 @@ export interface ErasureStatus {
 
 /** The default for a query, which can select millions of events. */
 export const QUERY_TIMEOUT_MS = 600_000;
+/** A cheap read that needs a quorum and the same grant as such an erasure, so an outage ends it within the usual timeout. */
+export const QUORUM_PROBE = ["erasure_list", { from: 2 ** 32 - 1, consistency: "linearizable" }] as const;
 const ALLOWANCES = ["allowAbsent", "allowTagCopies", "allowStateLoss", "allowUnverified"];
 const WAYS = ["query", "query,until", "positions", "ids", "stream,versions"];
 
@@ -171,12 +173,12 @@ export async function sendErasure(
   findProblem?: (samples: number[]) => Promise<string | undefined>,
 ): Promise<Erasure> {
   let answer = await send(findProblem ? { ...request, dry_run: true } : request);
-  const problem = await findProblem?.(answer.remains.samples);
-  const rejection = answer.remains.rejection ?? problem;
+  const problem = await findProblem?.(answer.remains.samples ?? []);
   if (request.dry_run) {
-    if (rejection) warn(`erase(): this erasure would be rejected: ${rejection}`);
+    answer.remains.rejection = [answer.remains.rejection, problem].filter(Boolean).join(". Also, ") || undefined;
+    if (answer.remains.rejection) warn(`erase(): this erasure would be rejected: ${answer.remains.rejection}`);
   } else if (problem) {
-    throw new InvalidArgument(problem, { argument: "mask" });
+    throw new InvalidArgument(problem, { argument: answer.masked ? "mask" : "replacement" });
   } else if (findProblem) {
     answer = await send(request);
   }

@@ -1,7 +1,8 @@
-/** Tries a mask on copies of some events, to find placeholders that the client's upcasters or codecs would reject. */
+/** Tries a mask or replacement on copies of some events, to find data that the client's upcasters or codecs would reject. */
 
 import { decode } from "./codecs.js";
 import type { Options, Requests } from "./connection/requests.js";
+import type { HowToErase } from "./erasure.js";
 import { AccessDenied, NotFound } from "./errors.js";
 import type { StoredEvent } from "./events.js";
 import { isRecord } from "./options.js";
@@ -29,7 +30,14 @@ function masked(stored: Uint8Array, field: string, mask: Mask = {}): Uint8Array 
   }, stored);
 }
 
-async function accepts(registry: Registry, event: StoredEvent, metadata: Uint8Array, mask?: Mask): Promise<boolean> {
+/** `mask` is undefined for the event as it is now. */
+async function accepts(
+  registry: Registry,
+  event: StoredEvent,
+  dataBytes: Uint8Array,
+  metadata: Uint8Array,
+  mask?: Mask,
+): Promise<boolean> {
   try {
     const upcaster = registry.upcasterOf(
       event.storedType ?? event.type,
@@ -38,7 +46,7 @@ async function accepts(registry: Registry, event: StoredEvent, metadata: Uint8Ar
     );
     const codec = registry.codecs.get(event.type);
     if (!upcaster && !codec) return true;
-    const stored = fromBytes(masked(event.dataBytes, "data", mask), "data");
+    const stored = fromBytes(masked(dataBytes, "data", mask), "data");
     const data = upcaster ? upcaster(stored) : stored;
     if (codec) await decode(codec, data, "data");
     return true;
@@ -47,11 +55,11 @@ async function accepts(registry: Registry, event: StoredEvent, metadata: Uint8Ar
   }
 }
 
-/** Describes the first event that the mask makes undecodable. `samples` are positions from the response to a dry run. */
+/** Describes the first event that an erasure makes undecodable. `samples` are positions from the response to a dry run. */
 export async function findBadPlaceholder(
   requests: Requests,
   samples: readonly number[],
-  { mask, fields = [] }: { mask?: Mask; fields?: readonly string[] },
+  { mask, replacement, fields = mask ? [] : ["metadata"] }: HowToErase,
   options: Options,
 ): Promise<string | undefined> {
   const { registry } = requests.machine.reader;
@@ -64,13 +72,16 @@ export async function findBadPlaceholder(
       if (error instanceof NotFound || error instanceof AccessDenied) continue; // erasing requires no read grant
       throw error;
     }
-    if (event.dataBytes.length === 0) continue;
-    if (!event.erased && !(await accepts(registry, event, event.metadataBytes))) continue;
-    if (await accepts(registry, event, fields.includes("metadata") ? toBytes(null) : event.metadataBytes, mask))
-      continue;
+    const data = mask ? event.dataBytes : toBytes(replacement);
+    if (data.length === 0) continue;
+    const wasIntact = !event.erased && event.dataBytes.length > 0;
+    if (wasIntact && !(await accepts(registry, event, event.dataBytes, event.metadataBytes))) continue;
+    const metadata = fields.includes("metadata") ? toBytes(null) : event.metadataBytes;
+    if (await accepts(registry, event, data, metadata, mask ?? {})) continue;
+    const [change, choice] = mask ? ["masked", "placeholder"] : ["replaced", "replacement"];
     return (
-      `the upcaster or codec of '${event.type}' rejects the event at position ${position} once it is masked; ` +
-      "choose another placeholder, or make it accept such events"
+      `the upcaster or codec of '${event.type}' rejects the event at position ${position} once it is ${change}; ` +
+      `choose another ${choice}, or make it accept such events`
     );
   }
   return undefined;

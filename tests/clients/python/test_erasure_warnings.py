@@ -30,12 +30,23 @@ class ErasureWarningTest(NodeCase):
         typed = self.connect(types={"Sent": codec})
         self.store.append(new(self.stream, kind, {"to": [{"e.mail": "a@example.org"}]}) for kind in ("Sent", "Other"))
         for placeholder, warnings in ("erased", 1), (None, 1), ("erased@example.org", 0):
-            self.preview({'data.to[]."e.mail"': placeholder}, typed)
+            rejection = self.preview({'data.to[]."e.mail"': placeholder}, typed).rejection
+            self.assertEqual("'Sent'" in (rejection or ""), bool(warnings))
             self.assertEqual(["'Sent'" in line for line in self.logged], [True] * warnings)
         selected = {"stream": self.stream, "versions": [1]}
         self.assertRaises(annal.InvalidArgument, typed.erase, **selected, mask={'data.to[]."e.mail"': None})
         self.assertFalse(self.store.event(stream=self.stream, version=1).erased)
         self.assertTrue(typed.erase(**selected, mask={'data.to[]."e.mail"': "erased@example.org"}).erasures)
+
+    def test_a_replacement_that_the_codec_rejects_erases_nothing(self):
+        typed = self.connect(types={"Sent": annal.Codec(dict, lambda data: data["to"])})
+        self.store.append(new(self.stream, kind, {"to": "Anna"}) for kind in ("Other", "Sent"))
+        selected = {"stream": self.stream, "versions": [1, 2]}
+        self.assertIn("'Sent'", typed.erase(**selected, replacement={}, dry_run=True).rejection)
+        self.assertRaises(annal.InvalidArgument, typed.erase, **selected, replacement={})
+        self.assertFalse(self.store.event(stream=self.stream, version=1).erased)
+        typed.erase(**selected, replacement={"to": "erased"})
+        self.assertEqual(typed.event(stream=self.stream, version=2).data, "erased")
 
     def test_a_lost_state_is_reported(self):
         self.store.append(new(self.stream, "Paid", {"name": "Anna"}) for _ in range(3))

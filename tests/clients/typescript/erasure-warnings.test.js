@@ -42,6 +42,11 @@ test("a placeholder that an asynchronous schema rejects is reported", async () =
     typed.erase({ stream: `${t.name}-1`, versions: [1] }, { mask: { 'data.to[]."e.mail"': text } });
   await assert.rejects(erase("erased"), { code: "INVALID_ARGUMENT" });
   assert.equal((await erase("erased@example.org")).erasures.length, 1);
+  assert.match((await preview({ mask: { 'data.to[]."e.mail"': "erased" } }, typed)).rejection, /'Sent'/);
+  const replace = (replacement) => typed.erase({ stream: `${t.name}-1`, versions: [1, 2] }, { replacement });
+  assert.match((await preview({ replacement: {} }, typed)).rejection, /'Sent'/);
+  await assert.rejects(replace({}), { code: "INVALID_ARGUMENT" });
+  assert.equal((await replace({ to: [{ "e.mail": "@" }] })).erasures.length, 1);
 });
 
 test("a lost state is reported", async () => {
