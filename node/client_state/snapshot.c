@@ -245,6 +245,15 @@ static void write_no_stream(struct buffer *into, const struct violation *violati
 	mp_put_str(into, "stream", violation->expected.stream);
 }
 
+/* Leaves out a further violation of the erasures' stream, which the request does not name. */
+static void write_first_violation(struct buffer *into, const struct outcome *outcome)
+{
+	struct outcome shown = *outcome;
+
+	shown.violation_count = outcome->violation_count > 0;
+	append_answer_error(into, &shown, 0);
+}
+
 static void put_decided(struct proposal *proposal, const struct outcome *outcome)
 {
 	struct pending_write *write = (struct pending_write *)proposal;
@@ -258,7 +267,7 @@ static void put_decided(struct proposal *proposal, const struct outcome *outcome
 	else if (outcome->violation_count > 0 && outcome->violations[0].state != STREAM_LIVE)
 		write_no_stream(&write->answer, &outcome->violations[0]);
 	else
-		append_answer_error(&write->answer, outcome, 0);
+		write_first_violation(&write->answer, outcome);
 }
 
 static struct span stream_of(const struct request *request)

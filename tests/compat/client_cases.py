@@ -31,8 +31,35 @@ REJECTED_BY_NEW_LIBRARIES = {
 }
 # The release's libraries keep `allow_absent` to themselves, so a current node rejects the mask.
 REJECTED_BY_NEW_NODES = {"a mask may match nothing if absent paths are allowed": {"c", "go", "python", "typescript"}}
-# These erase only on a node that checks the erasure. The other drivers send the plain request.
-CHECKED_ERASERS = {"c", "python", "typescript", "tool"}
+# These erase only on a node that checks the erasure, and otherwise fail with this code. The other drivers send the
+# plain request.
+UNCHECKED_ERASURE = {
+    "c": "UNKNOWN_METHOD",
+    "python": "UNSUPPORTED",
+    "typescript": "UNSUPPORTED",
+    "tool": "UNKNOWN_METHOD",
+}
+
+
+def rejected_erasure(erase: dict[str, Any]) -> dict[str, Any]:
+    """Returns a case in which an erasure fails with `erase["error"]`, and changes nothing."""
+    event = {"stream": "Rejected-1", "type": "A", "data": {"total": 120}}
+    steps = [
+        {"do": "append", "events": [event]},
+        {"do": "erase", "stream": "Rejected-1", "versions": [1], **erase},
+        {"do": "read", "stream": "Rejected-1", "marks": True, "result": [event | {"erased": False}]},
+    ]
+    return {"case": "an erasure is rejected on purpose", "steps": steps}
+
+
+def rejections(client: str, has_new_libraries: bool) -> list[dict[str, Any]]:
+    """Returns the cases that stand in for the erasures that the client skips."""
+    if has_new_libraries and client in UNCHECKED_ERASURE:
+        return [rejected_erasure({"error": {"code": UNCHECKED_ERASURE[client]}})]
+    if has_new_libraries or not any(client in clients for clients in REJECTED_BY_NEW_NODES.values()):
+        return []
+    error = {"code": "INVALID_ARGUMENT", "message": "…allow_absent…"}
+    return [rejected_erasure({"mask": {"data.name": None}, "allow_absent": True, "error": error})]
 
 
 def erases(case: dict[str, Any]) -> bool:
@@ -64,8 +91,12 @@ def main(source: str, extent: str, *clients: str) -> int:
             for case in json.loads(path.read_text(encoding="utf-8"))
             if client in case.get("clients", runner.LIBRARIES) and (extent == "all" or is_quick(case))
             if client not in rejected.get(case["case"], ())
-            if not (has_new_libraries and client in CHECKED_ERASERS and erases(case))
+            if not (has_new_libraries and client in UNCHECKED_ERASURE and erases(case))
         )
+        if path.name == "life.json":
+            suite.addTests(
+                runner.CaseTest(client, case) for client in clients for case in rejections(client, has_new_libraries)
+            )
         try:
             results.append(unittest.TextTestRunner().run(suite))
         finally:

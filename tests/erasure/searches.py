@@ -1,5 +1,6 @@
 """Searches responses, backups, restored directories and the files of nodes for the markers of erased data."""
 
+import contextlib
 import json
 import os
 import re
@@ -7,9 +8,10 @@ import shutil
 
 import markers
 import tag_index
-from annal_rpc import POSITION
+from annal_rpc import POSITION, STREAM, VERSION
 from expect import require
 from people import SHARED_TAGS
+from testbed import Testbed
 
 
 def judge(world, found, place, is_complete=False, unverified=()):
@@ -27,10 +29,10 @@ def judge(world, found, place, is_complete=False, unverified=()):
             world.report(f"no {secret.kind} in {place}", f"{what} was not erased, but is missing from {place}")
 
 
-def pages(world, node, **params):
+def pages(bed, node, **params):
     page = {"next": 1, "end": False}
     while not page["end"]:
-        page = world.bed.result(node, "read_all", **params, **{"from": page["next"]})
+        page = bed.result(node, "read_all", **params, **{"from": page["next"]})
         yield page
 
 
@@ -64,9 +66,9 @@ def search_responses(world, node, stage):
         judge(world, found, f"the response to {name} ({stage})", **expectations)
 
     world.bed.result(node, "digest", consistency={"at_least": world.call("ping")["head"]})
-    search("read_all", list(pages(world, node, system=True)), is_complete=True)
-    search("read_all with raw", list(pages(world, node, system=True, raw=True)))
-    search("read_all with text", list(pages(world, node, system=True, text="~mk")))
+    search("read_all", list(pages(world.bed, node, system=True)), is_complete=True)
+    search("read_all with raw", list(pages(world.bed, node, system=True, raw=True)))
+    search("read_all with text", list(pages(world.bed, node, system=True, text="~mk")))
     with node.connect() as connection:
         search("subscribe", connection.subscribe(query="all", after=0, system=True).until_caught_up(), is_complete=True)
     requests = [("group_list", {"details": True}), ("erasure_status", {}), ("erasure_list", {})]
@@ -80,7 +82,9 @@ def search_responses(world, node, stage):
         if world.bed.result(node, "count", query=[{"tags": [f"mail:{marker.decode()}"]}])["count"]:
             world.report("derived tag", f"a query finds an event by its masked value {marker.decode()} ({stage})")
     for tag in SHARED_TAGS:
-        found = {record[POSITION] for page in pages(world, node, query=[{"tags": [tag]}]) for record in page["events"]}
+        found = {
+            record[POSITION] for page in pages(world.bed, node, query=[{"tags": [tag]}]) for record in page["events"]
+        }
         if linked := found & set(untagged(world)):
             world.report("query", f"a query for {tag} finds the erased positions {linked} ({stage})")
 
@@ -125,10 +129,11 @@ def search_restore(world, backup, place, *options, **expectations):
     directory = os.path.join(world.directory, "restored")
     world.counts["restores"] += 1
     conf = world.bed.up[0].conf
-    options = (*options, "--allow-unverified", "--data", directory, "--config", conf)
+    options = (*options, "--allow-unverified", "--allow-state-loss", "--data", directory, "--config", conf)
     printed = world.bed.must_run("annald", "restore", backup, *options)
     unverified = re.findall(r"^unverified snapshots: (.*)$", printed.decode(), re.MULTILINE)
-    for person in (person for person in world.people if person.stream in unverified and person.first_kept == 1):
+    named = unverified + re.findall(r"^loses its only state: (.*)$", printed.decode(), re.MULTILINE)
+    for person in (person for person in world.people if person.stream in named and person.first_kept == 1):
         world.report("unverified", f"{place} names {person.stream}, which has all its events")
     judge(world, markers.search(directory), place, unverified=unverified, **expectations)
     search_index(world, directory, place)
@@ -152,6 +157,27 @@ def search_export(world):
     for person in (person for person in world.people if person.state == "live"):
         for one in (one for one in person.readable() if one.erased and (person.stream, one.version) not in flagged):
             world.report("export", f"an export shows the erased position {one.position} as an ordinary event")
+    return text
+
+
+def search_import(world, text):
+    """Imports an export into a new store, where exactly its erased events and metadata documents must be marked."""
+    path = os.path.join(world.directory, "export.ndjson")
+    with open(path, "wb") as file:
+        file.write(text)
+    with contextlib.closing(Testbed(world.directory, world.bed.library, 1, world.bed.offsets_s[0])) as bed:
+        node = bed.cluster.start()[1]
+        bed.must_run("annal", "import", path, "--mark-erased", "--shift-times", "--url", f"annal://{node.address}")
+        found = list(pages(bed, node, system=True, marks=True))
+    erased = {position for page in found for position in page.get("erased", ())}
+    records = (record for page in found for record in page["events"])
+    marked = {(record[STREAM], record[VERSION]) for record in records if record[POSITION] in erased}
+    flagged = {(line["stream"], line["version"]) for line in map(json.loads, text.splitlines()) if line.get("erased")}
+    if marked != flagged:
+        world.report("import", f"an import and its file disagree on whether these are erased: {marked ^ flagged}")
+    stored = set(markers.search(node.data))
+    require(stored >= markers.markers_in(text), "the files of the imported store lack markers of the export")
+    judge(world, stored | markers.markers_in(repr(found).encode()), "an imported store")
 
 
 def export_erasures(world):

@@ -2,6 +2,7 @@
 
 import json
 
+from erasures import selected_events
 from markers import new_marker
 from query_model import category_of
 from rules import remembered_events
@@ -19,6 +20,7 @@ PREFIXES = ("Order", "Order-", "Customer-1", "S", "Ä", "Nothing")
 CONSUMERS = ("billing", "billing-eu", "mailer")
 HOLDERS = ("first", "second")
 LOGINS = ("anna", "ben")
+MASKS = ({"data.name": "erased"}, {"data.name": "gone"}, {"data.name": "erased", "data.nmae": "erased"})
 
 
 class Requests:
@@ -186,7 +188,10 @@ class Requests:
     def snapshot_put(self, name=None):
         name = name or self.name()
         data = f"state of {new_marker(self.random)}".encode()
-        return "snapshot_put", {"stream": name, "version": self.version(name), "type": "State", "data": data}
+        params = {"stream": name, "version": self.version(name), "type": "State", "data": data}
+        erased = [one.status["position"] for one in self.state.erasures[-3:]]
+        heads = [self.state.head, *erased, *(position - 1 for position in erased)]
+        return "snapshot_put", {**params, **self.some(0.4, head=heads)}
 
     def snapshot_delete(self):
         return "snapshot_delete", {"stream": self.name()}
@@ -215,8 +220,12 @@ class Requests:
         limits = {**self.some(0.5, max_count=(1, 2, 5)), **self.some(0.25, max_age_s=AGES_S)}
         return "retention_put", {**target, **limits, **self.some(0.2, if_revision=(0, 1)), "id": self.new_id()}
 
-    def erase_options(self):
+    def erase_options(self, selection):
         options = self.some(0.2, fields=[self.sample(FIELDS, 2)], keep_snapshots=[True], reason=["request 7"])
+        # Only the data of fillers is not JSON. test_mask_model covers the masks that do not fit.
+        if self.chance(0.35) and all(one.type != "Filler" for one in selected_events(self.state, selection)):
+            fields = [name for name in options.get("fields", ()) if name != "data"]
+            options |= {"fields": [*fields, "mask"], "replacement": json.dumps(self.random.choice(MASKS)).encode()}
         if "data" in options.get("fields", FIELDS):
             options |= self.some(0.2, replacement=[b'{"name":"erased"}'])
         return {**options, "id": self.new_id()}
@@ -242,7 +251,7 @@ class Requests:
             return "erase", {**params, "dry_run": True}
         # Later events get another address, or the erased one would never leave the files.
         self.emails[self.random.randrange(len(self.emails))] = self.new_tag()
-        return "erase", {**params, **self.erase_options()}
+        return "erase", {**params, **self.erase_options(params)}
 
     def login_change(self):
         name, grants = self.random.choice(LOGINS), [f"reader:{self.random.choice(CATEGORIES[:-1])}-*"]

@@ -4,6 +4,7 @@ An erasure covers every event that its request describes, whether or not any nod
 """
 
 import hashlib
+import json
 import struct
 from dataclasses import dataclass, field, replace
 
@@ -15,7 +16,7 @@ from outcome import Notice, Rejected
 from state import FIELDS
 
 SCOPE_SNAPSHOTS = 8  # a kind of term in storage/format/erasure_scope.h
-ALLOWANCES = ("allow_state_loss", "allow_unverified")
+ALLOWANCES = ("allow_absent", "allow_state_loss", "allow_unverified")
 
 
 @dataclass
@@ -27,12 +28,22 @@ class Effect:
     snapshots: dict  # stream: the first version whose snapshots are erased
     in_backups: dict = field(default_factory=dict)  # the same, including snapshots that the leader had removed
     unnamed: set = field(default_factory=set)  # streams of `snapshots` that neither the query nor the record names
+    outdated: set = field(default_factory=set)  # streams that accept no snapshot from an earlier read
 
 
 @dataclass
 class Erasure:
     status: dict  # what erasure_status reports
     effects: list  # several after a restore
+
+
+def masked(data, mask):
+    """Applies a mask of top-level keys to data that is empty, or an object without spaces."""
+    if not data:
+        return data
+    paths = json.loads(mask)
+    members = {key: paths.get(f"data.{key}", value) for key, value in json.loads(data).items()}
+    return json.dumps(members, separators=(",", ":")).encode()
 
 
 def carry_out(state, effect, position, number):
@@ -44,6 +55,8 @@ def carry_out(state, effect, position, number):
         event.erased = True
         if "data" in effect.fields:
             event.data = effect.replacement
+        if "mask" in effect.fields:
+            event.data = masked(event.data, effect.replacement)
         if "metadata" in effect.fields:
             event.metadata = b""
         if "tags" in effect.fields:
@@ -57,14 +70,25 @@ def carry_out(state, effect, position, number):
     state.erased_markers.update(dict.fromkeys(markers, number))
 
 
+def look_up(state, params):
+    """Returns the event, or None, for each version, ID or position of a request."""
+    if "versions" in params:
+        return {version: state.stream(params["stream"]).event(version) for version in params["versions"]}
+    if "ids" in params:
+        return {id: state.ids.get(id) for id in params["ids"]}
+    return {position: state.events.get(position) for position in params["positions"]}
+
+
+def selected_events(state, params):
+    if "query" not in params:
+        return [event for event in look_up(state, params).values() if event]
+    span = range(params.get("from", 1), params["until"] + 1)
+    return [event for event in state.events.values() if event.position in span and event.matches(params["query"])]
+
+
 def named_events(state, params, outcome):
     """Returns the events that a request names one by one, those whose snapshots it must find, and the response."""
-    if "versions" in params:
-        named = {version: state.stream(params["stream"]).event(version) for version in params["versions"]}
-    elif "ids" in params:
-        named = {id: state.ids.get(id) for id in params["ids"]}
-    else:
-        named = {position: state.events.get(position) for position in params["positions"]}
+    named = look_up(state, params)
     # The leader may have removed an expired event already, and then reports it as missing.
     is_repeated = outcome.is_resent and outcome.response.get("duplicate")  # such a response has no `missing`
     is_unknown = is_repeated or outcome.response.get("code") == "NOT_FOUND"
@@ -98,8 +122,7 @@ def unverified_streams(state, params, outcome):
 
 def matching_events(state, params, outcome):
     """Returns the events that a query covers, those whose snapshots it must find, and the expected response."""
-    span = range(params.get("from", 1), params["until"] + 1)
-    events = [event for event in state.events.values() if event.position in span and event.matches(params["query"])]
+    events = selected_events(state, params)
     stored = {event.position for event in events if not state.is_expired(event, outcome.sent)}
     # Of a removed event only the stream's name is known, so its type and tags cannot lead to its snapshots.
     by_name = [item for item in params["query"] if "types" not in item and "tags" not in item]
@@ -150,10 +173,34 @@ def has_only_snapshots(stream):
     return stream.first > max(stream.begun, 1) and stream.snapshot() is not None
 
 
+def check_paths(state, params, outcome):
+    """Rejects a mask with a path that none of the leader's selected events has. It may lack any of the expired ones."""
+    if "mask" not in params.get("fields", ()) or params.get("allow_absent"):
+        return
+    events = selected_events(state, params)
+    stored = [event for event in events if not state.is_expired(event, outcome.sent)]
+
+    def lack_a_path(some):
+        found = {f"data.{key}" for event in some if event.data for key in json.loads(event.data)}
+        return not found >= json.loads(params["replacement"]).keys()
+
+    is_claimed = outcome.response.get("argument") == "allow_absent"
+    if (stored and lack_a_path(events)) or (events and is_claimed and lack_a_path(stored)):
+        raise Rejected("INVALID_ARGUMENT", argument="allow_absent")
+
+
+def check_snapshot_head(state, params, outcome):
+    """Rejects a snapshot if its stream was erased since its read. A new leader counts every erasure for all streams."""
+    later = [one for one in state.erasures if one.status["position"] > params.get("head", state.head)]
+    is_outdated = any(params["stream"] in effect.outdated for one in later for effect in one.effects)
+    if is_outdated or (later and outcome.response.get("code") == "CONDITION_FAILED"):
+        raise Rejected("CONDITION_FAILED")
+
+
 def check_rejection(state, params, outcome):
     """Accepts a rejection if some stream can be its cause. Which events were removed is each node's own choice."""
     option = outcome.response.get("argument")
-    if option not in ALLOWANCES or params.get(option) or params.get("keep_snapshots") or params.get("dry_run"):
+    if option not in ALLOWANCES[1:] or params.get(option) or params.get("keep_snapshots") or params.get("dry_run"):
         return
     if option == "allow_state_loss":
         deleted = (one for one in state.streams.values() if one.state == "deleted" and one.first > max(one.begun, 1))
@@ -184,12 +231,13 @@ def check_success(state, params, events, standing):
 
 
 def erase(state, params, outcome):
+    check_paths(state, params, outcome)
     check_rejection(state, params, outcome)
     events, found, expected = (matching_events if "query" in params else named_events)(state, params, outcome)
     if params.get("dry_run") or not (events or outcome.has_written(state)):
         return {**expected, "erasure": None}
     number, position = len(state.erasures) + 1, state.next_position()
-    fields = [name for name in FIELDS if name in params.get("fields", FIELDS)]
+    fields = [name for name in (*FIELDS, "mask") if name in params.get("fields", FIELDS)]
     status = {
         "erasure": number,
         "position": position,
@@ -203,6 +251,7 @@ def erase(state, params, outcome):
     effect = Effect(positions, fields, params.get("replacement", b""), keeps, {})
     if not keeps:
         record, now = outcome.record, outcome.sent
+        effect.outdated = {event.stream for event in events if not state.is_expired(event, now)}
         effect.snapshots = erased_snapshots(state, first_versions(found), listed_snapshots(record), now)
         effect.in_backups = erased_snapshots(state, effect.snapshots, scoped_snapshots(state, record), now)
         if "query" in params:
@@ -215,6 +264,14 @@ def erase(state, params, outcome):
     state.erasures.append(Erasure(status, [effect]))
     state.notices.append(Notice(position, {"what": "erased", "erasure": number}))
     return {**expected, "erasure": number, "position": position}
+
+
+def check_restored_states(standing, effects, named):
+    """Checks that a restore has named each stream whose only state it has erased without the events."""
+    selected = {position for effect in effects if "data" in effect.fields for position in effect.positions}
+    for stream in (stream for stream in standing if not stream.snapshot() and stream.name not in named):
+        lost = {event.position for event in stream.events if stream.begun <= event.version < stream.first}
+        require(lost <= selected, f"a restore has destroyed the only state of {stream.name} without naming it")
 
 
 def restore(state, later_erasures, backed_up, records, unverified):

@@ -113,7 +113,10 @@ def start_restored(session, backup, path, count):
     if path and "lists-" in path:
         check_cut_list(session, node, backup, path)
     options = ("--erasures", path, "--allow-unverified", *trust) if path else ()
-    output = bed.must_run("annald", "restore", backup.path, *options, "--data", node.data, "--config", node.conf)
+    options += ("--allow-state-loss", "--data", node.data, "--config", node.conf)
+    output = bed.must_run("annald", "restore", backup.path, *options)
+    losing = set(re.findall(r"^loses its only state: (.*)$", output.decode(), re.MULTILINE))
+    standing = [stream for stream in session.state.streams.values() if erasures.has_only_snapshots(stream)]
     unverified = set(re.findall(r"^unverified snapshots: (.*)$", output.decode(), re.MULTILINE))
     found = markers.search(node.data)  # before the node runs: erased data must never have been written
     bed.must_run("annald", "verify", node.data)
@@ -123,6 +126,7 @@ def start_restored(session, backup, path, count):
     changed = accounts.changed_streams(session.state, newest)
     erasure_count = sum(record[STREAM] == "$erasures" for record in records)
     erasures.restore(session.state, later, backup.time, records[:erasure_count], unverified)
+    erasures.check_restored_states(standing, [effect for one in later for effect in one.effects], losing)
     accounts.restore(session.state, newest, changed, records[erasure_count:])
     session.search(node, node.data, is_complete=True, found=found)
     session.await_expiry()

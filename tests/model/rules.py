@@ -288,6 +288,7 @@ def snapshot_put(state, params, outcome):
     stream = existing_stream(state, params, "deleted", "tombstoned")
     if not stream.begun <= params["version"] <= stream.version:
         raise Rejected("WRONG_EXPECTED_VERSION", violations=[violation(0, stream)])
+    erasures.check_snapshot_head(state, params, outcome)
     position = state.next_position()
     stream.snapshots.append(Snapshot(params["version"], params["type"], params["data"], outcome.time(), position))
     return {"log_position": position}
