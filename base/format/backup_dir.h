@@ -49,7 +49,7 @@ struct backup_entry {
 	bool is_reported; /* for callers that warn of `problem` once */
 	/* From the header. All its records were written before time_ns. */
 	int64_t time_ns;
-	int64_t made_ns; /* by the clock of the node that made it; at most time_ns */
+	int64_t made_ns;         /* by the clock of the node that made it; at most time_ns */
 	int64_t last_created_ns; /* the timestamp of its last record */
 	uint64_t after_hash, hash, erasures;
 	uint8_t cluster_id[BACKUP_CLUSTER_ID_BYTES];

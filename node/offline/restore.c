@@ -191,7 +191,8 @@ static int check_snapshots(const struct restore *restore, struct error *error)
 		return error_set(
 			error, -EINVAL,
 			"an erasure takes the snapshots that are the only state of the truncated "
-			"streams listed above. Restore a point after that erasure, or restore again "
+			"streams listed above. Restore a point after that erasure, or restore "
+			"again "
 			"with --allow-state-loss%s, and store their snapshots again",
 			is_unverified ? " and --allow-unverified" : "");
 	if (!is_unverified)
@@ -366,7 +367,8 @@ static int check_one_history(const struct backup_plan *plan, struct error *error
 	char longer[PATH_MAX];
 
 	for (const struct backup_entry *entry = plan->dir->entries; entry < plan->target; entry++) {
-		if (entry->state != BACKUP_ENTRY_GOOD || entry->position == plan->target->position ||
+		if (entry->state != BACKUP_ENTRY_GOOD ||
+		    entry->position == plan->target->position ||
 		    entry->last_created_ns <= plan->target->last_created_ns)
 			continue;
 		backup_dir_path(plan->dir, entry, shorter);

@@ -17,7 +17,8 @@ void erased_states_add(struct erased_states *states, struct span stream,
 
 	if (system_snapshot_parse(record, &snapshot) != 0)
 		return;
-	const uint64_t type = *map_put(&states->type_names, snapshot.type, states->type_names.count);
+	const uint64_t type =
+		*map_put(&states->type_names, snapshot.type, states->type_names.count);
 
 	*map_put(&states->streams, stream, 0) = is_stream_erased;
 	(void)map_put(&states->versions, key, snapshot.version);

@@ -11,7 +11,8 @@
 
 /* Starts zeroed. */
 struct erased_states {
-	struct map streams; /* with an erased snapshot → 1 if an erasure covers the data of all its events */
+	struct map
+		streams; /* with an erased snapshot → 1 if an erasure covers the data of all its events */
 	struct map versions;    /* the position of an erased snapshot → its version */
 	struct map types;       /* the same → the index of its type in `type_names` */
 	struct map type_names;  /* → their own index */

@@ -115,7 +115,7 @@ struct lost_tags;
 struct query_tally {
 	uint64_t count, next, head;
 	bool end;
-	struct lost_tags *lost_tags; /* the caller may set it: see search/matcher.h */
+	struct lost_tags *lost_tags;      /* the caller may set it: see search/matcher.h */
 	struct hidden_snapshot *snapshot; /* owned until the count ends, fails or is canceled */
 };
 /*

@@ -50,10 +50,10 @@ bool lost_tag_has(struct lost_tag *lost, uint64_t position)
 
 	if (lost->sorted == 0)
 		return false;
-	const uint64_t *found = lost->next < lost->sorted && positions[lost->next] == position
-					? &positions[lost->next]
-					: bsearch(&position, positions, lost->sorted,
-						  sizeof position, compare_u64);
+	const uint64_t *found =
+		lost->next < lost->sorted && positions[lost->next] == position
+			? &positions[lost->next]
+			: bsearch(&position, positions, lost->sorted, sizeof position, compare_u64);
 
 	if (found != NULL)
 		lost->next = (size_t)(found - positions) + 1;

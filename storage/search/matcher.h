@@ -35,7 +35,7 @@ struct matcher {
 	const struct hidden
 		*hidden;   /* set before it is opened: what it must not find; NULL: nothing */
 	bool finds_hidden; /* it does find it, as long as it was not removed */
-	struct erasures *erasures; /* tell which events have lost a tag; NULL: none has */
+	struct erasures *erasures;   /* tell which events have lost a tag; NULL: none has */
 	struct lost_tags *lost_tags; /* spares reading such events again; may be NULL */
 	const struct prefix_list *
 		listed; /* stands for the prefix, where prefix_list_serves; NULL: records are looked at */

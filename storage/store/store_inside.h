@@ -64,8 +64,9 @@ struct store {
 
 	/* See store_lost_tags.c. These change under the apply lock. */
 	struct lost_tags lost_tags;
-	uint64_t lost_tags_forgotten;   /* how often */
-	_Atomic uint64_t masked_events; /* that may have lost a tag, and were not scrubbed when the store was opened */
+	uint64_t lost_tags_forgotten; /* how often */
+	_Atomic uint64_t
+		masked_events; /* that may have lost a tag, and were not scrubbed when the store was opened */
 	_Atomic uint64_t masked_events_scrubbed; /* how many of them are scrubbed by now */
 	uint64_t masked_events_at_scrub;         /* masked_events when the last scrub ended */
 

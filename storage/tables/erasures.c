@@ -332,7 +332,8 @@ bool erasures_apply(struct erasures *erasures, struct span bytes, uint64_t head,
 	}
 	if (replacing != NULL)
 		replacement = replacing->parsed.replacement;
-	if (fields != 0 && !erasure_only_marks(fields) && record.stream.data[0] == '$') /* a snapshot or metadata */
+	if (fields != 0 && !erasure_only_marks(fields) &&
+	    record.stream.data[0] == '$') /* a snapshot or metadata */
 		erasure_empty(&record, ERASE_ALL, span_of(NULL, 0), into);
 	else if ((fields & ERASE_MASK) !=
 		 0) /* as below, erased metadata takes no room from new data */
