@@ -190,10 +190,14 @@ def check_paths(state, params, outcome):
 
 
 def check_snapshot_head(state, params, outcome):
-    """Rejects a snapshot if its stream was erased since its read. A new leader counts every erasure for all streams."""
+    """Rejects a snapshot if its stream was erased since its read.
+
+    A new leader counts every erasure for all streams, and cannot place those that it has not applied yet.
+    """
     later = [one for one in state.erasures if one.status["position"] > params.get("head", state.head)]
     is_outdated = any(params["stream"] in effect.outdated for one in later for effect in one.effects)
-    if is_outdated or (later and outcome.response.get("code") == "CONDITION_FAILED"):
+    may_be_unsure = "head" in params and state.erasures
+    if is_outdated or (may_be_unsure and outcome.response.get("code") == "CONDITION_FAILED"):
         raise Rejected("CONDITION_FAILED")
 
 
