@@ -141,6 +141,17 @@ class Plans:
         self.assert_stops("also belongs", **WITHOUT_JOINED)
         self.assertEqual(self.texts("notes"), ["b", "c"])
 
+    def test_a_lost_bookmark_is_noticed_in_a_table_of_two_models(self) -> None:
+        other = f"{self.name}x"
+        last = self.store.append(annal.new(f"{self.name}-1", "Noted", {"text": "c"}, other)).position
+        worker = self.start(**WITHOUT_JOINED, name=other)
+        self.store.checkpoint_wait(other, last, timeout=PATIENCE_S)
+        worker.kill()
+        self.append("a")
+        self.run_release(**WITHOUT_JOINED)
+        self.database.execute(f"DELETE FROM annal_bookmarks WHERE name = '{self.name}'")
+        self.assert_stops("has no bookmark, but", **WITHOUT_JOINED)
+
 
 class SqlitePlans(Plans):
     def test_removed_streams_cost_a_new_model_no_transactions_of_their_own(self) -> None:

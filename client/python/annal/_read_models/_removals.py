@@ -225,11 +225,13 @@ class Removals:
             if not (stream and await _replay.has_events(self.store, self.query, stream, head)):
                 continue
             problem = f"{owner} has no bookmark, but table {streams[stream]} has rows of its stream {stream!r}"
+            events = await _replay.events_of(self.store, self.query, [stream], head) if sql.plan == "rows" else []
+            own = {event.position for event in events}
             async with owner.transaction() as tx:
                 await owner.save(tx, "", "")  # fails if the rows are those of a successor
-                others = await owner.execute(tx, sql.other_models())
-                if others and self.query not in others.values():
-                    return sql.warn(f"{problem}; if it wrote them, events count twice until a rebuild")
+                if own and await owner.execute(tx, sql.other_models()):  # the positions tell whose rows they are
+                    if own.isdisjoint(row[0] for row in await owner.execute(tx, sql.select("position", [stream]))):
+                        continue
                 if sql.plan != "forget" and sql.initial_inserts_of(
                     [stream]
                 ):  # start again from the initial rows, unless there are others
@@ -238,5 +240,5 @@ class Removals:
                         tx, sql.delete_streams([stream]), sql.select("count(*)", [stream])
                     ):
                         continue
-                fix = f"call rebuild({owner.name!r}), or define reset() if other programs write these rows"
+                fix = f"call rebuild({owner.name!r}), or define reset() if other models or programs write these rows"
                 raise NeedsRebuild(f"{problem}, so events would count twice; {fix}")

@@ -351,20 +351,20 @@ class Tables:
             f" rows of table {key.parent} again; drop the foreign key, or define forget() and reset()"
         )
 
-    def other_models(self, *, of_all_rows: bool = False) -> Script[dict[str, Query]]:
-        """Describe each model whose rows a deletion could remove. Returns the descriptions with the models' queries."""
-        found, bookmarks = {}, self.model.bookmarks
+    def other_models(self, *, of_all_rows: bool = False) -> Script[list[str]]:
+        """Describe each model whose rows a deletion could remove."""
+        found, bookmarks = [], self.model.bookmarks
         for name, value in (yield self._sql(f"SELECT name, value FROM {bookmarks} WHERE name <> ?", self.name)):
             scope = (_bookmark.parse(str(value)) or _bookmark.Bookmark()).scope
             if not (scope and scope.tables and (of_all_rows or scope.may_share_streams(self._registered_query))):
                 continue
             for table in self.model.tables:
                 if full_name(table) in scope.tables and not (yield from self._is_ambiguous(table)):
-                    found[
+                    found.append(
                         f"table {table} of read model '{self.name}' also belongs to read model '{name}', whose rows it"
                         " cannot write again; give each model its own tables, or define forget() and reset(); if"
                         f" '{name}' is retired, delete its row in {bookmarks}, and call rebuild({self.name!r})"
-                    ] = scope.query
+                    )
         return found
 
     def check_unshared(self, *, of_all_rows: bool = False) -> Script[None]:

@@ -255,21 +255,24 @@ export class Removals {
       owner.checkStop();
       if (!(stream && (await hasEvents(client, this.query, stream, head)))) continue;
       const problem = `read model '${owner.name}' has no bookmark, but table ${table} has rows of its stream '${stream}'`;
-      const isDoubtful = await owner.transaction(async (transaction) => {
+      const events = sql.plan === "rows" ? await eventsOf(client, this.query, [stream], head) : [];
+      const own = new Set(events.map(({ position }) => `${position}`));
+      await owner.transaction(async (transaction) => {
         if (!(await sql.save(transaction, "", "")) && (await sql.load(transaction))) throw new Interrupted(); // by a successor
-        const others = await sql.otherModels(transaction);
-        if (others.length > 0 && !others.some(([, isTwin]) => isTwin)) return true;
+        // If models share the table, the positions tell whose rows these are.
+        if (own.size > 0 && (await sql.otherModels(transaction)).length > 0) {
+          if (own.isDisjointFrom(new Set((await sql.rows(transaction, "position", [stream])).flat()))) return;
+        }
         // Start again from the initial rows, unless there are others.
         if (sql.plan !== "forget" && sql.initialInsertsOf([stream]).length > 0) {
           const before = await sql.rows(transaction, "count(*)", [stream]);
           await sql.checkCascades(transaction, [stream]);
           await sql.deleteStreams(transaction, [stream]);
-          if (before.join() === (await sql.rows(transaction, "count(*)", [stream])).join()) return false;
+          if (before.join() === (await sql.rows(transaction, "count(*)", [stream])).join()) return;
         }
-        const fix = `call rebuild("${owner.name}"), or define reset() if other programs write these rows`;
+        const fix = `call rebuild("${owner.name}"), or define reset() if other models or programs write these rows`;
         throw new InvalidTable(`${problem}, so events would count twice; ${fix}`);
       });
-      if (isDoubtful) return sql.warn(`${problem}; if it wrote them, events count twice until a rebuild`);
     }
   }
 }

@@ -3,7 +3,6 @@
 import { shareClasses } from "../copies.js";
 import type { Life, StoredEvent } from "../events.js";
 import { refuseUnknown } from "../options.js";
-import { isSameData } from "../realms.js";
 import { warn } from "../warnings.js";
 import { isReset, mayShareStreams, parseBookmark, type Scope } from "./bookmark.js";
 import { databaseCode, InvalidTable, LostTables, MissingParent, UnusableTable } from "./database-errors.js";
@@ -258,7 +257,7 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     const keys = await this.keys(transaction);
     this.foreignKeys = keys.filter((key) => key.isListed);
     for (const key of keys) if (!(key.prevents_deletion || key.isListed)) this.warn(this.describeCascade(key));
-    for (const [problem] of await this.otherModels(transaction, this.plan === "refill")) this.warn(problem);
+    for (const problem of await this.otherModels(transaction, this.plan === "refill")) this.warn(problem);
   }
 
   /** Returns whether a key lets one stream's rows depend on the events of another. Updates `confusesStreams`. */
@@ -291,9 +290,9 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     );
   }
 
-  /** Describes each model whose rows a deletion could remove, and tells whether it has the same query. */
-  async otherModels(transaction: Transaction, ofAllRows = false): Promise<[string, boolean][]> {
-    const found: [string, boolean][] = [];
+  /** Describes each model whose rows a deletion could remove. */
+  async otherModels(transaction: Transaction, ofAllRows = false): Promise<string[]> {
+    const found: string[] = [];
     const select = `SELECT name, value FROM ${this.bookmarks} WHERE name <> ?`;
     for (const { name, value } of await this.select<{ name: string; value: string }>(transaction, select, this.name)) {
       const scope = parseBookmark(value)?.scope;
@@ -304,14 +303,14 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
           `table ${table} of read model '${this.name}' also belongs to read model '${name}', whose rows it cannot ` +
           `write again; give each model its own tables, or define forget() and reset(); if '${name}' is retired, ` +
           `delete its row in ${this.bookmarks}, and call rebuild("${this.name}")`;
-        found.push([problem, isSameData(scope.items, this.query)]);
+        found.push(problem);
       }
     }
     return found;
   }
 
   async checkUnshared(transaction: Transaction, ofAllRows = false): Promise<void> {
-    for (const [problem] of await this.otherModels(transaction, ofAllRows)) throw new InvalidTable(problem);
+    for (const problem of await this.otherModels(transaction, ofAllRows)) throw new InvalidTable(problem);
   }
 
   async checkSeesAllRows(transaction: Transaction): Promise<void> {
