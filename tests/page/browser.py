@@ -17,11 +17,20 @@ ARGUMENTS = (
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )
 PATIENCE_SECONDS = 60
+# The web UI gives up on a request within seconds and drops its data, but a busy machine can stall for longer.
+WAIT_FOR_RESPONSES = """{
+    const send = fetch;
+    window.fetch = (path, init) => {
+        if (path.startsWith("v1/subscribe")) return send(path, init);
+        const body = path.startsWith("v1/") ? JSON.stringify({...JSON.parse(init.body), timeout_ms: 30000}) : init.body;
+        return send(path, {...init, body, signal: null});
+    };
+}"""
 
 
 class Browser:
-    def __init__(self, width=1300, height=900, arguments=(), zone=None, firefox=False):
-        """`arguments` are for Chromium. `zone` is a time zone."""
+    def __init__(self, width=1300, height=900, arguments=(), zone=None, firefox=False, patient=True):
+        """`zone` is a time zone. Only Chromium takes `arguments`, and `patient`, which lifts the web UI's timeouts."""
         environment = {"TZ": zone} if zone else {}
         if firefox:
             self.driver = webdriver.Remote(Marionette(environment), options=webdriver.FirefoxOptions())
@@ -32,6 +41,8 @@ class Browser:
             options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
             service = Service("/usr/bin/chromedriver", env={**os.environ, **environment})
             self.driver = webdriver.Chrome(options=options, service=service)
+            if patient:
+                self.driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": WAIT_FOR_RESPONSES})
         self.driver.set_window_size(width, height)
 
     def close(self):
@@ -46,6 +57,17 @@ class Browser:
 
     def text(self, selector="main"):
         return " ".join(element.text for element in self.all(selector))
+
+    def click(self, selector: str) -> None:
+        """Clicks the first match, once it exists and nothing that is still loading can move it."""
+
+        def clicked() -> bool:
+            if self.all(".loading"):
+                return False
+            self.all(selector)[0].click()
+            return True
+
+        self.wait_for(selector, clicked)
 
     def question(self):
         """Returns the open confirmation dialog, or None."""

@@ -43,7 +43,8 @@ class Steps:
     @classmethod
     def setUpClass(cls) -> None:
         super().setUpClass()
-        cls.browser = Browser(arguments=["--ignore-certificate-errors"], zone=ZONE, firefox=cls.in_firefox)
+        arguments = ["--ignore-certificate-errors"]
+        cls.browser = Browser(arguments=arguments, zone=ZONE, firefox=cls.in_firefox, patient=False)
         cls.addClassCleanup(cls.browser.close)
 
     def setUp(self) -> None:

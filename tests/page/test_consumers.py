@@ -31,12 +31,12 @@ REWRITE = """
 class Views(GroupCalls):
     """Steps that the tests share. A row can be redrawn at any time, so each click is retried until it succeeds."""
 
-    scheme = "http"
+    scheme, patient = "http", True
 
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        cls.browser = Browser(arguments=["--ignore-certificate-errors"])
+        cls.browser = Browser(arguments=["--ignore-certificate-errors"], patient=cls.patient)
         cls.addClassCleanup(cls.browser.close)
 
     def setUp(self):
@@ -367,7 +367,7 @@ class LargeTest(Views, OwnCase):
 
 
 class FailoverTest(Views, OwnCase):
-    settings = STEADY_LEADER
+    settings, patient = STEADY_LEADER, False
 
     def test_a_follower_shows_groups_across_a_failover_and_reports_a_missing_leader(self):
         self.write("a")

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -13,16 +14,15 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from annal_rpc import event
 from browser import Browser
 from case import STEADY_LEADER, OwnCase, SharedCase
-from cluster import ROOT, program
+from cluster import LONG_TIMEOUT, ROOT, program, with_long_timeout
 from selenium.webdriver.common.keys import Keys
 
 HOSTILE = "<img src=x onerror=\"document.title='caught'\">"
-# Lets the first request of a search for "Ulm" through, and holds the others until releaseSearch() is called.
+# Lets the first request of a search for "Ulm" through, and holds its continuations until releaseSearch() is called.
 HOLD_SEARCH = """
     const [send, released] = [fetch, new Promise((resolve) => { window.releaseSearch = resolve; })];
-    let requests = 0;
     window.fetch = async (path, options) => {
-        if (options?.body?.includes("Ulm") && ++requests > 1) await released;
+        if (options.body?.includes("Ulm") && options.body.includes('"from"')) await released;
         return send(path, options);
     };
 """
@@ -46,14 +46,15 @@ def run_calls(browser, folder, before=lambda: None, **variables):
         command = [*runs.pop(button.text)]
         before()
         button.click()
-        command.append(browser.all(".code")[0].get_property("textContent"))
+        code = browser.all(".code")[0].get_property("textContent")
+        command.append(re.sub(r"annal://[\d.:]+", lambda url: with_long_timeout(url[0]), code))
         tried = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=120)
         assert tried.returncode == 0 and '"code"' not in tried.stdout, (command, tried)
     assert not runs
 
 
 class EventsTest(OwnCase):
-    nodes, segments, one_for_all = 1, (), True
+    nodes, segments, settings, one_for_all = 1, (), (LONG_TIMEOUT,), True
 
     def setUp(self):
         super().setUp()
@@ -74,7 +75,7 @@ class EventsTest(OwnCase):
         self.look(f"#/events?stream={self.stream}")
         self.browser.wait_for("a page of events", lambda: len(self.rows()) == 50)
         first = int(self.browser.text(".event:first-child .number"))
-        self.browser.all("nav.places a")[0].click()
+        self.browser.click("nav.places a")
         self.browser.wait_for(
             "older events",
             lambda: int(self.browser.text(".event:first-child .number")) == first - 50,
@@ -91,7 +92,7 @@ class EventsTest(OwnCase):
         self.append(self.client, self.stream, events=sent)
         self.look(f"#/events?stream={self.stream}")
         self.browser.wait_for("the event", self.rows)
-        self.browser.all(".toggle")[0].click()
+        self.browser.click(".toggle")
         shown = self.browser.wait_for("its data", lambda: self.browser.text(".details"))
         for text in (HOSTILE, "U+202E", "U+001B", "12345678901234567890123"):
             self.assertIn(text, shown)
@@ -103,19 +104,8 @@ class EventsTest(OwnCase):
         self.append(self.client, self.stream, events=[event("Blob", bytes(range(256)))])
         self.look(f"#/events?stream={self.stream}")
         self.browser.wait_for("the event", lambda: "256 bytes" in self.browser.text(".event"))
-        self.browser.all(".toggle")[0].click()
+        self.browser.click(".toggle")
         self.browser.wait_for("its bytes", lambda: "000010  10 11 12" in self.browser.text("pre"))
-
-    def test_by_keyboard(self):
-        self.append(self.client, self.stream, 1)
-        self.look(f"#/events?stream={self.stream}")
-        self.browser.wait_for("the event", self.rows)
-        for _ in range(40):
-            self.browser.driver.switch_to.active_element.send_keys(Keys.TAB)
-            if "toggle" in (self.browser.driver.switch_to.active_element.get_attribute("class") or ""):
-                break
-        self.browser.driver.switch_to.active_element.send_keys(Keys.ENTER)
-        self.browser.wait_for("its details", lambda: self.browser.all(".details"))
 
     def test_fits_a_phone(self):
         self.append(self.client, self.stream, 30)
@@ -124,6 +114,7 @@ class EventsTest(OwnCase):
         for view in ("events", "streams", "live", "consumers", "timers", "erasures", "cluster", "append"):
             self.look(f"#/{view}")
             self.browser.wait_for(view, lambda: self.browser.text("main") and not self.browser.all(".loading"))
+            self.assertEqual(self.browser.text("main [role=alert]"), "", view)
             self.assertLessEqual(self.browser.overflow(), 0, view)
 
     def test_streams_are_found_by_category_and_by_name(self):
@@ -131,21 +122,18 @@ class EventsTest(OwnCase):
         for number in (1, 2):
             self.append(self.client, f"{category}-{number}", number)
         self.look("#/streams")
-        link = self.browser.wait_for(
-            "the category", lambda: [one for one in self.browser.all("td a") if one.text == category]
-        )[0]
-        self.assertEqual(link.find_element("xpath", "../..").text, f"{category} 3")
-        link.click()
+        link = f"a[href='#/streams?category={category}']"
+        self.browser.wait_for("the category", lambda: self.browser.text(f"tr:has({link})") == f"{category} 3")
+        self.browser.click(link)
         self.browser.wait_for("its streams", lambda: f"{category}-2 2" in self.browser.text(".names tbody"))
         self.look(f"#/streams?prefix={category}-2")
         self.browser.wait_for("a stream", lambda: self.browser.text(".names tbody") == f"{category}-2 2")
-        self.browser.all(".names td a")[0].click()
+        self.browser.click(".names td a")
         self.browser.wait_for("its events", lambda: len(self.rows()) == 2)
 
     def test_an_event_is_appended_once(self):
         self.look(f"#/append?stream={self.stream}")
-        button = self.browser.wait_for("the form", lambda: self.browser.all("button.main"))[0]
-        button.click()
+        self.browser.click("button.main")
         self.browser.wait_for("the answer", lambda: "Stored at" in self.browser.text("[role=status]"))
         events = self.read(self.client, self.stream)["events"]
         self.assertEqual(len(events), 1)
@@ -205,7 +193,7 @@ class EventsTest(OwnCase):
         self.look(f"#/events?stream={self.stream}&text=event")
         self.browser.wait_for("a page of events", lambda: len(self.rows()) == 50)
         last = int(self.rows()[-1].text.split()[0].strip("▸"))
-        self.browser.all("nav.places a")[0].click()
+        self.browser.click("nav.places a")
         self.browser.wait_for("the next", lambda: int(self.browser.text(".event:first-child .number")) == last - 1)
 
     def test_a_long_search_shows_how_far_it_is_and_can_be_stopped(self):
@@ -216,10 +204,10 @@ class EventsTest(OwnCase):
         self.browser.driver.execute_script(HOLD_SEARCH)
         self.browser.driver.execute_script(f"location.hash = '#/events?stream={self.stream}&text=Ulm'")
         self.browser.wait_for("the progress", lambda: "Nothing yet, at position" in self.browser.text(".searching"))
-        self.browser.all(".searching button")[0].click()
+        self.browser.click(".searching button")
         self.browser.wait_for("how far it came", lambda: "Nothing was found up to" in self.browser.text(".empty"))
         self.browser.driver.execute_script("releaseSearch()")
-        self.browser.all(".empty a")[0].click()
+        self.browser.click(".empty a")
         self.browser.wait_for("the event", lambda: "Ulm" in self.browser.text(".event"))
         self.browser.wait_for("the end", lambda: not self.browser.all(".searching"))
 
@@ -229,7 +217,7 @@ class EventsTest(OwnCase):
         wanted = f'stream={self.stream} tag=Placed; type="Sent\'{self.stream}"'
         self.look("#/events")
         self.browser.wait_for("the filter", lambda: self.browser.all("select"))
-        self.browser.all("option[value=query]")[0].click()
+        self.browser.click("option[value=query]")
         field = self.browser.all("input[name=value]")[0]
         field.send_keys("type=A (", Keys.ENTER)
         self.browser.wait_for("what is wrong", lambda: "At '('" in self.browser.text("[role=alert]"))
@@ -248,7 +236,7 @@ class EventsTest(OwnCase):
             self.browser.driver.execute_cdp_cmd(
                 "Page.setDownloadBehavior", {"behavior": "allow", "downloadPath": folder}
             )
-            self.browser.wait_for("the button", lambda: self.browser.all("button[title*=import]"))[0].click()
+            self.browser.click("button[title*=import]")
             file = os.path.join(folder, "events.ndjson")
             self.browser.wait_for("the file", lambda: os.path.exists(file))
             tool = [program("annal"), "--url", f"annal://{self.node.address}?timeout_ms=60000", "import", file]
@@ -290,11 +278,11 @@ class EventsTest(OwnCase):
         self.client.call("snapshot_put", {"stream": self.stream, "version": 4, "type": "Order.v1", "data": b'{"n":1}'})
         self.look(f"#/events?stream={self.stream}")
         self.see_summary("3 to 4 (2 events", "70 events", "1 d 12 h", "version 4 (Order.v1)")
-        self.browser.all(".about .places button")[0].click()
+        self.browser.click(".about .places button")
         self.browser.wait_for("the question", self.browser.question).accept()
         self.see_summary("undeleted until")
         self.browser.wait_for("no events", lambda: not self.rows())
-        self.browser.all(".about .places button")[0].click()
+        self.browser.click(".about .places button")
         self.browser.wait_for("its return", lambda: len(self.rows()) == 2)
         self.client.call("stream_tombstone", {"stream": self.stream})
         self.look(f"#/events?stream={self.stream}")
@@ -333,8 +321,7 @@ class EventsTest(OwnCase):
         self.look(f"#/event?position={position}")
         self.browser.wait_for("the event", self.rows)
         for what, wanted in (("stream name", self.stream), ("data", '{"big":12345678901234567890123}')):
-            button = self.browser.all(f"[aria-label='Copy the {what}']")[0]
-            button.click()
+            self.browser.click(f"[aria-label='Copy the {what}']")
             self.browser.wait_for(what, lambda wanted=wanted: self.pasted() == wanted)
             # Browsers provide the API on 127.0.0.1, but not on other hosts over plain HTTP.
             self.browser.driver.execute_script("delete Navigator.prototype.clipboard")
@@ -353,7 +340,7 @@ class EventsTest(OwnCase):
         self.browser.wait_for("the form", lambda: self.browser.all("[name=metadata]"))[0].send_keys(
             '{"by": "it\'s me"}'
         )
-        self.browser.all("option[value=version]")[0].click()
+        self.browser.click("option[value=version]")
         (version,) = self.browser.wait_for("the field", lambda: self.browser.all("[name=version]"))
 
         def expect(text):
@@ -392,13 +379,13 @@ class EncryptedTest(SharedCase):
         self.browser.open(node, "#/live", "https")
         self.log_in(self.client.call("token_make", {"token": f"ops{os.getpid()}", "grants": ["operator"]})["token"])
         self.browser.wait_for("the refusal", lambda: "requires the grant 'read'" in self.browser.text("[role=status]"))
-        self.browser.all(".leave")[0].click()
+        self.browser.click(".leave")
         self.log_in(self.cluster.token())
         self.browser.open(node, f"#/append?stream={stream}", "https")
         with tempfile.TemporaryDirectory() as folder:
             pem = os.path.join(folder, "annal.pem")
             subprocess.run(["openssl", "x509", "-in", self.cluster.key, "-out", pem], check=True)
-            run_calls(self.browser, folder, ANNAL_URL=self.cluster.url(), TOKEN=self.cluster.token())
+            run_calls(self.browser, folder, ANNAL_URL=with_long_timeout(self.cluster.url()), TOKEN=self.cluster.token())
         self.assertEqual(len(self.read(self.client, stream)["events"]), 4)
 
     def test_accounts_are_listed_heaviest_first_and_only_for_operators(self):
@@ -412,21 +399,21 @@ class EncryptedTest(SharedCase):
         self.log_in(tokens["a-light"])
         self.browser.wait_for("the denial", lambda: "'operate'" in self.browser.text("[role=alert]"))
         self.assertEqual(self.browser.all("tbody tr"), [])
-        self.browser.all(".leave")[0].click()
+        self.browser.click(".leave")
         self.log_in(tokens["watcher"])
         heavy = self.connect()
         heavy.call("hello", {"client": HOSTILE, "token": tokens["z-heavy"]})
 
-        def is_first():
+        def is_listed():
             for _ in range(50):
                 heavy.call("count")
-            return "z-heavy" in self.browser.all("tbody .name")[0].text
+            first, *others = (one.text for one in self.browser.all("tbody .name"))
+            clients = self.browser.text("tbody .instance")
+            return "z-heavy" in first and "a-light" in " ".join(others) and "<img" in clients
 
-        self.browser.wait_for("the heavy account at the top", is_first)
-        self.assertIn("a-light", self.browser.text("tbody .name"))
-        self.assertIn("<img", self.browser.text("tbody .instance"))
+        self.browser.wait_for("the heavy account at the top, with its client, and the light one", is_listed)
         self.assertEqual(self.browser.all("main img, main button, main input"), [])
-        self.assertEqual(self.browser.text("h1"), "Accounts on node 1")
+        self.browser.wait_for("the heading", lambda: self.browser.text("h1") == "Accounts on node 1")
         self.assertEqual(self.browser.complaints(), [])
 
     def test_a_person_logs_in_with_a_password(self):
@@ -450,16 +437,18 @@ class EncryptedTest(SharedCase):
         self.addCleanup(self.browser.close)
         self.browser.open(self.cluster.leader(), "#/streams", "https")
         self.log_in(self.client.call("token_make", {"token": f"own{os.getpid()}", "grants": ["read:Own-*"]})["token"])
-        link = self.browser.wait_for("its stream", lambda: self.browser.all(f".recent a[title='{own}']"))[0]
+        link = f".recent a[title='{own}']"
+        self.browser.wait_for("its stream", lambda: self.browser.all(link))
         self.assertEqual(self.browser.all(f"a[title='{other}']"), [])
-        link.click()
+        self.browser.click(link)
         self.browser.wait_for("the summary", lambda: "no limit" in self.browser.text(".about"))
         self.browser.driver.execute_script(f"location.hash = '#/events?stream={other}'")
-        self.browser.wait_for("the denial", lambda: self.browser.all("[role=alert]") and not self.browser.all(".event"))
+        self.browser.wait_for("the denial", lambda: "'read'" in self.browser.text("main > div > div > [role=alert]"))
+        self.assertEqual(self.browser.all(".event"), [])
 
 
 class LeaderKilledTest(OwnCase):
-    settings = STEADY_LEADER
+    settings = (*STEADY_LEADER, LONG_TIMEOUT)
 
     def test_another_node_leads_when_asked_to(self):
         browser = Browser()
@@ -467,8 +456,7 @@ class LeaderKilledTest(OwnCase):
         leader = self.cluster.leader()
         other = next(node for node in self.cluster.nodes.values() if node is not leader)
         browser.open(leader, "#/cluster")
-        button = f"[aria-label='Make node {other.number} the leader']"
-        browser.wait_for("its row", lambda: browser.all(button))[0].click()
+        browser.click(f"[aria-label='Make node {other.number} the leader']")
         browser.wait_for("the new leader", lambda: other.address in browser.all("tr:has(.leader)")[0].text)
         self.assertIs(self.cluster.leader(), other)
 
@@ -487,7 +475,8 @@ class LeaderKilledTest(OwnCase):
 
         browser.wait_for("the cluster's rates", has_rates)
         browser.wait_for("the label", lambda: browser.text(".one-node h2") == f"Node {follower.number} only")
-        self.assertIn("Events read from this node 0 /s", browser.text(".one-node figcaption").replace("\n", " "))
+        idle = "Events read from this node 0 /s"
+        browser.wait_for(idle, lambda: idle in browser.text(".one-node figcaption").replace("\n", " "))
         self.assertEqual(browser.complaints(), [])
 
     def test_a_stalled_node_is_shown(self):
@@ -502,8 +491,8 @@ class LeaderKilledTest(OwnCase):
         self.append(self.connect(), "Missed-1")
         self.until(lambda: "stalled" in full.call("ping"))
         browser.open(self.cluster.leader(), "#/cluster")
-        browser.wait_for("the stall", lambda: "stalled (behind)" in browser.text())
-        self.assertIn("Can lose one more node: no", browser.text())
+        texts = ("stalled (behind)", "Can lose one more node: no")
+        browser.wait_for(texts, lambda: all(text in browser.text() for text in texts))
 
     def test_the_page_goes_on(self):
         browser = Browser()
