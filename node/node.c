@@ -220,6 +220,7 @@ static enum node_exit exit_of_replica(int status)
 	case -EEXIST:
 		return NODE_EXIT_OTHER;
 	case -EINVAL:
+	case -ENOSYS:
 		return NODE_EXIT_USAGE;
 	default:
 		return node_exit_of_data(status);
@@ -346,17 +347,27 @@ static void note_account(void *has_accounts, struct span bytes)
 				 account_parse(&record, &account) != 0 || !account.deleted;
 }
 
+static int reject_accounts(struct error *error)
+{
+	return error_set(error, -ENOSYS,
+			 "the store has users or tokens, but this node has no cluster key, so it "
+			 "would require no login. " CERTIFICATES_REMEDY);
+}
+
+/* After a crash, the only accounts may be in Raft entries that were never flushed to the store. */
+static int check_command_has_no_accounts(void *node, struct span command, struct error *error)
+{
+	(void)node;
+	return accounts_are_in_command(command) ? reject_accounts(error) : 0;
+}
+
 /* Returns -ENOSYS if the store has accounts, which a node without a cluster key would ignore. */
 static int check_has_no_accounts(struct node *node, struct error *error)
 {
 	bool has_accounts = false;
 	int status = accounts_visit(node->store, note_account, &has_accounts, error);
 
-	if (status != 0 || !has_accounts)
-		return status;
-	return error_set(error, -ENOSYS,
-			 "the store has users or tokens, but this node has no cluster key, so it "
-			 "would require no login. " CERTIFICATES_REMEDY);
+	return status == 0 && has_accounts ? reject_accounts(error) : status;
 }
 
 /* With a cluster key, clients must authenticate. */
@@ -397,6 +408,7 @@ static int start_replica(struct node *node, struct error *error)
 		.node_id = settings->node_id,
 		.peer_listen = settings->peer_address,
 		.identity = node->identity,
+		.same_user_only = settings->same_user_only,
 		.first_level = (uint16_t)level_watch_allowed_here(node),
 		.auto_join = settings->auto_join,
 		.joins_as_voter = is_joining > 0,
@@ -416,6 +428,8 @@ static int start_replica(struct node *node, struct error *error)
 		.fail = on_fail,
 	};
 
+	if (node->access == NULL && !certificates_may_be_open(settings))
+		options.check_unapplied = check_command_has_no_accounts;
 	snprintf(options.peer_advertise, sizeof options.peer_advertise, "%.*s",
 		 ADDRESS_TEXT_BYTES - 1, settings->peer_advertise);
 	snprintf(options.client_advertise, sizeof options.client_advertise, "%.*s",

@@ -77,6 +77,7 @@ struct replica_options {
 	uint64_t node_id;
 	struct address peer_listen;
 	struct tls_identity *identity; /* NULL: nodes do not encrypt. Must outlive the replica. */
+	bool same_user_only;           /* see base/socket_owner.h */
 	char peer_advertise[ADDRESS_TEXT_BYTES];
 	char client_advertise[ADDRESS_TEXT_BYTES];
 	/* "1=host:peer/host:client,2=…"; "" with one node: itself. */
@@ -103,6 +104,11 @@ struct replica_options {
 	 * replica_resume(). This is called with a newer manifest only after that.
 	 */
 	void (*pull)(void *arg, const struct manifest *manifest);
+	/*
+	 * Optional. Sees each command of the log that the store lacks, before replica_start() returns. A negative result fails the
+	 * start.
+	 */
+	int (*check_unapplied)(void *arg, struct span command, struct error *error);
 	/* The node must stop now with this message, and write nothing more. */
 	void (*fail)(void *arg, const struct error *error);
 };

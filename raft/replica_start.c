@@ -18,6 +18,7 @@
 #include "base/memory.h"
 #include "base/random.h"
 #include "raft/format/configuration.h"
+#include "raft/format/payload.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -231,6 +232,26 @@ void replica_step_repair(struct replica *replica)
 		guard_accept_loss(replica->instance->guard);
 }
 
+static int check_unapplied(const struct replica *replica, uint64_t applied_index,
+			   struct error *error)
+{
+	struct raft *raft = &replica->instance->raft;
+	int status = 0;
+
+	for (uint64_t index = applied_index + 1; status == 0 && index <= raft_last_index(raft);
+	     index++) {
+		const struct raft_entry *entry = guard_entry(raft, index);
+		struct payload payload;
+
+		if (entry != NULL && entry->type == RAFT_COMMAND &&
+		    payload_open(span_of(entry->buf.base, entry->buf.len), index, &payload,
+				 error) == 0)
+			status = replica->options.check_unapplied(replica->options.arg,
+								  payload.body, error);
+	}
+	return status;
+}
+
 int replica_open_instance(struct replica *replica, bool bootstrap, struct error *error)
 {
 	struct instance_options options = {
@@ -262,6 +283,8 @@ int replica_open_instance(struct replica *replica, bool bootstrap, struct error 
 
 	if (status == 0)
 		status = open_with(replica, &options, !has_log, error);
+	if (status == 0 && replica->starting && replica->options.check_unapplied != NULL)
+		status = check_unapplied(replica, store.applied_index, error);
 	if (status < 0)
 		return status;
 	/* A file that was left over from an earlier incident says nothing about this write. */
@@ -510,6 +533,7 @@ static int open_parts(struct replica *replica, struct error *error)
 					      .listen = replica->options.peer_listen,
 					      .node_id = replica->options.node_id,
 					      .heartbeat_ms = replica->options.heartbeat_ms,
+					      .same_user_only = replica->options.same_user_only,
 					      .identity = replica->options.identity};
 	struct roster roster;
 	int status = read_roster(replica, &roster, error);

@@ -156,7 +156,8 @@ const char *access_bootstrap_problem(const struct access *access)
 	       "or start the node with --reset-login";
 }
 
-bool access_is_last_admin(struct access *access, enum account_kind kind, struct span name)
+bool access_is_last_admin(struct access *access, enum account_kind kind, struct span name,
+			  struct span *remaining)
 {
 	char who[ACCOUNT_WHO_BYTES];
 
@@ -167,7 +168,13 @@ bool access_is_last_admin(struct access *access, enum account_kind kind, struct 
 	const struct account_entry *entry =
 		account_table_find(&access->accounts, span_of_string(who));
 
-	return entry != NULL && entry->is_admin && access->accounts.admin_count == 1;
+	if (entry == NULL || !entry->is_admin)
+		return false;
+	const struct account_entry *other = account_table_other_admin(&access->accounts, entry);
+
+	if (other != NULL)
+		*remaining = buffer_span(&other->record);
+	return other == NULL;
 }
 
 static void end_bootstrap_principals(struct access *access)

@@ -53,8 +53,10 @@ void access_end_session(struct session *session);
 bool access_is_stranger(const struct access *access, const struct session *session);
 /*
  * Returns whether this account alone keeps the bootstrap token disabled. Returns false with reset-login, and if `access` is NULL.
+ * If another administrator would remain, sets *remaining to that account's current record, which is valid until the next call into `access`.
  */
-bool access_is_last_admin(struct access *access, enum account_kind kind, struct span name);
+bool access_is_last_admin(struct access *access, enum account_kind kind, struct span name,
+			  struct span *remaining);
 /* Returns the position of the newest account record that this node has applied, or 0. */
 uint64_t access_position(struct access *access);
 

@@ -53,6 +53,21 @@ struct account_entry *account_table_add(struct account_table *table, const char 
 	return entry;
 }
 
+const struct account_entry *account_table_other_admin(const struct account_table *table,
+						      const struct account_entry *entry)
+{
+	for (size_t i = 0; i < table->entries.slots_count; i++)
+		for (struct hash_table_link *link = table->entries.slots[i]; link != NULL;
+		     link = link->next) {
+			const struct account_entry *other =
+				CONTAINER_OF(link, struct account_entry, link);
+
+			if (other->is_admin && other != entry)
+				return other;
+		}
+	return NULL;
+}
+
 bool account_grants_are_admin(struct span text)
 {
 	struct grants grants;

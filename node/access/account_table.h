@@ -51,6 +51,9 @@ void account_table_update(struct account_table *table,
 struct account_entry *account_table_find(const struct account_table *table, struct span who);
 /* Returns the entry with that name, which is created empty if there is none. */
 struct account_entry *account_table_add(struct account_table *table, const char *who);
+/* Returns an administrator other than `entry`, or NULL. */
+const struct account_entry *account_table_other_admin(const struct account_table *table,
+						      const struct account_entry *entry);
 /* Returns whether these grants, a MessagePack array, make an administrator. */
 bool account_grants_are_admin(struct span text);
 void account_write_who(enum account_kind kind, struct span name, char who[ACCOUNT_WHO_BYTES]);

@@ -1,5 +1,10 @@
 #include "node/access/accounts.h"
 
+#include "base/memory.h"
+#include "storage/format/command.h"
+#include "storage/format/pack.h"
+#include "storage/format/system_record.h"
+
 #include <errno.h>
 
 #define PAGE_NAMES 256u
@@ -117,4 +122,36 @@ int accounts_visit(struct store *store, void (*visit)(void *arg, struct span rec
 	int rc = visit_kind(store, ACCOUNT_USER, &visitor, error);
 
 	return rc != 0 ? rc : visit_kind(store, ACCOUNT_TOKEN, &visitor, error);
+}
+
+static bool is_account_write(const struct command_section *section)
+{
+	struct expectation expected;
+	struct error error;
+
+	return section->tag == COMMAND_EXPECTATION &&
+	       command_parse_expectation(section->content, &expected, &error) == 0 &&
+	       expected.written &&
+	       (span_extends(expected.stream, SYSTEM_USER_PREFIX) ||
+		span_extends(expected.stream, SYSTEM_TOKEN_PREFIX));
+}
+
+bool accounts_are_in_command(struct span body)
+{
+	struct command_section section;
+	struct command command;
+	struct span sections;
+	struct error error;
+	uint8_t *unpacked = NULL;
+	size_t size = 0;
+	bool has_account = false;
+
+	if (command_is_packed(body) && pack_open(body, &unpacked, &size, &error) == 0)
+		body = span_of(unpacked, size);
+	if (!command_is_packed(body) && command_parse(body, &command, &error) == 0)
+		while (command_next_item(&command.items, &sections))
+			while (command_next_section(&sections, &section))
+				has_account |= is_account_write(&section);
+	memory_free(unpacked);
+	return has_account;
 }

@@ -22,6 +22,8 @@ int account_find(struct store *store, enum account_kind kind, struct span name,
 /* Calls `visit` with the last record of every user and token, including deleted ones. Returns 0 or a negative errno. */
 int accounts_visit(struct store *store, void (*visit)(void *arg, struct span record), void *arg,
 		   struct error *error);
+/* Returns whether a command of the Raft log writes to a user or token. A malformed command writes to none. */
+bool accounts_are_in_command(struct span body);
 
 /* NULL when a user or token may be called so, else what is wrong with it, as the end of a sentence. */
 const char *account_name_problem(struct span name);

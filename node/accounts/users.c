@@ -6,7 +6,8 @@
  *        └─────────────────────────────── no ◄──────────────────────────┘
  *
  * What is stored is the last record of the stream of that name (storage/format/access_record.h). Each change holds only if
- * that stream is still at the version that the worker saw, so two changes at once never lose one.
+ * that stream is still at the version that the worker saw, so two changes at once never lose one. Removing an administrator
+ * also requires that another one is unchanged, so two removals at once never leave none.
  */
 #include "base/assert.h"
 #include "base/log.h"
@@ -237,7 +238,7 @@ static void run_look(struct work *work)
 
 /* ---- the proposal ---- */
 
-static bool removes_last_admin(const struct change *change)
+static bool removes_last_admin(const struct change *change, struct span *remaining_admin)
 {
 	bool takes_grant = change->kind == CHANGE_DELETE ||
 			   (change->kind == CHANGE_PUT && change->grants.data != NULL &&
@@ -245,16 +246,16 @@ static bool removes_last_admin(const struct change *change)
 
 	return takes_grant && !change->found.account.deleted &&
 	       access_is_last_admin(change->write.request->node->access, change->account,
-				    change->name);
+				    change->name, remaining_admin);
 }
 
 /* Sets the refusal, if there is one. Returns true if a record is to be written. */
-static bool judge(struct change *change)
+static bool judge(struct change *change, struct span *remaining_admin)
 {
 	bool there = !change->found.account.deleted;
 
 	change->refusal = change->refused_argument = NULL;
-	if (removes_last_admin(change)) {
+	if (removes_last_admin(change, remaining_admin)) {
 		change->refusal =
 			"this is the last administrator, without which the bootstrap token "
 			"would have full access again; create another administrator first";
@@ -312,6 +313,17 @@ static struct account wanted_account(const struct change *change)
 	return account;
 }
 
+static void expect_unchanged(struct buffer *item, struct span account_record)
+{
+	struct record record;
+
+	if (account_record.size > 0 && record_parse(account_record, &record) == 0)
+		command_item_add_expectation(item,
+					     &(struct expectation){.kind = EXPECTATION_VERSION,
+								   .version = record.version,
+								   .stream = record.stream});
+}
+
 /* What the worker saw must still hold when this is decided. */
 static void make_item(struct change *change)
 {
@@ -319,17 +331,19 @@ static void make_item(struct change *change)
 				       .version = change->found.version};
 	struct buffer *item = &change->write.item, text;
 	struct record_fields fields;
+	struct span remaining_admin = {0};
 	uint8_t id[UUID_BYTES];
 	size_t offset = command_item_begin(item);
 	struct account account =
 		change->kind == CHANGE_LIMITS ? with_limits(change) : wanted_account(change);
 
 	buffer_init(&text);
-	if (judge(change)) {
+	if (judge(change, &remaining_admin)) {
 		account_fields(change->account, change->name, &account, id, &text, &fields);
 		expected.written = true;
 		expected.stream = fields.stream;
 		command_item_add_expectation(item, &expected);
+		expect_unchanged(item, remaining_admin);
 		command_item_add_record(item, &fields);
 	} else {
 		system_stream_name(account_stream_prefix(change->account), change->name, &text);

@@ -143,6 +143,9 @@ static const struct setting rows[] = {
 	       "them full access. Without cluster-key-file, a node requires it to listen on a "
 	       "network "
 	       "address, or to serve a store that has accounts."),
+	SWITCH("security", "same-user-only", same_user_only, "no",
+	       "Whether to accept connections only from this machine's processes that run as the "
+	       "node's user or as root. It protects a temporary node that has no cluster key."),
 	TEXT("security", "kurrent-acl", kurrent_acl, "refuse", "MODE", true,
 	     "What to do when a KurrentDB client writes stream metadata that contains $acl, which "
 	     "annal does not enforce: refuse the write, or ignore the ACL."),

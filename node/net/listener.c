@@ -5,6 +5,7 @@
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/socket_owner.h"
 #include "node/core/core.h"
 #include "node/net/account_report.h"
 #include "node/net/connection.h"
@@ -252,6 +253,11 @@ static bool accept_one(struct listener *listener, uint32_t index)
 			return false;
 		}
 		return errno != EAGAIN && errno != EWOULDBLOCK;
+	}
+	if (node->settings.same_user_only && !socket_peer_is_own_user(fd)) {
+		node->counters->connections_refused++;
+		close(fd);
+		return true;
 	}
 	if (refuse_beyond_limits(listener, fd, http_only))
 		return true;

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/socket_owner.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -38,6 +39,14 @@ static void count_incoming(const struct transport *transport, uint32_t *all, uin
 		}
 }
 
+static bool is_of_allowed_user(const struct transport *transport, const uv_tcp_t *tcp)
+{
+	int fd = -1;
+
+	return !transport->options.same_user_only ||
+	       (uv_fileno((const uv_handle_t *)tcp, &fd) == 0 && socket_peer_is_own_user(fd));
+}
+
 static void on_connection(uv_stream_t *listener, int status)
 {
 	struct transport *transport = listener->data;
@@ -51,7 +60,7 @@ static void on_connection(uv_stream_t *listener, int status)
 	connection->incoming = true;
 	connection->deadline_ms = clock_monotonic_ms() + LIMIT_HANDSHAKE_MS;
 	if (uv_accept(listener, (uv_stream_t *)&connection->tcp) < 0 || all >= TRANSPORT_INCOMING ||
-	    ungreeted >= TRANSPORT_UNGREETED) {
+	    ungreeted >= TRANSPORT_UNGREETED || !is_of_allowed_user(transport, &connection->tcp)) {
 		transport_connection_close(connection);
 		return;
 	}

@@ -56,6 +56,7 @@ struct transport_options {
 	 * the transport.
 	 */
 	struct tls_identity *identity;
+	bool same_user_only;   /* see base/socket_owner.h */
 	uint64_t heartbeat_ms; /* 0: only complete messages are delivered */
 	void *arg;
 	/* Fill in the HELLO for this peer. */

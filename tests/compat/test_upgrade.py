@@ -1,8 +1,11 @@
 """A cluster goes from release 1.3 to this version node by node, and back, and stays available."""
 
+import subprocess
+import sys
 import unittest
+from typing import Any
 
-from nodes import BUILD, LEVEL_LOWEST, digest_at, level_of, use_build
+from nodes import BUILD, HERE, LEVEL_LOWEST, annal_rpc, cluster_module, digest_at, level_of, run_tool, use_build
 from release import BASELINE
 from release_build import build_of
 from released_case import ReleasedCase
@@ -48,6 +51,51 @@ class UpgradeTest(unittest.TestCase):
     def assert_covered(self, upgrade: Upgrade) -> None:
         self.assertLessEqual(MIXTURES, upgrade.led)
         self.assertGreater(upgrade.world.counts["ok"], APPENDS_MIN)
+
+
+class OpenClusterTest(unittest.TestCase):
+    """A cluster without a key that listens on all addresses, in a network namespace of its own."""
+
+    def test_node_by_node_after_allow_plain_was_set_on_the_release(self) -> None:
+        isolated = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+        if subprocess.run([*isolated, "true"], capture_output=True, check=False).returncode != 0:
+            self.skipTest("requires iproute2 and a network namespace")
+        command = [*isolated, sys.executable, "-B", f"{HERE}/run.py", "test_upgrade.OpenClusterTest.upgrade"]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+    def upgrade(self) -> None:
+        """Runs inside the namespace."""
+        cluster = cluster_module.Cluster(3, [cluster_module.LONG_TIMEOUT, *cluster_module.SMALL_SEGMENTS])
+        self.addCleanup(cluster.close)
+        use_build(cluster, build_of(BASELINE))
+        cluster.start()
+        stored: list[str] = []
+
+        def restart(node: Any, build: str) -> None:
+            node.stop()
+            use_build(cluster, build)
+            node.configure("security", "allow-plain", "yes")
+            node.configure("client", "client-listen", node.address.replace("127.0.0.1", "0.0.0.0"))
+            node.configure("client", "client-advertise", node.address)
+            node.restart()
+            for client in build_of(BASELINE), BUILD:
+                stored.append(f"Step{len(stored)}")
+                done = run_tool(client, "append", "Order-1", "--type", stored[-1], "--data", "{}", url=cluster.url())
+                self.assertEqual(done.returncode, 0, done.stderr)
+            cluster.wait_converged()
+
+        for build in build_of(BASELINE), BUILD:
+            for node in cluster.nodes.values():
+                restart(node, build)
+        for node in cluster.nodes.values():
+            events = node.call("read_stream", {"stream": "Order-1", "consistency": "linearizable"})["events"]
+            self.assertEqual([event[annal_rpc.TYPE] for event in events], stored)
+        node.stop()
+        node.configure("security", "allow-plain", None)
+        process = node.launch()
+        self.addCleanup(process.kill)
+        self.assertIn("has no cluster key", process.communicate(timeout=60)[0])
 
 
 class PullTest(ReleasedCase):

@@ -2,6 +2,7 @@
  * `annal preload`: creates the data directory of a new cluster with an imported history. A secure
  * cluster cannot import old timestamps, because the audit entry of the login is already later. So
  * the import goes to a temporary node without a cluster key, whose backup is then restored.
+ * That node requires no login, so it accepts connections only from this user.
  *
  * A failure at any step removes the temporary files, except that the backup outlasts a failed restore with --tags: correcting a
  * rule must not take another import. The children are killed if this process dies.
@@ -297,6 +298,7 @@ static pid_t start_node(const struct preload *preload)
 				      "--tls-key-file=",
 				      "--providers-file=",
 				      "--allow-plain=no",
+				      "--same-user-only=yes",
 				      "--reset-login=no",
 				      "--log-level=error",
 				      config != NULL ? "--config" : NULL,

@@ -1,9 +1,10 @@
 """No one gets in without a login, unless the operator has asked for that."""
 
+import contextlib
 import os
 import time
 
-from annal_rpc import Connection
+from annal_rpc import Connection, ConnectionLost, RpcError
 from case import OwnCase
 from test_backup import USAGE
 
@@ -38,6 +39,31 @@ class OpenNodeTest(OwnCase):
         node.restart()
         with Connection(node.address) as connection:
             self.assertEqual([token["token"] for token in connection.call("token_list")["tokens"]], ["reader"])
+
+    def test_an_account_that_is_only_in_the_raft_log_counts_too(self):
+        node = self.cluster[1]
+        node.call("token_make", {"token": "reader", "grants": ["read:*"]})
+        node.kill()
+        self.assert_rejected("allow-plain = yes", "--cluster-key-file=")
+        node.restart()
+        self.cluster.wait_writable()
+        self.assertEqual([token["token"] for token in node.call("token_list")["tokens"]], ["reader"])
+
+    def test_two_simultaneous_removals_leave_one_administrator(self):
+        survivor = "first"
+        admin = self.with_token(self.cluster[1].call("token_make", {"token": survivor, "grants": ["admin"]})["token"])
+        for name in map(str, range(10)):
+            other = self.with_token(admin.call("token_make", {"token": name, "grants": ["admin"]})["token"])
+            calls = [admin.begin("token_revoke", {"token": name}), other.begin("token_revoke", {"token": survivor})]
+            for call in calls:
+                with contextlib.suppress(RpcError, ConnectionLost):
+                    call.wait()
+            left = []
+            for connection in admin, other:
+                with contextlib.suppress(RpcError, ConnectionLost, OSError):
+                    left.append((connection, connection.call("token_list")["tokens"]))
+            self.assertEqual([len(tokens) for _, tokens in left], [1])
+            admin, survivor = left[0][0], left[0][1][0]["token"]
 
     def test_a_key_that_all_users_can_read_is_rejected(self):
         self.cluster[1].stop()

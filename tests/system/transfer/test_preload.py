@@ -1,5 +1,6 @@
 """`annal preload` creates a secure cluster whose imported events keep their timestamps."""
 
+import contextlib
 import json
 import os
 import re
@@ -7,6 +8,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import unittest
 
 from cluster import program
 from test_login import LoginCase
@@ -48,6 +50,28 @@ class PreloadTest(Tool, LoginCase):
     def test_the_history_keeps_its_timestamps(self):
         self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
         self.assert_has_history()
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can connect as another user")
+    def test_the_temporary_node_serves_only_its_own_user(self):
+        process, (host, port) = self.start_script('echo "$ANNAL_URL"; exec sleep 600')
+
+        def is_served(user, family):
+            try:
+                os.seteuid(user)  # a socket belongs to the user that creates it
+                client = socket.socket(family)
+            finally:
+                os.seteuid(0)
+            with client, contextlib.suppress(ConnectionError):
+                client.settimeout(60)
+                client.connect((host if family == socket.AF_INET else f"::ffff:{host}", port))
+                client.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                return client.recv(4) == b"HTTP"
+            return False
+
+        for family in [socket.AF_INET, *[socket.AF_INET6] * os.path.exists("/proc/net/tcp6")]:
+            self.assertEqual((is_served(0, family), is_served(65534, family)), (True, False), family)
+        process.terminate()
+        process.wait(60)
 
     def test_a_failed_import_creates_nothing(self):
         for command in ([program("annal"), "import", self.file("{}")], [os.path.join(self.work, "absent")]):
