@@ -669,9 +669,10 @@ int restore_run(struct restore *restore)
 		status = try_tags(restore, &error);
 	if (status == 0)
 		status = check_later_tags(restore, &error);
+	if (status == 0 && !restore->join)
+		status = restore_check_repairs(restore, &error);
 	if (status != 0)
 		return reject(restore, status, &error);
-	restore_consumers_report(&restore->consumers, &restore->undo);
 	status = choose_cluster_name(restore, &error);
 	if (status != 0)
 		return reject(restore, status, &error);

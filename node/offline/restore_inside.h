@@ -25,6 +25,7 @@ struct restore {
 	bool joins_itself;      /* --replace: settings.node_id is a random ID */
 	struct backup_survey survey;
 	bool is_surveyed;
+	bool accepts_warnings;             /* the operator will repair what the restore cannot */
 	bool has_snapshots, lacks_records; /* among the surveyed items */
 	struct backup_undo undo;
 	struct restore_consumers consumers;
@@ -44,6 +45,8 @@ int restore_run(struct restore *restore);
 /* restore_report.c */
 void restore_print_plan(const struct restore *restore);
 void restore_print_erasures(const struct restore *restore);
+/* Prints what the operator must repair after the start. Returns -EINVAL if there is such work and it was not accepted. */
+int restore_check_repairs(const struct restore *restore, struct error *error);
 void restore_print_contents(const struct restore *restore);
 /* Prints at most one line per second. */
 void restore_print_progress(struct restore *restore, const char *what, uint64_t done,

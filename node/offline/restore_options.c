@@ -39,6 +39,7 @@ static const char usage[] =
 	"  --tags FILE       add tags to the events of a backup file, by the rules in FILE;\n"
 	"                    with --dry-run and without BACKUP, only check the syntax of FILE\n"
 	"  --allow-missed    with --tags: continue although a rule cannot tag some of its events\n"
+	"  --accept-warnings  restore although tags, consumers or streams need a repair afterward\n"
 	"  --dry-run         print what would be restored, and create nothing\n"
 	"  --join            prepare a new node to be added to the existing cluster. BACKUP can\n"
 	"                    also be a member's data directory or data.mdb, from a stopped node\n"
@@ -93,6 +94,7 @@ static int check_tag_options(const struct restore *restore, bool has_until, stru
 static int take_options(struct restore *restore, int *argc, char **argv, struct error *error)
 {
 	restore->join = subcommand_take_flag(argc, argv, "--join");
+	restore->accepts_warnings = subcommand_take_flag(argc, argv, "--accept-warnings");
 	restore->joins_itself = subcommand_take_flag(argc, argv, "--replace");
 	restore->is_dry_run = subcommand_take_flag(argc, argv, "--dry-run");
 	restore->allows_unverified = subcommand_take_flag(argc, argv, "--allow-unverified");

@@ -8,6 +8,7 @@
 #include "node/cluster/auto_join.h"
 #include "storage/backup/backup.h"
 #include "storage/format/retention_record.h"
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
@@ -140,9 +141,11 @@ static void print_unverified(const struct restore *restore)
 		"`annal erase STREAM --versions 1` after the node has started\n");
 }
 
-static void warn_of_tags(const struct restore *restore)
+/* Returns whether it has printed a warning. */
+static bool warn_of_tags(const struct restore *restore)
 {
 	const struct backup_survey *survey = &restore->survey;
+	const bool undoes_under_rules = survey->has_tag_rules && restore->undo.count > 0;
 
 	if (survey->is_tagged_later)
 		fprintf(stderr, "annald: warning: tags were added after the restore point, so "
@@ -152,9 +155,33 @@ static void warn_of_tags(const struct restore *restore)
 		fprintf(stderr, "annald: warning: the kept tag rules changed after the restore "
 				"point. Check `annal tag list`, and repeat `annal tag add --keep` "
 				"before applications rely on the tags\n");
-	else if (survey->has_tag_rules && restore->undo.count > 0)
+	else if (undoes_under_rules)
 		fprintf(stderr, "annald: warning: the events that --undo brings back can lack the "
 				"tags of the kept rules; repeat `annal tag add --keep`\n");
+	return survey->is_tagged_later || survey->has_later_rules || undoes_under_rules;
+}
+
+int restore_check_repairs(const struct restore *restore, struct error *error)
+{
+	/* Applications compute discarded snapshots again by themselves. */
+	const uint32_t harmless =
+		1u << BACKUP_UNDO_SNAPSHOTS_RECREATED | 1u << BACKUP_UNDO_SNAPSHOTS_TRUNCATED;
+	bool needs_repair = (restore->undo.effects & ~harmless) != 0;
+
+	needs_repair |= restore_consumers_report(&restore->consumers, &restore->undo);
+	needs_repair |= warn_of_tags(restore);
+	if (!needs_repair || restore->accepts_warnings)
+		return 0;
+	if (restore->is_dry_run) {
+		printf("the restore will require --accept-warnings\n");
+		return 0;
+	}
+	warn_of_age_limits(restore);
+	return error_set(
+		error, -EINVAL,
+		"nothing was restored, because applications can get wrong results until you "
+		"act on the warnings above. Restore again with --accept-warnings, and make "
+		"the repairs before you start the applications");
 }
 
 void restore_print_contents(const struct restore *restore)
@@ -164,7 +191,6 @@ void restore_print_contents(const struct restore *restore)
 				  !restore->survey.accounts.removes_all;
 
 	file_flush_stdout();
-	warn_of_tags(restore);
 	print_unverified(restore);
 	warn_of_age_limits(restore);
 	if (accounts->size > 0)

@@ -87,6 +87,7 @@ struct backup_undo {
 	struct map left_out, emptied;
 	uint64_t reused_from;    /* no earlier record can have the ID of a restored one */
 	uint64_t unchecked_from; /* the first event whose ID a preview had no room for, or 0 */
+	uint32_t effects;        /* a bit for each enum backup_undo_effect that was reported */
 	struct undo_survey *survey;
 	uint64_t hash; /* running hash after the items that were ingested */
 };

@@ -166,10 +166,17 @@ static void leave_out(struct undo_survey *survey, const struct record *record)
 	survey->undo->reporter->undone(&line);
 }
 
+static void report_versions(const struct undo_survey *survey, enum backup_undo_effect effect,
+			    struct span name, uint64_t first, uint64_t last)
+{
+	survey->undo->effects |= 1u << effect;
+	survey->undo->reporter->affected(effect, name, first, last);
+}
+
 static void report(const struct undo_survey *survey, enum backup_undo_effect effect,
 		   struct span name)
 {
-	survey->undo->reporter->affected(effect, name, 0, 0);
+	report_versions(survey, effect, name, 0, 0);
 }
 
 /* ---- streams ---- */
@@ -206,8 +213,8 @@ static void note_gap(struct undo_survey *survey, struct followed *stream, struct
 		     uint64_t version)
 {
 	if (survey->has_holes && version > stream->actual.version) {
-		survey->undo->reporter->affected(BACKUP_UNDO_VERSIONS_LOST, name,
-						 stream->actual.version + 1, version);
+		report_versions(survey, BACKUP_UNDO_VERSIONS_LOST, name, stream->actual.version + 1,
+				version);
 		stream->harm.lacks_events = true;
 	}
 	skip_to(&stream->actual, version);
@@ -634,17 +641,16 @@ static bool has_unlisted_policy(const struct undo_survey *survey, struct span na
 static void settle_stream(struct undo_survey *survey, const struct followed *stream,
 			  struct span name)
 {
-	const struct backup_undo_reporter *reporter = survey->undo->reporter;
 	const struct harm *harm = &stream->harm;
 	const uint64_t first_before = stream_first_visible(&stream->actual);
 	const uint64_t first_after = stream_first_visible(&stream->undone);
 
 	if (harm->first_appended != 0)
-		reporter->affected(BACKUP_UNDO_VERSIONS_APPENDED, name, harm->first_appended,
-				   harm->last_appended);
+		report_versions(survey, BACKUP_UNDO_VERSIONS_APPENDED, name, harm->first_appended,
+				harm->last_appended);
 	if (first_after > first_before)
-		reporter->affected(BACKUP_UNDO_VERSIONS_REMOVED, name, first_before,
-				   first_after - 1);
+		report_versions(survey, BACKUP_UNDO_VERSIONS_REMOVED, name, first_before,
+				first_after - 1);
 	if (is_shortened(stream) &&
 	    (harm->is_recreated || stream->actual.state != stream->undone.state))
 		report(survey, BACKUP_UNDO_STAYS_TRUNCATED, name);

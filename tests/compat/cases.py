@@ -180,7 +180,7 @@ TOOL: list[tuple[str, str]] = [
     ("tag add /dev/stdin --dry-run -o json", TAG_RULES),
     ("tag add /dev/stdin --yes -o json", TAG_RULES),
     ("tag add /dev/stdin --allow-missed --batch 10 --yes -o json", TAG_RULES),
-    ("tag add /dev/stdin --include-masked --allow-missed --yes -o json", TAG_RULES),
+    ("tag add /dev/stdin --include-masked --allow-placeholders --allow-missed --yes -o json", TAG_RULES),
     ("tag add /dev/stdin --keep --dry-run -o json", KEPT_RULES),
     ("tag add /dev/stdin --keep --strict --allow-unseen --yes -o json", KEPT_RULES),
     ("append Kept-1 --type Kept --data '{\"till\":1}'", ""),
@@ -485,6 +485,7 @@ SETTINGS: dict[str, tuple[str, str]] = {
     "max-feature-level": ("21", "none"),
     "auto-join": ("no", "perhaps"),  # the node of the tests is the only member
     "allow-tls12": ("yes", "perhaps"),
+    "same-user-only": ("yes", "perhaps"),
     "kurrent-acl": ("ignore", "perhaps"),
     "trusted-proxies": ("127.73.4.0/24", "nobody"),
     "uncompressed-bytes": ("1G", "much"),

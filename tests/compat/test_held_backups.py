@@ -74,7 +74,7 @@ class HeldBackupTest(ReleasedCase):
         while follower.position() < head:
             self.assertIsNone(follower.process.poll(), follower.said())
             time.sleep(0.05)
-        undo = (follower.directory, "--since", str(head + 1), "--undo", "truncation:Log")
+        undo = (follower.directory, "--since", str(head + 1), "--undo", "truncation:Log", "--accept-warnings")
         node.call("stream_truncate", {"stream": "Log-1", "before": 2})
         node.call("stream_delete", {"stream": "Log-1"})
         self.assertEqual(follower.stop(), 0)

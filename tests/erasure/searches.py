@@ -129,7 +129,8 @@ def search_restore(world, backup, place, *options, **expectations):
     directory = os.path.join(world.directory, "restored")
     world.counts["restores"] += 1
     conf = world.bed.up[0].conf
-    options = (*options, "--allow-unverified", "--allow-state-loss", "--data", directory, "--config", conf)
+    accepts = ("--allow-unverified", "--allow-state-loss", "--accept-warnings")
+    options = (*options, *accepts, "--data", directory, "--config", conf)
     printed = world.bed.must_run("annald", "restore", backup, *options)
     unverified = re.findall(r"^unverified snapshots: (.*)$", printed.decode(), re.MULTILINE)
     named = unverified + re.findall(r"^loses its only state: (.*)$", printed.decode(), re.MULTILINE)

@@ -1,7 +1,7 @@
 /*
  * The list is read page by page with `erasure_list`. The first page is linearizable, so that the list has every acknowledged
- * erasure. A list is needed most when the cluster has lost its majority, so the export then falls back to one node's own state,
- * with a warning. Nodes that do not have `erasure_list` are asked for one erasure at a time.
+ * erasure. A list is needed most when the cluster has lost its majority, so --allow-stale accepts one node's own
+ * state. Nodes that do not have `erasure_list` are asked for one erasure at a time.
  */
 #include "client/tool/commands/erasures_export.h"
 

@@ -195,9 +195,10 @@ void tool_take_secret(struct argp_state *state, const char *argument, struct buf
 		text.size--;
 	if (text.size > 0 && (text.data[text.size - 1] == ' ' || text.data[text.size - 1] == '\t' ||
 			      memchr(text.data, '\n', text.size) != NULL))
-		tool_complain("warning: the input %s ends with a space or has several lines, which "
-			      "become part of the password",
-			      argument[0] == '@' ? argument + 1 : "stdin");
+		argp_failure(state, TOOL_USAGE, 0,
+			     "%s ends with a space or has several lines, which would become part "
+			     "of the password; remove them",
+			     argument[0] == '@' ? argument + 1 : "stdin");
 	buffer_close(&file);
 	buffer_close(into);
 	*into = text;

@@ -172,6 +172,8 @@ static void import_parts(struct import *import)
 {
 	for (bool has_more = true; has_more && !import->stop; import->check.part++) {
 		has_more = check_part(import);
+		if (has_more && !import->stop)
+			import_check_part_suffices(import);
 		while (!import->stop && import_ahead_ns(import, import->check.latest_ns) > 0)
 			import_poll(import, 1);
 		if (import->stop)
@@ -180,12 +182,6 @@ static void import_parts(struct import *import)
 			import->longest_gap_ns = 0;
 			import->storing_since_ns = import->acknowledged_ns = clock_monotonic_ns();
 		}
-		if (import->check.part == 0 && has_more && import->check.found_without_id)
-			tool_complain(
-				"import: warning: %s starts with events without IDs that are "
-				"already stored. It is a pipe, so an edit after line %" PRIu64
-				" can store events twice; import from a file to check all of it",
-				import->source.name, import->source.line);
 		if (import->source.bytes_all > 0)
 			store_file(import);
 		else

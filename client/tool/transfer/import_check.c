@@ -406,6 +406,11 @@ static void check_new(struct import *import, struct stream *stream, const struct
 	check_erased(import, event);
 	if (!import->stop)
 		check_time(import, event);
+	/* The stream has events that no earlier line explains, and that may be this input's later lines. */
+	if (import->check.undecided_line == 0 && !event->line.has_id && !stream->must_continue &&
+	    !stream->has_new_without_id &&
+	    probe->version > stream->stored_lines + stream->new_lines)
+		import->check.undecided_line = event->number;
 	if (import->check.first_new_line == 0)
 		import->check.first_new_line = event->number;
 	stream->must_continue = false;
@@ -547,6 +552,18 @@ void import_check_flush(struct import *import)
 		tool_progress_show("import: checking", source->bytes_read, source->bytes_all,
 				   "byte");
 	}
+}
+
+void import_check_part_suffices(struct import *import)
+{
+	if (!import->check.found_without_id || import->check.undecided_line == 0)
+		return;
+	import_tell_bad(
+		import, import->check.undecided_line,
+		"this event has no id, and its stream has other events. Earlier lines are "
+		"already stored, so this may be an edited copy, whose events would be stored "
+		"twice. Only the rest of the pipe can tell; save it to a file, and import that");
+	import_stop(import, TOOL_REFUSED);
 }
 
 void import_check_line(struct import *import, struct span text, uint64_t number)

@@ -98,8 +98,10 @@ struct import_check {
 	struct map skipped, held; /* sets of indexes */
 	/* How events without an ID get one. Release 0.1 used the text and number of the line. */
 	enum { DERIVE_UNDECIDED, DERIVE_FROM_CONTENT, DERIVE_FROM_LINE } derivation;
-	uint32_t part;         /* how many parts of the input have been stored */
-	bool is_store_empty;   /* at the start, so nothing needs a probe */
+	uint32_t part;       /* how many parts of the input have been stored */
+	bool is_store_empty; /* at the start, so nothing needs a probe */
+	uint64_t
+		undecided_line; /* a new line that only later lines can tell from an edited one, or 0 */
 	bool found_without_id; /* an event without an ID was already stored */
 	int64_t latest_ns;   /* the highest timestamp that must have passed before storing begins */
 	int64_t progress_ms; /* when progress is shown next */
@@ -210,6 +212,8 @@ void import_check_close(struct import_check *check);
 void import_check_line(struct import *import, struct span text, uint64_t number);
 /* Finishes checking the lines taken so far, and reports the bad ones. */
 void import_check_flush(struct import *import);
+/* Stops the import if the part of a pipe that was checked cannot be stored safely without seeing the rest. */
+void import_check_part_suffices(struct import *import);
 /*
  * Parses the next line of the storing pass into the next place of `filling`, but does not count it
  * there. Returns NULL if the line was rejected.

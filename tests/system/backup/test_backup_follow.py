@@ -45,7 +45,8 @@ class FollowCase(BackupCase):
         """Replaces the node's data, checks that its files lack some texts, and returns what annald printed."""
         node = self.cluster[1]
         node.stop()
-        output = self.replace_data(node, directory, *options)
+        accepts = ["--accept-warnings"] if "--since" in options else []
+        output = self.replace_data(node, directory, *options, *accepts)
         self.assertEqual([text for text in absent if files_with(node.data, text)], [])
         node.restart()
         self.cluster.wait_writable()

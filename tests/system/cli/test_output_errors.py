@@ -31,8 +31,8 @@ class OutputTest(unittest.TestCase):
         done = self.run_program("annald", "verify", "--help", stdout=writer)
         self.assertEqual((done.returncode, done.stderr), (0, ""))
 
-    def test_invisible_parts_of_a_password_file_are_reported(self):
-        for text, warns in (("long enough \r\n", True), ("long enough\n \n", True), ("long enough\r\n", False)):
+    def test_invisible_parts_of_a_password_file_are_rejected(self):
+        for text, fails in (("long enough \r\n", True), ("long enough\n \n", True), ("long enough\r\n", False)):
             (self.work / "password").write_text(text)
             done = self.run_program("annal", "user", "put", "--password", "@password", "--help")
-            self.assertEqual("part of the password" in done.stderr, warns, repr(text))
+            self.assertEqual((done.returncode, "part of the password" in done.stderr), (2 * fails, fails), repr(text))

@@ -30,7 +30,7 @@ class MemoryTest(CollectingCase):
             ask(self.node, "erase", query=[{"categories": ["V"]}], fields=["data"], **more)
         self.wait_backed_up(follower)
 
-        arguments = ("--undo", "deletion:V-1", "--since", str(point), "--data", self.path("small"))
+        arguments = ("--undo", "deletion:V-1", "--since", str(point), "--accept-warnings", "--data", self.path("small"))
         code, output = annald("restore", follower.directory, *arguments, "--config", self.node.conf)
         self.assertEqual((code, re.findall(r"too little memory.* --memory-bytes (\w+)", output)), (1, ["513MiB"]))
         undo("--memory-bytes", "513MiB")

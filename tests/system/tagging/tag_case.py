@@ -120,7 +120,7 @@ class TagCase(Tool, BackupCase):
         self.other = self.other or self.other_cluster(self.segments)
         self.other.environment = self.cluster.environment
         self.other.stop()
-        self.restore_output = self.replace_data(self.other[1], *arguments)
+        self.restore_output = self.replace_data(self.other[1], *arguments, "--accept-warnings")
         self.other[1].restart()
         return self.other[1], int(re.search(r" position (\d+)", self.restore_output)[1])
 

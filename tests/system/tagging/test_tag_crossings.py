@@ -147,7 +147,7 @@ class OneNodeTest(TagCase):
         earlier = (follower.directory, "--until", str(before))
         code, output = annald("restore", *earlier, "--dry-run")
         self.assertEqual((code, "repeat those erasures" in output), (1, True), output)
-        self.replace_data(other[1], *earlier, "--allow-unverified")
+        self.replace_data(other[1], *earlier, "--allow-unverified", "--accept-warnings")
         self.replace_data(other[1], follower.directory)
 
     def test_a_batch_does_not_use_the_reserve_of_a_full_disk(self):

@@ -347,8 +347,9 @@ class RestoreTest(KeepCase):
             self.assertEqual([rule["id"] for rule in kept(node)], ids)
             self.assertEqual(tags_at(node, append(node, encode({"u": 1, "v": [2]}))["position"]), tags)
             self.check_log(node)
-        _, said = annald("restore", follower.directory, "--until", str(before), "--data", self.path("early"))
-        for words in "tags were added", "erased since", "--keep":
+        code, said = annald("restore", follower.directory, "--until", str(before), "--data", self.path("early"))
+        self.assertEqual((code, os.path.exists(self.path("early"))), (1, False))
+        for words in "tags were added", "erased since", "--keep", "--accept-warnings":
             self.assertIn(words, said)
 
     def test_an_undo_keeps_the_rules_and_asks_for_a_run(self):
@@ -357,10 +358,10 @@ class RestoreTest(KeepCase):
         ask(self.node, "stream_truncate", stream="S-1", before=2)
         keep(self.node, RULE)
         self.wait_backed_up(follower)
-        _, said = annald(
+        code, said = annald(
             "restore", follower.directory, "--undo", "truncation:S-1", "--since", "3", "--data", self.path("undone")
         )
-        self.assertIn("--keep", said)
+        self.assertEqual((code, "--keep" in said), (1, True), said)
         node, _ = self.restored(follower.directory, "--undo", "truncation:S-1", "--since", "3")
         sell(node, "S-1", 1)
         self.assert_exit(self.tag([RULE], "--keep", "--yes", url=self.other.url()), 0, "2 tagged, 1 already")

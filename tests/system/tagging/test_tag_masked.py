@@ -78,7 +78,10 @@ class CommandTest(TagCase):
         mask(self.node, store(self.node, name="gone", u=1) + store(self.node, u=1), "data.u")
         (report,) = self.report([NAME_RULE], "--include-masked")
         self.assertEqual([report[key] for key in ("tagged", "placeholders", "erased", "missed")], [3, 2, 1, 1])
-        self.assert_exit(self.tag([NAME_RULE], "--dry-run", "--include-masked", "--allow-missed"), 0, "placeholder")
+        options, before = ("--yes", "--include-masked", "--allow-missed"), head(self.node)
+        self.assert_exit(self.tag([NAME_RULE], *options), 1, "--allow-placeholders")
+        self.assertEqual(head(self.node), before)
+        self.assert_exit(self.tag([NAME_RULE], *options, "--allow-placeholders"), 0, "3 tagged")
 
     def test_each_reason_has_a_count_and_an_example_across_batches(self):
         mask(self.node, store(self.node, 12))
@@ -122,7 +125,7 @@ class CollectedTest(TagCase):
 
     def collect_and_erase(self, follower, rule, tag, *options):
         """Returns the position before the stream's tombstone."""
-        self.assert_exit(self.tag([rule], "--yes", "--include-masked"), 0)
+        self.assert_exit(self.tag([rule], "--yes", "--include-masked", "--allow-placeholders"), 0)
         self.wait_backed_up(follower)
         point = head(self.node)
         ask(self.node, "stream_tombstone", stream="S-1")

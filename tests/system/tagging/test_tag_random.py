@@ -73,7 +73,9 @@ class RandomCase(TagCase):
                 for traffic.run in range(runs):
                     before, killer = traffic.head(), pool.submit(self.kill_leaders)
                     options = ["--yes", "--allow-missed", "--timeout", "120s", "--batch", 200 if self.is_long else 60]
-                    options += ["--include-masked"] * (rules_of(traffic.run) in self.including_masked)
+                    options += ["--include-masked", "--allow-placeholders"] * (
+                        rules_of(traffic.run) in self.including_masked
+                    )
                     self.assert_exit(self.tag(rules_of(traffic.run), *options), 0)
                     self.finished.append((rules_of(traffic.run), before, traffic.head()))
                     killer.result()

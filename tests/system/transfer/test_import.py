@@ -106,12 +106,15 @@ class WithoutIdTest(ImportCase):
         self.bad(REFUSED, ":38: ", "import", "--skip-bad", self.file(lines_of(*start, *rest)))
         self.assertEqual(self.types(stream), "A C")
 
-    def test_a_large_pipe_that_starts_with_stored_events_gives_a_warning(self) -> None:
-        _, events = self.events(*["Large"] * 36, data="x" * 2**19)
-        self.assertNotIn("warning", self.good("import", "-", stdin=lines_of(*events)).err)
-        again = self.good("import", "-", stdin=lines_of(*events))
-        self.assertIn("import from a file to check all of it", again.err)
-        self.assertEqual(again.json()["already_there"], 36)
+    def test_a_large_pipe_is_resumed_but_an_edited_one_stores_nothing(self) -> None:
+        _, large = self.events(*["Large"] * 36, data="x" * 2**19)
+        stream, (first, second, edited) = self.events("A", "B", "Edited")
+        whole = lines_of(large[0], first, *large[1:], second)
+        self.good("import", "-", stdin=lines_of(large[0], first, large[1]))
+        self.assertEqual(self.good("import", "-", stdin=whole).json()["new"], 35)
+        changed = lines_of(*large[:30], edited, *self.events(*["New"] * 6, data="x" * 2**19)[1], second)
+        self.bad(REFUSED, "save it to a file", "import", "-", stdin=changed)
+        self.assertEqual(self.types(stream), "A B")
 
     def test_a_bad_line_that_is_taken_out_changes_nothing(self) -> None:
         stream, events = self.events("A", "B", "C")
