@@ -21,8 +21,10 @@ PATIENCE_SECONDS = 60
 WAIT_FOR_RESPONSES = """{
     const send = fetch;
     window.fetch = (path, init) => {
-        if (path.startsWith("v1/subscribe")) return send(path, init);
-        const body = path.startsWith("v1/") ? JSON.stringify({...JSON.parse(init.body), timeout_ms: 30000}) : init.body;
+        const isLive = path.startsWith("v1/subscribe") && location.hash.startsWith("#/live");
+        if (isLive) return send(path, init); // its signal ends the subscription
+        const isCall = path.startsWith("v1/") && init.body;
+        const body = isCall ? JSON.stringify({...JSON.parse(init.body), timeout_ms: 30000}) : init.body;
         return send(path, {...init, body, signal: null});
     };
 }"""

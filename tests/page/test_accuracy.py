@@ -33,6 +33,28 @@ PLACES = """
         return range.getBoundingClientRect().x;
     });
 """
+# Records the requests, and the most that ran at once. Delays each by `delay` milliseconds, as a distant link does.
+SPY = """
+    const send = fetch;
+    let running = 0;
+    Object.assign(window, {requests: [], most: 0, delay: 0});
+    window.fetch = async (path, init) => {
+        requests.push(path + (init.body ?? ""));
+        most = Math.max(most, ++running);
+        await new Promise((resolve) => setTimeout(resolve, delay));
+        return send(path, init).finally(() => running--);
+    };
+"""
+# Makes every response to a search say that there is more to examine.
+ENDLESS_SEARCH = """
+    const send = fetch;
+    window.fetch = async (path, init) => {
+        if (path !== "v1/read_all") return send(path, init);
+        const page = await (await send(path, init)).json();
+        return Response.json({...page, end: false, next: 1});
+    };
+    delay = 200;
+"""
 
 
 class Steps:
@@ -60,6 +82,16 @@ class Steps:
 
     def look(self, view: str, **search: Any) -> None:
         self.browser.open(self.node, f"#/{view}?{urlencode(search, doseq=True)}", self.scheme)
+
+    def spy(self, view: str, setup: str = "", **search: Any) -> None:
+        """Opens a view with SPY and another script installed."""
+        self.look("append")
+        self.script(SPY)
+        self.script(setup)
+        self.script("location.hash = arguments[0]", f"#/{view}?{urlencode(search)}")
+
+    def requests(self, text: str) -> int:
+        return sum(text in request for request in self.script("return requests"))
 
     def script(self, source: str, *arguments: Any) -> Any:
         return self.browser.driver.execute_script(source, *arguments)
@@ -236,13 +268,15 @@ class ChromiumTest(Common, OwnCase):
 
     def test_a_search_finds_the_text_as_it_was_written(self) -> None:
         payloads = ['{"n":12345678901234567890}', '{"f":1.0}', '{"f":1,"total":12345678}', '{"t":"\\u00e9"}']
-        self.write(*payloads)
+        self.write(*payloads, json.dumps({"path": "C:\\temp\\x", "q": 'say "hi" now'}))
         for text, version in (
             ('"n":12345678901234567890', "1"),
             ('"f":1.0', "2"),
             ('"total": 12345678', "3"),
             ("É", "4"),
             ("\\u00e9", "4"),
+            ("C:\\temp", "5"),
+            ('"q": "say "hi"', "5"),
         ):
             self.look("events", stream=self.stream, text=text)
             self.see_all(".version", version)
@@ -367,13 +401,160 @@ class ChromiumTest(Common, OwnCase):
         self.see("No timer is pending")
         self.assertEqual(self.browser.complaints(), [])
 
-    def test_messages_name_commands(self) -> None:
+    def test_messages_name_commands_and_no_parameters(self) -> None:
         self.look("group", name="absent")
         self.see("annal group put", "[role=alert]")
+        self.look("append", type="")
+        self.find("button.main").click()
+        self.see_all("[role=status]", "The type is empty")
+        sent = {"type": "T", "data": b"1", "metadata": b'{"causation_id":"order-7"}'}
+        position = self.append(self.client, self.stream, events=[sent])[0]["position"]
+        self.look("events", stream=self.stream, open=position)
+        self.see("order-7", ".details dd")
+        self.assertNotIn("order-7", self.texts(".details a"))
+        self.enter("place", "2999-01-01" + Keys.ENTER)
+        self.see("No event matches at or after")
+        self.enter("place", "1960-01-01" + Keys.ENTER)
+        self.see_all(".brief", "1")
+
+    def test_a_burst_of_requests_leaves_a_connection_for_the_ping(self) -> None:
+        for number in range(30):
+            self.client.call("claim", {"consumer": f"distant-{number}", "holder": "anna", "ttl_ms": 3_600_000})
+        self.spy("consumers", "delay = 300", prefix="distant-")
+        self.see_all(".singles .instance", *["anna"] * 30)
+        self.assertIn(self.script("return most"), (4, 5))
+
+    def test_deleted_streams_are_listed_without_a_request_for_each(self) -> None:
+        names = [f"Removed-{number}" for number in range(5)]
+        for name in names:
+            self.write("1", stream=name)
+            self.client.call("stream_delete", {"stream": name})
+        self.spy("streams", category="Removed")
+        self.see_all(".names td:first-child", *(f"{name} deleted" for name in names))
+        self.assertEqual(self.requests("stream_info"), 0)
+
+    def test_events_are_downloaded_again_only_if_they_have_changed(self) -> None:
+        other = self.new_stream("Order")
+        for view, search, reads in (("events", {}, 0), ("events", {"text": "Ada"}, 0), ("event", {}, 1)):
+            stream = self.new_stream("Order")
+            position = self.write('"Ada 1"', '"Ada 2"', stream=stream)
+            self.spy(view, stream=stream, position=position, **search)
+            self.see("Ada 2")
+            for checks in (1, 2):
+                self.client.call("erase", {"positions": [self.write("1", stream=other)]})
+                self.browser.wait_for("a check", lambda checks=checks: self.requests("v1/subscribe") >= checks)
+            self.assertEqual((self.requests("read_all"), self.requests("read_event")), (1 - reads, reads))
+            self.client.call("erase", {"positions": [position]})
+            self.browser.wait_for("the erasure", lambda: "Ada 2" not in self.browser.text())
+            self.assertEqual(self.requests(f'"position":{position - 1}'), 0)
+
+    def test_a_view_follows_truncation_and_retention(self) -> None:
+        self.write("1", "2", "3")
+        self.look("events", stream=self.stream)
+        self.see_all(".brief", "3", "2", "1")
+        self.client.call("stream_truncate", {"stream": self.stream, "before": 2})
+        self.see_all(".brief", "3", "2")
+        self.client.call("retention_put", {"stream": self.stream, "max_count": 1})
+        self.see_all(".brief", "3")
+        self.client.call("retention_put", {"stream": self.stream, "max_age_s": 1})
+        self.see("No event matches")
+
+    def test_cut_off_json_with_many_escaped_quotes_is_shown_as_one_string(self) -> None:
+        """Splitting it at each escaped quote took quadratic time."""
+        payload = json.dumps({"payload": json.dumps([{"א": "x"}] * 30_000, ensure_ascii=False)}, ensure_ascii=False)
+        self.look("event", position=self.write(payload))
+        self.find(".content h3 .small").click()
+        for shown in (10_000, 40_000, 160_000):
+            self.see(f"({len(payload) - shown:,} characters left)".replace(",", "\u202f"), "pre")
+            self.assertEqual([text[:4] for text in self.texts("pre bdi bdi")], ['"[{\\'])
+            self.script("document.querySelector('pre .small').click()")
+
+    def test_a_running_search_follows_an_erasure(self) -> None:
+        position = self.write('"Ada 1"', '"Ada 2"')
+        self.spy("events", ENDLESS_SEARCH, stream=self.stream, text="Ada")
+        self.see_all(".brief", '"Ada 2"', '"Ada 1"')
+        self.client.call("erase", {"positions": [position]})
+        self.see_all(".brief", '"Ada 1"')
+        self.see("Looking for more", ".searching")
+
+    def test_a_search_follows_an_undelete(self) -> None:
+        self.write('"Zelda"')
+        self.client.call("stream_delete", {"stream": self.stream})
+        self.look("events", stream=self.stream, text="Zelda")
+        self.see("No event matches")
+        self.browser.click(".about .places button")
+        self.see_all(".brief", '"Zelda"')
+
+    def test_an_append_without_a_response_says_so_and_keeps_its_id_in_a_new_form(self) -> None:
+        self.look("append", stream=self.stream)
+        self.addCleanup(self.node.resume)
+        self.node.pause()
+        self.find("button.main").click()
+        self.see_all("[role=status]", "Appending…")
+        self.find("nav a[href='#/events']").click()
+        self.find(".filter")
+        self.node.resume()
+        self.until(lambda: self.client.call("read_all", {"query": [{"streams": [self.stream]}]})["events"])
+        for status in ("Already stored", "Stored"):
+            self.script("location.hash = arguments[0]", f"#/append?stream={self.stream}")
+            self.find("button.main").click()
+            self.see(status, "[role=status] .good")
+            self.find("nav a[href='#/events']").click()
+            self.find(".filter")
+        self.assertEqual(len(self.read(self.client, self.stream)["events"]), 2)
+
+    def hang(self, hidden: str) -> None:
+        """Pauses the node until the view has noticed, and waits for the view to recover."""
+        self.addCleanup(self.node.resume)
+        self.node.pause()
+        self.see("not responding", "main > div > [role=alert], main > div > div > [role=alert]")
+        self.assertFalse(self.find(hidden).is_displayed())
+        self.node.resume()
+        self.browser.wait_for(hidden, self.find(hidden).is_displayed)
+
+    def test_a_search_and_a_form_survive_a_hung_node(self) -> None:
+        position = self.write('{"name":"Ada"}')
+        self.spy("events", stream=self.stream, text="Ada", open=position)
+        self.browser.click(".content h3 .small")
+        self.hang(".event")
+        self.assertEqual((self.texts("pre"), self.requests("read_all")), (['{"name":"Ada"}'], 1))
+        self.client.call("checkpoint_put", {"consumer": "typed", "position": 0})
+        self.look("consumer", name="typed")
+        self.find("option[value=position]").click()
+        self.enter("where", "12")
+        self.hang(".rewind")
+        self.assertEqual(self.find("[name=where]").get_property("value"), "12")
+
+    def test_an_import_that_holds_timers_is_no_stuck_consumer(self) -> None:
+        self.client.call("checkpoint_put", {"consumer": "Moved-annal.import", "position": 0})
+        self.write("1")
+        self.look("consumer", name="Moved-annal.import")
+        self.see_all(".status .good", "Import.")
+        self.see_all("main button:not(.copy)", "Delete the checkpoint…")
+        self.find("section button").click()
+        question = self.browser.wait_for("the question", self.browser.question)
+        text = question.text
+        question.dismiss()
+        self.assertIn("timers then fire", text)
 
 
 class SessionTest(Steps, SharedCase):
     nodes, secure, scheme = 1, True, "https"
+
+    def test_a_narrow_token_follows_its_events_without_downloading_them_again(self) -> None:
+        position = self.write('"own"', stream=self.new_stream("Followed"))
+        token = self.client.call("token_make", {"token": "followed", "grants": ["read:Followed-*"]})["token"]
+        self.look("events")
+        self.addCleanup(self.browser.driver.delete_all_cookies)
+        self.find("[name=token]").send_keys(token, Keys.ENTER)
+        self.see_all(".brief", '"own"')
+        self.script(SPY)
+        for checks in (1, 2):
+            self.write("1")
+            self.browser.wait_for("a check", lambda checks=checks: self.requests("v1/subscribe") >= checks)
+        self.assertEqual(self.requests("read_all"), 0)
+        self.client.call("erase", {"positions": [position]})
+        self.see_all(".brief", "erased ")
 
     def test_an_ended_session_replaces_the_data_with_the_login(self) -> None:
         self.write('"secret"')

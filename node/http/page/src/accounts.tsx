@@ -139,12 +139,12 @@ function usage({ rows, others }: Usage): JSX.Element {
 }
 
 export class Accounts extends Polling<Usage> {
-  private readonly last = new Map<number, Sample>(); // by node, because a load balancer can choose any
+  private readonly samples = new Map<number, Sample>(); // by node, because a load balancer can choose any
 
   protected async load(): Promise<Usage> {
     const now = await sample();
-    const before = this.last.get(now.node_id);
-    this.last.set(now.node_id, now);
+    const before = this.samples.get(now.node_id);
+    this.samples.set(now.node_id, now);
     if (before === undefined) {
       await new Promise((resolve) => window.setTimeout(resolve, FIRST_INTERVAL_MS));
       return this.load();

@@ -27,7 +27,7 @@ export interface QueryItem {
 
 export interface Page {
   events: StoredEvent[];
-  erased?: number[]; // positions, with `marks`
+  erased?: number[] | undefined; // positions, with `marks`
   next: number;
   end: boolean;
   head: number;
@@ -132,12 +132,12 @@ function refusal(response: Response, text: string): Refused {
   return new Refused(fields.code ?? String(response.status), message, fields);
 }
 
-/** Sends a request, and passes on the response's text as it arrives. Fails if the node is silent for `patienceMs`. */
+/** Sends a request, and passes on the response's text until `take` returns true. Fails if the node is silent for `patienceMs`. */
 async function receive(
   path: string,
   init: RequestInit,
   patienceMs: number,
-  take: (text: string) => void,
+  take: (text: string) => unknown,
 ): Promise<void> {
   const silence = new AbortController();
   const signal = AbortSignal.any([silence.signal, ...(init.signal ? [init.signal] : [])]);
@@ -155,7 +155,8 @@ async function receive(
   if (!response.ok) throw refusal(response, await patiently(response.text()));
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   if (!reader) return;
-  for (let next = await patiently(reader.read()); !next.done; next = await patiently(reader.read())) take(next.value);
+  for (let next = await patiently(reader.read()); !next.done; next = await patiently(reader.read()))
+    if (take(next.value) === true) return reader.cancel();
 }
 
 /** The node may use all of a request's timeout, and the response takes a moment more. */
@@ -163,10 +164,37 @@ const TRANSIT_MS = 2000;
 const READ_MS = 6000;
 const WRITE_MS = 30_000;
 
+/**
+ * A browser has six HTTP/1.1 connections to a node, and a request that waited for one would be taken for silence. So
+ * requests wait here, which leaves connections for `probe` and `follow`.
+ */
+const RUNNING_MAX = 4;
+const waiting: { start: () => void; fail: (error: unknown) => void }[] = [];
+let running = 0;
+
+/** Sends a request once a connection is free. If the node is silent, the waiting requests fail too. */
+async function queued<T>(send: () => Promise<T>): Promise<T> {
+  if (running < RUNNING_MAX) running++;
+  else await new Promise<void>((start, fail) => waiting.push({ start, fail }));
+  try {
+    return await send();
+  } catch (error) {
+    if (hasCode(error, "UNREACHABLE")) for (const { fail } of waiting.splice(0)) fail(error);
+    throw error;
+  } finally {
+    if (waiting.length > 0) waiting.shift()?.start();
+    else running--;
+  }
+}
+
 async function request(path: string, init: RequestInit, timeoutMs: number): Promise<string> {
   const parts: string[] = [];
   await receive(path, init, timeoutMs + TRANSIT_MS, (text) => parts.push(text));
   return parts.join("");
+}
+
+function post(params: object): RequestInit {
+  return { method: "POST", body: JSON.stringify(params) };
 }
 
 export async function call<T>(method: string, params: object = {}): Promise<T> {
@@ -185,8 +213,12 @@ export function callText(method: string, params: object): Promise<string> {
   const all: { timeout_ms?: number; consistency?: unknown } = LOCAL_READ.test(method)
     ? { consistency: "local", timeout_ms: READ_MS, ...params }
     : params;
-  const priority = method === "ping" ? "high" : "auto"; // a browser queues what exceeds its few connections
-  return request(`v1/${method}`, { method: "POST", body: JSON.stringify(all), priority }, all.timeout_ms ?? WRITE_MS);
+  return queued(() => request(`v1/${method}`, post(all), all.timeout_ms ?? WRITE_MS));
+}
+
+/** Pings the node without waiting for other requests. */
+export async function probe(): Promise<Ping> {
+  return JSON.parse(await request("v1/ping", post(PROMPTLY), PROMPTLY.timeout_ms));
 }
 
 /** Returns the events of a response, each with its `erased` flag. */
@@ -194,14 +226,18 @@ export function marked({ events, erased }: Pick<Page, "events" | "erased">): Sto
   return events.map((event) => ({ ...event, erased: erased?.includes(event.position) }));
 }
 
-export async function readEvent(params: object): Promise<StoredEvent> {
-  const { event, erased } = await call<{ event: StoredEvent; erased?: number[] }>("read_event", params);
-  return { ...event, erased: erased !== undefined };
+/** Returns the event, with the log's head when it was read. */
+export async function readEvent(params: object): Promise<StoredEvent & { head: number }> {
+  const { event, erased, head } = await call<{ event: StoredEvent; erased?: number[]; head: number }>(
+    "read_event",
+    params,
+  );
+  return { ...(marked({ events: [event], erased })[0] as StoredEvent), head };
 }
 
 /** Returns the node's metrics by name, labels included, or null if they are unavailable. */
 export async function figures(): Promise<Record<string, number> | null> {
-  const text = await request("metrics", {}, PROMPTLY.timeout_ms).catch(() => null);
+  const text = await queued(() => request("metrics", {}, PROMPTLY.timeout_ms)).catch(() => null);
   if (text === null) return null;
   const lines = text.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   return Object.fromEntries(
@@ -214,7 +250,7 @@ export async function figures(): Promise<Record<string, number> | null> {
 
 /** The node answers with a cookie, which goes with all that this page asks. An empty token takes it away. */
 export async function logIn(credentials: { token: string } | { user: string; password: string }): Promise<void> {
-  await request("login", { method: "POST", body: JSON.stringify(credentials) }, WRITE_MS);
+  await request("login", post(credentials), WRITE_MS);
 }
 
 const AGAIN_MS = 1000;
@@ -226,6 +262,56 @@ const IDLE_MS = 35_000;
 const ID = /(?:^|\n)id: ([^\n]*)/;
 const DATA = /(?:^|\n)data: ([^\n]*)/;
 const KIND = /(?:^|\n)event: ([^\n]*)/;
+
+/** The notifications of a subscription that arrived together. */
+interface Batch {
+  events: string[]; // as JSON
+  changes: Change[];
+  after: string; // where to resume
+  isCaughtUp: boolean;
+}
+
+/** Passes on a subscription's notifications until `take` returns true. */
+function subscribe(
+  query: QueryItem[],
+  after: string,
+  init: RequestInit,
+  patienceMs: number,
+  take: (batch: Batch) => unknown,
+): Promise<void> {
+  const search = new URLSearchParams({ after, life: "true", marks: "true", partial: "true", consistency: "local" });
+  if (query.length > 0) search.set("query", JSON.stringify(query));
+  let rest = "";
+  return receive(`v1/subscribe?${search}`, init, patienceMs, (text) => {
+    const parts = (rest + text).split("\n\n");
+    const batch: Batch = { events: [], changes: [], after, isCaughtUp: false };
+    rest = parts.pop() ?? "";
+    for (const part of parts) {
+      const [kind, data] = [KIND.exec(part)?.[1], DATA.exec(part)?.[1]];
+      after = batch.after = ID.exec(part)?.[1] ?? after;
+      if (data && kind === undefined) batch.events.push(data);
+      if (data && kind === "life") batch.changes.push(JSON.parse(data));
+      if (kind === "caught_up") batch.isCaughtUp = true;
+    }
+    return take(batch);
+  });
+}
+
+/** Returns the changes after a position to the streams that a query could match, or null if the node ends the list early. */
+export async function changesAfter(position: number, query: QueryItem[]): Promise<Change[] | null> {
+  // Lifecycle notifications disregard types, so an unused type leaves out only the events.
+  const noEvents = (query.length > 0 ? query : [{}]).map((item) => ({ ...item, types: ["annal.None"] }));
+  const changes: Change[][] = [];
+  let isComplete = false;
+  await queued(() =>
+    subscribe(noEvents, String(position), {}, READ_MS + TRANSIT_MS, (batch) => {
+      changes.push(batch.changes);
+      isComplete = batch.isCaughtUp;
+      return isComplete;
+    }),
+  );
+  return isComplete ? changes.flat() : null;
+}
 
 export interface Listener {
   /** Gets the JSON of the events that arrived together. EventSource reports them singly, and stalls at high rates. */
@@ -241,23 +327,12 @@ export function follow(query: QueryItem[], listener: Listener): () => void {
   let after = "end";
 
   const listen = (): Promise<void> => {
-    const search = new URLSearchParams({ after, life: "true", marks: "true", partial: "true", consistency: "local" });
-    if (query.length > 0) search.set("query", JSON.stringify(query));
-    let rest: string | undefined;
-    return receive(`v1/subscribe?${search}`, { signal: ended.signal }, IDLE_MS, (text) => {
-      if (rest === undefined) listener.state("");
-      const parts = ((rest ?? "") + text).split("\n\n");
-      const events: string[] = [];
-      const changes: Change[] = [];
-      rest = parts.pop();
-      for (const part of parts) {
-        const [kind, data] = [KIND.exec(part)?.[1], DATA.exec(part)?.[1]];
-        after = ID.exec(part)?.[1] ?? after;
-        if (data && kind === undefined) events.push(data);
-        if (data && kind === "life") changes.push(JSON.parse(data));
-      }
-      listener.events(events);
-      changes.forEach(listener.change);
+    let isOpen = false;
+    return subscribe(query, after, { signal: ended.signal }, IDLE_MS, (batch) => {
+      if (!isOpen) listener.state("");
+      [isOpen, after] = [true, batch.after];
+      listener.events(batch.events);
+      batch.changes.forEach(listener.change);
     });
   };
   const keepListening = async (): Promise<void> => {

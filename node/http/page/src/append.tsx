@@ -26,6 +26,7 @@ interface State {
   language: string;
   result: Stored | null;
   problem: string;
+  isWaiting: boolean;
 }
 
 function tagsOf(draft: Draft): string[] {
@@ -116,6 +117,9 @@ const CALLS: Record<string, (draft: Draft) => string> = {
     `annal_append_stream(client, ${JSON.stringify(draft.stream)}, (struct annal_expect){ANNAL_EXPECT_${draft.expect.toUpperCase()}${draft.expect === "version" ? `, ${expectedOf(draft)}` : ""}}, &event, 1, NULL);`,
 };
 
+/** The IDs of the drafts whose result nobody has seen. They outlive the form, so that entering a draft again is safe. */
+const unconfirmed = new Map<string, string>();
+
 export class Append extends Component<{ key: string; search: URLSearchParams }, State> {
   override state: State = {
     draft: {
@@ -130,6 +134,7 @@ export class Append extends Component<{ key: string; search: URLSearchParams }, 
     language: "curl",
     result: null,
     problem: "",
+    isWaiting: false,
   };
   private id = ""; // changes only with the draft, so that a repeated append stores nothing
 
@@ -150,16 +155,23 @@ export class Append extends Component<{ key: string; search: URLSearchParams }, 
 
   private append = async (event: Event): Promise<void> => {
     event.preventDefault();
-    this.id ||= newId();
-    this.setState({ result: null, problem: "" });
+    const key = JSON.stringify(this.state.draft);
+    this.id ||= unconfirmed.get(key) ?? newId();
+    unconfirmed.set(key, this.id);
+    this.setState({ result: null, problem: "", isWaiting: true });
     try {
       const parameters = parametersOf(this.state.draft, this.id);
       const result = await call<Stored>("append", parameters);
-      this.setState({ result, problem: "" });
+      if (this.base?.isConnected) unconfirmed.delete(key);
+      this.setState({ result, problem: "", isWaiting: false });
     } catch (error) {
       const isUnknown = hasCode(error, "UNREACHABLE", "TIMEOUT");
       const advice = isUnknown ? " (The event may have been stored. Appending it again is safe.)" : "";
-      this.setState({ result: null, problem: (error as Error).message + advice });
+      const problem = (error as Error).message.replace(
+        /^(?:events\[0\]\.)?(stream|type|tag|data|metadata)(?:s\[\d+\])? /,
+        "The $1 ",
+      );
+      this.setState({ result: null, problem: problem + advice, isWaiting: false });
     }
   };
 
@@ -216,7 +228,7 @@ export class Append extends Component<{ key: string; search: URLSearchParams }, 
   }
 
   override render(): JSX.Element {
-    const { draft, result, problem } = this.state;
+    const { draft, result, problem, isWaiting } = this.state;
     return (
       <div class="append">
         <form onSubmit={this.append}>
@@ -242,6 +254,7 @@ export class Append extends Component<{ key: string; search: URLSearchParams }, 
               Append
             </button>
             <p role="status">
+              {isWaiting && <span class="dim">Appending…</span>}
               {problem && (
                 <span class="problem">
                   <Plain text={problem} />

@@ -3,7 +3,7 @@ import { h } from "preact";
 import { call } from "./api";
 import { diagnoseConsumer, Lag, Status } from "./diagnosis";
 import { ItemView } from "./item";
-import { type Consumer, getCheckpoint, getConsumer, isImport, TO_LEADER } from "./progress";
+import { type Consumer, getCheckpoint, getConsumer, importOf, TO_LEADER } from "./progress";
 import { address } from "./route";
 import { count, Plain, Time } from "./text";
 
@@ -57,6 +57,10 @@ export class ConsumerView extends ItemView<Consumer> {
   protected override details(consumer: Consumer): JSX.Element {
     const { position, claim } = consumer;
     const { isBusy } = this.state;
+    const deletionEffect =
+      importOf(consumer) === "timers"
+        ? "The category's timers then fire, including those that the rest of the import would cancel."
+        : "If the consumer runs again, it starts at the first event.";
     const failed = typeof claim === "string" ? undefined : claim.failure?.position;
     return (
       <div>
@@ -86,10 +90,10 @@ export class ConsumerView extends ItemView<Consumer> {
             <Instance consumer={consumer} />
           </dd>
         </dl>
-        {!isImport(consumer) && this.rewindSection(REWIND_EFFECT, (choose) => this.rewind(position, choose))}
+        {!importOf(consumer) && this.rewindSection(REWIND_EFFECT, (choose) => this.rewind(position, choose))}
         {this.deleteSection(
           "Delete the checkpoint…",
-          `Delete the checkpoint of ${this.quoted}? If the consumer runs again, it starts at the first event.`,
+          `Delete the checkpoint of ${this.quoted}? ${deletionEffect}`,
           "checkpoint_delete",
           { consumer: this.name },
         )}

@@ -1,6 +1,6 @@
 /** Says why a consumer group or a single consumer is stuck, and what to do about it. */
 import { h } from "preact";
-import { type Claim, type Consumer, type Group, isImport } from "./progress";
+import { type Claim, type Consumer, type Group, importOf } from "./progress";
 import { address } from "./route";
 import { count, counted, duration, Plain, Time } from "./text";
 
@@ -170,7 +170,9 @@ function running(consumer: Consumer): Finding {
 
 export function diagnoseConsumer(consumer: Consumer): Finding {
   const { claim, behind, lagSeconds, unchangedSeconds } = consumer;
-  if (isImport(consumer)) return fine("Import", "Its position counts rows of PostgreSQL, so it has no lag.");
+  if (importOf(consumer) === "timers")
+    return fine("Import", "An import holds this category's timers. If it has stopped early, run annal import again.");
+  if (importOf(consumer) === "rows") return fine("Import", "Its position counts rows of PostgreSQL, so it has no lag.");
   if (typeof claim === "string") {
     const unknown = ["It is unknown whether an instance is running: ", <Plain text={claim} />, "."];
     if (behind === 0) return fine("Up to date");

@@ -1,12 +1,13 @@
 /** One event: a line, and all that it holds when it is open. */
 import { Component, h } from "preact";
 import { hasCode, Refused, readEvent, type StoredEvent } from "./api";
+import { check, type Shown } from "./changes";
 import { Copy } from "./copy";
 import { membersOf } from "./json";
 import { Brief, Content } from "./payload";
 import { Polling } from "./polling";
 import { address, openedEvents, streamAddress, toggleEvent } from "./route";
-import { isolated, Pending, Plain, Time } from "./text";
+import { isId, isolated, Pending, Plain, Time } from "./text";
 
 /** Returns the first string in the event's metadata that has one of these keys. */
 function noted({ metadata = "" }: StoredEvent, ...keys: string[]): string | undefined {
@@ -58,9 +59,7 @@ function EventDetails({ event }: { event: StoredEvent }): JSX.Element {
         {cause && <dt>caused by</dt>}
         {cause && (
           <dd class="mono">
-            <a href={address("event", { id: cause })}>
-              <Plain text={cause} />
-            </a>
+            {isId(cause) ? <a href={address("event", { id: cause })}>{cause}</a> : <Plain text={cause} />}
           </dd>
         )}
         {correlation && <dt>correlation</dt>}
@@ -175,19 +174,27 @@ export function EventList({ events, opened }: { events: StoredEvent[]; opened?: 
 }
 
 /** Shows the event that `params` selects, as parameters of `read_event`. */
-export class OneEvent extends Polling<StoredEvent, { key: string; params: object; opened?: boolean }> {
-  protected override load(): Promise<StoredEvent> {
-    return readEvent(this.props.params).catch((error) => {
+export class OneEvent extends Polling<Shown, { key: string; params: object; opened?: boolean }> {
+  protected override async load(): Promise<Shown> {
+    const shown = this.state.data;
+    if (shown !== null) {
+      const { outdated, checked } = await check(shown, [{ streams: shown.events.map(({ stream }) => stream) }]);
+      if (outdated.length === 0) return { ...shown, ...checked };
+    }
+    const event = await readEvent(this.props.params).catch((error) => {
       if (hasCode(error, "ACCESS_DENIED")) throw new Refused(error.code, "Your token may not read this event.", {});
       if (!hasCode(error, "NOT_FOUND")) throw error;
       if (error.fields.gone) throw new Error("This event was deleted.");
       throw new Error("This event does not exist, or your token may not read it.");
     });
+    return { events: [event], head: event.head, readMs: performance.now() };
   }
 
   override render(): JSX.Element {
     const { data, problem } = this.state;
-    return <div>{data ? <EventList events={[data]} opened={this.props.opened} /> : <Pending problem={problem} />}</div>;
+    return (
+      <div>{data ? <EventList events={data.events} opened={this.props.opened} /> : <Pending problem={problem} />}</div>
+    );
   }
 }
 

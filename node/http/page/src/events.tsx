@@ -1,26 +1,25 @@
 /** Events, newest first, one page at a time. */
 import { Component, h } from "preact";
-import { call, hasCode, marked, type Page, type Ping, PROMPTLY, readEvent, type StoredEvent } from "./api";
+import { call, hasCode, marked, type Page, readEvent, type StoredEvent } from "./api";
+import { check, type Shown } from "./changes";
 import { EventList, OtherOpenedEvents } from "./event";
 import { Filter, KINDS, queryOf, streamOf } from "./filter";
 import { Headline } from "./health";
 import { holds, plainPart } from "./payload";
-import { Polling } from "./polling";
+import { INTERVAL_MS, Polling } from "./polling";
 import { address, changed, go, keyOf } from "./route";
 import { save } from "./save";
 import { StreamSummary } from "./stream";
-import { count, Outcome, Pending, Problem, parsePosition, parseTime } from "./text";
+import { count, isId, Outcome, Pending, Problem, parsePosition, parseTime } from "./text";
 
 const LIMIT = 50;
 const SCANNED = 2000; // per request, if the node cannot evaluate the whole filter
 
 /** A page of events. Filling it can take many requests, because the node ends a response early if few events match. */
-interface Found {
-  events: StoredEvent[];
+interface Found extends Shown {
   start: number; // the position at which the search began
   next: number;
   end: boolean;
-  head: number; // of the log, when the events were last read
   lastEvent: number; // of the log, when the search began
   hasNewer: boolean;
   isSearching: boolean;
@@ -48,6 +47,7 @@ async function searchOn(search: URLSearchParams, from: number, before?: Found): 
   return {
     start: from || (oldest ? 1 : page.head),
     head: page.head,
+    readMs: performance.now(),
     lastEvent: page.last_event,
     hasNewer: false,
     ...before,
@@ -59,29 +59,39 @@ async function searchOn(search: URLSearchParams, from: number, before?: Found): 
   };
 }
 
-/** Returns the events as they are now, without those that were deleted or no longer contain the texts. */
-async function reread(events: StoredEvent[], texts: string[]): Promise<StoredEvent[]> {
+/** Reads the outdated events again, and drops those that were deleted or no longer contain the texts. */
+async function reread(events: StoredEvent[], outdated: StoredEvent[], texts: string[]): Promise<StoredEvent[]> {
   const read = ({ position }: StoredEvent): Promise<StoredEvent | never[]> =>
-    readEvent({ position }).catch((error) => (hasCode(error, "NOT_FOUND") ? [] : Promise.reject(error)));
-  return (await Promise.all(events.map(read))).flat().filter((event) => holds(event, texts));
+    readEvent({ position }).then(
+      (event) => (holds(event, texts) ? event : []),
+      (error) => (hasCode(error, "NOT_FOUND") ? [] : Promise.reject(error)),
+    );
+  return (await Promise.all(events.map((event) => (outdated.includes(event) ? read(event) : event)))).flat();
+}
+
+/** Follows deletions and erasures, but keeps the page in place, so that rows do not move while they are read. */
+async function updated(search: URLSearchParams, shown: Found): Promise<Found> {
+  const { outdated, isUndeleted, lastEvent, checked } = await check(shown, queryOf(search));
+  const news = { lastEvent: shown.lastEvent, hasNewer: lastEvent > shown.lastEvent };
+  if (isUndeleted || (shown.isCheap && outdated.length > 0))
+    return { ...(await searchOn(search, shown.start)), ...news };
+  return { ...shown, ...news, ...checked, events: await reread(shown.events, outdated, search.getAll("text")) };
 }
 
 class Results extends Polling<Found> {
   private readonly search = changed(this.props.search, { open: null });
   private readonly oldest = isOldestFirst(this.search);
+  private updatedMs = performance.now();
 
-  /** Follows deletions and erasures, but keeps the page in place, so that rows do not move while they are read. */
+  /** A running search is interrupted periodically to update what it has found. */
   protected override async load(): Promise<Found> {
-    const { search, state } = this;
-    const shown = state.data;
-    if (shown?.isSearching) return searchOn(search, shown.next, shown);
-    if (shown === null || (shown.isCheap && shown.events.length === 0))
+    const { search, last } = this;
+    if (last === null || (last.isCheap && last.events.length === 0))
       return searchOn(search, Number(search.get("from")));
-    const { head, last_event } = await call<Ping>("ping", PROMPTLY);
-    const news = { lastEvent: shown.lastEvent, hasNewer: last_event > shown.lastEvent };
-    if (head === shown.head) return { ...shown, ...news };
-    if (shown.isCheap) return { ...(await searchOn(search, shown.start)), ...news };
-    return { ...shown, ...news, head, events: await reread(shown.events, search.getAll("text")) };
+    if (last.isSearching && performance.now() - this.updatedMs < INTERVAL_MS) return searchOn(search, last.next, last);
+    const found = await updated(search, last);
+    this.updatedMs = performance.now();
+    return found;
   }
 
   protected override restMs(loadMs: number): number {
@@ -89,6 +99,7 @@ class Results extends Polling<Found> {
   }
 
   private replace(data: Found | null): void {
+    this.last = data;
     this.setState({ data });
     this.refresh();
   }
@@ -159,24 +170,28 @@ class Results extends Polling<Found> {
     return [`${sentence} at or ${this.oldest ? "after" : "before"} position ${count(start)}.`];
   }
 
-  override render(): JSX.Element {
-    const { data, problem, failure } = this.state;
-    if (data === null)
-      return (
-        <div>
-          <Pending problem={problem} />
-        </div>
-      );
-    const { events, isSearching, end, hasNewer } = data;
+  private page(found: Found): JSX.Element {
+    const { events, isSearching, end, hasNewer } = found;
+    const { data, failure } = this.state;
     return (
-      <div>
+      <div hidden={!data}>
         {failure && <Outcome failure={failure} result="" />}
-        {isSearching && this.progress(data)}
-        {(events.length > 0 || !end || hasNewer || this.search.has("from")) && this.places(data, "Pages")}
+        {isSearching && this.progress(found)}
+        {(events.length > 0 || !end || hasNewer || this.search.has("from")) && this.places(found, "Pages")}
         <OtherOpenedEvents shown={events} />
         <EventList events={events} />
-        {events.length === 0 && !isSearching && <p class="empty">{this.nothing(data)}</p>}
-        {events.length > 10 && this.places(data, "Pages, below the events")}
+        {events.length === 0 && !isSearching && <p class="empty">{this.nothing(found)}</p>}
+        {events.length > 10 && this.places(found, "Pages, below the events")}
+      </div>
+    );
+  }
+
+  override render(): JSX.Element {
+    const { data, problem } = this.state;
+    return (
+      <div>
+        {!data && <Pending problem={problem} />}
+        {this.last && this.page(this.last)}
       </div>
     );
   }
@@ -190,7 +205,7 @@ class Jump extends Component<{ search: URLSearchParams }, { problem: string }> {
     const search = changed(this.props.search, { open: null });
     const [position, time] = [parsePosition(text), parseTime(text)];
     if (position !== null) go("events", changed(search, { from: String(position) }));
-    else if (/^[0-9a-f]{8}-[0-9a-f-]{27}$/i.test(text)) location.hash = address("event", { id: text.toLowerCase() });
+    else if (isId(text)) location.hash = address("event", { id: text.toLowerCase() });
     else if (time !== null) {
       const first = await call<{ position: number }>("position_at", { time });
       go("events", changed(search, { from: String(first.position), order: "oldest" }));

@@ -3,7 +3,7 @@ import { Component, h } from "preact";
 import { call, type QueryItem } from "./api";
 import { QuotedText } from "./payload";
 import { parseQuery } from "./query";
-import { address, exactStream, go } from "./route";
+import { address, changed, exactStream, go } from "./route";
 import { Plain, Problem } from "./text";
 
 export const KINDS = ["type", "stream", "category", "tag", "query", "text"] as const;
@@ -73,12 +73,9 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
   override state = { kind: "type" as Kind, names: [] as string[], problem: "" };
   private typed = 0;
 
-  private changed(edit: (search: URLSearchParams) => void): URLSearchParams {
-    const search = new URLSearchParams(this.props.search);
-    search.delete("from");
-    search.delete("open");
-    edit(search);
-    return search;
+  /** Returns a copy of the filter that starts at the first page. */
+  private restarted(): URLSearchParams {
+    return changed(this.props.search, { from: null, open: null });
   }
 
   private add = (event: Event): void => {
@@ -87,7 +84,8 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
     const input = form.elements.namedItem("value") as HTMLInputElement;
     const value = input.value.trim();
     if (value === "") return;
-    const search = this.changed((search) => add(search, this.state.kind, value));
+    const search = this.restarted();
+    add(search, this.state.kind, value);
     try {
       queryOf(search);
       input.value = "";
@@ -106,12 +104,9 @@ export class Filter extends Component<Props, { kind: Kind; names: string[]; prob
 
   private chips(): JSX.Element[] {
     return KINDS.flatMap((kind) =>
-      this.props.search.getAll(kind).map((value, at) => {
-        const without = this.changed((search) => {
-          const rest = search.getAll(kind).filter((_, other) => other !== at);
-          search.delete(kind);
-          for (const one of rest) search.append(kind, one);
-        });
+      this.props.search.getAll(kind).map((value) => {
+        const without = this.restarted();
+        without.delete(kind, value);
         return (
           <a class="chip" href={address(this.props.view, without)} title="Remove this filter">
             <span class="dim">{kind}</span> {kind === "query" ? <QuotedText text={value} /> : <Plain text={value} />}{" "}

@@ -1,6 +1,6 @@
 /** Says whether the node's data is current, and whether the cluster is healthy. */
 import { h } from "preact";
-import { type ClusterStatus, call, hasCode, type Member, type Ping, PROMPTLY } from "./api";
+import { type ClusterStatus, call, hasCode, type Member, type Ping, PROMPTLY, probe } from "./api";
 import { Polling } from "./polling";
 import { address } from "./route";
 import { Plain } from "./text";
@@ -17,7 +17,7 @@ function whyStale({ leader, stalled, corrupt }: Ping): string {
 /** Warns above every view if the node does not respond, or cannot know that its data is current. */
 export class Freshness extends Polling<Ping, Record<string, never>> {
   protected override load(): Promise<Ping> {
-    return call("ping", PROMPTLY);
+    return probe();
   }
 
   protected override restMs(): number {

@@ -52,7 +52,8 @@ export abstract class ItemView<Data> extends Polling<Data> {
           <Copy what="name" text={this.name} />
         </div>
         <Outcome failure={failure} result={result} />
-        {data ? this.details(data) : <Pending problem={problem} />}
+        {!data && <Pending problem={problem} />}
+        <div hidden={!data}>{this.last && this.details(this.last)}</div>
       </div>
     );
   }

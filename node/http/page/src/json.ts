@@ -1,7 +1,7 @@
 /** Works on JSON as text, because JSON.parse rounds numbers, reorders keys and drops repeated ones. */
 
-/** Matches a string, and captures it for `split`. */
-export const STRING = /("[^"\\]*(?:\\.[^"\\]*)*")/;
+/** Matches a string, and captures it for `split`. A cut-off one matches too, or each of its quotes would start a scan. */
+export const STRING = /("[^"\\]*(?:\\.[^"\\]*)*"?)/;
 /** Matches a string, a number, a literal, or the start of an object or array. */
 const START = new RegExp(String.raw`${STRING.source}|[[{]|[^\s"[\]{},:]+`, "g");
 

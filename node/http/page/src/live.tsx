@@ -1,6 +1,7 @@
 /** Events as they are appended. */
 import { Component, h } from "preact";
 import { type Change, follow, readEvent, type StoredEvent } from "./api";
+import { isRemoved } from "./changes";
 import { EventList, OtherOpenedEvents } from "./event";
 import { Filter, queryOf } from "./filter";
 import { parseResponse } from "./json";
@@ -21,11 +22,6 @@ interface State {
   latest: Feed;
   paused: Feed | null; // shown instead of `latest`
   problem: string;
-}
-
-function isRemoved(event: StoredEvent, { position, life }: Change): boolean {
-  if (event.stream !== life.stream || event.position > position) return false;
-  return life.what === "truncated" ? event.version < (life.before ?? 0) : life.what !== "undeleted";
 }
 
 export class Live extends Component<{ search: URLSearchParams }, State> {

@@ -165,7 +165,9 @@ function searchable(text: string): string {
 export function holds({ data, data_base64, metadata, metadata_base64 }: StoredEvent, texts: string[]): boolean {
   if (texts.length === 0) return true;
   const stored = [data ?? textOf(data_base64 ?? "") ?? "", metadata ?? textOf(metadata_base64 ?? "") ?? ""];
-  const forms = [...new Set([...stored, ...stored.map(unescaped)])].map(searchable);
+  const previewed = stored.map(unescaped);
+  const inTree = previewed.map((json) => json.replace(/\\(["\\])/g, "$1"));
+  const forms = [...new Set([...stored, ...previewed, ...inTree])].map(searchable);
   return texts.every((text) => forms.some((form) => form.includes(searchable(text))));
 }
 

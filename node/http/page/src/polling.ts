@@ -2,7 +2,7 @@
 import { Component } from "preact";
 import { hasCode } from "./api";
 
-const INTERVAL_MS = 3000;
+export const INTERVAL_MS = 3000;
 /** A slow load is repeated less often, so that an open view never keeps a node busy. */
 const REST_PER_LOAD = 5;
 
@@ -27,6 +27,8 @@ document.addEventListener("visibilitychange", () => {
 
 export abstract class Polling<Data, Props = ViewProps> extends Component<Props, State<Data>> {
   override state: State<Data> = { data: null, problem: "", failure: "", result: "", isBusy: false };
+  /** The data of the last successful load. It may be outdated, so it must be hidden while `state.data` is null. */
+  protected last: Data | null = null;
   private timer = 0;
   private round = 0;
 
@@ -57,6 +59,7 @@ export abstract class Polling<Data, Props = ViewProps> extends Component<Props, 
       (error: Error) => [null, error] as const,
     );
     if (round !== this.round) return;
+    if (error === null) this.last = data;
     this.setState({ data, problem: error?.message ?? "" });
     if (hasCode(error, "ACCESS_DENIED")) return; // the audit log would record every repetition
     const restMs = error ? INTERVAL_MS : this.restMs(performance.now() - began);

@@ -68,9 +68,10 @@ export const TO_LEADER = { timeout_ms: 5000 };
 const PAGE = 1000;
 const CONSUMERS_SHOWN = 100;
 
-/** The checkpoint of a PostgreSQL import counts rows, so it cannot be compared with the log. */
-export function isImport({ consumer }: Checkpoint): boolean {
-  return consumer.startsWith("moved-in:");
+/** An import's checkpoint marks no place in the log: it counts rows of PostgreSQL, or holds back a category's timers. */
+export function importOf({ consumer }: Checkpoint): "rows" | "timers" | undefined {
+  if (consumer.endsWith("-annal.import")) return "timers";
+  return consumer.startsWith("moved-in:") ? "rows" : undefined;
 }
 
 /** Returns the age of the group's oldest waiting event, including those that a parked event blocks. */
@@ -138,7 +139,7 @@ window.setInterval(() => storedTimes.clear(), STORED_TIMES_MS);
 
 async function lagOf(checkpoint: Checkpoint, ping: Ping): Promise<Pick<Consumer, "behind" | "lagSeconds">> {
   const { position } = checkpoint;
-  const behind = isImport(checkpoint) ? 0 : ping.last_event - position;
+  const behind = importOf(checkpoint) ? 0 : ping.last_event - position;
   const since = behind > 0 ? (storedTimes.get(position) ?? (await storedAfter(position))) : "none";
   // Later events that were deleted or have expired are no lag, as in the metrics.
   if (since === "none") return { behind: 0, lagSeconds: 0 };

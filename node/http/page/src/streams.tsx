@@ -43,18 +43,19 @@ async function withState(stream: string): Promise<Row[]> {
 }
 
 /**
- * A listing does not say which streams are deleted, so those that the ordinary listing lacks are looked up. No listing
- * has a permanently deleted stream, so the prefix is also tried as a name.
+ * A listing does not say which streams are deleted: they are those that the ordinary listing lacks. That one is read
+ * second and further, so that it has the streams that are being created. No listing has a permanently deleted stream, so
+ * the prefix is also tried as a name.
  */
 async function listStreams(params: { prefix?: string; category?: string }, wanted: number): Promise<Names> {
-  const [{ rows, hasMore }, ordinary] = await Promise.all([
-    list("stream_list", "streams", { ...params, deleted: true }, wanted),
-    list("stream_list", "streams", params, wanted),
+  const { rows, hasMore } = await list("stream_list", "streams", { ...params, deleted: true }, wanted);
+  const [ordinary, exact] = await Promise.all([
+    list("stream_list", "streams", params, wanted + LIMIT),
+    params.prefix && !params.category && rows[0]?.[0] !== params.prefix ? withState(params.prefix) : [],
   ]);
   const live = new Set(ordinary.rows.map(([name]) => name));
-  const exact = params.prefix && !params.category && rows[0]?.[0] !== params.prefix ? [withState(params.prefix)] : [];
-  const found = await Promise.all([...exact, ...rows.map((row) => (live.has(row[0]) ? [row] : withState(row[0])))]);
-  return { rows: found.flat(1), hasMore };
+  const listed = rows.map(([name, version]): Row => [name, version, live.has(name) ? "live" : "deleted"]);
+  return { rows: [...exact, ...listed], hasMore };
 }
 
 interface TableProps {

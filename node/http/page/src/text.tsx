@@ -104,6 +104,8 @@ export function Time({ created, precise }: { created: number; precise?: boolean 
 }
 
 const TIME = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC)?(?:([+-])(\d\d?):?(\d\d)?)?)?$/;
+/** The node takes times from 1970 until about 2262. Others are before or after all events, like these limits. */
+const LATEST_MS = 9e12;
 
 /**
  * Returns the nanoseconds of a time in ISO 8601 or as `Time` shows it, or null. Without a zone, it is local.
@@ -114,12 +116,16 @@ export function parseTime(text: string): number | null {
   if (!date || !new Date(date).toJSON()?.startsWith(date)) return null;
   const zone = sign ? `${sign}${hours.padStart(2, "0")}:${minutes}` : utc ? "Z" : "";
   const ms = Date.parse(`${date}T${time}${zone}`);
-  return Number.isNaN(ms) ? null : ms * 1e6;
+  return Number.isNaN(ms) ? null : Math.min(Math.max(ms, 0), LATEST_MS) * 1e6;
 }
 
 /** Returns a position that is plain digits or as `count` shows it, or null. */
 export function parsePosition(text: string): number | null {
   return /^(\d+|\d{1,3}([\s,]\d{3})+)$/.test(text) ? Number(text.replace(/\D/g, "")) : null;
+}
+
+export function isId(text: string): boolean {
+  return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text);
 }
 
 export function count(value: number): string {

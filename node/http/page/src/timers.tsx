@@ -2,7 +2,7 @@
 import { h } from "preact";
 import { call } from "./api";
 import { Polling } from "./polling";
-import { address } from "./route";
+import { address, streamAddress } from "./route";
 import { count, duration, milliseconds, Pending, Plain, Time } from "./text";
 
 const LIMIT = 100;
@@ -27,7 +27,7 @@ function row({ stream, due, position }: Timer, time: number): JSX.Element {
   return (
     <tr key={String(position)}>
       <td data-name="timer" class="instance">
-        <a href={address("events", { stream: stream.replace(/\*$/, "\\*") })}>
+        <a href={streamAddress(stream)}>
           <Plain text={stream} />
         </a>
       </td>
