@@ -157,7 +157,7 @@ func (c *Client) checkTagging(ctx context.Context, name string, b bookmark, reco
 		if err != nil {
 			return err
 		} else if !b.query.matches(event) {
-			return needsRebuild(name, "has passed events that have since gained a tag, such as that at position %d; add all tags first", event.Position)
+			return needsRebuild(name, "has passed events that have gained a tag, such as that at position %d; add all tags first", event.Position)
 		}
 	}
 	return nil

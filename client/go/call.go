@@ -30,6 +30,7 @@ type call struct {
 	events     []Event       // if not nil, the empty slice that the result's events are decoded into
 	clusterID  string        // if set, the call fails with ErrOtherStore in any other cluster
 	timeout    time.Duration // replaces the URL's timeout, and also applies if the context has a later deadline
+	feature    string        // if set, the call fails with ErrUnknownMethod at a node that lacks this feature
 }
 
 // A response is a call's result, and the cluster that its positions refer to.
@@ -141,6 +142,8 @@ func (a *attempts) run(ctx context.Context) (response, *Error) {
 		clusterID := c.status.Load().clusterID
 		if a.clusterID != "" && clusterID != "" && clusterID != a.clusterID {
 			return response{}, otherStore()
+		} else if a.feature != "" && !slices.Contains(c.features, any(a.feature)) {
+			return response{}, newError(ErrUnknownMethod, "the node at %s lacks the feature %q; upgrade the nodes", c.address, a.feature)
 		}
 		got, ok := a.exchange(ctx, c)
 		if !ok {

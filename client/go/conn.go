@@ -91,6 +91,7 @@ type conn struct {
 	address       string
 	clusterName   string
 	maxRequest    int
+	features      []any
 	socket        net.Conn
 	notifications chan notification // nil unless the connection serves a subscription
 	queuedBytes   atomic.Int64      // the memory of those notifications
@@ -179,6 +180,7 @@ func (c *conn) handshake(ctx context.Context, hello Params) *Error {
 			c.address, r.fields["version"])
 	}
 	c.clusterName, _ = r.fields["cluster"].(string)
+	c.features, _ = r.fields["features"].([]any)
 	limits, _ := r.fields["limits"].(map[string]any)
 	size, _ := toUint(limits["max_message"])
 	c.maxRequest = int(min(size, maxMessage))

@@ -254,9 +254,19 @@ func (r *consumerRun) session(parent context.Context) error {
 
 // renew keeps the claim while a slow handler runs. It returns when ctx ends, or the claim is lost or may have expired.
 func (r *consumerRun) renew(ctx context.Context, clusterID string, epoch uint64) error {
-	heldUntil := time.Now().Add(claimDuration)
+	heldUntil, steppedAt, steps := time.Now().Add(claimDuration), time.Now(), uint64(0)
 	for delay := claimDuration / 3; r.client.sleep(ctx, delay); {
 		askedAt := time.Now()
+		if r.model != nil && r.model.steps.Load() != steps {
+			steppedAt, steps = askedAt, r.model.steps.Load()
+		} else if r.model != nil && askedAt.Sub(steppedAt) > stallLimit {
+			// The statement may only be slow, so it goes on. The bookmark keeps two instances apart.
+			r.log.set(Retrying, newError(ErrTimeout, "the database or Apply has not responded for %v", stallLimit))
+			r.log.Warn("annal: the database or Apply does not respond; another instance may take over")
+			r.client.tell(MethodRelease, Params{"consumer": r.Name, "holder": r.holder})
+			<-ctx.Done()
+			break
+		}
 		checkpoint, _, err := r.claim(ctx, clusterID, Params{})
 		switch {
 		case err == nil && checkpoint.Epoch == epoch:

@@ -44,7 +44,8 @@ func newDecisionOptions[Option UpdateOption](options []Option) (o decisionOption
 	return o
 }
 
-// Partial accepts the remaining events of a truncated stream, instead of failing with [ErrStreamTruncated].
+// Partial accepts the remaining events of a truncated stream, instead of failing with [ErrStreamTruncated]. It also accepts
+// events that an erasure has left without their [Event.Value], instead of failing with [ErrEventData].
 func Partial() HistoryOption { return func(o *decisionOptions) { o.partial = true } }
 
 // RequestID makes an update idempotent, so it can be repeated after [ErrOutcomeUnknown]. If an update of the same stream
@@ -91,11 +92,8 @@ func (c *Client) readHistory(ctx context.Context, query Query, o decisionOptions
 			return nil, 0, "", err
 		}
 	}
-	if !o.partial {
-		err = c.checkComplete(ctx, query, last, head)
-	}
-	if err == nil {
-		err = c.types.decodeAll(history)
+	if err = c.types.decodeAll(history); err == nil && !o.partial {
+		err = cmp.Or(c.checkComplete(ctx, query, last, head), c.types.checkErased(history))
 	}
 	return history, head, clusterID, err
 }

@@ -23,7 +23,7 @@ type Event struct {
 	Tags     []string
 
 	// Value holds the data as the Go type that [WithTypes] has registered, for a type switch. It is nil if the event's
-	// type is not registered, or if an erasure has removed the data.
+	// type is not registered, or if an erasure has removed the data of a type that has fields.
 	Value any
 	// Erased is true if an erasure has removed or overwritten any of the data, metadata or tags.
 	Erased bool
@@ -32,12 +32,12 @@ type Event struct {
 }
 
 // Decode parses the event's data as JSON. It fails if the data is empty, as it is after most erasures, so that an
-// erased amount is never taken for zero.
+// erased amount is never taken for zero. An interface gets a [json.Number] for an integer of 2^53 or more.
 func (e Event) Decode(v any) error {
 	if len(e.Data) == 0 && e.Erased {
 		return fmt.Errorf("annal: the data of the event at position %d was erased; check Event.Erased first", e.Position)
 	}
-	if err := json.Unmarshal(e.Data, v); err != nil {
+	if err := unmarshal(e.Data, v, json.DefaultOptionsV1(), exactIntegers); err != nil {
 		return fmt.Errorf("annal: cannot decode the event at position %d: %w", e.Position, err)
 	}
 	return nil

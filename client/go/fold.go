@@ -5,14 +5,16 @@ import (
 	"cmp"
 	"context"
 	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
+	"sync"
+	"time"
 )
 
-// partialMark ends the snapshot of a state that lacks truncated events. It is JSON white space, so any parser accepts it.
+// partialMark ends the snapshot of a state that lacks truncated or erased events. It is JSON white space, so any parser accepts it.
 const partialMark = "\t \t "
 
 // A Fold computes the state of a stream from its events, starting with the zero State:
@@ -32,7 +34,7 @@ type SnapshotPolicy struct {
 
 // SnapshotEvery makes a [Fold] store its state as JSON after this many events, and start from the latest snapshot of the
 // given type. Give each fold its own type, and change the type with any code that affects the state. If JSON would
-// change the state, an update fails before it appends.
+// change the state, an update fails before it appends. A stream can have only one fold with snapshots.
 func SnapshotEvery(events uint64, snapshotType string) SnapshotPolicy {
 	return SnapshotPolicy{max(events, 1), snapshotType}
 }
@@ -52,9 +54,13 @@ func (f Fold[State]) Update(ctx context.Context, client *Client, stream string, 
 			return p, err
 		}
 		snapshot = nil
-		if f.Snapshots.every > 0 && l.mayStore && l.folded-l.restored >= f.Snapshots.every {
-			if snapshot, err = l.encode(stream); err != nil { // before the decision, which can change the state
+		// A short stream's state is encoded too, so that a program's tests notice a state that JSON would change.
+		if isDue := l.folded-l.restored >= f.Snapshots.every; f.Snapshots.every > 0 && l.mayStore && (isDue || l.restored == 0) {
+			data, err := l.encode(stream) // before the decision, which can change the state
+			if err != nil {
 				return p, err
+			} else if isDue {
+				snapshot = data
 			}
 		}
 		events, err := decide(l.state)
@@ -82,17 +88,18 @@ func (f Fold[State]) Update(ctx context.Context, client *Client, stream string, 
 			return AppendResult{}, findErr
 		}
 	}
-	if snapshot != nil && result.Position > 0 {
+	if snapshot != nil && (result.Position > 0 || isRefused) {
 		// These codes mean that the stream was deleted, or that data was erased. The next update stores a newer state.
 		err := f.store(ctx, client, stream, l, snapshot)
 		if err != nil && !slices.Contains([]Code{ErrStreamDeleted, ErrWrongExpectedVersion, ErrConditionFailed}, asError(err).Code) {
-			client.log().Warn("annal: the events were stored, but the snapshot was not", "stream", stream, "error", err)
+			client.log().Warn("annal: cannot store a snapshot; the update is not affected", "stream", stream, "error", err)
 		}
 	}
 	return result, err
 }
 
 // Load returns the stream's current state and version. In a [Handler], pass that version to [ExpectVersion].
+// Load stores no snapshot.
 func (f Fold[State]) Load(ctx context.Context, client *Client, stream string, options ...HistoryOption) (state State, version uint64, err error) {
 	l, err := f.load(ctx, client, stream, newDecisionOptions(options))
 	if err != nil {
@@ -151,6 +158,10 @@ var errRemovedMeanwhile = errors.New("events were removed between two pages")
 func (f Fold[State]) load(ctx context.Context, c *Client, stream string, o decisionOptions) (*loaded[State], error) {
 	if f.Apply == nil {
 		return nil, invalid("the fold has no Apply")
+	} else if f.Snapshots.every > 0 {
+		if err := checkStateType(reflect.TypeFor[State]()); err != nil {
+			return nil, err
+		}
 	}
 	for {
 		l := &loaded[State]{mayStore: true}
@@ -186,6 +197,10 @@ func (f Fold[State]) loadInto(ctx context.Context, c *Client, stream string, o d
 		if usesPage {
 			if err := c.types.decodeAll(page.events); err != nil {
 				return err
+			} else if err := c.types.checkErased(page.events); err != nil && !o.partial {
+				return err
+			} else if err != nil {
+				l.isPartial = true
 			}
 			for _, event := range page.events {
 				if err := f.Apply(&l.state, event); err != nil {
@@ -215,14 +230,12 @@ func (f Fold[State]) loadInto(ctx context.Context, c *Client, stream string, o d
 
 // start restores the snapshot if it is usable, and fails if the state would lack truncated events.
 func (f Fold[State]) start(ctx context.Context, c *Client, stream string, o decisionOptions, l *loaded[State], snapshot *Snapshot, first uint64) error {
-	if snapshot != nil && snapshot.Type == f.Snapshots.kind {
+	isOwn := snapshot != nil && snapshot.Type == f.Snapshots.kind
+	isPartial := isOwn && bytes.HasSuffix(snapshot.Data, []byte(partialMark))
+	if isOwn && (o.partial || !isPartial) {
 		state, err := decodeState[State](snapshot.Data)
 		if err == nil {
-			l.state, l.folded, l.restored = state, snapshot.Version, snapshot.Version
-			l.isPartial = bytes.HasSuffix(snapshot.Data, []byte(partialMark))
-			if l.isPartial && !o.partial {
-				return truncated(stream, first, ", and its snapshot was computed without them; store the correct state with PutSnapshot")
-			}
+			l.state, l.folded, l.restored, l.isPartial = state, snapshot.Version, snapshot.Version, isPartial
 			return nil
 		}
 		c.log().Warn("annal: ignoring a snapshot that does not fit the state", "stream", stream, "error", err)
@@ -237,6 +250,8 @@ func (f Fold[State]) start(ctx context.Context, c *Client, stream string, o deci
 	case o.partial:
 		l.isPartial, l.mayStore = true, snapshot == nil // a snapshot is all that is left of the events
 		return nil
+	case isPartial:
+		return truncated(stream, first, ", and its snapshot lacks events; store the correct state with PutSnapshot")
 	case snapshot == nil:
 		return truncated(stream, first, ", and no snapshot was loaded; store the state with PutSnapshot, and use a Fold with Snapshots")
 	}
@@ -250,9 +265,31 @@ func (f Fold[State]) start(ctx context.Context, c *Client, stream string, o deci
 	return failure
 }
 
+var checkedStates sync.Map // the types that checkStateType has accepted
+
+// checkStateType fails for a type that JSON changes as soon as one of its fields is used.
+func checkStateType(state reflect.Type) error {
+	if _, isChecked := checkedStates.Load(state); isChecked {
+		return nil
+	}
+	for _, t := range typesIn(state, true) {
+		for _, f := range jsonFields(t) {
+			switch {
+			case shapeOf(t).pointerMarshals || f.Type.Size() == 0:
+			case f.isOmitted:
+				return invalid(`a snapshot would omit the field %s of %s; export it under a name of its own, or tag an unused one json:"-"`, f.Name, t)
+			case f.Type.Kind() == reflect.Map && strings.Contains(f.Tag.Get("json"), ",omitempty"):
+				return invalid("a snapshot would turn the empty map %s of %s into nil; replace omitempty with omitzero", f.Name, t)
+			}
+		}
+	}
+	checkedStates.Store(state, true)
+	return nil
+}
+
 // decodeState fails if the snapshot has other fields than the state.
 func decodeState[State any](data []byte) (state State, err error) {
-	if err := jsonv2.Unmarshal(data, &state, strictOptions); err != nil {
+	if err := unmarshal(data, &state, strictOptions, exactValues); err != nil {
 		return state, err
 	}
 	again, err := new(payloadEncoder).marshal(&state)
@@ -277,8 +314,9 @@ func (l *loaded[State]) encode(stream string) ([]byte, error) {
 	if err == nil {
 		again, err = decodeState[State](data)
 	}
-	if err == nil && !isSame(reflect.ValueOf(&l.state).Elem(), reflect.ValueOf(&again).Elem()) {
-		err = errors.New(`JSON changes its value; avoid interfaces and json:"-" in it, or give it MarshalJSON and UnmarshalJSON`)
+	if err == nil && !isSame(reflect.ValueOf(&l.state).Elem(), reflect.ValueOf(&again).Elem(), map[place]bool{}) {
+		err = errors.New(`JSON changes its value; keep times in UTC, avoid interfaces, json:"-" and two references to one value, ` +
+			"or give it MarshalJSON and UnmarshalJSON")
 	}
 	if err != nil {
 		return nil, invalid("the state of %s cannot be stored as a snapshot: %w", stream, err)
@@ -288,30 +326,48 @@ func (l *loaded[State]) encode(stream string) ([]byte, error) {
 	return data, nil
 }
 
-// isSame is like [reflect.DeepEqual], but trusts a type that has a marshaler, and equates nil with empty.
-func isSame(a, b reflect.Value) bool {
+// A place identifies a variable or a map.
+type place struct {
+	address uintptr
+	of      reflect.Type
+}
+
+// isSame is like [reflect.DeepEqual], but trusts a type that has a marshaler, and equates a nil slice with an empty one.
+// It returns false if a reaches one place twice, because JSON makes two copies of it.
+func isSame(a, b reflect.Value, seen map[place]bool) bool {
 	if !a.IsValid() || !b.IsValid() || a.Type() != b.Type() {
 		return !a.IsValid() && !b.IsValid()
-	} else if shapeOf(a.Type()).pointerMarshals && a.CanInterface() {
-		return hasSameJSON(a, b)
+	}
+	at := place{of: a.Type()}
+	if a.Kind() == reflect.Map {
+		at.address = a.Pointer()
+	} else if a.CanAddr() && a.Type().Size() > 0 {
+		at.address = a.UnsafeAddr()
+	}
+	if seen[at] {
+		return false
+	}
+	seen[at] = at.address != 0
+	if shapeOf(a.Type()).pointerMarshals && a.CanInterface() {
+		return hasSameJSON(a, b) && hasSameZone(a, b)
 	}
 	same := true
 	switch a.Kind() {
 	case reflect.Pointer, reflect.Interface:
-		return isSame(a.Elem(), b.Elem())
+		return isSame(a.Elem(), b.Elem(), seen)
 	case reflect.Struct:
 		for i := 0; same && i < a.NumField(); i++ {
-			same = isSame(a.Field(i), b.Field(i))
+			same = isSame(a.Field(i), b.Field(i), seen)
 		}
 	case reflect.Slice, reflect.Array:
 		same = a.Len() == b.Len()
 		for i := 0; same && i < a.Len(); i++ {
-			same = isSame(a.Index(i), b.Index(i))
+			same = isSame(a.Index(i), b.Index(i), seen)
 		}
 	case reflect.Map:
-		same = a.Len() == b.Len()
+		same = a.Len() == b.Len() && a.IsNil() == b.IsNil()
 		for entries := a.MapRange(); same && entries.Next(); {
-			same = isSame(entries.Value(), b.MapIndex(entries.Key()))
+			same = isSame(entries.Value(), b.MapIndex(entries.Key()), seen)
 		}
 	case reflect.Func:
 		return a.IsNil() && b.IsNil()
@@ -319,6 +375,18 @@ func isSame(a, b reflect.Value) bool {
 		return a.Equal(b)
 	}
 	return same
+}
+
+// hasSameZone returns false for times whose zones have different rules. JSON keeps only the offset.
+func hasSameZone(a, b reflect.Value) bool {
+	type zoned interface{ ZoneBounds() (start, end time.Time) }
+	first, isTime := reflect.TypeAssert[zoned](a)
+	if !isTime {
+		return true
+	}
+	start, end := first.ZoneBounds()
+	otherStart, otherEnd := b.Interface().(zoned).ZoneBounds()
+	return start.Equal(otherStart) && end.Equal(otherEnd)
 }
 
 // store passes the head of the state's first read, so that the node rejects a state that may hold erased data.

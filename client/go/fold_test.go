@@ -1,11 +1,13 @@
 package annal_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
+	_ "time/tzdata"
 
 	annal "annal.example/annal.git/client/go"
 )
@@ -18,7 +20,7 @@ type tally struct {
 func countEvents(calls *int) annal.Fold[tally] {
 	return annal.Fold[tally]{Snapshots: annal.SnapshotEvery(100, "tally-v1"), Apply: func(state *tally, e annal.Event) error {
 		*calls++
-		state.Count, state.Last = state.Count+1, e.Created
+		state.Count, state.Last = state.Count+1, e.Created.UTC()
 		return nil
 	}}
 }
@@ -76,23 +78,75 @@ func TestASnapshotWithOtherFieldsIsNotLoaded(t *testing.T) {
 	wantError(t, err, annal.ErrNotFound)
 }
 
+// updateWith updates a stream whose events give the state, long before a snapshot is due.
+func updateWith[State any](client *annal.Client, stream string, state State) error {
+	fold := annal.Fold[State]{Snapshots: annal.SnapshotEvery(100, "v1"), Apply: func(s *State, _ annal.Event) error {
+		*s = state
+		return nil
+	}}
+	_, err := fold.Update(ctx, client, stream, addOne)
+	return err
+}
+
 func TestAStateThatJSONWouldChangeFailsBeforeTheAppend(t *testing.T) {
 	type state struct {
-		Any     any
-		Skipped int `json:"-"`
-		hidden  int
+		Any         any
+		Skipped     int `json:"-"`
+		At          time.Time
+		Open        *charged
+		All         []charged
+		Seats, Same map[string]int `json:",omitzero"`
 	}
-	client := connect(t, "")
+	client, all, seats := connect(t, ""), []charged{{}}, map[string]int{}
+	wantError(t, updateWith(client, "Unsaved-1", struct{ Inner []mixed }{}), annal.ErrInvalidArgument)
+	wantError(t, updateWith(client, "Unsaved-1", struct {
+		Seats map[string]int `json:"seats,omitempty"`
+	}{}), annal.ErrInvalidArgument)
 	must(client.Append(ctx, one("Unsaved-1", "A")))
-	for _, value := range []state{{Any: 1}, {Skipped: 1}, {hidden: 1}} {
-		fold := annal.Fold[state]{Snapshots: annal.SnapshotEvery(1, "v1"), Apply: func(s *state, _ annal.Event) error {
-			*s = value
-			return nil
-		}}
-		_, err := fold.Update(ctx, client, "Unsaved-1", addOne)
-		wantError(t, err, annal.ErrInvalidArgument)
+	at := time.Date(2026, 10, 1, 0, 0, 0, 0, time.UTC)
+	for _, value := range []state{{Any: 1}, {Skipped: 1}, {At: at.In(must(time.LoadLocation("America/St_Johns")))},
+		{Open: &all[0], All: all}, {Seats: seats, Same: seats}} {
+		wantError(t, updateWith(client, "Unsaved-1", value), annal.ErrInvalidArgument)
 	}
 	wantEqual(t, must(client.Count(ctx, category("Unsaved"))), 1)
+	sound := state{Any: json.Number("1234567890123456789"), At: at.In(time.FixedZone("", 60)), Open: &charged{}, All: all, Seats: seats}
+	wantEqual(t, updateWith(client, "Unsaved-1", sound), nil)
+}
+
+func TestARefusedUpdateStoresADueSnapshot(t *testing.T) {
+	client, errRefused := connect(t, ""), errors.New("refused")
+	must(client.Append(ctx, slices.Repeat(one("Refusing-1", "A"), 100)))
+	_, err := countEvents(new(int)).Update(ctx, client, "Refusing-1", func(tally) ([]annal.NewEvent, error) { return nil, errRefused })
+	wantEqual(t, err, errRefused)
+	wantEqual(t, must(client.Snapshot(ctx, "Refusing-1")).Version, 100)
+}
+
+func TestADecisionFailsOnErasedDataUnlessItIsPartial(t *testing.T) {
+	const stream = "Spent-1"
+	client, query := typedClient(t, "", chargeTypes), annal.Streams(stream)
+	must(client.Append(ctx, []annal.NewEvent{{Stream: stream, Data: settled{}}, {Stream: stream, Data: charged{Cents: 90}}}))
+	fold := annal.Fold[string]{Snapshots: annal.SnapshotEvery(1, "v1"), Apply: func(s *string, e annal.Event) error {
+		*s += fmt.Sprint(e.Value)
+		return nil
+	}}
+	load := func(options ...annal.HistoryOption) string {
+		state, _, err := fold.Load(ctx, client, stream, options...)
+		return must(state, err)
+	}
+	must(client.Erase(ctx, query.Types("Settled")))
+	wantEqual(t, load(), "{}{90 }")
+
+	must(client.Erase(ctx, query))
+	_, err := client.Decide(ctx, query, addOne)
+	wantError(t, err, annal.ErrEventData)
+	must(client.Decide(ctx, query, func([]annal.Event) ([]annal.NewEvent, error) { return nil, nil }, annal.Partial()))
+	must(fold.Update(ctx, client, stream, func(string) ([]annal.NewEvent, error) { return one("", "Settled"), nil }, annal.Partial()))
+	wantEqual(t, load(annal.Partial()), "{}<nil>{}")
+	_, err = fold.Update(ctx, client, stream, addOne) // the snapshot of the partial state must not serve it
+	wantError(t, err, annal.ErrEventData)
+
+	must(client.Erase(ctx, query.Types("Charged"), annal.ReplaceData(charged{Cents: 90})))
+	wantEqual(t, load(), "{}{90 }{}")
 }
 
 func TestARepeatedRequestIsStoredOnceWhateverItDecidesThen(t *testing.T) {

@@ -158,8 +158,12 @@ func (g *groupRun) join(ctx context.Context) (string, error) {
 			params[name] = duration.Milliseconds()
 		}
 	}
+	request := call{method: MethodGroupPut, params: params, idempotent: true, timeout: g.client.pool.config.timeout}
+	if g.isTimers {
+		request.feature = "timers" // a leader of release 1.3 would fire no timer
+	}
 	for {
-		r, err := g.client.do(ctx, call{method: MethodGroupPut, params: params, idempotent: true, timeout: g.client.pool.config.timeout})
+		r, err := g.client.do(ctx, request)
 		if err == nil && r.fields["warning"] != nil {
 			g.log.Warn("annal: " + r.text("warning"))
 		}

@@ -10,9 +10,12 @@ import (
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
+	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 )
@@ -23,6 +26,43 @@ var (
 	strictOptions  = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true),
 		json.UnmarshalArrayFromAnyLength(false), json.ReportErrorsWithLegacySemantics(false))
 )
+
+// exactIntegers gives an interface a [json.Number] for an integer that a float64 could round.
+var exactIntegers = jsonv2.UnmarshalFromFunc(func(d *jsontext.Decoder, target *any) error {
+	if d.PeekKind() != '0' || reflect.ValueOf(*target).Kind() == reflect.Pointer {
+		return errors.ErrUnsupported
+	}
+	text, err := d.ReadValue()
+	number, rangeErr := strconv.ParseFloat(string(text), 64)
+	if *target = number; math.Abs(number) >= 1<<53 && !bytes.ContainsAny(text, ".eE") {
+		*target, rangeErr = json.Number(text), nil
+	}
+	return cmp.Or(err, rangeErr)
+})
+
+// exactValues also rejects null, the usual placeholder of a mask, where JSON would read it as 0 or false.
+var exactValues = jsonv2.JoinUnmarshalers(exactIntegers, jsonv2.UnmarshalFromFunc(func(d *jsontext.Decoder, target any) error {
+	t := reflect.TypeOf(target).Elem()
+	if d.PeekKind() == 'n' && t.Kind() <= reflect.Float64 && !hasUnmarshalJSON(t) {
+		return fmt.Errorf("null does not fit into %s, which is not a pointer", t)
+	}
+	return errors.ErrUnsupported
+}))
+
+// unmarshal decodes JSON. The unmarshalers are slow, so it uses them only if the data may have a null or a large integer.
+func unmarshal(data []byte, target any, options jsonv2.Options, exact *jsonv2.Unmarshalers) error {
+	const safeDigits = 15
+	digits := 0
+	for i := 0; i < len(data) && digits <= safeDigits; i++ {
+		if digits++; data[i] < '0' || data[i] > '9' {
+			digits = 0
+		}
+	}
+	if digits > safeDigits || (exact == exactValues && bytes.Contains(data, []byte("null"))) {
+		return jsonv2.Unmarshal(data, target, options, jsonv2.WithUnmarshalers(exact))
+	}
+	return jsonv2.Unmarshal(data, target, options)
+}
 
 // A payloadEncoder encodes data and metadata with one reused buffer. Each result is valid until the next call.
 type payloadEncoder struct{ buffer bytes.Buffer }
@@ -83,7 +123,8 @@ func findLoss(v reflect.Value) error {
 			if err != nil {
 				continue // an embedded pointer is nil
 			} else if f.isOmitted && !value.IsZero() {
-				return fmt.Errorf(`JSON would omit the field %s of %s; export it under a name of its own, or tag it json:"-"`, f.Name, v.Type())
+				return fmt.Errorf(`JSON would omit the field %s of %s; export it under a name of its own, tag it json:"-", `+
+					"or pass your own encoding as a json.RawMessage", f.Name, v.Type())
 			} else if !f.isOmitted {
 				if err := findLoss(value); err != nil {
 					return err
@@ -146,7 +187,7 @@ func shapeOf(t reflect.Type) *shape {
 	if known, ok := shapes.Load(t); ok {
 		return known.(*shape)
 	}
-	s := &shape{canLose(t, map[reflect.Type]bool{}), isMarshaler(t), isMarshaler(reflect.PointerTo(t)), jsonFields(t)}
+	s := &shape{canLose(t), isMarshaler(t), isMarshaler(reflect.PointerTo(t)), jsonFields(t)}
 	shapes.Store(t, s)
 	return s
 }
@@ -156,25 +197,43 @@ func isMarshaler(t reflect.Type) bool {
 		t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextAppender]())
 }
 
-func canLose(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] {
-		return false
+func hasUnmarshalJSON(t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]())
+}
+
+// typesIn returns t and the types that it contains. It does not look into a type whose marshaler JSON would call,
+// which includes that of its pointer if the value is addressable.
+func typesIn(t reflect.Type, isAddressable bool) []reflect.Type {
+	found := []reflect.Type{t}
+	for i := 0; i < len(found); i++ {
+		var parts []reflect.Type
+		switch t := found[i]; {
+		case t.Kind() != reflect.Pointer && (isMarshaler(t) || (isAddressable && isMarshaler(reflect.PointerTo(t)))):
+		case t.Kind() == reflect.Map:
+			parts = append(parts, t.Key(), t.Elem())
+		case t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Array:
+			parts = append(parts, t.Elem())
+		default:
+			for _, f := range jsonFields(t) {
+				if !f.isOmitted {
+					parts = append(parts, f.Type)
+				}
+			}
+		}
+		found = append(found, slices.DeleteFunc(parts, func(part reflect.Type) bool { return slices.Contains(found, part) })...)
 	}
-	seen[t] = true
-	switch t.Kind() {
-	case reflect.Interface:
-		return true
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		return canLose(t.Elem(), seen)
-	case reflect.Struct:
-		for f := range t.Fields() {
-			if f.Anonymous {
+	return found
+}
+
+func canLose(t reflect.Type) bool {
+	return slices.ContainsFunc(typesIn(t, false), func(t reflect.Type) bool {
+		for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
+			if t.Field(i).Anonymous {
 				return true
 			}
 		}
-		return !isMarshaler(t) && slices.ContainsFunc(jsonFields(t), func(f jsonField) bool { return f.isOmitted || canLose(f.Type, seen) })
-	}
-	return false
+		return t.Kind() == reflect.Interface || (!isMarshaler(t) && slices.ContainsFunc(jsonFields(t), func(f jsonField) bool { return f.isOmitted }))
+	})
 }
 
 // jsonFields returns the fields of a struct type, except for those with the tag json:"-".
@@ -199,6 +258,7 @@ func jsonFields(t reflect.Type) []jsonField {
 
 func flatten(t reflect.Type, index []int, outer []reflect.Type) (fields []jsonField) {
 	outer = append(slices.Clip(outer), t)
+	_, isMessage := reflect.PointerTo(t).MethodByName("ProtoReflect")
 	for f := range t.Fields() {
 		f.Index = slices.Concat(index, f.Index)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -208,6 +268,7 @@ func flatten(t reflect.Type, index []int, outer []reflect.Type) (fields []jsonFi
 		}
 		switch {
 		case f.Tag.Get("json") == "-":
+		case isMessage && (f.Name == "state" || f.Name == "sizeCache" || f.Name == "unknownFields"): // internals of protobuf
 		case f.Anonymous && name == "" && inner.Kind() == reflect.Struct && !slices.Contains(outer, inner):
 			fields = append(fields, flatten(inner, f.Index, outer)...)
 		default:

@@ -45,6 +45,8 @@ type ModelDatabase interface {
 	Transact(ctx context.Context, work func(ModelTx) error) error
 	// IsViolation reports whether a constraint has caused the error.
 	IsViolation(err error) bool
+	// IsMismatch reports whether a statement does not fit the schema, as after a typo or during a migration.
+	IsMismatch(err error) bool
 }
 
 // A ModelTx is a transaction of a [ModelDatabase].
@@ -115,7 +117,7 @@ func (c *Client) rewind(ctx context.Context, consumer string) error {
 	}
 }
 
-// Wait returns once the database includes the log up to a position.
+// Wait returns once the database includes the log up to a position, or for 0, the query's latest event.
 func (m ReadModel) Wait(ctx context.Context, client *Client, position uint64) error {
 	model, err := m.resolved(client)
 	if err != nil {
@@ -125,6 +127,15 @@ func (m ReadModel) Wait(ctx context.Context, client *Client, position uint64) er
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, client.pool.config.timeout)
 		defer cancel()
+	}
+	if position == 0 { // otherwise, a model that is being filled would count as current
+		o := newReadOptions([]ReadOption{Backward(), Limit(1)})
+		o.asStored = true
+		for last, err := range client.readQuery(ctx, model.Query, o) {
+			if position = last.Position; err != nil {
+				return err
+			}
+		}
 	}
 	r, err := client.do(ctx, call{method: MethodCheckpointWait, params: Params{"consumer": m.Name, "position": position}})
 	if err != nil {

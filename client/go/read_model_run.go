@@ -11,10 +11,13 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
 const erasedGap = 50 // one read covers erased positions that are at most this far apart
+
+var stallLimit = 30 * time.Second // without progress, after which an instance gives up its claim
 
 var errResume = errors.New("the read model continues from its stored bookmark")
 
@@ -25,7 +28,8 @@ type modelRun struct {
 	isPrepared bool
 	text       string // the stored bookmark
 	at         bookmark
-	refilledAt uint64 // the last refill has covered every change up to this position
+	refilledAt uint64        // the last refill has covered every change up to this position
+	steps      atomic.Uint64 // grows with each event, and about once per second between events
 }
 
 // failure returns an error of the database or the application as one that the consumer's policy applies to.
@@ -101,7 +105,7 @@ func (m *modelRun) follow(ctx context.Context, clusterID string, epoch uint64) e
 	s := m.client.newSubscription("query", m.Query, readOptions{after: m.at.position, clusterID: clusterID})
 	defer s.disconnect()
 	for batch, verifyAt := (Batch{Live: true}), time.Now().Add(storeInterval); ; {
-		if m.at.position >= r.failedAt {
+		if m.steps.Add(1); m.at.position >= r.failedAt {
 			r.failures = 0
 			r.log.set(Running, nil)
 		}
@@ -204,6 +208,12 @@ func (m *modelRun) take(ctx context.Context, batch Batch) error {
 		}
 		return nil
 	})
+	if err != nil && !m.Retry && m.Database.IsMismatch(err) {
+		for range m.client.readBetween(ctx, m.Query, 0, m.at.position) {
+			return err // the model has applied an event before, so a migration may be in progress
+		}
+		return invalid("the read model %q cannot start: %v", m.Name, err)
+	}
 	if err == nil || m.OnRemoval == Forget || !m.Database.IsViolation(err) {
 		return err
 	}
@@ -220,7 +230,7 @@ func (m *modelRun) take(ctx context.Context, batch Batch) error {
 }
 
 func (m *modelRun) apply(ctx context.Context, tx ModelTx, event Event) error {
-	if event.Erased && len(event.Data) == 0 && m.OnRemoval != Forget {
+	if m.steps.Add(1); event.Erased && len(event.Data) == 0 && m.OnRemoval != Forget {
 		return nil
 	} else if _, err := m.client.types.find(event.Type); err != nil {
 		return err
@@ -267,16 +277,20 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 	return m.replay(ctx, streams, position)
 }
 
-// streamsAt returns the streams in which the erased events may have matched the query.
+// streamsAt returns the streams in which the erased events may have matched the query, or a former one with other types.
 func (m *modelRun) streamsAt(ctx context.Context, erased []uint64, position uint64) (streams []string, err error) {
 	erased = slices.Sorted(slices.Values(erased))
+	wide := m.Query.narrow(func(f *filter) bool {
+		f.Types, f.Tags = nil, nil
+		return true
+	})
 	for first, last := 0, 0; first < len(erased); first = last + 1 {
 		for last = first; last+1 < len(erased) && erased[last+1]-erased[last] <= erasedGap; {
 			last++
 		}
 		o := newReadOptions([]ReadOption{After(erased[first] - 1), To(erased[last]), AtLeast(position)})
 		o.asStored = true
-		for event, err := range m.client.readQuery(ctx, m.Query.withoutTags(), o) {
+		for event, err := range m.client.readQuery(ctx, wide, o) {
 			if err != nil {
 				return nil, err
 			} else if _, isErased := slices.BinarySearch(erased, event.Position); isErased {

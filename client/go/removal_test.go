@@ -1,7 +1,9 @@
 package annal_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -49,6 +51,26 @@ func TestAMaskThatMissesOrBreaksAnEventChangesNothing(t *testing.T) {
 	wantEqual(t, fmt.Sprint(must(valuesOf(client, query))), "[Charged {12 erased}]")
 	must(client.Erase(ctx, query))
 	wantEqual(t, fmt.Sprint(must(valuesOf(client, query))), "[Charged <nil>]")
+}
+
+func TestAnErasureWithoutALeaderEndsWithinTheUsualTimeout(t *testing.T) {
+	p := newProxy(t)
+	p.setFilter(func(sent []byte) []byte { // like a node without a leader, it completes only handshakes and pings
+		if !bytes.Contains(sent, []byte("cluster_id")) {
+			return nil
+		}
+		return sent
+	})
+	canceled, cancel := context.WithCancel(ctx) // a deadline would replace the timeout
+	defer cancel()
+	defer time.AfterFunc(patience, cancel).Stop()
+	client := connect(t, "annal://"+p.address+"?follow=off&timeout_ms=300")
+	_, eraseErr := client.Erase(canceled, category("Leaderless"))
+	_, maskErr := client.Mask(canceled, category("Leaderless"), map[string]any{"data.name": ""})
+	for _, err := range []error{eraseErr, maskErr} {
+		wantError(t, err, annal.ErrUnavailable)
+		wantEqual(t, errors.Is(err, annal.ErrOutcomeUnknown), false)
+	}
 }
 
 func TestTheLifecycleMethodsChangeTheirStream(t *testing.T) {

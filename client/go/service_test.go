@@ -1,6 +1,7 @@
 package annal_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -171,6 +172,34 @@ func TestHealthFollowsTheConsumers(t *testing.T) {
 	wantEqual(t, other.Health(), nil)
 	stop()
 	wantEqual(t, len(other.Consumers()), 0)
+}
+
+// A silentDatabase never responds.
+type silentDatabase struct{ annal.ModelDatabase }
+
+func (silentDatabase) Prepare(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestAReadModelWithASilentDatabaseIsUnhealthyAndGivesUpItsClaim(t *testing.T) {
+	defer annal.SetStallLimit(annal.SetStallLimit(0))
+	client := connect(t, "")
+	model := annal.ReadModel{Name: "silent", Query: category("Silent"), Tables: []string{"t"}, OnRemoval: annal.Refill, Database: silentDatabase{}}
+	defer background(t, func(ctx context.Context) error { return model.Run(ctx, client) })()
+	waitFor(t, "the failed health check", func() bool { return errors.Is(client.Health(), annal.ErrTimeout) })
+	waitFor(t, "the free claim", func() bool {
+		return client.Call(ctx, annal.MethodClaim, annal.Params{"consumer": "silent", "holder": "standby", "ttl_ms": 1000}, nil) == nil
+	})
+}
+
+func TestHandleTimersFailsIfTheLeaderFiresNone(t *testing.T) {
+	p := newProxy(t)
+	p.setFilter(func(sent []byte) []byte { return bytes.ReplaceAll(sent, []byte("\xa6timers"), []byte("\xa6absent")) })
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	handle := func(context.Context, annal.Event, *annal.Output) error { return nil }
+	wantError(t, connect(t, p.url()).HandleTimers(limited, annal.Timers{Category: "Unfired"}, handle), annal.ErrUnknownMethod)
 }
 
 func TestFireTimersFiresOnlyWhatIsDueAndWaitsForItsHandler(t *testing.T) {

@@ -52,7 +52,7 @@ type Timers struct {
 // event's stream names the timer, and its data is {"due": TIME}. To set the timer again, add [SetTimer] to the output.
 //
 // HandleTimers runs the group CATEGORY-handler as [Client.RunGroup] does. A timer that fires while no handler runs
-// waits for one.
+// waits for one. If the leader is too old to fire timers, the error is [ErrUnknownMethod].
 func (c *Client) HandleTimers(ctx context.Context, timers Timers, handle Handler) error {
 	if timers.Category == "" || strings.Contains(timers.Category, "-") {
 		return invalid(`invalid category %q: expected a name without "-", such as "Reminder" for "Reminder-7"`, timers.Category)

@@ -22,6 +22,7 @@ type EventType struct {
 	upcast  func(stored Event, data map[string]any) error
 	options jsonv2.Options
 	parse   func(data []byte, options jsonv2.Options) (any, error)
+	isPlain bool // it has no interface and no encoding of its own, so whatever is encoded can be decoded
 }
 
 // Type declares that the events of a type have a T as their data. T is usually a struct, and must not be a pointer.
@@ -29,7 +30,7 @@ func Type[T any](name string) EventType {
 	return EventType{name: name, goType: reflect.TypeFor[T](), options: strictOptions,
 		parse: func(data []byte, options jsonv2.Options) (any, error) {
 			var value T
-			err := jsonv2.Unmarshal(data, &value, options)
+			err := unmarshal(data, &value, options, exactValues)
 			return value, err
 		}}
 }
@@ -55,7 +56,8 @@ func (t EventType) Upcast(convert func(stored Event, data map[string]any) error)
 	return t
 }
 
-// AllowUnknownFields accepts stored fields that T lacks, for a reader that needs only a part of the data.
+// AllowUnknownFields accepts stored fields that T lacks, for a reader that needs only a part of the data. A struct with
+// the method UnmarshalJSON requires it, because that method hides such fields.
 func (t EventType) AllowUnknownFields() EventType {
 	t.options = jsonv2.JoinOptions(t.options, jsonv2.RejectUnknownMembers(false))
 	return t
@@ -103,12 +105,34 @@ func (r *registry) index() error {
 		case !slices.Contains(t.names(), t.written):
 			return invalid("the event type %s needs WrittenAs with one of its names, %q", t.name, t.names())
 		}
+		if err := t.inspect(); err != nil {
+			return err
+		}
 		r.byGoType[t.goType] = t
 		for _, name := range t.names() {
 			if r.byName[name] != nil {
 				return invalid("the event type %s is registered twice", name)
 			}
 			r.byName[name] = t
+		}
+	}
+	return nil
+}
+
+// inspect sets isPlain, and fails if a struct could drop stored fields unnoticed.
+func (t *EventType) inspect() error {
+	isStrict, _ := jsonv2.GetOption(t.options, jsonv2.RejectUnknownMembers)
+	t.isPlain = true
+	for _, part := range typesIn(t.goType, true) {
+		marshals := isMarshaler(reflect.PointerTo(part))
+		if part != reflect.TypeFor[time.Time]() && (marshals || part.Kind() == reflect.Interface || isUnmarshaler(reflect.New(part).Interface())) {
+			t.isPlain = false
+		}
+		// Within an event, a struct with a marshaler and no tags is a single value, such as a decimal or a nullable string.
+		isStored := func(f jsonField) bool { return !f.isOmitted && (f.isTagged || !marshals || part == t.goType) }
+		if isStrict && hasUnmarshalJSON(part) && slices.ContainsFunc(jsonFields(part), isStored) {
+			return invalid("the method UnmarshalJSON of %s would hide stored fields that the event type %s lacks; "+
+				"replace the method with Upcast, or declare AllowUnknownFields", part, t.name)
 		}
 	}
 	return nil
@@ -174,12 +198,25 @@ func (r *registry) decodeAll(events []Event) error {
 	return nil
 }
 
+// checkErased fails for an event whose data was erased, because a type switch would pass over it.
+func (r *registry) checkErased(events []Event) error {
+	for _, e := range events {
+		if e.Erased && e.Value == nil && r.byName[e.Type] != nil {
+			return newError(ErrEventData, "the data of the %s event at position %d of %s was erased; if the decision does not "+
+				"need it, pass annal.Partial(), or else give the event data with ReplaceData", e.Type, e.Position, e.Stream)
+		}
+	}
+	return nil
+}
+
 var errNullData = errors.New("the data is null")
 
 func (t *EventType) decode(e *Event) (err error) {
 	data := e.Data
 	if len(data) == 0 && e.Erased {
-		e.Type = t.name
+		if e.Type = t.name; t.goType.Size() == 0 {
+			e.Value = reflect.Zero(t.goType).Interface()
+		}
 		return nil
 	} else if len(data) == 0 && (t.goType.Size() == 0 || t.upcast != nil) {
 		data = []byte("{}")
@@ -241,7 +278,7 @@ func (r *registry) prepare(e *NewEvent) error {
 	if isCurrent {
 		e.Type = t.written
 	}
-	if isTyped && t.upcast == nil {
+	if isTyped && t.isPlain && t.upcast == nil {
 		return nil
 	}
 	data, err := new(payloadEncoder).encode(e.Data)

@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/big"
 	"testing"
+	"time"
 
 	annal "annal.example/annal.git/client/go"
 	"annal.example/annal.git/client/go/annaltest"
@@ -69,6 +71,7 @@ func TestAnEventThatTheTypesWouldMisreadFailsEveryReader(t *testing.T) {
 		{"Charged", `{"cents": 1.5}`, annal.ErrEventData},
 		{"Charged", ``, annal.ErrEventData},
 		{"Charged", `null`, annal.ErrEventData},
+		{"Charged", `{"cents": null}`, annal.ErrEventData},
 	} {
 		stream := fmt.Sprint("Misread-", i)
 		query := annal.Streams(stream)
@@ -132,8 +135,55 @@ func TestAmbiguousTypesAreRejectedAtTheStart(t *testing.T) {
 		{{}}, {annal.Type[*charged]("A")}, {annal.Type[any]("A")},
 		{annal.Type[charged]("A"), annal.Type[charged]("B")}, {annal.Type[charged]("A"), annal.Type[settled]("A")},
 		{annal.Type[charged]("A").Formerly("B")}, {annal.Type[charged]("A").WrittenAs("B")},
+		{annal.Type[defaulted]("A")}, {annal.Type[struct{ Lines []*defaulted }]("A")},
 	} {
 		_, err := annal.Open("", annal.WithTypes(types...))
 		wantError(t, err, annal.ErrInvalidArgument)
 	}
+}
+
+// defaulted has the usual idiom for a default value.
+type defaulted struct{ Cents int64 }
+
+func (d *defaulted) UnmarshalJSON(data []byte) error {
+	type plain defaulted
+	d.Cents = 1
+	return json.Unmarshal(data, (*plain)(d))
+}
+
+// A grade can be encoded as text, but not decoded from it.
+type grade int
+
+func (grade) MarshalText() ([]byte, error) { return []byte("good"), nil }
+
+func TestATypedEventIsStoredOnlyIfItCanBeRead(t *testing.T) {
+	type (
+		graded struct{ Grade grade }
+		named  struct{ Name fmt.Stringer }
+		sound  struct {
+			At    time.Time
+			Sum   *big.Int
+			Count *int
+		}
+	)
+	client := typedClient(t, "", annal.WithTypes(annal.Type[graded]("Graded"), annal.Type[named]("Named"), annal.Type[sound]("Sound"),
+		annal.Type[defaulted]("Defaulted").AllowUnknownFields()))
+	for _, data := range []any{graded{1}, named{time.May}} {
+		_, err := client.Append(ctx, []annal.NewEvent{{Stream: "Readable-1", Data: data}})
+		wantError(t, err, annal.ErrEventData)
+	}
+	must(client.Append(ctx, []annal.NewEvent{{Stream: "Readable-1", Data: sound{Sum: big.NewInt(7)}}, {Stream: "Readable-1", Data: defaulted{2}}}))
+	wantEqual(t, len(must(valuesOf(client, category("Readable")))), 4)
+}
+
+func TestAnInterfaceKeepsALargeInteger(t *testing.T) {
+	type loose struct{ Attrs []any }
+	client := typedClient(t, "", annal.WithTypes(annal.Type[loose]("Loose")))
+	must(client.Append(ctx, []annal.NewEvent{{Stream: "Loose-1", Data: loose{[]any{1<<53 + 1, -1<<53 - 1, 1<<53 - 1, 1e30, nil}}}}))
+	event, want := must(annal.Collect(client.ReadStream(ctx, "Loose-1")))[0],
+		fmt.Sprintf("%#v", []any{json.Number("9007199254740993"), json.Number("-9007199254740993"), float64(1<<53 - 1), 1e30, nil})
+	var decoded map[string]any
+	wantEqual(t, event.Decode(&decoded), nil)
+	wantEqual(t, fmt.Sprintf("%#v", decoded["Attrs"]), want)
+	wantEqual(t, fmt.Sprintf("%#v", event.Value.(loose).Attrs), want)
 }

@@ -23,11 +23,19 @@ type (
 	}
 )
 
+// A message has the form that protobuf generates.
+type message struct {
+	state, sizeCache, hidden int
+	Seconds                  int
+}
+
+func (*message) ProtoReflect() {}
+
 func TestAnAppendStoresAllOfItsDataOrFails(t *testing.T) {
 	client := connect(t, "")
 	for _, value := range []any{
 		struct{ total int }{1}, mixed{"a", 1}, &mixed{"a", 1}, []mixed{{}, {"a", 1}}, annal.Params{"in": []any{mixed{"a", 1}}},
-		errors.New("a"), bytes.NewBufferString("a"), "\xff", annal.Params{"\xff": 1}, struct{ Sum big.Int }{*big.NewInt(1)},
+		&message{hidden: 1}, errors.New("a"), bytes.NewBufferString("a"), "\xff", annal.Params{"\xff": 1}, struct{ Sum big.Int }{*big.NewInt(1)},
 		struct {
 			left
 			right
@@ -61,7 +69,7 @@ func TestAnAppendStoresAllOfItsDataOrFails(t *testing.T) {
 		None   []int
 		cache  int `json:"-"`
 	}
-	for _, value := range []any{struct{}{}, mixed{Name: "a"}, annal.Params{"b": 1, "a": nil},
+	for _, value := range []any{struct{}{}, mixed{Name: "a"}, annal.Params{"b": 1, "a": nil}, &message{state: 1, sizeCache: 1, Seconds: 1},
 		&ordinary{left: left{"a"}, mixed: &mixed{Name: "b"}, At: time.Now(), Sum: big.NewInt(7), Wait: 1, cache: 1}} {
 		must(client.Append(ctx, []annal.NewEvent{{Stream: "Whole-1", Type: "A", Data: value}}))
 		stored := must(annal.Collect(client.ReadStream(ctx, "Whole-1", annal.Backward(), annal.Limit(1))))[0]

@@ -1,11 +1,13 @@
 package annalpgx
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	annal "annal.example/annal.git/client/go"
 	"github.com/jackc/pgx/v5"
@@ -13,6 +15,8 @@ import (
 )
 
 const (
+	// A pooled connection can be dead without an error, so the first statement on it has a deadline. Later ones can be slow.
+	firstResponse = time.Minute
 	// An instance that freezes in a transaction must not block a takeover forever.
 	limitIdle = "SET LOCAL idle_in_transaction_session_timeout = '30s'"
 	// Instances take turns creating tables. While a statement of the schema waits for a lock, queries queue up behind it.
@@ -21,8 +25,17 @@ const (
 
 	createBookmarks = "CREATE TABLE IF NOT EXISTS annal_bookmarks (name text PRIMARY KEY, value text NOT NULL)"
 	selectBookmark  = "SELECT value FROM annal_bookmarks WHERE name = $1"
-	selectSettings  = "SELECT concat(current_user, string_agg(name || setting, '' ORDER BY name)) FROM pg_settings WHERE source = 'session'"
-	selectSharing   = `SELECT name FROM annal_bookmarks WHERE name <> $1 AND substring(value FROM '\[.*')::jsonb -> 0 -> 'tables' ?| $2`
+	listedTables    = `substring(value FROM '\[.*')::jsonb -> 0 -> 'tables'`
+	selectSharing   = "SELECT name FROM annal_bookmarks WHERE name <> $1 AND " + listedTables + " ?| $2"
+	selectUnlisting = "SELECT name FROM annal_bookmarks WHERE name = $1 AND NOT " + listedTables + " ? $2"
+
+	// pg_settings omits custom settings, so each name with a dot in the schema is tried as one. A timeout that the schema
+	// sets with SET LOCAL concerns only the schema.
+	selectSettings = `SELECT concat(current_user, string_agg(name || setting, '' ORDER BY name),
+		(SELECT string_agg(current_setting(found[1], true), '') FROM regexp_matches($1, '\w+(?:\.\w+)+', 'g') AS found))
+		FROM pg_settings WHERE source = 'session' AND NOT (name ~ '_timeout$' AND $1 ~* ('SET\s+LOCAL\s+' || name))`
+	selectInserts = `SELECT coalesce(sum(n_tup_ins), 0)::text FROM pg_stat_xact_user_tables
+		WHERE ARRAY[relid, pg_partition_root(relid)::oid] && ARRAY(SELECT to_regclass(name)::oid FROM unnest($1::text[]) AS name)`
 )
 
 // SQLSTATE codes, and the first two characters of their classes.
@@ -62,7 +75,11 @@ func (database) IsViolation(err error) bool {
 	return hasState(err, constraintViolation, raisedByTrigger)
 }
 
+func (database) IsMismatch(err error) bool { return hasState(err, accessOrSyntax) }
+
 func (d database) Bookmark(ctx context.Context) (bookmark string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, firstResponse)
+	defer cancel()
 	err = d.DB.QueryRow(ctx, selectBookmark, d.Name).Scan(&bookmark)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return "", d.fault(annal.ErrNeedsRebuild, "must be rebuilt, because it has no bookmark")
@@ -75,7 +92,9 @@ func (d database) Transact(ctx context.Context, work func(annal.ModelTx) error) 
 }
 
 func (d database) transact(ctx context.Context, begin string, work func(transaction) error) error {
-	tx, err := d.DB.BeginTx(ctx, pgx.TxOptions{BeginQuery: begin})
+	beginning, cancel := context.WithTimeout(ctx, firstResponse)
+	defer cancel()
+	tx, err := d.DB.BeginTx(beginning, pgx.TxOptions{BeginQuery: begin})
 	if err != nil {
 		return classify(err)
 	}
@@ -100,6 +119,9 @@ func (d database) Prepare(ctx context.Context) error {
 			if table, isMissing, err := t.find(ctx, selectMissing, d.Tables); err != nil {
 				return err
 			} else if isMissing {
+				if _, isNew, _ := t.find(ctx, selectUnlisting, d.Name, table); isNew {
+					return d.fault(annal.ErrNeedsRebuild, "must be rebuilt, because it has run without the table %s", table)
+				}
 				return outage{fmt.Errorf("the table %s of the read model %q is missing; restore it, or rebuild the model", table, d.Name)}
 			}
 		}
@@ -109,11 +131,12 @@ func (d database) Prepare(ctx context.Context) error {
 			return err
 		}
 		for _, table := range d.Tables {
-			if _, hasRows, err := t.find(ctx, "SELECT '' FROM "+table+" LIMIT 1"); err != nil {
+			if _, hasRows, err := t.find(ctx, "SELECT '' FROM "+table+" LIMIT 1"); hasState(err, accessOrSyntax) {
+				return d.fault(annal.ErrInvalidArgument, "cannot start: %v", err)
+			} else if err != nil {
 				return err
 			} else if hasRows {
-				return d.fault(annal.ErrNeedsRebuild, "must be rebuilt, because it has no bookmark, but its table %s has rows; "+
-					"a rebuild deletes them, so let Apply write any initial rows", table)
+				return d.fault(annal.ErrNeedsRebuild, "must be rebuilt, because it has no bookmark, but its table %s has rows", table)
 			}
 		}
 		return t.exec(ctx, "INSERT INTO annal_bookmarks (name, value) VALUES ($1, '')", d.Name)
@@ -173,17 +196,24 @@ func (t transaction) create(ctx context.Context, schema string) error {
 // setUp runs the model's schema, and checks what the plans rely on.
 func (t transaction) setUp(ctx context.Context) error {
 	m := t.model
-	before, _, err := t.find(ctx, selectSettings)
-	if err != nil {
+	before, _, err := t.find(ctx, selectSettings, m.Schema)
+	inserts, _, insertsErr := t.find(ctx, selectInserts, m.Tables)
+	if err := cmp.Or(err, insertsErr); err != nil {
 		return err
 	} else if err := t.create(ctx, m.Schema); err != nil {
 		return err
 	}
-	if after, _, err := t.find(ctx, selectSettings); err != nil {
+	if after, _, err := t.find(ctx, selectSettings, m.Schema); err != nil {
 		return err
 	} else if after != before {
 		return m.fault(annal.ErrInvalidArgument, "changes a setting in its Schema, which other connections would lack; "+
 			"set it in the database's URL, or with ALTER ROLE")
+	}
+	if after, _, err := t.find(ctx, selectInserts, m.Tables); err != nil {
+		return err
+	} else if after != inserts {
+		return m.fault(annal.ErrInvalidArgument, "inserts rows in its Schema, which a removal or a rebuild would delete; "+
+			"let Apply write them, with INSERT … ON CONFLICT")
 	}
 	if other, isShared, err := t.find(ctx, selectSharing, m.Name, m.Tables); err != nil {
 		return err

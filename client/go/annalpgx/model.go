@@ -24,7 +24,8 @@ type Model struct {
 	// Name identifies the model's bookmark, and the checkpoint that shows its lag to operators.
 	Name  string
 	Query annal.Query
-	// Schema creates the tables if they do not exist. It runs at each start, unless the role may not run it.
+	// Schema creates the tables if they do not exist. It runs at each start, unless the role may not run it. It must
+	// neither insert rows into them nor change a connection's settings.
 	Schema string
 	// Tables lists every table that Apply changes, with the names as in SQL. They belong to the model: they start empty,
 	// and a plan or a rebuild deletes their rows. For [annal.Replay], each needs the column stream, with the event's stream.
@@ -55,7 +56,7 @@ func (m Model) Run(ctx context.Context) error {
 }
 
 // Wait returns once this database includes the log up to a position, such as [annal.AppendResult.Position]. With the
-// position 0, it waits only until the model has started. It fails with [annal.ErrTimeout] if that takes too long.
+// position 0, it waits for the latest event that matches Query. It fails with [annal.ErrTimeout] if that takes too long.
 func (m Model) Wait(ctx context.Context, position uint64) error {
 	model, err := m.core()
 	if err != nil {

@@ -240,8 +240,11 @@ func TestTheLagAndWaitsAreTrueDuringARebuild(t *testing.T) {
 	if err := f.Wait(short, position); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal("the wait gives ", err)
 	}
+	short, cancel = context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	wantError(t, f.Wait(short, 0), context.DeadlineExceeded, "")
 	release()
-	f.want(position, "a")
+	f.want(0, "a")
 }
 
 func TestAWaitDoesNotTakeAnEmptyDatabaseForACurrentOne(t *testing.T) {
@@ -264,6 +267,9 @@ func TestAModelStopsIfItsRowsCouldDifferFromARebuilds(t *testing.T) {
 	}{
 		"another query": {func(f *fixture) { f.Query = annal.Categories(f.Name) }, "ab"},
 		"only one of":   {func(f *fixture) { f.Query = annal.Categories(f.Name).Types("Unused") }, ""},
+		"without the table": {func(f *fixture) {
+			f.Schema, f.Tables = f.Schema+"; CREATE TABLE IF NOT EXISTS more (stream text)", []string{"notes", "more"}
+		}, "a"},
 		"only the table": {func(f *fixture) {
 			must(f.DB.Exec(ctx, "CREATE TABLE more (stream text)"))
 			f.Tables = []string{"notes", "more"}
@@ -323,17 +329,36 @@ func TestALostTableIsNotCreatedEmpty(t *testing.T) {
 
 func TestAModelThatCouldGoWrongIsRejectedAtItsStart(t *testing.T) {
 	for text, change := range map[string]func(f *fixture){
-		"must say what":     func(f *fixture) { f.OnRemoval = "" },
-		"both Forget":       func(f *fixture) { f.OnRemoval = annal.Forget },
-		"the column stream": func(f *fixture) { f.Schema = "CREATE TABLE notes (text text)" },
-		"invalid Schema":    func(f *fixture) { f.Schema = "CREATE TABEL notes" },
-		"changes a setting": func(f *fixture) { f.Schema += "; SET TIME ZONE 'Asia/Tokyo'" },
-		"shares a table":    func(f *fixture) { f.runUntil(f.note(1, "Other", "a"), ""); f.Name += "b" },
+		"must say what":              func(f *fixture) { f.OnRemoval = "" },
+		"both Forget":                func(f *fixture) { f.OnRemoval = annal.Forget },
+		"the column stream":          func(f *fixture) { f.Schema = "CREATE TABLE notes (text text)" },
+		"invalid Schema":             func(f *fixture) { f.Schema = "CREATE TABEL notes" },
+		"changes a setting":          func(f *fixture) { f.Schema += "; SET TIME ZONE 'Asia/Tokyo'" },
+		"in its Schema, which other": func(f *fixture) { f.Schema += "; SELECT set_config('app.tenant', '7', false)" },
+		"inserts rows":               func(f *fixture) { f.Schema += "; INSERT INTO notes VALUES ('total', '')" },
+		"does not exist":             func(f *fixture) { f.OnRemoval, f.Tables = annal.Refill, []string{"ntoes"} },
+		"shares a table":             func(f *fixture) { f.runUntil(f.note(1, "Other", "a"), ""); f.Name += "b" },
 	} {
 		t.Run(text, func(t *testing.T) {
 			f := newFixture(t)
 			change(&f)
 			wantError(t, f.Run(ctx), annal.ErrInvalidArgument, text)
+			wantEqual(t, f.Rebuild(ctx) != nil, true)
 		})
 	}
+}
+
+func TestASchemaCanLimitItsOwnWaitForALock(t *testing.T) {
+	f := newFixture(t)
+	f.Schema = "SET LOCAL lock_timeout = '100s'; " + f.Schema
+	f.runUntil(f.note(1, "Noted", "a"), "a")
+}
+
+func TestANewModelStopsAtAMisspelledColumn(t *testing.T) {
+	f := newFixture(t)
+	f.Schema = strings.Replace(f.Schema, "text text", "txet text", 1)
+	f.note(1, "Noted", "a")
+	limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	wantError(t, f.Run(limited), annal.ErrInvalidArgument, "cannot start")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	annal "annal.example/annal.git/client/go"
@@ -73,6 +74,9 @@ func (b Billing) Redeem(ctx context.Context, id, coupon string) (annal.AppendRes
 
 // Open registers a customer, whose address must be unique, and starts the first billing period.
 func (b Billing) Open(ctx context.Context, id string, customer CustomerRegistered, creditLimit int64) (annal.AppendResult, error) {
+	if strings.Contains(customer.Name, "\x00") { // PostgreSQL would reject it, which stops the ledger
+		return annal.AppendResult{}, ErrRejected
+	}
 	tag := "email:" + customer.Email
 	return b.Store.Append(ctx, []annal.NewEvent{
 		{Stream: "Customer-" + id, Data: customer, Tags: []string{tag}},

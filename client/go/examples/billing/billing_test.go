@@ -64,6 +64,7 @@ func TestACustomerIsChargedInvoicedAndForgotten(t *testing.T) {
 
 	post("1?name=Ada&email=ada@example.org&cents=3000", `200 {"owed": 0,`)
 	post("2?name=Eve&email=ada@example.org&cents=3000", "409")
+	post("2?name=E%00ve&email=eve@example.org&cents=3000", "409")
 	must(store.Append(ctx, []annal.NewEvent{{Stream: "Account-1", Type: "UsageRecorded", Data: map[string]int{"amount": 1000}}}))
 	post("1/usage?request=a&cents=2000", `200 {"owed": 3000,`)
 	post("1/usage?request=a&cents=2000", `200 {"owed": 3000,`)
@@ -100,5 +101,6 @@ func TestACustomerIsChargedInvoicedAndForgotten(t *testing.T) {
 	if err := ledger.Rebuild(ctx); err != nil {
 		t.Fatal(err)
 	}
+	post("1/usage?request=a&cents=2000", `200 {"owed": 0, "invoices": [["erased", 2500]]}`)
 	post("1/usage?request=c&cents=7", `200 {"owed": 7, "invoices": [["erased", 2500]]}`)
 }

@@ -24,6 +24,9 @@ func Routes(b Billing, ledger annalpgx.Model) http.Handler {
 				return
 			}
 			stored, err := change(r, r.PathValue("id"), cents)
+			if stored.Duplicate {
+				stored.Position = 0 // the first request's position is old, so wait for the latest event instead
+			}
 			var statement string
 			if err == nil {
 				statement, err = Statement(r.Context(), ledger, r.PathValue("id"), stored.Position)

@@ -32,7 +32,7 @@ func NewLedger(store *annal.Client, db *pgxpool.Pool) annalpgx.Model {
 	}
 }
 
-// Statement returns an account's debt and invoices as JSON, including every change up to a position.
+// Statement returns an account's debt and invoices as JSON, including every change up to a position, or for 0, every event.
 func Statement(ctx context.Context, ledger annalpgx.Model, id string, position uint64) (statement string, err error) {
 	if err := ledger.Wait(ctx, position); err != nil {
 		return "", err

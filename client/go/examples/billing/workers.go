@@ -11,7 +11,8 @@ import (
 
 // RunPeriods issues an invoice at the end of each period, and starts the next one.
 func (b Billing) RunPeriods(ctx context.Context) error {
-	return b.Store.HandleTimers(ctx, annal.Timers{Category: "Period"}, func(ctx context.Context, due annal.Event, out *annal.Output) error {
+	timers := annal.Timers{Category: "Period", MaxAttempts: annal.NeverPark} // each conflict with a charge costs an attempt
+	return b.Store.HandleTimers(ctx, timers, func(ctx context.Context, due annal.Event, out *annal.Output) error {
 		out.Append([]annal.NewEvent{annal.SetTimer(due.Stream, time.Now().Add(period))})
 		return b.invoice(ctx, strings.TrimPrefix(due.Stream, "Period-"), out)
 	})
