@@ -25,6 +25,7 @@ check-read-models: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) $(READ_M
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_deletions.py $(READ_MODEL_CLASSES) &&) \
 	    $(if $(ARGS),,build/frameworks/bin/python tests/read_models/test_plans.py $(READ_MODEL_CLASSES) &&) \
 	    $(if $(ARGS),,PYTHONPATH=client/python:tests/frameworks build/frameworks/bin/python tests/read_models/template_strings.py &&) \
+	    $(if $(ARGS)$(filter sample,$(PART)),,build/frameworks/bin/python tests/read_models/test_go_cases.py &&) \
 	    $(if $(ARGS),,$(WITH_GO) $(PYTHON) tests/read_models/test_go.py &&) \
 	    build/frameworks/bin/python tests/read_models/faults.py $(or $(ARGS),$(READ_MODEL_FAULTS))
 

@@ -1,4 +1,5 @@
 // The Go read models of tests/read_models/faults.py. Plan maps the number of a call of Apply to the fault that it meets.
+// With other settings, the program runs the model of statements.go.
 package main
 
 import (
@@ -99,6 +100,9 @@ func must[T any](value T, err error) T {
 
 func main() {
 	ctx := context.Background()
+	if runStatements(ctx, []byte(os.Args[1])) {
+		return
+	}
 	must(0, json.Unmarshal([]byte(os.Args[1]), &settings))
 	config := must(pgxpool.ParseConfig(settings.Target + "&default_query_exec_mode=exec"))
 	config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
