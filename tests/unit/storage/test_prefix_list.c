@@ -7,14 +7,23 @@
 
 /* ---- the list, against a model that goes through every record ---- */
 
-static bool is_listed(const struct query_model *model, uint64_t position, struct span prefix)
+static void add_prefix(struct query *query, struct span prefix)
+{
+	query_add_item(query);
+	query_set_prefix(query, prefix);
+}
+
+static bool is_listed(const struct query_model *model, uint64_t position, const struct query *query)
 {
 	struct span stream = record_stream(model->records[position - 1].data);
 
-	return stream.size >= prefix.size && memcmp(stream.data, prefix.data, prefix.size) == 0;
+	for (uint32_t i = 0; i < query_item_count(query); i++)
+		if (span_begins_with(stream, query_item(query, i)->prefix))
+			return true;
+	return false;
 }
 
-static void check_list(struct query_model *model, struct span prefix)
+static void check_list(struct query_model *model, const struct query *query)
 {
 	bool backward = model_roll(model, 2) == 0;
 	uint64_t first = 1 + model_roll(model, model->count), position = first, at = 0;
@@ -25,7 +34,7 @@ static void check_list(struct query_model *model, struct span prefix)
 	struct error error;
 
 	assert_ok(kv_begin(contents_of(model->store)->kv, KV_READ, &txn, &error));
-	assert_ok(prefix_list_make(&list, txn, prefix, backward, 1000, most, &error));
+	assert_ok(prefix_list_make(&list, txn, query, backward, 3000, most, &error));
 	kv_abort(txn);
 	assert_true(prefix_list_count(&list) <= most);
 	for (; position >= 1 && position <= model->count; position += backward ? UINT64_MAX : 1) {
@@ -33,7 +42,7 @@ static void check_list(struct query_model *model, struct span prefix)
 
 		if (key > list.last_key)
 			break;
-		if (is_listed(model, position, prefix))
+		if (is_listed(model, position, query))
 			assert_int_equal(((uint64_t *)(void *)list.keys.data)[at++], key);
 	}
 	assert_int_equal(at, prefix_list_count(&list));
@@ -51,9 +60,18 @@ static void the_list_has_what_the_model_finds(void **state)
 	model_append(model, 3000);
 	assert_ok(store_flush(model->store, &error));
 	for (int i = 0; i < 3000; i++) {
-		struct span name = model_stream(model, (uint32_t)model_roll(model, MODEL_STREAMS));
+		struct query query;
 
-		check_list(model, span_of(name.data, 1 + model_roll(model, name.size)));
+		/* Short prefixes often overlap, or are equal. */
+		query_init(&query);
+		for (int items = 1 + i % 3; items > 0; items--) {
+			struct span name =
+				model_stream(model, (uint32_t)model_roll(model, MODEL_STREAMS));
+
+			add_prefix(&query, span_of(name.data, 1 + model_roll(model, name.size)));
+		}
+		check_list(model, &query);
+		query_close(&query);
 	}
 	model_free(model);
 }
@@ -65,13 +83,16 @@ static void more_names_than_wanted_are_refused(void **state)
 	struct prefix_list list = {.first_key = 1, .last_key = 1000};
 	struct kv_txn *txn;
 	struct error error;
+	struct query query;
 
+	query_init(&query);
+	add_prefix(&query, span_of_string("O"));
 	model_append(model, 1000);
 	assert_ok(store_flush(model->store, &error));
 	assert_ok(kv_begin(contents_of(model->store)->kv, KV_READ, &txn, &error));
-	assert_int_equal(prefix_list_make(&list, txn, span_of_string("O"), false, 3, 1000, &error),
-			 -E2BIG);
+	assert_int_equal(prefix_list_make(&list, txn, &query, false, 3, 1000, &error), -E2BIG);
 	kv_abort(txn);
+	query_close(&query);
 	prefix_list_close(&list);
 	model_free(model);
 }
@@ -149,6 +170,19 @@ static uint32_t check_pages(struct many *many, struct query *query, bool backwar
 	return pages;
 }
 
+/* Checks a count, and returns its number of steps. */
+static uint32_t check_count(struct many *many, const struct query *query, uint32_t wanted)
+{
+	struct query_tally tally = {0};
+	struct error error;
+	uint32_t steps = 0;
+
+	for (; !tally.end; steps++)
+		assert_ok(store_count(many->store, query, &tally, &error));
+	assert_int_equal(tally.count, wanted);
+	return steps;
+}
+
 static void few_events_among_many_come_in_full_pages(void **state)
 {
 	(void)state;
@@ -168,9 +202,20 @@ static void few_events_among_many_come_in_full_pages(void **state)
 	query_set_prefix(&query, span_of_string("Many-1"));
 	for (int backward = 0; backward < 2; backward++)
 		assert_in_range(check_pages(&many, &query, backward, 1), 15, 17);
+	assert_in_range(check_count(&many, &query, 2 * FEW), 1, 2);
 	query_add_name(&query, QUERY_TYPES, span_of_string("fifth"));
 	for (int backward = 0; backward < 2; backward++)
 		check_pages(&many, &query, backward, 5);
+	check_count(&many, &query, 2 * FEW / 5);
+	/* Several prefixes share one list. */
+	query_clear(&query);
+	add_prefix(&query, span_of_string("Many-12"));
+	add_prefix(&query, span_of_string("Many-1"));
+	add_prefix(&query, span_of_string("Many-2"));
+	add_prefix(&query, span_of_string("Other-"));
+	for (int backward = 0; backward < 2; backward++)
+		assert_in_range(check_pages(&many, &query, backward, 1), 15, 17);
+	assert_in_range(check_count(&many, &query, 2 * FEW), 1, 2);
 	/* With too many such names, records are looked at, page by page. */
 	query_clear(&query);
 	query_add_item(&query);
