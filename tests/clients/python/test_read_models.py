@@ -1,6 +1,7 @@
 """read_model(), with the SQLite example as the model."""
 
 import asyncio
+import itertools
 import os
 import pickle
 import sqlite3
@@ -67,6 +68,36 @@ class ReadModelTest(NodeCase):
             store.stop()
             running.result(PATIENCE)
             self.store.checkpoint_put(self.name, checkpoint, epoch=self.store.checkpoint_get(self.name).epoch)
+
+    def test_waiting_appends_share_transactions_up_to_each_erasure(self):
+        self.enterContext(mock.patch("annal._consumers._claim.CLAIM_SECONDS", 600))
+        store, batches, may_go_on = self.register(), [], threading.Event()
+        consumer = store._client._consumers[self.name]
+        take = consumer._take
+
+        async def take_later(batch):
+            batches.append([event.position for event in batch])
+            if batch:
+                may_go_on.wait(PATIENCE)
+            await take(batch)
+
+        def receive(position):
+            self.until(lambda: store.head() and consumer._subscription.after >= position)
+            return position
+
+        consumer._take = take_later
+        in_thread(store.run)
+        self.until(lambda: consumer._subscription and consumer._subscription.is_live)
+        first = self.charge("a", 1)
+        self.until(lambda: any(batches))
+        before = [receive(self.charge("a", 1)) for _ in range(5)]
+        self.store.erase(positions=before[:1])
+        after = [receive(self.charge("a", 1)) for _ in range(5)]
+        may_go_on.set()
+        store.checkpoint_wait(self.name, after[-1])
+        self.assertEqual(([*itertools.chain(*batches)], self.owed()), ([first, *before, *after], {"a": 10}))
+        self.assertGreater(max(map(len, batches)), 1)
+        self.assertFalse(any(before[-1] in batch and after[0] in batch for batch in batches))
 
     def test_a_standby_does_not_wait_for_a_locked_database(self):
         names = {"consumer": self.name, "holder": "other"}

@@ -261,6 +261,36 @@ describe("a read model", () => {
   }
   const reaches = (model, values) => until(() => String(model.values) === String(values));
 
+  it("shares transactions among waiting appends, up to each erasure", async () => {
+    const [model, versions] = [new Model(), new Map()];
+    const { promise: mayGoOn, resolve: goOn } = Promise.withResolvers();
+    model.apply = async (tx, event) => {
+      versions.getOrInsert(tx, []).push(event.version);
+      await mayGoOn;
+      Model.prototype.apply.call(model, tx, event);
+    };
+    const { worker } = start(model);
+    const subscription = () => [...worker.appender.requests.io.machine.subscriptions][0];
+    async function putEach(count) {
+      for (let n = 0; n < count; n++) {
+        const position = await test.put([1]);
+        await until(() => subscription().after >= position);
+      }
+      return test.store.head();
+    }
+    await until(() => subscription()?.live);
+    await putEach(1);
+    await until(() => versions.size > 0);
+    await putEach(5);
+    await test.store.erase({ stream: test.stream, versions: [2] });
+    const last = await putEach(5);
+    goOn();
+    await worker.checkpointWait(test.name, last);
+    assert.equal(model.values.length, 10);
+    assert.deepEqual([...versions.values()][1].slice(0, 2), [2, 3]);
+    assert.ok(![...versions.values()].some((one) => one.includes(6) && one.includes(7)));
+  });
+
   it("is awaited in the database of the client that has registered it", async () => {
     const model = new Model();
     const { worker } = start(model);

@@ -8,6 +8,7 @@ place to go on from, on whichever node: nothing is left out, nothing comes twice
 """
 
 import logging
+import math
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -33,6 +34,7 @@ WARN_SECONDS = (2.0, 30.0)  # without a working node: until the first warning, a
 
 WINDOW = 8192  # events on their way at most
 BATCH = 1024
+COMBINED_SECONDS = 0.01  # that the handling of combined appends may take, or twice as long as that of a single one
 BYTES_MAX = 32 << 20  # received and not taken: then nothing more is read
 
 SUBSCRIBE, STATE = 1, 2  # message ids
@@ -74,6 +76,9 @@ class Subscription(Owner):
         self._link: Link | None = None
         self._queue: deque[tuple[Batch, int]] = deque()  # with their bytes
         self._queued_bytes = 0
+        self._combines = 0  # take() joins the appends that are waiting, up to this many events
+        self._has_combined = False  # in the last batch
+        self._single_seconds = 0.0  # how long the last live batch took that was not combined
         self._id: int | None = None  # the node's number for it
         self._live = False
         self._cursor = machine.current
@@ -101,6 +106,15 @@ class Subscription(Owner):
         if not self._queue:
             return None
         batch, size = self._queue.popleft()
+        self._has_combined = False
+        while self._queue and batch.life is None and len(batch) < self._combines:
+            more, more_size = self._queue[0]
+            if len(batch) + len(more) > self._combines or more.life is not None or more.live != batch.live:
+                break
+            self._queue.popleft()
+            self._has_combined |= bool(batch and more)
+            batch += more
+            batch.position, size = more.position, size + more_size
         self._queued_bytes -= size
         self._consumed += len(batch)
         link = self._link
@@ -110,6 +124,18 @@ class Subscription(Owner):
                 self._consumed = 0
             self._pause(link)
         return batch
+
+    def note_handled(self, batch: Batch, seconds: float) -> None:
+        """Let take() combine as many events as can be handled in a short time, at the speed of this batch.
+
+        The appends that arrive during a commit then share the next one, and no lock is held for long."""
+        if not batch:
+            return
+        seconds = max(seconds, 1e-6)
+        if batch.live and not self._has_combined:
+            self._single_seconds = seconds
+        fitting = len(batch) * max(COMBINED_SECONDS, 2 * self._single_seconds) / seconds
+        self._combines = min(math.ceil(fitting), 4 * len(batch), BATCH)
 
     def end(self, error: errors.AnnalError | None) -> None:
         if self.ended:

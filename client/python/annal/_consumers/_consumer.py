@@ -324,7 +324,9 @@ class SingleConsumer(Consumer):
                 if batch is None and subscription.ended:
                     return
                 if batch is not None:
+                    begun = self.io.now()
                     await self._take(batch)
+                    subscription.note_handled(batch, self.io.now() - begun)
                     if batch.live and (self.stores_each_life or not batch.life):
                         await self._store()
                 await self._tend()

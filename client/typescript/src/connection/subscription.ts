@@ -26,6 +26,7 @@ const LEADERLESS_PINGS = 3; // the node hears no leader: it may be cut off or re
 const LEADERLESS_MS = 10_000; // when no node hears one, any will do for so long
 
 const WINDOW = 8192; // events on their way at most
+const COMBINED_MS = 10; // that the handling of combined appends may take, or twice as long as that of a single one
 const BATCH = 1024;
 const BYTES_MAX = 32 << 20; // received and not taken: then nothing more is read
 
@@ -75,6 +76,9 @@ export class Subscription implements Owner {
   private readonly problems = new Map<string, string>(); // why each node has failed since one last accepted it
   private denial: AnnalError | null = null; // ends the subscription if the token file is rejected too
   private warnAt = 0;
+  private combines = 0; // take() joins the appends that are waiting, up to this many events
+  private hasCombined = false; // in the last batch
+  private singleMs = 0; // how long the last live batch took that was not combined
 
   constructor(
     private readonly machine: Machine,
@@ -94,8 +98,16 @@ export class Subscription implements Owner {
 
   /** The next batch, if there is one. */
   take(): Batch | undefined {
-    const next = this.queue.shift();
+    let next = this.queue.shift();
     if (next === undefined) return undefined;
+    this.hasCombined = false;
+    for (let more = this.queue[0]; more && !next.life && next.raws.length < this.combines; more = this.queue[0]) {
+      if (next.raws.length + more.raws.length > this.combines || more.life || more.live !== next.live) break;
+      this.queue.shift();
+      this.hasCombined ||= next.raws.length > 0 && more.raws.length > 0;
+      const erased: number[] | undefined = more.erased ? [...(next.erased ?? []), ...more.erased] : next.erased;
+      next = { ...more, raws: next.raws.concat(more.raws), erased, bytes: next.bytes + more.bytes };
+    }
     this.queuedBytes -= next.bytes;
     this.consumed += next.raws.length;
     if (this.link !== null && this.id !== null) {
@@ -108,6 +120,18 @@ export class Subscription implements Owner {
     }
     const { position, live, life } = next;
     return { events: this.machine.reader.read(next.raws, next.erased), position, live, ...(life && { life }) };
+  }
+
+  /**
+   * Lets take() combine as many events as can be handled in a short time, at the speed of this batch. A consumer then
+   * pays one commit for the appends that have arrived during the last, but holds no lock for long.
+   */
+  noteHandled({ events, live }: Batch, ms: number): void {
+    if (events.length === 0) return;
+    const taken = Math.max(ms, 0.001);
+    if (live && !this.hasCombined) this.singleMs = taken;
+    const fitting = (events.length * Math.max(COMBINED_MS, 2 * this.singleMs)) / taken;
+    this.combines = Math.min(Math.ceil(fitting), 4 * events.length, BATCH);
   }
 
   end(error: AnnalError | null): void {

@@ -153,7 +153,11 @@ export abstract class Consumer extends Runner {
         const batch = await io.next(subscription).finally(() => clearTimeout(timer));
         if (batch === undefined && subscription.ended) throw new Interrupted();
         if (batch === undefined && this.leavesWhenIdle()) return;
-        if (batch !== undefined) await this.take(batch);
+        if (batch !== undefined) {
+          const begun = io.now();
+          await this.take(batch);
+          subscription.noteHandled(batch, io.now() - begun);
+        }
         const isUrgent = batch?.live && (this.storesEachLife || !batch.life);
         if (isUrgent || ((batch || owes) && this.isCheckpointDue())) await this.storeProgress();
       }
