@@ -56,7 +56,7 @@ void backup_item_replace(const struct backup_item *item, uint64_t hash_before, s
 int backup_items_visit(struct backup_reader *reader, backup_visitor *visit, void *arg,
 		       struct error *error)
 {
-	struct backup_item item = {0};
+	struct backup_item item = {.hash = backup_reader_header(reader)->after_hash};
 	struct span items;
 	int rc;
 
