@@ -2,7 +2,6 @@
 
 import json
 
-from erasures import selected_events
 from markers import new_marker
 from query_model import category_of
 from rules import remembered_events
@@ -220,10 +219,9 @@ class Requests:
         limits = {**self.some(0.5, max_count=(1, 2, 5)), **self.some(0.25, max_age_s=AGES_S)}
         return "retention_put", {**target, **limits, **self.some(0.2, if_revision=(0, 1)), "id": self.new_id()}
 
-    def erase_options(self, selection):
+    def erase_options(self):
         options = self.some(0.2, fields=[self.sample(FIELDS, 2)], keep_snapshots=[True], reason=["request 7"])
-        # Only the data of fillers is not JSON. test_mask_model covers the masks that do not fit.
-        if self.chance(0.35) and all(one.type != "Filler" for one in selected_events(self.state, selection)):
+        if self.chance(0.35):  # every mask fits; test_mask_model covers those that do not
             fields = [name for name in options.get("fields", ()) if name != "data"]
             options |= {"fields": [*fields, "mask"], "replacement": json.dumps(self.random.choice(MASKS)).encode()}
         if "data" in options.get("fields", FIELDS):
@@ -251,7 +249,7 @@ class Requests:
             return "erase", {**params, "dry_run": True}
         # Later events get another address, or the erased one would never leave the files.
         self.emails[self.random.randrange(len(self.emails))] = self.new_tag()
-        return "erase", {**params, **self.erase_options(params)}
+        return "erase", {**params, **self.erase_options()}
 
     def login_change(self):
         name, grants = self.random.choice(LOGINS), [f"reader:{self.random.choice(CATEGORIES[:-1])}-*"]
