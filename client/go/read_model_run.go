@@ -7,15 +7,19 @@ package annal
 // one, and this instance works too, without storing a checkpoint. Whoever loses a swap starts again from the bookmark.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
 )
 
 const erasedGap = 50 // one read covers erased positions that are at most this far apart
+
+const startsMax = 10_000 // streams whose first replayed version a model remembers
 
 var stallLimit = 30 * time.Second // without progress, after which an instance gives up its claim
 
@@ -28,8 +32,9 @@ type modelRun struct {
 	isPrepared bool
 	text       string // the stored bookmark
 	at         bookmark
-	refilledAt uint64        // the last refill has covered every change up to this position
-	steps      atomic.Uint64 // grows with each event, and about once per second between events
+	refilledAt uint64            // the last refill has covered every change up to this position
+	starts     map[string]uint64 // by stream: the first version that its rows can reflect
+	steps      atomic.Uint64     // grows with each event, and about once per second between events
 }
 
 // failure returns an error of the database or the application as one that the consumer's policy applies to.
@@ -91,6 +96,7 @@ func (m *modelRun) resume(ctx context.Context, clusterID string, epoch uint64) e
 	}
 	if err == nil {
 		m.text, m.at, m.refilledAt = text, bookmark{clusterID, epoch, b.position, m.Query, m.Tables, b.taggings}, 0
+		m.starts = map[string]uint64{}
 		_, err = m.client.checkTaggings(ctx, m.Name, &m.at)
 	}
 	return err
@@ -264,6 +270,13 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 			return m.applyAll(ctx, tx, m.client.readBetween(ctx, m.Query.Streams(change.Stream), 0, position))
 		})
 	}
+	// A replay reads only the events that remain by then, so it also carries out the truncations that are still waiting.
+	if start, isKnown := m.starts[change.Stream]; isKnown && change.Kind == Truncated && change.Version <= start {
+		if position <= m.at.position {
+			return nil
+		}
+		return m.commit(ctx, position, func(ModelTx) error { return nil })
+	}
 	streams := []string{change.Stream}
 	if change.Kind == Erased {
 		var err error
@@ -303,15 +316,37 @@ func (m *modelRun) streamsAt(ctx context.Context, erased []uint64, position uint
 
 func (m *modelRun) replay(ctx context.Context, streams []string, position uint64) error {
 	streams = slices.Compact(slices.Sorted(slices.Values(streams)))
-	return m.commit(ctx, position, func(tx ModelTx) (err error) {
-		if len(streams) > 0 {
-			err = tx.DeleteStreams(ctx, streams)
+	for _, stream := range streams {
+		delete(m.starts, stream)
+	}
+	starts := map[string]uint64{}
+	err := m.commit(ctx, position, func(tx ModelTx) error {
+		clear(starts)
+		if len(streams) == 0 {
+			return nil
+		} else if err := tx.DeleteStreams(ctx, streams); err != nil {
+			return err
 		}
-		for i := 0; i < len(streams) && err == nil; i++ {
-			err = m.applyAll(ctx, tx, m.client.readBetween(ctx, m.Query.Streams(streams[i]), 0, position))
+		for _, stream := range streams {
+			for event, err := range m.client.readBetween(ctx, m.Query.Streams(stream), 0, position) {
+				if err != nil {
+					return err
+				} else if err := m.apply(ctx, tx, event); err != nil {
+					return err
+				}
+				starts[stream] = cmp.Or(starts[stream], event.Version)
+			}
 		}
-		return err
+		return nil
 	})
+	// Without the claim, another instance can replay a stream from an older read, and leave the bookmark unchanged.
+	if err == nil && m.at.epoch != 0 {
+		if len(m.starts) >= startsMax {
+			clear(m.starts)
+		}
+		maps.Copy(m.starts, starts)
+	}
+	return err
 }
 
 // refill applies all events up to the log's head, and so covers every notification that is waiting.

@@ -170,6 +170,37 @@ func TestEachPlanFollowsEveryKindOfRemoval(t *testing.T) {
 	}
 }
 
+func TestWaitingTruncationsShareAReplay(t *testing.T) {
+	f := newFixture(t)
+	var applied atomic.Int32
+	var gate sync.Mutex
+	apply := f.Apply
+	f.Apply = func(ctx context.Context, tx pgx.Tx, e annal.Event) error {
+		applied.Add(1)
+		gate.Lock()
+		defer gate.Unlock()
+		return apply(ctx, tx, e)
+	}
+	notes := func(texts string) (position uint64) {
+		for _, text := range texts {
+			position = f.note(1, "Noted", string(text))
+		}
+		return position
+	}
+	wantEqual(t, f.Client.SetStreamRetention(ctx, f.stream(1), annal.Retention{MaxCount: 8}), nil)
+	f.start()
+	f.want(notes("abcdefgh"), "abcdefgh")
+	applied.Store(0)
+	gate.Lock()
+	f.note(2, "Noted", "x")
+	waitFor(t, "the model to block", func() bool { return applied.Load() > 0 })
+	position := notes("ijkl")
+	gate.Unlock()
+	f.want(position, "efghijkl x")
+	wantEqual(t, applied.Load(), 9) // each remaining event once
+	f.want(notes("m"), "fghijklm x")
+}
+
 func TestAModelsOwnForgetGetsTheChanges(t *testing.T) {
 	f := newFixture(t)
 	f.OnRemoval, f.Forget = annal.Forget, func(ctx context.Context, tx pgx.Tx, change annal.Lifecycle) error {

@@ -99,6 +99,44 @@ class ReadModelTest(NodeCase):
         self.assertGreater(max(map(len, batches)), 1)
         self.assertFalse(any(before[-1] in batch and after[0] in batch for batch in batches))
 
+    def test_waiting_truncations_share_a_replay(self):
+        self.enterContext(mock.patch("annal._consumers._claim.CLAIM_SECONDS", 600))
+        applied, may_go_on = [], threading.Event()
+
+        class Totals(annal.SqliteModel):
+            schema = "CREATE TABLE IF NOT EXISTS owed (stream TEXT PRIMARY KEY, amount)"
+            tables, on_removal = ["owed"], "replay"
+
+            def apply(self, tx, event):
+                applied.append(event.version)
+                if event.stream.endswith("b"):
+                    may_go_on.wait(PATIENCE)
+                upsert = "INSERT INTO owed VALUES (?1, ?2) ON CONFLICT (stream) DO UPDATE SET amount = amount + ?2"
+                tx.execute(upsert, (event.stream, event.data["amount"]))
+
+        self.store.retention_put(f"{self.stream}a", max_count=20)
+        last, store = self.charge("a", *range(1, 21)), self.register(Totals)
+        in_thread(store.run)
+        store.checkpoint_wait(self.name, last)
+        consumer = store._client._consumers[self.name]
+        self.until(lambda: consumer._subscription and consumer._subscription.is_live)
+
+        def replayed_for(amounts):
+            """Append while the model waits. Returns how many events it has applied besides the new ones."""
+            may_go_on.clear()
+            applied.clear()
+            self.charge("b", 0)
+            self.until(lambda: applied)
+            last = max(self.charge("a", amount) for amount in amounts)
+            may_go_on.set()
+            store.checkpoint_wait(self.name, last)
+            self.assertEqual(self.owed()["a"], sum(range(amounts[-1] - 19, amounts[-1] + 1)))
+            return len(applied) - len(amounts) - 1
+
+        self.assertLess(replayed_for(range(21, 31)), 20)
+        self.assertLess(replayed_for([31]), 20)
+        self.assertLess(replayed_for(range(32, 57)), 20)  # more than the limit
+
     def test_a_standby_does_not_wait_for_a_locked_database(self):
         names = {"consumer": self.name, "holder": "other"}
         epoch = self.store.call("claim", {**names, "ttl_ms": 600_000}, write=True)["epoch"]

@@ -3,6 +3,7 @@
 const assert = require("node:assert/strict");
 const { spawn } = require("node:child_process");
 const { once } = require("node:events");
+const { DatabaseSync } = require("node:sqlite");
 const { beforeEach, describe, it } = require("node:test");
 const annal = require("@annal/client");
 const { all, until, useNode } = require("./fixture.js");
@@ -289,6 +290,41 @@ describe("a read model", () => {
     assert.equal(model.values.length, 10);
     assert.deepEqual([...versions.values()][1].slice(0, 2), [2, 3]);
     assert.ok(![...versions.values()].some((one) => one.includes(6) && one.includes(7)));
+  });
+
+  it("shares a replay among waiting truncations", async () => {
+    const { store, name, stream } = test;
+    const range = (first, last) => Array.from({ length: last - first + 1 }, (_, index) => first + index);
+    const database = new DatabaseSync(":memory:");
+    let [applied, gate] = [0, Promise.withResolvers()];
+    const model = annal.sqliteModel(database, {
+      schema: "CREATE TABLE IF NOT EXISTS totals (stream TEXT PRIMARY KEY, total)",
+      tables: ["totals"],
+      onRemoval: "replay",
+      async apply(tx, event) {
+        applied++;
+        if (event.stream !== stream) await gate.promise;
+        const upsert = "INSERT INTO totals VALUES (?, ?) ON CONFLICT DO UPDATE SET total = total + excluded.total";
+        tx.prepare(upsert).run(event.stream, event.data);
+      },
+    });
+    await store.retentionPut({ stream }, { maxCount: 20 });
+    let last = await test.put(range(1, 20));
+    const { worker } = start(model);
+    await worker.checkpointWait(name, last);
+    await until(() => [...worker.appender.requests.io.machine.subscriptions][0]?.live);
+    // The last backlog is longer than the limit.
+    for (const values of [range(21, 30), [31], range(32, 56)]) {
+      [applied, gate] = [0, Promise.withResolvers()];
+      await test.put([0], `${name}-2`);
+      await until(() => applied > 0);
+      for (const value of values) last = await test.put([value]);
+      gate.resolve();
+      await worker.checkpointWait(name, last);
+      const { total } = database.prepare("SELECT total FROM totals WHERE stream = ?").get(stream);
+      assert.equal(total, 20 * values.at(-1) - 190); // the sum of the last 20 values
+      assert.ok(applied - values.length - 1 < 20, `${applied} events were applied`);
+    }
   });
 
   it("is awaited in the database of the client that has registered it", async () => {

@@ -602,7 +602,8 @@ class Projection(SingleConsumer):
             while self._sql.plan == "forget" and len(self._notices) > 1 and await self._forget_some():
                 await self._tend()
             for group in await self._removals.group(self._notices):
-                await self._commit_by_policy([], group[-1][1], [one for one, _ in group])
+                if not self._removals.is_covered(group[0][0]):
+                    await self._commit_by_policy([], group[-1][1], [one for one, _ in group])
             self._notices = []
         if life:
             await self._commit_by_policy([], batch.position, [life])
@@ -707,6 +708,7 @@ class Projection(SingleConsumer):
                     violation = error
                 elif await self._failed(error, failed, attempt := attempt + 1) and failed:
                     skipped.add(failed.position)
+                    removals.note_skipped()
                     attempt, may_look_ahead = 0, False
 
     def applicable(self, events: Sequence[Event], skipped: Collection[int]) -> list[Event]:

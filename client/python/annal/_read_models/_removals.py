@@ -18,6 +18,7 @@ lazy from ._read_model import Projection
 
 DELETIONS = ("truncated", "deleted", "tombstoned")
 REFILL_EVENTS = 1000  # that a refill holds in memory
+STARTS_MAX = 10_000  # streams whose first replayed version a model remembers
 PROGRESS_SECONDS = 30.0  # between messages about a long refill
 
 Notice = tuple[Life, int]
@@ -43,12 +44,24 @@ class Removals:
         self._ahead: dict[str, int] = {}  # the position of each stream's last removal, up to `_searched_until`
         self._replayed: dict[str, tuple[int, int]] = {}  # the position and `as_of` of each stream's last replay
         self._replayed_as_of = 0  # the highest of them
+        self._starts: dict[str, int] = {}  # by stream: the first version that its rows can reflect
         self._has_warned_of_refill = False
+
+    def is_covered(self, life: Life) -> bool:
+        """Return whether this truncation removes no event that the rows reflect. A replay reads only the events that
+        remain by then, so it also carries out the truncations whose notifications are still waiting."""
+        return life.what == "truncated" and life.version <= self._starts.get(life.stream, -1)
+
+    def note_skipped(self) -> None:
+        """A skipped event gets another chance at its stream's next truncation."""
+        self._starts.clear()
 
     async def group(self, notices: list[Notice]) -> list[list[Notice]]:
         """Divide deletions into transactions, and leave out those of streams without rows."""
         if self.sql.plan in ("forget", "refill"):
             return [notices] if self.sql.plan == "refill" else [[notice] for notice in notices]
+        if all(self.is_covered(life) for life, _ in notices):
+            return []
         with suppress(Exception):  # the deletions then meet the same error, under the failure policy
             checks = [self.sql.check_sees_all_rows()] if notices[-1][1] >= self._clean_until else []
             select = self.sql.select("DISTINCT stream", [life.stream for life, _ in notices])
@@ -83,6 +96,12 @@ class Removals:
             self._replayed.clear()
         self._replayed_as_of = max(self._replayed_as_of, removal.as_of)
         self._replayed |= dict.fromkeys(removal.streams, (position, removal.as_of))
+        # Another unclaimed instance can replay the stream from an older read without changing the bookmark.
+        is_alone = not self.owner.is_unclaimed
+        if is_alone and removal.events and removal.lives and removal.lives[0].what == "truncated":
+            if len(self._starts) >= STARTS_MAX:
+                self._starts.clear()
+            self._starts[removal.lives[0].stream] = removal.events[0].version
 
     def _warn_of_wide_refill(self, stream: str) -> None:
         if self.query.items and not _replay.widened(self.query).items and not self._has_warned_of_refill:
@@ -128,6 +147,8 @@ class Removals:
     async def carry_out(self, tx: Any, removal: Removal, position: int, skipped: Collection[int]) -> int:
         """Return the position that the model has reached."""
         owner, sql, (plan, lives, streams, events, strays, _) = self.owner, self.sql, removal
+        for stream in streams:
+            self._starts.pop(stream, None)
         if plan == "refill" and streams:
             return await self._refill(tx, skipped)
         if plan == "forget":

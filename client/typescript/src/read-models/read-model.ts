@@ -532,6 +532,7 @@ export class ReadModelConsumer extends Consumer {
         await this.checkIn();
       }
       for (const group of (await this.removals?.group(notices)) ?? notices.map((one) => [one])) {
+        if (group.every((one) => this.removals?.isCovered(one))) continue;
         await this.checkIn();
         await this.advance(group.at(-1)?.position ?? position, undefined, group[0]?.life);
         if (this.isCheckpointDue()) await this.storeProgress();
@@ -651,6 +652,7 @@ export class ReadModelConsumer extends Consumer {
         else if (mayLookAhead && mayBeOutdated && atFault) violation = error;
         else if ((await this.failed(error, atFault, ++attempt)) === "skip" && atFault) {
           skipped.add(atFault.position);
+          planner?.noteSkipped();
           [attempt, mayLookAhead] = [0, false];
         }
       }

@@ -16,6 +16,7 @@ import { eventsOf, followsGap, hasEvents, isStream, origins, streamsOf } from ".
 import { atPositions, type Plan, type SqlModel } from "./sql-models.js";
 
 const NO_ACTIVE_TRANSACTION = "25P01";
+const STARTS_MAX = 10_000; // streams whose first replayed version a model remembers
 
 export type Notice = { life: Life; position: number };
 type Apply = (event: StoredEvent) => Promise<void>;
@@ -46,6 +47,8 @@ export class Removals {
   /** Each stream's last replay, and the highest `asOf` among them. */
   private readonly replayed = new Map<string, { until: number; asOf: number }>();
   private replayedAsOf = 0;
+  /** By stream: the first version that its rows can reflect. */
+  private readonly starts = new Map<string, number>();
   private hasWarnedOfRefill = false;
 
   constructor(
@@ -69,11 +72,25 @@ export class Removals {
     return origins(this.client, wide, at.filter(Boolean), position);
   }
 
+  /**
+   * Returns whether this truncation removes no event that the rows reflect. A replay reads only the events that remain
+   * by then, so it also carries out the truncations whose notifications are still waiting.
+   */
+  isCovered({ life }: Notice): boolean {
+    return life.what === "truncated" && life.version <= (this.starts.get(life.stream) ?? -1);
+  }
+
+  /** A skipped event gets another chance at its stream's next truncation. */
+  noteSkipped(): void {
+    this.starts.clear();
+  }
+
   /** Divides deletions into transactions, and leaves out those of streams without rows. */
   async group(notices: Notice[]): Promise<Notice[][]> {
     const { sql } = this;
     if (sql.plan === "refill") return [notices];
     if (sql.plan === "forget") return notices.map((one) => [one]);
+    if (notices.every((one) => this.isCovered(one))) return [];
     const streams = notices.map(({ life }) => life.stream);
     const select = async (transaction: unknown) => {
       if (notices.some(({ position }) => position >= this.cleanUntil)) await sql.checkSeesAllRows(transaction);
@@ -108,10 +125,14 @@ export class Removals {
     });
   }
 
-  noteCommitted({ streams, asOf = 0 }: Removal, position: number): void {
+  noteCommitted({ life, streams, events: [first], asOf = 0 }: Removal, position: number): void {
     if (position >= this.replayedAsOf) this.replayed.clear();
     this.replayedAsOf = Math.max(this.replayedAsOf, asOf);
     for (const stream of streams) this.replayed.set(stream, { until: position, asOf });
+    // Another unclaimed instance can replay the stream from an older read without changing the bookmark.
+    if (this.owner.isUnclaimed || life?.what !== "truncated" || !first) return;
+    if (this.starts.size >= STARTS_MAX) this.starts.clear();
+    this.starts.set(life.stream, first.version);
   }
 
   private warnOfWideRefill(stream: string): void {
@@ -169,6 +190,7 @@ export class Removals {
   /** Returns the position that the model has reached. */
   async carryOut(transaction: unknown, removal: Removal, position: number, apply: Apply): Promise<number> {
     const [{ sql }, { plan, life, streams, events, strays = [] }] = [this, removal];
+    for (const stream of streams) this.starts.delete(stream);
     if (plan === "refill" && streams.length > 0) return this.refill(transaction, apply);
     if (plan === "rows" && life && isDeletion(life)) {
       await sql.forget(transaction, life);
