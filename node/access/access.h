@@ -88,6 +88,8 @@ bool access_refuses_again(struct request *request);
  * is left, after responding. The remaining names live as long as the request; `query` must live until the result is sent.
  */
 bool access_narrow(struct request *request, struct query *query, bool *narrowed);
+/* Returns whether access_narrow would accept the query from this session. */
+bool access_can_narrow(const struct session *session, const struct query *query);
 /* Returns false, and responds with ACCESS_DENIED, unless the client may read every event that the query can match. */
 bool access_may_read_all_of(struct request *request, const struct query *query);
 bool access_is_audited(const struct request *request);

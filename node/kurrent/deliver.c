@@ -161,6 +161,10 @@ static bool deliver(struct grpc_call *call, struct reader *reader, struct span *
 			}
 			send_event(call, reader, &record);
 		}
+		if (verdict == KURRENT_REJECTED)
+			reader->selection.rejected++;
+		else if (reader->selection.rejected > 0)
+			reader->selection.rejected--;
 		if (verdict == KURRENT_ACCEPTED) {
 			int64_t revision =
 				(int64_t)kurrent_source_revision(&reader->source, &record);

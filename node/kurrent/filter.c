@@ -26,8 +26,9 @@ struct kurrent_filter {
 	bool by_stream;
 	struct buffer prefixes; /* the elements of a proto_list */
 	uint32_t prefix_count;
-	pcre2_code *regex;  /* NULL if there are prefixes */
-	bool is_translated; /* from .NET's syntax, so it matches UTF-16 code units */
+	struct buffer pattern_prefixes; /* the elements of a proto_list */
+	pcre2_code *regex;              /* NULL if there are prefixes */
+	bool is_translated;             /* from .NET's syntax, so it matches UTF-16 code units */
 	pcre2_match_context *context;
 	struct map verdicts;                 /* of the regular expression, by name */
 	size_t offset;                       /* of the previous step in the name */
@@ -112,6 +113,8 @@ static int compile(struct kurrent_filter *filter, struct span pattern, bool is_s
 	if (filter->regex == NULL)
 		return rc;
 	filter->is_translated = rc == 0;
+	if (filter->is_translated && filter->by_stream)
+		pattern_prefixes(pattern, &filter->pattern_prefixes);
 	filter->context = memory_or_stop(pcre2_match_context_create(NULL));
 	(void)pcre2_set_heap_limit(filter->context, MATCH_HEAP_KIB);
 	(void)pcre2_set_callout(filter->context, count_step, filter);
@@ -170,6 +173,7 @@ void kurrent_filter_free(struct kurrent_filter *filter)
 		return;
 	filter_count--;
 	buffer_close(&filter->prefixes);
+	buffer_close(&filter->pattern_prefixes);
 	pcre2_code_free(filter->regex);
 	pcre2_match_context_free(filter->context);
 	map_close(&filter->verdicts);
@@ -182,6 +186,22 @@ struct proto_list kurrent_filter_stream_prefixes(const struct kurrent_filter *fi
 		return (struct proto_list){0};
 	return (struct proto_list){.bytes = buffer_span(&filter->prefixes),
 				   .count = filter->prefix_count};
+}
+
+struct proto_list kurrent_filter_pattern_prefixes(const struct kurrent_filter *filter)
+{
+	struct proto_list prefixes = proto_list_of(&filter->pattern_prefixes);
+	struct span prefix;
+	uint32_t count = 0;
+
+	while (proto_next(&prefixes, &prefix))
+		count++;
+	return (struct proto_list){.bytes = buffer_span(&filter->pattern_prefixes), .count = count};
+}
+
+bool kurrent_filter_is_by_type(const struct kurrent_filter *filter)
+{
+	return !filter->by_stream;
 }
 
 static enum kurrent_verdict match_prefixes(struct kurrent_filter *filter, struct span name)

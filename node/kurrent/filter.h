@@ -32,6 +32,9 @@ struct kurrent_filter *kurrent_filter_new(const kurrent_Filter *options, bool is
 void kurrent_filter_free(struct kurrent_filter *filter); /* NULL is allowed */
 /* Returns the prefixes of a filter by stream name, or an empty list. */
 struct proto_list kurrent_filter_stream_prefixes(const struct kurrent_filter *filter);
+/* Returns prefixes, one of which begins every stream name that the filter's regular expression matches, or an empty list. */
+struct proto_list kurrent_filter_pattern_prefixes(const struct kurrent_filter *filter);
+bool kurrent_filter_is_by_type(const struct kurrent_filter *filter);
 enum kurrent_verdict kurrent_filter_test(struct kurrent_filter *filter,
 					 const struct record *record);
 /* Returns true, once, when the filter has done enough work for one turn of the loop. NULL is allowed. */

@@ -147,7 +147,8 @@ static void pass_notified(struct grpc_call *call)
 	struct reader *reader = grpc_state(call);
 
 	reader_pass(call, reader->notified);
-	if (grpc_is_congested(call)) {
+	/* A subscription that has caught up stays, because it is owed events that a count limit hides from a new one. */
+	if (grpc_is_congested(call) || (reader->is_replaying && selection_is_due(reader))) {
 		leave_live(call);
 		fetch_when_drained(call);
 	} else if (reader->owes_caught_up) {
@@ -234,6 +235,35 @@ static void take_life(struct grpc_call *call, struct span notice, uint64_t posit
 		pass_notified(call);
 }
 
+static void after_selection(struct grpc_call *call)
+{
+	struct reader *reader = grpc_state(call);
+
+	reader_pass(call, reader->notified);
+	selection_close(&reader->selection);
+	fetch_when_drained(call);
+}
+
+/* Takes the part of a notification that the selection covers, and continues with the source's own query. */
+static void leave_selection(struct grpc_call *call, struct span events, uint64_t position)
+{
+	struct reader *reader = grpc_state(call);
+	uint64_t last = reader->selection.last;
+	struct span covered = span_of(events.data, 0);
+	struct record record;
+
+	leave_live(call);
+	if (reader->queues_events) {
+		reader->queues_events = false;
+		return;
+	}
+	while (kurrent_next_record(&events, &record) && record.position <= last)
+		covered.size += record.bytes.size;
+	reader->notified = position < last ? position : last;
+	if (reader_deliver(call, covered, after_selection))
+		after_selection(call);
+}
+
 static void on_notified(struct grpc_call *call, struct span name, struct mp_reader *params,
 			uint32_t count)
 {
@@ -244,7 +274,15 @@ static void on_notified(struct grpc_call *call, struct span name, struct mp_read
 	if (count > 1)
 		(void)mp_read_raw(params, &value);
 	(void)mp_read_u64(params, &position);
-	if (reader->queues_events) {
+	if (span_equal_string(name, "caught_up"))
+		reader->is_replaying = false;
+	if (reader->follows_selection && !span_equal_string(name, "dropped") &&
+	    (position > reader->selection.last || !reader->is_replaying)) {
+		leave_selection(call,
+				span_equal_string(name, "events") ? mp_elements(value)
+								  : (struct span){0},
+				position);
+	} else if (reader->queues_events) {
 		take_while_suspended(call, name, value, position);
 	} else if (span_equal_string(name, "events")) {
 		take_events(call, value, position);
@@ -304,13 +342,15 @@ void reader_go_live(struct grpc_call *call)
 		mp_put_i64(&params, "after", reader->last_revision + 1);
 	} else {
 		mp_write_string(&params, "query");
-		kurrent_source_write_query(&reader->source, &params);
+		selection_write_query(reader, &params);
 		if (reader->from_end)
 			mp_put_string(&params, "after", "end");
 		else
 			mp_put_u64(&params, "after",
 				   kind == KURRENT_SOURCE_STREAM ? reader->head : reader->from - 1);
 	}
+	reader->is_replaying = true;
+	reader->follows_selection = selection_applies(reader);
 	reader_set_counted(call, false);
 	grpc_subscribe(call, buffer_span(&params), on_subscribed, on_notified);
 	buffer_close(&params);

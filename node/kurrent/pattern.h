@@ -20,5 +20,10 @@
 const char *pattern_translate(struct span pattern, struct buffer *into);
 /* Appends a name for PCRE2_NO_UTF_CHECK. .NET matches UTF-16 code units, so each surrogate becomes a character of its own. */
 void pattern_subject(struct span name, struct buffer *into);
+/*
+ * Fills an empty buffer with the elements of a proto_list: prefixes, one of which begins every name that the pattern matches. Leaves
+ * it empty if it finds none. The pattern must be valid.
+ */
+void pattern_prefixes(struct span pattern, struct buffer *into);
 
 #endif

@@ -280,6 +280,12 @@ static struct span add_recreation(struct reader *reader, struct span events, str
 	return buffer_span(joined);
 }
 
+/* Returns whether the page from the reader's next position must stop at the selection's last one. */
+static bool ends_with_selection(const struct reader *reader)
+{
+	return !reader->backward && selection_applies(reader);
+}
+
 static void take_page(struct grpc_call *call, struct span events, struct span others)
 {
 	struct reader *reader = grpc_state(call);
@@ -293,6 +299,8 @@ static void take_page(struct grpc_call *call, struct span events, struct span ot
 		return;
 	if (!reader->backward || !reader->has_page)
 		(void)mp_u64(mp_get(page, "head"), &reader->view_head);
+	if (ends_with_selection(reader) && reader->view_head > reader->selection.last)
+		reader->page_is_last = false;
 	if (reader_counts_versions(reader) ? !take_stream_state(call, reader, page)
 					   : !check_position(call, reader, page))
 		return;
@@ -334,17 +342,21 @@ void reader_fetch(struct grpc_call *call)
 	bool of_stream = reader_counts_versions(reader);
 	struct buffer params = {0};
 
+	if (selection_is_due(reader) && !selection_make(call))
+		return;
 	if (cannot_use_pages(reader)) {
 		reader_go_live(call);
 		return;
 	}
-	reader_begin_params(reader, &params, of_stream ? 5 : 6);
+	reader_begin_params(reader, &params, (of_stream ? 5u : 6u) + ends_with_selection(reader));
+	if (ends_with_selection(reader))
+		mp_put_u64(&params, "to", reader->selection.last);
 	if (of_stream) {
 		mp_put_str(&params, "stream", reader->source.name);
 	} else {
 		mp_put_bool(&params, "joined", true);
 		mp_write_string(&params, "query");
-		kurrent_source_write_query(&reader->source, &params);
+		selection_write_query(reader, &params);
 	}
 	mp_put_u64(&params, "from", reader->from);
 	mp_put_string(&params, "direction", reader->backward ? "backward" : "forward");
@@ -578,6 +590,7 @@ static void on_end(struct grpc_call *call)
 
 	reader_set_counted(call, false);
 	reader_release(reader);
+	selection_close(&reader->selection);
 	buffer_close(&reader->parked);
 	buffer_close(&reader->recreation);
 	kurrent_source_close(&reader->source);

@@ -24,9 +24,19 @@ struct link_target {
 	struct buffer result; /* of `read_event`; empty if the target is missing or forbidden */
 };
 
+/* A query that finds the events which a filter accepts through the indexes. See selection.c. */
+struct selection {
+	struct buffer query; /* encoded */
+	uint64_t last; /* the query misses no event up to this position; 0 if there is no query */
+	uint64_t rejected; /* how many more events the filter has recently rejected than accepted */
+	uint64_t futile;   /* no selection is attempted for up to this many remaining positions */
+	struct type_listing *listing; /* while the query is being made */
+};
+
 /* The state of the call. */
 struct reader {
 	struct kurrent_source source;
+	struct selection selection;
 	struct kurrent_style style;
 	bool backward, subscribes, from_end;
 	bool sends_positions;    /* the client understands first_ and last_stream_position */
@@ -66,9 +76,11 @@ struct reader {
 	/* For subscriptions. */
 	uint64_t head; /* for a stream: all its events up to this position come before `from` */
 	uint64_t checkpoint, checkpoint_interval; /* the interval is 0 without a filter */
-	uint64_t notified;   /* the position to pass once the notified events are delivered */
-	bool queues_events;  /* it is live, and its delivery is suspended */
-	bool owes_caught_up; /* `caught_up` arrived meanwhile */
+	uint64_t notified;      /* the position to pass once the notified events are delivered */
+	bool queues_events;     /* it is live, and its delivery is suspended */
+	bool owes_caught_up;    /* `caught_up` arrived meanwhile */
+	bool is_replaying;      /* the core's subscription has not caught up yet */
+	bool follows_selection; /* the core's subscription has the selection's query */
 	bool is_confirmed, is_caught_up;
 	bool is_counted; /* toward the account's limit, while the core has no subscription for it */
 };
@@ -105,6 +117,18 @@ enum reader_queued {
 /* Adds the records that the source accepts to a suspended delivery. */
 enum reader_queued reader_queue(struct reader *reader, struct span records);
 void reader_release(struct reader *reader);
+
+/* selection.c */
+/* Returns whether the selection covers the reader's next position. */
+bool selection_applies(const struct reader *reader);
+/* Returns whether a new selection is likely to be cheaper than scanning on. */
+bool selection_is_due(const struct reader *reader);
+/* Attempts a selection. Returns true if that is done, or false if it will call reader_fetch later. */
+bool selection_make(struct grpc_call *call);
+/* Appends the value of the parameter `query` for the reader's next position. */
+void selection_write_query(const struct reader *reader, struct buffer *into);
+/* Discards the query. The selection can be made again. */
+void selection_close(struct selection *selection);
 
 /* live.c */
 void reader_confirm(struct grpc_call *call);

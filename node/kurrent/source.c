@@ -253,22 +253,25 @@ static bool fits_query(struct proto_list prefixes)
 	return true;
 }
 
-static void write_all(const struct kurrent_filter *filter, struct buffer *into)
+bool kurrent_write_prefix_query(struct proto_list prefixes, struct buffer *into)
 {
-	struct proto_list prefixes = {0};
 	struct span prefix;
 
-	if (filter != NULL)
-		prefixes = kurrent_filter_stream_prefixes(filter);
-	if (!fits_query(prefixes)) {
-		mp_write_string(into, "all");
-		return;
-	}
+	if (!fits_query(prefixes))
+		return false;
 	mp_write_array(into, prefixes.count);
 	while (proto_next(&prefixes, &prefix)) {
 		mp_write_map(into, 1);
 		mp_put_str(into, "stream_prefix", prefix);
 	}
+	return true;
+}
+
+static void write_all(const struct kurrent_filter *filter, struct buffer *into)
+{
+	if (filter == NULL ||
+	    !kurrent_write_prefix_query(kurrent_filter_stream_prefixes(filter), into))
+		mp_write_string(into, "all");
 }
 
 void kurrent_source_write_query(const struct kurrent_source *source, struct buffer *into)

@@ -69,6 +69,8 @@ bool kurrent_source_is_view(const struct kurrent_source *source);
 bool kurrent_source_has_query(const struct kurrent_source *source);
 /* Appends the value of the parameter `query`. */
 void kurrent_source_write_query(const struct kurrent_source *source, struct buffer *into);
+/* Appends a query for the streams with any of the prefixes. Returns false, and appends nothing, if no query can express that. */
+bool kurrent_write_prefix_query(struct proto_list prefixes, struct buffer *into);
 /* Tests a record that the query has selected. In a loop, also call kurrent_filter_should_yield(source->filter). */
 enum kurrent_verdict kurrent_source_test(const struct kurrent_source *source,
 					 const struct record *record);

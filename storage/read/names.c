@@ -501,7 +501,7 @@ static void add_entry(struct name_page *page, struct span name, uint64_t count)
 	page->count++;
 }
 
-/* Lists streams, or tags, including those without readable events. One gathering may yield no name, if all its streams were deleted recently. */
+/* Lists names without counting their events, including names without readable events. One gathering may yield no name, if all its streams were deleted recently. */
 static int list_streams(struct listing *listing, struct error *error)
 {
 	struct gathering *gathering = &listing->gathering;
@@ -597,7 +597,7 @@ int store_list_names(struct store *store, const struct name_range *range, struct
 	listing.gathering = (struct gathering){.range = &listing.rest, .kind = kinds[range->kind]};
 	page->count = 0;
 	page->end = false;
-	int rc = range->kind == NAMES_STREAMS || range->kind == NAMES_TAGS
+	int rc = range->kind == NAMES_STREAMS || range->kind == NAMES_TAGS || range->with_ended
 			 ? list_streams(&listing, error)
 			 : list_counted(&listing, error);
 

@@ -138,9 +138,9 @@ struct name_range {
 	struct span category; /* NAMES_STREAMS: only streams of this category; empty: of all */
 	struct span after;    /* the last name of the page before; empty: from the first name on */
 	bool with_deleted;    /* NAMES_STREAMS: deleted ones, too, as long as that can be undone */
-	bool with_ended;      /* NAMES_STREAMS: all deleted and tombstoned ones */
-	int64_t now;    /* with_deleted: the current time, if it is later than that of the head */
-	uint32_t limit; /* 1 to LIMIT_NAMES */
+	bool with_ended; /* all deleted and tombstoned streams; types and categories without readable events, and inexact counts */
+	int64_t now;     /* with_deleted: the current time, if it is later than that of the head */
+	uint32_t limit;  /* 1 to LIMIT_NAMES */
 };
 
 struct name_entry {
