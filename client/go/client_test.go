@@ -315,6 +315,28 @@ func TestContendingDecisionsAllSucceedOnTheCurrentState(t *testing.T) {
 	}
 }
 
+func TestALongDecisionTakesFewRoundTrips(t *testing.T) {
+	for _, count := range []int{10_000, 4000} {
+		must(connect(t, "").Append(ctx, slices.Repeat(one("Lengthy-1", "A"), count)))
+	}
+	proxy := newProxy(t)
+	var mutex sync.Mutex
+	var responses []byte
+	proxy.setFilter(func(sent []byte) []byte {
+		mutex.Lock()
+		defer mutex.Unlock()
+		responses = append(responses, sent...)
+		return sent
+	})
+	must(connect(t, proxy.url()).Decide(ctx, category("Lengthy"), func(history []annal.Event) ([]annal.NewEvent, error) {
+		wantEqual(t, len(history), 14_000)
+		return nil, nil
+	}))
+	mutex.Lock()
+	defer mutex.Unlock()
+	wantEqual(t, strings.Count(string(responses), "\xa4next"), 3) // this key occurs once in each page
+}
+
 func TestADecisionThatOutlastsItsContextIsNotSent(t *testing.T) {
 	client := connect(t, "")
 	ending, cancel := context.WithCancel(ctx)

@@ -17,6 +17,8 @@ import (
 	"time"
 )
 
+const pageEventsMax = 10_000 // the most that a node allows
+
 // A Decision returns the events to append, given the events so far. It can be called several times, so it must have no
 // side effects. If it returns an error, nothing is appended, and the caller gets that error unchanged.
 type Decision func(history []Event) ([]NewEvent, error)
@@ -81,7 +83,9 @@ func (c *Client) Decide(ctx context.Context, query Query, decide Decision, optio
 
 func (c *Client) readHistory(ctx context.Context, query Query, o decisionOptions) (history []Event, head uint64, clusterID string, err error) {
 	var last []Event
-	for page, err := range c.pages(ctx, MethodReadAll, Params{"query": query, "marks": true, "consistency": "linearizable"}, "") {
+	limit := pageEvents
+	params := Params{"query": query, "limit": limit, "marks": true, "consistency": "linearizable"}
+	for page, err := range c.pages(ctx, MethodReadAll, params, "") {
 		if err != nil {
 			return nil, 0, "", err
 		} else if page.fields["narrowed"] == true {
@@ -91,6 +95,8 @@ func (c *Client) readHistory(ctx context.Context, query Query, o decisionOptions
 		if err := page.check(); err != nil {
 			return nil, 0, "", err
 		}
+		limit = min(4*limit, pageEventsMax)
+		params["limit"] = limit
 	}
 	if err = c.types.decodeAll(history); err == nil && !o.partial {
 		err = cmp.Or(c.checkComplete(ctx, query, last, head), c.types.checkErased(history))

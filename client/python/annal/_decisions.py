@@ -29,6 +29,7 @@ lazy from ._client import AsyncClient
 LAST_ATTEMPT = 0.1  # no new attempt starts with less than this share of the timeout left
 BACKOFF_SHARE = 0.1  # of the timeout: the longest pause between two attempts
 BACKOFF_MAX = 1024
+PAGE_EVENTS = (1000, 10000)  # in the first page of decide(), and at most
 RECREATED_MAX = 4096  # streams that a client remembers as recreated
 # Ends a snapshot whose state lacks truncated events. It is JSON white space, so any parser accepts it.
 PARTIAL_MARK = b"\t \t "
@@ -250,7 +251,7 @@ async def decide(
 
     async def attempt(reads: _Reads) -> Appended | None:
         events: list[Event] = []
-        request: dict[str, Any] = {"query": query.to_wire()}
+        request: dict[str, Any] = {"query": query.to_wire(), "limit": PAGE_EVENTS[0]}
         while True:
             page = await reads.page("read_all", request)
             if page.get("narrowed"):
@@ -258,7 +259,7 @@ async def decide(
             events += (last := known_events(store, page))
             if page["end"]:
                 break
-            request["from"] = page["next"]
+            request |= {"from": page["next"], "limit": min(4 * request["limit"], PAGE_EVENTS[1])}
         # A page is read at one moment, so a stream whose first event it has was complete then.
         complete = {event.stream for event in last if event.version == 1} if named else set()
         await reads.check_complete([stream for stream in named if stream not in complete])

@@ -33,6 +33,7 @@ import type { Appended, Made, NewEvent, RawEvent, StoredEvent } from "./events.j
 import { exact, refuseUnknown, wholeNumber } from "./options.js";
 import { fromBytes } from "./payload.js";
 import { matches, nameList, type Query, queryToWire } from "./query.js";
+import { PAGE_EVENTS_FIRST, PAGE_EVENTS_MAX } from "./reads.js";
 import { contains, inThisRealm, isSameData, isTemporal } from "./realms.js";
 import { Turn } from "./turns.js";
 import { reasonOf, warn } from "./warnings.js";
@@ -256,8 +257,8 @@ export function decide(
     const request: Params = { query: queryToWire(query) };
     const named = partial ? [] : [query].flat().flatMap(({ streams }) => (streams ? nameList(streams, "streams") : []));
     const events: StoredEvent[] = [];
-    for (;;) {
-      const page = await read("read_all", request);
+    for (let limit = PAGE_EVENTS_FIRST; ; limit = Math.min(4 * limit, PAGE_EVENTS_MAX)) {
+      const page = await read("read_all", { ...request, limit });
       if (page.narrowed) throw new AccessDenied(NARROWED, { needs: "read" });
       const last = await knownEvents(requests, page);
       for (const event of last) events.push(event);

@@ -13,8 +13,8 @@ import { idToBytes } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
 import { type Query, targetToWire } from "./query.js";
 
-const PAGE_EVENTS_FIRST = 1000;
-const PAGE_EVENTS_MAX = 10_000;
+export const PAGE_EVENTS_FIRST = 1000;
+export const PAGE_EVENTS_MAX = 10_000;
 const PAGE_BYTES_FIRST = 256 << 10;
 const PAGE_BYTES_MAX = 4 << 20;
 

@@ -19,6 +19,19 @@ class CostTest(NodeCase):
             self.assertEqual(sum(1 for _ in self.store.read(self.stream)), 50000)
         self.assertLessEqual(start.call_count, 8)
 
+    def test_a_long_decision_takes_few_round_trips(self):
+        for count in 10000, 4000:
+            self.store.append([new(self.stream, "T") for _ in range(count)])
+        seen = []
+
+        def decision(events):
+            seen.extend(event.version for event in events)
+            return new(self.stream, "T")
+
+        with mock.patch.object(self.store._client, "_read", wraps=self.store._client._read) as reads:
+            self.store.decide(self.query, decision)
+        self.assertEqual((seen, reads.call_count), ([*range(1, 14001)], 3))
+
     def test_pages_grow_only_as_far_as_earlier_pages_have_tried_the_link(self):
         self.store.append([new(self.stream, "T") for _ in range(1000)])
         self.store.append([new(self.stream, "T", "x" * 100_000) for _ in range(30)])

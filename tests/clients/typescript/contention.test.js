@@ -12,6 +12,16 @@ const test = useNode();
 /** Runs a function as a worker would, so that the client cannot tell which decision waits for it. */
 const elsewhere = AsyncResource.bind((call) => call());
 
+it("a long decision takes few round trips", async (t) => {
+  for (const count of [10_000, 4000]) await test.put(Array(count).fill(0));
+  const { mock } = t.mock.method(test.store.appender.requests, "query");
+  await test.store.decide({ categories: test.name }, (events) => {
+    assert.equal(events.filter(({ version }, index) => version === index + 1).length, 14_000);
+    return { stream: test.stream, type: "T" };
+  });
+  assert.equal(mock.callCount(), 3);
+});
+
 describe("concurrent decisions", () => {
   let attempts;
   beforeEach(() => {
