@@ -1,5 +1,6 @@
 """Events, and the other types that calls accept and return."""
 
+import copy
 import os
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -350,6 +351,18 @@ class NewEvent:
             self._is_drawn = True
         return id
 
+    def _copy_with(self, spare_id: bytes, metadata: Any) -> NewEvent:
+        """Return a copy with this metadata. `spare_id` becomes its ID, unless the event has one."""
+        if type(self) is not NewEvent:  # a subclass may have more state, and choose its own IDs
+            event = copy.copy(self)
+            event.id, event.metadata = event.id or UUID(bytes=spare_id), metadata
+            return event
+        event = object.__new__(NewEvent)  # copy.copy() would take longer than encoding the event
+        event._class, event._stream, event.type = self._class, self._stream, self.type
+        event._id, event._is_drawn, event._is_spent = self._id or spare_id, self._is_drawn, self._is_spent
+        event.data, event.tags, event.metadata = self.data, self.tags, metadata
+        return event
+
     def __repr__(self) -> str:
         return f"new({self.stream!r}, {self.type!r}, {self.data!r}, {self.tags!r})"
 
@@ -372,7 +385,7 @@ class NewEvent:
             id = self._id = spare_id
             self._is_drawn = True
         else:
-            id = self.drawn_id().bytes
+            id = self._id if isinstance(self._id, bytes) else self.drawn_id().bytes
         event: dict[str, Any] = {"type": name, "data": data, "id": id}
         if encoded is not None:
             event["metadata"] = encoded

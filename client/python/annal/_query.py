@@ -65,13 +65,16 @@ EVERYTHING = Query(())
 
 def matches(wanted: Query, stream: str, type: str, tags: list[str] | None) -> bool:
     """Return whether an event with these fields matches the query. If its tags are None, any tags match."""
-    names = {"types": type, "streams": stream, "categories": stream.partition("-")[0]}
-    return not wanted.items or any(
-        all(name in item[part] for part, name in names.items() if part in item)
-        and (tags is None or all(tag in tags for tag in item.get("tags", ())))
-        and stream.startswith(item.get("stream_prefix", ""))
-        for item in wanted.items
-    )
+    for item in wanted.items:
+        if (
+            ("types" not in item or type in item["types"])
+            and ("streams" not in item or stream in item["streams"])
+            and ("categories" not in item or stream.partition("-")[0] in item["categories"])
+            and (tags is None or "tags" not in item or all(tag in tags for tag in item["tags"]))
+            and stream.startswith(item.get("stream_prefix", ""))
+        ):
+            return True
+    return not wanted.items
 
 
 def check_query(given: object) -> None:

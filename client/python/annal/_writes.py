@@ -50,13 +50,18 @@ def to_writes(
     writes: list[dict[str, Any]] = []
     stream = ""
     encoded_events: list[dict[str, Any]] = []
-    for event, spare_id in zip(events, new_ids(len(events))):
+    spare_ids: list[bytes] = []
+    for event in events:
         if event._is_spent:
             raise _reused(event)
         if not writes or stream != event.stream:
             stream, encoded_events = event.stream, []
             writes.append({"stream": stream, "events": encoded_events})
         if type(event) is NewEvent:
+            spare_id = None
+            if event._id is None:  # drawing IDs takes a system call, which a handler's output does not need
+                spare_ids = spare_ids or new_ids(len(events))
+                spare_id = spare_ids.pop()
             encoded_events.append(event._to_wire(registry, metadata, spare_id))
         else:  # a subclass may choose its own IDs
             encoded_events.append(event.to_wire(registry, metadata))

@@ -1,5 +1,6 @@
 """With `batch`, a consumer stores what it would store without, in fewer appends, and blames only the event at fault."""
 
+import json
 import random
 from collections import Counter
 from unittest import mock
@@ -9,6 +10,7 @@ from support import PATIENCE, NodeCase, in_thread
 
 import annal
 from annal import Output, new, query
+from annal._consumers._outputs import encode
 
 FAULTS = ("raises", "unencodable", "rejected")
 
@@ -59,6 +61,34 @@ class BatchTest(NodeCase):
             for index in range(event.data["plan"])
         ]
         self.assertEqual([(event.id, event.data["n"]) for event in self.store.read(self.outputs)], expected)
+
+    def test_derived_ids_and_metadata_have_the_bytes_of_uuid5_and_json(self):
+        class Custom(annal.NewEvent):
+            pass
+
+        own_id, name = annal.new_id(), "mailer-é"
+        made = [
+            new("Out-1", "T"),
+            new("Out-1", "T", metadata={"a": 1}),
+            Custom("Out-1", "T"),
+            new("Out-1", "T", id=own_id),
+        ]
+        for hook in None, {"user": "é", "causation_id": 1}:
+            client = self.connect(metadata=hook and hook.copy)._client
+            for correlation in None, "", 'é"\\\n\x7f\U0001f600', 7, {"a": [1]}:
+                cause = annal.Event.of("T", metadata=None if correlation is None else {"correlation_id": correlation})
+                links = {**(hook or {}), "correlation_id": correlation or str(cause.id), "causation_id": str(cause.id)}
+                texts = [
+                    json.dumps(links | (event.metadata or {}), ensure_ascii=False, separators=(",", ":"))
+                    for event in made
+                ]
+                ids = [*(uuid5(cause.id, f"{name}/{index}") for index in range(3)), own_id]
+                [write] = encode(client, name, cause, Output(made)).writes
+                self.assertEqual(
+                    [(event["id"], event["metadata"]) for event in write["events"]],
+                    [(id.bytes, text.encode()) for id, text in zip(ids, texts)],
+                )
+        self.assertEqual([event.id for event in made], [None, None, None, own_id])
 
     def plans(self, seed):
         dice = random.Random(seed)

@@ -1,9 +1,9 @@
 """The output of a consumer's handler, between the handler's return and the append that stores it."""
 
-import copy
 from collections.abc import Iterator, Sequence
+from hashlib import sha1
+from json.encoder import encode_basestring
 from typing import Any, NamedTuple
-from uuid import uuid5
 
 from .. import _errors as errors
 from .._connection._calls import TIMEOUT_MAX
@@ -38,20 +38,34 @@ def check_batch(batch: int) -> int:
 
 def metadata_of(cause: Event) -> dict[str, Any]:
     """Return the metadata that links a new event to its cause."""
+    digits = cause._raw[3].hex()  # a UUID object would take several times as long
+    id = f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
     try:
         known = cause.metadata
     except ValueError:
         known = None
     correlation = known.get("correlation_id") if isinstance(known, dict) else None
-    return {"correlation_id": correlation or str(cause.id), "causation_id": str(cause.id)}
+    return {"correlation_id": correlation or id, "causation_id": id}
 
 
-def derive(events: list[NewEvent], cause: Event, consumer: str) -> list[NewEvent]:
+def _derived_id(cause: Event, name: str) -> bytes:
+    """Return uuid5(cause.id, name).bytes."""
+    id = bytearray(sha1(bytes(cause._raw[3]) + name.encode(), usedforsecurity=False).digest()[:16])
+    id[6], id[8] = id[6] & 0x0F | 0x50, id[8] & 0x3F | 0x80
+    return bytes(id)
+
+
+def derive(events: list[NewEvent], cause: Event, consumer: str, has_hook: bool) -> list[NewEvent]:
     """Return copies with derived IDs and metadata. The handler may return the same objects again."""
-    copies = [copy.copy(event) for event in events]
-    for index, event in enumerate(copies):
-        event.id = event.id or uuid5(cause.id, f"{consumer}/{index}")
-        event.metadata = with_defaults(event.metadata, metadata_of(cause))
+    links, copies = metadata_of(cause), []
+    correlation, causation = links.values()
+    is_final = not has_hook and type(correlation) is str  # the client's metadata hook can add keys only to a dict
+    for index, event in enumerate(events):
+        if is_final and event.metadata is None and type(event) is NewEvent:
+            metadata = f'{{"correlation_id":{encode_basestring(correlation)},"causation_id":"{causation}"}}'.encode()
+        else:
+            metadata = with_defaults(event.metadata, links)
+        copies.append(event._copy_with(_derived_id(cause, f"{consumer}/{index}"), metadata))
     return copies
 
 
@@ -59,7 +73,7 @@ def encode(store: AsyncClient, consumer: str, cause: Event, output: Output) -> H
     events = event_list(output.events)
     if not events:
         return Handled(cause, [], [], None, False)
-    writes = store._encode(derive(events, cause, consumer))
+    writes = store._encode(derive(events, cause, consumer, store._metadata is not None))
     checks = [] if output.expect is None else expect_of(writes, output.expect)
     # An iterator would be empty when the append is sent again.
     condition = list(output.condition) if isinstance(output.condition, Iterator) else output.condition
@@ -101,7 +115,7 @@ class Outputs:
 
     def accepts(self, handled: Handled) -> bool:
         """A node checks an append before it writes any of it, so a check must not depend on an earlier output."""
-        expected = (part["stream"] for part in (*handled.writes, *handled.checks) if "expected_version" in part)
+        expected = [part["stream"] for part in handled.writes + handled.checks if "expected_version" in part]
         return not self.waiting or (handled.condition is None and self._streams.isdisjoint(expected))
 
     def add(self, handled: Handled, begun_at: float) -> None:
@@ -110,7 +124,8 @@ class Outputs:
         self.waiting.append(handled)
         for write in handled.writes:
             self._streams.add(write["stream"])
-            self._bytes += sum(len(event["data"]) for event in write["events"])
+            for event in write["events"]:
+                self._bytes += len(event["data"])
 
     def is_due(self, now: float) -> bool:
         return len(self.waiting) >= self._limit or self._bytes >= BYTES_MAX or now >= self._due_at

@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .. import _errors as errors
-from .._events import Batch, Checkpoint, Event, Life
+from .._events import Batch, Checkpoint, Event, Life, NewEvent
 from .._group_types import Output, Widen
 from .._query import Query, matches
 from .._read_models._replay import events_of
@@ -167,7 +167,8 @@ class Process(SingleConsumer):
                 result = await self.store._tracing.handle(self, event, Output)
             else:
                 made = self.handler(event)
-                made = () if made is None else await self._result_of(made)
+                if type(made) is not NewEvent:  # the usual result needs no check for an awaitable
+                    made = () if made is None else await self._result_of(made)
                 result = encode(self.store, self.name, event, Output(made))
         except Exception as error:
             result = error
