@@ -688,7 +688,7 @@ class Client:
 
         Raises InvalidArgument, and erases nothing, if the erasure could be incomplete or destroy a stream's only state.
         The error names the `allow_` option that lets it proceed. It is also raised if a mask does not fit an event, or
-        if this client could not decode a masked event. A dry run logs the reason as a warning."""
+        if this client could not decode the new data. A dry run logs the reason as a warning."""
         return run(
             self._client.erase(
                 query,
