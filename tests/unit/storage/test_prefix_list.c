@@ -227,6 +227,61 @@ static void few_events_among_many_come_in_full_pages(void **state)
 	feed_place_close(&many.place);
 }
 
+/* Reads a page of one event from the end, and returns that event's position. */
+static uint64_t last_of_prefix(struct store *store, const char *prefix)
+{
+	const struct read_range range = {.backward = true, .limit = 1, .bytes_max = 1 << 20};
+	struct page page = {0};
+	struct query query;
+	struct error error;
+
+	query_init(&query);
+	add_prefix(&query, span_of_string(prefix));
+	assert_ok(store_read_query(store, &query, &range, &page, &error));
+	assert_int_equal(page.count, 1);
+	uint64_t position = record_position(page.records.data);
+
+	buffer_close(&page.records);
+	query_close(&query);
+	return position;
+}
+
+/* The scan pauses after 1,024 and 8,192 records. The events lie on both sides of each pause, and one prefix has too many names at the first. */
+static void the_last_event_of_a_prefix_is_found_at_any_distance(void **state)
+{
+	(void)state;
+	static const uint32_t distances[] = {8194, 8193, 8192, 1026, 1025, 1024};
+	const uint32_t wide = 1100, head = wide + 9000;
+	struct many many = {.index = 0};
+	struct error error;
+	char name[32];
+
+	feed_place_init(&many.place, true);
+	many.store = feed_store(&many.place);
+	for (uint32_t i = 0; i < wide; i++) {
+		snprintf(name, sizeof name, "Many-wide%u", i);
+		add_events(&many, name, "other", 1);
+	}
+	for (size_t i = 0; i < sizeof distances / sizeof *distances; i++) {
+		add_events(&many, "Many-0", "other",
+			   head - distances[i] - (uint32_t)store_head(many.store));
+		snprintf(name, sizeof name, "Many-%u", distances[i]);
+		add_events(&many, name, "other", 1);
+	}
+	add_events(&many, "Many-0", "other", head - (uint32_t)store_head(many.store));
+	for (int is_flushed = 0; is_flushed < 2; is_flushed++) {
+		if (is_flushed)
+			assert_ok(store_flush(many.store, &error));
+		assert_int_equal(last_of_prefix(many.store, "Many-wide"), wide);
+		for (size_t i = 0; i < sizeof distances / sizeof *distances; i++) {
+			snprintf(name, sizeof name, "Many-%u", distances[i]);
+			assert_int_equal(last_of_prefix(many.store, name), head - distances[i] + 1);
+		}
+	}
+	store_close(many.store);
+	feed_place_close(&many.place);
+}
+
 /* ---- a text ---- */
 
 static uint32_t count_with_text(struct query_model *model, const struct query *query,
@@ -367,6 +422,7 @@ int main(void)
 		cmocka_unit_test(the_list_has_what_the_model_finds),
 		cmocka_unit_test(more_names_than_wanted_are_refused),
 		cmocka_unit_test(few_events_among_many_come_in_full_pages),
+		cmocka_unit_test(the_last_event_of_a_prefix_is_found_at_any_distance),
 		cmocka_unit_test(only_events_with_the_text_are_in_a_page),
 		cmocka_unit_test(a_text_is_found_among_large_events),
 	};
