@@ -325,6 +325,10 @@ class Cluster:
             file.seek(8 * number)
             file.write(struct.pack("q", seconds))
 
+    def skip_wall_time(self, seconds):
+        """Sets the wall clock of the running nodes this far ahead. They must have started after shift_clocks()."""
+        self.skip_time(0, seconds)
+
     def close(self, failed=False):
         """Stops the nodes and releases their ports. Removes the directory, or prints its path if something failed."""
         if os.path.exists(os.path.join(self.folder, "cluster")):

@@ -85,8 +85,24 @@ class OpenNodeTest(OwnCase):
             anna.call("user_put", {"user": "anna", "grants": ["users"]})
 
     def test_the_bootstrap_token_stays_disabled_when_the_administrator_expires(self):
-        bootstrap, expires = self.cluster.token(), time.time_ns() + 3 * 10**9
-        self.cluster[1].call("token_make", {"token": "admin", "grants": ["admin"], "expires": expires})
-        self.until(lambda: time.time_ns() > expires)
-        with Connection(self.cluster[1].address, certificate=self.cluster.key) as connection:
+        node, day = self.cluster[1], 86400
+        node.stop()
+        self.cluster.shift_clocks(0)
+        node.restart()
+        self.cluster.wait_writable()
+        bootstrap, expires = self.cluster.token(), time.time_ns() + day * 10**9
+        admin = node.call("token_make", {"token": "admin", "grants": ["admin"], "expires": expires})["token"]
+        self.with_token(admin)
+        self.cluster.skip_wall_time(2 * day)
+
+        def has_expired():
+            with Connection(node.address, certificate=self.cluster.key) as connection:
+                try:
+                    connection.call("hello", {"token": admin})
+                except RpcError as error:
+                    return error.code == "UNAUTHENTICATED"
+            return False
+
+        self.until(has_expired)
+        with Connection(node.address, certificate=self.cluster.key) as connection:
             self.assert_error("UNAUTHENTICATED", connection, "hello", {"token": bootstrap})
