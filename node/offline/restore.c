@@ -7,6 +7,7 @@
 #include "base/format/seal.h"
 #include "base/memory_limit.h"
 #include "base/time_text.h"
+#include "node/access/account_table.h"
 #include "node/cluster/auto_join.h"
 #include "node/core/data_dir.h"
 #include "node/lifecycle/state_loss.h"
@@ -646,6 +647,7 @@ int restore_run(struct restore *restore)
 		restore->is_dry_run ? 0 : data_dir_check_empty(restore->settings.data_dir, &error);
 
 	restore->survey.visit = on_surveyed;
+	restore->survey.accounts.is_admin = account_grants_are_admin;
 	restore->began_ms = restore->printed_ms = clock_monotonic_ms();
 	if (status == 0)
 		status = restore->is_directory ? list_directory(restore, &error)

@@ -2,10 +2,21 @@
 
 #include "base/assert.h"
 #include "base/format/feature_level.h"
+#include "base/mp.h"
 #include "storage/backup/backup_items.h"
 #include "storage/format/access_record.h"
 
 #include <errno.h>
+
+#define PLACEHOLDER_TOKEN "no-bootstrap"
+
+static bool is_admin_record(const struct later_accounts *accounts, const struct record *record)
+{
+	struct account account;
+
+	return account_parse(record, &account) == 0 && !account.deleted &&
+	       accounts->is_admin(account.grants);
+}
 
 static struct record record_at(const struct later_accounts *accounts, uint64_t offset)
 {
@@ -38,7 +49,8 @@ void later_accounts_note(struct later_accounts *accounts, const struct record *r
 void later_accounts_note_restored(struct later_accounts *accounts, const struct record *record)
 {
 	if (system_is_access_stream(record->stream))
-		(void)map_put(&accounts->restored, record->stream, 0);
+		*map_put(&accounts->restored, record->stream, 0) =
+			is_admin_record(accounts, record);
 }
 
 /* Sets *version to that of the account's stream, or to 0 if the account does not exist or is deleted. */
@@ -96,9 +108,10 @@ static int append_account(struct span stream, const struct account *account, uin
 	return rc;
 }
 
-static int apply_record(const struct record *record, struct store *store, struct manifest *manifest,
-			struct buffer *report, struct error *error)
+static int apply_record(struct later_accounts *accounts, const struct record *record,
+			struct store *store, struct manifest *manifest, struct error *error)
 {
+	struct buffer *report = &accounts->report;
 	const struct span name = name_of(record->stream);
 	struct account account;
 	uint64_t version;
@@ -115,6 +128,7 @@ static int apply_record(const struct record *record, struct store *store, struct
 	add_line(report, record->stream,
 		 account.deleted ? " was removed later, and stays removed\n"
 				 : " was changed later, and keeps that change\n");
+	*map_put(&accounts->restored, record->stream, 0) = is_admin_record(accounts, record);
 	/* A restore does not raise the level. */
 	if (manifest->level < (account.deleted ? LEVEL_REVISED : LEVEL_LIMITS))
 		memset(account.limits, 0, sizeof account.limits);
@@ -143,9 +157,45 @@ static int remove_all(struct later_accounts *accounts, struct store *store,
 	return rc;
 }
 
+static int add_expired_admin(struct later_accounts *accounts, struct store *store,
+			     struct manifest *manifest, struct error *error)
+{
+	/* No token has this hash. */
+	static const uint8_t hash[32] = {};
+	const struct span stream = span_of_string(SYSTEM_TOKEN_PREFIX PLACEHOLDER_TOKEN);
+	struct stream_status status = {0};
+	struct buffer grants = {0};
+	int rc = store_stream_status(store, stream, &status, error);
+
+	mp_write_array(&grants, 1);
+	mp_write_string(&grants, "users");
+	const struct account expired = {.grants = buffer_span(&grants),
+					.made_by = span_of_string("annald restore"),
+					.expires = 1,
+					.secret_kind = ACCOUNT_SHA256,
+					.secret = span_of(hash, sizeof hash)};
+
+	add_line(&accounts->report, stream,
+		 " is added, and has expired. It keeps the bootstrap token disabled, because no "
+		 "administrator is restored. To create one, start the node with reset-login\n");
+	if (rc == 0)
+		rc = append_account(stream, &expired, status.version + 1, store, manifest, error);
+	buffer_close(&grants);
+	return rc;
+}
+
+static bool has_restored_admin(const struct later_accounts *accounts)
+{
+	for (uint32_t i = 0; i < accounts->restored.count; i++)
+		if (accounts->restored.entries[i].value != 0)
+			return true;
+	return false;
+}
+
 int later_accounts_apply(struct later_accounts *accounts, struct store *store,
 			 struct manifest *manifest, struct error *error)
 {
+	bool had_admin = has_restored_admin(accounts);
 	int rc = 0;
 
 	if (accounts->removes_all)
@@ -153,8 +203,12 @@ int later_accounts_apply(struct later_accounts *accounts, struct store *store,
 	for (uint32_t i = 0; rc == 0 && i < accounts->latest.count; i++) {
 		const struct record record = record_at(accounts, accounts->latest.entries[i].value);
 
-		rc = apply_record(&record, store, manifest, &accounts->report, error);
+		had_admin |= is_admin_record(accounts, &record);
+		rc = apply_record(accounts, &record, store, manifest, error);
 	}
+	if (rc == 0 && had_admin && !has_restored_admin(accounts) &&
+	    manifest->level >= LEVEL_ACCESS)
+		rc = add_expired_admin(accounts, store, manifest, error);
 	return rc;
 }
 

@@ -1,6 +1,7 @@
 /*
  * The changes to users and tokens that were made after a restore point. A restore must not revive a revoked credential, so each
  * account that exists at that point receives its latest known state. Accounts that were created later are not restored.
+ * If that leaves no administrator, an expired one is added, because the bootstrap token would otherwise be valid again.
  *
  * A copy that becomes another cluster must accept none of the original's credentials, so its accounts are removed instead.
  */
@@ -12,9 +13,11 @@
 
 /* Starts zeroed. */
 struct later_accounts {
+	bool (*is_admin)(struct span grants); /* required before any record is noted */
 	bool removes_all;
-	struct map restored;   /* the set of the accounts' streams in the restored log */
-	struct map latest;     /* stream name → offset in `records` */
+	struct map
+		restored;  /* stream name in the restored log → whether it is an administrator's */
+	struct map latest; /* stream name → offset in `records` */
 	struct buffer records; /* as stored */
 	struct buffer report;  /* once they are applied: a line of text per account */
 };

@@ -329,6 +329,33 @@ class AccountTest(Case):
             self.assertEqual(self.logs_in(token=token), is_valid)
             self.assertEqual(self.logs_in(user="anna", password="a password"), is_valid)
 
+    def test_a_restore_without_an_administrator_keeps_the_bootstrap_token_disabled(self):
+        node, bootstrap = self.node, self.cluster.token()
+        directory = pathlib.Path(self.cluster.parent, "nightly")
+        directory.mkdir()
+
+        def call_as(token, method, /, **params):
+            with Connection(node.address, certificate=self.cluster.key) as connection:
+                connection.call("hello", {"token": token})
+                return connection.call(method, params)
+
+        reader = self.make_token("reader")
+        call_as(bootstrap, "backup", path=str(directory / "none.annal"))
+        anna = call_as(bootstrap, "token_make", token="anna", grants=["admin"])["token"]
+        call_as(anna, "backup", path=str(directory / "anna.annal"))
+        ben = call_as(anna, "token_make", token="ben", grants=["admin"])["token"]
+        call_as(ben, "token_revoke", token="anna")
+        call_as(ben, "backup", path=str(directory / "ben.annal"))
+        for name, valid in ("none", [reader]), ("anna", [reader]), ("ben", [ben, reader]):
+            node.stop()
+            shutil.rmtree(node.data)
+            source = str(directory / f"{name}.annal")
+            code, output = annald("restore", source, "--data", node.data, "--config", node.conf)
+            self.assertEqual((code, "reset-login" in output), (0, name != "ben"), output)
+            self.assertEqual(annald("verify", node.data)[0], 0)
+            node.restart()
+            self.assertEqual([token for token in (bootstrap, anna, ben, reader) if self.logs_in(token=token)], valid)
+
     def test_later_revocations_and_passwords_stay_in_force(self):
         node, directory = self.node, os.path.join(self.cluster.parent, "chain")
         tokens = {name: self.make_token(name) for name in ("kept", "revoked", "replaced")}
