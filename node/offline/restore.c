@@ -452,6 +452,27 @@ static int list_file(struct restore *restore, struct error *error)
 			 restore->file, restore->header.position);
 }
 
+/* A backup that has stopped looks like one of an idle cluster, so only the operator knows whether it lacks writes. */
+static int check_reaches_time(const struct restore *restore, struct error *error)
+{
+	const struct backup_dir *dir = &restore->dir;
+	int64_t end_ns = 0;
+	char time[40];
+
+	if (restore->until.time_ns == INT64_MAX)
+		return 0;
+	for (const struct backup_entry *point = backup_dir_next_point(dir, NULL); point != NULL;
+	     point = backup_dir_next_point(dir, point))
+		end_ns = MAX(end_ns, point->time_ns);
+	if (restore->until.time_ns <= end_ns)
+		return 0;
+	time_text_format(end_ns, time);
+	return error_set(error, -EINVAL,
+			 "--until is a time beyond the end of the backup, which is %s, so later "
+			 "writes would be missing. Omit --until to restore everything that it has",
+			 time);
+}
+
 static int make_plan(struct restore *restore, struct error *error)
 {
 	char path[PATH_MAX];
@@ -466,6 +487,8 @@ static int make_plan(struct restore *restore, struct error *error)
 			"%" PRIu64 ". Write a time as 2026-01-31T12:00:00Z, or omit --until to "
 			"restore everything",
 			restore->until.position, last);
+	if (status == 0 && check_reaches_time(restore, error) != 0)
+		return -EINVAL;
 	if (status == -ERANGE)
 		explain_range(restore, error);
 	if (status != 0)

@@ -161,15 +161,18 @@ class DirectoryTest(FollowCase):
         self.assertEqual((code, said, report["full_backups"], report["increments"]), (0, "", 1, 5))
         self.assertEqual((report["from_position"], report["until_position"]), (self.files[0][0], self.files[-1][0]))
         second = self.files[1][0]
-        for until, position in {report["from"]: self.files[0][0], str(second + 2): second}.items():
+        points = {report["from"]: self.files[0][0], str(second + 2): second, report["until"]: self.files[-1][0]}
+        for until, position in points.items():
             code, output = self.try_restore("--until", until)
             self.assertEqual(code, 0, output)
             self.assertIn(f"to position {position} at ", output)
             self.assertFalse(files_with(self.path("restored"), b"<secret>"))
 
-    def test_a_position_beyond_the_end_is_rejected(self):
-        code, output = self.try_restore("--until", "20260131")
-        self.assertEqual((code, "beyond the end" in output), (1, True), output)
+    def test_a_point_beyond_the_end_is_rejected(self):
+        for until in "20260131", "2200-01-01":
+            code, output = self.try_restore("--until", until)
+            self.assertEqual((code, "beyond the end" in output), (1, True), output)
+            self.assertFalse(os.path.exists(self.path("restored")))
 
     def test_impossible_targets_are_rejected(self):
         for until in ("0", "2001-01-01", "yesterday", ""):

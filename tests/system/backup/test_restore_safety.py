@@ -239,8 +239,9 @@ class RestoreTest(RestoreCase):
             self.assertEqual(
                 (code, f"after position {first} and up to position {last} " in output), (USAGE, True), output
             )
-        for until in (str(last), utc(before + 31 * 86400)):
-            self.assertIn(f"up to position {last} ", self.try_restore("chain", "--until", until)[1])
+        self.assertIn("beyond the end", self.try_restore("chain", "--until", utc(before + 31 * 86400))[1])
+        for options in ("--until", str(last)), ():
+            self.assertIn(f"up to position {last} ", self.try_restore("chain", *options)[1])
 
     def test_a_store_whose_clock_was_ahead_warns_and_can_be_backed_up_and_moved(self):
         def annal(*words, cluster=self.cluster, given=None):
