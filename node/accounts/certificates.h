@@ -12,8 +12,7 @@
 #define CERTIFICATES_REMEDY                                                                        \
 	"To secure the cluster, run `annald --make-cluster-key FILE`, give every node that "       \
 	"cluster-key-file, and get the clients' URL from `annald --print-connection`. To leave "   \
-	"it "                                                                                      \
-	"open, set allow-plain = yes (ANNAL_ALLOW_PLAIN=yes)"
+	"it open, even after you add a key, set allow-plain = yes (ANNAL_ALLOW_PLAIN=yes)"
 
 struct certificates;
 struct node;

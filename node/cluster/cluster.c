@@ -123,10 +123,12 @@ static void answer_hello(struct request *request)
 	enum stall stall = stall_for(request);
 	bool resets_login = node->settings.reset_login && node->access != NULL &&
 			    !access_is_stranger(node->access, request->session);
+	bool allows_plain = node->settings.allow_plain && node->identity != NULL;
 	struct buffer result;
 
 	buffer_init(&result);
-	mp_write_map(&result, 15u + resets_login + (node->settings.max_feature_level != 0) +
+	mp_write_map(&result, 15u + resets_login + allows_plain +
+				      (node->settings.max_feature_level != 0) +
 				      (stall != STALL_NONE) + is_spare(node, status));
 	mp_put_string(&result, "server", "annal");
 	mp_put_string(&result, "version", version_text());
@@ -152,6 +154,8 @@ static void answer_hello(struct request *request)
 		mp_put_bool(&result, "spare", true);
 	if (resets_login)
 		mp_put_bool(&result, "reset_login", true);
+	if (allows_plain)
+		mp_put_bool(&result, "allow_plain", true);
 	features_write(&result);
 	write_other_members(&result, request);
 	answer(request, &result);

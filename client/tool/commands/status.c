@@ -23,7 +23,7 @@ struct row {
 	const struct tool *tool;
 	char cluster_id[64]; /* of the node that listed this member; "" if unknown */
 	pthread_t asking;
-	bool answered, silent, resets_login;
+	bool answered, silent, resets_login, allows_plain;
 	uint64_t id;
 	char address[ANNAL_ADDRESS_BYTES];
 	char role[32], member[32], state[160];
@@ -101,6 +101,7 @@ static void ask_hello(struct annal_client *client, struct row *row)
 	if (json_is_string(stalled))
 		snprintf(row->stalled, sizeof row->stalled, "%s", json_string_value(stalled));
 	row->resets_login = json_is_true(json_object_get(hello, "reset_login"));
+	row->allows_plain = json_is_true(json_object_get(hello, "allow_plain"));
 	json_decref(hello);
 }
 
@@ -302,14 +303,23 @@ static void print_problems(const struct row *rows, size_t count)
 	}
 }
 
-static void warn_of_reset_login(const struct row *rows, size_t count)
+static void warn_of_open_access(const struct row *rows, size_t count)
 {
-	for (const struct row *row = rows; row < rows + count; row++)
+	for (const struct row *row = rows; row < rows + count; row++) {
+		if (row->allows_plain)
+			fprintf(stderr,
+				"warning: node %" PRIu64
+				" has a cluster key but runs with allow-plain, so anyone has full "
+				"access without a login; once all nodes and clients use TLS, "
+				"remove the setting "
+				"(or ANNAL_ALLOW_PLAIN) and restart the node\n",
+				row->id);
 		if (row->resets_login)
 			fprintf(stderr,
 				"warning: node %" PRIu64 " runs with reset-login, so the bootstrap "
 				"token has full access; remove the setting and restart the node\n",
 				row->id);
+	}
 }
 
 static void print_last_backup(const struct row *rows, size_t count)
@@ -634,7 +644,7 @@ static enum tool_exit run_status(struct tool *tool)
 	else
 		print_status(tool, client, status, rows, others);
 	if (code == ANNAL_OK)
-		warn_of_reset_login(rows, status->nodes_count);
+		warn_of_open_access(rows, status->nodes_count);
 	json_decref(others);
 	annal_client_free(leader);
 	memory_free(rows);

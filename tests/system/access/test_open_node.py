@@ -2,10 +2,12 @@
 
 import contextlib
 import os
+import subprocess
 import time
 
 from annal_rpc import Connection, ConnectionLost, RpcError
 from case import OwnCase
+from cluster import program
 from test_backup import USAGE
 
 
@@ -39,6 +41,17 @@ class OpenNodeTest(OwnCase):
         node.restart()
         with Connection(node.address) as connection:
             self.assertEqual([token["token"] for token in connection.call("token_list")["tokens"]], ["reader"])
+
+    def test_status_names_a_node_that_has_a_key_but_requires_no_login(self):
+        def warnings():
+            command = [program("annal"), "status", "--url", self.cluster.url(), "--timeout=1m"]
+            return subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
+        self.assertNotIn("allow-plain", warnings())
+        self.cluster[1].configure("security", "allow-plain", "yes")
+        self.cluster[1].restart()
+        self.cluster.wait_writable()
+        self.assertIn("node 1 has a cluster key but runs with allow-plain", warnings())
 
     def test_an_account_that_is_only_in_the_raft_log_counts_too(self):
         node = self.cluster[1]
