@@ -425,6 +425,46 @@ static void check_new(struct import *import, struct stream *stream, const struct
 	stream->new_part = import->check.part;
 }
 
+struct own_events {
+	const struct import *import;
+	bool has_others;
+};
+
+static void on_stream_page(struct tool_call *call, const struct annal_page *page)
+{
+	struct own_events *events = call->arg;
+	const struct import *import = events->import;
+
+	for (size_t i = 0; i < page->count; i++) {
+		const uint64_t position = page->events[i].position;
+
+		events->has_others |=
+			!set_has(&import->check.positions, position) &&
+			(import->first_appended == 0 || position < import->first_appended);
+	}
+}
+
+/* Returns whether the input lists every readable event of the stream that was stored before this run. */
+static bool lists_readable_events(struct import *import, struct span name)
+{
+	struct tool_call *call = &import->calls[0];
+	struct own_events events = {.import = import};
+	char stream[LIMIT_STREAM_NAME_BYTES + 1];
+	struct annal_read read = {.stream = stream, .consistency = ANNAL_CONSISTENCY_LINEARIZABLE};
+
+	snprintf(stream, sizeof stream, "%.*s", (int)name.size, (const char *)name.data);
+	do {
+		tool_call_read(call, &read);
+		call->on_page = on_stream_page;
+		call->arg = &events;
+		import_call_all(import, 1);
+		if (call->is_due || call->error.code != ANNAL_OK || events.has_others)
+			return false;
+		read.from = call->page.next;
+	} while (!call->page.end);
+	return true;
+}
+
 bool import_check_is_imported(struct import *import, struct span name, uint64_t version)
 {
 	const struct stream *stream = find_stream(&import->check, name);
@@ -439,8 +479,12 @@ bool import_check_is_imported(struct import *import, struct span name, uint64_t 
 	mp_write_map(params, 1);
 	mp_put_str(params, "stream", name);
 	import_call_all(import, 1);
-	return !call->is_due && call->error.code == ANNAL_OK &&
-	       tool_call_number(call, "count") <= lines;
+	if (call->is_due || call->error.code != ANNAL_OK)
+		return false;
+	const uint64_t count = tool_call_number(call, "count");
+
+	/* A count does not suffice, because the store may have deleted the events of those lines. */
+	return count == 0 || (count <= lines && lists_readable_events(import, name));
 }
 
 bool import_check_had_stream(struct import *import, const char *name)

@@ -147,6 +147,26 @@ class StatesTest(TagCase):
         refused = self.bad(REFUSED, "other events", "import", self.export(), "--skip-bad", url=archive.url())
         self.assertEqual((refused.json()["bad"], len(read(archive[1]))), (3, 21))
 
+    def test_no_policy_deletes_the_events_that_have_replaced_the_imported_ones(self):
+        streams, copy = ["Own-1", "Shared-1", "Documented-1", "Untouched-1"], self.new_store()
+        for stream in streams:
+            add(self.node, stream, 7)
+            ask(self.node, "stream_truncate", stream=stream, before=3)
+        self.good("import", self.export("--events-only"), url=copy.url())
+        for stream in streams[:3]:
+            ask(copy[1], "stream_delete", stream=stream)
+            add(copy[1], stream, 3)
+        ask(self.node, "retention_put", stream="Own-1", max_count=5)
+        ask(self.node, "retention_put", category="Shared", max_count=5)
+        ask(self.node, "metadata_put", stream="Documented-1", data=b"{}", max_count=5)
+        ask(self.node, "retention_put", category="Untouched", max_count=5)
+        path = self.export()
+        refused = self.bad(REFUSED, "other events", "import", path, "--skip-bad", "--shift-times", url=copy.url())
+        self.assertEqual(refused.json()["bad"], 3)
+        for stream in streams:
+            add(copy[1], stream, 3)
+        self.assertEqual([ask(copy[1], "stream_info", stream=stream)["count"] for stream in streams], [6, 6, 6, 5])
+
     def test_a_repeated_import_does_not_restore_a_removed_policy(self):
         add(self.node, "W-1", 1)
         ask(self.node, "retention_put", stream="W-1", max_count=1)
