@@ -65,6 +65,11 @@ static bool lists_own_socket(const char *path, const char *prefix, const char *l
 	return is_own;
 }
 
+bool socket_table_is_readable(void)
+{
+	return access("/proc/net/tcp", R_OK) == 0;
+}
+
 bool socket_peer_is_own_user(int fd)
 {
 	union socket_name here = {0}, there = {0};

@@ -7,5 +7,7 @@
  * machine, and if /proc is unreadable. It reads the kernel's table of all sockets, which takes milliseconds.
  */
 bool socket_peer_is_own_user(int fd);
+/* Returns false if this process has no access to that table, so that no peer can be identified. */
+bool socket_table_is_readable(void);
 
 #endif

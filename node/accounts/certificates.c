@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/socket_owner.h"
 #include "base/tls/identity.h"
 #include "node/access/token_expiry.h"
 #include "node/core/container.h"
@@ -71,6 +72,12 @@ int certificates_check(const struct node_settings *settings, struct error *error
 			"and erase every event. " CERTIFICATES_REMEDY,
 			address_is_loopback(&settings->client_address) ? settings->peer_listen
 								       : settings->client_listen);
+	if (settings->same_user_only && !socket_table_is_readable())
+		return error_set(
+			error, -EINVAL,
+			"same-user-only, which `annal preload` uses too, requires /proc/net/tcp to "
+			"identify the user of a connection; run this command where /proc is "
+			"complete, for example without systemd's ProcSubset=pid");
 	if (key[0] != '\0' && stat(key, &status) == 0 && (status.st_mode & S_IROTH) != 0)
 		return error_set(
 			error, -EINVAL,

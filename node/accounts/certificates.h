@@ -30,7 +30,7 @@ int certificates_read(const struct node_settings *settings, struct tls_identity 
 		      struct error *error);
 /* Returns whether the operator has asked for a node without a login, with allow-plain or KurrentDB's INSECURE. */
 bool certificates_may_be_open(const struct node_settings *settings);
-/* Returns -EINVAL if these settings would let other machines or users in, although the operator has not asked for that. */
+/* Returns -EINVAL if these settings would let other machines or users in, although the operator has not asked for that, or no one. */
 int certificates_check(const struct node_settings *settings, struct error *error);
 struct certificates *certificates_new(struct node *node);
 /* Says in the log how clients connect, or what is wrong with that. */

@@ -51,6 +51,15 @@ class PreloadTest(Tool, LoginCase):
         self.good(*self.preload, "--config", self.first.conf, "--", *self.importing)
         self.assert_has_history()
 
+    def test_a_node_that_cannot_identify_its_own_user_does_not_start(self):
+        hide = 'mount -t tmpfs none /proc/$$/net && exec "$@"'
+        without_tables = ["unshare", "--map-root-user", "--mount", "sh", "-c", hide, "sh"]
+        if subprocess.run([*without_tables, "true"], capture_output=True, check=False).returncode != 0:
+            self.skipTest("this user cannot create a mount namespace")
+        node = [program("annald"), "--config", self.first.conf, "--same-user-only=yes"]
+        done = subprocess.run([*without_tables, *node], capture_output=True, text=True, timeout=120, check=False)
+        self.assertEqual((done.returncode != 0, "/proc/net/tcp" in done.stderr), (True, True), done.stderr)
+
     @unittest.skipUnless(os.geteuid() == 0, "only root can connect as another user")
     def test_the_temporary_node_serves_only_its_own_user(self):
         process, (host, port) = self.start_script('echo "$ANNAL_URL"; exec sleep 600')
