@@ -11,6 +11,9 @@
 #include "node/core/core.h"
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <uv.h>
@@ -31,9 +34,10 @@ struct certificates {
 		warned_ms; /* when the log said that it is insecure, or that a certificate ends */
 	int64_t tokens_due_ms;      /* when to look for expiring tokens */
 	uint8_t hash[SECRET_BYTES]; /* of the files that were looked at last */
+	bool was_public;            /* the cluster key, at that time */
 	/* what a look has found, between the threads */
 	uint8_t found[SECRET_BYTES];
-	bool was_readable;
+	bool was_readable, is_public;
 	struct tls_identity *fresh;
 	struct error problem;
 	int status;
@@ -59,10 +63,37 @@ bool certificates_may_be_open(const struct node_settings *settings)
 	return settings->allow_plain || container_replaces_kurrentdb();
 }
 
+/* Returns whether every user can read the file, which also requires that they can search all directories above it. */
+static bool is_public(const char *file)
+{
+	char path[PATH_MAX];
+	struct stat status;
+
+	if (stat(file, &status) != 0 || (status.st_mode & S_IROTH) == 0)
+		return false;
+	if (realpath(file, path) == NULL)
+		return true;
+	for (char *slash = strrchr(path, '/'); slash != NULL && slash != path;
+	     slash = strrchr(path, '/')) {
+		*slash = '\0';
+		if (stat(path, &status) == 0 && (status.st_mode & S_IXOTH) == 0)
+			return false;
+	}
+	return true;
+}
+
+static int reject_public_key(const char *key, struct error *error)
+{
+	return error_set(error, -EINVAL,
+			 "every user of this machine can read the cluster key %.200s, which gives "
+			 "full access to the cluster; give the file to the user that runs annald, "
+			 "and run `chmod o-r` on it, or mount a secret with mode 0440",
+			 key);
+}
+
 int certificates_check(const struct node_settings *settings, struct error *error)
 {
 	const char *key = settings->cluster_key_file;
-	struct stat status;
 	const bool has_login = key[0] != '\0' || settings->simulated_token != NULL;
 
 	if (!has_login && !certificates_may_be_open(settings) && !is_local(settings))
@@ -78,14 +109,7 @@ int certificates_check(const struct node_settings *settings, struct error *error
 			"same-user-only, which `annal preload` uses too, requires /proc/net/tcp to "
 			"identify the user of a connection; run this command where /proc is "
 			"complete, for example without systemd's ProcSubset=pid");
-	if (key[0] != '\0' && stat(key, &status) == 0 && (status.st_mode & S_IROTH) != 0)
-		return error_set(
-			error, -EINVAL,
-			"every user of this machine can read the cluster key %.200s, which gives "
-			"full access to the cluster; give the file to the user that runs annald, "
-			"and run `chmod o-r` on it",
-			key);
-	return 0;
+	return is_public(key) ? reject_public_key(key, error) : 0;
 }
 
 int certificates_read(const struct node_settings *settings, struct tls_identity **identity,
@@ -176,9 +200,15 @@ static void look(uv_work_t *work)
 
 	certificates->was_readable = tls_files_hash(&files, certificates->found);
 	certificates->status = 0;
-	if (memcmp(certificates->found, certificates->hash, sizeof certificates->hash) != 0)
-		certificates->status =
-			tls_identity_new(&certificates->fresh, &files, &certificates->problem);
+	certificates->is_public = is_public(files.cluster_key);
+	if (memcmp(certificates->found, certificates->hash, sizeof certificates->hash) == 0 &&
+	    certificates->is_public == certificates->was_public)
+		return;
+	/* The next start would reject such a key, on every node alike. */
+	certificates->status =
+		certificates->is_public
+			? reject_public_key(files.cluster_key, &certificates->problem)
+			: tls_identity_new(&certificates->fresh, &files, &certificates->problem);
 }
 
 static void take(struct certificates *certificates)
@@ -205,10 +235,11 @@ static void take(struct certificates *certificates)
 			  "reason=\"%s\"", certificates->problem.message);
 	}
 	/* If the system has failed between the hash and the load, the next look must load the same contents again. */
-	if (certificates->status != 0 && certificates->was_readable &&
+	if (certificates->status != 0 && certificates->was_readable && !certificates->is_public &&
 	    (certificates->problem.code == 0 || error_may_pass(certificates->status)))
 		return;
 	memcpy(certificates->hash, certificates->found, sizeof certificates->hash);
+	certificates->was_public = certificates->is_public;
 }
 
 static void free_if_closed(struct certificates *certificates)

@@ -1,8 +1,9 @@
 """No one gets in without a login, unless the operator has asked for that."""
 
 import contextlib
-import os
+import pathlib
 import subprocess
+import tempfile
 import time
 
 from annal_rpc import Connection, ConnectionLost, RpcError
@@ -79,11 +80,23 @@ class OpenNodeTest(OwnCase):
             admin, survivor = left[0][0], left[0][1][0]["token"]
 
     def test_a_key_that_all_users_can_read_is_rejected(self):
-        self.cluster[1].stop()
-        os.chmod(self.cluster.key, 0o644)
-        self.assert_rejected("chmod")
-        os.chmod(self.cluster.key, 0o440)
-        self.cluster[1].restart()
+        node = self.cluster[1]
+        directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(dir="/tmp")))  # anyone can search /tmp
+        key = pathlib.Path(self.cluster.key).copy_into(directory)
+        key.chmod(0o644)
+        node.configure("security", "cluster-key-file", str(key))
+        node.restart()  # the directory is private
+        self.cluster.wait_writable()
+        directory.chmod(0o755)
+        node.reload()
+        self.until(lambda: "chmod o-r" in node.log_text())
+        key.chmod(0o440)
+        node.reload()
+        self.until(lambda: "reloaded the key" in node.log_text())
+        node.restart()
+        node.stop()
+        key.chmod(0o644)
+        self.assert_rejected("chmod o-r")
 
     def test_the_last_administrator_cannot_be_removed(self):
         first = self.cluster[1].call("token_make", {"token": "first", "grants": ["admin"]})["token"]
