@@ -351,7 +351,10 @@ static int reject_accounts(struct error *error)
 {
 	return error_set(error, -ENOSYS,
 			 "the store has users or tokens, but this node has no cluster key, so it "
-			 "would require no login. " CERTIFICATES_REMEDY);
+			 "would require no login. Set cluster-key-file to the cluster's existing "
+			 "key. If it has none, or this is a copy for another cluster, create one "
+			 "with `annald --make-cluster-key FILE`. To leave the node open, set "
+			 "allow-plain = yes (ANNAL_ALLOW_PLAIN=yes)");
 }
 
 /* After a crash, the only accounts may be in Raft entries that were never flushed to the store. */

@@ -36,7 +36,8 @@ class OpenNodeTest(OwnCase):
         node = self.cluster[1]
         node.call("token_make", {"token": "reader", "grants": ["read:*"]})
         node.stop()
-        self.assert_rejected("allow-plain = yes", "--cluster-key-file=")
+        for remedy in "allow-plain = yes", "the cluster's existing key":
+            self.assert_rejected(remedy, "--cluster-key-file=")
         node.configure("security", "cluster-key-file", None)
         node.configure("security", "allow-plain", "yes")
         node.restart()
