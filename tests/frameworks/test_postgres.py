@@ -217,9 +217,11 @@ class MovingIn(Case):
         self.assertRegex(said, "version gaps in 1 stream .*: Cart-2")
         self.assertIn("1 event will get a later timestamp", said)
         self.assertIn('{"stream": "Cart-1", "version": 5, "type": "A", "id"', said)
+        self.sql.execute("UPDATE events SET created_at = '2020-06-01' WHERE version = 1")
         self.assertIn("--shift-times", self.run_it("import", code=1))
         self.assertEqual(self.stored(), [])
-        self.assertIn("1 event received a later timestamp", self.run_it("import", "--shift-times"))
+        self.sql.execute("UPDATE events SET created_at = '2021-01-01' WHERE version = 1")
+        self.assertIn("1 event received a later timestamp", self.run_it("import"))
         self.assertEqual(
             [one[:3] for one in self.stored()],
             [("Cart-1", 5, "A"), ("Cart-1", 6, "B"), ("Cart-2", 1, "A"), ("Cart-2", 2, "B")],

@@ -113,6 +113,7 @@ static bool check_part(struct import *import)
 		source->pause_ms = is_first ? FIRST_PAUSE_MS : PAUSE_MS;
 	}
 	import_check_flush(import);
+	import_times_check_part(import);
 	tool_progress_clear();
 	if (status < 0 && (status != -EAGAIN || bytes == 0) && !import->stop)
 		import_fail(import, error.message);
@@ -232,6 +233,7 @@ static void free_import(struct import *import)
 	buffer_close(&import->filling->bytes);
 	buffer_close(&import->sending->bytes);
 	map_close(&import->append.streams);
+	map_close(&import->times.late);
 	map_close(&import->renumbered);
 	map_close(&import->ids);
 	map_close(&import->timer_categories);

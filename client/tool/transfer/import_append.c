@@ -100,6 +100,8 @@ static void note_appended(struct import *import, const struct annal_append_resul
 				    (line->version != 0 && line->version != version) ||
 				    (line->has_created &&
 				     (!append->has_times || line->created_ns < import->latest_ns));
+		if (append->has_times)
+			import_times_check_appended(import, &batch->events[index]);
 		if (line->erased)
 			import_erased_add(import, index, result->first_position + i, version);
 		import->latest_ns = MAX(import->latest_ns, append->created_ns[i]);

@@ -16,7 +16,6 @@
 #include "base/checksum.h"
 #include "base/clock.h"
 #include "base/mp.h"
-#include "base/time_text.h"
 #include "base/uuid.h"
 #include "client/tool/shared/progress.h"
 #include <errno.h>
@@ -27,9 +26,6 @@
 #define IDS_KEPT 200000u
 /* The import waits for a timestamp that is this close, because it knows the cluster's time only roughly. */
 #define AHEAD_NS_MAX 1000000000
-
-/* The times of concurrent writers are rarely in exact order. */
-#define SHIFT_NS_MAX INT64_C(60000000000)
 
 #define TIME_ADVICE "; correct it, or set it to 1970-01-01T00:00:00Z if it is unknown"
 
@@ -85,7 +81,7 @@ void import_check_begin(struct import *import)
 	annal_page_free(page);
 	if (check->is_store_empty || import->arguments->from[0] != '\0')
 		check->derivation = DERIVE_FROM_CONTENT;
-	check->newest_ns = import->latest_ns;
+	import->times.log_ns = import->latest_ns;
 	check->progress_ms = clock_monotonic_ms() + tool_progress_ms();
 }
 
@@ -294,29 +290,6 @@ static void reject_other_file(struct import *import, uint64_t number)
 	import_stop(import, TOOL_REFUSED);
 }
 
-static void reject_shifted(struct import *import, const struct batch_event *event)
-{
-	const bool is_unsorted = import->check.newest_ns > import->latest_ns;
-	char time[40];
-
-	time_text_format(import->check.newest_ns, time);
-	import_tell_bad(
-		import, event->number,
-		"this event would get the timestamp %s, because timestamps never decrease, and %s",
-		time,
-		is_unsorted ? "an earlier line has that time"
-			    : "the cluster's log has reached that time");
-	tool_complain(
-		"import: to keep the timestamps, %s",
-		is_unsorted
-			? "sort the file by \"created\", for example with ORDER BY created, version"
-			: "create a new cluster from the file: annal preload --data DIR --config "
-			  "annald.conf -- annal import FILE");
-	tool_complain("import: to accept later timestamps, run: %s --shift-times",
-		      import->tool->typed);
-	import_stop(import, TOOL_REFUSED);
-}
-
 void import_check_reject_held(struct import *import, uint64_t number, const char *name)
 {
 	uint64_t successor = find_stream(&import->check, span_of_string(name))->successor_line;
@@ -364,25 +337,12 @@ static bool check_stored(struct import *import, struct stream *stream,
 			probe->stream);
 		return false;
 	}
+	import_times_check(import, event, true);
 	stream->stored_lines++;
 	stream->position = probe->position;
 	stream->version = probe->version;
 	stream->must_continue |= !event->line.has_id;
 	return !import->stop;
-}
-
-/* A timestamp of 0 stands for an unknown time, which no order can preserve. */
-static void check_time(struct import *import, const struct batch_event *event)
-{
-	struct import_check *check = &import->check;
-	const struct tool_line *line = &event->line;
-	const bool keeps_time = import_keeps_time(import, line);
-
-	if (keeps_time && line->created_ns != 0 && !import->arguments->shifts_times &&
-	    line->created_ns < check->newest_ns - SHIFT_NS_MAX)
-		reject_shifted(import, event);
-	check->newest_ns =
-		MAX(check->newest_ns, keeps_time ? line->created_ns : import_now_ns(import));
 }
 
 static void check_erased(struct import *import, const struct batch_event *event)
@@ -405,7 +365,7 @@ static void check_new(struct import *import, struct stream *stream, const struct
 		reject_edited(import, event->number, probe->stream);
 	check_erased(import, event);
 	if (!import->stop)
-		check_time(import, event);
+		import_times_check(import, event, false);
 	/* The stream has events that no earlier line explains, and that may be this input's later lines. */
 	if (import->check.undecided_line == 0 && !event->line.has_id && !stream->must_continue &&
 	    !stream->has_new_without_id &&

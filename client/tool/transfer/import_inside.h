@@ -105,8 +105,16 @@ struct import_check {
 	bool found_without_id; /* an event without an ID was already stored */
 	int64_t latest_ns;   /* the highest timestamp that must have passed before storing begins */
 	int64_t progress_ms; /* when progress is shown next */
-	int64_t newest_ns;   /* the log's last timestamp once the lines so far are stored */
 	uint64_t first_new_line; /* the first line that is not stored, or 0 */
+};
+
+struct import_times {
+	int64_t log_ns;      /* the log's last timestamp before the import */
+	int64_t file_ns;     /* the highest timestamp of the lines so far */
+	uint64_t timed;      /* events that have a timestamp */
+	struct map late;     /* the indexes of the new events that are late */
+	uint64_t late_count; /* includes the stored ones, so that a resumed import decides alike */
+	uint64_t first_late_line; /* of a new event in the current part, or 0 */
 };
 
 struct import {
@@ -115,6 +123,7 @@ struct import {
 	struct tool_source source;
 	struct buffer spool; /* the lines of a pipe's current part */
 	struct import_check check;
+	struct import_times times;
 	struct tool_fields fields;
 
 	struct batch batches[2];
@@ -225,6 +234,15 @@ void import_check_reject_held(struct import *import, uint64_t number, const char
 bool import_check_is_imported(struct import *import, struct span name, uint64_t version);
 /* Returns whether the store had this stream when its state was checked. */
 bool import_check_had_stream(struct import *import, const char *name);
+
+/* ---- import_times.c ---- */
+
+/* Takes the next event of the checking pass, and stops the import if a new one must not lose its timestamp. */
+void import_times_check(struct import *import, const struct batch_event *event, bool is_stored);
+/* Stops the import if too many of the lines so far are late. Call it after each part has been checked. */
+void import_times_check_part(struct import *import);
+/* Stops the import if an event that was just appended after `latest_ns` has lost its timestamp unexpectedly. */
+void import_times_check_appended(struct import *import, const struct batch_event *event);
 
 /* ---- import_states.c ---- */
 

@@ -17,7 +17,9 @@ class ToolGrantsTest(Tool, LoginCase):
 
     def test_an_import_keeps_versions_and_original_timestamps(self):
         line = {"stream": "Order-1", "type": "T", "version": 7, "created": "2020-01-01T00:00:00Z"}
-        imported = self.good("import", self.file(json.dumps(line)), "--shift-times", url=self.url_for("writer:Order-*"))
+        path, url = self.file(json.dumps(line)), self.url_for("writer:Order-*")
+        self.bad(REFUSED, "annal preload", "import", path, url=url)
+        imported = self.good("import", path, "--shift-times", url=url)
         stored = self.good("read", "Order-1").json()
         self.assertEqual((stored["version"], stored.get("metadata")), (7, {"original_created": 1577836800 * 10**9}))
         self.assertIn("later records", imported.err)

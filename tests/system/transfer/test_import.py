@@ -183,7 +183,7 @@ class FieldsTest(ImportCase):
     def test_times_are_kept_where_an_event_has_no_later_one_before_it(self) -> None:
         stream, events = self.events("A", created="2019-05-01T10:00:00Z", metadata={"user": 7})
         self.event(self.new_stream())
-        self.refuse(lines_of(*events), ["annal preload", "--shift-times"])
+        self.refuse(lines_of(*events), ["empty cluster", "--shift-times"])
         shifted = self.good("import", self.file(lines_of(*events)), "--shift-times")
         self.assertIn('timestamp ("created") or version', shifted.err)
         (event,) = self.good("read", stream).lines()
@@ -410,6 +410,35 @@ class LimitsTest(ImportCase):
         moved = {"original_created": 0}
         self.assertEqual([day for day, _ in stored], [days[0], days[1], days[1], days[3], days[3]])
         self.assertEqual([metadata for _, metadata in stored], [None, None, moved, None, moved])
+
+    def test_a_few_late_events_need_no_option(self) -> None:
+        url = test_tool.Other(self).url
+        times = [f"2020-01-01T{number // 60:02}:{number % 60:02}:00.000000Z" for number in range(200)]
+        events: list[Event] = [{"stream": "Day-1", "type": "T", "created": time} for time in times]
+        late = {"stream": "Late-1", "type": "T", "created": "2019-05-01T10:00:00Z"}
+        for rows, words in ([late] * 3, "3 of 203 events"), ([late | {"metadata_text": "text"}], "not a JSON object"):
+            path = self.file(lines_of(*events, *rows))
+            self.assertEqual(self.bad(REFUSED, [":201: ", words], "import", path, url=url).json()["new"], 0)
+        self.good("import", self.file(lines_of(*events[:100])), url=url)  # as if it had been interrupted
+        resumed = self.good("import", self.file(lines_of(*events[:100], late, *events[100:], late)), url=url)
+        self.assertIn("version of 2 events", resumed.err)
+        self.assertEqual([one["created"] for one in self.good("read", "Day-1", url=url).lines()], times)
+        moved = [one["metadata"] for one in self.good("read", "Late-1", url=url).lines()]
+        self.assertEqual(moved, [{"original_created": 1556704800000000000}] * 2)
+
+    def test_it_stops_once_another_writer_has_moved_its_timestamps(self) -> None:
+        url = test_tool.Other(self).url
+        first, second = ({"stream": "Day-1", "type": "T", "created": f"2020-01-0{day}T00:00:00Z"} for day in (1, 2))
+        command, pipe = [program("annal"), "import", "-", "--url", url, "--timeout", "1m"], subprocess.PIPE
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0) as process:
+            self.addCleanup(process.kill)
+            assert process.stdin is not None
+            process.stdin.write(lines_of(first))
+            self.until(lambda: self.annal("read", "Day-1", url=url).out)
+            self.good("append", "Smoke-1", "--type", "T", url=url)
+            said = process.communicate(lines_of(second, {"stream": "Day-1", "type": "Next"}), timeout=120)[1]
+        self.assertEqual((process.returncode, b":2: " in said, b"--shift-times" in said), (REFUSED, True, True), said)
+        self.assertEqual([one["type"] for one in self.good("read", "Day-1", url=url).lines()], ["T", "T"])
 
     def test_a_line_that_the_node_would_reject_stores_nothing(self) -> None:
         document = {"stream": "$$Order-1", "type": "$metadata", "id": "1" * 32, "version": 1}

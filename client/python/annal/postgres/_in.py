@@ -33,6 +33,7 @@ GIVE_UP_SECONDS = 120.0  # without a response from any node
 POLL_SECONDS = 0.5
 RECOUNT_SHARE = 0.02  # of the time can be spent counting old rows to find late ones
 SHIFT_SECONDS = 60  # by which a timestamp may move, because concurrent transactions are rarely in exact order
+EVENTS_PER_LATE = 100  # one in this many events may move further, because a table cannot be sorted
 VERIFY_ROUNDS = 3
 
 
@@ -110,14 +111,14 @@ class Importer:
             last = {"direction": "backward", "limit": 1, "system": True, "consistency": "linearizable"}
             latest = max((created for _, _, created, *_ in self.store.call("read_all", last)["events"]), default=0)
         with self.table.source.snapshot():
-            older, unsorted = self.table.count_shifted(latest // 1000, SHIFT_SECONDS * 10**6)
+            timed, older, unsorted = self.table.count_shifted(latest // 1000, SHIFT_SECONDS * 10**6)
         if older:
             raise Failure(
                 f"{counted(older, 'event')} would get a later timestamp, because the cluster's log has newer records."
                 " To keep the timestamps, run this command inside `annal preload`, which creates a new cluster."
                 " To accept later ones, add --shift-times"
             )
-        if unsorted:
+        if unsorted > max(1, timed // EVENTS_PER_LATE):
             raise Failure(
                 f"{counted(unsorted, 'event')} would get a later timestamp, because earlier rows have newer ones."
                 " To accept that, and save the originals in the metadata, add --shift-times"

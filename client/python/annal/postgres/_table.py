@@ -210,16 +210,16 @@ class Table:
             )
         )[0]
 
-    def count_shifted(self, latest: int, tolerance: int) -> tuple[int, int]:
-        """Returns how many events are older than `latest`, and than an earlier row. All times are in microseconds."""
-        older, unsorted = self.source.query(
+    def count_shifted(self, latest: int, tolerance: int) -> tuple[int, int, int]:
+        """Count the events with a time, those older than `latest`, and than an earlier row. Times are microseconds."""
+        timed, older, unsorted = self.source.query(
             self._events(
-                f"SELECT count(*) FILTER (WHERE created < {latest - tolerance}),"
+                f"SELECT count(*), count(*) FILTER (WHERE created < {latest - tolerance}),"
                 f" count(*) FILTER (WHERE created < latest - {tolerance}) FROM (SELECT created,"
                 " max(created) OVER (ORDER BY position) AS latest FROM annal_events) e WHERE created <> 0"
             )
         )[0]
-        return older, unsorted
+        return timed, older, unsorted
 
     def types(self) -> set[str]:
         return {name for (name,) in self.source.query(self._events("SELECT DISTINCT type FROM annal_events"))}
