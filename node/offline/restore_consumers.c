@@ -164,24 +164,18 @@ static void print_warning(struct span stream, uint64_t handled)
 	buffer_close(&word);
 }
 
-bool restore_consumers_report(const struct restore_consumers *consumers,
+void restore_consumers_report(const struct restore_consumers *consumers,
 			      const struct backup_undo *undo)
 {
-	bool has_any = false;
-
 	file_flush_stdout();
 	for (uint32_t i = 0; i < consumers->names.count; i++) {
 		const struct consumer *consumer = consumer_at(consumers, i);
 
 		if (consumer->has_moved && !consumer->is_deleted &&
-		    backup_undo_hid_after(undo, consumer->handled, may_read,
-					  consumer->definition)) {
+		    backup_undo_hid_after(undo, consumer->handled, may_read, consumer->definition))
 			print_warning(map_key(&consumers->names, &consumers->names.entries[i]),
 				      consumer->handled);
-			has_any = true;
-		}
 	}
-	return has_any;
 }
 
 void restore_consumers_close(struct restore_consumers *consumers)

@@ -15,8 +15,8 @@ struct restore_consumers {
 
 void restore_consumers_visit(struct restore_consumers *consumers, const struct backup_undo *undo,
 			     const struct record *record);
-/* Prints a warning for each such consumer, after the survey. Returns whether there is any. */
-bool restore_consumers_report(const struct restore_consumers *consumers,
+/* Prints a warning for each such consumer, after the survey. */
+void restore_consumers_report(const struct restore_consumers *consumers,
 			      const struct backup_undo *undo);
 /* Leaves the struct ready for another survey. */
 void restore_consumers_close(struct restore_consumers *consumers);

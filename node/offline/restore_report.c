@@ -145,7 +145,7 @@ static void print_unverified(const struct restore *restore)
 static bool warn_of_tags(const struct restore *restore)
 {
 	const struct backup_survey *survey = &restore->survey;
-	const bool undoes_under_rules = survey->has_tag_rules && restore->undo.count > 0;
+	const bool undoes_under_rules = survey->has_tag_rules && survey->is_tagged_since;
 
 	if (survey->is_tagged_later)
 		fprintf(stderr, "annald: warning: tags were added after the restore point, so "
@@ -163,12 +163,16 @@ static bool warn_of_tags(const struct restore *restore)
 
 int restore_check_repairs(const struct restore *restore, struct error *error)
 {
-	/* Applications compute discarded snapshots again by themselves. */
-	const uint32_t harmless =
-		1u << BACKUP_UNDO_SNAPSHOTS_RECREATED | 1u << BACKUP_UNDO_SNAPSHOTS_TRUNCATED;
+	/*
+	 * Applications compute discarded snapshots again by themselves. What writers and consumers did while events were hidden is
+	 * the mistake's result, which every restore keeps. It is reported, but a cluster that was in use nearly always has it.
+	 */
+	const uint32_t harmless = 1u << BACKUP_UNDO_SNAPSHOTS_RECREATED |
+				  1u << BACKUP_UNDO_SNAPSHOTS_TRUNCATED |
+				  1u << BACKUP_UNDO_VERSIONS_APPENDED;
 	bool needs_repair = (restore->undo.effects & ~harmless) != 0;
 
-	needs_repair |= restore_consumers_report(&restore->consumers, &restore->undo);
+	restore_consumers_report(&restore->consumers, &restore->undo);
 	needs_repair |= warn_of_tags(restore);
 	if (!needs_repair || restore->accepts_warnings)
 		return 0;

@@ -55,6 +55,7 @@ struct backup_survey {
 	bool is_tagged_later; /* events were tagged after the restore point */
 	bool has_later_rules; /* the kept tag rules changed after it */
 	bool has_audit, has_tag_rules;
+	bool is_tagged_since; /* the rules changed, or events were tagged, while an undo's mistakes hid events */
 	struct map policy_ages, policy_positions; /* of each retention stream's last record */
 };
 

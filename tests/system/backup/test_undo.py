@@ -93,6 +93,19 @@ class UndoTest(FollowCase):
             self.restore_again()
         self.assertEqual(self.call("append", stream="Cart-1", expected_version=3, events=[event()])["version"], 4)
 
+    def test_an_ordinary_undo_needs_no_option(self):
+        self.call("tag_keep", rules='[{"field": "data.u", "prefix": "u:", "optional": true}]')
+        self.add("Order-1", b'{"u": 1}', 2)
+        follower = self.start_following()
+        since = self.call("stream_delete", stream="Order-1")["position"]
+        self.call("checkpoint_put", consumer="mail", position=self.add("Order-1", b'{"u": 1}'))
+        self.assertEqual(follower.stop(), 0)
+        undo = ("restore", follower.directory, "--undo", "deletion:Order", "--since", str(since))
+        code, output = annald(*undo, "--data", self.path("undone"))
+        self.assertEqual((code, "kept rules" in output), (0, False), output)
+        for warning in "consumer mail may have skipped", "were appended while earlier events were hidden":
+            self.assertIn(warning, output)
+
     def test_writes_that_conflict_with_restored_events_are_named(self):
         events = [event(), event()]
         again = self.call("append", stream="Order-1", events=events)["position"]
