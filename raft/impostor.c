@@ -3,7 +3,7 @@
  *
  * - A clone runs on a copy of a member's data directory. It would vote a second time, and lead its clients to the original cluster.
  *   Each node therefore asks its own address in the membership, and stops if another process responds with its identity.
- * - A member that restarts empty without initial-members forms a cluster of its own. The real cluster's leader keeps connecting to
+ * - A member that restarts empty without initial-members forms a cluster of its own. The real cluster's members keep connecting to
  *   it, and the node serves no request meanwhile. It does not exit, because a handshake alone must not end a node.
  */
 #include "raft/replica_inside.h"
@@ -63,19 +63,20 @@ bool replica_has_rival(const struct replica *replica)
 }
 
 /*
- * Only a leader proves that the other cluster accepts writes: an old node that was started by mistake must not stop a recovered
- * one. After that, any member counts, so that an election there opens no gap here.
+ * A node that began empty yields to any member of the other cluster, whose leader it may have been. A restored or recovered node
+ * yields only to a leader, so that an old node that was started by mistake does not stop it. After that, any member counts, so that
+ * an election there opens no gap here.
  */
 void replica_meet_rival(struct replica *replica, const struct handshake *hello)
 {
 	if (!replica_has_rival(replica)) {
-		if (!hello->leads)
+		if (!hello->leads && !replica->peers.formed_alone)
 			return;
 		log_error("replica",
 			  "another running cluster with this name has a member at this node's "
 			  "address, so this node rejects all requests; if it has lost its data, "
 			  "replace it under a new ID, and otherwise stop the other cluster",
-			  "leader=%" PRIu64 " endpoint=%s", hello->from, hello->endpoint);
+			  "member=%" PRIu64 " endpoint=%s", hello->from, hello->endpoint);
 	}
 	replica->rival_ms = clock_monotonic_ms() + REPLICA_RIVAL_MS;
 }

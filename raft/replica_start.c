@@ -510,21 +510,23 @@ static int start_or_form(struct replica *replica, struct error *error)
 
 /*
  * Only an empty node reads initial-members. Nodes that each ran once before the list was set would be separate clusters behind one
- * URL. With auto-join, the other nodes join this one instead.
+ * URL. With auto-join, empty nodes join such a cluster, so one node may keep its own: the one with the lowest ID.
  */
 static int check_roster_is_used(const struct replica *replica, const struct roster *roster,
 				struct error *error)
 {
+	const bool is_first = roster->members[0].id == replica->options.node_id;
+
 	if (!replica->peers.formed_alone || !peers_is_alone(&replica->peers) ||
-	    replica->options.auto_join ||
-	    (roster->count == 1 && roster->members[0].id == replica->options.node_id))
+	    (is_first && (roster->count == 1 || replica->options.auto_join)))
 		return 0;
 	return error_set(error, -EEXIST,
 			 "initial-members lists other nodes, but this node has already formed a "
 			 "cluster of its own in %s. To discard its events and use the list, empty "
-			 "that directory. To keep them, remove the setting until `annal cluster "
-			 "add` has added another node",
-			 replica->data_dir);
+			 "that directory. To keep them, remove %s until another node has "
+			 "joined or was added with `annal cluster add`",
+			 replica->data_dir,
+			 replica->options.auto_join ? "the setting and auto-join" : "the setting");
 }
 
 static int open_parts(struct replica *replica, struct error *error)
