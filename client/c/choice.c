@@ -63,6 +63,10 @@ struct server *choice_for_call(struct annal_client *client, const struct call *c
 	for (uint32_t i = 1; i < count; i++)
 		if (health_for(client, call, order[i]) < health_for(client, call, order[best]))
 			best = i;
+	/* An empty node has nothing to offer, so a slow connection to another one is worth waiting for. */
+	for (uint32_t i = 0; i < count && order[best]->is_empty; i++)
+		if (server_health(client, order[i], call->timeout_ms / 2) == SERVER_WORKING)
+			best = i;
 	uint32_t probed = health_for(client, call, order[best]) == SERVER_WORKING ? best : count;
 
 	/* A stalled node may be the only one left, so try the others together. */

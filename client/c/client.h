@@ -39,7 +39,7 @@ static_assert(CLIENT_CALLS_MAX <= LIMIT_REQUESTS_IN_FLIGHT, "a node reads all th
 #define SERVER_OUTAGE_FAILURES 8u
 
 /* A lower value is better. SERVER_WORKING includes a server that is not known to be worse. */
-enum server_health { SERVER_WORKING, SERVER_STALLED, SERVER_UNPROVEN, SERVER_SILENT };
+enum server_health { SERVER_WORKING, SERVER_STALLED, SERVER_UNPROVEN, SERVER_EMPTY, SERVER_SILENT };
 
 enum call_route { CALL_ROUTE_LEADER, CALL_ROUTE_READ };
 
@@ -106,6 +106,7 @@ struct server {
 	struct server *twin; /* the other connection to the same address, or NULL */
 	uint64_t node_id;
 	bool stalled;      /* it has reported that it receives no new events */
+	bool is_empty;     /* it is in no cluster yet, so even a node without a leader knows more */
 	int64_t opened_ms; /* when the latest connection attempt began */
 	int64_t status_ms; /* when to ask for its state again */
 	int64_t pinged_ms;

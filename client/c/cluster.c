@@ -67,7 +67,7 @@ static enum annal_code call_plain(struct annal_client *client, const char *metho
 	return code;
 }
 
-/* A node that is not in a cluster yet lists no members, so the other addresses are asked too. */
+/* A copy that waits to be added has a cluster ID but lists no members, so the other addresses are asked too. */
 static enum annal_code call_status(struct annal_client *client, struct span *answer)
 {
 	for (uint32_t asked = 1;; asked++) {
@@ -81,6 +81,7 @@ static enum annal_code call_status(struct annal_client *client, struct span *ans
 		if (nodes == NULL || nodes->type != MSGPACK_OBJECT_ARRAY ||
 		    nodes->via.array.size > 0)
 			return code;
+		client->chosen->is_empty = true;
 		server_prefer_another(client, client->chosen);
 	}
 }

@@ -181,6 +181,8 @@ static void take_status(struct annal_client *client, struct server *server, stru
 	server_learn_members(client, response);
 	server->doubted &= mp_get(map, "echo") == NULL;
 	server->stalled = is_stalled(map);
+	server->is_empty =
+		mp_equals(mp_get(map, "role"), "learner") && mp_get(map, "cluster_id") == NULL;
 	if (server->stalled)
 		add_twin(client, server);
 	if (lags(map))
@@ -266,6 +268,7 @@ void server_failed(struct annal_client *client, struct server *server, const cha
 	server_try_next_address(server, &server->link);
 	server_heard(server); /* no answer is expected any more */
 	server->greeted = server->stalled = server->doubted = server->swamped = false;
+	server->is_empty = false;
 	server->failures++;
 	server->retry_ms = client->now_ms + (delay < RETRY_MS_MAX ? delay : RETRY_MS_MAX);
 	snprintf(server->problem, sizeof server->problem, "%s", problem);
@@ -397,6 +400,8 @@ enum server_health server_health(const struct annal_client *client, const struct
 	if (server->greeted ? server->silent
 			    : server->doubted || is_slow_to_connect(client, server, patience_ms))
 		return SERVER_SILENT;
+	if (server->is_empty)
+		return SERVER_EMPTY;
 	if (server->doubted)
 		return SERVER_UNPROVEN;
 	return server->stalled ? SERVER_STALLED : SERVER_WORKING;

@@ -479,24 +479,35 @@ static void transfer_here(struct request *request)
 		     on_drained, request);
 }
 
+/* A node that is still bootstrapping may be the very one to add, so it does not hold the request until it has a leader. */
+static void route_change(struct request *request, void (*here)(struct request *request))
+{
+	if (request->forward && node_replica_status(request->node)->state == REPLICA_FORMING) {
+		route_answer_no_leader(request);
+		request_release(request);
+	} else {
+		route_to_leader(request, here);
+	}
+}
+
 void method_cluster_add(struct request *request)
 {
-	route_to_leader(request, admit_here);
+	route_change(request, admit_here);
 }
 
 void method_cluster_move(struct request *request)
 {
-	route_to_leader(request, move_here);
+	route_change(request, move_here);
 }
 
 void method_cluster_assign(struct request *request)
 {
-	route_to_leader(request, assign_here);
+	route_change(request, assign_here);
 }
 
 void method_cluster_remove(struct request *request)
 {
-	route_to_leader(request, remove_here);
+	route_change(request, remove_here);
 }
 
 void method_cluster_transfer(struct request *request)
@@ -504,5 +515,5 @@ void method_cluster_transfer(struct request *request)
 	if (misspelled_in_transfer(request))
 		request_release(request);
 	else
-		route_to_leader(request, transfer_here);
+		route_change(request, transfer_here);
 }

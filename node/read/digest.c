@@ -122,7 +122,6 @@ void method_digest(struct request *request)
 		request_release(request);
 		return;
 	}
-	struct digest *digest = memory_zeroed(1, sizeof *digest);
 	struct span asked;
 
 	/* A digest describes this node, even over HTTP and without a quorum. */
@@ -131,6 +130,15 @@ void method_digest(struct request *request)
 	/* The hash at a given position never changes, so only that position has to be waited for. */
 	if (position > 0)
 		consistency = (struct consistency){CONSISTENCY_POSITION, position};
+	/* An empty node's digest would pass for that of a cluster which has lost everything. A copy has its own to compare. */
+	if (consistency.kind == CONSISTENCY_LOCAL && store_head(request->node->store) == 0 &&
+	    node_replica_status(request->node)->state == REPLICA_FORMING &&
+	    read_points_refuse_outside(request)) {
+		request_release(request);
+		return;
+	}
+	struct digest *digest = memory_zeroed(1, sizeof *digest);
+
 	digest->request = request;
 	digest->position = position;
 	digest->work.run = run_digest;

@@ -1,7 +1,7 @@
 /*
  * The list is read page by page with `erasure_list`. The first page is linearizable, so that the list has every acknowledged
  * erasure. A list is needed most when the cluster has lost its majority, so --allow-stale accepts one node's own
- * state. Nodes that do not have `erasure_list` are asked for one erasure at a time.
+ * state.
  */
 #include "client/tool/commands/erasures_export.h"
 
@@ -10,14 +10,15 @@
 #include "client/tool/shared/output.h"
 
 #define BARRIER_TIMEOUT_MS 5000
+#define MALFORMED          "the node's response is malformed, so the list is incomplete"
 
 struct exporter {
 	struct annal_client *client;
-	json_t *cluster_id;
 	uint64_t head;
 	uint64_t count; /* of all erasures up to the head */
 	uint64_t next;  /* number of the next erasure to print */
-	bool allows_stale, is_malformed;
+	bool allows_stale;
+	const char *problem; /* why the list is incomplete although no call has failed, or NULL */
 };
 
 static void print_line(json_t *object)
@@ -27,13 +28,26 @@ static void print_line(json_t *object)
 	json_decref(object);
 }
 
-/* `anchors`: a msgpack value, or empty. */
-static void print_header(const struct exporter *exporter, struct span anchors)
+/*
+ * Call after the first page, so that the node which served it reports the cluster's ID. Unlike `cluster_status`, `hello` does so
+ * without the `operate` grant. `anchors`: a msgpack value, or empty.
+ */
+static enum annal_code print_header(struct exporter *exporter, struct span anchors)
 {
-	print_line(json_pack("{s:O, s:o, s:o, s:o*}", "cluster_id", exporter->cluster_id,
-			     "position", tool_json_number(exporter->head), "erasures",
-			     tool_json_number(exporter->count), "anchors",
-			     anchors.size > 0 ? tool_json_from_msgpack(anchors) : NULL));
+	json_t *hello = tool_ask(exporter->client, "hello");
+	json_t *id = json_object_get(hello, "cluster_id");
+
+	if (hello == NULL)
+		return annal_client_error(exporter->client)->code;
+	if (json_is_string(id))
+		print_line(json_pack("{s:O, s:o, s:o, s:o*}", "cluster_id", id, "position",
+				     tool_json_number(exporter->head), "erasures",
+				     tool_json_number(exporter->count), "anchors",
+				     anchors.size > 0 ? tool_json_from_msgpack(anchors) : NULL));
+	else
+		exporter->problem = "the node is not in a cluster yet; use the address of a member";
+	json_decref(hello);
+	return ANNAL_OK;
 }
 
 /* Returns false if the map is not the next erasure. */
@@ -78,7 +92,8 @@ static void print_page(struct exporter *exporter, struct annal_bytes result)
 
 	for (uint32_t i = 0; valid && i < mp_count(list) && exporter->next <= exporter->count; i++)
 		valid = print_erasure(exporter, mp_at(list, i));
-	exporter->is_malformed = !valid;
+	if (!valid)
+		exporter->problem = MALFORMED;
 }
 
 /* Fetches the list from the next erasure on. If `linearizable` is false, it reads at the head or later. */
@@ -122,12 +137,17 @@ static enum annal_code print_first_page(struct exporter *exporter)
 	}
 	if (code != ANNAL_OK)
 		return code;
-	exporter->is_malformed = !DECODE_FIELDS(span_of(result.data, result.size), fields);
-	if (!exporter->is_malformed) {
-		print_header(exporter, anchors);
-		print_page(exporter, result);
-	}
-	return ANNAL_OK;
+	struct buffer page = {0}; /* the next call invalidates the result */
+
+	buffer_append_span(&page, decode_span(result));
+	if (DECODE_FIELDS(buffer_span(&page), fields))
+		code = print_header(exporter, anchors);
+	else
+		exporter->problem = MALFORMED;
+	if (code == ANNAL_OK && exporter->problem == NULL)
+		print_page(exporter, decode_bytes(buffer_span(&page)));
+	buffer_close(&page);
+	return code;
 }
 
 static enum annal_code print_list(struct exporter *exporter)
@@ -135,7 +155,7 @@ static enum annal_code print_list(struct exporter *exporter)
 	struct annal_bytes result;
 	enum annal_code code = print_first_page(exporter);
 
-	while (code == ANNAL_OK && !exporter->is_malformed && exporter->next <= exporter->count) {
+	while (code == ANNAL_OK && exporter->problem == NULL && exporter->next <= exporter->count) {
 		code = fetch(exporter, false, &result);
 		if (code == ANNAL_OK)
 			print_page(exporter, result);
@@ -147,15 +167,8 @@ enum tool_exit erasures_export(struct tool *tool, bool allows_stale)
 {
 	struct exporter exporter = {
 		.client = tool->client, .next = 1, .allows_stale = allows_stale};
-	/* Unlike `cluster_status`, `hello` reports the cluster's ID without the `operate` grant. */
-	json_t *hello = tool_ask(tool->client, "hello");
-
-	if (hello == NULL)
-		return tool_failed(tool->client, "erasures");
-	exporter.cluster_id = json_object_get(hello, "cluster_id");
 	enum annal_code code = print_list(&exporter);
 
-	json_decref(hello);
 	if (tool_exit_for(code) == TOOL_UNREACHABLE && !allows_stale)
 		tool_complain(
 			"erasures: no leader confirms that the list is complete. To export what "
@@ -163,8 +176,8 @@ enum tool_exit erasures_export(struct tool *tool, bool allows_stale)
 			tool->typed);
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, "erasures");
-	if (!exporter.is_malformed)
+	if (exporter.problem == NULL)
 		return TOOL_DONE;
-	tool_complain("erasures: the node's response is malformed, so the list is incomplete");
+	tool_complain("erasures: %s", exporter.problem);
 	return TOOL_REFUSED;
 }

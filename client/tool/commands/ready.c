@@ -84,18 +84,19 @@ static enum tool_exit check(struct tool *tool, struct annal_client *client)
 {
 	const struct arguments *arguments = tool->arguments;
 	struct annal_server server;
-	enum annal_code code = annal_hello(client, &server);
 	char role[32] = "";
 	uint64_t node = 0, end;
 	bool is_corrupt = false;
+	enum annal_code code = tool_find_end(client, 0, &end);
 
+	if (code == ANNAL_OK && arguments->write)
+		code = try_append(client);
+	if (code == ANNAL_OK) /* only now, because the read may have moved to another node */
+		code = annal_hello(client, &server);
 	if (code == ANNAL_OK) { /* the texts are valid until the next call */
 		tool_copy_text(role, sizeof role, server.role);
 		node = server.node_id;
-		code = tool_find_end(client, 0, &end);
 	}
-	if (code == ANNAL_OK && arguments->write)
-		code = try_append(client);
 	if (code == ANNAL_OK)
 		code = ask_if_corrupt(client, &is_corrupt);
 	if (code != ANNAL_OK)

@@ -1,5 +1,6 @@
 """One URL never reaches two histories, and a member that has lost entries gets them again."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -13,6 +14,18 @@ OTHER_CLUSTER = 5  # the exit code
 
 def annal(url, *arguments):
     return subprocess.run([program("annal"), *arguments, "--url", url], capture_output=True, text=True, check=False)
+
+
+def is_rejecting(node):
+    try:
+        node.call("ping")
+    except RpcError as error:
+        return error.code == "NO_LEADER"
+    return False
+
+
+def url_of(*nodes):
+    return "annal://" + ",".join(node.address for node in nodes)
 
 
 class Case(OwnCase):
@@ -64,22 +77,45 @@ class ClusterTest(Case):
         node.wipe()
         node.configure("peer", "initial-members", None)
         node.restart()
-
-        def is_rejected():
-            try:
-                node.call("ping")
-            except RpcError as error:
-                return error.code == "NO_LEADER"
-            return False
-
-        self.until(is_rejected)
+        self.until(lambda: is_rejecting(node))
         others = [one for one in self.cluster.nodes.values() if one is not node]
-        url = "annal://" + ",".join(one.address for one in [node, *others])
+        url = url_of(node, *others)
         self.assertEqual(annal(url, "append", "Order-1", "--type", "Placed", "--timeout", "1m").returncode, 0)
         self.until(lambda: all(one.call("ping")["head"] == 1 for one in others))
         for other in others:
             other.stop()
-        self.until(lambda: not is_rejected())
+        self.until(lambda: not is_rejecting(node))
+        others[0].restart()  # one of three cannot become the leader
+        self.until(lambda: is_rejecting(node))
+
+    def test_a_recovery_passes_over_empty_nodes(self):
+        emptied, lost, survivor = (self.cluster[number] for number in (1, 2, 3))
+        position = self.cluster.leader().call("append", {"stream": "Order-1", "events": [event()]})["position"]
+        self.everywhere(position)
+        cluster_id, new = survivor.call("hello")["cluster_id"], self.cluster.add(4)
+        emptied.kill()
+        lost.kill()
+        self.assert_error("NOT_READY", self.connect(new), "digest", {})
+        self.until(lambda: survivor.call("ping").get("stalled") == "no_leader")
+
+        def wait_for_field(name, value, *command):
+            url = url_of(new, emptied, lost, survivor)
+            self.until(lambda: json.loads(annal(url, *command).stdout.partition("\n")[0] or "{}").get(name) == value)
+
+        wait_for_field("position", position, "digest")
+        wait_for_field("cluster_id", cluster_id, "erasures", "--export", "--allow-stale")
+        wait_for_field("cluster_id", cluster_id, "status")
+        survivor.stop()
+        command = [program("annald"), "recover", "--data", survivor.data, "--config", survivor.conf, "--accept-loss"]
+        subprocess.run(command, capture_output=True, check=True)
+        emptied.wipe()
+        emptied.restart()  # it still lists itself in initial-members
+        self.assert_error(
+            "NO_LEADER", self.connect(emptied), "cluster_transfer", {"timeout_ms": 600000}, reason="joining"
+        )
+        survivor.restart()
+        wait_for_field("node", 3, "ready", "--write")
+        wait_for_field("wait", "done", "cluster", "wait", "3")
 
     def test_membership_commands_pass_over_a_node_that_waits_to_be_added(self):
         new = self.cluster.add(4)
@@ -122,3 +158,27 @@ class SingleNodeTest(Case):
         node.configure("peer", "initial-members", both)
         node.restart()
         self.cluster.wait_writable()
+
+    def test_only_the_first_node_keeps_its_own_cluster_with_auto_join(self):
+        node = self.cluster[1]
+        node.stop()
+
+        def launch(number, *flags):
+            data = os.path.join(self.cluster.parent, f"alone{number}")
+            return self.launch(node, "--node-id", str(number), *flags, data=data)
+
+        def run_until_started(process):
+            self.assertTrue(any("raft started" in line for line in process.stdout))
+            process.terminate()
+            process.wait(60)
+
+        for number, other in (1, 2), (2, 1):
+            port = free_base_port()
+            absent = [f"{one}=127.0.0.1:{port + 100 + one}/127.0.0.1:{port + one}" for one in (other, 3)]
+            members = ",".join([f"{number}={node.peer_address}/{node.address}", *absent])
+            run_until_started(launch(number, "--initial-members", f"{number}={node.peer_address}/{node.address}"))
+            process = launch(number, "--initial-members", members, "--auto-join", "yes")
+            if number == 1:
+                run_until_started(process)
+            else:
+                self.assert_exits(process, "already formed a cluster of its own")
