@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/encoding.h"
 #include "base/hex.h"
+#include "base/json/plain.h"
 #include "base/text.h"
 #include <assert.h>
 
@@ -98,7 +99,7 @@ const uint8_t *scan_string(const uint8_t *at, const uint8_t *end, struct span *i
 		return wrong(problem, at, explain(at, end, "expected a key in double quotes"));
 	const uint8_t *begin = ++at;
 
-	while (at < end && *at != '"') {
+	while ((at = json_skip_plain(at, end)) < end && *at != '"') {
 		if (*at == '\\') {
 			at = scan_escape(at, end, problem);
 			if (at == NULL)
@@ -172,7 +173,7 @@ static const uint8_t *scan_scalar(const uint8_t *at, const uint8_t *end,
 /* ---- arrays and objects ---- */
 
 struct levels {
-	uint32_t depth;
+	uint32_t depth, depth_max;
 	uint64_t objects[LEVELS / 64]; /* a bit for each open level: it is an object */
 };
 
@@ -237,7 +238,7 @@ static const uint8_t *scan_opening(struct levels *levels, const uint8_t *at, con
 	bool object = *at == '{';
 	struct span key;
 
-	if (levels->depth == LEVELS)
+	if (levels->depth == levels->depth_max)
 		return wrong(problem, at, "the JSON is nested too deeply");
 	const uint8_t *next = scan_space(at + 1, end);
 
@@ -248,12 +249,15 @@ static const uint8_t *scan_opening(struct levels *levels, const uint8_t *at, con
 	return object ? scan_key(next, end, &key, problem) : next;
 }
 
-const uint8_t *scan_value(const uint8_t *at, const uint8_t *end, struct scan_problem *problem)
+static const uint8_t *scan_within(const uint8_t *at, const uint8_t *end, uint32_t depth_max,
+				  struct scan_problem *problem)
 {
 	struct levels levels; /* not zeroed: each bit is set before it is read */
 	bool done = false;
 
+	ASSERT(depth_max <= LEVELS);
 	levels.depth = 0;
+	levels.depth_max = depth_max;
 	while (at != NULL && !done) {
 		bool whole = true;
 
@@ -266,6 +270,11 @@ const uint8_t *scan_value(const uint8_t *at, const uint8_t *end, struct scan_pro
 			at = go_on(&levels, at, end, &done, problem);
 	}
 	return at;
+}
+
+const uint8_t *scan_value(const uint8_t *at, const uint8_t *end, struct scan_problem *problem)
+{
+	return scan_within(at, end, LEVELS, problem);
 }
 
 uint32_t scan_depth(struct span json)
@@ -290,14 +299,19 @@ uint32_t scan_depth(struct span json)
 
 bool scan_is_json(struct span text)
 {
+	return scan_is_shallow_json(text, SCAN_DEPTH_MAX);
+}
+
+bool scan_is_shallow_json(struct span text, uint32_t depth_max)
+{
 	struct scan_problem problem;
 
 	if (text.size == 0 || !text_is_utf8(text))
 		return false;
-	const uint8_t *end = text.data + text.size, *at = scan_value(text.data, end, &problem);
+	const uint8_t *end = text.data + text.size;
+	const uint8_t *at = scan_within(text.data, end, depth_max, &problem);
 
-	return at != NULL && scan_space(at, end) == end &&
-	       (text.size <= SCAN_DEPTH_MAX || scan_depth(text) <= SCAN_DEPTH_MAX);
+	return at != NULL && scan_space(at, end) == end;
 }
 
 int scan_member(struct scan_object *object, struct span *key, struct span *value,

@@ -24,6 +24,8 @@ const uint8_t *scan_string(const uint8_t *at, const uint8_t *end, struct span *i
 			   struct scan_problem *problem);
 /* One value, with white space around it at most. */
 bool scan_is_json(struct span text);
+/* Also requires at most `depth_max` levels of arrays and objects. */
+bool scan_is_shallow_json(struct span text, uint32_t depth_max);
 uint32_t scan_depth(struct span json); /* how deeply what is JSON is nested */
 
 /* An object, member by member; begins with `at` at its brace. */

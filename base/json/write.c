@@ -1,5 +1,7 @@
 #include "base/json/write.h"
 
+#include "base/json/plain.h"
+
 #include <stdio.h>
 
 /* Appends a byte that must be escaped in a JSON string. */
@@ -16,10 +18,12 @@ static void escape(struct buffer *into, uint8_t byte)
 
 void json_write_string(struct buffer *into, struct span text)
 {
-	size_t from = 0;
+	size_t from = 0, plain = 0;
 
+	if (text.size > 0)
+		plain = (size_t)(json_skip_plain(text.data, text.data + text.size) - text.data);
 	buffer_append(into, "\"", 1);
-	for (size_t i = 0; i < text.size; i++) {
+	for (size_t i = plain; i < text.size; i++) {
 		uint8_t byte = text.data[i];
 
 		bool second = byte == 0xc2 && i + 1 < text.size && text.data[i + 1] < 0xa0;
@@ -34,4 +38,16 @@ void json_write_string(struct buffer *into, struct span text)
 	if (from < text.size)
 		buffer_append(into, text.data + from, text.size - from);
 	buffer_append(into, "\"", 1);
+}
+
+/* An event has three numbers, for which snprintf would take much of the time of a page. */
+void json_write_u64(struct buffer *into, uint64_t value)
+{
+	char text[20];
+	size_t first = sizeof text;
+
+	do
+		text[--first] = (char)('0' + value % 10);
+	while ((value /= 10) > 0);
+	buffer_append(into, text + first, sizeof text - first);
 }

@@ -6,5 +6,6 @@
 
 /* Quoted. What a terminal or a page would obey is escaped; bytes that are no UTF-8 stay as they are. */
 void json_write_string(struct buffer *into, struct span text);
+void json_write_u64(struct buffer *into, uint64_t value);
 
 #endif

@@ -1,5 +1,6 @@
 #include "node/http/event_stream.h"
 
+#include "base/json/write.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/http/json_answer.h"
@@ -8,10 +9,9 @@
 
 static void write_id(struct buffer *into, uint64_t id)
 {
-	char text[40];
-
-	snprintf(text, sizeof text, "id: %" PRIu64 "\n", id);
-	buffer_append_string(into, text);
+	buffer_append_string(into, "id: ");
+	json_write_u64(into, id);
+	buffer_append_string(into, "\n");
 }
 
 /* `params` is [subscription, [event…], position, [erased position…]?]. An event starts with its position and version. */

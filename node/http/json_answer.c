@@ -13,16 +13,10 @@
 
 /* ---- scalars ---- */
 
-/* An event has three numbers, and snprintf would take a large share of the time for a page. */
-static void write_digits(struct buffer *into, uint64_t value)
+/* Unlike with buffer_append_string(), the length of a literal is a constant. */
+static inline void write_text(struct buffer *into, const char *text)
 {
-	char text[20];
-	size_t first = sizeof text;
-
-	do
-		text[--first] = (char)('0' + value % 10);
-	while ((value /= 10) > 0);
-	buffer_append(into, text + first, sizeof text - first);
+	buffer_append(into, text, strlen(text));
 }
 
 /* Writes enough digits for the number to be read back exactly. */
@@ -32,14 +26,14 @@ static void write_float(struct buffer *into, double value)
 
 	if (isfinite(value))
 		snprintf(text, sizeof text, "%.17g", value);
-	buffer_append_string(into, text);
+	write_text(into, text);
 }
 
 static void write_base64(struct buffer *into, struct span bytes)
 {
-	buffer_append_string(into, "\"");
+	write_text(into, "\"");
 	base64_encode(into, bytes);
-	buffer_append_string(into, "\"");
+	write_text(into, "\"");
 }
 
 static void write_bytes(struct buffer *into, struct span bytes, bool is_str)
@@ -50,7 +44,9 @@ static void write_bytes(struct buffer *into, struct span bytes, bool is_str)
 		json_write_string(into, bytes);
 	} else if (!is_str && bytes.size == UUID_BYTES) {
 		uuid_format(bytes.data, id);
-		json_write_string(into, span_of_string(id));
+		write_text(into, "\"");
+		buffer_append(into, id, sizeof id - 1);
+		write_text(into, "\"");
 	} else {
 		write_base64(into, bytes);
 	}
@@ -58,12 +54,15 @@ static void write_bytes(struct buffer *into, struct span bytes, bool is_str)
 
 /* ---- data ---- */
 
-/* Ends of lines in JSON are white space between its parts: strings have them escaped. */
+/* A line break in JSON is always whitespace, because strings escape it. */
 static void append_on_one_line(struct buffer *into, struct span json)
 {
 	size_t begin = into->size;
 
 	buffer_append_span(into, json);
+	if (memchr(json.data, '\n', json.size) == NULL &&
+	    memchr(json.data, '\r', json.size) == NULL)
+		return;
 	for (size_t i = begin; i < into->size; i++)
 		if (into->data[i] == '\n' || into->data[i] == '\r')
 			into->data[i] = ' ';
@@ -74,11 +73,11 @@ static bool write_payload(struct buffer *into, struct span name, struct span byt
 {
 	if (bytes.size == 0)
 		return false;
-	bool is_json = scan_is_json(bytes) && scan_depth(bytes) <= DATA_DEPTH_MAX;
+	bool is_json = scan_is_shallow_json(bytes, DATA_DEPTH_MAX);
 
-	buffer_append_string(into, comma ? ",\"" : "\"");
+	write_text(into, comma ? ",\"" : "\"");
 	buffer_append_span(into, name);
-	buffer_append_string(into, is_json ? "\":" : "_base64\":");
+	write_text(into, is_json ? "\":" : "_base64\":");
 	if (is_json)
 		append_on_one_line(into, bytes);
 	else
@@ -90,15 +89,15 @@ static bool write_payload(struct buffer *into, struct span name, struct span byt
 
 static void write_array(struct buffer *into, const msgpack_object *array, bool of_events)
 {
-	buffer_append_string(into, "[");
+	write_text(into, "[");
 	for (uint32_t i = 0; i < mp_count(array); i++) {
-		buffer_append_string(into, i > 0 ? "," : "");
+		write_text(into, i > 0 ? "," : "");
 		if (of_events && mp_is(mp_at(array, i), MSGPACK_OBJECT_ARRAY))
 			json_answer_write_event(into, mp_at(array, i));
 		else
 			json_answer_write(into, mp_at(array, i));
 	}
-	buffer_append_string(into, "]");
+	write_text(into, "]");
 }
 
 /* Returns whether a member is always base64. Other values of 16 bytes are IDs. */
@@ -129,7 +128,7 @@ static void write_map(struct buffer *into, const msgpack_object *map)
 	bool comma = false;
 	struct span name, bytes;
 
-	buffer_append_string(into, "{");
+	write_text(into, "{");
 	for (uint32_t i = 0; i < mp_pairs(map) && mp_bytes(&map->via.map.ptr[i].key, &name); i++) {
 		const msgpack_object *value = &map->via.map.ptr[i].val;
 
@@ -139,33 +138,41 @@ static void write_map(struct buffer *into, const msgpack_object *map)
 			comma |= write_payload(into, name, bytes, comma);
 			continue;
 		}
-		buffer_append_string(into, comma ? "," : "");
+		write_text(into, comma ? "," : "");
 		json_write_string(into, name);
-		buffer_append_string(into, ":");
+		write_text(into, ":");
 		write_named(into, name, value);
 		comma = true;
 	}
-	buffer_append_string(into, "}");
+	write_text(into, "}");
+}
+
+/* Writes nothing if the event's array ends before this member. */
+static inline void write_member(struct buffer *into, const char *key, const msgpack_object *value)
+{
+	if (value == NULL)
+		return;
+	write_text(into, key);
+	json_answer_write(into, value);
 }
 
 void json_answer_write_event(struct buffer *into, const msgpack_object *event)
 {
-	static const char *const names[] = {"position", "version", "created",  "id",  "stream",
-					    "type",     "data",    "metadata", "tags"};
 	struct span bytes;
 
-	buffer_append_string(into, "{");
-	for (uint32_t i = 0; i < mp_count(event) && i < sizeof names / sizeof names[0]; i++) {
-		if (strchr("dm", names[i][0]) != NULL && mp_bytes(mp_at(event, i), &bytes)) {
-			write_payload(into, span_of_string(names[i]), bytes, true);
-			continue;
-		}
-		buffer_append_string(into, i > 0 ? ",\"" : "\"");
-		buffer_append_string(into, names[i]);
-		buffer_append_string(into, "\":");
-		json_answer_write(into, mp_at(event, i));
-	}
-	buffer_append_string(into, "}");
+	write_text(into, "{\"position\":");
+	json_answer_write(into, mp_at(event, 0));
+	write_member(into, ",\"version\":", mp_at(event, 1));
+	write_member(into, ",\"created\":", mp_at(event, 2));
+	write_member(into, ",\"id\":", mp_at(event, 3));
+	write_member(into, ",\"stream\":", mp_at(event, 4));
+	write_member(into, ",\"type\":", mp_at(event, 5));
+	if (mp_bytes(mp_at(event, 6), &bytes))
+		write_payload(into, span_of_string("data"), bytes, true);
+	if (mp_bytes(mp_at(event, 7), &bytes))
+		write_payload(into, span_of_string("metadata"), bytes, true);
+	write_member(into, ",\"tags\":", mp_at(event, 8));
+	write_text(into, "}");
 }
 
 void json_answer_write(struct buffer *into, const msgpack_object *value)
@@ -178,11 +185,11 @@ void json_answer_write(struct buffer *into, const msgpack_object *value)
 	}
 	switch (value != NULL ? value->type : MSGPACK_OBJECT_NIL) {
 	case MSGPACK_OBJECT_POSITIVE_INTEGER:
-		write_digits(into, value->via.u64);
+		json_write_u64(into, value->via.u64);
 		break;
 	case MSGPACK_OBJECT_NEGATIVE_INTEGER:
-		buffer_append_string(into, "-");
-		write_digits(into, -value->via.u64);
+		write_text(into, "-");
+		json_write_u64(into, -value->via.u64);
 		break;
 	case MSGPACK_OBJECT_FLOAT32:
 	case MSGPACK_OBJECT_FLOAT64:
@@ -195,9 +202,9 @@ void json_answer_write(struct buffer *into, const msgpack_object *value)
 		write_map(into, value);
 		break;
 	case MSGPACK_OBJECT_BOOLEAN:
-		buffer_append_string(into, value->via.boolean ? "true" : "false");
+		write_text(into, value->via.boolean ? "true" : "false");
 		break;
 	default:
-		buffer_append_string(into, "null");
+		write_text(into, "null");
 	}
 }

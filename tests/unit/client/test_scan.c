@@ -1,4 +1,5 @@
 /* What JSON is according to RFC 8259, compared with what jansson accepts. */
+#include "base/json/plain.h"
 #include "base/json/scan.h"
 #include "base/text.h"
 #include "tests/unit/unit.h"
@@ -124,6 +125,30 @@ static void strings_say_what_their_escapes_mean(void **state)
 	}
 }
 
+static void the_plain_part_ends_at_each_special_byte(void **state)
+{
+	uint8_t text[19];
+
+	(void)state;
+	for (unsigned byte = 0; byte < 256; byte++)
+		for (size_t place = 0; place < 3 * sizeof text; place++) {
+			bool is_plain = byte >= ' ' && byte <= '~' && byte != '"' && byte != '\\';
+			size_t at = place % sizeof text;
+
+			memset(text, " #~"[place / sizeof text], sizeof text);
+			text[at] = (uint8_t)byte;
+			assert_int_equal(json_skip_plain(text, text + sizeof text) - text,
+					 is_plain ? sizeof text : at);
+		}
+}
+
+static void an_empty_array_counts_as_a_level(void **state)
+{
+	(void)state;
+	assert_true(scan_is_shallow_json(span_of_string("[{\"[[\":[]},[]]"), 3));
+	assert_false(scan_is_shallow_json(span_of_string("[{\"a\":[]}]"), 2));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -131,6 +156,8 @@ int main(void)
 		cmocka_unit_test(depth_is_bounded_and_costs_no_stack),
 		cmocka_unit_test(changed_texts_are_judged_as_jansson_does),
 		cmocka_unit_test(strings_say_what_their_escapes_mean),
+		cmocka_unit_test(the_plain_part_ends_at_each_special_byte),
+		cmocka_unit_test(an_empty_array_counts_as_a_level),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
