@@ -232,7 +232,7 @@ func (m *modelRun) take(ctx context.Context, batch Batch) error {
 	for _, event := range events {
 		streams = append(streams, event.Stream)
 	}
-	return m.replay(ctx, streams, batch.Position)
+	return m.replay(ctx, streams, 0, batch.Position)
 }
 
 func (m *modelRun) apply(ctx context.Context, tx ModelTx, event Event) error {
@@ -287,7 +287,11 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 	if m.OnRemoval == Refill && len(streams) > 0 {
 		return m.refill(ctx)
 	}
-	return m.replay(ctx, streams, position)
+	var first uint64
+	if change.Kind == Truncated {
+		first = change.Version // a node at this position has not yet applied a count limit's truncation
+	}
+	return m.replay(ctx, streams, first, position)
 }
 
 // streamsAt returns the streams in which the erased events may have matched the query, or a former one with other types.
@@ -314,7 +318,8 @@ func (m *modelRun) streamsAt(ctx context.Context, erased []uint64, position uint
 	return streams, nil
 }
 
-func (m *modelRun) replay(ctx context.Context, streams []string, position uint64) error {
+// replay replaces the rows of the streams by those of their events from the version first up to the position.
+func (m *modelRun) replay(ctx context.Context, streams []string, first, position uint64) error {
 	streams = slices.Compact(slices.Sorted(slices.Values(streams)))
 	for _, stream := range streams {
 		delete(m.starts, stream)
@@ -331,6 +336,8 @@ func (m *modelRun) replay(ctx context.Context, streams []string, position uint64
 			for event, err := range m.client.readBetween(ctx, m.Query.Streams(stream), 0, position) {
 				if err != nil {
 					return err
+				} else if event.Version < first {
+					continue
 				} else if err := m.apply(ctx, tx, event); err != nil {
 					return err
 				}

@@ -137,6 +137,26 @@ class ReadModelTest(NodeCase):
         self.assertLess(replayed_for([31]), 20)
         self.assertLess(replayed_for(range(32, 57)), 20)  # more than the limit
 
+    def test_a_replay_from_a_node_that_lacks_the_truncation(self):
+        class Totals(annal.SqliteModel):
+            schema = "CREATE TABLE IF NOT EXISTS owed (stream TEXT PRIMARY KEY, amount)"
+            tables, on_removal = ["owed"], "replay"
+
+            def apply(self, tx, event):
+                upsert = "INSERT INTO owed VALUES (?1, ?2) ON CONFLICT (stream) DO UPDATE SET amount = amount + ?2"
+                tx.execute(upsert, (event.stream, event.data["amount"]))
+
+        self.store.retention_put(f"{self.stream}a", max_count=2)
+        last, store = self.charge("a", 1, 10), self.register(Totals)
+        in_thread(store.run)
+        store.checkpoint_wait(self.name, last)
+        consumer = store._client._consumers[self.name]
+        self.until(lambda: consumer._subscription and consumer._subscription.is_live)
+        before = list(self.store.read(f"{self.stream}a"))
+        with mock.patch("annal._read_models._replay.events_of", mock.AsyncMock(return_value=before)):
+            store.checkpoint_wait(self.name, self.charge("a", 100))
+        self.assertEqual(self.owed()["a"], 110)
+
     def test_a_standby_does_not_wait_for_a_locked_database(self):
         names = {"consumer": self.name, "holder": "other"}
         epoch = self.store.call("claim", {**names, "ttl_ms": 600_000}, write=True)["epoch"]

@@ -84,6 +84,8 @@ class Removals:
         if plan == "refill" and life.what == "truncated":
             self._warn_of_wide_refill(life.stream)
         events = await _replay.events_of(self.store, self.query, streams, position, as_of) if replays else []
+        if life.what == "truncated":  # a node at `position` has not yet applied a count limit's truncation
+            events = [event for event in events if event.version >= life.version]
         return Removal(plan, lives, streams, events, strays, as_of)
 
     def _not_yet_replayed(self, streams: Sequence[str], last_erased: int, position: int) -> list[str]:

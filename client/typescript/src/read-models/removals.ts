@@ -113,7 +113,9 @@ export class Removals {
     const asOf = replays && life.what === "erased" ? client.position : 0;
     if (asOf > 0) streams = this.notYetReplayed(streams, Math.max(...(life.positions ?? [])), position);
     if (plan === "refill" && life.what === "truncated") this.warnOfWideRefill(life.stream);
-    const events = replays ? await eventsOf(client, query, streams, position, asOf) : [];
+    const read = replays ? await eventsOf(client, query, streams, position, asOf) : [];
+    // A node at `position` has not yet applied a count limit's truncation.
+    const events = life.what === "truncated" ? read.filter(({ version }) => version >= life.version) : read;
     return { plan, life, streams, strays, events, asOf };
   }
 
