@@ -104,9 +104,10 @@ class OperationsTest(Calls, test_tool.Tool, OwnCase):
         target = Cluster(1)
         self.addCleanup(target.close)
         url = target.start().url()
-        self.assertGreater(self.good("import", everything, url=url).json()["new"], 0)
+        importing = ("import", "--mark-erased")  # other tests erase metadata in the shared store
+        self.assertGreater(self.good(*importing, everything, url=url).json()["new"], 0)
         for again in (everything, early):
-            self.assertEqual(self.good("import", again, url=url).json()["new"], 0)
+            self.assertEqual(self.good(*importing, again, url=url).json()["new"], 0)
         self.reconnect(target[1])
         self.assertEqual([self.documents(stream) for stream in streams], documents)
         self.assertEqual(kind(self.fetch(deleted)[0]), "stream_not_found")
