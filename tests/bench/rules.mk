@@ -71,6 +71,14 @@ bench-clients: all build/frameworks/.complete $(TYPESCRIPT_PACKAGE) build/typesc
 	@ANNAL_BIN_DIR=$(abspath $(B)) build/frameworks/bin/python tests/bench/clients/main.py $(ARGS)
 .PHONY: bench-clients
 
+# ---- each feature through each interface, at two sizes ----
+bench-features: all build/frameworks/.complete build/kurrent/python/.complete $(TYPESCRIPT_PACKAGE) build/go/jobs
+	@tests/integration/unpack-server.sh postgresql
+	@ANNAL_BIN_DIR=$(abspath $(B)) HISTORY="$(abspath $(HISTORY))" \
+	    PYTHONPATH=tests/bench:tests/bench/peers:tests/system:tests/frameworks:client/python \
+	    build/frameworks/bin/python tests/bench/jobs/main.py $(ARGS)
+.PHONY: bench-features
+
 # ---- a restore that adds tags ----
 bench-tags: all
 	@ANNAL_BIN_DIR=$(abspath $(B)) $(PYTHON) tests/bench/tags.py $(ARGS)

@@ -32,7 +32,7 @@ INTEGRATION_SETUP    += build/go/application
 WITH_GO              := $(abspath tests/clients/go/go.sh)
 
 build/go/driver build/go/application: GO_FLAGS := -race
-build/go/driver build/go/application build/go/bench build/go/readmodels: build/go/%: always
+build/go/driver build/go/application build/go/bench build/go/jobs build/go/readmodels: build/go/%: always
 	@echo "  GO    $@"
 	@$(WITH_GO) go build -C tests/clients/go $(GO_FLAGS) -o $(abspath $@) ./$*
 
