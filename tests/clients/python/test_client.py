@@ -320,10 +320,9 @@ class ProcessTest(Case):
 
     def test_outputs_tell_their_cause_and_inputs_without_one_count(self):
         inputs = [new(f"In-{self.name}", "Asked", number % 2) for number in range(4)]
-        self.store.append(inputs)
+        last = self.store.append(inputs).position
         self.process(self.store, self.answer)
-        last = self.store.head()
-        self.assertGreaterEqual(self.store.checkpoint_wait(f"process-{self.name}", last - 1), last - 1)
+        self.assertGreaterEqual(self.store.checkpoint_wait(f"process-{self.name}", last), last)
         outputs = list(self.store.read(f"Out-{self.name}"))
         self.assertEqual([event.data for event in outputs], [2, 4])
         self.assertEqual(outputs[0].metadata["causation_id"], str(inputs[1].id))

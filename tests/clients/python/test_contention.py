@@ -10,6 +10,8 @@ import annal
 from annal import new, query
 
 CALLS = 60
+# On a busy machine, a queue would be dissolved, which takes more attempts.
+WITHOUT_STALLS = mock.patch.multiple("annal._turns", STALL_SHARE=1000, STALL_SECONDS_MAX=1000)
 
 
 class ContentionTest(NodeCase):
@@ -47,18 +49,22 @@ class ContentionTest(NodeCase):
         for future in [in_thread(lambda number=number: call(self.store, number)) for number in range(CALLS)]:
             future.result(PATIENCE)
 
+    @WITHOUT_STALLS
     def test_updates_of_tasks(self):
         self.gather(lambda store, _: self.update(store))
         self.check()
 
+    @WITHOUT_STALLS
     def test_updates_of_threads(self):
         self.in_threads(lambda store, _: self.update(store))
         self.check()
 
+    @WITHOUT_STALLS
     def test_overlapping_decisions_of_tasks(self):
         self.gather(self.decide)
         self.check()
 
+    @WITHOUT_STALLS
     def test_overlapping_decisions_of_threads(self):
         self.in_threads(self.decide)
         self.check()
@@ -105,7 +111,7 @@ class ContentionTest(NodeCase):
             return self.next_event(count)
 
         inner = lambda: self.update(self.store, decision, timeout=2) and None  # noqa: E731
-        with mock.patch.multiple("annal._turns", STALL_SHARE=1000, STALL_SECONDS_MAX=1000):
+        with WITHOUT_STALLS:
             self.holding_the_turn(lambda: in_thread(inner).result(PATIENCE))
         self.assertEqual(self.attempts, [0, 1, 2])
         self.assertFalse(self.store._client._queues.by_key)
@@ -131,7 +137,7 @@ class ContentionTest(NodeCase):
         return store.update(streams[0], lambda *_: 0, async_decision if is_async else decision, 0)
 
     def test_nested_calls_of_tasks_and_threads_never_wait_for_their_callers(self):
-        with mock.patch.multiple("annal._turns", STALL_SHARE=1000, STALL_SECONDS_MAX=1000):
+        with WITHOUT_STALLS:
             self.gather(self.transfer)
             self.in_threads(self.transfer)
         self.assertEqual(self.store.count(query(tags=self.name)), 2 * CALLS)

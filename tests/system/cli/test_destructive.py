@@ -9,7 +9,7 @@ import time
 
 from annal_rpc import event
 from case import SharedCase
-from cluster import program
+from cluster import ROOT, program
 from test_http import post
 from test_tool import DONE, REFUSED, USAGE, Tool
 
@@ -31,7 +31,7 @@ VALUES = {
     "DURATION": ("1s", "2s"),
     "PROGRAM": ("/bin/true", "/bin/false"),
     "KEY": ("stream", "none"),
-    "@FILE": ("@" + __file__, "-"),
+    "@FILE": (f"@{ROOT}/.python-version", "-"),
 }
 NUMBERS = {"--lease-ms": ("600", "700"), "--streams": ("600", "700"), "--tagged": ("20000", "30000")}
 

@@ -232,9 +232,10 @@ static const struct {
 	{"[{types: ['T0'], tags: ['a']}, {streams: ['s1']}, {stream_prefix: 'Ord', tags: ['c']}]",
 	 wants_either},
 	{"[{stream_prefix: 'Ord'}, {stream_prefix: 'Order-'}]", wants_category},
+	{"[{stream_prefix: 'Ord'}, {types: ['T9']}]", wants_category},
 	{"[{types: ['T9']}, {tags: ['a', 'z']}, {stream_prefix: 'Order-3'}]", wants_nothing},
 };
-#define SCANNED 8 /* of them, by no index, nor by a list that is made for it */
+#define SCANNED 9 /* of them, by no index, nor by a list that is made for it */
 #define QUERIES ((int)COUNT_OF(queries))
 
 static inline bool is_wanted_by_query(int query, const uint8_t *bytes)
