@@ -245,7 +245,7 @@ class EncryptedTest(unittest.TestCase):
         self.tool("checkpoint", "put", "mailer", "1")
         with self.cluster.leader().connect() as connection:
             park_one(connection, max_parked=1)
-        known = names - {"AnnalNoLeader", "AnnalBackupOld", "AnnalBackupBehind", "AnnalTimersUnhandled"}
+        known = names - {"AnnalNoLeader", "AnnalBackupOld", "AnnalBackupBehind"}
         prometheus.wait_for_alerts(known)
         self.tool("backup", os.path.join(self.cluster.parent, "backup.annal"))
         cluster_id = self.cluster[1].call("hello")["cluster_id"]
@@ -253,7 +253,7 @@ class EncryptedTest(unittest.TestCase):
         self.tool("checkpoint", "delete", "mailer")
         self.cluster.leader().call("group_delete", {"group": "billing"})
         known -= {"AnnalBackupMissing", "AnnalConsumerBehind", *(name for name in names if "Group" in name)}
-        known |= {"AnnalBackupOld", "AnnalBackupBehind", "AnnalTimersUnhandled"}
+        known |= {"AnnalBackupOld", "AnnalBackupBehind"}
         prometheus.wait_for_alerts(known)
 
 
