@@ -14,7 +14,7 @@ struct request;
 bool unset_rejects_erasure(struct request *request);
 /* Likewise if `query` is nil, for the methods that read all events without one. */
 bool unset_rejects_read(struct request *request);
-/* Likewise if the `prefix` or `category` of a stream listing is nil. */
+/* Likewise if the `prefix` or `category` of a listing of streams or timers is nil. */
 bool unset_rejects_list(struct request *request);
 
 #endif

@@ -2,6 +2,7 @@
 #include "base/text.h"
 #include "node/read/read_job.h"
 #include "node/request/methods.h"
+#include "node/request/unset.h"
 #include "storage/timers.h"
 
 #include <errno.h>
@@ -128,7 +129,7 @@ static bool get_after(struct read_job *job)
 
 static bool get_category(struct request *request, struct span *category)
 {
-	if (!request_arg_str(request, "category", category))
+	if (unset_rejects_list(request) || !request_arg_str(request, "category", category))
 		return false;
 	const char *problem = category->data != NULL ? text_stream_name_problem(*category) : NULL;
 

@@ -30,7 +30,7 @@ RULES_BEYOND_SCHEMA = {
     "erase": f"|positions|ids|stream|versions|from|until|replacement|unverified_from|allow_[a-z_]+|{QUERY}",
     "group_ack": "positions|failed",
     "group_fetch": "lease",
-    "group_put": f"|key|after|metadata|{QUERY}",
+    "group_put": f"|key|after|metadata|delay_ms|{QUERY}",
     "group_unpark": "skip",
     "limit_put": "user|token|connections",
     "metadata_put": "|data|delete",

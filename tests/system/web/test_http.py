@@ -166,6 +166,7 @@ class MethodsTest(ClusterCase):
             ("count", {"query": None}, "query"),
             ("stream_list", {"prefix": None}, "prefix"),
             ("stream_list", {"category": None}, "category"),
+            ("timer_list", {"category": None}, "category"),
             ("read_all", {"query": [{**order, "tags": None}]}, "query[0].tags"),
             ("group_put", {"group": "unset", "query": [{**order, "stream_prefix": None}]}, "query[0].stream_prefix"),
             ("append", {"condition": condition}, "condition.fail_if[0].types"),
