@@ -182,21 +182,6 @@ void method_hello(struct request *request)
 		answer_hello(request);
 }
 
-/* Writes the head, and for a node that is joining two more pairs, which the leader compares with its own (join_check.h). */
-static void write_head(struct buffer *into, const struct node *node, bool is_joining)
-{
-	struct store_status store;
-
-	if (!is_joining) {
-		mp_put_u64(into, "head", store_head(node->store));
-		return;
-	}
-	store_get_status(node->store, &store);
-	mp_put_u64(into, "head", store.head);
-	mp_put_u64(into, "hash", store.hash);
-	mp_put_u64(into, "applied_index", store.applied_index);
-}
-
 void method_ping(struct request *request)
 {
 	struct node *node = request->node;
@@ -221,11 +206,14 @@ void method_ping(struct request *request)
 		replica_get_load(node->replica, &load);
 	mp_write_map(&result, 7u + (load.pace > 0) + status->disk_full + is_corrupt + has_time +
 				      (stall != STALL_NONE) + is_spare(node, status) +
-				      (echo.size > 0) + 2u * is_joining);
+				      (echo.size > 0) + (JOIN_CHECK_PAIRS - 1) * is_joining);
 	mp_put_i64(&result, "time", cluster_clock_own_ns());
 	if (has_time)
 		mp_put_i64(&result, "cluster_time", now.ns);
-	write_head(&result, node, is_joining);
+	if (is_joining)
+		join_check_describe(node, &result);
+	else
+		mp_put_u64(&result, "head", store_head(node->store));
 	mp_put_u64(&result, "last_event", store_last_event(node->store));
 	mp_put_string(&result, "role", replica_role_name(status->role));
 	write_leader(&result, status);

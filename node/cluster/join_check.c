@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/container_of.h"
 #include "base/memory.h"
+#include "base/mp.h"
 #include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/cluster/auto_join.h"
@@ -21,7 +22,8 @@ struct comparison {
 	struct node_post post;
 	struct request *request; /* one reference */
 	void (*passed)(struct request *request);
-	uint64_t position, hash, own_hash;
+	struct log_point head, change; /* the new node's */
+	bool differs;
 	int status;
 	struct error error;
 };
@@ -69,6 +71,17 @@ static void reject(struct request *request, uint64_t position, const char *probl
 	request_release(request);
 }
 
+static void reject_too_old(struct request *request)
+{
+	note_rejection(request);
+	request_answer_invalid(
+		request, "id",
+		"cannot add the node: the cluster has garbage-collected the last records of its "
+		"data, so it cannot verify that both have the same history. Restore a newer copy "
+		"or backup, or empty the node's data directory");
+	request_release(request);
+}
+
 static void on_compared(struct node_post *post)
 {
 	struct comparison *done = CONTAINER_OF(post, struct comparison, post);
@@ -81,39 +94,83 @@ static void on_compared(struct node_post *post)
 	} else if (request->node->stopping) {
 		request_answer_error(request, STATUS_SHUTTING_DOWN, "the node is stopping");
 		request_release(request);
-	} else if (result.status != 0 && result.status != -ENOENT) {
+	} else if (result.status == -ENOENT) {
+		reject_too_old(request);
+	} else if (result.status != 0) {
 		request_answer_error(request, STATUS_INTERNAL, "%s", result.error.message);
 		request_release(request);
-	} else if (result.status == 0 && result.hash != result.own_hash) {
-		reject(request, result.position, "has other records than the leader's");
+	} else if (result.differs) {
+		reject(request, result.head.position, "has other records than the leader's");
 	} else {
 		result.passed(request);
 	}
 }
 
-static void read_own_hash(struct work *work)
+static int compare_at(struct comparison *comparison, struct log_point point)
 {
-	struct comparison *comparison = CONTAINER_OF(work, struct comparison, work);
-	struct node *node = comparison->request->node;
+	uint64_t hash = point.hash;
+	int rc = point.position == 0 ? 0
+				     : store_digest(comparison->request->node->store,
+						    &point.position, &hash, &comparison->error);
 
-	comparison->status = store_digest(node->store, &comparison->position, &comparison->own_hash,
-					  &comparison->error);
-	node_post(node, &comparison->post);
+	comparison->differs = hash != point.hash;
+	return rc;
 }
 
-static void compare_hashes(struct request *request, uint64_t position, uint64_t hash,
-			   void (*passed)(struct request *request))
+static void compare(struct work *work)
+{
+	struct comparison *comparison = CONTAINER_OF(work, struct comparison, work);
+
+	comparison->status = compare_at(comparison, comparison->head);
+	if (comparison->status == -ENOENT)
+		comparison->status = compare_at(comparison, comparison->change);
+	node_post(comparison->request->node, &comparison->post);
+}
+
+static void compare_hashes(struct request *request, struct log_point head,
+			   const msgpack_object *pong, void (*passed)(struct request *request))
 {
 	struct comparison *comparison = memory_alloc(sizeof *comparison);
 
-	*comparison = (struct comparison){.work.run = read_own_hash,
+	*comparison = (struct comparison){.work.run = compare,
 					  .post.run = on_compared,
 					  .request = request,
 					  .passed = passed,
-					  .position = position,
-					  .hash = hash};
+					  .head = head,
+					  .change = head};
+	(void)mp_u64(mp_get(pong, "change"), &comparison->change.position);
+	(void)mp_u64(mp_get(pong, "change_hash"), &comparison->change.hash);
 	workers_submit(request->node->workers, &request->activity->lanes[LANE_READS],
 		       &comparison->work);
+}
+
+/* Reads on the event loop, but only once, and on a node that serves no data yet. */
+static struct log_point find_last_change(struct node *node, const struct store_status *store)
+{
+	struct log_point *change = &node->last_change;
+	struct error error;
+
+	if (!node->has_last_change &&
+	    (store_last_change(node->store, &change->position, &error) != 0 ||
+	     (change->position > 0 &&
+	      store_digest(node->store, &change->position, &change->hash, &error) != 0)))
+		*change = (struct log_point){store->head, store->hash};
+	node->has_last_change = true;
+	return *change;
+}
+
+void join_check_describe(struct node *node, struct buffer *into)
+{
+	struct store_status store;
+
+	store_get_status(node->store, &store);
+	const struct log_point change = find_last_change(node, &store);
+
+	mp_put_u64(into, "head", store.head);
+	mp_put_u64(into, "hash", store.hash);
+	mp_put_u64(into, "applied_index", store.applied_index);
+	mp_put_u64(into, "change", change.position);
+	mp_put_u64(into, "change_hash", change.hash);
 }
 
 static bool is_of_this_cluster(const struct node *node, const msgpack_object *pong)
@@ -157,7 +214,7 @@ void join_check_history(struct request *request, struct span pong,
 	} else if (has_more || index > status->last_index) {
 		reject(request, head, "is ahead of the leader's");
 	} else if (is_described && head > 0) {
-		compare_hashes(request, head, hash, passed);
+		compare_hashes(request, (struct log_point){head, hash}, fields, passed);
 	} else {
 		passed(request);
 	}

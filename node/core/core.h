@@ -63,6 +63,11 @@ struct awaited_by {
 	bool checkpoints;   /* node/client_state/checkpoint_wait.h */
 };
 
+/* A position in the log, and the running hash there. */
+struct log_point {
+	uint64_t position, hash;
+};
+
 struct node {
 	struct node_settings settings;
 	struct uv_loop_s *loop;
@@ -111,7 +116,9 @@ struct node {
 	struct cluster_clock clock;
 	struct activities activities;
 	int64_t started_ms;
-	uint64_t member_file_hash; /* private to node/cluster/member_file.c */
+	uint64_t member_file_hash;    /* private to node/cluster/member_file.c */
+	struct log_point last_change; /* private to node/cluster/join_check.c */
+	bool has_last_change;         /* the same */
 	bool stopping;
 	bool is_polling_levels; /* private to node/cluster/level_watch.c */
 	bool leaderless; /* no leader heard for long; node/cluster/leader_contact.c says so */

@@ -240,6 +240,8 @@ bool store_has_erased(struct store *store, struct span record);
 /* Finds the first readable record, other than a checkpoint, that was created at that time (ns) or later; else head + 1. */
 int store_position_at(struct store *store, int64_t created, uint64_t *position,
 		      struct error *error);
+/* Finds the last record other than a checkpoint. *position is 0 if there is none. */
+int store_last_change(struct store *store, uint64_t *position, struct error *error);
 /*
  * The running hash over all records up to *position. With *position 0 it is that of the head, and *position
  * becomes the head. -ENOENT: the position is beyond the head, or inside of a hole.

@@ -716,13 +716,15 @@ static int find_time(struct contents *contents, int64_t created, uint64_t *posit
 }
 
 /* Hidden records and checkpoints are skipped, because each node removes them at its own pace. */
-int store_position_at(struct store *store, int64_t created, uint64_t *position, struct error *error)
+/* Finds the first record of the range that is readable and no checkpoint. Without one, *position is just outside the log. */
+static int find_change(struct contents *contents, struct read_range range, uint64_t *position,
+		       struct error *error)
 {
-	struct read_range range = {.limit = 1, .bytes_max = RECORD_BYTES_MAX};
-	struct contents *contents = contents_of(store);
 	struct page page = {0};
-	int rc = find_time(contents, created, &range.from, error);
+	int rc = 0;
 
+	range.limit = 1;
+	range.bytes_max = RECORD_BYTES_MAX;
 	while (rc == 0 && page.count == 0 && !page.end) {
 		struct reading_all reading = {.contents = contents,
 					      .filling = filling_begin(contents, &range, &page),
@@ -732,9 +734,25 @@ int store_position_at(struct store *store, int64_t created, uint64_t *position, 
 		range.from = page.next;
 	}
 	if (rc == 0)
-		*position = page.count > 0 ? record_position(page.records.data) : page.head + 1;
+		*position = page.count > 0   ? record_position(page.records.data)
+			    : range.backward ? 0
+					     : page.head + 1;
 	buffer_close(&page.records);
 	return rc;
+}
+
+int store_position_at(struct store *store, int64_t created, uint64_t *position, struct error *error)
+{
+	struct read_range range = {0};
+	int rc = find_time(contents_of(store), created, &range.from, error);
+
+	return rc != 0 ? rc : find_change(contents_of(store), range, position, error);
+}
+
+int store_last_change(struct store *store, uint64_t *position, struct error *error)
+{
+	return find_change(contents_of(store), (struct read_range){.backward = true}, position,
+			   error);
 }
 
 static void visit_one(struct contents *contents, struct span record,

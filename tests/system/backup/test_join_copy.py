@@ -147,8 +147,8 @@ class AutoJoinNewIdTest(CopyCase):
 
 
 class CloneCase(CopyCase):
-    def start_clone(self, number):
-        """Starts a new node from a rehearsal, which has taken ten appends that the cluster then lacks."""
+    def start_clone(self, number, rehearse=None):
+        """Starts a new node from a rehearsal, whose writes the cluster lacks: ten appends, or those of rehearse()."""
         members, node = list(self.cluster.nodes.values()), self.new_node(number)
 
         def while_stopped(action):
@@ -169,8 +169,11 @@ class CloneCase(CopyCase):
         self.append(self.connect(), "Order-1")
         while_stopped(lambda member, saved: shutil.copytree(member.data, saved))
         leader = self.cluster.leader()
-        for _ in range(10):
-            self.append(self.connect(leader), "Rehearsal-1")
+        if rehearse:
+            rehearse(self.connect(leader))
+        else:
+            for _ in range(10):
+                self.append(self.connect(leader), "Rehearsal-1")
         while_stopped(revert)
         node.restart()
         return node

@@ -119,7 +119,14 @@ class CollectedRangeCase(CloneCase):
         leader.call("compact")
         self.until(is_collected, seconds=180)
         member = {"id": node.number, "peer_address": node.peer_address, "client_address": node.address}
-        self.connect(leader).begin("cluster_add", {**member, "role": "standby"})
+        return self.connect(leader).begin("cluster_add", {**member, "role": "standby"})
+
+    def start_clone_with_checkpoint(self):
+        def rehearse(connection):
+            for position in range(10):
+                connection.call("checkpoint_put", {"consumer": "rehearsal", "position": position})
+
+        return self.start_clone(2, rehearse)
 
 
 class LongRaftLogTest(CollectedRangeCase):
@@ -128,7 +135,7 @@ class LongRaftLogTest(CollectedRangeCase):
     settings = ("log-retained-bytes=64M", "log-trailing-bytes=32M", "disk-free-bytes=1M", "pack-log=no")
 
     def test_a_clone_stops_although_the_leader_has_collected_its_head(self):
-        node = self.start_clone(2)
+        node = self.start_clone_with_checkpoint()
         self.add_after_collection(node)
         self.until(lambda: node.pid() is None)
         self.assertIn("has diverged", node.log_text())
@@ -138,12 +145,21 @@ class CollectedRangeTest(CollectedRangeCase):
     settings = ("log-retained-bytes=1M", "log-trailing-bytes=256K", "disk-free-bytes=1M", "pack-log=no")
 
     def test_a_clone_stops_although_the_leader_has_collected_the_records_that_differ(self):
-        node = self.start_clone(2)
+        node = self.start_clone_with_checkpoint()
         self.add_after_collection(node)
         self.until(lambda: node.pid() is None)
         self.assertIn("has diverged", node.log_text())
         with node.launch() as process:
             self.assertEqual(process.wait(60), DAMAGE)
+
+    def test_a_clone_with_only_a_truncation_is_rejected_although_the_leader_has_collected_that_position(self):
+        def rehearse(connection):
+            connection.call("stream_truncate", {"stream": "Order-1", "before": 2})
+
+        with self.assertRaises(RpcError) as caught:
+            self.add_after_collection(self.start_clone(2, rehearse)).wait()
+        self.assertEqual(caught.exception.code, "INVALID_ARGUMENT")
+        self.assertEqual(len(self.cluster[1].call("cluster_status")["nodes"]), 1)
 
     def test_a_true_copy_joins_although_the_leader_has_collected_its_last_records(self):
         leader = self.cluster[1]
