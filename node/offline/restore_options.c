@@ -39,7 +39,7 @@ static const char usage[] =
 	"  --tags FILE       add tags to the events of a backup file, by the rules in FILE;\n"
 	"                    with --dry-run and without BACKUP, only check the syntax of FILE\n"
 	"  --allow-missed    with --tags: continue although a rule cannot tag some of its events\n"
-	"  --accept-warnings  restore although tags or streams need a repair afterward\n"
+	"  --accept-warnings  restore although something needs a repair afterward\n"
 	"  --dry-run         print what would be restored, and create nothing\n"
 	"  --join            prepare a new node to be added to the existing cluster. BACKUP can\n"
 	"                    also be a member's data directory or data.mdb, from a stopped node\n"

@@ -174,6 +174,7 @@ int restore_check_repairs(const struct restore *restore, struct error *error)
 
 	restore_consumers_report(&restore->consumers, &restore->undo);
 	needs_repair |= warn_of_tags(restore);
+	needs_repair |= restore->tags != NULL && restore_tags_need_repair(restore->tags);
 	if (!needs_repair || restore->accepts_warnings)
 		return 0;
 	if (restore->is_dry_run) {

@@ -108,6 +108,11 @@ int restore_tags_report(const struct restore_tags *tags, struct error *error)
 	return is_good ? 0 : error_set(error, -EINVAL, "cannot add the tags; nothing was created");
 }
 
+bool restore_tags_need_repair(const struct restore_tags *tags)
+{
+	return tag_groups_gain_events(&tags->groups);
+}
+
 /* ---- rewriting ---- */
 
 static void append_tagged(struct restore_tags *tags, const struct backup_item *item)

@@ -22,6 +22,8 @@ void restore_tags_note_group(struct restore_tags *tags, const struct record *rec
 void restore_tags_try(struct restore_tags *tags, const struct backup_item *item);
 /* Prints a report for each rule, and every problem. Returns -EINVAL if the restore must not go on. */
 int restore_tags_report(const struct restore_tags *tags, struct error *error);
+/* Returns whether that report has warned of a consumer group, which the operator must reset. */
+bool restore_tags_need_repair(const struct restore_tags *tags);
 /* Returns the items with their new tags, valid until the next call. It must receive all items in order. */
 struct span restore_tags_rewrite(struct restore_tags *tags, struct span items);
 

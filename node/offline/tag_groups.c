@@ -147,6 +147,14 @@ bool tag_groups_report(const struct tag_groups *groups)
 	return is_good;
 }
 
+bool tag_groups_gain_events(const struct tag_groups *groups)
+{
+	for (size_t i = 0; i < affected_count(groups); i++)
+		if (affected_at(groups, i)->gained > 0)
+			return true;
+	return false;
+}
+
 void tag_groups_close(struct tag_groups *groups)
 {
 	for (uint32_t i = 0; i < groups->names.count; i++)

@@ -20,6 +20,8 @@ void tag_groups_try(struct tag_groups *groups, const struct record *before,
 		    const struct record *after);
 /* Prints each change. Returns false if a group would lose events or their order. */
 bool tag_groups_report(const struct tag_groups *groups);
+/* Returns whether a group matches events that it did not match before. */
+bool tag_groups_gain_events(const struct tag_groups *groups);
 void tag_groups_close(struct tag_groups *groups);
 
 #endif

@@ -121,8 +121,10 @@ class RestoreTagsTest(Tool, OwnCase):
         self.node.call("group_ack", {**lease, "positions": [done]})
         pending = self.sell(7, tags=["customer:7"])
         self.back_up()
+        self.assert_rejected(self.tag([RULE]), "--accept-warnings")
         self.assertIn(
-            "group vip matches more events with the new tags (1), and will deliver up to 0", self.tag([RULE]).err
+            "group vip matches more events with the new tags (1), and will deliver up to 0",
+            self.tag([RULE], "--accept-warnings").err,
         )
         self.replace_node()
         fetched = self.node.call(
@@ -142,7 +144,7 @@ class RestoreTagsTest(Tool, OwnCase):
         self.node.call("group_put", {"group": "vip", "query": [{"tags": ["customer:9"]}], "key": "none"})
         old = self.sell(9)
         self.back_up()
-        self.assertIn("will deliver up to 1 of them", self.tag([RULE]).err)
+        self.assertIn("will deliver up to 1 of them", self.tag([RULE], "--accept-warnings").err)
         self.replace_node()
         self.assertEqual(self.handle("vip"), [old])
 
