@@ -97,6 +97,31 @@ class ColumnTypes(HistoryCase):
         self.reject("the first has global_position 7")
 
 
+class OtherWriters(HistoryCase):
+    def setUp(self):
+        super().setUp()
+        self.sql.execute(f"{PLAIN}; ALTER TABLE events ADD created timestamptz DEFAULT '2020-01-01'")
+        self.insert((1, "A-1", "Sold"))
+
+    def test_a_resumed_import_stops_before_it_moves_a_timestamp(self):
+        self.run_it("import")
+        self.insert((2, "A-1", "Sold"))
+        self.run_it("import")
+        self.store.append(annal.new("Live-1", "Noted"))
+        self.run_it("import")
+        self.insert((3, "A-1", "Sold"))
+        self.assertIn("--shift-times", self.run_it("import", code=1))
+        self.assertEqual([event.created.year for event in self.store.read("A-1")], [2020, 2020])
+        self.run_it("import", "--shift-times")
+        self.assertEqual(self.store.stream_info("A-1").version, 3)
+
+    def test_a_running_import_stops_when_a_timestamp_has_moved(self):
+        process = self.follow()
+        self.store.append(annal.new("Live-1", "Noted"))
+        self.insert((2, "A-1", "Sold"))
+        self.assertIn("during the import", self.finish(process, code=1))
+
+
 class KeptRules(HistoryCase):
     def test_a_strict_rule_names_the_row_and_the_timestamps_are_not_replaced_unasked(self):
         rules = '[{"types": ["Sold"], "field": "data.u", "prefix": "u:"}]'

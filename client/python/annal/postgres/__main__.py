@@ -124,7 +124,7 @@ def run_import(connection: psycopg.Connection[Any], options: argparse.Namespace)
     with connect_to(options.url) as store:
         importer = _in.Importer(table, store)
         if not options.shift_times:
-            importer.check_timestamps((options.url or os.environ.get("ANNAL_URL", "")).lower().startswith("annals:"))
+            importer.keep_timestamps((options.url or os.environ.get("ANNAL_URL", "")).lower().startswith("annals:"))
 
         def stop(_signal: int, _frame: FrameType | None) -> None:
             signal.signal(signal.SIGINT, signal.default_int_handler)  # a second Ctrl-C exits immediately

@@ -35,6 +35,10 @@ RECOUNT_SHARE = 0.02  # of the time can be spent counting old rows to find late 
 SHIFT_SECONDS = 60  # by which a timestamp may move, because concurrent transactions are rarely in exact order
 EVENTS_PER_LATE = 100  # one in this many events may move further, because a table cannot be sorted
 VERIFY_ROUNDS = 3
+NEWER_LOG_REMEDY = (
+    " To keep the timestamps, run this command inside `annal preload`, which creates a new cluster."
+    " To accept later ones, add --shift-times"
+)
 
 
 class Conflict(Failure):
@@ -96,32 +100,49 @@ class Importer:
         self._checkpoint = self._read_checkpoint()
         self._stale = self._checkpoint is not None
         """The next pass must reconcile."""
+        self._own_time: int | None = None
+        """The latest timestamp that this import has stored, in nanoseconds. None if timestamps may move."""
 
     def _read_checkpoint(self) -> int | None:
         stored = self.store.checkpoint_get(self.consumer, consistency="linearizable")
         return stored.position if stored else None
 
-    def check_timestamps(self, is_secure: bool) -> None:
+    def keep_timestamps(self, is_secure: bool) -> None:
         """Stop before the first append if rows would lose their timestamps, which never decrease in the log."""
-        if "created" not in self.layout.columns or self._checkpoint is not None:
+        if "created" not in self.layout.columns:
             return
+        self._own_time = 0
+        if self._checkpoint is not None:
+            asked = {"consumer": self.consumer, "consistency": "linearizable"}
+            self._own_time = self.store.call("checkpoint_get", asked)["updated"]
         if is_secure:  # the cluster is about to record this login in its log, if it has not yet
             latest = int(self.store.call("ping")["time"])
         else:
             last = {"direction": "backward", "limit": 1, "system": True, "consistency": "linearizable"}
             latest = max((created for _, _, created, *_ in self.store.call("read_all", last)["events"]), default=0)
         with self.table.source.snapshot():
-            timed, older, unsorted = self.table.count_shifted(latest // 1000, SHIFT_SECONDS * 10**6)
-        if older:
+            after = FIRST if self._checkpoint is None else self._checkpoint
+            timed, older, unsorted = self.table.count_shifted(after, latest // 1000, SHIFT_SECONDS * 10**6)
+        if older and latest > self._own_time + SHIFT_SECONDS * 10**9:
             raise Failure(
                 f"{counted(older, 'event')} would get a later timestamp, because the cluster's log has newer records."
-                " To keep the timestamps, run this command inside `annal preload`, which creates a new cluster."
-                " To accept later ones, add --shift-times"
+                + NEWER_LOG_REMEDY
             )
         if unsorted > max(1, timed // EVENTS_PER_LATE):
             raise Failure(
                 f"{counted(unsorted, 'event')} would get a later timestamp, because earlier rows have newer ones."
                 " To accept that, and save the originals in the metadata, add --shift-times"
+            )
+
+    def _check_appended(self, batch: Batch, log_time: int) -> None:
+        """Stop if another writer has moved the log's time beyond that of the rows."""
+        if self._own_time is None:
+            return
+        self._own_time = max(self._own_time, *batch.created)
+        if any(batch.created) and log_time > self._own_time + SHIFT_SECONDS * 10**9:
+            raise Failure(
+                f"{counted(len(batch.created), 'event')} received a later timestamp, because the cluster's log got"
+                " newer records during the import." + NEWER_LOG_REMEDY
             )
 
     # ---- one append ----
@@ -189,6 +210,7 @@ class Importer:
                 f"stream {batch.writes[0]['stream']} already contains these events at different versions; {other_names}"
             )
         self._checkpoint = result["checkpoint"]["position"]
+        self._check_appended(batch, result["created"])
 
     # ---- one pass ----
 

@@ -210,13 +210,14 @@ class Table:
             )
         )[0]
 
-    def count_shifted(self, latest: int, tolerance: int) -> tuple[int, int, int]:
-        """Count the events with a time, those older than `latest`, and than an earlier row. Times are microseconds."""
+    def count_shifted(self, after: int, latest: int, tolerance: int) -> tuple[int, int, int]:
+        """Count the events after a position: with a time, older than `latest`, and than an earlier row (in µs)."""
         timed, older, unsorted = self.source.query(
             self._events(
                 f"SELECT count(*), count(*) FILTER (WHERE created < {latest - tolerance}),"
                 f" count(*) FILTER (WHERE created < latest - {tolerance}) FROM (SELECT created,"
-                " max(created) OVER (ORDER BY position) AS latest FROM annal_events) e WHERE created <> 0"
+                " max(created) OVER (ORDER BY position) AS latest FROM annal_events) e WHERE created <> 0",
+                after,
             )
         )[0]
         return timed, older, unsorted
