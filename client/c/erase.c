@@ -229,11 +229,7 @@ static enum annal_code call_erase(struct annal_client *client, const struct anna
 	return ANNAL_OK;
 }
 
-enum annal_code erase_with_result(struct annal_client *client, const struct annal_erase *erase,
-				  struct annal_erasure *erasure, struct span *result)
-{
-	return call_erase(client, erase, NULL, 0, erasure, result);
-}
+#define ERASE_QUERY_TIMEOUT_MS 600000U
 
 /* Sends a cheap read that needs a quorum and the same grant, so that an outage ends the call within the client's own timeout. */
 static enum annal_code await_quorum(struct annal_client *client)
@@ -252,19 +248,26 @@ static enum annal_code await_quorum(struct annal_client *client)
 	return code;
 }
 
-enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
-			    struct annal_erasure *erasure)
+enum annal_code erase_with_result(struct annal_client *client, const struct annal_erase *erase,
+				  bool may_take_long, struct annal_erasure *erasure,
+				  struct span *result)
 {
-	REQUIRE(client, erase, erasure);
-	const bool needs_time =
-		erase->query != NULL && client->options.timeout_ms < ERASE_QUERY_TIMEOUT_MS;
+	const bool needs_time = may_take_long && erase->query != NULL &&
+				client->options.timeout_ms < ERASE_QUERY_TIMEOUT_MS;
 	const enum annal_code code =
 		needs_time && problem_of(erase) == NULL ? await_quorum(client) : ANNAL_OK;
 
 	if (code != ANNAL_OK)
 		return code;
 	return call_erase(client, erase, NULL, needs_time ? ERASE_QUERY_TIMEOUT_MS : 0, erasure,
-			  &(struct span){0});
+			  result);
+}
+
+enum annal_code annal_erase(struct annal_client *client, const struct annal_erase *erase,
+			    struct annal_erasure *erasure)
+{
+	REQUIRE(client, erase, erasure);
+	return erase_with_result(client, erase, true, erasure, &(struct span){0});
 }
 
 enum annal_code annal_erase_unverified(struct annal_client *client, const struct annal_erase *erase,

@@ -5,10 +5,12 @@
 #include "base/span.h"
 #include "client/c/annal.h"
 
-#define ERASE_QUERY_TIMEOUT_MS 600000U
-
-/* Works like annal_erase, but with the client's timeout. Sets *result to the response, which is valid until the next call. */
+/*
+ * Works like annal_erase, but keeps to the client's timeout unless `may_take_long` is set. Sets *result to the response, which is
+ * valid until the next call.
+ */
 enum annal_code erase_with_result(struct annal_client *client, const struct annal_erase *erase,
-				  struct annal_erasure *erasure, struct span *result);
+				  bool may_take_long, struct annal_erasure *erasure,
+				  struct span *result);
 
 #endif

@@ -187,7 +187,8 @@ static enum annal_code send_request(struct tool *tool, const struct annal_erase 
 {
 	struct annal_erasure erasure;
 	struct span result;
-	const enum annal_code code = erase_with_result(tool->client, erase, &erasure, &result);
+	const enum annal_code code =
+		erase_with_result(tool->client, erase, tool->timeout_ms == 0, &erasure, &result);
 
 	drop(sum);
 	if (code != ANNAL_OK)
@@ -490,6 +491,5 @@ const struct tool_command tool_erase = {
 	.check = check,
 	.arguments_size = sizeof(struct arguments),
 	.takes_query = true,
-	.timeout_ms = ERASE_QUERY_TIMEOUT_MS,
 	.run = run,
 };

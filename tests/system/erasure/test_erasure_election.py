@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import select
 import signal
+import subprocess
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ from typing import Any
 
 from annal_rpc import ConnectionLost, RpcError, event
 from case import OwnCase
-from cluster import Node
+from cluster import Node, program
 from pidfd import pidfd_open, pidfd_send_signal
 
 TRANSIENT = ("NO_LEADER", "NOT_READY", "TIMEOUT", "OVERLOADED")
@@ -53,3 +54,14 @@ class ElectionTest(OwnCase):
             self.assertEqual([result["events"] for result in results], [1, 1, 1])
         head = self.cluster.leader().call("ping")["head"]
         self.assertEqual(erase_stream(self.cluster.leader(), "Nobody-1", head + 1000)["until"], head)
+
+
+class OutageTest(OwnCase):
+    def test_the_cli_gives_up_within_the_usual_timeout_without_a_quorum(self) -> None:
+        leader = self.cluster.leader()
+        leader.call("append", {"stream": "Customer-1", "events": [event()]})
+        for node in self.cluster.followers():
+            node.stop()
+        command = [program("annal"), "erase", "Customer-1", "--yes", "--url", f"annal://{leader.address}"]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+        self.assertEqual(result.returncode, 3, result.stderr)
