@@ -43,11 +43,25 @@ static size_t character_size(const uint8_t *at, size_t left)
 	return size;
 }
 
+/* Returns whether the text is ASCII, and has at least eight bytes. It needs no branch on the bytes. */
+static bool is_long_ascii(struct span text)
+{
+	if (text.size < 8)
+		return false;
+	uint64_t all = bytes_le64(text.data + text.size - 8);
+
+	for (size_t at = 0; at + 8 < text.size; at += 8)
+		all |= bytes_le64(text.data + at);
+	return (all & HIGH_BITS) == 0;
+}
+
 bool text_is_utf8(struct span text)
 {
 	size_t at = 0;
 
 	ASSERT(text.data != NULL || text.size == 0);
+	if (is_long_ascii(text))
+		return true;
 	while (at < text.size) {
 		uint64_t eight;
 

@@ -40,14 +40,27 @@ void json_write_string(struct buffer *into, struct span text)
 	buffer_append(into, "\"", 1);
 }
 
+/* Returns the eight digits of a number below 10^8, the first one in the lowest byte. Each step halves all fields at once. */
+static uint64_t digits_of(uint64_t value)
+{
+	const uint64_t fours = value / 10000 | value % 10000 << 32;
+	const uint64_t hundreds = (fours * 10486 >> 20) & UINT64_C(0x7f0000007f);
+	const uint64_t twos = hundreds | (fours - 100 * hundreds) << 16;
+	const uint64_t tens = (twos * 103 >> 10) & UINT64_C(0x000f000f000f000f);
+
+	return tens | (twos - 10 * tens) << 8;
+}
+
 /* An event has three numbers, for which snprintf would take much of the time of a page. */
 void json_write_u64(struct buffer *into, uint64_t value)
 {
-	char text[20];
-	size_t first = sizeof text;
+	const uint64_t digits = digits_of(value % 100000000);
+	unsigned zeros = 0;
 
-	do
-		text[--first] = (char)('0' + value % 10);
-	while ((value /= 10) > 0);
-	buffer_append(into, text + first, sizeof text - first);
+	if (value >= 100000000)
+		json_write_u64(into, value / 100000000);
+	else
+		zeros = (unsigned)__builtin_ctzll(digits | UINT64_C(1) << 56) / 8;
+	buffer_append_le64(into, (digits + UINT64_C(0x3030303030303030)) >> 8 * zeros);
+	into->size -= zeros;
 }
