@@ -6,9 +6,8 @@
 #include "base/memory.h"
 #include <pthread.h>
 
-#define PAGES_KEPT     64u
-#define PAGE_KEPT_MIN  (8 * KIB)   /* smaller ones are made quickly */
-#define PAGE_SMALL_MAX (128 * KIB) /* a small page should not hold the memory of a large one */
+#define PAGES_KEPT    64u
+#define PAGE_KEPT_MIN (8 * KIB) /* smaller ones are made quickly */
 
 struct shelf {
 	uint32_t count;
@@ -59,7 +58,8 @@ void page_pool_take(struct page_pool *pages, bool large, struct buffer *into)
 
 void page_pool_give(struct page_pool *pages, struct buffer *buffer)
 {
-	struct shelf *shelf = buffer->capacity > PAGE_SMALL_MAX ? &pages->large : &pages->small;
+	struct shelf *shelf =
+		buffer->capacity > PAGE_POOL_SMALL_BYTES ? &pages->large : &pages->small;
 
 	buffer_clear(buffer);
 	if (buffer->capacity >= PAGE_KEPT_MIN) {

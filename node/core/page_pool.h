@@ -6,6 +6,10 @@
 #define NODE_PAGE_POOL_H
 
 #include "base/buffer.h"
+#include "base/limits.h"
+
+#define PAGE_POOL_SMALL_BYTES                                                                      \
+	(128 * KIB) /* a small page should not hold the memory of a large one */
 
 struct page_pool;
 

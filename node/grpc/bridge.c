@@ -1,6 +1,6 @@
 /*
- * Serves the HTTP API over HTTP/2. A stream that is not a gRPC call borrows a bridge, which is an HTTP/1.1 translator with its own
- * session. The request is passed to it as HTTP/1.1 while it arrives, and its response is converted back. Both versions therefore
+ * Serves the HTTP API over HTTP/2. A stream that is not a gRPC call borrows a bridge, which is an HTTP translator with its own
+ * session. It gets the request's headers, and then its body while that arrives. The head of its response is converted. Both versions therefore
  * have the same routes, limits and permissions. The sessions share what is promised per connection (struct session_shared).
  *
  * The last piece of a request is passed only when its stream has ended with the declared length, and the connection has room for
@@ -43,10 +43,30 @@ static void replace(struct buffer *buffer, struct span value)
 	buffer_append_span(buffer, value);
 }
 
-/* A line break in a header could forge another header or request, so each one is checked. */
+static void add_field(struct buffer *fields, struct span name, struct span value)
+{
+	for (size_t i = 0; i < name.size; i++)
+		buffer_append(fields, &(char){(char)tolower(name.data[i])}, 1);
+	buffer_append(fields, "", 1);
+	buffer_append_span(fields, value);
+	buffer_append(fields, "", 1);
+}
+
+/* `value` is followed by a zero. */
+static void take_length(struct bridge_request *request, struct span value)
+{
+	const char *digits = (const char *)value.data;
+
+	request->is_malformed |= request->has_length || value.size == 0 || value.size > 18 ||
+				 strspn(digits, "0123456789") != value.size;
+	request->has_length = true;
+	request->content_length = strtoull(digits, NULL, 10);
+}
+
+/* A zero byte in a header could forge another one, so each is checked. */
 void bridge_add_header(struct bridge_request *request, struct span name, struct span value)
 {
-	struct buffer *lines = &request->lines;
+	struct buffer *fields = &request->fields;
 	bool is_authority = span_equal_string(name, ":authority");
 	bool is_host = is_authority || span_equal_string(name, "host");
 
@@ -62,30 +82,20 @@ void bridge_add_header(struct bridge_request *request, struct span name, struct 
 	else if (is_authority)
 		name = span_of_string("host");
 	if (name.data[0] == ':' || (is_host && !is_authority && request->has_host) ||
-	    lines->size > HEAD_BYTES)
+	    fields->size > HEAD_BYTES)
 		return;
 	request->has_host |= is_host;
-	buffer_append_span(lines, name);
-	buffer_append(lines, ": ", 2);
-	buffer_append_span(lines, value);
-	buffer_append(lines, "\r\n", 2);
-	/* The translator rejects a length that is repeated or not a number. */
-	if (span_equal_string(name, "content-length")) {
-		const char *digits = (const char *)lines->data + lines->size - 2 - value.size;
-
-		request->has_length = true;
-		request->is_malformed |=
-			value.size == 0 || value.size > 18 || !isdigit(value.data[0]);
-		if (!request->is_malformed)
-			request->content_length = strtoull(digits, NULL, 10);
-	}
+	add_field(fields, name, value);
+	if (span_equal_string(name, "content-length"))
+		take_length(request,
+			    span_of(fields->data + fields->size - 1 - value.size, value.size));
 }
 
 void bridge_request_clear(struct bridge_request *request)
 {
 	buffer_clear(&request->method);
 	buffer_clear(&request->target);
-	buffer_clear(&request->lines);
+	buffer_clear(&request->fields);
 	request->has_host = request->has_length = request->is_malformed = false;
 }
 
@@ -93,60 +103,39 @@ void bridge_request_close(struct bridge_request *request)
 {
 	buffer_close(&request->method);
 	buffer_close(&request->target);
-	buffer_close(&request->lines);
+	buffer_close(&request->fields);
 }
 
 void bridge_route(struct grpc_call *call, const struct bridge_request *request)
 {
+	struct buffer *head = &call->request_head;
+
 	call->is_http = true;
 	call->content_length = request->has_length ? request->content_length : UINT64_MAX;
 	if (request->is_malformed || request->method.size == 0) {
 		stream_reset(call);
 		return;
 	}
-	buffer_append_span(&call->request_head, buffer_span(&request->method));
-	buffer_append_string(&call->request_head, " ");
-	buffer_append_span(&call->request_head, buffer_span(&request->target));
-	buffer_append_string(&call->request_head, " HTTP/1.1\r\n");
+	buffer_append_span(head, buffer_span(&request->method));
+	buffer_append(head, "", 1);
+	buffer_append_span(head, buffer_span(&request->target));
+	buffer_append(head, "", 1);
 	if (!request->has_host) /* HAProxy's health checks have none */
-		buffer_append_string(&call->request_head, "host: localhost\r\n");
-	buffer_append_span(&call->request_head, buffer_span(&request->lines));
-	call->kept = call->request_head.size;
+		add_field(head, span_of_string("host"), span_of_string("localhost"));
+	buffer_append_span(head, buffer_span(&request->fields));
+	call->kept = head->size;
 }
 
-static void pass(struct bridge *bridge, struct span bytes)
+static struct translator_head head_of(const struct grpc_call *call)
 {
-	if (bytes.size > 0 && !bridge->call->finished)
-		bridge->host->node->http->receive(bridge->translator, bytes.data, bytes.size);
-}
+	const struct buffer *head = &call->request_head;
+	const struct span method = span_of_string((const char *)head->data);
+	const struct span target = span_of_string((const char *)head->data + method.size + 1);
+	const size_t before = method.size + target.size + 2;
 
-static void pass_head(struct bridge *bridge, struct grpc_call *call)
-{
-	struct buffer *head = &call->request_head;
-
-	call->is_chunked = call->content_length == UINT64_MAX && !call->input_ended;
-	if (call->is_chunked)
-		buffer_append_string(head, "transfer-encoding: chunked\r\n");
-	else if (call->content_length == UINT64_MAX && call->received > 0)
-		buffer_append_format(head, "content-length: %zu\r\n", call->received);
-	buffer_append(head, "\r\n", 2);
-	pass(bridge, buffer_span(head));
-}
-
-static void pass_body(struct bridge *bridge, struct grpc_call *call)
-{
-	bool is_chunk = call->is_chunked && call->in.size > 0;
-	char line[24];
-
-	if (is_chunk) {
-		snprintf(line, sizeof line, "%zx\r\n", call->in.size);
-		pass(bridge, span_of_string(line));
-		buffer_append_string(&call->in, "\r\n");
-	}
-	if (call->is_chunked && call->input_ended)
-		buffer_append_string(&call->in, "0\r\n\r\n");
-	pass(bridge, buffer_span(&call->in));
-	buffer_close(&call->in);
+	return (struct translator_head){method, target,
+					span_of(head->data + before, head->size - before),
+					call->content_length};
 }
 
 /* ---- requests in flight ---- */
@@ -187,15 +176,6 @@ void bridges_work(struct host *host)
 
 /* ---- the response ---- */
 
-static void add_field(struct buffer *fields, struct span name, struct span value)
-{
-	for (size_t i = 0; i < name.size; i++)
-		buffer_append(fields, &(char){(char)tolower(name.data[i])}, 1);
-	buffer_append(fields, "", 1);
-	buffer_append_span(fields, value);
-	buffer_append(fields, "", 1);
-}
-
 /* Converts the status line and headers, which the translator writes in one piece. */
 static void take_head(struct bridge *bridge, struct buffer *head)
 {
@@ -221,7 +201,7 @@ static void take_head(struct bridge *bridge, struct buffer *head)
 				  span_of(value, strcspn(value, "\r")));
 	}
 	if (strncmp(status, "204", 3) == 0 ||
-	    span_begins_with(buffer_span(&call->request_head), span_of_string("HEAD ")))
+	    span_begins_with(buffer_span(&call->request_head), span_of("HEAD", sizeof "HEAD")))
 		bridge->body_left = 0;
 	bridge->has_head = true;
 }
@@ -374,13 +354,13 @@ static void attach(struct grpc_call *call, struct bridge *bridge)
 
 static void start(struct grpc_call *call)
 {
-	const struct buffer *head = &call->request_head;
-	const uint8_t *line_end = memchr(head->data, '\r', head->size);
-	uint64_t target = hash64(head->data, (size_t)(line_end - head->data));
+	const struct translator_head head = head_of(call);
+	const uint64_t target = hash64(head.method.data, head.method.size + 1 + head.target.size);
 
 	attach(call, take_bridge(call->host, target));
 	call->bridge->target = target;
-	pass_head(call->bridge, call);
+	if (!call->finished)
+		call->host->node->http->receive_head(call->bridge->translator, &head);
 }
 
 static bool may_read(const struct grpc_call *call)
@@ -403,7 +383,10 @@ static void pass_input(struct grpc_call *call)
 	call->host->messages += call->has_message;
 	if (call->bridge == NULL)
 		start(call);
-	pass_body(call->bridge, call);
+	if (!call->finished)
+		call->host->node->http->receive_body(call->bridge->translator,
+						     buffer_span(&call->in), call->input_ended);
+	buffer_close(&call->in);
 	call->kept = call->has_message ? 0 : call->request_head.size + call->received;
 	call_schedule(call);
 }

@@ -101,12 +101,12 @@ struct grpc_call {
 	/* For a request of the HTTP API. */
 	bool is_http;
 	bool in_flight;          /* it counts in host->requests */
-	bool is_chunked;         /* its body is passed to the bridge in chunks */
 	uint64_t content_length; /* UINT64_MAX: not declared */
 	struct pace pace;
 	uint32_t lingering_checks; /* since its response, while its input is overdue */
 	struct bridge *bridge;
-	struct buffer request_head;    /* as HTTP/1.1, without its end */
+	struct buffer
+		request_head; /* the method, the target and the fields, in the format of `trailers` */
 	struct buffer response_fields; /* in the format of `trailers` */
 
 	/* These belong to link.c. */
@@ -171,7 +171,7 @@ static inline size_t call_unsent(const struct grpc_call *call)
 
 /* The headers that are arriving. Only one request of a connection can be in that state. */
 struct bridge_request {
-	struct buffer method, target, lines;
+	struct buffer method, target, fields;
 	uint64_t content_length;
 	bool has_host, has_length, is_malformed;
 };

@@ -1,11 +1,9 @@
 #include "node/http/event_stream.h"
 
 #include "base/json/write.h"
-#include "base/mp_tree.h"
 #include "base/text.h"
 #include "node/http/json_answer.h"
-#include <inttypes.h>
-#include <stdio.h>
+#include "storage/format/record.h"
 
 static void write_id(struct buffer *into, uint64_t id)
 {
@@ -14,21 +12,34 @@ static void write_id(struct buffer *into, uint64_t id)
 	buffer_append_string(into, "\n");
 }
 
-/* `params` is [subscription, [event…], position, [erased position…]?]. An event starts with its position and version. */
-static void write_events(struct buffer *into, const msgpack_object *params, bool by_stream)
+/* Returns a reader at the erased positions, which follow the events and one position. */
+static struct mp_reader find_erased(struct mp_reader reader)
 {
-	const msgpack_object *events = mp_at(params, 1), *erased = mp_at(params, 3);
+	uint32_t count;
 
-	for (uint32_t i = 0, next_erased = 0; i < mp_count(events); i++) {
-		const msgpack_object *event = mp_at(events, i);
-		uint64_t position = 0, version = 0, marked;
+	return mp_read_skip(&reader) && mp_read_skip(&reader) && mp_read_array(&reader, &count)
+		       ? reader
+		       : (struct mp_reader){0};
+}
 
-		if (mp_u64(mp_at(event, 0), &position) && mp_u64(mp_at(event, 1), &version))
-			write_id(into, by_stream ? version : position);
+/* Reads the rest of [subscription, [event…], position, [erased position…]?]. */
+static void write_events(struct buffer *into, struct mp_reader *reader, uint32_t elements,
+			 bool by_stream)
+{
+	struct mp_reader erased = elements > 3 ? find_erased(*reader) : (struct mp_reader){0};
+	uint64_t next_erased = 0;
+	uint32_t count = 0;
+
+	(void)mp_read_u64(&erased, &next_erased);
+	(void)mp_read_array(reader, &count);
+	for (uint32_t i = 0; i < count; i++) {
+		const uint64_t position = record_position(reader->at);
+
+		write_id(into, by_stream ? record_version(reader->at) : position);
 		buffer_append_string(into, "data: ");
-		json_answer_write_event(into, event);
-		if (mp_u64(mp_at(erased, next_erased), &marked) && marked == position) {
-			next_erased++;
+		json_answer_write_event(into, reader);
+		if (position == next_erased) {
+			(void)mp_read_u64(&erased, &next_erased);
 			into->size--; /* the closing brace */
 			buffer_append_string(into, ",\"erased\":true}");
 		}
@@ -36,26 +47,27 @@ static void write_events(struct buffer *into, const msgpack_object *params, bool
 	}
 }
 
-/* [subscription, position], or [subscription, a map, position]: an error, or what was done to a stream. */
-static void write_state(struct buffer *into, struct span method, const msgpack_object *params,
+/* Reads the rest of [subscription, position], or of [subscription, map, position]. The map is an error or a lifecycle change. */
+static void write_state(struct buffer *into, struct span method, struct mp_reader *reader,
 			bool by_stream)
 {
 	uint64_t position = 0;
-	char text[64];
-	bool has_map = mp_is(mp_at(params, 1), MSGPACK_OBJECT_MAP);
+	struct span map = {0};
 
-	(void)mp_u64(mp_at(params, has_map ? 2 : 1), &position);
+	if (mp_read_type(reader) == MP_TYPE_MAP)
+		(void)mp_read_raw(reader, &map);
+	(void)mp_read_u64(reader, &position);
 	buffer_append_string(into, "event: ");
 	buffer_append_span(into, method);
 	buffer_append_string(into, "\n");
 	if (!by_stream)
 		write_id(into, position);
-	snprintf(text, sizeof text, "data: {\"position\":%" PRIu64, position);
-	buffer_append_string(into, text);
-	if (has_map) {
+	buffer_append_string(into, "data: {\"position\":");
+	json_write_u64(into, position);
+	if (map.size > 0) {
 		buffer_append_string(into, span_equal_string(method, "life") ? ",\"life\":"
 									     : ",\"error\":");
-		json_answer_write(into, mp_at(params, 1));
+		json_answer_write(into, map);
 	}
 	buffer_append_string(into, "}\n\n");
 }
@@ -85,13 +97,14 @@ void event_stream_write_failure(struct buffer *into, struct span error)
 
 bool event_stream_write(struct buffer *into, struct span method, struct span params, bool by_stream)
 {
-	MP_UNPACK(list, params);
+	struct mp_reader reader = mp_reader_of(params);
+	uint32_t elements = 0;
 
-	if (list == NULL) /* ending the stream is better than leaving a gap in it */
-		return false;
+	(void)mp_read_array(&reader, &elements);
+	(void)mp_read_skip(&reader); /* the subscription */
 	if (span_equal_string(method, "events"))
-		write_events(into, list, by_stream);
+		write_events(into, &reader, elements, by_stream);
 	else
-		write_state(into, method, list, by_stream);
+		write_state(into, method, &reader, by_stream);
 	return !span_equal_string(method, "dropped");
 }

@@ -6,22 +6,23 @@
 #include "node/http/exchange.h"
 
 #include "base/assert.h"
-#include "base/clock.h"
 #include "base/container_of.h"
+#include "base/json/write.h"
 #include "base/memory.h"
+#include "base/mp_tree.h"
 #include "node/access/session_expiry.h"
 #include "node/core/core.h"
 #include "node/http/conversion.h"
 #include "node/http/event_stream.h"
 #include "node/http/json_answer.h"
 #include "node/http/login.h"
+#include "node/http/rendering.h"
 #include "node/http/routes.h"
 #include "node/http/site.h"
 #include "node/net/envelope.h"
 #include "node/net/error_answer.h"
 #include "node/net/session.h"
 #include <stdio.h>
-#include <uv.h>
 
 struct translator {
 	struct http_exchange exchange;
@@ -143,8 +144,9 @@ void http_exchange_refuse(struct http_exchange *exchange, enum status_code code,
 	http_exchange_reply(exchange, http_status_of(code), HTTP_JSON, &body, NULL);
 }
 
-static unsigned status_of(const msgpack_object *error)
+static unsigned status_of(struct span answer)
 {
+	MP_UNPACK(error, answer);
 	struct span code = {0};
 
 	if (mp_equals(mp_get(error, "reason"), ERROR_REASON_ACCOUNT_LIMIT))
@@ -155,18 +157,11 @@ static unsigned status_of(const msgpack_object *error)
 
 void http_exchange_reply_json(struct http_exchange *exchange, bool failed, struct span answer)
 {
-	MP_UNPACK(value, answer);
-	struct buffer body;
+	struct buffer body = {0};
 
-	if (value == NULL) {
-		http_exchange_refuse(exchange, STATUS_INTERNAL,
-				     "the response has too many values to convert to JSON");
-		return;
-	}
-	buffer_init(&body);
-	json_answer_write(&body, value);
+	json_answer_write(&body, answer);
 	buffer_append(&body, "\n", 1);
-	http_exchange_reply(exchange, failed ? status_of(value) : 200, HTTP_JSON, &body, NULL);
+	http_exchange_reply(exchange, failed ? status_of(answer) : 200, HTTP_JSON, &body, NULL);
 }
 
 /* ---- bodies ---- */
@@ -338,19 +333,23 @@ static void take_response(struct http_exchange *exchange, const struct envelope 
 /* The session has ended: what it says last is the answer to what was under way. */
 static void take_last_words(struct http_exchange *exchange, struct span params)
 {
-	MP_UNPACK(list, params);
+	struct mp_reader reader = mp_reader_of(params);
+	struct span error = {0};
 	struct buffer body;
+	uint32_t count;
 
+	if (mp_read_array(&reader, &count))
+		(void)mp_read_raw(&reader, &error);
 	if (exchange->state == EXCHANGE_STREAMING) {
 		end(exchange);
 		return;
 	}
 	if (exchange->state == EXCHANGE_CLOSING)
 		return;
-	unsigned status = exchange->state == EXCHANGE_READING ? 408 : status_of(mp_at(list, 0));
+	unsigned status = exchange->state == EXCHANGE_READING ? 408 : status_of(error);
 
 	buffer_init(&body);
-	json_answer_write(&body, mp_at(list, 0));
+	json_answer_write(&body, error);
 	exchange->reader.request.keep_alive = false;
 	http_exchange_reply(exchange, status, HTTP_JSON, &body, NULL);
 }
@@ -365,76 +364,115 @@ static void take_notification(struct http_exchange *exchange, struct span method
 		exchange->spoilt = true; /* the subscription is over */
 }
 
-/* A session hands over whole messages only, which it has written itself. */
-static void translate(struct http_exchange *exchange, struct span messages)
+static void send_events(struct http_exchange *exchange, struct buffer *events)
+{
+	if (events->size > 0 && exchange->state == EXCHANGE_STREAMING)
+		write_out(exchange, events);
+	buffer_close(events);
+	if (exchange->state == EXCHANGE_STREAMING && exchange->spoilt)
+		end(exchange);
+}
+
+/* Handles up to `count` messages on the loop, and returns their size. A session writes only whole, valid messages. */
+static size_t translate(struct http_exchange *exchange, struct span messages, size_t count)
 {
 	struct mp_reader reader = mp_reader_of(messages);
-	struct buffer events;
+	struct buffer events = {0};
 	struct envelope message;
 
-	buffer_init(&events);
-	while (envelope_read(&reader, &message)) {
+	for (; count > 0 && reader.at < reader.end; count--) {
+		const bool is_valid = envelope_read(&reader, &message);
+
+		ASSERT(is_valid);
 		if (message.is_response)
 			take_response(exchange, &message);
 		else
 			take_notification(exchange, message.method, message.value, &events);
 	}
-	ASSERT(reader.at == reader.end);
-	if (events.size > 0 && exchange->state == EXCHANGE_STREAMING)
-		write_out(exchange, &events);
-	buffer_close(&events);
-	if (exchange->state == EXCHANGE_STREAMING && exchange->spoilt)
-		end(exchange);
+	send_events(exchange, &events);
+	return (size_t)(reader.at - messages.data);
 }
 
-/* A node that stops has no more turns to wait for. */
-static bool has_time(const struct http_exchange *exchange)
+/* Returns whether a read thread now converts the waiting messages. Other responses than a method's result are small. */
+static bool start_rendering(struct http_exchange *exchange)
 {
-	int64_t turn_ms = clock_monotonic_ms() - (int64_t)uv_now(exchange->node->loop);
+	const bool is_streaming = exchange->state == EXCHANGE_STREAMING;
+	const bool awaits_result = exchange->state == EXCHANGE_CALLING && !exchange->logging_in &&
+				   exchange->answered == http_exchange_reply_json;
 
-	return turn_ms < EXCHANGE_TURN_MS || exchange->node->stopping;
+	if (exchange->later.size <= EXCHANGE_SHORT_BYTES || exchange->node->stopping ||
+	    !(is_streaming || awaits_result))
+		return false;
+	exchange->rendering =
+		rendering_start(exchange->node, session_activity(exchange->session),
+				awaits_result         ? RENDERING_RESULT
+				: exchange->by_stream ? RENDERING_BY_VERSION
+						      : RENDERING_BY_POSITION,
+				&exchange->later, exchange->way.dirty, exchange->way.arg);
+	return true;
+}
+
+/* Sends what is rendered, and handles the other messages. A node that is stopping cannot wait for a read thread. */
+static void finish_rendering(struct http_exchange *exchange)
+{
+	struct rendering *rendering = exchange->rendering;
+
+	if (rendering == NULL || !(rendering->is_done || exchange->node->stopping))
+		return;
+	const size_t consumed = rendering->is_done ? rendering->consumed : 0;
+
+	exchange->rendering = NULL;
+	if (consumed > 0 && exchange->state == EXCHANGE_CALLING) {
+		http_exchange_reply(exchange, 200, HTTP_JSON, &rendering->text, NULL);
+	} else if (consumed > 0) {
+		exchange->spoilt |= rendering->ends_subscription;
+		send_events(exchange, &rendering->text);
+	}
+	(void)translate(
+		exchange,
+		span_of(rendering->messages.data + consumed, rendering->messages.size - consumed),
+		SIZE_MAX);
+	rendering_free(rendering);
+}
+
+static void translate_waiting(struct http_exchange *exchange)
+{
+	struct buffer *later = &exchange->later;
+
+	finish_rendering(exchange);
+	/* The response to `subscribe` can share a buffer with many events. */
+	while (exchange->rendering == NULL && later->size > 0 && !start_rendering(exchange)) {
+		const bool is_first = exchange->state == EXCHANGE_CALLING;
+
+		buffer_consume(later,
+			       translate(exchange, buffer_span(later), is_first ? 1 : SIZE_MAX));
+	}
+	if (later->size == 0)
+		buffer_close(later);
 }
 
 static void answer(struct translator *translator, struct buffer *messages)
 {
 	struct http_exchange *exchange = exchange_of(translator);
 
-	bool is_short = messages->size <= EXCHANGE_SHORT_BYTES;
-
-	if (exchange->later.size == 0 && (is_short || has_time(exchange))) {
-		translate(exchange, buffer_span(messages));
+	if (exchange->rendering == NULL && messages->size <= EXCHANGE_SHORT_BYTES) {
+		(void)translate(exchange, buffer_span(messages), SIZE_MAX);
+	} else if (exchange->later.size == 0) {
+		exchange->later = *messages;
+		buffer_init(messages);
 	} else {
-		struct buffer later = exchange->later;
-
-		if (later.size == 0) { /* copying a page would take time too */
-			exchange->later = *messages;
-			*messages = later;
-		} else {
-			buffer_append_span(&exchange->later, buffer_span(messages));
-		}
-		exchange->way.dirty(exchange->way.arg);
+		buffer_append_span(&exchange->later, buffer_span(messages));
 	}
 	buffer_clear(messages);
-}
-
-static void translate_later(struct http_exchange *exchange)
-{
-	struct buffer later = exchange->later;
-
-	if (later.size == 0)
-		return;
-	if (!has_time(exchange)) {
-		exchange->way.dirty(exchange->way.arg);
-		return;
-	}
-	buffer_init(&exchange->later);
-	translate(exchange, buffer_span(&later));
-	buffer_close(&later);
+	translate_waiting(exchange);
 }
 
 static size_t holds(const struct translator *translator)
 {
-	return translator->exchange.later.size;
+	const struct http_exchange *exchange = &translator->exchange;
+
+	return exchange->later.size +
+	       (exchange->rendering != NULL ? exchange->rendering->messages.size : 0);
 }
 
 /*
@@ -446,10 +484,11 @@ void http_exchange_stream(struct http_exchange *exchange, struct span result)
 	const struct http_request *request = &exchange->reader.request;
 	MP_UNPACK(map, result);
 	struct buffer id, events;
+	uint64_t after;
 
 	buffer_init(&id);
-	if (mp_get(map, "after") != NULL)
-		json_answer_write(&id, mp_get(map, "after"));
+	if (mp_u64(mp_get(map, "after"), &after))
+		json_write_u64(&id, after);
 	buffer_init(&events);
 	event_stream_begin(&events, buffer_span(id.size > 0 ? &id : &request->last_event_id));
 	buffer_close(&id);
@@ -529,7 +568,8 @@ static size_t read_requests(struct http_exchange *exchange, const uint8_t *bytes
 	size_t at = 0, taken;
 	struct buffer go_on;
 
-	while (exchange->state == EXCHANGE_READING && !exchange->reader.whole && at < size) {
+	while (exchange->state == EXCHANGE_READING && !exchange->reader.whole &&
+	       (at < size || http_reader_has_news(&exchange->reader))) {
 		enum http_reading found =
 			http_reader_take(&exchange->reader, bytes + at, size - at, &taken);
 
@@ -583,16 +623,31 @@ static void receive(struct translator *translator, const uint8_t *bytes, size_t 
 	tell_kept(exchange);
 }
 
+static void receive_head(struct translator *translator, const struct translator_head *head)
+{
+	http_reader_take_head(&exchange_of(translator)->reader, head);
+}
+
+static void receive_body(struct translator *translator, struct span bytes, bool is_last)
+{
+	struct http_exchange *exchange = exchange_of(translator);
+
+	if (is_last)
+		http_reader_end_after(&exchange->reader, exchange->ahead.size + bytes.size);
+	receive(translator, bytes.data, bytes.size);
+}
+
 static void flush(struct translator *translator)
 {
 	struct http_exchange *exchange = exchange_of(translator);
 
-	translate_later(exchange);
+	translate_waiting(exchange);
 	serve_if_converted(exchange);
 	serve_if_complete(exchange);
 	if (exchange->state == EXCHANGE_CALLING && !exchange->logging_in && exchange->call.size > 0)
 		send_call(exchange);
-	if (exchange->state == EXCHANGE_READING && exchange->ahead.size > 0) {
+	if (exchange->state == EXCHANGE_READING &&
+	    (exchange->ahead.size > 0 || http_reader_has_news(&exchange->reader))) {
 		struct buffer ahead = exchange->ahead;
 
 		buffer_init(&exchange->ahead);
@@ -636,8 +691,10 @@ static void check(struct translator *translator)
 	struct buffer comment;
 
 	exchange->quiet_checks++;
-	if (exchange->node->stopping)
+	if (exchange->node->stopping) {
 		cancel_conversion(exchange);
+		translate_waiting(exchange);
+	}
 	if (exchange->state == EXCHANGE_READING)
 		end_if_idle(exchange);
 	if (exchange->state != EXCHANGE_STREAMING ||
@@ -670,6 +727,7 @@ static void finish(struct translator *translator)
 
 	set_anonymous(exchange, 0);
 	conversion_free(exchange->conversion);
+	rendering_free(exchange->rendering);
 	http_reader_close(&exchange->reader);
 	buffer_close(&exchange->ahead);
 	buffer_close(&exchange->token);
@@ -681,6 +739,8 @@ static void finish(struct translator *translator)
 const struct translation http_translation = {
 	.begin = begin,
 	.receive = receive,
+	.receive_head = receive_head,
+	.receive_body = receive_body,
 	.answer = answer,
 	.holds = holds,
 	.owes_response = owes_response,

@@ -12,8 +12,8 @@
  * If the node requires authentication, a body that grows beyond SESSION_ANONYMOUS_BYTES first takes the same path with a `ping`,
  * which checks its credentials. The incomplete bodies of an HTTP/2 connection count together.
  *
- * What is sent meanwhile waits, up to EXCHANGE_AHEAD_BYTES; then the socket is not read. To make JSON of large answers takes
- * time, and the loop has more to do: after EXCHANGE_TURN_MS of one turn, further large answers wait for the next one. Loop thread.
+ * What is sent meanwhile waits, up to EXCHANGE_AHEAD_BYTES; then the socket is not read. Messages of the session beyond
+ * EXCHANGE_SHORT_BYTES become JSON on a read thread (rendering.h). Loop thread.
  */
 #ifndef NODE_HTTP_EXCHANGE_H
 #define NODE_HTTP_EXCHANGE_H
@@ -25,7 +25,6 @@
 #include "node/net/translator.h"
 
 #define EXCHANGE_AHEAD_BYTES (64u * 1024u)
-#define EXCHANGE_TURN_MS     10
 #define EXCHANGE_SHORT_BYTES (16u * 1024u)
 #define EXCHANGE_LOOP_BYTES  (128 * KIB) /* a larger body is converted on another thread */
 /* Checks come every 250 ms. Proxies end what is silent for a minute, and want to be the ones who end it. */
@@ -57,7 +56,9 @@ struct http_exchange {
 	struct buffer ahead;       /* what has come behind it */
 	struct buffer token;       /* the session has logged in with it; empty: it has not */
 	struct buffer call;        /* a message that waits for the login */
-	struct buffer later; /* messages of the session that wait for the next turn of the loop */
+	struct rendering *
+		rendering; /* holds large messages of the session while they become JSON, or NULL */
+	struct buffer later; /* the messages that follow those */
 	uint32_t msgid;      /* of the call under way */
 	exchange_answered *answered;
 	struct conversion *conversion; /* holds a large body while it is converted, or NULL */

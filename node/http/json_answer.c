@@ -1,10 +1,13 @@
 #include "node/http/json_answer.h"
 
 #include "base/base64.h"
+#include "base/json/plain.h"
 #include "base/json/scan.h"
 #include "base/json/write.h"
+#include "base/mp_tree.h"
 #include "base/text.h"
-#include "base/uuid.h"
+#include "storage/format/record.h"
+#include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 
@@ -19,13 +22,21 @@ static inline void write_text(struct buffer *into, const char *text)
 	buffer_append(into, text, strlen(text));
 }
 
-/* Writes enough digits for the number to be read back exactly. */
-static void write_float(struct buffer *into, double value)
+/* Writes a number that is negative or not an integer, with enough digits to be read back exactly. Other types give null. */
+static void write_rare_scalar(struct buffer *into, struct mp_reader *reader)
 {
 	char text[40] = "null";
+	struct span raw = {0};
 
-	if (isfinite(value))
-		snprintf(text, sizeof text, "%.17g", value);
+	if (!mp_read_raw(reader, &raw))
+		reader->at = reader->end;
+	MP_UNPACK(value, raw);
+
+	if (mp_is(value, MSGPACK_OBJECT_NEGATIVE_INTEGER))
+		snprintf(text, sizeof text, "%" PRId64, value->via.i64);
+	else if ((mp_is(value, MSGPACK_OBJECT_FLOAT32) || mp_is(value, MSGPACK_OBJECT_FLOAT64)) &&
+		 isfinite(value->via.f64))
+		snprintf(text, sizeof text, "%.17g", value->via.f64);
 	write_text(into, text);
 }
 
@@ -36,20 +47,35 @@ static void write_base64(struct buffer *into, struct span bytes)
 	write_text(into, "\"");
 }
 
-static void write_bytes(struct buffer *into, struct span bytes, bool is_str)
+static void write_quoted(struct buffer *into, struct span plain)
+{
+	uint8_t *at = buffer_reserve(into, plain.size + 2);
+
+	at[0] = at[plain.size + 1] = '"';
+	memcpy(at + 1, plain.data, plain.size);
+	into->size += plain.size + 2;
+}
+
+static void write_str(struct buffer *into, struct span text)
+{
+	if (json_skip_plain(text.data, text.data + text.size) == text.data + text.size)
+		write_quoted(into, text);
+	else if (text_is_utf8(text))
+		json_write_string(into, text);
+	else
+		write_base64(into, text);
+}
+
+static void write_bin(struct buffer *into, struct span bytes)
 {
 	char id[UUID_TEXT_BYTES];
 
-	if (is_str && text_is_utf8(bytes)) {
-		json_write_string(into, bytes);
-	} else if (!is_str && bytes.size == UUID_BYTES) {
-		uuid_format(bytes.data, id);
-		write_text(into, "\"");
-		buffer_append(into, id, sizeof id - 1);
-		write_text(into, "\"");
-	} else {
+	if (bytes.size != UUID_BYTES) {
 		write_base64(into, bytes);
+		return;
 	}
+	uuid_format(bytes.data, id);
+	write_quoted(into, span_of(id, sizeof id - 1));
 }
 
 /* ---- data ---- */
@@ -87,15 +113,14 @@ static bool write_payload(struct buffer *into, struct span name, struct span byt
 
 /* ---- arrays and maps ---- */
 
-static void write_array(struct buffer *into, const msgpack_object *array, bool of_events)
+static void write_array(struct buffer *into, struct mp_reader *reader, uint32_t count,
+			void (*write)(struct buffer *into, struct mp_reader *reader))
 {
 	write_text(into, "[");
-	for (uint32_t i = 0; i < mp_count(array); i++) {
-		write_text(into, i > 0 ? "," : "");
-		if (of_events && mp_is(mp_at(array, i), MSGPACK_OBJECT_ARRAY))
-			json_answer_write_event(into, mp_at(array, i));
-		else
-			json_answer_write(into, mp_at(array, i));
+	for (uint32_t i = 0; i < count; i++) {
+		if (i > 0)
+			write_text(into, ",");
+		write(into, reader);
 	}
 	write_text(into, "]");
 }
@@ -107,104 +132,108 @@ static bool is_opaque(struct span name)
 	       span_equal_string(name, "anchors");
 }
 
-/* The value of a member, by its name where that means more than the value's own type. */
-static void write_named(struct buffer *into, struct span name, const msgpack_object *value)
+/* Writes the value of a member, whose name can say more than the value's own type. */
+static void write_named(struct buffer *into, struct span name, struct mp_reader *reader)
 {
-	bool is_array = mp_is(value, MSGPACK_OBJECT_ARRAY);
 	struct span bytes;
+	uint32_t count;
 
-	if (is_array && span_equal_string(name, "events"))
-		write_array(into, value, true);
-	else if (is_array && span_equal_string(name, "event"))
-		json_answer_write_event(into, value);
-	else if (is_opaque(name) && mp_bin(value, &bytes))
+	if (span_equal_string(name, "events") && mp_read_array(reader, &count))
+		write_array(into, reader, count, json_answer_write_event);
+	else if (span_equal_string(name, "event"))
+		json_answer_write_event(into, reader);
+	else if (is_opaque(name) && mp_read_bin(reader, &bytes))
 		write_base64(into, bytes);
 	else
-		json_answer_write(into, value);
+		json_answer_write_next(into, reader);
 }
 
-static void write_map(struct buffer *into, const msgpack_object *map)
+static void write_map(struct buffer *into, struct mp_reader *reader, uint32_t pairs)
 {
 	bool comma = false;
 	struct span name, bytes;
 
 	write_text(into, "{");
-	for (uint32_t i = 0; i < mp_pairs(map) && mp_bytes(&map->via.map.ptr[i].key, &name); i++) {
-		const msgpack_object *value = &map->via.map.ptr[i].val;
-
+	for (uint32_t i = 0; i < pairs && mp_read_bytes(reader, &name); i++) {
 		if ((span_equal_string(name, "data") || span_equal_string(name, "metadata") ||
 		     span_equal_string(name, "replacement")) &&
-		    mp_bin(value, &bytes)) {
+		    mp_read_bin(reader, &bytes)) {
 			comma |= write_payload(into, name, bytes, comma);
 			continue;
 		}
 		write_text(into, comma ? "," : "");
 		json_write_string(into, name);
 		write_text(into, ":");
-		write_named(into, name, value);
+		write_named(into, name, reader);
 		comma = true;
 	}
 	write_text(into, "}");
 }
 
-/* Writes nothing if the event's array ends before this member. */
-static inline void write_member(struct buffer *into, const char *key, const msgpack_object *value)
+static void write_record(struct buffer *into, const struct record *event)
 {
-	if (value == NULL)
-		return;
-	write_text(into, key);
-	json_answer_write(into, value);
-}
-
-void json_answer_write_event(struct buffer *into, const msgpack_object *event)
-{
-	struct span bytes;
-
 	write_text(into, "{\"position\":");
-	json_answer_write(into, mp_at(event, 0));
-	write_member(into, ",\"version\":", mp_at(event, 1));
-	write_member(into, ",\"created\":", mp_at(event, 2));
-	write_member(into, ",\"id\":", mp_at(event, 3));
-	write_member(into, ",\"stream\":", mp_at(event, 4));
-	write_member(into, ",\"type\":", mp_at(event, 5));
-	if (mp_bytes(mp_at(event, 6), &bytes))
-		write_payload(into, span_of_string("data"), bytes, true);
-	if (mp_bytes(mp_at(event, 7), &bytes))
-		write_payload(into, span_of_string("metadata"), bytes, true);
-	write_member(into, ",\"tags\":", mp_at(event, 8));
-	write_text(into, "}");
+	json_write_u64(into, event->position);
+	write_text(into, ",\"version\":");
+	json_write_u64(into, event->version);
+	write_text(into, event->created < 0 ? ",\"created\":-" : ",\"created\":");
+	json_write_u64(into,
+		       event->created < 0 ? -(uint64_t)event->created : (uint64_t)event->created);
+	write_text(into, ",\"id\":");
+	write_bin(into, span_of(event->id, UUID_BYTES));
+	write_text(into, ",\"stream\":");
+	write_str(into, event->stream);
+	write_text(into, ",\"type\":");
+	write_str(into, event->type);
+	write_payload(into, span_of_string("data"), event->data, true);
+	write_payload(into, span_of_string("metadata"), event->metadata, true);
+	write_text(into, ",\"tags\":[");
+	for (uint32_t i = 0; i < event->tag_count; i++) {
+		if (i > 0)
+			write_text(into, ",");
+		write_str(into, event->tags[i]);
+	}
+	write_text(into, "]}");
 }
 
-void json_answer_write(struct buffer *into, const msgpack_object *value)
+void json_answer_write_event(struct buffer *into, struct mp_reader *reader)
 {
-	struct span bytes;
+	struct record event;
 
-	if (mp_bytes(value, &bytes)) {
-		write_bytes(into, bytes, value->type == MSGPACK_OBJECT_STR);
+	if (record_parse(span_of(reader->at, (size_t)(reader->end - reader->at)), &event) != 0) {
+		json_answer_write_next(into, reader);
 		return;
 	}
-	switch (value != NULL ? value->type : MSGPACK_OBJECT_NIL) {
-	case MSGPACK_OBJECT_POSITIVE_INTEGER:
-		json_write_u64(into, value->via.u64);
-		break;
-	case MSGPACK_OBJECT_NEGATIVE_INTEGER:
-		write_text(into, "-");
-		json_write_u64(into, -value->via.u64);
-		break;
-	case MSGPACK_OBJECT_FLOAT32:
-	case MSGPACK_OBJECT_FLOAT64:
-		write_float(into, value->via.f64);
-		break;
-	case MSGPACK_OBJECT_ARRAY:
-		write_array(into, value, false);
-		break;
-	case MSGPACK_OBJECT_MAP:
-		write_map(into, value);
-		break;
-	case MSGPACK_OBJECT_BOOLEAN:
-		write_text(into, value->via.boolean ? "true" : "false");
-		break;
-	default:
-		write_text(into, "null");
-	}
+	reader->at += event.bytes.size;
+	write_record(into, &event);
+}
+
+void json_answer_write_next(struct buffer *into, struct mp_reader *reader)
+{
+	struct span bytes;
+	uint64_t number;
+	uint32_t count;
+	bool is_true;
+
+	if (mp_read_str(reader, &bytes))
+		write_str(into, bytes);
+	else if (mp_read_bin(reader, &bytes))
+		write_bin(into, bytes);
+	else if (mp_read_array(reader, &count))
+		write_array(into, reader, count, json_answer_write_next);
+	else if (mp_read_map(reader, &count))
+		write_map(into, reader, count);
+	else if (mp_read_bool(reader, &is_true))
+		write_text(into, is_true ? "true" : "false");
+	else if (mp_read_u64(reader, &number))
+		json_write_u64(into, number);
+	else
+		write_rare_scalar(into, reader);
+}
+
+void json_answer_write(struct buffer *into, struct span value)
+{
+	struct mp_reader reader = mp_reader_of(value);
+
+	json_answer_write_next(into, &reader);
 }

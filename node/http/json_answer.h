@@ -11,10 +11,11 @@
 #ifndef NODE_JSON_ANSWER_H
 #define NODE_JSON_ANSWER_H
 
-#include "base/mp_tree.h"
+#include "base/mp.h"
 
-void json_answer_write(struct buffer *into, const msgpack_object *value);
-/* An event as a result has it: an array. */
-void json_answer_write_event(struct buffer *into, const msgpack_object *event);
+void json_answer_write(struct buffer *into, struct span value);
+/* These two write the reader's next value, and advance. The second one writes a stored record as an event. */
+void json_answer_write_next(struct buffer *into, struct mp_reader *reader);
+void json_answer_write_event(struct buffer *into, struct mp_reader *reader);
 
 #endif

@@ -133,14 +133,38 @@ static bool equals_ignoring_case(const struct buffer *value, const char *text)
 	       strncasecmp((const char *)value->data, text, value->size) == 0;
 }
 
+/* UINT64_MAX stands for an undeclared length. */
+static int check_length(struct http_reader *reader, uint64_t bytes)
+{
+	return bytes != UINT64_MAX && bytes > reader->body_bytes_max
+		       ? refuse(reader, 413, "the body is longer than max-message allows")
+		       : 0;
+}
+
+static int end_head(struct http_reader *reader, enum http_method method)
+{
+	struct http_request *request = &reader->request;
+
+	reader->in_body = true;
+#define X(field, text) trim(&request->field);
+	HTTP_FIELDS(X)
+#undef X
+	request->method = method;
+	reader->asks =
+		!request->is_http_1_0 && equals_ignoring_case(&request->expect, "100-continue");
+	return method == HTTP_CONNECT
+		       ? refuse(reader, 405, "CONNECT is not supported: this node is not a proxy")
+		       : 0;
+}
+
 /* Rejects a body that is too large, or whose encoding a proxy could read differently (RFC 9112, 6.1). */
 static int check_framing(struct http_reader *reader)
 {
 	const struct http_request *request = &reader->request;
 	const http_parser *parser = &reader->parser;
 
-	if (parser->content_length != UINT64_MAX && parser->content_length > reader->body_bytes_max)
-		return refuse(reader, 413, "the body is longer than max-message allows");
+	if (check_length(reader, parser->content_length) != 0)
+		return -1;
 	if (request->transfer_encoding.size == 0)
 		return 0;
 	if (request->is_http_1_0)
@@ -157,24 +181,17 @@ static int on_head(http_parser *parser)
 	struct http_reader *reader = reader_of(parser);
 	struct http_request *request = &reader->request;
 
-	reader->in_body = true;
-#define X(field, text) trim(&request->field);
-	HTTP_FIELDS(X)
-#undef X
-	request->method = (enum http_method)parser->method;
 	request->keep_alive = http_should_keep_alive(parser) != 0;
 	request->is_http_1_0 = parser->http_minor == 0;
+	if (end_head(reader, (enum http_method)parser->method) != 0)
+		return -1;
 	if (parser->http_major != 1)
 		return refuse(reader, 505, "only HTTP/1.0 and HTTP/1.1 are supported");
-	if (parser->method == HTTP_CONNECT)
-		return refuse(reader, 405, "CONNECT is not supported: this node is not a proxy");
 	parser->upgrade = 0; /* a client that offers another protocol also accepts HTTP/1 */
 	if (check_framing(reader) != 0)
 		return -1;
 	if (!request->is_http_1_0 && request->host.size == 0)
 		return refuse(reader, 400, "HTTP/1.1 requires a Host header");
-	reader->asks =
-		!request->is_http_1_0 && equals_ignoring_case(&request->expect, "100-continue");
 	return 0;
 }
 
@@ -184,8 +201,8 @@ static int on_body(http_parser *parser, const char *at, size_t size)
 {
 	struct http_reader *reader = reader_of(parser);
 
-	if (reader->request.body.size + size > reader->body_bytes_max)
-		return refuse(reader, 413, "the body is longer than max-message allows");
+	if (check_length(reader, reader->request.body.size + size) != 0)
+		return -1;
 	buffer_append(&reader->request.body, at, size);
 	return 0;
 }
@@ -285,6 +302,64 @@ static size_t parse(struct http_reader *reader, const char *bytes, size_t size)
 }
 #endif
 
+/* ---- requests that HTTP/2 has framed: they take the parser's callbacks, without the parser ---- */
+
+/* No route accepts the other methods, so they are all treated as PUT. */
+static enum http_method method_of(struct span name)
+{
+	return span_equal_string(name, "POST")      ? HTTP_POST
+	       : span_equal_string(name, "GET")     ? HTTP_GET
+	       : span_equal_string(name, "HEAD")    ? HTTP_HEAD
+	       : span_equal_string(name, "OPTIONS") ? HTTP_OPTIONS
+	       : span_equal_string(name, "CONNECT") ? HTTP_CONNECT
+						    : HTTP_PUT;
+}
+
+void http_reader_take_head(struct http_reader *reader, const struct translator_head *head)
+{
+	http_parser *parser = &reader->parser;
+	const char *fields = (const char *)head->fields.data;
+	int rc = on_target(parser, (const char *)head->target.data, head->target.size);
+
+	reader->begun = reader->is_framed = reader->has_new_head = true;
+	reader->body_bytes = UINT64_MAX;
+	reader->request.keep_alive = true;
+	for (size_t at = 0; rc == 0 && at < head->fields.size;) {
+		const char *name = fields + at, *value = name + strlen(name) + 1;
+
+		at = (size_t)(value - fields) + strlen(value) + 1;
+		value += strspn(value, " \t");
+		rc = on_name(parser, name, strlen(name));
+		if (rc == 0)
+			rc = on_value(parser, value, strlen(value));
+	}
+	if (rc == 0 && end_head(reader, method_of(head->method)) == 0)
+		(void)check_length(reader, head->content_length);
+}
+
+void http_reader_end_after(struct http_reader *reader, size_t bytes)
+{
+	reader->body_bytes = reader->request.body.size + bytes;
+}
+
+bool http_reader_has_news(const struct http_reader *reader)
+{
+	return reader->is_framed &&
+	       (reader->has_new_head || reader->request.body.size == reader->body_bytes);
+}
+
+/* The head is reported by itself, because its client may be waiting for an interim response. */
+static size_t take_framed(struct http_reader *reader, const char *bytes, size_t size)
+{
+	const bool is_head = reader->has_new_head;
+
+	reader->has_new_head = false;
+	if (is_head || on_body(&reader->parser, bytes, size) != 0)
+		return 0;
+	reader->whole = reader->request.body.size == reader->body_bytes;
+	return size;
+}
+
 /* ---- public functions ---- */
 
 void http_reader_init(struct http_reader *reader, uint64_t body_bytes_max)
@@ -316,6 +391,7 @@ void http_reader_next(struct http_reader *reader)
 	reader->in_body = false;
 	reader->whole = false;
 	reader->begun = false;
+	reader->is_framed = false;
 	reader->head_bytes = 0;
 	reader->framing_bytes = 0;
 	reader->after_cr = false;
@@ -337,9 +413,11 @@ void http_reader_close(struct http_reader *reader)
 enum http_reading http_reader_take(struct http_reader *reader, const uint8_t *bytes, size_t size,
 				   size_t *taken)
 {
-	ASSERT(!reader->whole && reader->problem == NULL);
-	reader->asks = false;
-	*taken = size > 0 ? parse(reader, (const char *)bytes, size) : 0;
+	ASSERT(!reader->whole && (reader->problem == NULL || reader->has_new_head));
+	reader->asks &= reader->has_new_head;
+	*taken = reader->is_framed ? take_framed(reader, (const char *)bytes, size)
+		 : size > 0        ? parse(reader, (const char *)bytes, size)
+				   : 0;
 	if (reader->whole)
 		return HTTP_READ_WHOLE;
 	if (reader->problem != NULL)

@@ -5,7 +5,7 @@
 #ifndef NODE_HTTP_READER_H
 #define NODE_HTTP_READER_H
 
-#include "base/buffer.h"
+#include "node/net/translator.h"
 
 #if __has_include(<llhttp.h>)
 #include <llhttp.h>
@@ -68,6 +68,10 @@ struct http_reader {
 	uint64_t body_bytes_max;
 	unsigned status; /* of HTTP_READ_BAD */
 	const char *problem;
+	/* These are only for a request that HTTP/2 has framed. */
+	bool is_framed;
+	bool has_new_head;
+	uint64_t body_bytes; /* UINT64_MAX until the body has ended */
 	/* These are only for llhttp. */
 	size_t framing_bytes; /* since the request began or its body last grew */
 	bool after_cr;
@@ -78,6 +82,12 @@ void http_reader_close(struct http_reader *reader);
 /* *taken: bytes that belong to the request; those behind it are for the next call. */
 enum http_reading http_reader_take(struct http_reader *reader, const uint8_t *bytes, size_t size,
 				   size_t *taken);
+/* Begins a request that needs no parser. http_reader_take then takes only its body, and also reports on the head. */
+void http_reader_take_head(struct http_reader *reader, const struct translator_head *head);
+/* Ends the body of such a request after so many more bytes. */
+void http_reader_end_after(struct http_reader *reader, size_t bytes);
+/* Returns whether http_reader_take has something to report even without more bytes. */
+bool http_reader_has_news(const struct http_reader *reader);
 /* Forgets the request that was whole. */
 void http_reader_next(struct http_reader *reader);
 /* Memory that the request in it takes. */

@@ -32,4 +32,14 @@ static inline bool envelope_read(struct mp_reader *reader, struct envelope *enve
 	       mp_read_raw(reader, &envelope->value);
 }
 
+/* Reads a successful response up to its result, which can be long. Returns false for any other message. */
+static inline bool envelope_read_success(struct mp_reader *reader)
+{
+	uint32_t elements;
+	uint64_t type, msgid;
+
+	return mp_read_array(reader, &elements) && elements == 4 && mp_read_u64(reader, &type) &&
+	       type == 1 && mp_read_u64(reader, &msgid) && mp_read_nil(reader);
+}
+
 #endif

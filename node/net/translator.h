@@ -63,11 +63,21 @@ struct multiplexing {
 	void (*stop)(struct translator *translator);
 };
 
+/* The head of a request that another protocol has already parsed. */
+struct translator_head {
+	struct span method, target;
+	struct span fields;      /* each lowercase name, and each value, ends with a zero */
+	uint64_t content_length; /* UINT64_MAX: not declared */
+};
+
 /* One kind of translator. */
 struct translation {
 	struct translator *(*begin)(struct node *node, struct session *session,
 				    const struct translator_way *way);
 	void (*receive)(struct translator *translator, const uint8_t *bytes, size_t size);
+	/* These two take the place of receive() if HTTP/2 frames the requests. The second follows the first. NULL with multiplexing. */
+	void (*receive_head)(struct translator *translator, const struct translator_head *head);
+	void (*receive_body)(struct translator *translator, struct span bytes, bool is_last);
 	/* Whole messages of the session; leaves `messages` empty. */
 	void (*answer)(struct translator *translator, struct buffer *messages);
 	/* Bytes of messages that wait for a later turn. */

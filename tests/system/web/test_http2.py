@@ -130,7 +130,7 @@ class Http2Test(GrpcCase):
         self.assertEqual(get(channel, "/", {":authority": "elsewhere.example"})[0], 403)
         self.assertEqual(get(channel, "/", {"padding": "x" * 17000})[0], 431)
         self.assertEqual(response_of(begin(channel, "POST", "/v1/ping", bytes(17 << 20)))[0], 413)
-        self.assertEqual(response_of(begin(channel, "BREW", "/"))[0], 400)
+        self.assertEqual(response_of(begin(channel, "BREW", "/"))[0], 405)
         channel.http2.config.validate_outbound_headers = False
         forged = begin(channel, "GET", "/livez", headers={"padding": "x\r\n\r\nGET /info HTTP/1.0"})
         self.assert_status("RESET", forged.receive)

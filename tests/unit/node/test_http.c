@@ -213,11 +213,10 @@ static void params_are_what_they_say(void **state)
 		assert_true(json_params_write(&found, span_of_string(cases[i].json), 14, problem));
 		notation_write(&wanted, &notation);
 		MP_UNPACK(found_map, buffer_span(&found));
-		MP_UNPACK(wanted_map, buffer_span(&wanted));
 
 		/* Headers of maps are wider in the one, so their JSON is compared. */
-		json_answer_write(&shown[0], found_map);
-		json_answer_write(&shown[1], wanted_map);
+		json_answer_write(&shown[0], buffer_span(&found));
+		json_answer_write(&shown[1], buffer_span(&wanted));
 		assert_int_equal(shown[0].size, shown[1].size);
 		assert_memory_equal(shown[0].data, shown[1].data, shown[1].size);
 		assert_true(found_map != NULL && found_map_tree.rest.size == 0);
@@ -327,9 +326,7 @@ static void addresses_say_which_events(void **state)
 		assert_true(subscribe_params_write(
 			&params, http_target_of(span_of_string(cases[i].target)),
 			span_of_string(cases[i].last), &by_stream, problem));
-		MP_UNPACK(map, buffer_span(&params));
-
-		json_answer_write(&shown, map);
+		json_answer_write(&shown, buffer_span(&params));
 		assert_int_equal(shown.size, strlen(cases[i].json));
 		assert_memory_equal(shown.data, cases[i].json, shown.size);
 		assert_int_equal(by_stream, cases[i].by_stream);
