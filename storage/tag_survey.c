@@ -14,7 +14,7 @@
 #include <sys/param.h>
 
 /* Appends wait while a batch is applied, so every part of its work has a limit. */
-#define BATCH_BYTES        MIB
+#define BATCH_BYTES        MIB /* or a KiB for each allowed tag, up to READ_BYTES */
 #define BATCH_TAGS_USEFUL  100u
 #define EARLY_LATER_EVENTS (UINT64_C(4) * TAG_LATER_EVENTS_MAX)
 #define SHORT_LIST_EVENTS  256u /* such a list costs about as much as a new one */
@@ -210,7 +210,9 @@ static int read_version(struct store *store, const char *stream, uint64_t *versi
 
 int tag_survey_run(struct tag_survey *survey, struct store *store, struct error *error)
 {
-	const size_t bytes_max = survey->is_dry_run ? READ_BYTES : BATCH_BYTES;
+	const size_t bytes_max =
+		survey->is_dry_run ? READ_BYTES
+				   : MIN(MAX(survey->tags_max * KIB, BATCH_BYTES), READ_BYTES);
 	struct walk walk = {.survey = survey,
 			    .store = store,
 			    .error = error,
