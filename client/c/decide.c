@@ -1,7 +1,7 @@
 /*
  * Reads the matching events, lets the caller decide, and appends on the condition that no other
- * event matches. After a conflict, it reads everything again, because events from the previous
- * attempt may have been deleted or erased since. No attempt starts after the timeout, but each
+ * event matches. After a conflict, a decision on a query reads only the later events, unless the node
+ * reports that earlier ones may have changed. No attempt starts after the timeout, but each
  * request gets the full timeout, so that a slow decision is not sent without time for its response.
  *
  * A decision that appends nothing has no condition, so its input is read again linearizably instead.
@@ -28,8 +28,9 @@ struct decision {
 	uint32_t timeout_ms;
 	bool accepts_partial;
 	enum annal_consistency consistency; /* linearizable once a read has proved stale */
-	uint64_t seen;   /* `events` is complete up to this version of the stream, or position */
-	bool is_deleted; /* the stream was deleted or tombstoned when it was read */
+	uint64_t seen; /* `events` is complete up to this version of the stream, or position */
+	uint64_t first_head;  /* of the first page of a query; 0: the events cannot be kept */
+	bool is_deleted;      /* the stream was deleted or tombstoned when it was read */
 	struct buffer events; /* struct annal_event */
 	struct buffer pages;  /* struct page *, which the events point into */
 	struct marks erased;
@@ -46,6 +47,8 @@ static void forget_events(struct decision *decision)
 	buffer_close(&decision->pages);
 	buffer_close(&decision->events);
 	marks_close(&decision->erased);
+	decision->seen = decision->first_head = 0;
+	decision->is_deleted = false;
 }
 
 /* Drops the events of earlier pages that were deleted before a later page was read. */
@@ -139,16 +142,16 @@ static enum annal_code read_events(struct decision *decision)
 {
 	struct annal_read read = {.stream = decision->stream,
 				  .query = decision->query,
-				  .from = 1,
 				  .limit = PAGE_EVENTS,
 				  .consistency = decision->consistency,
 				  .timeout_ms = decision->timeout_ms};
 	const struct wire_read_more more = {.marks = true};
+	const uint64_t kept_head = decision->first_head;
 	struct page *page;
 
-	forget_events(decision);
-	decision->seen = 0;
-	decision->is_deleted = false;
+	if (kept_head == 0)
+		forget_events(decision);
+	read.from = decision->seen + 1;
 	do {
 		page = page_new();
 		buffer_append(&decision->pages, &page, sizeof(struct page *));
@@ -162,6 +165,12 @@ static enum annal_code read_events(struct decision *decision)
 				decision->client, ANNAL_ACCESS_DENIED,
 				"annal_decide() requires read access to all events that match the "
 				"query, but this account is not allowed to read some of them");
+		if (kept_head > 0 && page->last_rewrite > kept_head) {
+			decision->first_head = 0;
+			return read_events(decision);
+		}
+		if (read.from == 1 && page->last_rewrite != UINT64_MAX)
+			decision->first_head = page->public.head;
 		drop_before(decision, page->public.first_version);
 		buffer_append_span(&decision->events,
 				   span_of(page->public.events,

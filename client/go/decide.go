@@ -1,7 +1,8 @@
 package annal
 
 // Decide and Update use optimistic concurrency: read, decide, append on the condition that nothing has changed, and
-// start again after a conflict. Each attempt reads everything again, because events can be deleted or erased.
+// start again after a conflict. Decide then reads only the later events, unless the node reports that earlier ones may
+// have changed.
 //
 // The reads are linearizable. A decision that appends nothing has no condition to reveal a stale input, and it cannot be
 // repeated on a second read either, because the client cannot tell whether it has sent writes of its own.
@@ -67,12 +68,12 @@ func (c *Client) Decide(ctx context.Context, query Query, decide Decision, optio
 	if err != nil {
 		return AppendResult{}, err
 	}
+	var read matches
 	return c.retryConflicts(ctx, resolved, func() (p proposal, err error) {
 		var history []Event
 		if !resolved.isNothing() {
-			var head uint64
-			history, head, p.clusterID, err = c.readHistory(ctx, resolved, newDecisionOptions(options))
-			p.unchanged = []Condition{FailIfMatch(query, head)}
+			history, err = c.readHistory(ctx, resolved, &read, newDecisionOptions(options))
+			p.unchanged, p.clusterID = []Condition{FailIfMatch(query, read.head)}, read.clusterID
 		}
 		if err == nil {
 			p.events, err = decide(history)
@@ -81,27 +82,51 @@ func (c *Client) Decide(ctx context.Context, query Query, decide Decision, optio
 	})
 }
 
-func (c *Client) readHistory(ctx context.Context, query Query, o decisionOptions) (history []Event, head uint64, clusterID string, err error) {
-	var last []Event
-	limit := pageEvents
-	params := Params{"query": query, "limit": limit, "marks": true, "consistency": "linearizable"}
+// matches holds the events of a query as they are stored, up to a head.
+type matches struct {
+	events          []Event
+	lastPage        int    // the index of the last page's first event
+	firstHead, head uint64 // of the first and the last page
+	clusterID       string
+}
+
+// extend reads the events after those that m has, or all of them again if those may have changed.
+func (c *Client) extend(ctx context.Context, query Query, m *matches) error {
+	kept, limit := *m, pageEvents
+	params := Params{"query": query, "from": m.head + 1, "limit": limit, "marks": true, "consistency": "linearizable"}
 	for page, err := range c.pages(ctx, MethodReadAll, params, "") {
 		if err != nil {
-			return nil, 0, "", err
+			return err
 		} else if page.fields["narrowed"] == true {
-			return nil, 0, "", narrowed()
+			return narrowed()
 		}
-		history, last, head, clusterID = append(history, page.events...), page.events, page.uint("head"), page.clusterID
+		if kept.head > 0 && (page.clusterID != kept.clusterID || page.fields["last_rewrite"] == nil ||
+			page.uint("last_rewrite") > kept.firstHead) {
+			*m = matches{}
+			return c.extend(ctx, query, m)
+		}
+		m.lastPage, m.head, m.clusterID = len(m.events), page.uint("head"), page.clusterID
+		m.events, m.firstHead = append(m.events, page.events...), cmp.Or(m.firstHead, m.head)
 		if err := page.check(); err != nil {
-			return nil, 0, "", err
+			return err
 		}
 		limit = min(4*limit, pageEventsMax)
 		params["limit"] = limit
 	}
-	if err = c.types.decodeAll(history); err == nil && !o.partial {
-		err = cmp.Or(c.checkComplete(ctx, query, last, head), c.types.checkErased(history))
+	return nil
+}
+
+// readHistory returns a decoded copy of the matches, which a decision may modify.
+func (c *Client) readHistory(ctx context.Context, query Query, m *matches, o decisionOptions) ([]Event, error) {
+	if err := c.extend(ctx, query, m); err != nil {
+		return nil, err
 	}
-	return history, head, clusterID, err
+	history := slices.Clone(m.events)
+	err := c.types.decodeAll(history)
+	if err == nil && !o.partial {
+		err = cmp.Or(c.checkComplete(ctx, query, history[m.lastPage:], m.head), c.types.checkErased(history))
+	}
+	return history, err
 }
 
 // checkComplete fails if a stream that the query names is truncated. A page is read at one moment, so a stream whose
@@ -219,25 +244,31 @@ func (c *Client) retryConflicts(ctx context.Context, query Query, propose func()
 	}
 }
 
-// requestEventID returns the ID of a request's event at an index.
-func requestEventID(stream, request string, index int) ID {
-	return derivedID(derivedID(ID{}, stream), fmt.Sprintf("%s/%d", request, index))
+// requestEventID returns the ID of a request's event. The updated stream's events are numbered apart from the others,
+// which the client may be unable to read.
+func requestEventID(stream, request string, isOwn bool, index int) ID {
+	return derivedID(derivedID(ID{}, stream), fmt.Sprintf("%s/%t/%d", request, isOwn, index))
 }
 
 // findRequest describes the events that a request has stored. If there are none, the result is zero.
 func (c *Client) findRequest(ctx context.Context, stream, request string) (AppendResult, error) {
 	var result AppendResult
-	for index := 0; ; index++ {
-		var found struct{ Event Event }
-		err := c.Call(ctx, MethodReadEvent, Params{"id": requestEventID(stream, request, index), "consistency": "linearizable"}, &found)
-		if errors.Is(err, ErrNotFound) {
-			return result, nil
-		} else if err != nil {
-			return AppendResult{}, err
+	for _, isOwn := range []bool{true, false} {
+		for index := 0; ; index++ {
+			var found struct{ Event Event }
+			params := Params{"id": requestEventID(stream, request, isOwn, index), "consistency": "linearizable"}
+			if err := c.Call(ctx, MethodReadEvent, params, &found); errors.Is(err, ErrNotFound) {
+				break
+			} else if err != nil {
+				return AppendResult{}, err
+			}
+			e := found.Event
+			if !result.Duplicate {
+				result = AppendResult{FirstPosition: e.Position, Versions: map[string]uint64{}, Duplicate: true}
+			}
+			result.FirstPosition, result.Position = min(result.FirstPosition, e.Position), max(result.Position, e.Position)
+			result.Versions[e.Stream] = e.Version
 		}
-		if index == 0 {
-			result = AppendResult{FirstPosition: found.Event.Position, Versions: map[string]uint64{}, Duplicate: true}
-		}
-		result.Position, result.Versions[found.Event.Stream] = found.Event.Position, found.Event.Version
 	}
+	return result, nil
 }

@@ -69,12 +69,15 @@ func (f Fold[State]) Update(ctx context.Context, client *Client, stream string, 
 			return p, err
 		}
 		events = slices.Clone(events)
+		counts := map[bool]int{}
 		for i := range events {
 			events[i].Stream = cmp.Or(events[i].Stream, stream)
 			if o.request != nil && events[i].ID != (ID{}) {
 				return p, invalid("the event at index %d has an ID, but RequestID assigns the IDs", i)
 			} else if o.request != nil {
-				events[i].ID = requestEventID(stream, *o.request, i)
+				isOwn := events[i].Stream == stream
+				events[i].ID = requestEventID(stream, *o.request, isOwn, counts[isOwn])
+				counts[isOwn]++
 			}
 		}
 		return proposal{events, l.unchanged(stream), l.clusterID}, nil

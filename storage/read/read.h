@@ -32,6 +32,12 @@ uint64_t store_complete_from(struct store *store);
 /* Returns whether the head has reached that position. */
 bool store_is_complete(struct store *store);
 
+/*
+ * Returns a position after which no record has deleted, restored, erased or tagged an event. Ask for it after a read: an earlier
+ * result whose head has reached it is still valid. After a restart or a catch-up, it is later than necessary. One atomic load.
+ */
+uint64_t store_last_rewrite(struct store *store);
+
 /* ---- pages ---- */
 
 struct read_range {

@@ -22,6 +22,7 @@
 #include "storage/tables/waiting_rows.h"
 
 #include <errno.h>
+#include <sys/param.h>
 
 /* A small tail is written ahead in small pieces, too: 1/64 of it in one transaction. */
 #define AHEAD_PART 64
@@ -216,6 +217,7 @@ int store_open(struct store **result, const struct store_options *options, struc
 	store->stream_count = durable->lists[TABLES_STREAMS];
 	store->contents.event_count = durable->events;
 	store->last_event = durable->last_event;
+	atomic_init(&store->contents.last_rewrite, MAX(durable->position, durable->horizon));
 	store->ingesting = durable->ingesting;
 	store->horizon = durable->horizon;
 	atomic_init(&store->contents.complete_from, durable->ingesting ? durable->horizon : 0);
@@ -308,6 +310,17 @@ uint64_t store_stream_bytes(struct store *store)
 uint64_t store_tag_bytes(struct store *store)
 {
 	return kv_table_bytes(store->contents.kv, KV_TAG);
+}
+
+void store_note_rewrite(struct store *store)
+{
+	store->contents.last_rewrite =
+		MAX(store->contents.last_rewrite, store->contents.head.position + 1);
+}
+
+uint64_t store_last_rewrite(struct store *store)
+{
+	return store->contents.last_rewrite;
 }
 
 uint64_t store_last_event(struct store *store)

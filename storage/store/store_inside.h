@@ -136,6 +136,8 @@ int store_pack_backlog(struct store *store, bool ingesting, struct error *error)
 /* Loads the index pages that an ingest of these records will need. Under apply_lock. */
 void store_warm_records(struct store *store, struct span records);
 
+/* Call this before publishing a record that can change earlier events (store_last_rewrite). */
+void store_note_rewrite(struct store *store);
 /* A system record joins the tail. */
 void store_note_system(struct store *store, struct span record);
 void store_raise_level(struct store *store, uint32_t level); /* under apply_lock */

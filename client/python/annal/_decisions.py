@@ -1,6 +1,7 @@
 """Optimistic concurrency for decide() and update(): read, decide, append conditionally, and retry after a conflict.
 
-Each attempt reads from scratch, because events can be deleted or erased between attempts. Whatever can fail is done
+After a conflict, decide() reads only the later events, unless the node reports that earlier ones may have changed. It
+decodes all of them again, because a decision can modify its input. Whatever can fail is done
 before the append, so that a stored decision is never reported as a failure.
 
 A decision that returns no event, or raises an error, has no append to check its input, which a follower or a deposed
@@ -10,6 +11,7 @@ repeated for that reason, because it would write twice.
 """
 
 import copy
+import itertools
 import json
 import logging
 import random
@@ -153,6 +155,7 @@ class _Reads:
         self.timeout = timeout
         self.consistency = consistency
         self._input: list[tuple[str, dict[str, Any], int | None, object]] = []  # method, request, head and summary
+        self.kept_head: int | None = None  # of the pages that are kept from an earlier attempt
 
     def _left(self) -> float:
         return max(self.deadline - self.store._io.now(), 0.001)
@@ -167,6 +170,10 @@ class _Reads:
             return page
         finally:
             self._input.append((method, dict(request), page and page["head"], _summary(page)))
+
+    def keeps_valid(self, page: dict[str, Any]) -> bool:
+        """Return whether the kept pages, if there are any, are still valid as of this one."""
+        return self.kept_head is None or bool(page.get("last_rewrite", self.kept_head + 1) <= self.kept_head)
 
     async def _infos(self, streams: Sequence[str]) -> dict[str, Any]:
         """Return stream_info of those streams that exist, in one round trip."""
@@ -199,14 +206,9 @@ class _Reads:
     async def decided(self, decide: Callable[[], Any]) -> list[NewEvent]:
         """Return the events of a decision. Without any, raises _Stale if its input was stale."""
         store, written = self.store, set[str]()
-        writes_before = store._writes_sent
         try:
             with watching_writes(written):
-                try:
-                    events = event_list(await store._result_of(decide()))
-                finally:
-                    if not store._io.suspends and store._writes_sent != writes_before:
-                        written.add("unknown")  # perhaps by a thread of the decision, which lacks its context
+                events = event_list(await store._result_of(decide()))
         except errors.AnnalError:  # of a call that the decision has made, so it is no verdict on the input
             raise
         except Exception:
@@ -224,7 +226,7 @@ class _Reads:
                 page = None
             if written or (page and page["head"] == head):  # a task of the decision may have written meanwhile
                 return
-            if _summary(page) != summary:
+            if _summary(page) != summary or (page and not self.keeps_valid(page)):
                 raise _Stale
 
 
@@ -244,22 +246,40 @@ def known_events(store: AsyncClient, page: dict[str, Any]) -> list[Event]:
     return events
 
 
+async def _read_pages(reads: _Reads, query: Query, pages: list[dict[str, Any]]) -> None:
+    """Extend the pages of an earlier attempt to the end of the log, or replace them if they may be outdated."""
+    request: dict[str, Any] = {"query": query.to_wire(), "limit": PAGE_EVENTS[0]}
+    if pages and "last_rewrite" in pages[-1]:
+        reads.kept_head = min(page["head"] for page in pages)
+        request["from"] = pages[-1]["head"] + 1
+    else:
+        pages.clear()
+    while True:
+        page = await reads.page("read_all", request)
+        if page.get("narrowed"):
+            raise errors.narrowed("decide()")
+        if not reads.keeps_valid(page):
+            reads.kept_head = None
+            pages.clear()
+            del request["from"]
+            continue
+        pages.append(page)
+        if page["end"]:
+            return
+        request |= {"from": page["next"], "limit": min(4 * request["limit"], PAGE_EVENTS[1])}
+
+
 async def decide(
     store: AsyncClient, query: Query, decision: Callable[[list[Event]], Any], partial: bool, timeout: float | None
 ) -> Appended | None:
     named = [] if partial else list(dict.fromkeys(name for item in query.items for name in item.get("streams", ())))
 
+    pages: list[dict[str, Any]] = []
+
     async def attempt(reads: _Reads) -> Appended | None:
-        events: list[Event] = []
-        request: dict[str, Any] = {"query": query.to_wire(), "limit": PAGE_EVENTS[0]}
-        while True:
-            page = await reads.page("read_all", request)
-            if page.get("narrowed"):
-                raise errors.narrowed("decide()")
-            events += (last := known_events(store, page))
-            if page["end"]:
-                break
-            request |= {"from": page["next"], "limit": min(4 * request["limit"], PAGE_EVENTS[1])}
+        await _read_pages(reads, query, pages)
+        page, last = pages[-1], known_events(store, pages[-1])
+        events = [*itertools.chain.from_iterable(known_events(store, one) for one in pages[:-1]), *last]
         # A page is read at one moment, so a stream whose first event it has was complete then.
         complete = {event.stream for event in last if event.version == 1} if named else set()
         await reads.check_complete([stream for stream in named if stream not in complete])

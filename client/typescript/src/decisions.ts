@@ -1,7 +1,8 @@
 /**
  * decide() and update(): read, call the application's decision, and append its result if nothing has changed.
  *
- * After a conflict, everything is read again, because events may have been deleted or erased as well as added. Once the
+ * After a conflict, decide() reads only the later events, unless the node reports that earlier ones may have changed. It
+ * decodes all of them again, because a decision can modify its input. Once the
  * append has succeeded, nothing can make the call fail.
  *
  * A decision that returns no event, or throws, has no append to check its input, which a follower or a deposed leader
@@ -74,6 +75,8 @@ interface Input {
   /** These fail the append if the input has changed. */
   guard: AppendOptions;
   checks?: Params[] | undefined;
+  /** The head of the pages that are kept from an earlier attempt. */
+  keptHead?: number | undefined;
 }
 
 /** A page of a decision's input. `head` is undefined if the stream was missing. */
@@ -123,11 +126,16 @@ function recording(pages: Page[], read: Read): Read {
   };
 }
 
-async function isStale(requests: Requests, pages: readonly Page[], options: Options): Promise<boolean> {
+/** Returns whether the pages that were read at `keptHead`, if there are any, are still valid as of this page. */
+function keepsValid(page: Answer, keptHead: number | undefined): boolean {
+  return keptHead === undefined || page.last_rewrite <= keptHead;
+}
+
+async function isStale(requests: Requests, pages: readonly Page[], input: Input, options: Options): Promise<boolean> {
   for (const { method, params, head, summary } of pages) {
     const page = await unlessMissing(requests.query(method, params, { ...options, consistency: "linearizable" }));
     if (page !== null && page.head === head) return false;
-    if (summaryOf(page) !== summary) return true;
+    if (summaryOf(page) !== summary || !keepsValid(page, input.keptHead)) return true;
   }
   return false;
 }
@@ -181,7 +189,10 @@ async function untilStored(
       const [{ guard, checks }, events] = await turn.run(async () => {
         const pages: Page[] = [];
         const input = await load(recording(pages, read));
-        return [input, await decided(input, async () => !consistency && isStale(requests, pages, options))] as const;
+        return [
+          input,
+          await decided(input, async () => !consistency && isStale(requests, pages, input, options)),
+        ] as const;
       });
       if (events === undefined) {
         consistency = "linearizable";
@@ -246,6 +257,27 @@ function truncated(stream: string, firstVersion: number, fix = "", fields: Param
   );
 }
 
+/** Extends the pages of an earlier attempt to the end of the log, or replaces them. Returns the head of those it kept. */
+async function readPages(read: Read, query: Query, pages: Answer[]): Promise<number | undefined> {
+  if (pages.at(-1)?.last_rewrite === undefined) pages.length = 0;
+  let keptHead = pages.length > 0 ? Math.min(...pages.map(({ head }) => exact(head, "the head"))) : undefined;
+  const request: Params = { query: queryToWire(query) };
+  if (pages.length > 0) request.from = pages.at(-1).head + 1;
+  for (let limit = PAGE_EVENTS_FIRST; ; limit = Math.min(4 * limit, PAGE_EVENTS_MAX)) {
+    const page = await read("read_all", { ...request, limit });
+    if (page.narrowed) throw new AccessDenied(NARROWED, { needs: "read" });
+    if (keepsValid(page, keptHead)) {
+      pages.push(page);
+      if (page.end) return keptHead;
+      request.from = wholeNumber(page.next, "next");
+    } else {
+      pages.length = 0;
+      keptHead = undefined;
+      delete request.from;
+    }
+  }
+}
+
 export function decide(
   appender: Appender,
   query: Query,
@@ -253,33 +285,26 @@ export function decide(
   { partial, ...options }: DecideOptions,
 ): Promise<Appended | null> {
   const { requests } = appender;
+  const pages: Answer[] = [];
   return untilStored(appender, query, options, async (read) => {
-    const request: Params = { query: queryToWire(query) };
+    const keptHead = await readPages(read, query, pages);
     const named = partial ? [] : [query].flat().flatMap(({ streams }) => (streams ? nameList(streams, "streams") : []));
     const events: StoredEvent[] = [];
-    for (let limit = PAGE_EVENTS_FIRST; ; limit = Math.min(4 * limit, PAGE_EVENTS_MAX)) {
-      const page = await read("read_all", { ...request, limit });
-      if (page.narrowed) throw new AccessDenied(NARROWED, { needs: "read" });
-      const last = await knownEvents(requests, page);
+    let last: StoredEvent[] = [];
+    for (const page of pages) {
+      last = await knownEvents(requests, page);
       for (const event of last) events.push(event);
-      if (!page.end) {
-        request.from = wholeNumber(page.next, "next");
-        continue;
-      }
-      // A page is read at one moment, so a stream whose first event it has was complete then.
-      const unsure = new Set(named);
-      for (const { stream, version } of last) if (version === 1) unsure.delete(stream);
-      const check = async (stream: string) => {
-        const firstVersion = await firstRemaining(requests, read, stream);
-        if (firstVersion > 0) throw truncated(stream, firstVersion);
-      };
-      await Promise.all(Array.from(unsure, check));
-      const head = exact(page.head, "the head");
-      return {
-        decide: () => decision(events),
-        guard: { condition: { failIf: query, after: head } },
-      };
     }
+    // A page is read at one moment, so a stream whose first event it has was complete then.
+    const unsure = new Set(named);
+    for (const { stream, version } of last) if (version === 1) unsure.delete(stream);
+    const check = async (stream: string) => {
+      const firstVersion = await firstRemaining(requests, read, stream);
+      if (firstVersion > 0) throw truncated(stream, firstVersion);
+    };
+    await Promise.all(Array.from(unsure, check));
+    const head = exact(pages.at(-1).head, "the head");
+    return { decide: () => decision(events), guard: { condition: { failIf: query, after: head } }, keptHead };
   });
 }
 

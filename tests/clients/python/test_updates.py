@@ -64,8 +64,18 @@ class UpdateTest(NodeCase):
             raise LookupError("taken")
 
         self.assertRaises(LookupError, self.store.decide, self.query, wait_in_line)
-        self.store.decide(self.query, lambda _: in_thread(lambda: self.append(2)).result(PATIENCE) and None)
-        self.assertEqual(self.store.count(self.query), 2)
+        self.assertEqual(self.store.count(self.query), 1)
+
+    def test_the_write_of_another_thread_does_not_turn_off_the_check_of_a_refusal(self):
+        seen = []
+
+        def refuse(events):
+            seen.append(len(events))
+            if not events:
+                in_thread(lambda: self.append(1)).result(PATIENCE)
+
+        self.store.decide(self.query, refuse)
+        self.assertEqual(seen, [0, 1])
 
     def test_a_decision_without_events_is_repeated_only_if_it_has_missed_a_change_of_its_input(self):
         def seen_by_decision(change):

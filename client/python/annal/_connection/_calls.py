@@ -42,7 +42,6 @@ class Calls:
     _io: Io
     _registry: Registry
     _tracing: "Tracing | None"  # noqa: UP037 - unquoted, reading the annotations would raise NameError
-    _writes_sent = 0
 
     def _left(self, timeout: float | None) -> tuple[float, float]:
         """Seconds, and when they are over."""
@@ -69,7 +68,6 @@ class Calls:
     ) -> Any:
         sent = {name: value for name, value in params.items() if value is not None}
         seconds, _ = self._left(timeout)
-        self._writes_sent += writes
         for methods in _watches.get() if writes else ():
             methods.add(method)
         call = Call(
