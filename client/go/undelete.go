@@ -1,113 +1,135 @@
 package annal
 
-// A subscription leaves out the events of a stream that is already deleted. So a consumer remembers the deletions that
-// it meets while it catches up, and handles the events that it may have missed if one of them is undone. A run knows the
-// affected streams. For later runs, it stores only a range of positions with the checkpoint.
+// A subscription leaves out the events of a stream that is already deleted, which happens only while it catches up. So for
+// each catch-up that meets a deletion, the checkpoint keeps a span: from the start of the catch-up to its last deletion.
+// When a deletion in such a span is undone, the stream's events after the start of the span are owed.
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 )
 
-// A span is the range of positions in which events may have been left out. Its end is 0 until a deletion was met.
+const spansMax = 16
+
 type span struct{ after, to uint64 }
 
 type hiddenStreams struct {
-	streams   map[string]*hiddenStream
-	stored    []uint64 // the span that the checkpoint has, if any
-	current   span
-	inherited span   // of earlier sessions, whose streams can be unknown
-	beganAt   uint64 // the current subscription has started after this position
-	liveAt    uint64 // no event up to this position was left out of the current subscription
-	knownAt   uint64 // the current subscription sees every change up to this position
+	// By undeleted stream, until its events are handled. That takes another undelete if it was deleted again.
+	owed    map[string]*owedEvents
+	stored  []uint64 // the spans that the checkpoint has; that of an unfinished catch-up ends with 0
+	spans   []span
+	current span   // of the current or the next catch-up; its end is 0 until it has met a deletion
+	beganAt uint64 // the current subscription has started after this position
+	knownAt uint64 // the current subscription sees every change up to this position
 }
 
-type hiddenStream struct {
-	after  uint64 // events after this position may have been left out
-	owedTo uint64 // the stream was undeleted, and a later session must finish its events up to this position
+type owedEvents struct {
+	span
+	undeletedAt uint64
 }
 
 // resume prepares for a subscription that starts after the position done.
 func (h *hiddenStreams) resume(done, knownAt uint64) {
-	if h.streams == nil {
-		h.streams = map[string]*hiddenStream{}
+	if h.owed == nil {
+		h.owed = map[string]*owedEvents{}
 	}
-	maps.DeleteFunc(h.streams, func(_ string, s *hiddenStream) bool { return s.after >= done })
-	h.current = span{done, 0}
-	if len(h.stored) == 2 {
-		h.current = span{min(h.stored[0], done), h.stored[1]}
+	maps.DeleteFunc(h.owed, func(_ string, owed *owedEvents) bool { return owed.after >= done })
+	h.spans, h.current, h.beganAt, h.knownAt = nil, span{done, 0}, done, knownAt
+	for i := 0; i+1 < len(h.stored) && h.stored[i] < done; i += 2 {
+		if after, to := h.stored[i], h.stored[i+1]; to == 0 || to > done {
+			h.current = span{after, done}
+		} else {
+			h.spans = append(h.spans, span{after, to})
+		}
 	}
-	h.inherited, h.beganAt, h.liveAt, h.knownAt = h.current, done, h.current.after, knownAt
 }
 
-// trackHidden takes note of a batch before its events are handled, so that the checkpoint never passes an event outside
-// of the stored span.
-func (r *consumerRun) trackHidden(ctx context.Context, batch Batch) error {
-	h := &r.hidden
-	if change := batch.Lifecycle; change != nil {
-		var err error
-		switch change.Kind {
-		case Deleted:
-			err = r.noteDeletion(ctx, change.Stream, batch)
-		case Undeleted:
-			err = r.handleUndeleted(ctx, change.Stream, batch.Position)
-		case Tombstoned:
-			delete(h.streams, change.Stream)
+// noteBatch returns what the checkpoint must have before it passes the batch.
+func (h *hiddenStreams) noteBatch(batch Batch) []uint64 {
+	if batch.Live {
+		if h.current.to > 0 {
+			h.spans = append(h.spans, h.current)
 		}
-		if err != nil {
+		if len(h.spans) >= spansMax {
+			h.spans = slices.Replace(h.spans, 0, 2, span{h.spans[0].after, h.spans[1].to})
+		}
+		h.current = span{batch.Position, 0}
+	} else if batch.Lifecycle != nil && batch.Lifecycle.Kind == Deleted {
+		h.current.to = batch.Position
+	}
+	wanted := []uint64{}
+	for _, s := range h.spans {
+		wanted = append(wanted, s.after, s.to)
+	}
+	if !batch.Live {
+		wanted = append(wanted, h.current.after, 0)
+	}
+	return wanted
+}
+
+// trackHidden takes note of a batch before its events are handled.
+func (r *consumerRun) trackHidden(ctx context.Context, batch Batch) error {
+	if change := batch.Lifecycle; change != nil && change.Kind == Undeleted {
+		if err := r.noteUndelete(ctx, change.Stream, batch.Position); err != nil {
+			return err
+		}
+		if err := r.handleOwed(ctx, change.Stream); err != nil {
 			return err
 		}
 	}
-	if batch.Live {
-		h.liveAt = batch.Position
-	}
-	if batch.Live && h.current.to == 0 {
-		h.current.after = batch.Position
-		return r.storeHidden(ctx, []uint64{})
-	}
-	return r.storeHidden(ctx, []uint64{h.current.after, h.current.to})
+	return r.storeHidden(ctx, r.hidden.noteBatch(batch))
 }
 
-func (r *consumerRun) noteDeletion(ctx context.Context, stream string, batch Batch) error {
-	h := &r.hidden
-	if h.streams[stream] == nil && !batch.Live {
-		h.streams[stream] = &hiddenStream{after: h.liveAt}
-	} else if h.streams[stream] == nil && h.inherited.to > 0 {
-		h.streams[stream] = &hiddenStream{after: batch.Position}
-	}
-	if batch.Live || batch.Position <= h.current.to {
-		return nil
-	}
-	var page struct{ Head uint64 } // the head also covers the next deletions
-	err := r.client.doInto(ctx, call{method: MethodReadAll, params: Params{"query": r.Query, "limit": 1, "consistency": "linearizable"}}, &page)
-	if err == nil {
-		h.current.to = max(batch.Position, page.Head)
-	}
-	return err
-}
-
-func (r *consumerRun) handleUndeleted(ctx context.Context, stream string, position uint64) error {
-	h := &r.hidden
-	s := h.streams[stream]
-	if s == nil && h.inherited.to == 0 {
-		return nil
-	}
-	query := r.Query.Streams(stream)
-	if s == nil {
-		for _, err := range r.client.readBetween(ctx, query, h.inherited.to, position) {
-			return err // the stream was deleted after the span, while an earlier run was live
+// findDeletion returns the position of the deletion that was undone, or 0 if a node of release 1.3 does not show it.
+func (c *Client) findDeletion(ctx context.Context, stream string, undeletedAt uint64) (uint64, error) {
+	params := Params{"stream": "$stream-" + stream, "direction": "backward", "consistency": Params{"at_least": undeletedAt}}
+	for page, err := range c.pages(ctx, MethodReadStream, params, "") {
+		if errors.Is(err, ErrAccessDenied) {
+			break
+		} else if err != nil {
+			return 0, err
 		}
-		s = &hiddenStream{after: h.inherited.after}
-		h.streams[stream] = s
+		for _, record := range page.events {
+			if record.Type == "$deleted" && record.Position < undeletedAt {
+				return record.Position, nil
+			}
+		}
 	}
-	// After an undelete that precedes the subscription, the subscription has delivered its own part of the events.
-	if s.owedTo == 0 && position > h.knownAt {
-		s.owedTo = position
-	} else if s.owedTo == 0 {
-		s.owedTo = h.beganAt
+	return 0, nil
+}
+
+func (r *consumerRun) noteUndelete(ctx context.Context, stream string, position uint64) error {
+	h := &r.hidden
+	earlier := h.owed[stream]
+	if (earlier != nil && earlier.undeletedAt == position) || (len(h.spans) == 0 && h.current.to == 0) {
+		return nil
 	}
-	for event, err := range r.client.readBetween(ctx, query, s.after, s.owedTo) {
+	deletedAt, err := r.client.findDeletion(ctx, stream, position)
+	spans := append(slices.Clip(h.spans), h.current)
+	i := slices.IndexFunc(spans, func(s span) bool { return deletedAt == 0 || (s.after < deletedAt && deletedAt <= s.to) })
+	if err != nil || i < 0 {
+		return err
+	}
+	owed := &owedEvents{span{spans[i].after, position}, position}
+	if earlier != nil {
+		owed.after = min(owed.after, earlier.after)
+	}
+	if position <= h.knownAt { // the subscription has delivered its own part of the events
+		owed.to = h.beganAt
+	}
+	h.owed[stream] = owed
+	return nil
+}
+
+func (r *consumerRun) handleOwed(ctx context.Context, stream string) error {
+	owed := r.hidden.owed[stream]
+	if owed == nil {
+		return nil
+	}
+	before := owed.after
+	for event, err := range r.client.readBetween(ctx, r.Query.Streams(stream), owed.after, owed.to) {
 		if err == nil {
 			err = r.tend(ctx, false)
 		}
@@ -117,9 +139,11 @@ func (r *consumerRun) handleUndeleted(ctx context.Context, stream string, positi
 		if err != nil {
 			return err
 		}
-		s.after = event.Position
+		owed.after = event.Position
 	}
-	delete(h.streams, stream)
+	if owed.after > before || owed.after >= owed.to {
+		delete(r.hidden.owed, stream)
+	}
 	return nil
 }
 

@@ -66,6 +66,8 @@ static void make_item(struct pending_write *write, struct span consumer,
 	buffer_close(&text);
 }
 
+#define HIDDEN_POSITIONS_MAX 32u
+
 static bool get_hidden(struct request *request, struct span *hidden)
 {
 	uint32_t count = 0;
@@ -76,7 +78,8 @@ static bool get_hidden(struct request *request, struct span *hidden)
 	if (hidden->size == 0)
 		return true;
 	struct mp_reader reader = mp_reader_of(*hidden);
-	bool is_valid = mp_read_array(&reader, &count) && (count == 0 || count == 2);
+	bool is_valid =
+		mp_read_array(&reader, &count) && count % 2 == 0 && count <= HIDDEN_POSITIONS_MAX;
 
 	for (uint32_t i = 0; is_valid && i < count; i++)
 		is_valid = mp_read_whole(&reader, &position);
@@ -84,7 +87,7 @@ static bool get_hidden(struct request *request, struct span *hidden)
 		*hidden = span_of_string("\x90"); /* the shortest form */
 	return request_arg_check(request, "hidden",
 				 is_valid ? NULL
-					  : "must be an array of two positions, or an empty one");
+					  : "must be an array of up to 16 pairs of positions");
 }
 
 static bool make_put(struct pending_write *write)

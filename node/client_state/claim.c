@@ -414,6 +414,13 @@ static void decide(struct claim *claim)
 
 	if (changes_query(claim)) {
 		change_query(claim);
+	} else if (claim->delivers && claim->queries.stored.size == 0 && claim->position > 0) {
+		request_answer_invalid(
+			claim->write.request, "widen",
+			"cannot deliver the earlier events of a wider query, because no query is "
+			"stored for this consumer yet; run it once with its former query and "
+			"without 'widen', and then widen it");
+		write_end(&claim->write);
 	} else if (held && !own && is_running) {
 		answer_held(claim, until_ms);
 	} else if (own && !claim->releases && !stores_query(claim) &&

@@ -34,6 +34,13 @@ class ClaimTest(SharedCase):
         self.assertGreater(second["epoch"], first["epoch"])
         self.assert_held("b", "a")
 
+    def test_delivering_needs_a_stored_query(self) -> None:
+        self.client.call("checkpoint_put", {"consumer": self.consumer, "position": 7})
+        params = {"consumer": self.consumer, "holder": "a", "ttl_ms": 60_000, "query": "all"}
+        self.assert_error("INVALID_ARGUMENT", self.client, "claim", {**params, "widen": "deliver"}, argument="widen")
+        self.client.call("claim", params)
+        self.assertEqual(self.client.call("claim", {**params, "widen": "deliver"})["position"], 7)
+
     def test_a_wider_query_needs_widen_and_delivering_rewinds_past_the_former_one(self) -> None:
         def params(holder: str, query: Any, **more: Any) -> dict[str, Any]:
             return {"consumer": self.consumer, "holder": holder, "ttl_ms": 60_000, "query": query, **more}

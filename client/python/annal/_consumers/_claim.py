@@ -54,7 +54,7 @@ class Claim:
         self.passed: list[tuple[Query, int]] = []
         """Former queries, whose events up to those positions are done."""
         self.hidden: list[int] = []
-        """The checkpoint's range of events that may have been passed while they were deleted."""
+        """The checkpoint's ranges of events that may have been passed while they were deleted."""
         self._query = query
         # Only the first claim declares a change. Otherwise, two releases could take the claim from each other forever.
         self._change = {name: value for name, value in (("widen", widen), ("narrow", narrow)) if value}

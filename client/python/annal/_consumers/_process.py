@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .. import _errors as errors
-from .._events import Batch, Checkpoint, Event, Life, NewEvent
+from .._events import Batch, Checkpoint, Event, NewEvent
 from .._group_types import Output, Widen
 from .._query import Query, matches
 from .._read_models._replay import events_of
@@ -80,29 +80,25 @@ class Process(SingleConsumer):
         self._began_at = self.done
         self._known_at = max(self.epoch, self.io.machine.position) * self.io.machine.address.session
 
-    async def _take_life(self, life: Life, batch: Batch) -> None:
-        hidden = self._hidden
-        if life.what == "deleted":
-            hidden.note_deletion(life.stream, batch.position, batch.live)
-            if not batch.live and batch.position > hidden.to:  # the head also covers the next deletions
-                hidden.to = max(batch.position, await self.store.head())
-        elif life.what == "undeleted" and hidden.may_lack(life.stream):
-            # After an earlier undelete, the subscription has delivered its own part of the events.
-            to = batch.position if batch.position > self._known_at else self._began_at
-            events = await events_of(self.store, self.query, [life.stream], batch.position)
-            for event in hidden.missed(life.stream, events):
-                attempt = 1
-                while event.position <= to and not self.stopping:
-                    await self._tend()
-                    if await self._handle(event, attempt):
-                        hidden.streams[life.stream] = event.position
-                        break
-                    attempt += 1
-        if life.what in ("undeleted", "tombstoned") and not self.stopping:
-            hidden.streams.pop(life.stream, None)
+    async def _take_undelete(self, stream: str, position: int) -> None:
+        # After an earlier undelete, the subscription has delivered its own part of the events.
+        to = position if position > self._known_at else self._began_at
+        owed = await self._hidden.note_undelete(self.store, stream, position, to)
+        if owed is None:
+            return
+        events = await events_of(self.store, self.query, [stream], position)
+        for event in events:
+            attempt = 1
+            while owed.after < event.position <= owed.to and not self.stopping:
+                await self._tend()
+                if await self._handle(event, attempt):
+                    owed = self._hidden.owed[stream] = owed._replace(after=event.position)
+                attempt += 1
+        if events and not self.stopping:
+            del self._hidden.owed[stream]
 
     async def _store_hidden(self, wanted: list[int]) -> None:
-        """Store the range before the checkpoint can pass an event in it."""
+        """Store the ranges before the checkpoint can pass an event in them."""
         while wanted != self._hidden.stored:
             request = {**Checkpoint(self.name, self.stored, self.epoch, self.stored).to_wire(), "hidden": wanted}
             try:
@@ -125,13 +121,13 @@ class Process(SingleConsumer):
         )
 
     async def _take(self, batch: Batch) -> None:
-        if batch.life:
-            await self._take_life(batch.life, batch)
+        life = batch.life
+        if life and life.what == "undeleted":
+            await self._take_undelete(life.stream, batch.position)
             if self.stopping:
                 return
-        if batch.live:
-            self._hidden.note_live(batch.position)
-        await self._store_hidden(self._hidden.range(batch.live))
+        is_deletion = life is not None and life.what == "deleted"
+        await self._store_hidden(self._hidden.note_batch(batch.position, batch.live, is_deletion))
         if any(self.done < until for _, until in self.claim.passed):
             batch = Batch([event for event in batch if not self._was_passed(event)], batch.position, batch.live)
         size = self.batch

@@ -51,7 +51,7 @@ export class Claim {
   change: { widen?: "deliver" | "skip"; narrow?: true } = {};
   /** Former queries, whose events up to those positions are done. */
   passed: { query: Query; until: number }[] = [];
-  /** The checkpoint's range of events that may have been passed while they were deleted. */
+  /** The checkpoint's ranges of events that may have been passed while they were deleted. */
   hidden: number[] = [];
   private readonly holder = newHolder();
   private held = false;

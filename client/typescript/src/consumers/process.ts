@@ -23,7 +23,7 @@ import {
   Unauthenticated,
   Unavailable,
 } from "../errors.js";
-import { type Batch, checkpointToWire, type Life, type Made, type NewCheckpoint, type StoredEvent } from "../events.js";
+import { type Batch, checkpointToWire, type Made, type NewCheckpoint, type StoredEvent } from "../events.js";
 import { matches, type Query } from "../query.js";
 import { eventsOf } from "../read-models/replay.js";
 import { Consumer, type ConsumerOptions } from "./consumer.js";
@@ -148,24 +148,19 @@ export class Process extends Consumer {
     return this.done;
   }
 
-  private async takeLife({ what, stream }: Life, position: number, live: boolean): Promise<void> {
-    const { hidden } = this;
-    if (what === "deleted") hidden.noteDeletion(stream, position, live);
-    // The head also covers the next deletions.
-    if (what === "deleted" && !live && position > hidden.to)
-      hidden.to = Math.max(position, await this.persist(() => this.client.head()));
-    if (what === "undeleted" && hidden.mayLack(stream)) {
-      // After an earlier undelete, the subscription has delivered its own part of the events.
-      const to = position > this.knownAt ? position : this.beganAt;
-      const events = await this.persist(() => eventsOf(this.client, this.query, [stream], position));
-      for (const event of hidden.missed(stream, events)) {
-        if (event.position > to) continue;
-        await this.checkIn();
-        await this.handle(event);
-        hidden.streams.set(stream, event.position);
-      }
+  private async takeUndelete(stream: string, position: number): Promise<void> {
+    // After an earlier undelete, the subscription has delivered its own part of the events.
+    const to = position > this.knownAt ? position : this.beganAt;
+    const owed = await this.persist(() => this.hidden.noteUndelete(this.client, stream, position, to));
+    if (!owed) return;
+    const events = await this.persist(() => eventsOf(this.client, this.query, [stream], position));
+    for (const event of events) {
+      if (event.position <= owed.after || event.position > owed.to) continue;
+      await this.checkIn();
+      await this.handle(event);
+      owed.after = event.position;
     }
-    if (what === "undeleted" || what === "tombstoned") hidden.streams.delete(stream);
+    if (events.length > 0) this.hidden.owed.delete(stream);
   }
 
   /** Stores the range before the checkpoint can pass an event in it. */
@@ -196,9 +191,8 @@ export class Process extends Consumer {
   protected async take({ events: all, life, live, position }: Batch): Promise<void> {
     let size = this.batch;
     this.results.clear();
-    if (life) await this.takeLife(life, position, live);
-    if (live) this.hidden.noteLive(position);
-    await this.storeHidden(this.hidden.range(live));
+    if (life?.what === "undeleted") await this.takeUndelete(life.stream, position);
+    await this.storeHidden(this.hidden.noteBatch(position, live, life?.what === "deleted"));
     const events = this.claim.passed.length > 0 ? all.filter((event) => !this.wasPassed(event)) : all;
     this.batchEnd = { event: events.at(-1)?.position ?? 0, batch: position };
     for (const [index, event] of events.entries()) {
