@@ -1,6 +1,7 @@
 """The Python client's tests that need other packages: pydantic, FastAPI, psycopg with PostgreSQL, build and pip."""
 
 import email
+import enum
 import glob
 import os
 import re
@@ -9,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from unittest import mock
 
@@ -84,6 +85,15 @@ class Pydantic(NodeCase):
         for text in at, at.isoformat():
             self.assertRaisesRegex(ValueError, "slot:2030-01-01T00:00:00Z", book, text)
         self.assertEqual(book("2030-01-01T00:00:00Z").version, 1)
+
+    def test_a_query_with_pythons_spelling_of_a_converted_value_is_rejected(self):
+        room, color = pydantic.RootModel[str]("r1"), enum.Enum("Color", {"BLUE": "blue"}).BLUE
+        for value in room, color, timedelta(hours=9):
+            kind = pydantic.create_model("T", at=(type(value), ...), __config__={"use_enum_values": True})
+            store = self.connect(types=[kind], tags={kind: annal.Tag("data.at", "slot:")})
+            made = new(self.stream, kind(at=value))
+            with self.assertRaisesRegex(ValueError, "declared tag"):
+                store.decide(annal.query(tags=f"slot:{value}"), lambda _, made=made: made)
 
     def test_a_model_that_would_be_read_back_changed_is_rejected(self):
         def append(annotation, value, field=..., **config):

@@ -113,11 +113,17 @@ def from_bytes(value: bytes, owner: object, what: str) -> Any:
 
 
 def leaves(value: Any) -> Iterator[Any]:
-    """Yield the values inside collections, dataclasses and pydantic models."""
+    """Yield the values inside collections, dataclasses and pydantic models, as the application may have given them."""
     kind: type = type(value)
     names = _field_names(kind)
     if names is not None:
         parts: Iterable[Any] = (getattr(value, name, None) for name in names)
+        if getattr(kind, "__pydantic_root_model__", False):
+            yield value
+        if getattr(kind, "model_config", {}).get("use_enum_values"):
+            for name, field in value.__pydantic_fields__.items():
+                for one in (field.annotation, *get_args(field.annotation)):
+                    yield from (m for m in one if m.value == getattr(value, name)) if isinstance(one, EnumMeta) else ()
     elif isinstance(value, (Mapping, list, tuple, Set)):
         parts = value.values() if isinstance(value, Mapping) else value
     else:

@@ -124,6 +124,8 @@ def type_of(event: Mapping[str, Any]) -> str:
 
 def _stored_texts(value: Any) -> list[str]:
     """Return how JSON may spell a value in a tag. pydantic writes UTC as Z, and a dataclass as +00:00."""
+    if getattr(value, "__pydantic_root_model__", False):
+        value = value.root
     try:
         stored = to_json(value)
     except TypeError:  # only its type's codec knows how it is stored
@@ -142,11 +144,11 @@ def check_spelling(prefixes: Collection[str], queried: Collection[str], tags: Co
             if value is None or type(value) in (str, int, float, bytes):
                 continue
             stored = [prefix + text for text in _stored_texts(value)]
-            right = [tag for tag in stored if tag in tags] or stored
+            right = [tag for tag in stored if tag in tags] or stored or [tag for tag in tags if tag.startswith(prefix)]
             if not right or any(tag in queried for tag in right):
                 continue
             for tag in missed & {f"{prefix}{value}", f"{prefix}{value!s}", f"{prefix}{value!r}", *stored}:
-                fix = "use that spelling" if len(stored) > 1 else f"form the tag with tag_of({prefix!r}, value)"
+                fix = "use that spelling" if len(stored) != 1 else f"form the tag with tag_of({prefix!r}, value)"
                 raise ValueError(
                     f"the query has the tag {tag!r}, but the declared tag is {right[0]!r}, so the query would miss such"
                     f" events; {fix}"
