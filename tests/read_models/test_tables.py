@@ -328,6 +328,12 @@ class Tables:
         self.run_release(query={"tags": self.name, "types": "Noted"})
         self.assert_stops("no longer matches earlier events", query={"tags": self.name, "types": "Other"})
 
+    def test_a_narrower_query_does_not_leave_the_rows_of_a_waiting_removal(self):
+        self.store.append(annal.new(f"Retired{self.name}-1", "Noted", {"text": "a"}, tags=self.name))
+        self.run_release()
+        self.store.stream_delete(f"Retired{self.name}-1")
+        self.assert_stops("removed at position", query={"tags": self.name, "categories": self.name})
+
     def test_a_model_stops_when_an_earlier_event_gains_its_tag(self):
         def add_tags(prefix):
             rule = {"types": [self.name], "field": "data.owner", "prefix": prefix}
@@ -560,7 +566,10 @@ class PostgresTables:
     def test_a_setting_that_no_transaction_can_repeat_is_rejected(self):
         function = "CREATE FUNCTION f() RETURNS text LANGUAGE sql AS $$ SELECT set_config('a.b', 'c', false) $$"
         block = "DO $$ BEGIN SET timezone = 'UTC'; END $$"
-        for setting in block, f"{function}; SELECT f()", "SET default_transaction_read_only = off":
+        commented = "DO $$ BEGIN -- for reports\n SET timezone = 'UTC'; END $$"
+        dynamic = "DO $$ BEGIN EXECUTE $x$SET timezone = 'UTC'$x$; END $$"
+        self.run_release(schema=SCHEMA + "DO $$ BEGIN EXECUTE 'ALTER TABLE ' || 'notes' || ' SET (fillfactor = 90)'; END $$")
+        for setting in block, commented, dynamic, f"{function}; SELECT f()", "SET default_transaction_read_only = off":
             self.assert_stops("makes a setting", schema=SCHEMA + setting)
 
     def test_a_value_under_an_exclusion_constraint_can_pass_to_another_stream(self):

@@ -3,14 +3,16 @@ or after earlier events have gained tags."""
 
 import math
 import struct
+from contextlib import aclosing
 
 import msgpack  # type: ignore
 
 from .. import _errors as errors
 from .._consumers._consumer import Restart, current, describe
-from .._query import matches
+from .._query import Query, matches
 from ._bookmark import Bookmark, Scope
 from ._model_contract import NeedsRebuild
+from ._replay import widened
 lazy from ._read_model import Projection
 
 TAGGINGS = "$taggings"
@@ -80,8 +82,26 @@ class Gaps:
                 if not matches(self.query, event.stream, event.stored_type, event.tags):
                     return f"{problem} earlier events, such as {describe(event)}; {self._rebuild} to remove their rows"
                 self._check_stop()
+            if removed_at := await self._find_unseen_removal(scope.query, position):
+                return f"{problem} the events that were removed at position {removed_at}; {self._rebuild}"
         except errors.AccessDenied:
             return f"{problem} streams that this account cannot read; {self._rebuild} to remove their rows"
+        return None
+
+    async def _find_unseen_removal(self, former: Query, position: int) -> int | None:
+        """Return the position of a waiting removal in a stream that only the former query selects."""
+        selected = widened(self.query)
+        if Scope(selected).includes(widened(former)):
+            return None
+        batches = self.store.follow(former, after=position, life=True)
+        async with aclosing(batches):  # type: ignore[type-var]
+            async for batch in batches:
+                life = batch.life
+                if life and (life.what == "erased" or not matches(selected, life.stream, "", [])):
+                    return batch.position
+                if batch.live:
+                    break
+                self._check_stop()
         return None
 
     async def _count_taggings(self, position: int) -> int:
@@ -91,7 +111,7 @@ class Gaps:
                 return tagging.version
         return 0
 
-    async def check_taggings(self, position: int) -> None:
+    async def check_taggings(self, position: int, is_subscribed: bool = False) -> None:
         """Raise NeedsRebuild if an event up to this position matches the query only since it has gained a tag."""
         if self.taggings is None:
             return
@@ -108,5 +128,7 @@ class Gaps:
                             f"the query of read model '{self.owner.name}' now matches earlier events that have gained"
                             f" a tag, such as {describe(event)}; {self._rebuild} when all tags are added"
                         )
+            if is_subscribed and had and max(had) > position:
+                raise Restart  # the subscription may hold pages from before the tagging
             self.taggings = record.version
             self._check_stop()

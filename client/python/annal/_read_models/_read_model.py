@@ -108,7 +108,7 @@ class Projection(SingleConsumer):
             _forks.guard(self._sql, is_async=self.io.suspends)
         self._uses_threads = self.io.suspends and self._sql.uses_threads()
         self.model = model
-        self._scope = Scope(query, self._sql.table_names() or None)
+        self._scope = Scope(query, self._sql.scope_tables())
         self._gaps = Gaps(self, self._scope)
         self.is_unclaimed = False  # it keeps its own database current, while another instance holds the claim
         self._neglected: tuple[str | None, float] | None = None  # a bookmark that lags, and when it was first seen
@@ -511,7 +511,7 @@ class Projection(SingleConsumer):
         if bookmark != self._bookmark:
             raise _changed(bookmark)
         with suppress(errors.Unavailable, errors.AccessDenied):
-            await self._gaps.check_taggings(self.done)
+            await self._gaps.check_taggings(self.done, is_subscribed=True)
 
     def _moved(self, position: int) -> Restart:
         return super()._moved(position) if position else Restart()  # a rebuild sets the checkpoint to 0

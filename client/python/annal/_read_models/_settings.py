@@ -15,10 +15,13 @@ SET_CONFIG = re.compile(r"(SELECT\s+(?:pg_catalog\.)?set_config\s*\([^()]*,\s*)f
 # These take effect before a transaction's first statement, or cannot be repeated on their own.
 UNREPEATABLE = re.compile(r"SET\s+(SESSION\s+)?(CHARACTERISTICS\b|default_transaction_)|RESET\s+ALL\b", FLAGS)
 NESTED = re.compile(
-    r"\bset_config\s*\((?![^()]*,\s*true\s*\))|(?:[;']|\b(?:BEGIN|THEN|ELSE|LOOP))\s*SET\s++(?!LOCAL\b|CONSTRAINTS\b)",
+    r"\bset_config\s*\((?!(?:[^()]|\([^()]*\))*,\s*true\s*\))"
+    r"|(?:;|\bEXECUTE\s+(?:format\s*\(\s*)?(?:'|\$\w*\$)|\bAS\s+(?:'|\$\w*\$)|\b(?:BEGIN|THEN|ELSE|LOOP))"
+    r"\s*SET\s++(?!LOCAL\b|CONSTRAINTS\b)",
     FLAGS,
 )
-RUNS_CODE = re.compile(r"(DO|SELECT|WITH|CALL)\b", FLAGS)
+COMMENT = re.compile(r"--.*|/\*[\s\S]*?\*/")
+RUNS_CODE = re.compile(r"(DO|SELECT|WITH|CALL|INSERT\b[\s\S]*\bSELECT)\b", FLAGS)
 ROUTINE = re.compile(r"CREATE\s+(OR\s+REPLACE\s+)?(FUNCTION|PROCEDURE)\b", FLAGS)
 SEARCH_PATH = re.compile(r"SET LOCAL (search_path|SCHEMA)\b|SELECT[^']*'search_path'", FLAGS)
 
@@ -38,7 +41,8 @@ def _for_transaction(text: str, code: str, may_be_called: bool) -> str | None:
             return f"SET LOCAL {found[1]} {'DEFAULT' if len(found[1].split()) > 1 else 'TO DEFAULT'}"
         if found := SET_CONFIG.fullmatch(code):
             return f"{text[: found.end(1)]}true{text[found.start(2) :]}"
-        if not ((RUNS_CODE.match(code) or (may_be_called and ROUTINE.match(code))) and NESTED.search(text)):
+        may_run = RUNS_CODE.match(code) or (may_be_called and ROUTINE.match(code))
+        if not (may_run and NESTED.search(COMMENT.sub(" ", text))):
             return None
     raise ValueError(
         f"`schema` makes a setting that a new connection would lack, in {' '.join(text.split())[:80]!r}; use a plain"

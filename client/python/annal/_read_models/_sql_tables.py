@@ -283,6 +283,10 @@ class Tables:
     def table_names(self) -> list[str]:
         return sorted({full_name(table) for table in self.model.tables})
 
+    def scope_tables(self) -> list[str] | None:
+        """Return the tables that the model lists, or else those that its schema creates."""
+        return self.table_names() or sorted(set(map(full_name, self._created_tables()))) or None
+
     def streams_to_reset(self) -> Script[dict[str | None, str]]:
         """Return each value of the column `stream` that the default reset() deletes, with a table that has it."""
         found = {}

@@ -8,7 +8,7 @@ from os import PathLike
 from typing import Any
 
 from .. import _clock
-from ._database_errors import Locked, LostTables, has_sqlite_code, violated_key
+from ._database_errors import InvalidTable, Locked, LostTables, has_sqlite_code, violated_key
 from ._sql_tables import COMMENT, Script, Statement, Tables, bare, inherited_connections, quoted
 
 WAL_MARK = "annal_temporary_wal"  # a view, which records that a model has turned on WAL mode, and not the application
@@ -44,6 +44,12 @@ AND sql NOT LIKE '%fts4aux%' AND sql NOT LIKE '%fts3tokenize%'"""
 CONTENT = re.compile(r"""\bcontent\s*=\s*['"]?(\w*)""", re.IGNORECASE)
 
 
+def _inode_of(path: str) -> int | None:
+    with suppress(OSError):
+        return os.stat(path).st_ino
+    return None
+
+
 class SqliteTables(Tables):
     _parameter = "?"
     _no_values = ()
@@ -54,6 +60,7 @@ class SqliteTables(Tables):
     _is_running = False
     _only_reads = False  # in a forked child, until that runs or rebuilds the model
     _has_stale_locks = False  # SQLite believes that this process holds the locks of its parent's transaction
+    _inherited_log: int | None = None  # the write-ahead log at the fork, which the parent removes when it closes
 
     # ---- the connection ----
 
@@ -84,7 +91,7 @@ class SqliteTables(Tables):
         if self.belongs_to_parent():
             inherited_connections.append(database)
             self.model.database = self.connect(path)
-            self._only_reads = True
+            self._only_reads, self._inherited_log = True, _inode_of(f"{path}-wal")
             self._has_stale_locks |= was_in_use
             if self._has_stale_locks:  # a wait for such a lock would outlast the caller's timeout
                 self.model.database.execute("PRAGMA busy_timeout = 0")
@@ -181,6 +188,11 @@ class SqliteTables(Tables):
         self.enter_process()
         if self._only_reads and self.is_rebuilding:
             self._allow_writes()
+        if self._inherited_log and self._inherited_log != _inode_of(f"{self._opened[1]}-wal") and not self._only_reads:
+            raise InvalidTable(
+                f"read model '{self.name}' cannot write, because the process that forked this one has closed its"
+                " database; create and run the model after the fork"
+            )
         if not self._only_reads:
             self._ensure_set_up(may_wait=False)
         with self._unless_locked():

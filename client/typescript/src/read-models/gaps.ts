@@ -16,6 +16,12 @@ const TAGGED_EVENT_BYTES = 3; // in a tagging: the event's offset, and how many 
 
 const queryOf = ({ items }: Scope) => queryFromWire(items.length > 0 ? items : "all");
 
+/** Returns the scope without its types and tags. */
+function wholeStreams(scope: Scope): Scope {
+  const items = scope.items.map(({ types: _types, tags: _tags, ...streams }) => streams);
+  return { ...scope, items: items.every((item) => Object.keys(item).length > 0) ? items : [] };
+}
+
 /** Returns how many tags each event had before a tagging, by position in ascending order. */
 function formerTagCounts(data: Uint8Array): Map<number, number> {
   const { from, had } = unpack(Buffer.from(data), 0) as { from: number; had: Uint8Array };
@@ -89,11 +95,25 @@ export class Gaps {
         if (!matches(this.query, event)) return problem(`earlier events, such as ${describeEvent(event)}`);
         checkEnd();
       }
-      return undefined;
+      const removedAt = await this.findUnseenRemoval(scope, position, checkEnd);
+      return removedAt === undefined ? undefined : problem(`the events that were removed at position ${removedAt}`);
     } catch (error) {
       if (error instanceof AccessDenied) return problem("streams that this account cannot read");
       throw error;
     }
+  }
+
+  /** Returns the position of a waiting removal in a stream that only the former query selects. */
+  private async findUnseenRemoval(former: Scope, after: number, checkEnd: () => void): Promise<number | undefined> {
+    const selected = wholeStreams(this.scope);
+    if (includes(selected.items, wholeStreams(former).items)) return undefined;
+    for await (const { life, live, position } of this.client.follow(queryOf(former), { after, life: true })) {
+      if (life?.what === "erased") return position;
+      if (life && !matches(queryOf(selected), { stream: life.stream, type: "", tags: [] })) return position;
+      if (live) break;
+      checkEnd();
+    }
+    return undefined;
   }
 
   /** Returns the number of taggings up to this position, or of all if it is 0. */
@@ -103,8 +123,11 @@ export class Gaps {
     return 0;
   }
 
-  /** Describes an event up to this position that matches the query only since it has gained a tag. */
-  async findTagged(position: number, checkEnd: () => void): Promise<string | undefined> {
+  /**
+   * Describes an event up to this position that matches the query only since it has gained a tag. `subscribeAgain`
+   * throws. It is called if later events were tagged, because a subscription may hold pages from before that.
+   */
+  async findTagged(position: number, checkEnd: () => void, subscribeAgain?: () => void): Promise<string | undefined> {
     if (this.taggings === undefined) return undefined;
     const { client, query } = this;
     for await (const record of client.read(TAGGINGS, { after: this.taggings })) {
@@ -117,6 +140,7 @@ export class Gaps {
         const missed = `earlier events that have gained a tag, such as ${describeEvent(event)}`;
         return `the query of read model '${this.name}' now matches ${missed}; ${this.rebuild} when all tags are added`;
       }
+      if (tagged.length < had.size) subscribeAgain?.();
       this.taggings = record.version;
       checkEnd();
     }

@@ -118,7 +118,7 @@ export class ReadModelConsumer extends Consumer {
     if (lazy) throw new TypeError(`${lazy}() of read model '${name}' is a generator, so it would never run`);
     this.sql = model instanceof SqlModel ? model : undefined;
     const wire = queryToWire(query);
-    const tables = this.sql?.tables.length ? this.sql.tableNames : undefined;
+    const tables = this.sql?.scopeTables;
     this.scope = { items: wire === "all" ? [] : JSON.parse(JSON.stringify(wire)), tables };
     this.gaps = new Gaps(client, name, query, this.scope);
     this.sql?.register(name, this.scope.items, (waitedMs) => this.whileLocked(waitedMs));
@@ -675,7 +675,11 @@ export class ReadModelConsumer extends Consumer {
     const bookmark = await this.storedBookmark().catch(() => this.bookmark);
     if (bookmark !== this.bookmark) this.startOver();
     const tagged = await this.gaps
-      .findTagged(this.done, () => this.checkStop())
+      .findTagged(
+        this.done,
+        () => this.checkStop(),
+        () => this.startOver(),
+      )
       .catch((error) => {
         if (!(error instanceof Unavailable || error instanceof AccessDenied)) throw error;
       });

@@ -12,9 +12,11 @@ const RESET = /^RESET\s+(TIME\s+ZONE|SESSION\s+AUTHORIZATION|[\w."]+)/i;
 const SET_CONFIG = /^(SELECT\s+(?:pg_catalog\.)?set_config\s*\([^()]*,\s*)false\s*\)\s*$/i;
 // These take effect before a transaction's first statement, or cannot be repeated on their own.
 const UNREPEATABLE = /^(SET\s+(SESSION\s+)?(CHARACTERISTICS\b|default_transaction_)|RESET\s+ALL\b)/i;
-const NESTED =
-  /\bset_config\s*\((?![^()]*,\s*true\s*\))|(?:[;']|\b(?:BEGIN|THEN|ELSE|LOOP))\s*SET\s+(?!\s|LOCAL\b|CONSTRAINTS\b)/i;
-const RUNS_CODE = /^(DO|SELECT|WITH|CALL)\b/i;
+const NESTED_CALL = /\bset_config\s*\((?!(?:[^()]|\([^()]*\))*,\s*true\s*\))/i;
+const NESTED_SET =
+  /(?:;|\b(?:EXECUTE\s+(?:format\s*\(\s*)?|AS\s+)(?:'|\$\w*\$)|\b(?:BEGIN|THEN|ELSE|LOOP))\s*SET\s+(?!\s|LOCAL\b|CONSTRAINTS\b)/i;
+const COMMENT = /--.*|\/\*[\s\S]*?\*\//g;
+const RUNS_CODE = /^(DO|SELECT|WITH|CALL|INSERT\b[\s\S]*\bSELECT)\b/i;
 const ROUTINE = /^CREATE\s+(OR\s+REPLACE\s+)?(FUNCTION|PROCEDURE)\b/i;
 const SEARCH_PATH = /^(SET LOCAL (search_path|SCHEMA)\b|SELECT[^']*'search_path')/i;
 
@@ -34,7 +36,9 @@ function forTransaction(text: string, code: string, mayBeCalled: boolean): strin
     if (set) return `SET LOCAL ${text.slice(set.length)}`;
     if (reset) return `SET LOCAL ${reset} ${/\s/.test(reset) ? "DEFAULT" : "TO DEFAULT"}`;
     if (call) return `${text.slice(0, call.length)}true${text.slice(call.length + "false".length)}`;
-    if (!((RUNS_CODE.test(code) || (mayBeCalled && ROUTINE.test(code))) && NESTED.test(text))) return undefined;
+    const mayRun = RUNS_CODE.test(code) || (mayBeCalled && ROUTINE.test(code));
+    const body = text.replace(COMMENT, " ");
+    if (!(mayRun && (NESTED_CALL.test(body) || NESTED_SET.test(body)))) return undefined;
   }
   throw new TypeError(
     `\`schema\` makes a setting that a new connection would lack, in '${text.replace(/\s+/g, " ").slice(0, 80)}'; ` +

@@ -219,6 +219,13 @@ export abstract class SqlModel<Transaction, Event> implements ReadModel<Transact
     warn(problem);
   }
 
+  /** The tables that the model keeps up to date: those that it lists, or else those that its schema creates. */
+  get scopeTables(): string[] | undefined {
+    const names =
+      this.tables.length > 0 ? this.tableNames : [...new Set(createdTables(this.schema).map(fullName))].sort();
+    return names.length > 0 ? names : undefined;
+  }
+
   get tableNames(): string[] {
     return [...new Set(this.tables.map(fullName))].sort();
   }
