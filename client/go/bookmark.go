@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // unfinished replaces the bookmark during a transaction, so it remains if only a part of that is committed.
@@ -94,19 +95,63 @@ func (m *ReadModel) load(ctx context.Context, clusterID string) (string, bookmar
 	return text, b, err
 }
 
-// checkCovers fails if an event between the positions matches the query `part`, but not the query `whole`.
-func (c *Client) checkCovers(ctx context.Context, name string, whole, part Query, after, to uint64) error {
-	if whole.isNothing() || whole.key() == part.key() {
+// checkCovers fails if an event between the positions matches the query `part`, but not the query `whole`. It advances
+// `after` as it goes.
+func (c *Client) checkCovers(ctx context.Context, name string, whole, part Query, after *uint64, to uint64) error {
+	if whole.isNothing() || whole.includes(part) {
 		return nil
 	}
-	for event, err := range c.readBetween(ctx, part, after, to) {
+	for event, err := range c.readBetween(ctx, part, *after, to) {
 		if err != nil {
 			return err
 		} else if !whole.matches(event) {
 			return needsRebuild(name, "has run with another query, and only one of the two matches the event at position %d", event.Position)
 		}
+		*after = event.Position
 	}
+	*after = max(*after, to)
 	return nil
+}
+
+// checkRemovals fails if a removal is waiting in a stream that only the bookmark's query selects.
+func (c *Client) checkRemovals(ctx context.Context, name string, b bookmark, query Query) error {
+	selected := query.wholeStreams()
+	if b.position == 0 || selected.includes(b.query.wholeStreams()) {
+		return nil
+	}
+	s := c.newSubscription("query", b.query, readOptions{after: b.position})
+	defer s.disconnect()
+	for {
+		batch, err := s.next(ctx, nil)
+		if change := batch.Lifecycle; change != nil && (change.Kind == Erased || !selected.matches(Event{Stream: change.Stream})) {
+			return needsRebuild(name, "has run with a wider query, and has not applied the removal at position %d", batch.Position)
+		} else if err != nil || batch.Live {
+			return err
+		}
+	}
+}
+
+// wholeStreams returns the query without its types and tags.
+func (q Query) wholeStreams() Query {
+	return q.narrow(func(f *filter) bool {
+		f.Types, f.Tags = nil, nil
+		return true
+	})
+}
+
+// includes reports whether q has each filter of the other query, as it is or with looser parts.
+func (q Query) includes(other Query) bool {
+	covers := func(wide, narrow []string) bool { return wide == nil || (narrow != nil && hasAll(wide, narrow)) }
+	return !slices.ContainsFunc(other.filters, func(n filter) bool {
+		return !slices.ContainsFunc(q.filters, func(w filter) bool {
+			return covers(w.Types, n.Types) && covers(w.Streams, n.Streams) && covers(w.Categories, n.Categories) &&
+				hasAll(n.Tags, w.Tags) && strings.HasPrefix(n.StreamPrefix, w.StreamPrefix)
+		})
+	})
+}
+
+func hasAll(list, names []string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(list, name) })
 }
 
 // checkTaggings fails if an event that the model has passed matches its query only since it has gained a tag. It

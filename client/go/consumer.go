@@ -124,6 +124,10 @@ func (r *consumerRun) run(ctx context.Context) error {
 			r.log.Warn("annal: the handler failed; retrying", "position", failure.Position, "attempt", r.failures, "error", failure.Err)
 			r.store(ctx, farewellWait)
 			r.report(err)
+			if r.model != nil && errors.Is(err, ErrUnavailable) && delay > claimDuration/10 {
+				// Another instance may be able to reach the database.
+				r.client.tell(MethodRelease, Params{"consumer": r.Name, "holder": r.holder})
+			}
 			// The retry reads the event again in a new session, because the event may be erased during the delay.
 			r.client.sleep(ctx, delay)
 		case ctx.Err() != nil || err == errResume:

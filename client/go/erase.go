@@ -70,6 +70,16 @@ func AllowTagCopies() ErasureOption { return setting("allow_tag_copies", true) }
 // AllowAbsent accepts events that lack a path of the mask.
 func AllowAbsent() MaskOption { return maskOnly(setting("allow_absent", true)) }
 
+// EraseTags also removes all tags of the masked events, so that conditions no longer match them.
+func EraseTags() MaskOption {
+	return maskOnly(func(e *erasure) { e.fields = append(e.fields, "tags") })
+}
+
+// Versions selects only these events of the query's single stream. It needs the grant erase only for that stream.
+func Versions(versions ...uint64) ErasureOption {
+	return setting("versions", append([]uint64{}, versions...))
+}
+
 // KeepData leaves the events' data as it is.
 func KeepData() EraseOption { return keeping("data") }
 
@@ -122,9 +132,9 @@ func (c *Client) Mask(ctx context.Context, query Query, placeholders map[string]
 	return c.erase(ctx, query, e, placeholders)
 }
 
-// newErasure sets allow_unverified, because a leader that lacks the checks rejects that parameter even if it is false.
+// newErasure sets allow_absent, because a leader that lacks the checks rejects that parameter even if it is false.
 func newErasure(fields []string, data any) *erasure {
-	return &erasure{Params{"until": uint64(math.MaxInt64), "allow_unverified": false}, fields, data}
+	return &erasure{Params{"until": uint64(math.MaxInt64), "allow_absent": false}, fields, data}
 }
 
 type erasureResponse struct {
@@ -137,7 +147,8 @@ type erasureResponse struct {
 	}
 }
 
-var optionNames = strings.NewReplacer("allow_absent", "annal.AllowAbsent()", "allow_tag_copies", "annal.AllowTagCopies()",
+var optionNames = strings.NewReplacer(`add "tags" to the fields to erase`, "erase the tags too, which for a mask takes annal.EraseTags()",
+	"allow_absent", "annal.AllowAbsent()", "allow_tag_copies", "annal.AllowTagCopies()",
 	"allow_state_loss", "annal.AllowStateLoss()", "allow_unverified", "annal.AllowUnverified()", "keep_snapshots", "annal.KeepSnapshots()")
 
 func (c *Client) erase(ctx context.Context, query Query, e *erasure, mask map[string]any) (Erasure, error) {
@@ -145,7 +156,16 @@ func (c *Client) erase(ctx context.Context, query Query, e *erasure, mask map[st
 	if err != nil || query.isNothing() {
 		return Erasure{}, err
 	}
-	e.params["query"], e.params["fields"] = query, e.fields
+	e.params["fields"] = e.fields
+	if versions, ok := e.params["versions"].([]uint64); !ok {
+		e.params["query"] = query
+	} else if f := query.filters[0]; len(f.Streams) != 1 || query.key() != Streams(f.Streams[0]).key() {
+		return Erasure{}, invalid("Versions needs a query of one stream, such as annal.Streams(name)")
+	} else if len(versions) == 0 {
+		return Erasure{}, nil
+	} else {
+		e.params["stream"] = f.Streams[0]
+	}
 	data, err := new(payloadEncoder).encode(e.data)
 	if err != nil {
 		return Erasure{}, invalid("cannot encode the replacement or mask: %w", err)
@@ -171,7 +191,9 @@ func (c *Client) erase(ctx context.Context, query Query, e *erasure, mask map[st
 func (c *Client) sendErasure(ctx context.Context, params Params, isDryRun bool) (r erasureResponse, err error) {
 	request := call{method: MethodErase, params: maps.Clone(params)}
 	request.params["dry_run"] = isDryRun
-	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+	if _, hasDeadline := ctx.Deadline(); params["query"] == nil {
+		delete(request.params, "until")
+	} else if !hasDeadline {
 		// This cheap read needs a quorum and the same grant, so an outage ends the call within the usual timeout.
 		probe := Params{"from": uint64(math.MaxUint32), "consistency": "linearizable"}
 		if err := c.Call(ctx, MethodErasureList, probe, nil); err != nil {

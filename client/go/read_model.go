@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -18,7 +19,8 @@ const (
 	Replay RemovalPlan = "replay"
 	// Refill empties the tables, and applies all events again. Queries see the old rows meanwhile.
 	Refill RemovalPlan = "refill"
-	// Forget calls the model's own function. After an undelete, the stream's events are then applied again.
+	// Forget calls the model's own function. After an undelete, that must delete the stream's rows, because its events
+	// are then applied again.
 	Forget RemovalPlan = "forget"
 )
 
@@ -165,14 +167,18 @@ func (m ReadModel) Wait(ctx context.Context, client *Client, position uint64) er
 	}
 }
 
+// A coverage is the position up to which one query has left out no event of another.
+type coverage struct {
+	sync.Mutex
+	position uint64
+}
+
 // checkAwaited fails if an instance with a narrower query has left out an event. It checks each event only once.
 func (c *Client) checkAwaited(ctx context.Context, m *ReadModel, b bookmark, position uint64) error {
 	key := [...]string{b.clusterID, b.query.key(), m.Query.key()}
-	stored, _ := c.covered.Load(key)
-	after, _ := stored.(uint64)
-	err := c.checkCovers(ctx, m.Name, b.query, m.Query, after, position)
-	if err == nil && position > after {
-		c.covered.Store(key, position)
-	}
-	return err
+	stored, _ := c.covered.LoadOrStore(key, &coverage{})
+	covered := stored.(*coverage)
+	covered.Lock() // concurrent waits share one check
+	defer covered.Unlock()
+	return c.checkCovers(ctx, m.Name, b.query, m.Query, &covered.position, position)
 }

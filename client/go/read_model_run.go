@@ -10,8 +10,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -19,11 +21,16 @@ import (
 
 const erasedGap = 50 // one read covers erased positions that are at most this far apart
 
-const startsMax = 10_000 // streams whose first replayed version a model remembers
+const replayedMax = 10_000 // streams whose last replay a model remembers
 
 var stallLimit = 30 * time.Second // without progress, after which an instance gives up its claim
 
 var errResume = errors.New("the read model continues from its stored bookmark")
+
+type replayed struct {
+	start uint64 // the first version that the stream's rows can reflect
+	asOf  uint64 // they reflect every erasure up to this position
+}
 
 type modelRun struct {
 	*ReadModel
@@ -32,9 +39,10 @@ type modelRun struct {
 	isPrepared bool
 	text       string // the stored bookmark
 	at         bookmark
-	refilledAt uint64            // the last refill has covered every change up to this position
-	starts     map[string]uint64 // by stream: the first version that its rows can reflect
-	steps      atomic.Uint64     // grows with each event, and about once per second between events
+	refilledAt uint64              // the last refill has covered every change up to this position
+	cleanUntil uint64              // the model has started empty, on a node that had every removal up to this position
+	replayed   map[string]replayed // by stream
+	steps      atomic.Uint64       // grows with each event, and about once per second between events
 }
 
 // failure returns an error of the database or the application as one that the consumer's policy applies to.
@@ -89,14 +97,20 @@ func (m *modelRun) resume(ctx context.Context, clusterID string, epoch uint64) e
 	}
 	text, b, err := m.load(ctx, clusterID)
 	if err == nil {
-		err = m.client.checkCovers(ctx, m.Name, b.query, m.Query, 0, b.position)
+		err = m.client.checkCovers(ctx, m.Name, b.query, m.Query, new(uint64(0)), b.position)
 	}
 	if err == nil {
-		err = m.client.checkCovers(ctx, m.Name, m.Query, b.query, 0, b.position)
+		err = m.client.checkCovers(ctx, m.Name, m.Query, b.query, new(uint64(0)), b.position)
+	}
+	if err == nil {
+		err = m.client.checkRemovals(ctx, m.Name, b, m.Query)
 	}
 	if err == nil {
 		m.text, m.at, m.refilledAt = text, bookmark{clusterID, epoch, b.position, m.Query, m.Tables, b.taggings}, 0
-		m.starts = map[string]uint64{}
+		m.replayed, m.cleanUntil = map[string]replayed{}, 0
+		if b.position == 0 {
+			m.cleanUntil = m.client.pool.sessionPosition()
+		}
 		_, err = m.client.checkTaggings(ctx, m.Name, &m.at)
 	}
 	return err
@@ -236,7 +250,9 @@ func (m *modelRun) take(ctx context.Context, batch Batch) error {
 }
 
 func (m *modelRun) apply(ctx context.Context, tx ModelTx, event Event) error {
-	if m.steps.Add(1); event.Erased && len(event.Data) == 0 && m.OnRemoval != Forget {
+	t := m.client.types.byName[event.Type]
+	needsData := t == nil || t.goType.Size() > 0
+	if m.steps.Add(1); event.Erased && len(event.Data) == 0 && needsData && m.OnRemoval != Forget {
 		return nil
 	} else if _, err := m.client.types.find(event.Type); err != nil {
 		return err
@@ -271,7 +287,8 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 		})
 	}
 	// A replay reads only the events that remain by then, so it also carries out the truncations that are still waiting.
-	if start, isKnown := m.starts[change.Stream]; isKnown && change.Kind == Truncated && change.Version <= start {
+	last, isKnown := m.replayed[change.Stream]
+	if position < m.cleanUntil || (isKnown && change.Kind == Truncated && change.Version <= last.start) {
 		if position <= m.at.position {
 			return nil
 		}
@@ -283,6 +300,7 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 		if streams, err = m.streamsAt(ctx, change.Positions, position); err != nil {
 			return err
 		}
+		streams = slices.DeleteFunc(streams, func(stream string) bool { return position <= m.replayed[stream].asOf })
 	}
 	if m.OnRemoval == Refill && len(streams) > 0 {
 		return m.refill(ctx)
@@ -291,16 +309,17 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 	if change.Kind == Truncated {
 		first = change.Version // a node at this position has not yet applied a count limit's truncation
 	}
-	return m.replay(ctx, streams, first, position)
+	err := m.replay(ctx, streams, first, position)
+	if failure, ok := errors.AsType[*HandlerError](err); ok && m.Database.IsViolation(err) {
+		failure.Err = fmt.Errorf("%w; if two streams can use the same key, set OnRemoval to annal.Refill", failure.Err)
+	}
+	return err
 }
 
 // streamsAt returns the streams in which the erased events may have matched the query, or a former one with other types.
 func (m *modelRun) streamsAt(ctx context.Context, erased []uint64, position uint64) (streams []string, err error) {
 	erased = slices.Sorted(slices.Values(erased))
-	wide := m.Query.narrow(func(f *filter) bool {
-		f.Types, f.Tags = nil, nil
-		return true
-	})
+	wide := m.Query.wholeStreams()
 	for first, last := 0, 0; first < len(erased); first = last + 1 {
 		for last = first; last+1 < len(erased) && erased[last+1]-erased[last] <= erasedGap; {
 			last++
@@ -322,18 +341,20 @@ func (m *modelRun) streamsAt(ctx context.Context, erased []uint64, position uint
 func (m *modelRun) replay(ctx context.Context, streams []string, first, position uint64) error {
 	streams = slices.Compact(slices.Sorted(slices.Values(streams)))
 	for _, stream := range streams {
-		delete(m.starts, stream)
+		delete(m.replayed, stream)
 	}
-	starts := map[string]uint64{}
+	done, asOf := map[string]replayed{}, max(position, m.client.pool.sessionPosition())
+	o := readOptions{to: position, limit: math.MaxInt, asStored: true}
+	AtLeast(asOf)(&o)
 	err := m.commit(ctx, position, func(tx ModelTx) error {
-		clear(starts)
+		clear(done)
 		if len(streams) == 0 {
 			return nil
 		} else if err := tx.DeleteStreams(ctx, streams); err != nil {
 			return err
 		}
 		for _, stream := range streams {
-			for event, err := range m.client.readBetween(ctx, m.Query.Streams(stream), 0, position) {
+			for event, err := range m.client.readQuery(ctx, m.Query.Streams(stream), o) {
 				if err != nil {
 					return err
 				} else if event.Version < first {
@@ -341,17 +362,17 @@ func (m *modelRun) replay(ctx context.Context, streams []string, first, position
 				} else if err := m.apply(ctx, tx, event); err != nil {
 					return err
 				}
-				starts[stream] = cmp.Or(starts[stream], event.Version)
+				done[stream] = replayed{cmp.Or(done[stream].start, event.Version), asOf}
 			}
 		}
 		return nil
 	})
 	// Without the claim, another instance can replay a stream from an older read, and leave the bookmark unchanged.
 	if err == nil && m.at.epoch != 0 {
-		if len(m.starts) >= startsMax {
-			clear(m.starts)
+		if len(m.replayed) >= replayedMax {
+			clear(m.replayed)
 		}
-		maps.Copy(m.starts, starts)
+		maps.Copy(m.replayed, done)
 	}
 	return err
 }

@@ -35,7 +35,12 @@ const (
 		(SELECT string_agg(current_setting(found[1], true), '') FROM regexp_matches($1, '\w+(?:\.\w+)+', 'g') AS found))
 		FROM pg_settings WHERE source = 'session' AND NOT (name ~ '_timeout$' AND $1 ~* ('SET\s+LOCAL\s+' || name))`
 	selectInserts = `SELECT coalesce(sum(n_tup_ins), 0)::text FROM pg_stat_xact_user_tables
-		WHERE ARRAY[relid, pg_partition_root(relid)::oid] && ARRAY(SELECT to_regclass(name)::oid FROM unnest($1::text[]) AS name)`
+		WHERE ` + isListed
+	selectAdded    = "SELECT coalesce(sum(n_tup_ins - n_tup_del), 0) FROM pg_stat_xact_user_tables WHERE " + isListed
+	isListed       = "ARRAY[relid, pg_partition_root(relid)::oid] && " + listedOIDs
+	listedOIDs     = "ARRAY(SELECT to_regclass(name)::oid FROM unnest($1::text[]) AS name)"
+	selectOIDs     = "SELECT " + listedOIDs + "::text"
+	selectUnlogged = "SELECT relname FROM pg_class WHERE relpersistence <> 'p' AND oid = ANY(" + listedOIDs + ")"
 )
 
 // SQLSTATE codes, and the first two characters of their classes.
@@ -88,7 +93,12 @@ func (d database) Bookmark(ctx context.Context) (bookmark string, err error) {
 }
 
 func (d database) Transact(ctx context.Context, work func(annal.ModelTx) error) error {
-	return d.transact(ctx, "BEGIN; "+limitIdle, func(tx transaction) error { return work(tx) })
+	return d.transact(ctx, "BEGIN; "+limitIdle, func(tx transaction) error {
+		if err := work(tx); err != nil {
+			return err
+		}
+		return tx.checkReplay(ctx)
+	})
 }
 
 func (d database) transact(ctx context.Context, begin string, work func(transaction) error) error {
@@ -99,7 +109,7 @@ func (d database) transact(ctx context.Context, begin string, work func(transact
 		return classify(err)
 	}
 	defer tx.Rollback(ctx)
-	if err := work(transaction{d.Model, tx}); err != nil {
+	if err := work(transaction{d.Model, tx, &replay{}}); err != nil {
 		return err
 	}
 	return classify(tx.Commit(ctx))
@@ -125,9 +135,20 @@ func (d database) Prepare(ctx context.Context) error {
 				return outage{fmt.Errorf("the table %s of the read model %q is missing; restore it, or rebuild the model", table, d.Name)}
 			}
 		}
-		if err := t.setUp(ctx); !exists && hasState(err, accessOrSyntax) { // a new model has no migration to wait for
+		before, _, err := t.find(ctx, selectOIDs, d.Tables)
+		if err == nil {
+			err = t.setUp(ctx)
+		}
+		if !exists && hasState(err, accessOrSyntax) { // a new model has no migration to wait for
 			return d.fault(annal.ErrInvalidArgument, "cannot start: %v", err)
-		} else if err != nil || exists {
+		} else if err != nil || (exists && bookmark == "") {
+			return err
+		} else if exists {
+			after, _, err := t.find(ctx, selectOIDs, d.Tables)
+			if err == nil && after != before {
+				return d.fault(annal.ErrInvalidArgument, "replaces a table in its Schema, which would lose its rows; "+
+					"use CREATE TABLE IF NOT EXISTS, and Rebuild after a change")
+			}
 			return err
 		}
 		for _, table := range d.Tables {
@@ -162,8 +183,15 @@ func (d database) Reset(ctx context.Context, bookmark string) error {
 }
 
 type transaction struct {
-	model *Model
-	tx    pgx.Tx
+	model  *Model
+	tx     pgx.Tx
+	replay *replay
+}
+
+// A replay has the streams whose rows a transaction has deleted, and the result of selectAdded at that point.
+type replay struct {
+	streams []string
+	added   int64
 }
 
 func (t transaction) exec(ctx context.Context, sql string, args ...any) error {
@@ -215,6 +243,11 @@ func (t transaction) setUp(ctx context.Context) error {
 		return m.fault(annal.ErrInvalidArgument, "inserts rows in its Schema, which a removal or a rebuild would delete; "+
 			"let Apply write them, with INSERT … ON CONFLICT")
 	}
+	if table, isUnlogged, err := t.find(ctx, selectUnlogged, m.Tables); err != nil {
+		return err
+	} else if isUnlogged {
+		return m.fault(annal.ErrInvalidArgument, "would lose the rows of %s in a crash of PostgreSQL; use ALTER TABLE … SET LOGGED", table)
+	}
 	if other, isShared, err := t.find(ctx, selectSharing, m.Name, m.Tables); err != nil {
 		return err
 	} else if isShared {
@@ -251,7 +284,28 @@ func (t transaction) blame(err error) error {
 }
 
 func (t transaction) DeleteStreams(ctx context.Context, streams []string) error {
-	return t.deleteWhere(ctx, "stream = ANY($1)", streams)
+	if err := t.deleteWhere(ctx, "stream = ANY($1)", streams); err != nil {
+		return err
+	}
+	t.replay.streams = streams
+	return classify(t.tx.QueryRow(ctx, selectAdded, t.model.Tables).Scan(&t.replay.added))
+}
+
+// checkReplay fails if the replayed streams have more rows than the replay has added, because it has taken those of others.
+func (t transaction) checkReplay(ctx context.Context) error {
+	if t.replay.streams == nil {
+		return nil
+	}
+	sql := "SELECT '' WHERE current_setting('track_counts')::bool AND (" + selectAdded + ") - $2::bigint < 0"
+	for _, table := range t.model.Tables {
+		sql += " + (SELECT count(*) FROM " + table + " WHERE stream = ANY($3))"
+	}
+	_, hasTaken, err := t.find(ctx, sql, t.model.Tables, t.replay.added, t.replay.streams)
+	if hasTaken {
+		return t.model.fault(annal.ErrInvalidArgument, "would overwrite another stream's row by replaying %q; "+
+			"set OnRemoval to annal.Refill", t.replay.streams[0])
+	}
+	return err
 }
 
 func (t transaction) DeleteAll(ctx context.Context) error { return t.deleteWhere(ctx, "true") }

@@ -36,7 +36,8 @@ type Model struct {
 	Apply func(ctx context.Context, tx pgx.Tx, event annal.Event) error
 	// OnRemoval says what a deletion or an erasure does to the rows. It is required.
 	OnRemoval annal.RemovalPlan
-	// Forget removes the data of deleted or erased events, for the plan [annal.Forget].
+	// Forget removes the data of deleted or erased events, for the plan [annal.Forget]. After an undelete, it must
+	// delete the stream's rows, because Apply then gets the stream's events again.
 	Forget func(ctx context.Context, tx pgx.Tx, change annal.Lifecycle) error
 	// Retry repeats an event that Apply or the database rejects, while later events wait. By default, that stops the model.
 	Retry bool
@@ -66,7 +67,8 @@ func (m Model) Wait(ctx context.Context, position uint64) error {
 }
 
 // Rebuild empties the tables, so that the running instance, in any process, applies all events again. Meanwhile, queries
-// see incomplete data, but Wait and the lag are true. Call it once for each database.
+// see incomplete data, even if their Wait returned just before. Later waits and the lag are true.
+// Call it once for each database.
 func (m Model) Rebuild(ctx context.Context) error {
 	model, err := m.core()
 	if err != nil {

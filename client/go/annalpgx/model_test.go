@@ -245,6 +245,58 @@ func TestAStandbyTakesOverAndAnInstanceWithItsOwnDatabaseWorks(t *testing.T) {
 	second.want(second.note(1, "Noted", "c"), "abc")
 }
 
+func TestAStandbyTakesOverFromAnInstanceThatCannotUseItsDatabase(t *testing.T) {
+	first := newFixture(t)
+	second := first
+	second.Client, second.DB = connect(t, nodeURL), must(pgxpool.NewWithConfig(ctx, first.DB.Config()))
+	t.Cleanup(second.DB.Close)
+	first.start()
+	first.want(first.note(1, "Noted", "a"), "a")
+	second.start()
+	second.waitForState(annal.Standby)
+	first.DB.Close()
+	second.want(second.note(1, "Noted", "b"), "ab")
+}
+
+func TestANarrowerQueryDoesNotLeaveTheRowsOfAWaitingRemoval(t *testing.T) {
+	f := newFixture(t)
+	f.note(1, "Noted", "a")
+	f.runUntil(f.note(2, "Noted", "b"), "a b")
+	must(f.Client.TruncateStream(ctx, f.stream(2), 2))
+	f.Query = f.Query.Streams(f.stream(1))
+	wantError(t, f.Run(ctx), annal.ErrNeedsRebuild, "removal")
+}
+
+func TestAReplayTakesNoRowOfAnotherStream(t *testing.T) {
+	f := newFixture(t)
+	f.Schema = "CREATE TABLE IF NOT EXISTS notes (stream text, text text PRIMARY KEY)"
+	f.Apply = func(ctx context.Context, tx pgx.Tx, e annal.Event) error {
+		_, err := tx.Exec(ctx, "DELETE FROM notes WHERE stream = $1", e.Stream)
+		if err == nil {
+			_, err = tx.Exec(ctx, "INSERT INTO notes VALUES ($1, $2) ON CONFLICT (text) DO UPDATE SET stream = $1", e.Stream, e.Tags[0][5:])
+		}
+		return err
+	}
+	f.note(1, "Noted", "a")
+	f.note(1, "Noted", "b")
+	f.runUntil(f.note(2, "Noted", "a"), "b a")
+	erased := must(f.Client.Erase(ctx, annal.Streams(f.stream(1)), annal.Versions(2), annal.KeepData(), annal.KeepTags()))
+	wantError(t, f.Run(ctx), annal.ErrInvalidArgument, "annal.Refill")
+	position := max(erased.Position, f.note(3, "Noted", "c"))
+	wantEqual(t, f.Rebuild(ctx), nil)
+	f.runUntil(position, "b a c")
+}
+
+func TestATableThatCanLoseItsRowsIsRejected(t *testing.T) {
+	f := newFixture(t)
+	schema := f.Schema
+	f.Schema = strings.Replace(schema, "TABLE", "UNLOGGED TABLE", 1)
+	wantError(t, f.Run(ctx), annal.ErrInvalidArgument, "SET LOGGED")
+	f.Schema = "DROP TABLE IF EXISTS notes; " + schema
+	f.runUntil(f.note(1, "Noted", "a"), "a")
+	wantError(t, f.Run(ctx), annal.ErrInvalidArgument, "replaces a table")
+}
+
 func TestTheLagAndWaitsAreTrueDuringARebuild(t *testing.T) {
 	f := newFixture(t)
 	var hold sync.RWMutex

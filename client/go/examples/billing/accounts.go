@@ -88,6 +88,9 @@ func (b Billing) Open(ctx context.Context, id string, customer CustomerRegistere
 // Forget erases a customer. The invoices must be kept, so they only lose the name.
 func (b Billing) Forget(ctx context.Context, id string) (position uint64, err error) {
 	erased, err := b.Store.Erase(ctx, annal.Streams("Customer-"+id), annal.Reason("the customer's request"))
+	if err == nil { // an invoice that is being written with the name now conflicts, and is written again
+		_, err = b.Store.Append(ctx, []annal.NewEvent{{Stream: "Account-" + id, Data: CustomerForgotten{}}})
+	}
 	if err != nil {
 		return 0, err
 	}

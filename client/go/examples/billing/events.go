@@ -25,7 +25,8 @@ type (
 		Recipient string `json:"recipient"`
 		Cents     int64  `json:"cents"`
 	}
-	InvoicePaid struct {
+	CustomerForgotten struct{}
+	InvoicePaid       struct {
 		Invoice string `json:"invoice"`
 		Cents   int64  `json:"cents"`
 	}
@@ -38,6 +39,7 @@ var eventTypes = annal.WithTypes(
 	annal.Type[PeriodClosed]("PeriodClosed"),
 	annal.Type[InvoiceIssued]("InvoiceIssued"),
 	annal.Type[InvoicePaid]("InvoicePaid"),
+	annal.Type[CustomerForgotten]("CustomerForgotten"),
 	usageCharged,
 )
 
