@@ -295,6 +295,19 @@ class ChromiumTest(Common, OwnCase):
         self.client.call("stream_delete", {"stream": self.stream})
         self.see("This event was deleted")
 
+    def test_a_search_finds_text_in_binary_data(self) -> None:
+        self.append(self.client, self.stream, events=[event(data=b"\x0a\x04Anna\x10\xff")])
+        self.look("events", stream=self.stream, text="Anna")
+        self.see_all(".version", "1")
+
+    def test_the_oldest_first_order_offers_new_events(self) -> None:
+        self.write("1")
+        self.look("events", stream=self.stream, order="oldest")
+        self.see_all(".brief", "1")
+        self.write("2")
+        self.find(".news").click()
+        self.see_all(".brief", "1", "2")
+
     def test_new_events_do_not_move_the_rows(self) -> None:
         self.write("1")
         self.look("events", stream=self.stream)
@@ -495,6 +508,8 @@ class ChromiumTest(Common, OwnCase):
         self.find(".filter")
         self.node.resume()
         self.until(lambda: self.client.call("read_all", {"query": [{"streams": [self.stream]}]})["events"])
+        self.script("location.reload()")
+        self.find(".filter")
         for status in ("Already stored", "Stored"):
             self.script("location.hash = arguments[0]", f"#/append?stream={self.stream}")
             self.find("button.main").click()

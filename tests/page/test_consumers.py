@@ -236,12 +236,12 @@ class GroupViewTest(Views, SharedCase):
         self.look("consumers", prefix=self.group)
         self.see("Stopped. A worker stopped with AccessDenied (a grant is missing)")
 
-    def test_an_older_cluster_still_shows_its_single_consumers(self):
+    def test_single_consumers_are_shown_without_a_leader(self):
         self.claim()
         self.write("a")
-        unknown = [(method, "^[^]+$", '{"code": "UNKNOWN_METHOD"}', 404) for method in ("group_list", "claim_get")]
-        self.look("consumers", unknown, prefix=self.group)
-        self.see("once all nodes of the cluster have been upgraded", ".groups")
+        error = '{"code": "NO_LEADER", "message": "there is no leader"}'
+        self.look("consumers", [(one, "^[^]+$", error, 503) for one in ("group_list", "claim_get")], prefix=self.group)
+        self.see("no leader", ".groups")
         self.see("unknown whether an instance is running", ".singles")
 
 

@@ -339,6 +339,7 @@ export function follow(query: QueryItem[], listener: Listener): () => void {
     while (!ended.signal.aborted) {
       const error = await listen().catch((error) => error);
       if (!ended.signal.aborted) listener.state(error?.message ?? LOST);
+      if (hasCode(error, "ACCESS_DENIED")) return; // the audit log would record every repetition
       await new Promise((resolve) => window.setTimeout(resolve, AGAIN_MS));
     }
   };

@@ -117,8 +117,13 @@ const CALLS: Record<string, (draft: Draft) => string> = {
     `annal_append_stream(client, ${JSON.stringify(draft.stream)}, (struct annal_expect){ANNAL_EXPECT_${draft.expect.toUpperCase()}${draft.expect === "version" ? `, ${expectedOf(draft)}` : ""}}, &event, 1, NULL);`,
 };
 
-/** The IDs of the drafts whose result nobody has seen. They outlive the form, so that entering a draft again is safe. */
-const unconfirmed = new Map<string, string>();
+/** Returns the 64-bit FNV-1a hash, so that the browser stores no event's data. */
+function checksumOf(text: string): bigint {
+  let hash = 0xcbf29ce484222325n;
+  for (let at = 0; at < text.length; at++)
+    hash = BigInt.asUintN(64, (hash ^ BigInt(text.charCodeAt(at))) * 0x100000001b3n);
+  return hash;
+}
 
 export class Append extends Component<{ key: string; search: URLSearchParams }, State> {
   override state: State = {
@@ -155,14 +160,15 @@ export class Append extends Component<{ key: string; search: URLSearchParams }, 
 
   private append = async (event: Event): Promise<void> => {
     event.preventDefault();
-    const key = JSON.stringify(this.state.draft);
-    this.id ||= unconfirmed.get(key) ?? newId();
-    unconfirmed.set(key, this.id);
+    // The ID outlives the form and a reload until somebody has seen the result, so entering the draft again is safe.
+    const key = `unconfirmed ${checksumOf(JSON.stringify(this.state.draft))}`;
+    this.id ||= sessionStorage.getItem(key) ?? newId();
+    sessionStorage.setItem(key, this.id);
     this.setState({ result: null, problem: "", isWaiting: true });
     try {
       const parameters = parametersOf(this.state.draft, this.id);
       const result = await call<Stored>("append", parameters);
-      if (this.base?.isConnected) unconfirmed.delete(key);
+      if (this.base?.isConnected) sessionStorage.removeItem(key);
       this.setState({ result, problem: "", isWaiting: false });
     } catch (error) {
       const isUnknown = hasCode(error, "UNREACHABLE", "TIMEOUT");

@@ -26,7 +26,7 @@ interface Check {
 export async function check({ events, head, readMs }: Shown, query: QueryItem[]): Promise<Check> {
   const [ping, nowMs] = [await call<Ping>("ping", PROMPTLY), performance.now()];
   const changes = ping.head === head ? [] : await changesAfter(head, query).catch(() => null);
-  const isAll = changes === null || (ping.head !== head && nowMs - readMs > REREAD_MS);
+  const isAll = changes === null || nowMs - readMs > REREAD_MS;
   const isChanged = (event: StoredEvent): boolean =>
     isAll || changes.some((change) => change.life.positions?.includes(event.position) || isRemoved(event, change));
   return {

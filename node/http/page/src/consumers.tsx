@@ -19,15 +19,13 @@ import { count, counted, Pending, Plain, Problem } from "./text";
 
 const GROUPS_SHOWN = 50;
 
-/** Each list can fail without the other: only groups need a leader and an upgraded cluster. */
+/** Each list can fail without the other: only groups need a leader. */
 interface Lists {
   groups: Group[] | Error;
   singles: ConsumerPage | Error;
 }
 
 function Unlisted({ error }: { error: Error }): JSX.Element {
-  if (hasCode(error, "UNKNOWN_METHOD"))
-    return <p class="dim">Consumer groups are available once all nodes of the cluster have been upgraded.</p>;
   const hint = " Enter a name or a prefix that your token covers in the field above.";
   return <Problem text={hasCode(error, "ACCESS_DENIED") ? `${error.message}.${hint}` : error.message} />;
 }
@@ -108,9 +106,12 @@ export class Consumers extends Polling<Lists> {
   private typed = this.prefix;
 
   protected override async load(): Promise<Lists> {
+    // The audit log would record every repetition of a denied request.
+    const unlessDenied = <List,>(last: List | Error | undefined, list: () => Promise<List>): Promise<List | Error> =>
+      last instanceof Error && hasCode(last, "ACCESS_DENIED") ? Promise.resolve(last) : list().catch((error) => error);
     const [groups, singles] = await Promise.all([
-      listGroups(this.prefix).catch((error: Error) => error),
-      listConsumers(this.prefix, this.after).catch((error: Error) => error),
+      unlessDenied(this.last?.groups, () => listGroups(this.prefix)),
+      unlessDenied(this.last?.singles, () => listConsumers(this.prefix, this.after)),
     ]);
     return { groups, singles };
   }

@@ -114,7 +114,7 @@ class Results extends Polling<Found> {
 
   private places(found: Found, label: string): JSX.Element {
     const { search, oldest } = this;
-    const mayGrow = oldest ? found.end && !found.isCheap : !search.has("from");
+    const mayGrow = oldest ? found.end : !search.has("from");
     return (
       <nav class="places" aria-label={label}>
         {search.has("from") && this.link(oldest ? "First" : "Newest", { from: null })}

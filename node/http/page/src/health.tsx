@@ -46,8 +46,9 @@ export async function clusterStatus(): Promise<ClusterStatus> {
   return { ...known, nodes: known.nodes.map((node) => ({ ...own.nodes.find(({ id }) => id === node.id), ...node })) };
 }
 
+/** The leader never contacts a spare, so only the poll of its version tells whether it responds. */
 export function isSilent(node: Member): boolean {
-  return node.version === null || node.state === "unreachable";
+  return node.version === null || (node.state === "unreachable" && node.role !== "spare");
 }
 
 /** Returns the cluster's health in words, and its style. */

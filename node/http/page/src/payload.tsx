@@ -164,7 +164,8 @@ function searchable(text: string): string {
 /** Returns whether the event's data or metadata contains each of these texts, with or without JSON's escapes. */
 export function holds({ data, data_base64, metadata, metadata_base64 }: StoredEvent, texts: string[]): boolean {
   if (texts.length === 0) return true;
-  const stored = [data ?? textOf(data_base64 ?? "") ?? "", metadata ?? textOf(metadata_base64 ?? "") ?? ""];
+  const decoded = (base64 = ""): string => new TextDecoder().decode(bytesOf(base64));
+  const stored = [data ?? decoded(data_base64), metadata ?? decoded(metadata_base64)];
   const previewed = stored.map(unescaped);
   const inTree = previewed.map((json) => json.replace(/\\(["\\])/g, "$1"));
   const forms = [...new Set([...stored, ...previewed, ...inTree])].map(searchable);

@@ -152,7 +152,7 @@ async function claimOf({ consumer, epoch }: Checkpoint): Promise<Claim | string>
   try {
     return await call<Claim>("claim_get", { consumer, ...TO_LEADER });
   } catch (error) {
-    return hasCode(error, "UNKNOWN_METHOD") ? "the cluster is not fully upgraded" : (error as Error).message;
+    return (error as Error).message;
   }
 }
 

@@ -95,10 +95,10 @@ function zoneOf(offsetMinutes: number): string {
 export function Time({ created, precise }: { created: number; precise?: boolean }): JSX.Element {
   const date = new Date(milliseconds(created));
   const offsetMinutes = -date.getTimezoneOffset();
-  const local = new Date(date.getTime() + offsetMinutes * 60_000).toISOString();
+  const [day, time = ""] = new Date(date.getTime() + offsetMinutes * 60_000).toISOString().split("T");
   return (
     <time dateTime={date.toISOString()} title={date.toISOString()}>
-      {local.slice(0, 10)} {local.slice(11, precise ? 23 : 19)} {zoneOf(offsetMinutes)}
+      {day} {time.slice(0, precise ? 12 : 8)} {zoneOf(offsetMinutes)}
     </time>
   );
 }
