@@ -33,4 +33,4 @@ fi
 echo "installing$missing"
 $as_root apt-get update -qq
 # shellcheck disable=SC2086 # a list of words on purpose
-DEBIAN_FRONTEND=noninteractive $as_root apt-get install -y -qq --no-install-recommends $missing >/dev/null
+$as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null

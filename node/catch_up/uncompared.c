@@ -40,7 +40,7 @@ int uncompared_note(struct node *node, struct span items, uint64_t horizon, stru
 	struct range noted;
 	struct hole hole;
 
-	/* Without a horizon, which the first release does not send, a record may be superseded only after the catch-up. */
+	/* Without a horizon, a record may be superseded only after the catch-up. */
 	if (hole_parse(items, &hole) != 0 || hole.first > head || horizon == 0)
 		return 0;
 	int rc = load(node, path, &noted, error);

@@ -23,7 +23,7 @@ struct rendering {
 	void *arg;
 	struct buffer messages; /* read-only until is_done */
 	bool is_done;           /* the fields below may be read only after this is set */
-	size_t consumed;        /* the bytes of the first messages, which are those that fit `kind` */
+	size_t consumed; /* the bytes of the first messages, which are those that fit `kind` */
 	bool ends_subscription;
 	struct buffer text;
 };

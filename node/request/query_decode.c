@@ -201,7 +201,7 @@ static bool check_keys(struct decode *decode, const msgpack_object *item)
 			decode->key = unknown.name;
 			return refuse(decode, "%s", unknown.message);
 		}
-	/* Without any valid key, the error names the item, as it did in the first release. */
+	/* Without any valid key, the error names the item. */
 	return refuse(decode, "has the key %s, which %s", unknown.name, unknown.message);
 }
 

@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #define MAGIC             "ANPEERS1"
-#define FLAG_REMOVED      1u /* the first release writes 0 and does not look */
+#define FLAG_REMOVED      1u
 #define FLAG_FORMED_ALONE 2u
 #define HEAD_BYTES        (8 + 8 + 8 + CLUSTER_ID_BYTES + 4 + 4 + 4 + 4)
 #define INITIAL_BYTES     16

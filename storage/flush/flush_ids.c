@@ -40,10 +40,7 @@ void flush_ids_add(struct flush_ids *ids, const uint8_t *record)
 			      sizeof id);
 }
 
-/*
- * Only the tables of this node know what waits. But below this level it can go back to the first release, which looks for
- * all ids in event_id.
- */
+/* The format of lower levels, which a node can still be replaying, has all IDs in event_id. */
 static bool may_wait(const struct tables_state *state)
 {
 	return state->level >= LEVEL_ENDS;

@@ -65,7 +65,8 @@ static enum backup_outcome failed(struct backup_source *source)
 	if (error->code == ANNAL_ACCESS_DENIED)
 		error_prefix(&source->error,
 			     "a continuous backup requires the grants `users` and `read:*`");
-	return error->code == ANNAL_UNAUTHENTICATED || error->code == ANNAL_ACCESS_DENIED
+	return error->code == ANNAL_UNAUTHENTICATED || error->code == ANNAL_ACCESS_DENIED ||
+			       error->code == ANNAL_UNKNOWN_METHOD
 		       ? BACKUP_REJECTED
 		       : BACKUP_UNAVAILABLE;
 }

@@ -254,6 +254,8 @@ static bool find_leader(struct bench *bench, struct address *address)
 	char text[ANNAL_ADDRESS_BYTES];
 	bool good = client != NULL && annal_hello(client, &server) == ANNAL_OK;
 
+	if (client != NULL && !good)
+		(void)tool_failed(client, "bench");
 	if (good) {
 		tool_copy_text(text, sizeof text, server.leader);
 		good = address_parse(text, address, &error) == 0;

@@ -62,9 +62,13 @@ void import_inspect_cluster(struct import *import)
 {
 	struct annal_client *client = import->tool->client;
 	struct annal_server server;
+	const enum annal_code code = annal_hello(client, &server);
 
-	import->max_event =
-		annal_hello(client, &server) == ANNAL_OK ? server.max_event : LIMIT_EVENT_BYTES;
+	import->max_event = code == ANNAL_OK ? server.max_event : LIMIT_EVENT_BYTES;
+	if (code == ANNAL_UNKNOWN_METHOD) { /* all nodes are too old, which is no line's fault */
+		import_stop(import, tool_failed(client, "import"));
+		return;
+	}
 	import->clock_ns = ask_clock(client);
 	/* A secure cluster is about to record this login in its log, if it has not yet. */
 	import->latest_ns = client->trust != NULL ? import_now_ns(import) : read_latest(client);

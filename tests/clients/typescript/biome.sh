@@ -8,5 +8,5 @@ tests/clients/typescript/build.sh tools
 cd client/typescript
 exec ../../build/typescript/package/node_modules/.bin/biome "$@" --error-on-warnings --log-level=error \
 	src examples ./*.js ./*.json ../../tests/clients/typescript ../../tests/read_models ../../tests/frameworks/emmett \
-	../../examples/courses.ts ../../examples/cinema.ts ../../tests/faults/applications ../../tests/tokens ../../tests/timers \
+	../../examples/courses.mts ../../examples/cinema.mts ../../tests/faults/applications ../../tests/tokens ../../tests/timers \
 	../../tests/compat/counter.js ../../tests/tracing ../../tests/declared_tags ../../tests/hosts

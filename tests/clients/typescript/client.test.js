@@ -426,7 +426,7 @@ describe("programs", () => {
     const readme = await readFile(join(ROOT, "client", "typescript", "README.md"), "utf8");
     const programs = {
       readme: /^```ts\n(.*?)^```$/ms.exec(readme)[1],
-      courses: await readFile(join(ROOT, "examples", "courses.ts"), "utf8"),
+      courses: await readFile(join(ROOT, "examples", "courses.mts"), "utf8"),
       types: await readFile(join(__dirname, "types.ts"), "utf8"),
     };
     folder = await mkdtemp(join(USER, "test-"));

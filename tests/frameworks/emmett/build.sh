@@ -18,7 +18,7 @@ if [ ! -e "$into/.complete" ] || [ -n "$(find "$package" -newer "$into/.complete
 	touch "$into/.complete"
 fi
 
-cp examples/cinema.ts "$into/cinema.mts"
+cp examples/cinema.mts "$into/cinema.mts"
 (cd "$into" && "$tools/.bin/tsc" --strict --skipLibCheck --target es2022 --module nodenext --types node \
 	--typeRoots "$tools/@types" cinema.mts)
 cp "$here"/*js "$into/"
