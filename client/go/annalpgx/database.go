@@ -141,14 +141,10 @@ func (d database) Prepare(ctx context.Context) error {
 		}
 		if !exists && hasState(err, accessOrSyntax) { // a new model has no migration to wait for
 			return d.fault(annal.ErrInvalidArgument, "cannot start: %v", err)
-		} else if err != nil || (exists && bookmark == "") {
-			return err
-		} else if exists {
-			after, _, err := t.find(ctx, selectOIDs, d.Tables)
-			if err == nil && after != before {
-				return d.fault(annal.ErrInvalidArgument, "replaces a table in its Schema, which would lose its rows; "+
-					"use CREATE TABLE IF NOT EXISTS, and Rebuild after a change")
-			}
+		} else if after, found, _ := t.find(ctx, selectOIDs, d.Tables); found && bookmark != "" && after != before {
+			return d.fault(annal.ErrInvalidArgument, "replaces a table in its Schema, which would lose its rows; "+
+				"use CREATE TABLE IF NOT EXISTS, and Rebuild after a change")
+		} else if err != nil || exists {
 			return err
 		}
 		for _, table := range d.Tables {

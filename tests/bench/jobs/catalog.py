@@ -2,17 +2,19 @@
 
 import asyncio
 import json
+import shutil
 import socket
 import subprocess
 import sys
 import time
 import uuid
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, NamedTuple
 
-from cluster import free_base_port
-from meter import HERE, Cost
+from cluster import free_base_port, program
+from meter import HERE, Cost, run_command
 from stores import RARE_TYPE, Stores
 
 import annal
@@ -112,6 +114,15 @@ def drain(consumer: str, events: int, stores: Stores, interface: str, **options:
     return stores.work(interface, **consumer_job(category, consumer, events, **options))
 
 
+def fire(stores: Stores, interface: str) -> Cost:
+    category, timers, due = stores.new_category(), 2000 * stores.size, datetime.now(UTC)
+
+    def set_all() -> None:
+        stores.append(annal.set_timer(f"{category}-{number}", due) for number in range(timers))
+
+    return stores.work(interface, set_all, **consumer_job(category, "timers", timers, batch=100))._replace(lag_s=0)
+
+
 async def append_steadily(url: str, category: str, rate: int) -> None:
     """Starts each append on time, whether or not the earlier ones have finished."""
     async with annal.AsyncClient(url) as store, asyncio.TaskGroup() as appends:
@@ -151,6 +162,16 @@ def save(command: str, stores: Stores, _: str) -> Cost:
     return cost
 
 
+def restore(stores: Stores, _: str) -> Cost:
+    backup, data = stores.directory / "full.annal", stores.directory / "restored"
+    events = stores.store.count(annal.Query(()))
+    stores.cli("backup", str(backup))
+    cost = run_command([program("annald"), "restore", str(backup), "--data", str(data)], stores.node.pid(), events)
+    backup.unlink()
+    shutil.rmtree(data)
+    return Cost(events, cost.client_s, 0)
+
+
 def list_after_deletions(stores: Stores, _: str) -> Cost:
     category, deleted = stores.new_category(), 3000 * stores.size
     stores.append(annal.new(f"{category}-{number:07}", "Sold") for number in range(deleted + 50))
@@ -184,6 +205,7 @@ JOBS = [
     Job("last-tag", "Last event of a tag, per call", QUERIED, partial(ask, "last", tagged)),
     Job("export", "Export, per event", ("CLI",), partial(save, "export")),
     Job("backup", "Backup, per event", ("CLI",), partial(save, "backup")),
+    Job("restore", "Restore, per event", ("CLI",), restore),
     Job("append-single", "Append single events", without("CLI"), partial(append, 1, 200)),
     Job("append-batch", "Append 100 events, per event", without("CLI"), partial(append, 100, 20)),
     Job("decide", "`decide` on 20,000 events, per call", (*LIBRARIES, "PostgreSQL"), partial(decide, "decide", 10)),
@@ -196,6 +218,7 @@ JOBS = [
         partial(drain, "process", 3000, output=True, batch=1000),
     ),
     Job("group", "Group, per event", LIBRARIES, partial(drain, "group", 2000)),
+    Job("timers", "Set, fire and handle a timer, with `batch`", LIBRARIES[:2], fire),
     Job("rebuild", "Rebuild a SQLite model, per event", LIBRARIES[:2], partial(drain, "model", 5000)),
     Job("live-process", "Append, and follow in a `process`", LIBRARIES, partial(follow, "process")),
     Job("live-model", "Append, and follow in a SQLite model", LIBRARIES[:2], partial(follow, "model")),

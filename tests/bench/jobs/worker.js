@@ -44,6 +44,7 @@ function consume() {
     const model = sqliteModel(database, { schema, tables: ["totals"], onRemoval: "replay", apply });
     store.readModel(job.category, query, model);
   } else if (job.consumer === "group") store.group(job.category, query, handle, { concurrency: 4 });
+  else if (job.consumer === "timers") store.onTimer(job.category, handle, { concurrency: 4, batch: job.batch });
   else store.process(job.category, query, handle, { batch: job.batch });
   return Promise.race([promise, store.run()]);
 }

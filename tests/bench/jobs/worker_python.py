@@ -67,6 +67,8 @@ class Totals(annal.SqliteModel):
 def consume() -> int:
     if job.consumer == "model":
         store.read_model(job.category, query, Totals(f"{job.directory}/{job.category}.db"))
+    elif job.consumer == "timers":
+        store.on_timer(job.category, concurrency=4, batch=job.batch)(handle)
     elif job.consumer == "group":
         store.group(job.category, query, concurrency=4)(handle)
     else:
