@@ -1,6 +1,6 @@
 /** Event IDs: UUIDs as text in the API, and as 16 bytes on the wire. */
 
-import { createHash, randomFillSync, randomUUIDv7 } from "node:crypto";
+import { hash, randomFillSync, randomUUIDv7 } from "node:crypto";
 
 const DIGITS = Buffer.from("0123456789abcdef");
 const DASH = 45;
@@ -54,5 +54,5 @@ export function newId(): string {
 
 /** Return the UUID (version 5) for a name. The same name always gives the same UUID. */
 export function idFromName(namespace: string, name: string): string {
-  return idFromBytes(stamp(createHash("sha1").update(idToBytes(namespace)).update(name).digest(), 5));
+  return idFromBytes(stamp(hash("sha1", Buffer.concat([idToBytes(namespace), Buffer.from(name)]), "buffer"), 5));
 }
