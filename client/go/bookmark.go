@@ -125,6 +125,8 @@ func (c *Client) checkRemovals(ctx context.Context, name string, b bookmark, que
 		batch, err := s.next(ctx, nil)
 		if change := batch.Lifecycle; change != nil && (change.Kind == Erased || !selected.matches(Event{Stream: change.Stream})) {
 			return needsRebuild(name, "has run with a wider query, and has not applied the removal at position %d", batch.Position)
+		} else if errors.Is(err, ErrAccessDenied) {
+			return needsRebuild(name, "has run with a wider query, whose streams this account cannot read")
 		} else if err != nil || batch.Live {
 			return err
 		}

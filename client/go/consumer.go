@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 )
@@ -305,7 +306,7 @@ func (r *consumerRun) follow(ctx context.Context) error {
 			if i == len(batch.Events)-1 && batch.Lifecycle == nil {
 				reached = batch.Position // saves a second write for the records after the last event
 			}
-			if !r.wasPassed(event) {
+			if !r.wasPassed(event, math.MaxUint64) {
 				if err := r.handleEvent(ctx, event, reached); err != nil {
 					return err
 				}
@@ -324,9 +325,11 @@ func (r *consumerRun) follow(ctx context.Context) error {
 	}
 }
 
-// wasPassed reports whether the event was handled before the query was widened.
-func (r *consumerRun) wasPassed(event Event) bool {
-	return slices.ContainsFunc(r.passed, func(p formerQuery) bool { return event.Position <= p.until && p.query.matches(event) })
+// wasPassed reports whether a former query has passed the event, before that position, and the subscription skips it.
+func (r *consumerRun) wasPassed(event Event, before uint64) bool {
+	return slices.ContainsFunc(r.passed, func(p formerQuery) bool {
+		return event.Position <= p.until && p.until < before && p.query.matches(event)
+	})
 }
 
 func handlerFailure(ctx context.Context, position uint64, err error) error {

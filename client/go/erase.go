@@ -182,6 +182,9 @@ func (c *Client) erase(ctx context.Context, query Query, e *erasure, mask map[st
 	}
 	if err == nil && mustFit && !isDryRun {
 		e.params["until"] = r.Until
+		if r.Until == 0 { // the store is empty
+			return Erasure{}, nil
+		}
 		r, err = c.sendErasure(ctx, e.params, false)
 	}
 	return Erasure{r.Erasure, r.Events, r.Snapshots, r.Position, r.Until, r.Remains.Streams, r.Masked,

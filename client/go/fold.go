@@ -206,6 +206,9 @@ func (f Fold[State]) loadInto(ctx context.Context, c *Client, stream string, o d
 				l.isPartial = true
 			}
 			for _, event := range page.events {
+				if f.Snapshots.every > 0 { // JSON would not keep a local zone
+					event.Created = event.Created.UTC()
+				}
 				if err := f.Apply(&l.state, event); err != nil {
 					return err
 				}

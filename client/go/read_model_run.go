@@ -37,6 +37,7 @@ type modelRun struct {
 	consumer   *consumerRun
 	client     *Client
 	isPrepared bool
+	owesRefill bool   // for a count limit, once the append arrives that causes its truncation
 	text       string // the stored bookmark
 	at         bookmark
 	refilledAt uint64              // the last refill has covered every change up to this position
@@ -107,7 +108,7 @@ func (m *modelRun) resume(ctx context.Context, clusterID string, epoch uint64) e
 	}
 	if err == nil {
 		m.text, m.at, m.refilledAt = text, bookmark{clusterID, epoch, b.position, m.Query, m.Tables, b.taggings}, 0
-		m.replayed, m.cleanUntil = map[string]replayed{}, 0
+		m.replayed, m.cleanUntil, m.owesRefill = map[string]replayed{}, 0, false
 		if b.position == 0 {
 			m.cleanUntil = m.client.pool.sessionPosition()
 		}
@@ -213,8 +214,14 @@ func (m *modelRun) commit(ctx context.Context, position uint64, work func(ModelT
 
 func (m *modelRun) take(ctx context.Context, batch Batch) error {
 	change := batch.Lifecycle
-	// A count limit's notification can repeat the last position.
-	if batch.Position <= m.refilledAt || (change == nil && batch.Position <= m.at.position) {
+	precedesAppend := change != nil && change.precedesAppend
+	if precedesAppend && m.OnRemoval == Refill {
+		m.owesRefill = true
+		return nil
+	} else if m.owesRefill && batch.Position > max(m.at.position, m.refilledAt) {
+		return m.refill(ctx)
+	} else if !precedesAppend && (batch.Position <= m.refilledAt || (change == nil && batch.Position <= m.at.position)) {
+		m.owesRefill = m.owesRefill && len(batch.Events) == 0 // the last refill has covered the append
 		return nil
 	} else if change != nil {
 		return m.remove(ctx, *change, batch.Position)
@@ -288,7 +295,7 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 	}
 	// A replay reads only the events that remain by then, so it also carries out the truncations that are still waiting.
 	last, isKnown := m.replayed[change.Stream]
-	if position < m.cleanUntil || (isKnown && change.Kind == Truncated && change.Version <= last.start) {
+	if (position < m.cleanUntil && !change.precedesAppend) || (isKnown && change.Kind == Truncated && change.Version <= last.start) {
 		if position <= m.at.position {
 			return nil
 		}
@@ -390,7 +397,7 @@ func (m *modelRun) refill(ctx context.Context) error {
 		})
 	}
 	if err == nil {
-		m.refilledAt = page.Head
+		m.refilledAt, m.owesRefill = page.Head, false
 	}
 	return err
 }

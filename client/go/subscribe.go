@@ -41,6 +41,8 @@ type Lifecycle struct {
 	Version uint64
 	// Positions are those of the [Erased] events, which can include events outside of the query.
 	Positions []uint64
+
+	precedesAppend bool // a count limit's truncation has no position, and takes effect with the next events
 }
 
 // A LifecycleKind says what has happened to stored events.
@@ -384,6 +386,7 @@ func lifecycleOf(r *record) *Lifecycle {
 		l.Positions = r.uints("positions")
 	case Truncated:
 		l.Stream, l.Version = r.text("stream"), r.uint("before")
+		l.precedesAppend = r.fields["count_limit"] == true
 	default:
 		l.Stream, _ = r.fields["stream"].(string)
 		l.Version, _ = toUint(r.fields["version"])

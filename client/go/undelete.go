@@ -129,11 +129,11 @@ func (r *consumerRun) handleOwed(ctx context.Context, stream string) error {
 		return nil
 	}
 	before := owed.after
-	for event, err := range r.client.readBetween(ctx, r.Query.Streams(stream), owed.after, owed.to) {
+	for event, err := range r.client.readBetween(ctx, r.Query.Streams(stream), owed.after, owed.undeletedAt) {
 		if err == nil {
 			err = r.tend(ctx, false)
 		}
-		if err == nil {
+		if err == nil && (event.Position <= owed.to || r.wasPassed(event, owed.undeletedAt)) {
 			err = r.handleEvent(ctx, event, r.done)
 		}
 		if err != nil {
@@ -141,7 +141,7 @@ func (r *consumerRun) handleOwed(ctx context.Context, stream string) error {
 		}
 		owed.after = event.Position
 	}
-	if owed.after > before || owed.after >= owed.to {
+	if owed.after > before {
 		delete(r.hidden.owed, stream)
 	}
 	return nil

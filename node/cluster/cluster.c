@@ -265,6 +265,11 @@ static const char *member_state(const struct node *node, const struct replica_st
 		return "unknown";
 	if (member->last_contact_ms < 0 || member->last_contact_ms > silent_ms)
 		return "unreachable";
+	const struct member_report *report =
+		member_monitor_report(node->member_monitor, member->id);
+
+	if (report->is_current && (report->is_corrupt || report->disk_full))
+		return report->is_corrupt ? "corrupt" : "disk-full";
 	return member->role == MEMBER_VOTER ? "follower" : "learner";
 }
 

@@ -207,11 +207,33 @@ bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *
 {
 	struct reader *reader = grpc_state(call);
 
+	if (reader->at_risk != 0 && store_is_hidden(reader->style.store, reader->at_risk)) {
+		reader_fail_as_lost(call);
+		return false;
+	}
+	reader->at_risk = 0;
 	if (deliver(call, reader, &records))
 		return true;
 	reader->delivered = delivered;
 	buffer_append_span(&reader->suspended, records);
 	return false;
+}
+
+/* Returns whether a count limit has removed a record that must be read again. Notes the first one that it still can remove. */
+static bool is_lost(struct reader *reader, const struct record *record)
+{
+	if (!store_may_have_counted(reader->style.store, record->stream))
+		return false;
+	if (reader->at_risk == 0 && reader->is_caught_up)
+		reader->at_risk = record->position;
+	return store_is_hidden(reader->style.store, record->position);
+}
+
+void reader_fail_as_lost(struct grpc_call *call)
+{
+	grpc_finish(call, GRPC_RESOURCE_EXHAUSTED,
+		    "the subscription has fallen behind, and $maxCount has removed an event "
+		    "meanwhile; raise that limit, or subscribe without resolving links");
 }
 
 enum reader_queued reader_queue(struct reader *reader, struct span records)
@@ -229,7 +251,7 @@ enum reader_queued reader_queue(struct reader *reader, struct span records)
 		if (result == READER_QUEUED &&
 		    reader->suspended.size + record.bytes.size <= QUEUED_BYTES)
 			buffer_append_span(&reader->suspended, record.bytes);
-		else if (store_may_have_counted(reader->style.store, record.stream))
+		else if (is_lost(reader, &record))
 			return READER_LOST;
 		else
 			result = READER_FULL;

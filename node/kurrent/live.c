@@ -200,10 +200,7 @@ static void take_while_suspended(struct grpc_call *call, struct span name, struc
 	if (queued == READER_QUEUED) {
 		reader->notified = position;
 	} else if (queued == READER_LOST && reader->is_caught_up) {
-		grpc_finish(
-			call, GRPC_RESOURCE_EXHAUSTED,
-			"the subscription has fallen behind, and can miss events of a stream "
-			"with $maxCount; raise that limit, or subscribe without resolving links");
+		reader_fail_as_lost(call);
 	} else if (span_equal_string(name, "checkpoint") || span_equal_string(name, "caught_up")) {
 		reader->notified = position;
 		reader->owes_caught_up |= span_equal_string(name, "caught_up");

@@ -64,6 +64,8 @@ struct reader {
 	/* Records whose delivery is suspended. */
 	struct buffer suspended;
 	size_t suspended_at;
+	uint64_t
+		at_risk; /* the position of an event that did not fit there, and that a count limit can remove; or 0 */
 	grpc_callback *delivered;
 	struct link_target *targets; /* READER_LINKS of them, or NULL */
 	uint32_t targets_awaited;
@@ -112,10 +114,12 @@ bool reader_deliver(struct grpc_call *call, struct span records, grpc_callback *
 enum reader_queued {
 	READER_QUEUED,
 	READER_FULL, /* too many records are waiting, so the rest must be read again */
-	READER_LOST, /* the same, but a count limit may remove some of them first */
+	READER_LOST, /* the same, but a count limit has removed one of them */
 };
 /* Adds the records that the source accepts to a suspended delivery. */
 enum reader_queued reader_queue(struct reader *reader, struct span records);
+/* Finishes the call, whose subscriber had caught up, but would miss an event. */
+void reader_fail_as_lost(struct grpc_call *call);
 void reader_release(struct reader *reader);
 
 /* selection.c */

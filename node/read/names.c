@@ -102,6 +102,12 @@ static bool get_category(struct request *request, struct span *category)
 {
 	if (!request_arg_name(request, "category", RECORD_STREAM_BYTES_MAX, category))
 		return false;
+	if (!request_arg_check(request, "category",
+			       category->size == 0 &&
+					       arguments_given(&request->arguments, "category")
+				       ? "is empty; specify a category, or omit it"
+				       : NULL))
+		return false;
 	if (!request->arguments.strict || text_category(*category).size == category->size)
 		return true;
 	request_answer_invalid(request, "category", "category " TEXT_NO_CATEGORY);

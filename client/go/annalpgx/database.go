@@ -52,6 +52,8 @@ const (
 	insufficientPrivilege = "42501"
 	syntaxError           = "42601"
 	raisedByTrigger       = "P0"
+	insideTransaction     = "25001"
+	limitExceeded         = "54"
 )
 
 func hasState(err error, prefixes ...string) bool {
@@ -68,7 +70,7 @@ func (o outage) Unwrap() error      { return o.error }
 // classify marks the result of a statement as an outage, unless the statement or its values are at fault.
 func classify(err error) error {
 	if err == nil || errors.Is(err, pgx.ErrTxCommitRollback) ||
-		hasState(err, dataException, constraintViolation, failedTransaction, syntaxError, raisedByTrigger) {
+		hasState(err, dataException, constraintViolation, failedTransaction, syntaxError, raisedByTrigger, insideTransaction, limitExceeded) {
 		return err
 	}
 	return outage{err}

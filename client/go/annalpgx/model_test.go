@@ -201,6 +201,18 @@ func TestWaitingTruncationsShareAReplay(t *testing.T) {
 	f.want(notes("m"), "fghijklm x")
 }
 
+func TestARefillMissesNoTruncationOfACountLimit(t *testing.T) {
+	f := newFixture(t)
+	f.OnRemoval = annal.Refill
+	wantEqual(t, f.Client.SetStreamRetention(ctx, f.stream(1), annal.Retention{MaxCount: 1}), nil)
+	f.start()
+	for pause := range 20 {
+		f.note(1, "Noted", "a")
+		time.Sleep(time.Duration(pause) * 300 * time.Microsecond) // varies where the refill ends
+		f.want(f.note(1, "Noted", "b"), "b")
+	}
+}
+
 func TestAModelsOwnForgetGetsTheChanges(t *testing.T) {
 	f := newFixture(t)
 	f.OnRemoval, f.Forget = annal.Forget, func(ctx context.Context, tx pgx.Tx, change annal.Lifecycle) error {

@@ -192,6 +192,10 @@ class AsyncClient(GroupCalls, LifecycleCalls):
         sent."""
         if not isinstance(method, str) or not method.isascii():
             raise TypeError(f"invalid method {method!r}: expected the name of a protocol method")
+        if method in READS and (
+            unset := [key for key in ("query", "prefix", "category") if params.get(key, "") is None]
+        ):
+            raise ValueError(f"{unset[0]} is None, so more would be selected; specify a value, or omit it")
         request = {**params, "timeout_ms": None}  # each attempt sets its own
         in_session = method in READS and params.get("consistency") is None
         return await self._call(

@@ -443,6 +443,8 @@ def decoder_for(annotation: Any) -> Upcast:
         return _deferred(lambda: decoder_for(annotation.__value__))
     kind: Any = get_origin(annotation) or annotation
     arguments = get_args(annotation)
+    if isinstance(kind, TypeAliasType):
+        return _deferred(lambda: decoder_for(kind.__value__[arguments]))
     if kind is Union:
         return _union_decoder(arguments)
     if kind is Literal:

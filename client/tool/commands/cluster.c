@@ -50,6 +50,9 @@ static struct annal_client *connect_to_member(const struct tool *tool, uint64_t 
 	char address[ANNAL_ADDRESS_BYTES] = "";
 	enum annal_code code = annal_cluster_status(tool->client, status);
 
+	/* The node that has forwarded `add` may not know the new member yet. */
+	if (tool_verb_is(tool, "add"))
+		snprintf(address, sizeof address, "%s", tool->words[3]);
 	for (size_t i = 0; code == ANNAL_OK && i < status->nodes_count; i++)
 		if (status->nodes[i].id == id)
 			tool_copy_text(address, sizeof address, status->nodes[i].client_address);

@@ -75,7 +75,7 @@ import { idToBytes, newId } from "./ids.js";
 import { refuseUnknown, wholeNumber } from "./options.js";
 import { serializable, toBytes } from "./payload.js";
 import { findBadPlaceholder } from "./placeholders.js";
-import { type Names, nameList, type Query, queryParam } from "./query.js";
+import { type Names, nameList, type Query, queryParam, refuseUnset } from "./query.js";
 import { type ReadModel, ReadModelConsumer } from "./read-models/read-model.js";
 import { EventReader } from "./reader.js";
 import { type FollowOptions, follow, type ReadOptions, read, readOne } from "./reads.js";
@@ -154,6 +154,7 @@ export class Client<Events = AnyEvents> {
   ): Promise<Answer> {
     refuseUnknown(options, [...EACH, "write", "needs"], "call()");
     const { write = false, needs } = options;
+    refuseUnset(params ?? {}, READS.has(method));
     const inSession = READS.has(method) && (params?.consistency ?? null) === null;
     return this.requests.send(method, params, options, { toLeader: write, repeatable: !write, inSession, needs });
   }

@@ -109,6 +109,7 @@ export class EmmettConsumer<EventStore> implements AnnalConsumer<EventStore> {
     refuseUnknown(options, ["consumerId", "processors", "query", "widen", "narrow"], "consumer()");
     this.consumerId = options.consumerId ?? newId();
     this.processors = [...(options.processors ?? [])];
+    if ("query" in options && !options.query) throw new TypeError("query is unset; specify a query, or omit the key");
     this.query = options.query ?? {};
     this.change = { widen: options.widen, narrow: options.narrow };
     this.context = { eventStore, client };

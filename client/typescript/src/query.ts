@@ -38,6 +38,17 @@ export function nameList(names: Names, what: string): string[] {
   return listed;
 }
 
+/** Throws if a raw call's selection has an undefined value, which the encoding would omit. */
+export function refuseUnset(params: Record<string, unknown>, isRead: boolean): void {
+  const entries = [
+    ...Object.entries(params).filter(([key]) => isRead && ["query", "prefix", "category"].includes(key)),
+    ...(Array.isArray(params.query) ? params.query.flatMap((item) => Object.entries(item ?? {})) : []),
+  ];
+  const unset = entries.find(([, value]) => value === undefined)?.[0];
+  if (unset !== undefined)
+    throw new TypeError(`${unset} is undefined, so more would be selected; specify a value, or omit the key`);
+}
+
 function itemToWire(item: QueryItem): Record<string, unknown> {
   if (typeof item !== "object" || item === null) {
     throw new TypeError(`${JSON.stringify(item)} is not a query: expected { types, tags, streams }`);

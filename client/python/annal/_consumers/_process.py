@@ -13,6 +13,7 @@ it has the claim again. Otherwise, two such instances would take the claim from 
 When a stream is undeleted, a process handles the events that it may have missed; see _hidden.py.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -88,8 +89,8 @@ class Process(SingleConsumer):
             return
         events = await events_of(self.store, self.query, [stream], position)
         for event in events:
-            attempt = 1
-            while owed.after < event.position <= owed.to and not self.stopping:
+            attempt, is_owed = 1, event.position <= owed.to or self._was_passed(event, before=position)
+            while is_owed and owed.after < event.position and not self.stopping:
                 await self._tend()
                 if await self._handle(event, attempt):
                     owed = self._hidden.owed[stream] = owed._replace(after=event.position)
@@ -113,10 +114,10 @@ class Process(SingleConsumer):
                     raise
             self._hidden.stored = wanted
 
-    def _was_passed(self, event: Event) -> bool:
-        """Return whether the event was handled before the query was widened."""
+    def _was_passed(self, event: Event, before: float = math.inf) -> bool:
+        """Return whether a former query has passed the event, before that position, and the subscription skips it."""
         return any(
-            event.position <= until and matches(former, event.stream, event.stored_type, event.tags)
+            event.position <= until < before and matches(former, event.stream, event.stored_type, event.tags)
             for former, until in self.claim.passed
         )
 

@@ -155,7 +155,7 @@ export class Process extends Consumer {
     if (!owed) return;
     const events = await this.persist(() => eventsOf(this.client, this.query, [stream], position));
     for (const event of events) {
-      if (event.position <= owed.after || event.position > owed.to) continue;
+      if (event.position <= owed.after || (event.position > owed.to && !this.wasPassed(event, position))) continue;
       await this.checkIn();
       await this.handle(event);
       owed.after = event.position;
@@ -183,9 +183,11 @@ export class Process extends Consumer {
     this.hidden.stored = hidden;
   }
 
-  /** Returns whether the event was handled before the query was widened. */
-  private wasPassed(event: StoredEvent): boolean {
-    return this.claim.passed.some(({ query, until }) => event.position <= until && matches(query, event));
+  /** Returns whether a former query has passed the event, before that position, and the subscription skips it. */
+  private wasPassed(event: StoredEvent, before = Infinity): boolean {
+    return this.claim.passed.some(
+      ({ query, until }) => event.position <= until && until < before && matches(query, event),
+    );
   }
 
   protected async take({ events: all, life, live, position }: Batch): Promise<void> {

@@ -79,6 +79,7 @@ export interface Ping {
   head: number;
   last_event: number;
   leader: string | null;
+  cluster_id?: string | null;
   stalled?: string;
   corrupt?: boolean;
 }

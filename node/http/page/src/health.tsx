@@ -16,8 +16,14 @@ function whyStale({ leader, stalled, corrupt }: Ping): string {
 
 /** Warns above every view if the node does not respond, or cannot know that its data is current. */
 export class Freshness extends Polling<Ping, Record<string, never>> {
-  protected override load(): Promise<Ping> {
-    return probe();
+  private clusterId: string | null = null;
+
+  /** After a restore, or with a new store at this address, nothing that the views remember is valid. */
+  protected override async load(): Promise<Ping> {
+    const ping = await probe();
+    this.clusterId ??= ping.cluster_id ?? null;
+    if (ping.cluster_id && ping.cluster_id !== this.clusterId) location.reload();
+    return ping;
   }
 
   protected override restMs(): number {
@@ -56,14 +62,19 @@ function standing({ nodes, leader_id }: ClusterStatus): [text: string, style: st
   const leader = nodes.find((node) => node.id === leader_id);
   const voters = nodes.filter((node) => node.role === "voter");
   const silent = nodes.filter(isSilent).map(({ id }) => `Node ${id} is not responding. `);
-  const warning = silent.join("");
+  let warning = silent.join("");
   if (leader === undefined) return [`${warning}No leader: appends fail until a majority is back`, "bad"];
   if (isSilent(leader)) return [`${warning}The leader is node ${leader.id}, so appends do not complete`, "bad"];
   if (leader.stalled) return ["The leader is stalled: appends do not complete. Check the disks and the network", "bad"];
+  const isUnfit = (node: Member): boolean => /disk-full|corrupt/.test(node.state);
+  const unfit = voters.filter(isUnfit);
+  const faults = unfit.map(({ id, state }) => `Node ${id} ${state === "corrupt" ? "is corrupt" : "has a full disk"}. `);
+  if (isUnfit(leader) || 2 * unfit.length >= voters.length) return [`${faults.join("")}Appends fail`, "bad"];
+  warning += faults.join("");
   if (voters.length === 1) return [`${warning}Single node: the data is not replicated`, warning && "bad"];
   if (voters.some((node) => node.state === "unknown"))
     return [`${warning}The leader, node ${leader.id}, has not reported the members' states`, "bad"];
-  const able = voters.filter((node) => !isSilent(node) && !node.stalled && !/disk-full|corrupt/.test(node.state));
+  const able = voters.filter((node) => !isSilent(node) && !node.stalled && !isUnfit(node));
   const spare = able.length - (Math.floor(voters.length / 2) + 1);
   if (spare <= 0) return [`${warning}Can lose one more node: no`, "bad"];
   return [`${warning}Can lose ${spare === 1 ? "one more node" : `${spare} more nodes`}: yes`, warning ? "bad" : "good"];

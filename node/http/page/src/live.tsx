@@ -29,6 +29,7 @@ export class Live extends Component<{ search: URLSearchParams }, State> {
   private stop: () => void = () => undefined;
   private arrived: string[] = []; // the last ones, unparsed, because more may arrive than anybody can read
   private count = 0;
+  private removals = new Map<string, Change>(); // the last one of each stream since the last drawing
   private timer = 0;
 
   override componentDidMount(): void {
@@ -69,11 +70,18 @@ export class Live extends Component<{ search: URLSearchParams }, State> {
   }
 
   private draw(): void {
-    const { events, seen } = this.state.latest;
+    const { latest, paused } = this.state;
+    const remains = (event: StoredEvent): boolean => {
+      const removal = this.removals.get(event.stream);
+      return !removal || !isRemoved(event, removal);
+    };
     const fresh = this.arrived.map((json) => parseResponse(json) as StoredEvent).reverse();
-    this.setState({ latest: { events: [...fresh, ...events].slice(0, KEPT), seen: seen + this.count } });
+    this.setState({
+      latest: { events: [...fresh, ...latest.events].filter(remains).slice(0, KEPT), seen: latest.seen + this.count },
+      paused: paused && { ...paused, events: paused.events.filter(remains) },
+    });
     window.clearTimeout(this.timer);
-    [this.timer, this.arrived, this.count] = [0, [], 0];
+    [this.timer, this.arrived, this.count, this.removals] = [0, [], 0, new Map()];
   }
 
   /** Replaces or removes events, even while the view is paused. */
@@ -85,6 +93,12 @@ export class Live extends Component<{ search: URLSearchParams }, State> {
 
   /** An erased event loses its contents at once, and is read again for what remains of them. */
   private apply(change: Change): void {
+    if (change.life.what === "truncated" && change.life.stream) {
+      // A count limit can bring one with every append.
+      this.removals.set(change.life.stream, change);
+      this.timer ||= window.setTimeout(() => this.draw(), DRAW_MS);
+      return;
+    }
     const erased = new Set(change.life.positions);
     const consistency = { at_least: change.position };
     this.draw();

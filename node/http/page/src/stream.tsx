@@ -14,6 +14,7 @@ interface Info {
   undelete_until?: number;
   count: number;
   updated: number;
+  head: number;
 }
 
 interface Retention {
@@ -86,10 +87,11 @@ const WARNING =
 export class StreamSummary extends Polling<Details, { key: string; name: string }> {
   protected override async load(): Promise<Details> {
     const stream = this.props.name;
-    const [info, retention, snapshot] = await Promise.all([
-      call<Info>("stream_info", { stream }).catch((error) => {
-        throw hasCode(error, "STREAM_NOT_FOUND") ? new Error("This stream does not exist.") : error;
-      }),
+    const info = await call<Info>("stream_info", { stream }).catch((error) => {
+      throw hasCode(error, "STREAM_NOT_FOUND") ? new Error("This stream does not exist.") : error;
+    });
+    if (this.last?.info.head === info.head) return { ...this.last, info }; // a snapshot can be large
+    const [retention, snapshot] = await Promise.all([
       call<Retention>("retention_get", { stream }).catch((error: Error) => error),
       call<Snapshot>("snapshot_get", { stream }).catch((error: Error) => error),
     ]);
