@@ -568,7 +568,8 @@ class PostgresTables:
         block = "DO $$ BEGIN SET timezone = 'UTC'; END $$"
         commented = "DO $$ BEGIN -- for reports\n SET timezone = 'UTC'; END $$"
         dynamic = "DO $$ BEGIN EXECUTE $x$SET timezone = 'UTC'$x$; END $$"
-        self.run_release(schema=SCHEMA + "DO $$ BEGIN EXECUTE 'ALTER TABLE ' || 'notes' || ' SET (fillfactor = 90)'; END $$")
+        alter = "DO $$ BEGIN EXECUTE 'ALTER TABLE ' || 'notes' || ' SET (fillfactor = 90)'; END $$"
+        self.run_release(schema=SCHEMA + alter)
         for setting in block, commented, dynamic, f"{function}; SELECT f()", "SET default_transaction_read_only = off":
             self.assert_stops("makes a setting", schema=SCHEMA + setting)
 
