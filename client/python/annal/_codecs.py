@@ -123,7 +123,8 @@ def leaves(value: Any) -> Iterator[Any]:
         if getattr(kind, "model_config", {}).get("use_enum_values"):
             for name, field in value.__pydantic_fields__.items():
                 for one in (field.annotation, *get_args(field.annotation)):
-                    yield from (m for m in one if m.value == getattr(value, name)) if isinstance(one, EnumMeta) else ()
+                    members: Iterable[Enum] = one if isinstance(one, EnumMeta) else ()
+                    yield from (member for member in members if member.value == getattr(value, name))
     elif isinstance(value, (Mapping, list, tuple, Set)):
         parts = value.values() if isinstance(value, Mapping) else value
     else:
