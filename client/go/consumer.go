@@ -138,6 +138,9 @@ func (r *consumerRun) run(ctx context.Context) error {
 		case errors.Is(err, errRestart) || errors.Is(err, ErrOtherStore):
 			r.log.Warn("annal: resuming from the stored checkpoint", "cause", err)
 		case errors.Is(err, ErrUnavailable):
+			if errors.Is(err, ErrOverloaded) { // the limit may not apply to another instance
+				r.client.tell(MethodRelease, Params{"consumer": r.Name, "holder": r.holder})
+			}
 			r.client.waitOut(ctx, r.log, err)
 		default:
 			return err
@@ -287,7 +290,7 @@ func (r *consumerRun) renew(ctx context.Context, clusterID string, epoch uint64)
 
 func (r *consumerRun) follow(ctx context.Context) error {
 	s := r.client.newSubscription("query", r.Query, readOptions{after: r.done, clusterID: r.clusterID})
-	s.combinesFrom = consumerBacklog
+	s.combinesFrom, s.holdsClaim = consumerBacklog, true
 	defer s.disconnect()
 	r.hidden.resume(r.done, max(r.epoch, r.client.pool.sessionPosition()))
 	for {
@@ -404,7 +407,7 @@ func (r *consumerRun) learn(checkpoint Checkpoint) error {
 
 // tend runs between events. It stores the progress when that is due, and notices a checkpoint that was moved.
 func (r *consumerRun) tend(ctx context.Context, storeNow bool) error {
-	if r.done >= r.failedAt {
+	if r.model == nil && r.done >= r.failedAt {
 		r.log.set(Running, nil)
 	}
 	err := ctx.Err()

@@ -124,9 +124,10 @@ func (m *modelRun) follow(ctx context.Context, clusterID string, epoch uint64) e
 	}
 	r := m.consumer
 	s := m.client.newSubscription("query", m.Query, readOptions{after: m.at.position, clusterID: clusterID})
+	s.holdsClaim = true
 	defer s.disconnect()
 	for batch, verifyAt := (Batch{Live: true}), time.Now().Add(storeInterval); ; {
-		if m.steps.Add(1); m.at.position >= r.failedAt {
+		if m.steps.Add(1); s.conn != nil && m.at.position >= r.failedAt {
 			r.failures = 0
 			r.log.set(Running, nil)
 		}

@@ -174,6 +174,33 @@ func TestHealthFollowsTheConsumers(t *testing.T) {
 	wantEqual(t, len(other.Consumers()), 0)
 }
 
+func TestAConsumerThatMayNotSubscribeIsUnhealthyAndGivesUpItsClaim(t *testing.T) {
+	url := secureNode(t)
+	admin := connect(t, url)
+	var made struct{ Token string }
+	wantEqual(t, admin.Call(ctx, annal.MethodTokenMake, annal.Params{"token": "limited", "grants": []string{"writer:*"}}, &made), nil)
+	wantEqual(t, admin.Call(ctx, annal.MethodLimitPut, annal.Params{"token": "limited", "subscriptions": 1}, nil), nil)
+	must(admin.Append(ctx, one("Limited-1", "A")))
+	client := connect(t, "annals://"+made.Token+url[strings.Index(url, "@"):])
+	for _, err := range client.Subscribe(ctx, category("Limited")) { // takes the only subscription
+		wantEqual(t, err, nil)
+		var handled atomic.Bool
+		run := func(client *annal.Client) func(context.Context) error {
+			return func(ctx context.Context) error {
+				return client.RunConsumer(ctx, annal.Consumer{Name: "limited", Query: category("Limited")}, func(context.Context, annal.Event, *annal.Output) error {
+					handled.Store(true)
+					return nil
+				})
+			}
+		}
+		defer background(t, run(client))()
+		waitFor(t, "the failed health check", func() bool { return errors.Is(client.Health(), annal.ErrOverloaded) })
+		defer background(t, run(admin))()
+		waitFor(t, "the takeover", handled.Load)
+		break
+	}
+}
+
 // A silentDatabase never responds.
 type silentDatabase struct{ annal.ModelDatabase }
 

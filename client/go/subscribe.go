@@ -133,6 +133,7 @@ type subscription struct {
 	params       Params
 	ofStream     bool
 	combinesFrom int  // gather combines notifications only if at least this many are queued
+	holdsClaim   bool // a lasting rejection ends it, so that another instance can take over
 	fromEnd      bool // until a node has said where the end is
 	after        uint64
 	clusterID    string
@@ -225,7 +226,7 @@ func (s *subscription) batch() Batch {
 	return Batch{Position: s.after, ClusterID: s.clusterID, Live: s.live}
 }
 
-// recover prepares the next attempt. It returns false if the error is permanent.
+// recover prepares the next attempt. It returns false if the error ends the subscription.
 func (s *subscription) recover(ctx context.Context, err *Error) bool {
 	s.disconnect()
 	isDenial := (err.Code == ErrAccessDenied || err.Code == ErrUnauthenticated) && err.Fields != nil
@@ -242,6 +243,9 @@ func (s *subscription) recover(ctx context.Context, err *Error) bool {
 	if s.warnAt.IsZero() {
 		s.warnAt = now.Add(firstWarning)
 	} else if now.After(s.warnAt) {
+		if s.holdsClaim && err.Code == ErrOverloaded {
+			return false
+		}
 		s.warnAt = now.Add(laterWarnings)
 		s.client.log().Warn("annal: cannot subscribe, and will keep trying", "error", err)
 	}
