@@ -170,9 +170,9 @@ static bool refuse(struct request *request, struct span method, bool has_map)
 			"https:// URL (run `annald --print-connection` to get the URL)");
 		return true;
 	}
-	if (replica_has_rival(request->node->replica)) {
+	if (node_has_rival(request->node)) {
 		request_answer_retry(request, STATUS_NO_LEADER, NODE_FORMING_REASON,
-				     NODE_RIVAL_MESSAGE);
+				     REPLICA_RIVAL_MESSAGE);
 		return true;
 	}
 	request->method = method_find(method);

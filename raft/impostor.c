@@ -57,6 +57,11 @@ void replica_meet_itself(struct replica *replica, const struct handshake *welcom
 	replica_fail(replica, &error);
 }
 
+bool replica_had_rival(const struct replica *replica)
+{
+	return replica->rival_ms != 0 && replica->peers.formed_alone;
+}
+
 bool replica_has_rival(const struct replica *replica)
 {
 	return replica->rival_ms != 0 && clock_monotonic_ms() < replica->rival_ms;
@@ -72,10 +77,7 @@ void replica_meet_rival(struct replica *replica, const struct handshake *hello)
 	if (!replica_has_rival(replica)) {
 		if (!hello->leads && !replica->peers.formed_alone)
 			return;
-		log_error("replica",
-			  "another running cluster with this name has a member at this node's "
-			  "address, so this node rejects all requests; if it has lost its data, "
-			  "replace it under a new ID, and otherwise stop the other cluster",
+		log_error("replica", "this node rejects all requests: " REPLICA_RIVAL_MESSAGE,
 			  "member=%" PRIu64 " endpoint=%s", hello->from, hello->endpoint);
 	}
 	replica->rival_ms = clock_monotonic_ms() + REPLICA_RIVAL_MS;

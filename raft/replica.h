@@ -154,11 +154,18 @@ static inline uint64_t replica_stall_ms(uint64_t election_timeout_ms)
 }
 
 bool replica_is_leader(const struct replica *replica); /* cheap */
+#define REPLICA_RIVAL_MESSAGE                                                                      \
+	"another running cluster with this name has a member at this node's address. If this "     \
+	"node has lost its data, replace it under a new ID, with initial-members. Otherwise, "     \
+	"remove that member from the other cluster, stop that cluster, or block its access to "    \
+	"this peer port"
 /*
  * Returns true while this node is a cluster of one at an address that belongs to another running cluster of its name. That cluster's
  * clients would reach a second history here, so the node must serve no request. Cheap.
  */
 bool replica_has_rival(const struct replica *replica);
+/* Returns true if this node began empty as a cluster of one, and has had a rival since its start. */
+bool replica_had_rival(const struct replica *replica);
 /* Returns replica_status.ready without collecting the whole status. */
 bool replica_is_ready(const struct replica *replica);
 /* The term that raft is in; 0: raft does not run. */

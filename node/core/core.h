@@ -186,15 +186,14 @@ _Noreturn void node_fail(struct node *node, const struct error *error);
 
 /* The status of the replica as of this turn of the loop, cached. Loop thread. */
 const struct replica_status *node_replica_status(struct node *node);
+/* Returns whether the node must reject all requests: see replica_has_rival(). Cheap. */
+bool node_has_rival(const struct node *node);
 /* With NO_LEADER: the node speaks of itself alone, and others may know a leader. */
 #define NODE_REMOVED_REASON "removed"
 #define NODE_FORMING_REASON "joining"
 #define NODE_REMOVED_MESSAGE                                                                       \
 	"this node was removed from the cluster: connect to one of its members, and stop this "    \
 	"node"
-#define NODE_RIVAL_MESSAGE                                                                         \
-	"another running cluster with this name has a member at this node's address; if this "     \
-	"node has lost its data, replace it under a new ID, and otherwise stop the other cluster"
 #define NODE_FORMING_MESSAGE                                                                       \
 	"this node is not in a cluster yet: it is being added, or is waiting for the other "       \
 	"initial "                                                                                 \

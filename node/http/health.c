@@ -38,8 +38,8 @@ static void check_running(struct checks *checks, const struct node *node)
 static void check_member(struct checks *checks, const struct node *node,
 			 const struct replica_status *status)
 {
-	if (replica_has_rival(node->replica))
-		add(checks, "member", false, NODE_RIVAL_MESSAGE);
+	if (node_has_rival(node))
+		add(checks, "member", false, REPLICA_RIVAL_MESSAGE);
 	else if (status->removed)
 		add(checks, "member", false, NODE_REMOVED_MESSAGE);
 	else if (status->joining)

@@ -228,12 +228,11 @@ static unsigned judge_other_instance(const struct founding *founding, const stru
 	return FOUNDING_DATA_LOST;
 }
 
-/* Returns whether a member of another cluster with this name has sent the hello to this node's ID. */
+/* Returns whether a member of another cluster with this name has sent the hello. */
 static bool is_from_namesake(const struct founding *founding, const struct handshake *hello)
 {
 	return strcmp(hello->cluster_name, founding->cluster_name) == 0 &&
-	       hello->to == founding->node_id && knows_cluster(founding->peers->cluster_id) &&
-	       knows_cluster(hello->cluster_id) &&
+	       knows_cluster(founding->peers->cluster_id) && knows_cluster(hello->cluster_id) &&
 	       memcmp(founding->peers->cluster_id, hello->cluster_id, CLUSTER_ID_BYTES) != 0;
 }
 

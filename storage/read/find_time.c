@@ -96,8 +96,7 @@ static int find_time_in_tables(struct kv_txn *txn, int64_t created, uint64_t las
 	return rc;
 }
 
-int find_time(struct contents *contents, int64_t created, uint64_t *position,
-		     struct error *error)
+int find_time(struct contents *contents, int64_t created, uint64_t *position, struct error *error)
 {
 	struct kv_txn *txn;
 	bool again = true;

@@ -246,7 +246,10 @@ bool store_has_erased(struct store *store, struct span record);
 /* Finds the first readable record, other than a checkpoint, that was created at that time (ns) or later; else head + 1. */
 int store_position_at(struct store *store, int64_t created, uint64_t *position,
 		      struct error *error);
-/* Finds the last record other than a checkpoint. *position is 0 if there is none. */
+/*
+ * Finds the last record that is likely to last: no checkpoint, no snapshot, and no event of a stream that has lost its beginning, as
+ * under a count limit. *position is 0 if there is none. After LIMIT_SCAN_RECORDS snapshots and such events, it takes the next one.
+ */
 int store_last_change(struct store *store, uint64_t *position, struct error *error);
 /*
  * The running hash over all records up to *position. With *position 0 it is that of the head, and *position

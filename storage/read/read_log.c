@@ -595,45 +595,65 @@ int store_digest(struct store *store, uint64_t *position, uint64_t *hash, struct
 /* ---- positions by time ---- */
 
 /*
- * Finds the first record of the range. Without one, *position is just outside the log. Hidden
- * records and checkpoints are skipped, because each node removes them at its own pace.
+ * Reads the first record of the range into the empty page, if there is one. Hidden records and checkpoints are skipped, because each
+ * node removes them at its own pace.
  */
-static int find_change(struct contents *contents, struct read_range range, uint64_t *position,
+static int read_change(struct contents *contents, struct read_range range, struct page *page,
 		       struct error *error)
 {
-	struct page page = {0};
-	int rc = 0;
+	int rc;
 
 	range.limit = 1;
 	range.bytes_max = RECORD_BYTES_MAX;
-	while (rc == 0 && page.count == 0 && !page.end) {
+	do {
 		struct reading_all reading = {.contents = contents,
-					      .filling = filling_begin(contents, &range, &page),
+					      .filling = filling_begin(contents, &range, page),
 					      .skips_checkpoints = true};
 
-		rc = read_page(&reading, &range, &page, error);
-		range.from = page.next;
-	}
-	if (rc == 0)
-		*position = page.count > 0   ? record_position(page.records.data)
-			    : range.backward ? 0
-					     : page.head + 1;
-	buffer_close(&page.records);
+		rc = read_page(&reading, &range, page, error);
+		range.from = page->next;
+	} while (rc == 0 && page->count == 0 && !page->end);
 	return rc;
 }
 
 int store_position_at(struct store *store, int64_t created, uint64_t *position, struct error *error)
 {
 	struct read_range range = {0};
+	struct page page = {0};
 	int rc = find_time(contents_of(store), created, &range.from, error);
 
-	return rc != 0 ? rc : find_change(contents_of(store), range, position, error);
+	if (rc == 0)
+		rc = read_change(contents_of(store), range, &page, error);
+	if (rc == 0)
+		*position = page.count > 0 ? record_position(page.records.data) : page.head + 1;
+	buffer_close(&page.records);
+	return rc;
 }
 
 int store_last_change(struct store *store, uint64_t *position, struct error *error)
 {
-	return find_change(contents_of(store), (struct read_range){.backward = true}, position,
-			   error);
+	struct read_range range = {.backward = true};
+	struct page page = {0};
+	int rc = 0;
+
+	for (uint32_t passed = 0; rc == 0; passed++) {
+		struct stream_status status;
+
+		buffer_clear(&page.records);
+		rc = read_change(contents_of(store), range, &page, error);
+		*position = rc == 0 && page.count > 0 ? record_position(page.records.data) : 0;
+		if (*position <= 1 || passed == LIMIT_SCAN_RECORDS)
+			break;
+		const struct span stream = record_stream(page.records.data);
+
+		rc = store_stream_status(store, stream, &status, error);
+		if (rc == 0 && status.first_version <= 1 &&
+		    !span_extends(stream, SYSTEM_SNAPSHOT_PREFIX))
+			break;
+		range.from = *position - 1;
+	}
+	buffer_close(&page.records);
+	return rc;
 }
 
 static void visit_one(struct contents *contents, struct span record,

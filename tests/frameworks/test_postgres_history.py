@@ -115,6 +115,15 @@ class OtherWriters(HistoryCase):
         self.run_it("import", "--shift-times")
         self.assertEqual(self.store.stream_info("A-1").version, 3)
 
+    def test_a_late_row_stops_the_import_only_if_its_time_would_be_lost(self):
+        self.sql.execute("ALTER TABLE events ADD metadata text")
+        self.insert((2, "A-1", "Sold", "2019-01-01", "plain text"))
+        self.assertIn("would lose the timestamp", self.run_it("import", code=1))
+        self.assertEqual(self.stored(), [])
+        self.sql.execute("UPDATE events SET metadata = '{}'")
+        self.run_it("import")
+        self.assertEqual(len(self.stored()), 2)
+
     def test_a_running_import_stops_when_a_timestamp_has_moved(self):
         process = self.follow()
         self.store.append(annal.new("Live-1", "Noted"))

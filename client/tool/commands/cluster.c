@@ -152,18 +152,31 @@ static enum annal_code change(struct tool *tool)
 	return code;
 }
 
-/* Nodes do not report their `initial-members`, so the warning appears whenever a second member was added. */
-static void warn_if_grown_from_one(const struct tool *tool, uint64_t added)
+/*
+ * Returns false if the added node has responded as a cluster of its own. Nodes do not report their `initial-members`, so the warning
+ * appears whenever a second member was added.
+ */
+static bool check_added(const struct tool *tool, uint64_t added)
 {
 	struct annal_cluster_status *status = memory_zeroed(1, sizeof *status);
+	const size_t count =
+		annal_cluster_status(tool->client, status) == ANNAL_OK ? status->nodes_count : 0;
+	const bool is_alone = count == 1 && status->nodes[0].id == added;
 
-	if (annal_cluster_status(tool->client, status) == ANNAL_OK && status->nodes_count == 2)
+	if (is_alone)
+		tool_complain("add: the URL has led to node %" PRIu64
+			      " itself, which is a cluster of its own. To join another "
+			      "cluster, restart it with an empty data directory, and list that "
+			      "cluster's members in initial-members",
+			      added);
+	else if (count == 2)
 		tool_complain(
 			"warning: make sure that initial-members on node %" PRIu64
 			" lists other members; otherwise that node forms a second cluster if it "
 			"ever starts with an empty data directory",
 			status->nodes[status->nodes[0].id == added ? 1 : 0].id);
 	memory_free(status);
+	return !is_alone;
 }
 
 static enum tool_exit run(struct tool *tool)
@@ -185,8 +198,8 @@ static enum tool_exit run(struct tool *tool)
 	}
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, words[0]);
-	if (tool_verb_is(tool, "add"))
-		warn_if_grown_from_one(tool, arguments->id);
+	if (tool_verb_is(tool, "add") && !check_added(tool, arguments->id))
+		return TOOL_REFUSED;
 	enum tool_exit outcome = is_to_have_data(tool, arguments->role)
 					 ? wait_for(tool, arguments->id, false)
 					 : TOOL_DONE;

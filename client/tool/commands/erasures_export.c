@@ -172,7 +172,8 @@ enum tool_exit erasures_export(struct tool *tool, bool allows_stale)
 	if (tool_exit_for(code) == TOOL_UNREACHABLE && !allows_stale)
 		tool_complain(
 			"erasures: no leader confirms that the list is complete. To export what "
-			"the node has, which may lack the latest erasures, run: %s --allow-stale",
+			"the node has, which may lack the latest erasures, run: %s "
+			"--allow-stale" TOOL_STALE_LOGIN_HINT,
 			tool->typed);
 	if (code != ANNAL_OK)
 		return tool_failed(tool->client, "erasures");

@@ -94,6 +94,7 @@ void tool_complain(const char *format, ...) __attribute__((format(printf, 1, 2))
 /* Reports the last error of the client, and returns the exit code for it. */
 enum tool_exit tool_failed(struct annal_client *client, const char *what);
 enum tool_exit tool_exit_for(enum annal_code code);
+#define TOOL_STALE_LOGIN_HINT " (in a secure cluster, first restart that node with reset-login)"
 /* Reports the parts of an error that has several. */
 void tool_explain(const struct annal_error *error);
 void tool_list_violations(const struct annal_error *error);

@@ -268,7 +268,8 @@ static enum tool_exit check_complete(const struct tool *tool, struct annal_read 
 
 	if (outcome == TOOL_UNREACHABLE && !arguments->allow_stale)
 		tool_complain("export: nothing was written. To export what a node without a leader "
-			      "has, which may lack acknowledged events, run: %s --allow-stale",
+			      "has, which may lack acknowledged events, run: %s "
+			      "--allow-stale" TOOL_STALE_LOGIN_HINT,
 			      tool->typed);
 	return outcome;
 }

@@ -15,6 +15,7 @@
 #include "base/bytes.h"
 #include "base/checksum.h"
 #include "base/clock.h"
+#include "base/format/feature_level.h"
 #include "base/mp.h"
 #include "base/uuid.h"
 #include "client/tool/shared/progress.h"
@@ -205,6 +206,18 @@ static void probe_batch(struct import *import)
 
 /* ---- the rules ---- */
 
+/* If the level is not known, the node decides later. */
+static bool lacks_level(struct import *import)
+{
+	struct annal_cluster_identity identity;
+
+	if (import->level == 0)
+		import->level = annal_cluster_identity(import->tool->client, &identity) == ANNAL_OK
+					? identity.level
+					: UINT64_MAX;
+	return import->level < LEVEL_SAFE_DEFAULTS;
+}
+
 /* Returns -EINVAL if the node would reject the line, whatever the store contains. */
 static int check_limits(struct import *import, const struct tool_line *line, struct error *error)
 {
@@ -214,6 +227,10 @@ static int check_limits(struct import *import, const struct tool_line *line, str
 					      ? import_state_problem(line, bytes)
 					      : import_document_problem(line, bytes);
 
+		if (problem == NULL && tool_line_is_state(line) &&
+		    import_state_creates_stream(line, bytes) && lacks_level(import))
+			problem = "a stream without events needs feature level 22; finish the "
+				  "cluster's upgrade, or export with --events-only";
 		return problem == NULL ? 0 : error_set(error, -EINVAL, "%s", problem);
 	}
 	if (line->data_size + line->metadata_size > import->max_event)

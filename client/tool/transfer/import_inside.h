@@ -140,7 +140,9 @@ struct import {
 	int64_t clock_ns;        /* the cluster's time minus the monotonic clock; 0: unknown */
 	int64_t latest_ns;       /* the log's last timestamp, as far as it is known */
 	uint64_t max_event;      /* the node's setting */
-	struct buffer tag_list;  /* that method's result, once a stored event has differed */
+	uint64_t level;          /* the cluster's feature level, once a line has needed it */
+
+	struct buffer tag_list; /* that method's result, once a stored event has differed */
 
 	struct map timer_categories; /* of the timers so far -> whether this run has held them */
 
@@ -248,6 +250,8 @@ void import_times_check_appended(struct import *import, const struct batch_event
 
 /* Returns why this line is not a valid state, or NULL. */
 const char *import_state_problem(const struct tool_line *line, const uint8_t *bytes);
+/* Returns whether the line is the state of a stream of which the file has no events. */
+bool import_state_creates_stream(const struct tool_line *line, const uint8_t *bytes);
 /* Returns false, and reports the line of `filling`, if its state does not fit what the store has. */
 bool import_state_check(struct import *import, const struct batch_event *event,
 			const struct tool_probe *probe);

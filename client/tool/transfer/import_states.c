@@ -2,8 +2,8 @@
  * Checks and stores the states of an import (states.h). Each line takes the steps below, and skips those that an earlier run has
  * completed. The lines of a batch take each step together.
  *
- * No step deletes an event that the store had before: only a stream without readable events is deleted or tombstoned, and the
- * checking pass rejects a policy for streams that are not the file's.
+ * No step deletes an event that is not the file's: only a stream without other readable events is truncated, deleted or
+ * tombstoned, and the checking pass rejects a policy for streams that are not the file's.
  */
 #include "client/tool/transfer/import_inside.h"
 
@@ -20,10 +20,12 @@ struct state {
 	const char *name;
 	enum ending ending;
 	json_int_t max_age_s, max_count, snapshot_version;
+	json_int_t kept; /* -1: all of the stream's lines count */
 	char snapshot_type[LIMIT_TYPE_BYTES + 1];
+	uint64_t version; /* the store's, for a line with `kept` */
 
 	/* What is left to do. */
-	bool needs_stream, needs_ending, needs_snapshot, needs_policy;
+	bool needs_stream, needs_truncation, needs_ending, needs_snapshot, needs_policy;
 	bool has_written;
 	const char *problem; /* why the line is rejected */
 };
@@ -35,10 +37,13 @@ static bool read_state(const struct tool_line *line, const uint8_t *bytes, struc
 		json_loadb((const char *)bytes + line->metadata_at, line->metadata_size, 0, NULL);
 	const char *snapshot_type = "";
 
-	*state = (struct state){.bytes = bytes, .name = tool_line_subject(line, bytes)};
+	*state = (struct state){.bytes = bytes,
+				.name = tool_line_subject(line, bytes),
+				.kept = -1,
+				.version = line->version};
 	const bool is_valid =
-		json_unpack(json, "{s?I, s?I, s?I, s?s!}", "max_age_s", &state->max_age_s,
-			    "max_count", &state->max_count, "snapshot_version",
+		json_unpack(json, "{s?I, s?I, s?I, s?I, s?s!}", "kept", &state->kept, "max_age_s",
+			    &state->max_age_s, "max_count", &state->max_count, "snapshot_version",
 			    &state->snapshot_version, "snapshot_type", &snapshot_type) == 0 &&
 		snprintf(state->snapshot_type, sizeof state->snapshot_type, "%s", snapshot_type) <=
 			(int)LIMIT_TYPE_BYTES;
@@ -57,6 +62,9 @@ const char *import_state_problem(const struct tool_line *line, const uint8_t *by
 	if (!read_state(line, bytes, &state) || (uint64_t)state.max_age_s > LIMIT_RETENTION_AGE_S ||
 	    (uint64_t)state.max_count > LIMIT_FIRST_VERSION ||
 	    (uint64_t)state.snapshot_version > line->version ||
+	    (state.kept != -1 &&
+	     ((uint64_t)state.kept >= line->version || state.snapshot_version > 0 ||
+	      (state.kept == 0) == (state.ending == ENDING_NONE))) ||
 	    line->version > LIMIT_FIRST_VERSION ||
 	    (line->version == 0 ? state.ending != ENDING_NONE
 				: line->kind == TOOL_LINE_CATEGORY_STATE))
@@ -81,7 +89,7 @@ static struct buffer *begin(struct tool_call *call, const char *method, const st
 
 static void get_stream(struct import *, struct state *state, struct tool_call *call)
 {
-	if (state->ending != ENDING_NONE || state->snapshot_version > 0)
+	if (state->ending != ENDING_NONE || state->snapshot_version > 0 || state->kept >= 0)
 		(void)begin(call, "stream_info", state, 0);
 }
 
@@ -97,7 +105,10 @@ static void take_stream(struct import *import, struct state *state, const struct
 				      ? !is_tombstoned
 				      : state->ending == ENDING_DELETED && !is_deleted;
 	state->needs_snapshot = state->snapshot_version > 0;
-	if (state->ending == ENDING_NONE) {
+	if (state->kept >= 0 && version > 0) {
+		state->version = version;
+		state->needs_truncation = tool_call_number(call, "count") > (uint64_t)state->kept;
+	} else if (state->ending == ENDING_NONE && state->kept < 0) {
 		if (version < state->event->line.version ||
 		    map_get(&import->renumbered, span_of_string(state->name)) != NULL)
 			state->problem = "the store does not have this stream's events at the "
@@ -148,13 +159,22 @@ static void put_stream(struct import *, struct state *state, struct tool_call *c
 	mp_put_bin(params, "id", span_of(state->event->line.id, ANNAL_ID_BYTES));
 }
 
+static void put_truncation(struct import *, struct state *state, struct tool_call *call)
+{
+	if (!state->needs_truncation)
+		return;
+	struct buffer *params = begin(call, "stream_truncate", state, 2);
+
+	mp_put_u64(params, "before", state->version + 1 - (uint64_t)state->kept);
+	mp_put_u64(params, "expected_version", state->version);
+}
+
 static void put_ending(struct import *, struct state *state, struct tool_call *call)
 {
 	const char *method = state->ending == ENDING_DELETED ? "stream_delete" : "stream_tombstone";
 
 	if (state->needs_ending)
-		mp_put_u64(begin(call, method, state, 1), "expected_version",
-			   state->event->line.version);
+		mp_put_u64(begin(call, method, state, 1), "expected_version", state->version);
 }
 
 /* If the store had the stream before, an erasure may be why its snapshot is missing. `head` then keeps the data from coming back. */
@@ -195,8 +215,8 @@ static const struct step {
 	/* NULL for a write */
 	void (*take)(struct import *import, struct state *state, const struct tool_call *call);
 } steps[] = {{get_stream, take_stream}, {get_policy, take_policy}, {get_snapshot, take_snapshot},
-	     {put_stream, NULL},        {put_ending, NULL},        {put_snapshot, NULL},
-	     {put_policy, NULL}};
+	     {put_stream, NULL},        {put_truncation, NULL},    {put_ending, NULL},
+	     {put_snapshot, NULL},      {put_policy, NULL}};
 
 #define REPORTED "" /* as a problem */
 
@@ -265,6 +285,13 @@ void import_states(struct import *import)
 
 /* ---- the checking pass ---- */
 
+bool import_state_creates_stream(const struct tool_line *line, const uint8_t *bytes)
+{
+	struct state state;
+
+	return read_state(line, bytes, &state) && state.ending != ENDING_NONE && state.kept < 0;
+}
+
 /* Returns a problem if the store has a stream in this category that is not the file's. */
 static const char *check_streams(struct import *import, const char *category)
 {
@@ -301,7 +328,7 @@ bool import_state_check(struct import *import, const struct batch_event *event,
 	state.event = event;
 	if (is_stream && probe->code == ANNAL_OK &&
 	    (probe->version == 0 ||
-	     (state.ending == ENDING_NONE &&
+	     ((state.ending == ENDING_NONE || state.kept >= 0) &&
 	      import_check_is_imported(import, span_of_string(state.name), probe->version))))
 		return true;
 	take_step(import, &steps[0], &state, 1);
@@ -310,7 +337,8 @@ bool import_state_check(struct import *import, const struct batch_event *event,
 		return false;
 	if (!is_stream && state.needs_policy)
 		state.problem = check_streams(import, state.name);
-	else if (state.ending == ENDING_NONE && (state.needs_policy || state.needs_snapshot))
+	else if (state.needs_truncation ||
+		 (state.ending == ENDING_NONE && (state.needs_policy || state.needs_snapshot)))
 		state.problem = IMPORT_OTHER_EVENTS;
 	if (state.problem != NULL)
 		import_tell_bad(import, event->number, "%s: %s", state.name, state.problem);

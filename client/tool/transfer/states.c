@@ -11,11 +11,11 @@
 
 /* The flags of an exported stream. */
 #define LACKS_START (UINT64_C(1) << 63)
-#define HAS_GAP     (UINT64_C(1) << 62) /* it was truncated during the export */
+#define HAS_GAP     (UINT64_C(1) << 62) /* it lost events before the export reached them */
 static_assert(LIMIT_POSITION <= HAS_GAP, "a version leaves room for the flags");
 
 /* What a candidate may have. */
-enum { MAY_HAVE_POLICY = 1, MAY_HAVE_SNAPSHOT = 2 };
+enum { MAY_HAVE_POLICY = 1, MAY_HAVE_SNAPSHOT = 2, MAY_HAVE_ENDED = 4 };
 
 #define NAME_BYTES (LIMIT_STREAM_NAME_BYTES + 64)
 
@@ -34,12 +34,15 @@ void tool_states_include(struct tool_states *states, const struct annal_event *e
 
 	if (event->version != (*last & ~flags) + 1)
 		flags |= *last == 0 ? LACKS_START : HAS_GAP;
+	if (*last != 0 && event->version != (*last & ~flags) + 1)
+		*map_put(&states->gaps, decode_span(event->stream), 0) = event->version;
 	*last = event->version | flags;
 }
 
 void tool_states_close(struct tool_states *states)
 {
 	map_close(&states->exported);
+	map_close(&states->gaps);
 	map_close(&states->candidates);
 }
 
@@ -74,8 +77,8 @@ static bool selects(const struct annal_query_item *item, struct span stream)
 static const struct listing {
 	const char *system_prefix, *line_prefix;
 	uint64_t may_have;
-} of_streams[] = {{"$stream-", TOOL_STREAM_STATE_PREFIX, 0},
-		  {"$truncated-", TOOL_STREAM_STATE_PREFIX, 0},
+} of_streams[] = {{"$stream-", TOOL_STREAM_STATE_PREFIX, MAY_HAVE_ENDED},
+		  {"$truncated-", TOOL_STREAM_STATE_PREFIX, MAY_HAVE_ENDED},
 		  {"$snapshot-", TOOL_STREAM_STATE_PREFIX, MAY_HAVE_SNAPSHOT},
 		  {"$retention-stream-", TOOL_STREAM_STATE_PREFIX, MAY_HAVE_POLICY}},
   of_categories = {"$retention-category-", TOOL_CATEGORY_STATE_PREFIX, MAY_HAVE_POLICY};
@@ -129,7 +132,7 @@ static void add_named(const struct annal_query_item *item, const char *stream,
 {
 	if (selects(item, span_of_string(stream)))
 		add_candidate(states, TOOL_STREAM_STATE_PREFIX, span_of_string(stream),
-			      MAY_HAVE_POLICY | MAY_HAVE_SNAPSHOT);
+			      MAY_HAVE_POLICY | MAY_HAVE_SNAPSHOT | MAY_HAVE_ENDED);
 }
 
 /* Lists no more than the item selects, because the account may be unable to read more. */
@@ -160,6 +163,9 @@ enum annal_code tool_states_find(struct annal_client *client, const char *stream
 	const struct annal_query_item all = {0};
 	enum annal_code code = ANNAL_OK;
 
+	for (uint32_t i = 0; i < states->gaps.count; i++)
+		add_candidate(states, TOOL_STREAM_STATE_PREFIX,
+			      map_key(&states->gaps, &states->gaps.entries[i]), 0);
 	if (stream != NULL) {
 		add_named(&all, stream, states);
 		return code;
@@ -198,6 +204,7 @@ struct state {
 	const char *name; /* within `key` */
 	const char *type;
 	uint64_t version, flags;
+	uint64_t kept;           /* with HAS_GAP: the exported events after the last gap */
 	struct tool_call *calls; /* one for each question */
 };
 
@@ -222,23 +229,32 @@ static void ask_about(const struct tool_states *states, const struct map_entry *
 	}
 	const uint64_t *last = map_get(&states->exported, span_of_string(state->name));
 
-	if (is_stream && last == NULL) {
+	if (is_stream && (last == NULL || (candidate->value & MAY_HAVE_ENDED) != 0))
 		tool_call_stream(&state->calls[ASK_INFO], "stream_info", state->name);
-	} else if (is_stream) {
+	if (is_stream && last != NULL) {
 		state->flags = *last & (LACKS_START | HAS_GAP);
 		state->version = *last & ~state->flags;
 	}
+	if ((state->flags & HAS_GAP) != 0)
+		state->kept =
+			state->version + 1 - *map_get(&states->gaps, span_of_string(state->name));
 }
 
-/* A stream without exported events may have gained some since, so its state is that before its first readable version. */
+/* A stream may have gained events since it was read, so its state is that before its first readable version. */
 static void take_info(struct state *state)
 {
 	const struct tool_call *call = &state->calls[ASK_INFO];
 	MP_UNPACK(info, buffer_span(&call->result));
 	const uint64_t first = tool_call_number(call, "first_version");
+	const bool is_gone = mp_equals(mp_get(info, "state"), "deleted") ||
+			     mp_equals(mp_get(info, "state"), "tombstoned");
+	const uint64_t exported = state->version;
 
-	if (mp_equals(mp_get(info, "state"), "deleted") ||
-	    mp_equals(mp_get(info, "state"), "tombstoned")) {
+	/* The exported events stand, unless the one after them is gone too. */
+	if (exported > 0 &&
+	    (is_gone ? tool_call_number(call, "version") + 1 : first) <= exported + 1)
+		return;
+	if (is_gone) {
 		state->type =
 			mp_equals(mp_get(info, "state"), "deleted") ? "deleted" : "tombstoned";
 		state->version = tool_call_number(call, "version");
@@ -249,6 +265,10 @@ static void take_info(struct state *state)
 		state->type = was_deleted ? "deleted" : "emptied";
 		state->version = first - 1;
 		state->flags = was_deleted ? 0 : LACKS_START;
+	}
+	if (exported > 0) {
+		state->flags |= HAS_GAP;
+		state->kept = 0;
 	}
 }
 
@@ -271,9 +291,10 @@ static bool needs_snapshot(const struct state *state)
 {
 	const struct tool_call *policy = &state->calls[ASK_EFFECTIVE_POLICY];
 
-	return has_result(state, ASK_EFFECTIVE_POLICY) &&
+	return has_result(state, ASK_EFFECTIVE_POLICY) && strcmp(state->type, "deleted") != 0 &&
+	       strcmp(state->type, "tombstoned") != 0 &&
 	       (state->flags != 0 ||
-		(state->version > 0 && strcmp(state->type, "live") == 0 &&
+		(state->version > 0 &&
 		 tool_call_number(policy, "max_age_s") + tool_call_number(policy, "max_count") >
 			 0));
 }
@@ -293,8 +314,10 @@ static bool write_line(const struct state *state, enum tool_payload how, struct 
 	const bool has_snapshot = has_result(state, ASK_SNAPSHOT);
 	MP_UNPACK(snapshot, buffer_span(&state->calls[ASK_SNAPSHOT].result));
 	struct span type = {0}, data = {0};
+	const bool has_gap = (state->flags & HAS_GAP) != 0;
 
-	if (strcmp(state->type, "live") == 0 && !has_snapshot && max_age_s + max_count == 0)
+	if (strcmp(state->type, "live") == 0 && !has_snapshot && !has_gap &&
+	    max_age_s + max_count == 0)
 		return false;
 	buffer_append_string(into, "{\"stream\":");
 	json_write_string(into, span_of_string(state->key));
@@ -307,6 +330,8 @@ static bool write_line(const struct state *state, enum tool_payload how, struct 
 	}
 	buffer_append_format(into, "\"metadata\":{\"max_age_s\":%" PRIu64 ",\"max_count\":%" PRIu64,
 			     max_age_s, max_count);
+	if (has_gap)
+		buffer_append_format(into, ",\"kept\":%" PRIu64, state->kept);
 	if (has_snapshot) {
 		(void)mp_str(mp_get(snapshot, "type"), &type);
 		buffer_append_format(into, ",\"snapshot_version\":%" PRIu64 ",\"snapshot_type\":",

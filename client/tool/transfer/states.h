@@ -6,7 +6,8 @@
  *   type        live, emptied (all of its events were truncated), deleted or tombstoned
  *   version     the stream's last version; absent if the line has only a policy
  *   data        the snapshot of a stream that is truncated or has a retention policy
- *   metadata    {"max_age_s", "max_count"}: its own retention policy. {"snapshot_version", "snapshot_type"}: about `data`
+ *   metadata    {"max_age_s", "max_count"}: its own retention policy. {"snapshot_version", "snapshot_type"}: about `data`.
+ *               {"kept"}: the stream lost events before the export reached them, so only that many of its last lines still count
  *
  * Only an export of whole streams has them. They are read after the events, but describe each stream as of its last exported event.
  */
@@ -21,6 +22,7 @@
 /* Starts zeroed. */
 struct tool_states {
 	struct map exported;   /* stream -> its last exported version, and flags */
+	struct map gaps;       /* stream -> the version after its last gap */
 	struct map candidates; /* the `stream` of each possible line -> what it may have */
 	const struct map *
 		documented; /* the streams whose policy is already in the export; set it before the lines are made */

@@ -152,6 +152,22 @@ class CollectedRangeTest(CollectedRangeCase):
         with node.launch() as process:
             self.assertEqual(process.wait(60), DAMAGE)
 
+    def test_a_true_copy_joins_although_a_count_limit_has_removed_its_last_event(self):
+        self.cluster.shift_clocks(0)
+        leader, node = self.cluster[1], self.new_node(2)
+        leader.stop()
+        leader.restart()
+        self.cluster.wait_writable(leader)
+        self.append(self.connect(leader), "Order-1")
+        leader.call("retention_put", {"category": "Sensor", "max_count": 1})
+        self.append(self.connect(leader), "Sensor-1", 3)
+        self.assertEqual(self.join(node, self.snapshot(leader))[0], 0)
+        self.append(self.connect(leader), "Sensor-1", 3)
+        self.cluster.skip_wall_time(2 * 3600)
+        node.restart()
+        self.add_after_collection(node).wait()
+        self.until(lambda: node.call("ping")["head"] == leader.call("ping")["head"])
+
     def test_a_clone_with_only_a_truncation_is_rejected_although_the_leader_has_collected_that_position(self):
         def rehearse(connection):
             connection.call("stream_truncate", {"stream": "Order-1", "before": 2})

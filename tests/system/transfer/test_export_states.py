@@ -2,9 +2,10 @@
 
 import json
 import random
+import subprocess
 
 from annal_rpc import DATA, VERSION, RpcError, event
-from cluster import SMALL_SEGMENTS, Cluster
+from cluster import SMALL_SEGMENTS, Cluster, program
 from tag_case import TagCase, ask, head, read
 from test_login import LoginCase
 from test_tool import REFUSED, Tool
@@ -99,6 +100,44 @@ class StatesTest(TagCase):
         copy[1].restart()
         self.assertEqual(*([add(node, stream, 1) for stream in STREAMS] for node in (copy[1], self.node)))
         self.assert_same(copy[1], STREAMS)
+
+    def test_a_stream_that_loses_events_during_the_export_does_not_arrive_in_half(self):
+        changes = {
+            "Gone-1": ("stream_tombstone", {}),
+            "Gone-2": ("stream_delete", {}),
+            "Gone-3": ("stream_truncate", {"before": 6}),
+            "Gap-1": ("stream_truncate", {"before": 4}),
+            "Gap-2": ("retention_put", {"max_count": 2}),
+        }
+        for stream in *changes, "Whole-1":
+            add(self.node, stream, 1)
+        for _ in range(12):  # several pages, so that the export waits for its reader before it reaches the rest
+            ask(self.node, "append", stream="Filler-1", events=[event("T", b"x" * 1000) for _ in range(2000)])
+        for stream in changes:
+            add(self.node, stream, 4)
+        with subprocess.Popen([program("annal"), "export"], stdout=subprocess.PIPE, env=self.environment()) as export:
+            lines = export.stdout.read(1)
+            for stream, (method, params) in {**changes, "Whole-1": ("stream_delete", {})}.items():
+                ask(self.node, method, stream=stream, **params)
+            lines += export.stdout.read()
+        self.assertEqual(export.returncode, 0)
+        with open(self.path("events.ndjson"), "wb") as file:
+            file.write(lines)
+
+        copy = self.new_store()
+        for options, bad in ([], 0), (["--skip-bad"], 1):  # a repetition meets the tombstone
+            result = self.annal("import", self.path("events.ndjson"), *options, url=copy.url())
+            self.assertEqual((result.code, result.json()["bad"]), (bad, bad), result)
+            for stream in changes:
+                found, wanted = (describe(node, stream) for node in (copy[1], self.node))
+                self.assertEqual(*([data for _, data in one["events"]] for one in (found, wanted)), stream)
+                self.assertEqual(*((one["code"], one["state"], one["first_version"] == 1) for one in (found, wanted)))
+            self.assertEqual(describe(copy[1], "Whole-1")["events"], [(1, b"0")])
+
+        other = self.new_store()
+        add(other[1], "Gone-1", 3)
+        self.bad(REFUSED, "Gone-1", "import", self.path("events.ndjson"), "--shift-times", url=other.url())
+        self.assertEqual(len(describe(other[1], "Gone-1")["events"]), 3)
 
     def test_only_an_export_of_whole_streams_has_their_states(self):
         for stream in "A-1", "A-2", "AB-1", "A":

@@ -128,9 +128,13 @@ const char *replica_role_name(enum replica_role role)
 	return names[role];
 }
 
-bool replica_has_rival(const struct replica *replica)
+bool replica_had_rival(const struct replica *)
 {
-	(void)replica;
+	return false;
+}
+
+bool replica_has_rival(const struct replica *)
+{
 	return false;
 }
 

@@ -122,16 +122,21 @@ class Importer:
             latest = max((created for _, _, created, *_ in self.store.call("read_all", last)["events"]), default=0)
         with self.table.source.snapshot():
             after = FIRST if self._checkpoint is None else self._checkpoint
-            timed, older, unsorted = self.table.count_shifted(after, latest // 1000, SHIFT_SECONDS * 10**6)
-        if older and latest > self._own_time + SHIFT_SECONDS * 10**9:
+            shifted = self.table.count_shifted(after, latest // 1000, SHIFT_SECONDS * 10**6)
+        if shifted.older and latest > self._own_time + SHIFT_SECONDS * 10**9:
             raise Failure(
-                f"{counted(older, 'event')} would get a later timestamp, because the cluster's log has newer records."
-                + NEWER_LOG_REMEDY
+                f"{counted(shifted.older, 'event')} would get a later timestamp, because the cluster's log has newer"
+                " records." + NEWER_LOG_REMEDY
             )
-        if unsorted > max(1, timed // EVENTS_PER_LATE):
+        if shifted.lost:
             raise Failure(
-                f"{counted(unsorted, 'event')} would get a later timestamp, because earlier rows have newer ones."
-                " To accept that, and save the originals in the metadata, add --shift-times"
+                f"{counted(shifted.lost, 'event')} would lose the timestamp, because earlier rows have newer ones, and"
+                " the metadata is not a JSON object that could keep it. To accept that, add --shift-times"
+            )
+        if shifted.new_late and shifted.late > max(1, shifted.timed // EVENTS_PER_LATE):
+            raise Failure(
+                f"{counted(shifted.new_late, 'event')} would get a later timestamp, because earlier rows have newer"
+                " ones. To accept that, and save the originals in the metadata, add --shift-times"
             )
 
     def _check_appended(self, batch: Batch, log_time: int) -> None:

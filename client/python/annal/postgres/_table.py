@@ -52,6 +52,18 @@ def _bytes(value: str | bytes | None) -> bytes:
     return value.encode() if isinstance(value, str) else value or b""
 
 
+class Shifted(NamedTuple):
+    timed: int
+    """All events with a time."""
+    older: int
+    """New events that are older than the log's last record."""
+    late: int
+    """All events that are older than an earlier row."""
+    new_late: int
+    lost: int
+    """New late events whose metadata cannot take their time."""
+
+
 def _is_object(metadata: bytes) -> bool:
     try:
         return isinstance(json.loads(metadata), dict)
@@ -210,17 +222,21 @@ class Table:
             )
         )[0]
 
-    def count_shifted(self, after: int, latest: int, tolerance: int) -> tuple[int, int, int]:
-        """Count the events after a position: with a time, older than `latest`, and than an earlier row (in µs)."""
-        timed, older, unsorted = self.source.query(
+    def count_shifted(self, after: int, latest: int, tolerance: int) -> Shifted:
+        """Count the events whose time would move, given the log's `latest` time. Times are in microseconds."""
+        # Empty metadata, null or an object, as text or as bytea's hexadecimal form.
+        can_save = r"coalesce(metadata_bytes::text, metadata::text, '') ~ '^([{]|null$|$|\\x(7b|6e756c6c$|$))'"
+        late = f"created < latest - {tolerance}"
+        counts = self.source.query(
             self._events(
-                f"SELECT count(*), count(*) FILTER (WHERE created < {latest - tolerance}),"
-                f" count(*) FILTER (WHERE created < latest - {tolerance}) FROM (SELECT created,"
-                " max(created) OVER (ORDER BY position) AS latest FROM annal_events) e WHERE created <> 0",
-                after,
+                f"SELECT count(*), count(*) FILTER (WHERE position > {after} AND created < {latest - tolerance}),"
+                f" count(*) FILTER (WHERE {late}), count(*) FILTER (WHERE position > {after} AND {late}),"
+                f" count(*) FILTER (WHERE position > {after} AND {late} AND NOT can_save)"
+                f" FROM (SELECT position, created, {can_save} AS can_save,"
+                " max(created) OVER (ORDER BY position) AS latest FROM annal_events) e WHERE created <> 0"
             )
         )[0]
-        return timed, older, unsorted
+        return Shifted(*counts)
 
     def types(self) -> set[str]:
         return {name for (name,) in self.source.query(self._events("SELECT DISTINCT type FROM annal_events"))}
