@@ -68,14 +68,17 @@ bool replica_has_rival(const struct replica *replica)
 }
 
 /*
- * A node that began empty yields to any member of the other cluster, whose leader it may have been. A restored or recovered node
- * yields only to a leader, so that an old node that was started by mistake does not stop it. After that, any member counts, so that
- * an election there opens no gap here.
+ * A node that has just begun empty yields to any member of the other cluster, whose leader it may have been. Any other node yields
+ * only to a leader, so that an old node that was started by mistake does not stop it. After that, any member counts, so that an
+ * election there opens no gap here.
  */
 void replica_meet_rival(struct replica *replica, const struct handshake *hello)
 {
+	const bool is_young = replica->peers.formed_alone && replica->formed_ms != 0 &&
+			      clock_monotonic_ms() - replica->formed_ms < REPLICA_YOUNG_MS;
+
 	if (!replica_has_rival(replica)) {
-		if (!hello->leads && !replica->peers.formed_alone)
+		if (!hello->leads && !is_young)
 			return;
 		log_error("replica", "this node rejects all requests: " REPLICA_RIVAL_MESSAGE,
 			  "member=%" PRIu64 " endpoint=%s", hello->from, hello->endpoint);

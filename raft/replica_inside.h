@@ -32,7 +32,8 @@
 #define REPLICA_SELF_MS 5000 /* between questions to its own address, while a node has no leader */
 #define REPLICA_RIVAL_MS                                                                           \
 	5000 /* after the last handshake of a rival cluster, until requests are served again */
-#define REPLICA_ASK_MS 200 /* between questions to a member that has not answered yet */
+#define REPLICA_YOUNG_MS 30000 /* after forming a cluster, while any member of a rival counts */
+#define REPLICA_ASK_MS   200   /* between questions to a member that has not answered yet */
 /* Until a pull that gets nothing makes a witness; doubles each time. */
 #define WITNESS_AFTER_MS        1500
 #define WITNESS_AFTER_MAX_MS    24000
@@ -140,8 +141,9 @@ struct replica {
 	int64_t kept_ms;    /* when replica_keep_connected did its work last */
 	int64_t missing_ms; /* when missing initial members were logged last */
 	int64_t self_ms;    /* when this node last asked its own address, or had a leader */
-	int64_t rival_ms;   /* when replica_has_rival() ends; 0: never began */
-	int64_t asked_ms;   /* when a member that has not answered yet was asked last */
+	int64_t formed_ms; /* when this process formed or joined the cluster; 0: an earlier one did */
+	int64_t rival_ms; /* when replica_has_rival() ends; 0: never began */
+	int64_t asked_ms; /* when a member that has not answered yet was asked last */
 
 	uint64_t leading_term;  /* the term in which this node leads; 0: none */
 	uint64_t proposed_term; /* the term in which this node has proposed a marker */

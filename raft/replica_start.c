@@ -312,6 +312,7 @@ static int leave_forming(struct replica *replica, struct error *error)
 	if (replica->peers.stage == PEERS_NEW) {
 		founding_finish(&replica->founding);
 		replica->peers.formed_alone = replica->peers.initial_count == 1;
+		replica->formed_ms = clock_monotonic_ms();
 		initial = true;
 	}
 	status = save_peers_now(replica, error);

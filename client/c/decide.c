@@ -29,7 +29,8 @@ struct decision {
 	bool accepts_partial;
 	enum annal_consistency consistency; /* linearizable once a read has proved stale */
 	uint64_t seen; /* `events` is complete up to this version of the stream, or position */
-	uint64_t first_head;  /* of the first page of a query; 0: the events cannot be kept */
+	uint64_t first_head; /* of the first page of a query; 0: the events cannot be kept */
+	typeof(((struct annal_client *)NULL)->cluster_id) cluster_id; /* of that page */
 	bool is_deleted;      /* the stream was deleted or tombstoned when it was read */
 	struct buffer events; /* struct annal_event */
 	struct buffer pages;  /* struct page *, which the events point into */
@@ -165,12 +166,20 @@ static enum annal_code read_events(struct decision *decision)
 				decision->client, ANNAL_ACCESS_DENIED,
 				"annal_decide() requires read access to all events that match the "
 				"query, but this account is not allowed to read some of them");
-		if (kept_head > 0 && page->last_rewrite > kept_head) {
+		if (kept_head > 0 &&
+		    (page->last_rewrite > kept_head ||
+		     strcmp(decision->cluster_id, decision->client->cluster_id) != 0)) {
 			decision->first_head = 0;
 			return read_events(decision);
 		}
-		if (read.from == 1 && page->last_rewrite != UINT64_MAX)
+		if (read.from == 1 && page->last_rewrite != UINT64_MAX) {
 			decision->first_head = page->public.head;
+			memcpy(decision->cluster_id, decision->client->cluster_id,
+			       sizeof decision->cluster_id);
+		}
+		if (page->public.head <
+		    read.from - 1) /* a lagging node's head is no place to continue from */
+			decision->first_head = 0;
 		drop_before(decision, page->public.first_version);
 		buffer_append_span(&decision->events,
 				   span_of(page->public.events,

@@ -88,15 +88,16 @@ type consumerRun struct {
 	log    *monitor
 	holder string
 
-	mayHold   bool // the claim may be this run's
-	clusterID string
-	epoch     uint64
-	stored    uint64 // the checkpoint
-	done      uint64 // the handled position, which can be ahead of the checkpoint
-	storeAt   time.Time
-	verifyAt  time.Time
-	failedAt  uint64 // the position of the latest failure
-	failures  int    // at that position
+	mayHold    bool // the claim may be this run's
+	clusterID  string
+	epoch      uint64
+	stored     uint64 // the checkpoint
+	done       uint64 // the handled position, which can be ahead of the checkpoint
+	storeAt    time.Time
+	verifyAt   time.Time
+	restsUntil time.Time // see isUrgent
+	failedAt   uint64    // the position of the latest failure
+	failures   int       // at that position
 
 	passed []formerQuery
 	hidden hiddenStreams
@@ -322,10 +323,16 @@ func (r *consumerRun) follow(ctx context.Context) error {
 			}
 		}
 		r.done = max(r.done, batch.Position)
-		if err := r.tend(ctx, batch.Live); err != nil {
+		if err := r.tend(ctx, r.isUrgent(s)); err != nil {
 			return err
 		}
 	}
+}
+
+// isUrgent reports whether to store the progress now. While notifications wait that cannot be combined, checkpoints
+// take at most a third of the time.
+func (r *consumerRun) isUrgent(s *subscription) bool {
+	return s.live && ((s.held == nil && len(s.conn.notifications) == 0) || time.Now().After(r.restsUntil))
 }
 
 // wasPassed reports whether a former query has passed the event, before that position, and the subscription skips it.
@@ -412,7 +419,9 @@ func (r *consumerRun) tend(ctx context.Context, storeNow bool) error {
 	}
 	err := ctx.Err()
 	if err == nil && (storeNow || time.Now().After(r.storeAt)) {
+		begun := time.Now()
 		err = r.store(ctx, r.client.pool.config.timeout)
+		r.restsUntil = begun.Add(3 * time.Since(begun))
 		r.storeAt = time.Now().Add(storeInterval)
 	}
 	if err == nil && time.Now().After(r.verifyAt) {

@@ -134,7 +134,7 @@ func (m *modelRun) follow(ctx context.Context, clusterID string, epoch uint64) e
 		var err error
 		if epoch != 0 {
 			r.done = m.at.position
-			err = r.tend(ctx, batch.Live) // the first call also corrects a checkpoint that is ahead
+			err = r.tend(ctx, s.conn == nil || r.isUrgent(s)) // the first call also corrects a checkpoint that is ahead
 		}
 		if err != nil {
 			return err

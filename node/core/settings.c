@@ -83,6 +83,10 @@ static const struct setting rows[] = {
 	       "member, so that an upgrade can be rolled back. 0 sets no hold, and the lowest hold "
 	       "is 21. The level is never lowered.",
 	       RELOADS),
+	SWITCH("node", "fire-timers", fire_timers, "yes",
+	       "Whether this node fires due timers while it leads. Turn it off on all nodes while "
+	       "you import a history in several steps.",
+	       RELOADS),
 	TEXT("client", "client-listen", client_listen, "127.0.0.1:7001", "HOST:PORT", true,
 	     "The listen address for clients. Other nodes also use it to forward requests "
 	     "and catch up."),

@@ -42,7 +42,7 @@ struct node_settings {
 	uint64_t undelete_seconds, audit_days;
 	char cluster_key_file[SETTING_TEXT_BYTES]; /* empty: nothing is encrypted */
 	bool allow_plain, allow_tls12, same_user_only;
-	bool reset_login;
+	bool reset_login, fire_timers;
 	char providers_file[SETTING_TEXT_BYTES]; /* empty: JWTs are not accepted */
 	char tls_cert_file[SETTING_TEXT_BYTES], tls_key_file[SETTING_TEXT_BYTES]; /* or empty */
 	/* Made from the texts above by node_settings_prepare. */

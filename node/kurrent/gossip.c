@@ -44,7 +44,7 @@ static enum state state_of(const struct node *node, const struct replica_status 
 		return STATE_SHUTTING_DOWN;
 	if (is_self && (status->state == REPLICA_PULLING || status->joining))
 		return STATE_CATCHING_UP;
-	if (is_self && node->leaderless)
+	if (is_self && (node->leaderless || node_has_rival(node)))
 		return STATE_UNKNOWN;
 	if (member->id == status->leader_id)
 		return STATE_LEADER;
@@ -97,7 +97,8 @@ static void read_gossip(struct grpc_call *call, struct span request)
 
 	(void)request;
 	/* Python's client asks the next host only if this one fails, so it would never find the leader. */
-	if (grpc_node(call)->leaderless || node_replica_status(grpc_node(call))->joining) {
+	if (grpc_node(call)->leaderless || node_has_rival(grpc_node(call)) ||
+	    node_replica_status(grpc_node(call))->joining) {
 		grpc_finish(
 			call, GRPC_UNAVAILABLE,
 			"this node is joining, or has no contact with a leader; ask another node");

@@ -57,8 +57,9 @@ struct scheduler {
 	struct work work;
 	struct node_post post;
 	struct progress next;
-	int64_t now_s; /* or NO_TIME */
-	bool sweeps;   /* the two searches take turns, so that neither can starve the other */
+	int64_t now_s;  /* or NO_TIME */
+	bool sweeps;    /* the two searches take turns, so that neither can starve the other */
+	bool holds_all; /* by the setting fire-timers */
 	bool may_save, has_more, has_failed;
 	int status;
 	struct error error;
@@ -92,8 +93,10 @@ static int take_timer(struct scheduler *scheduler, const struct record *timer, i
 	const struct span category = text_category(timer->stream);
 	const uint64_t *known = map_get(&scheduler->categories, category);
 	const size_t offset = scheduler->items.size;
-	bool is_held = known != NULL && *known != 0;
-	int rc = known != NULL ? 0 : timers_are_held(store, category, &is_held, &scheduler->error);
+	bool is_held = scheduler->holds_all || (known != NULL && *known != 0);
+	int rc = is_held || known != NULL
+			 ? 0
+			 : timers_are_held(store, category, &is_held, &scheduler->error);
 
 	map_put(&scheduler->categories, category, is_held);
 	if (rc == 0 && is_held) {
@@ -123,7 +126,7 @@ static int check_holds(struct scheduler *scheduler)
 	bool is_held = held->count > 0;
 	int rc = 0;
 
-	for (uint32_t i = 0; rc == 0 && is_held && i < held->count; i++)
+	for (uint32_t i = 0; rc == 0 && is_held && !scheduler->holds_all && i < held->count; i++)
 		rc = timers_are_held(scheduler->node->store, map_key(held, &held->entries[i]),
 				     &is_held, &scheduler->error);
 	if (rc == 0 && !is_held) {
@@ -354,6 +357,7 @@ static void on_timer(uv_timer_t *timer)
 			      store_level(node->store) >= LEVEL_SAFE_DEFAULTS;
 	if (scheduler->may_save)
 		scheduler->saved_ms = now_ms;
+	scheduler->holds_all = !node->settings.fire_timers;
 	scheduler->is_busy = true;
 	scheduler->is_woken = false;
 	scheduler->next = scheduler->progress;

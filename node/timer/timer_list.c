@@ -55,7 +55,7 @@ static void write_timers(struct read_job *job, const struct timer_search *search
 	struct record timer;
 	int64_t due;
 
-	mp_write_map(result, 5);
+	mp_write_map(result, 6);
 	mp_put_array(result, "timers", search->count);
 	for (struct span found = buffer_span(&search->found);
 	     (due = timers_next(&found, &timer)) >= 0;) {
@@ -74,6 +74,7 @@ static void write_timers(struct read_job *job, const struct timer_search *search
 		mp_write_string(result, text);
 	mp_put_bool(result, "end", search->is_done);
 	mp_put_u64(result, "head", head);
+	mp_put_bool(result, "fires", job->request->node->settings.fire_timers);
 	mp_put_i64(result, "time", cluster_clock_ns(&job->request->node->clock));
 }
 

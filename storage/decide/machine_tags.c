@@ -6,6 +6,7 @@
  */
 #include "storage/decide/machine_inside.h"
 
+#include "base/format/timer.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "storage/tags/tagging.h"
@@ -74,7 +75,10 @@ static void add_miss(struct machine *machine, const struct machine_miss *miss)
 	buffer_append(&machine->misses, miss, sizeof *miss);
 }
 
-/* A strict rule without types must not stop timers and links, whose payloads the application does not choose. */
+/*
+ * A strict rule without types must not stop timers and links, whose payloads the application does not choose. A firing
+ * that any rule rejected would hold up all later timers.
+ */
 static bool rejects_miss(const struct machine *machine, const struct record *sent, uint32_t rule)
 {
 	const struct kept_rules *set = machine->view.tag_rules;
@@ -82,6 +86,8 @@ static bool rejects_miss(const struct machine *machine, const struct record *sen
 		set->rules.all[rule].types.count == 0 &&
 		(span_extends(sent->type, "annal.") || span_equal_string(sent->type, "$>"));
 
+	if (machine->rules.exempts_firings && span_equal_string(sent->type, TIMER_DUE))
+		return false;
 	return (set->kept[rule].is_strict && !is_exempt) ||
 	       (machine->rules.rejects_unfit_tags && machine->tagger.results[rule].unfit != NULL);
 }

@@ -17,5 +17,6 @@ struct rules rules_of_level(uint32_t level)
 		.replaces_journal_unread = level >= LEVEL_REVISED,
 		.tag_rules_have_priorities = level == LEVEL_REVISED_TAGS,
 		.rejects_unfit_tags = level >= LEVEL_SAFE_DEFAULTS,
+		.exempts_firings = level >= LEVEL_SAFE_DEFAULTS,
 	};
 }

@@ -23,6 +23,7 @@ struct rules {
 	bool replaces_journal_unread; /* an unconditional group record does not read the stored one */
 	bool tag_rules_have_priorities; /* see storage/tags/tagger.h */
 	bool rejects_unfit_tags;        /* a kept rule rejects a value that cannot become a tag */
+	bool exempts_firings;           /* no kept rule rejects an annal.TimerDue */
 };
 
 struct rules rules_of_level(uint32_t level);

@@ -124,6 +124,11 @@ class OtherWriters(HistoryCase):
         self.run_it("import")
         self.assertEqual(len(self.stored()), 2)
 
+    def test_a_timer_stops_the_import_while_the_cluster_would_fire_it(self):
+        self.insert((2, "Expiry-1", "annal.TimerSet"))
+        self.assertIn("fire-timers = no", self.run_it("import", code=1))
+        self.assertEqual(self.stored(), [])
+
     def test_a_running_import_stops_when_a_timestamp_has_moved(self):
         process = self.follow()
         self.store.append(annal.new("Live-1", "Noted"))

@@ -249,8 +249,9 @@ def known_events(store: AsyncClient, page: dict[str, Any]) -> list[Event]:
 async def _read_pages(reads: _Reads, query: Query, pages: list[dict[str, Any]]) -> None:
     """Extend the pages of an earlier attempt to the end of the log, or replace them if they may be outdated."""
     request: dict[str, Any] = {"query": query.to_wire(), "limit": PAGE_EVENTS[0]}
-    if pages and "last_rewrite" in pages[-1]:
-        reads.kept_head = min(page["head"] for page in pages)
+    # A page of a lagging node has an earlier head than those before it, which is no place to continue from.
+    if pages and "last_rewrite" in pages[-1] and all(a["head"] <= b["head"] for a, b in itertools.pairwise(pages)):
+        reads.kept_head = pages[0]["head"]
         request["from"] = pages[-1]["head"] + 1
     else:
         pages.clear()
@@ -258,7 +259,8 @@ async def _read_pages(reads: _Reads, query: Query, pages: list[dict[str, Any]]) 
         page = await reads.page("read_all", request)
         if page.get("narrowed"):
             raise errors.narrowed("decide()")
-        if not reads.keeps_valid(page):
+        page["store"] = reads.store._machine.store
+        if not reads.keeps_valid(page) or (reads.kept_head is not None and page["store"] != pages[0]["store"]):
             reads.kept_head = None
             pages.clear()
             del request["from"]

@@ -300,6 +300,7 @@ static pid_t start_node(const struct preload *preload)
 				      "--allow-plain=no",
 				      "--same-user-only=yes",
 				      "--reset-login=no",
+				      "--fire-timers=no",
 				      "--log-level=error",
 				      config != NULL ? "--config" : NULL,
 				      config,

@@ -279,10 +279,11 @@ static void tell_notes(const struct import *import)
 			      import->unreadable_marks);
 	if (import->adjusted > 0)
 		tool_complain("import: the original timestamp (\"created\") or version of %" PRIu64
-			      " events was not preserved, because the store had later records, or "
-			      "the file "
-			      "is not sorted by time, has future timestamps, skips versions or "
-			      "counts them from 0",
+			      " events was not preserved, because the store had later records or "
+			      "other events in "
+			      "their streams, or the file is not sorted by time, has future "
+			      "timestamps, skips "
+			      "versions or counts them from 0",
 			      import->adjusted);
 	if (import->outcome == TOOL_INTERRUPTED && import->lines[IMPORT_STORING] == 0)
 		tool_complain("import: interrupted; nothing was stored");

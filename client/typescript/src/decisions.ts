@@ -258,15 +258,23 @@ function truncated(stream: string, firstVersion: number, fix = "", fields: Param
 }
 
 /** Extends the pages of an earlier attempt to the end of the log, or replaces them. Returns the head of those it kept. */
-async function readPages(read: Read, query: Query, pages: Answer[]): Promise<number | undefined> {
-  if (pages.at(-1)?.last_rewrite === undefined) pages.length = 0;
-  let keptHead = pages.length > 0 ? Math.min(...pages.map(({ head }) => exact(head, "the head"))) : undefined;
+async function readPages(
+  { machine }: Requests,
+  read: Read,
+  query: Query,
+  pages: Answer[],
+): Promise<number | undefined> {
+  // A page of a lagging node has an earlier head than those before it, which is no place to continue from.
+  const hasLagged = pages.some(({ head }, index) => index > 0 && head < pages[index - 1].head);
+  if (hasLagged || pages.at(-1)?.last_rewrite === undefined) pages.length = 0;
+  let keptHead = pages.length > 0 ? exact(pages[0].head, "the head") : undefined;
   const request: Params = { query: queryToWire(query) };
   if (pages.length > 0) request.from = pages.at(-1).head + 1;
   for (let limit = PAGE_EVENTS_FIRST; ; limit = Math.min(4 * limit, PAGE_EVENTS_MAX)) {
     const page = await read("read_all", { ...request, limit });
     if (page.narrowed) throw new AccessDenied(NARROWED, { needs: "read" });
-    if (keepsValid(page, keptHead)) {
+    page.store = machine.store;
+    if (keepsValid(page, keptHead) && (keptHead === undefined || page.store === pages[0].store)) {
       pages.push(page);
       if (page.end) return keptHead;
       request.from = wholeNumber(page.next, "next");
@@ -287,7 +295,7 @@ export function decide(
   const { requests } = appender;
   const pages: Answer[] = [];
   return untilStored(appender, query, options, async (read) => {
-    const keptHead = await readPages(read, query, pages);
+    const keptHead = await readPages(requests, read, query, pages);
     const named = partial ? [] : [query].flat().flatMap(({ streams }) => (streams ? nameList(streams, "streams") : []));
     const events: StoredEvent[] = [];
     let last: StoredEvent[] = [];

@@ -53,6 +53,19 @@ class TimerTest(TimerCalls, OwnCase):
         self.client = self.connect()
         self.category = "T" + self.new_stream().replace("-", "").replace(".", "")
 
+    def test_nothing_fires_while_the_setting_is_off(self) -> None:
+        node = self.cluster[1]
+        node.configure("node", "fire-timers", "no")
+        node.reload()
+        self.assertFalse(self.client.call("timer_list")["fires"])
+        self.write(1, timer())
+        self.write(2, timer())
+        self.until(lambda: self.client.call("stats")["timers_late_ms"] > 0)
+        self.cancel(1)
+        node.configure("node", "fire-timers", None)
+        node.reload()
+        self.assertEqual([due[STREAM] for due in self.fired(1)], [f"{self.category}-2"])
+
     def test_a_backlog_of_several_steps_fires_once_and_in_order(self) -> None:
         streams = [f"{self.category}-{number}" for number in range(1100)]
         self.client.append({"writes": [{"stream": stream, "events": [timer()]} for stream in streams]})

@@ -1,4 +1,4 @@
-"""A member that restarts empty without initial-members forms a cluster of its own, which must not serve a second history."""
+"""A member that restarts empty without initial-members must not serve a second history."""
 
 import shutil
 import time
@@ -34,6 +34,17 @@ class OwnClusterTest(Tool, OwnCase):
         self.cluster[3].stop()
         time.sleep(RIVAL_SECONDS + 1)
         self.assertTrue(self.is_yielding(node))
+
+    def test_a_forgotten_follower_does_not_stop_an_established_node(self):
+        self.cluster[2].stop()
+        self.cluster[3].stop()
+        node = self.restart_alone(1)
+        self.cluster.wait_writable(node)
+        node.stop()
+        node.restart()
+        self.cluster[2].restart()
+        self.until(lambda: "another cluster with the same name" in self.cluster[2].log_text())
+        self.assertFalse(self.is_yielding(node))
 
     def test_it_cannot_be_added_to_itself(self):
         self.cluster[2].stop()

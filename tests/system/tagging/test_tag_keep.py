@@ -190,8 +190,10 @@ class CommandTest(KeepCase):
 class AppendTest(KeepCase):
     def test_a_miss_of_an_optional_rule_is_stored_counted_and_logged(self):
         keep(self.node, OPTIONAL, OTHER)
-        position = append(self.node, b'{"u": 1}', b'{"u": [], "v": [1, 1.5]}')["position"]
-        self.assertEqual((tags_at(self.node, position), ask(self.node, "stats")["tag_misses"]), (["v:1"], 1))
+        for misshapen in b'{"u": []}', b'{"u": 12.0}':
+            self.rejection("INVALID_ARGUMENT", append, self.node, misshapen)
+        position = append(self.node, b'{"u": 1}', b"not JSON")["position"]
+        self.assertEqual((tags_at(self.node, position), ask(self.node, "stats")["tag_misses"]), ([], 1))
         self.until(lambda: f"position={position} rule=1" in self.node.log_text())
         self.assert_exit(self.tag([RULE], "--keep", "--dry-run"), 1, f"position {position}")
 
@@ -222,6 +224,8 @@ class AppendTest(KeepCase):
         self.rejection("INVALID_ARGUMENT", append, self.node, b"{}", kind="B")
         for kind in "annal.TimerDue", "$>":
             self.assertEqual(tags_at(self.node, append(self.node, b"{}", kind=kind)["position"]), [])
+        keep(self.node, {"types": ["annal.TimerDue"], "field": "metadata.tenant", "prefix": "t:"})
+        self.assertEqual(tags_at(self.node, append(self.node, b"{}", kind="annal.TimerDue")["position"]), [])
 
     def test_events_with_old_timestamps_and_a_checkpoint(self):
         keep(self.node, RULE, {"types": ["A"], "field": "metadata.original_created", "prefix": "t:"})

@@ -78,7 +78,7 @@ class Subscription(Owner):
         self._queued_bytes = 0
         self._combines = 0  # take() joins the appends that are waiting, up to this many events
         self._has_combined = False  # in the last batch
-        self._single_seconds = 0.0  # how long the last live batch took that was not combined
+        self._single_seconds = (0.0, 0.0)  # of the last two live batches that were not combined; one may have stalled
         self._id: int | None = None  # the node's number for it
         self._live = False
         self._cursor = machine.current
@@ -100,6 +100,10 @@ class Subscription(Owner):
     def is_live(self) -> bool:
         """Whether it is connected, and has caught up."""
         return self._live
+
+    @property
+    def has_waiting(self) -> bool:
+        return bool(self._queue)
 
     def take(self) -> Batch | None:
         """The next batch, if there is one."""
@@ -133,8 +137,8 @@ class Subscription(Owner):
             return
         seconds = max(seconds, 1e-6)
         if batch.live and not self._has_combined:
-            self._single_seconds = seconds
-        fitting = len(batch) * max(COMBINED_SECONDS, 2 * self._single_seconds) / seconds
+            self._single_seconds = self._single_seconds[1], seconds
+        fitting = len(batch) * max(COMBINED_SECONDS, 2 * min(self._single_seconds)) / seconds
         self._combines = min(math.ceil(fitting), 4 * len(batch), BATCH)
 
     def end(self, error: errors.AnnalError | None) -> None:

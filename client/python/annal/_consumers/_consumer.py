@@ -318,6 +318,7 @@ class SingleConsumer(Consumer):
     async def _follow(self) -> None:
         what = {"query": self.query.to_wire(), **({"life": True} if self.wants_life else {})}
         subscription = self._subscription = self.io.follow(what, self.done, f"consumer '{self.name}'")
+        is_urgent, rests_until = False, 0.0
         try:
             while not self.stopping:
                 batch = await self._next(subscription)
@@ -327,8 +328,12 @@ class SingleConsumer(Consumer):
                     begun = self.io.now()
                     await self._take(batch)
                     subscription.note_handled(batch, self.io.now() - begun)
-                    if batch.live and (self.stores_each_life or not batch.life):
+                    is_urgent |= batch.live and (self.stores_each_life or not batch.life)
+                    # While batches wait that cannot be combined, checkpoints take at most a third of the time.
+                    if is_urgent and (not subscription.has_waiting or self.io.now() >= rests_until):
+                        is_urgent, begun = False, self.io.now()
                         await self._store()
+                        rests_until = begun + 3 * (self.io.now() - begun)
                 await self._tend()
         finally:
             self._subscription = None

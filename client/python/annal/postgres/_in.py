@@ -102,6 +102,7 @@ class Importer:
         """The next pass must reconcile."""
         self._own_time: int | None = None
         """The latest timestamp that this import has stored, in nanoseconds. None if timestamps may move."""
+        self._may_set_timers = False
 
     def _read_checkpoint(self) -> int | None:
         stored = self.store.checkpoint_get(self.consumer, consistency="linearizable")
@@ -178,7 +179,23 @@ class Importer:
                 say(f"{error}; retrying")
                 time.sleep(1)
 
+    def _check_timers(self, batch: Batch) -> None:
+        """Stop before the first timer, which the cluster could fire although a later row cancels it."""
+        if self._may_set_timers:
+            return
+        for write in batch.writes:
+            if any(event["type"] == "annal.TimerSet" for event in write["events"]):
+                asked = {"category": write["stream"].partition("-")[0], "limit": 1}
+                if self.store.call("timer_list", asked, write=True)["fires"]:
+                    raise Failure(
+                        f"stream {write['stream']} has a timer, which would fire even if a later row cancels it. Set"
+                        " fire-timers = no on all nodes until the cutover, and run the import again"
+                    )
+                self._may_set_timers = True
+                return
+
     def _append(self, batch: Batch) -> None:
+        self._check_timers(batch)
         before = self._checkpoint or 0
         checkpoint = {"consumer": self.consumer, "position": max(before, batch.position), "if_position": before}
         request: dict[str, Any] = {"writes": batch.writes, "checkpoint": checkpoint}

@@ -144,6 +144,8 @@ export abstract class Consumer extends Runner {
     const subscription = io.follow(target, this.done, { consumer: this.name, store: this.store });
     this.subscription = subscription;
     this.storeAt = io.now() + STORE_MS;
+    let isUrgent = false;
+    let restsUntil = 0;
     try {
       for (;;) {
         subscription.cancelled = false;
@@ -158,8 +160,17 @@ export abstract class Consumer extends Runner {
           await this.take(batch);
           subscription.noteHandled(batch, io.now() - begun);
         }
-        const isUrgent = batch?.live && (this.storesEachLife || !batch.life);
-        if (isUrgent || ((batch || owes) && this.isCheckpointDue())) await this.storeProgress();
+        isUrgent ||= batch?.live === true && (this.storesEachLife || !batch.life);
+        // While batches wait that cannot be combined, checkpoints take at most a third of the time.
+        const now = io.now();
+        if (
+          (isUrgent && (!subscription.hasWaiting || now >= restsUntil)) ||
+          ((batch || owes) && this.isCheckpointDue())
+        ) {
+          isUrgent = false;
+          await this.storeProgress();
+          restsUntil = now + 3 * (io.now() - now);
+        }
       }
     } finally {
       io.unfollow(subscription);
