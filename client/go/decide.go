@@ -116,12 +116,35 @@ func (c *Client) extend(ctx context.Context, query Query, m *matches) error {
 	return nil
 }
 
+// cloneEvents copies the payloads and tags too, with one allocation for each kind.
+func cloneEvents(events []Event) []Event {
+	var size, count int
+	for i := range events {
+		size, count = size+len(events[i].Data)+len(events[i].Metadata), count+len(events[i].Tags)
+	}
+	payloads, tags, clones := make([]byte, 0, size), make([]string, 0, count), slices.Clone(events)
+	for i := range clones {
+		e := &clones[i]
+		e.Data, e.Metadata, e.Tags = carve(&payloads, e.Data), carve(&payloads, e.Metadata), carve(&tags, e.Tags)
+	}
+	return clones
+}
+
+// carve appends the items to the arena, and returns that copy.
+func carve[S ~[]E, E any](arena *[]E, items S) S {
+	if len(items) == 0 {
+		return slices.Clip(items)
+	}
+	*arena = append(*arena, items...)
+	return slices.Clip((*arena)[len(*arena)-len(items):])
+}
+
 // readHistory returns a decoded copy of the matches, which a decision may modify.
 func (c *Client) readHistory(ctx context.Context, query Query, m *matches, o decisionOptions) ([]Event, error) {
 	if err := c.extend(ctx, query, m); err != nil {
 		return nil, err
 	}
-	history := slices.Clone(m.events)
+	history := cloneEvents(m.events)
 	err := c.types.decodeAll(history)
 	if err == nil && !o.partial {
 		err = cmp.Or(c.checkComplete(ctx, query, history[m.lastPage:], m.head), c.types.checkErased(history))

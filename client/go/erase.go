@@ -182,7 +182,7 @@ func (c *Client) erase(ctx context.Context, query Query, e *erasure, mask map[st
 	}
 	if err == nil && mustFit && !isDryRun {
 		e.params["until"] = r.Until
-		if r.Until == 0 { // the store is empty
+		if r.Until == 0 && e.params["query"] != nil { // the store is empty
 			return Erasure{}, nil
 		}
 		r, err = c.sendErasure(ctx, e.params, false)

@@ -49,6 +49,8 @@ func TestAMaskThatMissesOrBreaksAnEventChangesNothing(t *testing.T) {
 
 	wantEqual(t, must(client.Mask(ctx, query, map[string]any{"data.payer": "erased"})).Masked["data.payer"], 1)
 	wantEqual(t, fmt.Sprint(must(valuesOf(client, query))), "[Charged {12 erased}]")
+	must(client.Mask(ctx, annal.Streams("Masked-1"), map[string]any{"data.payer": "gone"}, annal.Versions(1)))
+	wantEqual(t, fmt.Sprint(must(valuesOf(client, query))), "[Charged {12 gone}]")
 	must(client.Erase(ctx, query))
 	wantEqual(t, fmt.Sprint(must(valuesOf(client, query))), "[Charged <nil>]")
 }

@@ -15,6 +15,7 @@
 #include "node/access/access.h"
 #include "node/access/account_table.h"
 #include "node/access/grants.h"
+#include "node/accounts/certificates.h"
 #include "node/net/error_answer.h"
 #include "node/request/methods.h"
 #include "node/write/append_answer.h"
@@ -252,6 +253,7 @@ static bool removes_last_admin(const struct change *change, struct span *remaini
 /* Sets the refusal, if there is one. Returns true if a record is to be written. */
 static bool judge(struct change *change, struct span *remaining_admin)
 {
+	const struct node *node = change->write.request->node;
 	bool there = !change->found.account.deleted;
 
 	change->refusal = change->refused_argument = NULL;
@@ -272,6 +274,11 @@ static bool judge(struct change *change, struct span *remaining_admin)
 	} else if (change->kind == CHANGE_PUT && change->password.data == NULL && !there) {
 		change->refusal = "password is missing: a new user requires a password";
 		change->refused_argument = "password";
+	} else if (!there && node->access == NULL && !certificates_may_be_open(&node->settings)) {
+		change->refusal =
+			"this node has no cluster key, so it would not start again with an "
+			"account; set cluster-key-file on all nodes, or allow-plain to stay open";
+		change->refused_argument = name_key(change->account);
 	}
 	return change->refusal == NULL;
 }

@@ -41,19 +41,38 @@ static void keep_lowest(struct map *into, struct span stream, uint64_t version)
 	*lowest = MIN(*lowest, version);
 }
 
-bool erasure_job_add_snapshots(struct erasure_job *job, struct erasure_part *part,
-			       const struct map *streams)
+bool erasure_job_lacks_snapshots(const struct erasure_job *job, const struct map *streams)
 {
 	for (uint32_t i = 0; i < streams->count; i++) {
 		const struct span stream = map_key(streams, &streams->entries[i]);
-		const uint64_t *version = map_get(&job->streams, stream);
 
-		if (version == NULL)
+		if (map_get(&job->streams, stream) != NULL &&
+		    map_get(&job->plan.all_snapshots, stream) == NULL)
+			return true;
+	}
+	return false;
+}
+
+/* A snapshot from after a stream's last record can be clean, and its only state, so only that stream's records take it. */
+bool erasure_job_add_snapshots(struct erasure_job *job, struct erasure_part *part,
+			       const struct map *streams)
+{
+	struct map own = {0};
+
+	for (size_t at = 0; streams->count > 0 && at < part->streams.size; at += sizeof(uint64_t))
+		(void)map_put(&own, span_of(part->streams.data + at, sizeof(uint64_t)), 0);
+	for (uint32_t i = 0; i < streams->count; i++) {
+		const struct span stream = map_key(streams, &streams->entries[i]);
+		const uint64_t *version = map_get(&job->streams, stream);
+		const uint64_t hash = hash64(stream.data, stream.size);
+
+		if (version == NULL || map_get(&own, span_of(&hash, sizeof hash)) == NULL)
 			continue;
 		erasure_add_snapshots(&part->snapshots, stream, *version);
 		part->snapshot_count++;
 		keep_lowest(&job->plan.all_snapshots, stream, *version);
 	}
+	map_close(&own);
 	return part->snapshot_count <= ERASURE_POSITIONS_MAX &&
 	       part->snapshots.size <= LIMIT_EVENT_BYTES / 2;
 }

@@ -72,7 +72,9 @@ static inline struct erasure_part *erasure_job_part(const struct erasure_job *jo
 
 /* Notes that a record is stored. */
 void erasure_job_add_stored(struct erasure_job *job, uint64_t number, uint64_t position);
-/* Makes the part erase the snapshots of those streams that have selected events. Returns false if it has no room for them. */
+/* Returns whether one of these streams has selected events, but no snapshot that the plan has seen. */
+bool erasure_job_lacks_snapshots(const struct erasure_job *job, const struct map *streams);
+/* Makes the part erase the snapshots of those streams that have events in it. Returns false if it has no room for them. */
 bool erasure_job_add_snapshots(struct erasure_job *job, struct erasure_part *part,
 			       const struct map *streams);
 /* Appends the data of the part's record. */

@@ -680,6 +680,11 @@ static int find_stored(struct erasure_plan *plan, struct store *store, struct er
 		plan->erasure = (struct record){0};
 		return 0;
 	}
+	if (((erasure.fields ^ plan->fields) & ~(unsigned)ERASE_COPIES) != 0 ||
+	    !span_equal(erasure_given(erasure.fields, erasure.replacement), plan->replacement))
+		return error_set(error, -EEXIST,
+				 "this id belongs to an erasure with other fields or another "
+				 "replacement; give each request its own id");
 	if (plan->by == ERASE_BY_QUERY)
 		plan->more = erasure.count >= ERASURE_POSITIONS_MAX ||
 			     snapshot_bytes_of(&erasure) >= ERASURE_SNAPSHOT_BYTES_MAX;

@@ -54,12 +54,17 @@ bool mask_trial_add(struct mask_trial *trial, const struct record *event, unsign
 void mask_trial_compare(struct mask_trial *trial, const struct record *event, bool is_erased)
 {
 	const struct mask_value *values = (const void *)trial->values.data;
-	const uint64_t lacking = trial->result.lacking & ~trial->result.reached;
+	const uint64_t lacking =
+		(trial->result.lacking | trial->result.ends_at_null) & ~trial->result.reached;
 	const struct span data = scan_without_mark(buffer_span(&trial->result.data));
 
-	for (size_t i = 0; !is_erased && i < trial->values.size / sizeof *values; i++)
-		if (!trial->mask.paths[values[i].path].path.in_metadata)
-			renamed_keys_add_value(&trial->renamed, values[i].path, values[i].json);
+	for (size_t i = 0; !is_erased && i < trial->values.size / sizeof *values; i++) {
+		if (trial->mask.paths[values[i].path].path.in_metadata)
+			continue;
+		renamed_keys_add_value(&trial->renamed, values[i].path, values[i].json);
+		renamed_keys_find_copy(&trial->renamed, event->position, values[i].path,
+				       values[i].json, data);
+	}
 	if (lacking != 0 && data.size > 0 && scan_is_json(data))
 		renamed_keys_add_event(&trial->renamed, event->position, lacking, data);
 }

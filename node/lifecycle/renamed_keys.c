@@ -5,10 +5,13 @@
 #include "node/lifecycle/tag_search.h"
 
 #include <stdlib.h>
+#include <string.h>
 
-#define STRINGS_MAX       65536U /* that each map remembers */
-#define STRING_BYTES_MIN  4U     /* shorter ones are often equal by chance */
-#define VALUE_STRINGS_MAX 8U     /* that are compared, of one value */
+#define STRINGS_MAX      65536U /* that each map remembers */
+#define STRING_BYTES_MIN 4U     /* shorter ones are often equal by chance */
+#define COPY_BYTES_MIN                                                                             \
+	8U /* the same within one event, whose fields often share a city or a country */
+#define VALUE_STRINGS_MAX 8U /* that are compared, of one value */
 
 struct removed_value {
 	uint32_t count;
@@ -84,6 +87,14 @@ void renamed_keys_add_value(struct renamed_keys *keys, uint32_t path, struct spa
 	}
 	if (is_new)
 		buffer_append(&keys->values, &value, sizeof value);
+}
+
+void renamed_keys_find_copy(struct renamed_keys *keys, uint64_t position, uint32_t path,
+			    struct span value, struct span json)
+{
+	if (value.data[0] == '"' && value.size >= COPY_BYTES_MIN + 2 && json.size > 0 &&
+	    memmem(json.data, json.size, value.data, value.size) != NULL)
+		note_missed(keys, position, path);
 }
 
 /* ---- an event, whose sorted strings are in keys->strings ---- */

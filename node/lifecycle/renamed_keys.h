@@ -27,6 +27,9 @@ void renamed_keys_add_value(struct renamed_keys *keys, uint32_t path, struct spa
 /* Notes an event that lacks this set of paths. `json` is its valid data after the mask. */
 void renamed_keys_add_event(struct renamed_keys *keys, uint64_t position, uint64_t paths,
 			    struct span json);
+/* Looks for an overwritten value in the data that its own event keeps, as while writers set both the old and the new key. */
+void renamed_keys_find_copy(struct renamed_keys *keys, uint64_t position, uint32_t path,
+			    struct span value, struct span json);
 void renamed_keys_close(struct renamed_keys *keys);
 
 #endif

@@ -149,7 +149,9 @@ bool tag_search_finds(struct span tag, struct span json, struct span path, struc
 	if (tag.data[0] == '$') /* a content type or an ID */
 		return false;
 	for (struct span value; tag_search_next_value(&json, &value, &is_string, scratch);)
-		if (holds(&search, value))
+		if (holds(&search, value) ||
+		    (value.size > DISTINCT_BYTES && value.data[0] == '+' &&
+		     holds(&search, span_of(value.data + 1, value.size - 1)))) /* a phone number */
 			return true;
 	return false;
 }

@@ -187,13 +187,26 @@ static size_t keep_slowest(struct buffer *candidates)
 	return SAMPLER_CONSUMERS;
 }
 
+static bool has_query(struct store *store, struct span consumer)
+{
+	struct stream_status status = {0};
+	struct buffer stream = {0};
+	struct error ignored;
+
+	system_stream_name(SYSTEM_QUERY_PREFIX, consumer, &stream);
+	(void)store_stream_status(store, buffer_span(&stream), &status, &ignored);
+	buffer_close(&stream);
+	return status.version > 0;
+}
+
 /* Returns false for the node's own checkpoints, those of imports, and those that the schedulers of release 1.3 have left. */
 static bool follows_log(struct store *store, struct span consumer)
 {
 	bool is_scheduler = false;
 	struct error ignored;
 
-	if (checkpoint_has_suffix(consumer, "-scheduler") && consumer.data[0] != '-')
+	if (checkpoint_has_suffix(consumer, "-scheduler") && consumer.data[0] != '-' &&
+	    !has_query(store, consumer))
 		(void)timers_are_in(store, QUERY_CATEGORIES, text_category(consumer), &is_scheduler,
 				    &ignored);
 	return !is_scheduler && consumer.data[0] != '$' &&

@@ -23,7 +23,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+#define SHORTFALL_NS_MAX (60 * INT64_C(1000000000)) /* between a restore point and --until */
 
 static void count_progress(struct restore *restore, const char *what,
 			   const struct backup_item *item)
@@ -418,8 +421,11 @@ static int list_directory(struct restore *restore, struct error *error)
 static int list_later_files(struct restore *restore, struct error *error)
 {
 	char copy[PATH_MAX];
+	struct stat link;
 
-	snprintf(copy, sizeof copy, "%s", restore->file);
+	if (lstat(restore->file, &link) != 0 || !S_ISLNK(link.st_mode) ||
+	    realpath(restore->file, copy) == NULL)
+		snprintf(copy, sizeof copy, "%s", restore->file);
 	snprintf(restore->later_path, sizeof restore->later_path, "%s", dirname(copy));
 	int status = backup_dir_list_later(&restore->later, restore->later_path, &restore->header,
 					   error);
@@ -473,6 +479,48 @@ static int check_reaches_time(const struct restore *restore, struct error *error
 			 time);
 }
 
+/* Sets *created_ns to the time of the file's first record, unless it begins with no readable one. */
+static void find_first_time(const char *path, uint64_t hash_before, int64_t *created_ns)
+{
+	struct backup_reader *reader = NULL;
+	struct backup_item item = {.hash = hash_before};
+	struct span items = {0};
+	struct error ignored;
+
+	if (backup_reader_open(&reader, path, &ignored) != 0)
+		return;
+	if (backup_reader_next(reader, &items, &ignored) >= 0)
+		while (backup_item_next(&items, &item) && item.is_hole)
+			continue;
+	if (item.last != 0 && !item.is_hole)
+		*created_ns = item.record.created;
+	backup_reader_close(reader);
+}
+
+/* After an outage of a continuous backup, one increment covers the whole period, and a restore cannot stop inside it. */
+static int check_outside_gap(const struct restore *restore, struct error *error)
+{
+	const struct backup_entry *target = restore->plan.target;
+	const struct backup_entry *next = backup_dir_next_point(&restore->dir, target);
+	char path[PATH_MAX];
+
+	if (next == NULL || !next->is_increment || restore->until.position == target->position)
+		return 0;
+	const int64_t wanted_ns = MIN(restore->until.time_ns, next->last_created_ns);
+	int64_t first_ns = wanted_ns;
+
+	backup_dir_path(&restore->dir, next, path);
+	find_first_time(path, next->after_hash, &first_ns);
+	if (wanted_ns - first_ns <= SHORTFALL_NS_MAX)
+		return 0;
+	return error_set(error, -EINVAL,
+			 "--until lies within one long increment, so the restore could lack more "
+			 "than a minute of "
+			 "earlier writes. Pass --until %" PRIu64
+			 " to accept that, or --until %" PRIu64 " for the end of that increment",
+			 target->position, next->position);
+}
+
 static int make_plan(struct restore *restore, struct error *error)
 {
 	char path[PATH_MAX];
@@ -487,7 +535,8 @@ static int make_plan(struct restore *restore, struct error *error)
 			"%" PRIu64 ". Write a time as 2026-01-31T12:00:00Z, or omit --until to "
 			"restore everything",
 			restore->until.position, last);
-	if (status == 0 && check_reaches_time(restore, error) != 0)
+	if (status == 0 &&
+	    (check_reaches_time(restore, error) != 0 || check_outside_gap(restore, error) != 0))
 		return -EINVAL;
 	if (status == -ERANGE)
 		explain_range(restore, error);
@@ -682,6 +731,8 @@ int restore_run(struct restore *restore)
 	/* No other file can be closer to a position that the plan reaches. */
 	if (status == 0 && restore->plan.target->position != restore->until.position)
 		status = check_headers(&restore->dir, &error);
+	if (status == 0)
+		status = restore_find_list(restore, &error);
 	if (status == 0)
 		status = survey(restore, &error);
 	if (status == 0)

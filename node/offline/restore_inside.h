@@ -17,6 +17,7 @@ struct restore {
 	/* For a single file: the cluster's later files in the same directory. */
 	struct backup_dir later;
 	char later_path[PATH_MAX];
+	char list_path[PATH_MAX]; /* of a list of erasures that lies beside the backup */
 	struct backup_until until;
 	struct backup_plan plan;
 	bool join, is_dry_run;
@@ -41,6 +42,9 @@ struct restore {
 
 /* Returns the exit code. */
 int restore_run(struct restore *restore);
+
+/* Without --erasures, takes the newest list beside the backup in its place, if no backup is as new (restore_list.c). */
+int restore_find_list(struct restore *restore, struct error *error);
 
 /* restore_report.c */
 void restore_print_plan(const struct restore *restore);

@@ -149,6 +149,7 @@ static uint64_t paths_into(struct walk *walk, uint64_t paths, uint32_t step, uin
 {
 	uint64_t fitting = 0;
 
+	walk->result->ends_at_null |= first == 'n' ? paths : 0;
 	for (; paths != 0 && first != 'n'; paths &= paths - 1) {
 		const uint32_t i = first_of(paths);
 		const bool needs_array = json_path_is_array_step(&walk->mask->paths[i].path, step);

@@ -41,9 +41,10 @@ struct mask_value {
 
 struct mask_result {
 	struct buffer data, metadata;
-	uint64_t reached;    /* bit N: the event contains path N */
-	uint64_t lacking;    /* bit N: an object on path N lacks the next key */
-	const char *problem; /* why the event does not fit, without its contents; or NULL */
+	uint64_t reached;      /* bit N: the event contains path N */
+	uint64_t lacking;      /* bit N: an object on path N lacks the next key */
+	uint64_t ends_at_null; /* bit N: path N meets null on the way */
+	const char *problem;   /* why the event does not fit, without its contents; or NULL */
 	uint32_t problem_path;
 };
 

@@ -271,7 +271,7 @@ static int compare_numbers(const void *a, const void *b)
 
 /*
  * Applies an event's erasures one after another, because a mask depends on the earlier ones. `common` has the fields that
- * every step erases. The lock is held.
+ * every step erases, except one with tag rules, which would take the tags from those fields for masked ones. The lock is held.
  */
 static void apply_in_order(const struct erasures *erasures, struct record event, uint64_t head,
 			   unsigned common, struct buffer *into)
@@ -291,7 +291,7 @@ static void apply_in_order(const struct erasures *erasures, struct record event,
 		struct buffer *next = &steps[i % 2];
 		struct parsed_erasure step = sorted[i]->parsed;
 
-		step.fields |= common;
+		step.fields |= step.rules == NULL ? common : 0;
 		buffer_clear(next);
 		tag_copies_erase_parsed(&event, &step, next);
 		int rc = record_parse(buffer_span(next), &event);

@@ -16,6 +16,7 @@
 #include "base/checksum.h"
 #include "base/clock.h"
 #include "base/format/feature_level.h"
+#include "base/format/timer.h"
 #include "base/mp.h"
 #include "base/uuid.h"
 #include "client/tool/shared/progress.h"
@@ -238,6 +239,11 @@ static int check_limits(struct import *import, const struct tool_line *line, str
 				 "TOO_LARGE: the event is larger than the node's max-event setting "
 				 "of %" PRIu64 " bytes",
 				 import->max_event);
+	if (!import_timers_are_valid(line, import->filling->bytes.data))
+		return error_set(
+			error, -EINVAL,
+			"an " TIMER_SET
+			" must have exactly one tag like " TIMER_TAG_PREFIX TIMER_TIME_FORM);
 	if (!line->has_created)
 		return 0;
 	if (line->created_ns < 0)

@@ -276,6 +276,8 @@ void import_stored_settle(struct import *import, uint32_t index);
 
 /* ---- import_timers.c ---- */
 
+/* Returns false for a timer that could never fire. The node cannot tell it from an erased one. */
+bool import_timers_are_valid(const struct tool_line *line, const uint8_t *bytes);
 /* Notes the category of an event that sets a timer. Returns that category unless it is held already, and otherwise no data. */
 struct span import_timers_note(struct import *import, const struct batch *batch,
 			       const struct batch_event *event);

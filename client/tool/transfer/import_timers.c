@@ -9,6 +9,21 @@
 #include "base/mp.h"
 #include "base/text.h"
 
+bool import_timers_are_valid(const struct tool_line *line, const uint8_t *bytes)
+{
+	const char *names[LIMIT_TAGS];
+	struct span tags[LIMIT_TAGS];
+	struct annal_new_event event;
+	uint32_t count;
+
+	if (line->erased || strcmp((const char *)bytes + line->type_at, TIMER_SET) != 0)
+		return true;
+	tool_line_event(line, bytes, &event, names);
+	for (size_t i = 0; i < event.tags_count; i++)
+		tags[i] = span_of_string(event.tags[i]);
+	return timer_parse_tags(tags, (uint32_t)event.tags_count, &count) >= 0;
+}
+
 struct span import_timers_note(struct import *import, const struct batch *batch,
 			       const struct batch_event *event)
 {

@@ -300,7 +300,9 @@ export function decide(
     const events: StoredEvent[] = [];
     let last: StoredEvent[] = [];
     for (const page of pages) {
-      last = await knownEvents(requests, page);
+      // The page is kept for a retry, and a decision may sort or change an event's tags.
+      const copies = page.events.map((raw: RawEvent) => raw.with(8, raw[8].slice()));
+      last = await knownEvents(requests, { ...page, events: copies });
       for (const event of last) events.push(event);
     }
     // A page is read at one moment, so a stream whose first event it has was complete then.

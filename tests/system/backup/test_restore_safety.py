@@ -164,6 +164,32 @@ class RestoreTest(RestoreCase):
                 code, output = self.try_restore(*source, "--erasures", self.path("list"))
                 self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
 
+    def test_a_list_beside_the_backup_is_applied(self):
+        position = self.add("Customer-1", b"<secret>")
+        os.mkdir(self.path("nightly"))
+        self.backup(self.cluster[1], "nightly/monday.annal")
+        os.symlink(self.path("nightly/monday.annal"), self.path("link"))
+        self.export_erasures("nightly/early.list")
+        self.call("erase", positions=[position])
+        self.export_erasures("nightly/late.list")
+        for source in "nightly/monday.annal", "nightly", "link":
+            code, output = self.try_restore(source)
+            self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
+            self.assertNotIn("late.list is foreign", output)
+
+    def test_a_point_within_an_outage_of_the_backup_is_rejected(self):
+        self.add("Order-1")
+        follower = self.follow()
+        point = self.catch_up(follower)
+        self.assertEqual(follower.stop(), 0)
+        self.add("Order-2", count=5)
+        self.shift_clock(600)
+        mistake = self.add("Mistake-1")
+        self.catch_up(self.follow())
+        code, output = self.try_restore("chain", "--until", str(mistake - 1))
+        self.assertEqual((code, f"Pass --until {point} " in output), (USAGE, True), output)
+        self.assertEqual(self.try_restore("chain", "--until", str(point))[0], 0)
+
     def test_a_later_file_with_another_history_or_without_a_header_stops_the_restore(self):
         node, nightly = self.cluster[1], pathlib.Path(self.path("nightly"))
         nightly.mkdir()

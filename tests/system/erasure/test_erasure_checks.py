@@ -87,6 +87,20 @@ class RequestTest(CheckCase):
         self.erase(**masking("data.name", "data.full_name", "data.city", positions=[old, new]))
         self.assertNotIn("Anna", repr(read(self.node)))
 
+    def test_a_copy_in_the_same_event_or_beside_a_null_is_not_missed(self) -> None:
+        both = self.add({"name": "Anna Berg", "full_name": "Anna Berg"}, "Both")
+        self.assert_needs("allow_absent", **masking("data.name", positions=[both]))
+        self.erase(**masking("data.name", "data.full_name", positions=[both]))
+        old, new = self.add({"name": "Anna", "customer": None}), self.add({"customer": {"name": "Anna"}})
+        self.assert_needs("allow_absent", **masking("data.customer.name", positions=[old, new]))
+
+    def test_the_id_of_another_erasure_is_rejected(self) -> None:
+        first, second, id = self.add({"name": "Anna"}), self.add({"name": "Anna"}), new_id()
+        self.erase(positions=[first], id=id)
+        with self.assertRaises(RpcError) as raised:
+            self.erase(**masking("data.name", positions=[second], id=id))
+        self.assertEqual(raised.exception.code, "EVENT_ID_CONFLICT")
+
     def test_an_object_counts_as_renamed_only_if_another_event_has_all_its_strings(self) -> None:
         customer = {"id": "cust-42", "name": "Anna Meier"}
         refers, before = self.add({"customerId": "cust-42"}, "Shipped"), self.add({"buyer": customer}, "Old")
@@ -281,6 +295,17 @@ class TagCopyTest(CheckCase):
         pathlib.Path(self.path("list")).write_text(self.good("erasures", "--export").out, encoding="utf-8")
         for node in self.node, self.restored(self.path("old"), "--erasures", self.path("list"))[0]:
             self.assert_indexed(node, {position: ["phone:555-0100", "u:1"], other: ["email:ben@example.org"]})
+
+    def test_a_pending_mask_removes_no_tag_that_later_records_add_or_keep(self) -> None:
+        buyer = {"types": ["A"], "field": "data.buyer", "prefix": "person:"}
+        self.keep(buyer, {**buyer, "field": "metadata.clerk", "optional": True})
+        keeps = self.add({"buyer": 6}, metadata=encode({"clerk": 8}))
+        regains = self.add({"buyer": 7, "payer": 7})
+        self.erase(**masking("data.buyer", positions=[keeps, regains]))
+        self.erase(positions=[keeps], fields=["metadata"], allow_tag_copies=True)
+        add_batches(self.node, rule={**buyer, "field": "data.payer", "optional": True}, include_masked=True)
+        for node in self.node, self.join(2):
+            self.assert_indexed(node, {keeps: ["person:8"], regains: ["person:7"]}, "person:6")
 
     def test_a_worker_prepares_a_condition_on_a_tag_that_many_events_have_lost(self) -> None:
         self.keep({**EMAIL_RULE, "field": "data.city", "prefix": "city:"})
