@@ -313,12 +313,16 @@ static int read_header(const char *path, struct backup_header *header, struct er
 
 static void warn_of_files(struct backup_dir *dir)
 {
+	char path[PATH_MAX];
+
 	for (size_t i = 0; i < dir->count; i++) {
 		struct backup_entry *entry = &dir->entries[i];
 
 		if (entry->problem == NULL || entry->is_reported)
 			continue;
-		fprintf(stderr, "annald: warning: %s\n", entry->problem);
+		backup_dir_path(dir, entry, path);
+		if (restore_peek_list(path, dir->state.cluster_id) == 0)
+			fprintf(stderr, "annald: warning: %s\n", entry->problem);
 		entry->is_reported = true;
 	}
 }

@@ -43,6 +43,8 @@ struct restore {
 /* Returns the exit code. */
 int restore_run(struct restore *restore);
 
+/* Returns the position that the file covers, or 0 unless it begins as a list of this cluster's erasures does. */
+uint64_t restore_peek_list(const char *path, const uint8_t cluster_id[CLUSTER_ID_BYTES]);
 /* Without --erasures, takes the newest list beside the backup in its place, if no backup is as new (restore_list.c). */
 int restore_find_list(struct restore *restore, struct error *error);
 

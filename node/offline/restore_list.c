@@ -11,18 +11,22 @@
 #include <string.h>
 #include <sys/param.h>
 
-/* Returns the position that the file covers, or 0 unless it begins as a list of this cluster does. */
-static uint64_t peek_position(const char *path, const char *cluster_id)
+uint64_t restore_peek_list(const char *path, const uint8_t cluster_id[CLUSTER_ID_BYTES])
 {
+	char id[CLUSTER_ID_TEXT_BYTES];
 	char text[128] = "";
 	char start[sizeof text];
 	struct stat status;
-	FILE *file = stat(path, &status) == 0 && S_ISREG(status.st_mode) ? fopen(path, "re") : nullptr;
+	FILE *file =
+		stat(path, &status) == 0 && S_ISREG(status.st_mode) ? fopen(path, "re") : nullptr;
 
 	if (file == nullptr)
 		return 0;
-	const size_t size = (size_t)snprintf(start, sizeof start, "{\"cluster_id\":\"%s\",\"position\":", cluster_id);
-	const bool is_list = fread(text, 1, sizeof text - 1, file) > size && memcmp(text, start, size) == 0;
+	cluster_id_format(cluster_id, id);
+	const size_t size =
+		(size_t)snprintf(start, sizeof start, "{\"cluster_id\":\"%s\",\"position\":", id);
+	const bool is_list =
+		fread(text, 1, sizeof text - 1, file) > size && memcmp(text, start, size) == 0;
 
 	(void)fclose(file);
 	return is_list ? strtoull(text + size, nullptr, 10) : 0;
@@ -31,20 +35,21 @@ static uint64_t peek_position(const char *path, const char *cluster_id)
 int restore_find_list(struct restore *restore, struct error *error)
 {
 	const char *directory = restore->is_directory ? restore->file : restore->later_path;
-	uint64_t newest = MAX(backup_dir_last_position(&restore->dir), backup_dir_last_position(&restore->later));
-	char cluster_id[CLUSTER_ID_TEXT_BYTES];
+	uint64_t newest = MAX(backup_dir_last_position(&restore->dir),
+			      backup_dir_last_position(&restore->later));
 	struct directory listed;
 
 	if (restore->join || restore->survey.newer.path != nullptr)
 		return 0;
 	const int status = directory_list(&listed, directory, error);
 
-	cluster_id_format(restore->header.cluster_id, cluster_id);
 	for (size_t i = 0; i < listed.count; i++) {
 		char path[PATH_MAX];
 		const bool may_be_list = fnmatch("*.annal", listed.names[i], 0) != 0 &&
-			snprintf(path, sizeof path, "%s/%s", directory, listed.names[i]) < (int)sizeof path;
-		const uint64_t position = may_be_list ? peek_position(path, cluster_id) : 0;
+					 snprintf(path, sizeof path, "%s/%s", directory,
+						  listed.names[i]) < (int)sizeof path;
+		const uint64_t position =
+			may_be_list ? restore_peek_list(path, restore->header.cluster_id) : 0;
 
 		if (position > newest) {
 			newest = position;
@@ -53,9 +58,8 @@ int restore_find_list(struct restore *restore, struct error *error)
 		}
 	}
 	directory_close(&listed);
-	for (struct backup_entry *entry = restore->dir.entries; entry < restore->dir.entries + restore->dir.count; entry++)
-		entry->is_reported |= entry->name != nullptr && strcmp(entry->name, basename(restore->list_path)) == 0; /* it is not ignored */
 	if (restore->survey.newer.path != nullptr)
-		printf("%s: applying this list of erasures, which is newer than the backups\n", restore->list_path);
+		printf("%s: applying this list of erasures, which is newer than the backups\n",
+		       restore->list_path);
 	return status == -EACCES ? 0 : status; /* a user may have access to the file alone */
 }

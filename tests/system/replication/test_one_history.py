@@ -84,8 +84,10 @@ class ClusterTest(Case):
         self.until(lambda: all(one.call("ping")["head"] == 1 for one in others))
         for other in others:
             other.stop()
+        node.restart()
         self.until(lambda: not is_rejecting(node))
-        others[0].restart()  # one of three cannot become the leader
+        for other in others:
+            other.restart()
         self.until(lambda: is_rejecting(node))
 
     def test_a_recovery_passes_over_empty_nodes(self):

@@ -70,16 +70,16 @@ class LogTest(KeepCase):
         return {int(rule) for rule in re.findall(rf"{words}.* rule=(\d+)", self.node.log_text())}
 
     def test_every_rule_that_missed_is_named_however_often_another_misses(self):
-        keep(self.node, *map(optional, (RULE, ARRAY, STRICT_ARRAY)))
+        keep(self.node, *(optional({**RULE, "field": f"data.{key}.id", "prefix": f"{key}:"}) for key in "uvw"))
         for _ in range(30):
-            append(self.node, b'{"u": 1.5}')
-        append(self.node, b'{"u": 1.5}', b'{"v": 1, "w": 1}')
+            append(self.node, b'{"u": 1}')
+        append(self.node, b'{"u": 1}', b'{"v": 1, "w": 1}')
         self.until(lambda: self.logged(NOT_FOUND) == {1, 2, 3})
 
     def test_an_event_with_a_tag_of_the_prefix_can_be_found(self):
-        keep(self.node, optional(RULE), {**RULE, "field": "data.user", "optional": True})
-        ask(self.node, "append", stream="S-1", events=[event("A", b'{"u": []}', tags=["u:1"])])
-        append(self.node, b'{"u": [], "user": 1}')
+        keep(self.node, *(optional({**RULE, "field": field}) for field in ("data.u.id", "data.user")))
+        ask(self.node, "append", stream="S-1", events=[event("A", b'{"u": 1}', tags=["u:1"])])
+        append(self.node, b'{"u": 1, "user": 1}')
         self.until(lambda: self.node.log_text().count("another tag with its prefix") == 2)
         self.assertEqual(self.logged(NOT_FOUND), set())
 
