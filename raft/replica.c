@@ -332,6 +332,7 @@ static void fill_from_raft(struct replica *replica, struct replica_status *statu
 
 	status->role = role_of(replica);
 	status->ready = replica_is_ready(replica);
+	status->is_isolated = !replica->has_met_peer;
 	status->awaits_repair = guard_awaits_repair(replica->instance->guard);
 	status->term = raft->current_term;
 	status->has_applied_term = raft->state == RAFT_LEADER

@@ -43,6 +43,7 @@ struct replica_status {
 	/* This node is FORMING, or is being added and has not yet applied the log up to its addition. */
 	bool joining;
 	bool awaits_addition; /* this node is new and no initial member, so only a command can add it */
+	bool is_isolated;     /* it has data, but has met no other member since its start */
 	bool awaits_repair; /* the log's last write was discarded (raft/guard/guard_repair.c) */
 	bool ready; /* as a leader: everything of earlier terms is applied, so appends are decided at once */
 	bool has_applied_term; /* an entry of the current leader was applied since Raft started here */

@@ -141,6 +141,7 @@ struct replica {
 	int64_t kept_ms;    /* when replica_keep_connected did its work last */
 	int64_t missing_ms; /* when missing initial members were logged last */
 	int64_t self_ms;    /* when this node last asked its own address, or had a leader */
+	bool has_met_peer;  /* since the start */
 	int64_t formed_ms; /* when this process formed or joined the cluster; 0: an earlier one did */
 	int64_t rival_ms; /* when replica_has_rival() ends; 0: never began */
 	int64_t asked_ms; /* when a member that has not answered yet was asked last */

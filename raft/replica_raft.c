@@ -400,6 +400,7 @@ static void on_judge(void *arg, const struct handshake *hello, struct handshake 
 	replica_look_at_configuration(replica);
 	unsigned effects = founding_judge(&replica->founding, hello, welcome);
 
+	replica->has_met_peer |= welcome->verdict == HANDSHAKE_ACCEPTED;
 	if (effects & FOUNDING_RIVAL)
 		replica_meet_rival(replica, hello);
 	act_on(replica, effects, welcome->reason);
@@ -423,6 +424,7 @@ static bool on_welcomed(void *arg, uint64_t peer, const char *endpoint,
 	}
 	unsigned effects = founding_welcomed(&replica->founding, peer, welcome, problem);
 
+	replica->has_met_peer |= welcome->verdict == HANDSHAKE_ACCEPTED;
 	if (!founding_believes(&replica->founding, peer, endpoint))
 		effects &= ~(unsigned)(FOUNDING_DATA_LOST | FOUNDING_REMOVED);
 	act_on(replica, effects, problem);

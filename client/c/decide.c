@@ -190,7 +190,13 @@ static enum annal_code read_events(struct decision *decision)
 	} while (!page->public.end);
 	decision->seen = decision->stream != NULL ? page->public.version : page->public.head;
 	decision->is_deleted = is_deleted(&page->public);
-	return decision->accepts_partial ? ANNAL_OK : check_streams(decision, &page->public);
+	struct annal_page current = page->public;
+
+	if (kept_head > 0) { /* the kept events were still valid at the last page */
+		current.events = (const void *)decision->events.data;
+		current.count = decision->events.size / sizeof(struct annal_event);
+	}
+	return decision->accepts_partial ? ANNAL_OK : check_streams(decision, &current);
 }
 
 static bool has_same_events(const struct decision *a, const struct decision *b)

@@ -106,6 +106,9 @@ func (c *Client) extend(ctx context.Context, query Query, m *matches) error {
 			return c.extend(ctx, query, m)
 		}
 		m.lastPage, m.head, m.clusterID = len(m.events), page.uint("head"), page.clusterID
+		if kept.head > 0 { // all pages are still valid as of this one
+			m.lastPage = 0
+		}
 		m.events, m.firstHead = append(m.events, page.events...), cmp.Or(m.firstHead, m.head)
 		if err := page.check(); err != nil {
 			return err

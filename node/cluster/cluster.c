@@ -96,10 +96,12 @@ static void write_other_members(struct buffer *into, const struct request *reque
 	const struct replica_status *status = node_replica_status(request->node);
 	bool is_stranger =
 		node->access != NULL && access_is_stranger(node->access, request->session);
+	/* A cloned machine that a firewall keeps from the peer ports would lead its clients to the original cluster. */
+	const bool may_be_clone = status->is_isolated && !status->joining;
 	const char *addresses[LIMIT_MEMBERS];
 	uint32_t count = 0;
 
-	for (uint32_t i = 0; i < status->member_count && !is_stranger; i++) {
+	for (uint32_t i = 0; i < status->member_count && !is_stranger && !may_be_clone; i++) {
 		const struct member *member = &status->members[i];
 
 		if (member->id != node->settings.node_id && member->role != MEMBER_SPARE)

@@ -400,7 +400,7 @@ static bool start_rendering(struct http_exchange *exchange)
 	const bool awaits_result = exchange->state == EXCHANGE_CALLING && !exchange->logging_in &&
 				   exchange->answered == http_exchange_reply_json;
 
-	if (exchange->later.size <= EXCHANGE_SHORT_BYTES || exchange->node->stopping ||
+	if (exchange->later.size <= EXCHANGE_LOOP_BYTES || exchange->node->stopping ||
 	    !(is_streaming || awaits_result))
 		return false;
 	exchange->rendering =
@@ -455,7 +455,7 @@ static void answer(struct translator *translator, struct buffer *messages)
 {
 	struct http_exchange *exchange = exchange_of(translator);
 
-	if (exchange->rendering == NULL && messages->size <= EXCHANGE_SHORT_BYTES) {
+	if (exchange->rendering == NULL && messages->size <= EXCHANGE_LOOP_BYTES) {
 		(void)translate(exchange, buffer_span(messages), SIZE_MAX);
 	} else if (exchange->later.size == 0) {
 		exchange->later = *messages;

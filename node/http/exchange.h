@@ -13,7 +13,7 @@
  * which checks its credentials. The incomplete bodies of an HTTP/2 connection count together.
  *
  * What is sent meanwhile waits, up to EXCHANGE_AHEAD_BYTES; then the socket is not read. Messages of the session beyond
- * EXCHANGE_SHORT_BYTES become JSON on a read thread (rendering.h). Loop thread.
+ * EXCHANGE_LOOP_BYTES become JSON on a read thread (rendering.h). Loop thread.
  */
 #ifndef NODE_HTTP_EXCHANGE_H
 #define NODE_HTTP_EXCHANGE_H
@@ -25,8 +25,8 @@
 #include "node/net/translator.h"
 
 #define EXCHANGE_AHEAD_BYTES (64u * 1024u)
-#define EXCHANGE_SHORT_BYTES (16u * 1024u)
-#define EXCHANGE_LOOP_BYTES  (128 * KIB) /* a larger body is converted on another thread */
+#define EXCHANGE_LOOP_BYTES                                                                        \
+	(128 * KIB) /* a larger body or response is converted on another thread */
 /* Checks come every 250 ms. Proxies end what is silent for a minute, and want to be the ones who end it. */
 #define EXCHANGE_COMMENT_CHECKS 60u /* then a stream that has nothing to tell says so */
 

@@ -73,7 +73,10 @@ static int has_stream_with_prefix(struct store *store, const char *prefix, bool 
 	return rc;
 }
 
-/* Events are collected only after a lifecycle operation or a retention policy has hidden them, and only when they are old. */
+/*
+ * Events are collected only after a lifecycle operation or a retention policy has hidden them, and only when they are old. But an
+ * import can bring a snapshot without its events at any time.
+ */
 static int check_collected(struct erasure_plan *plan, struct store *store, struct error *error)
 {
 	const char *const prefixes[] = {LIFE_PREFIX, LIFE_TRUNCATIONS_PREFIX,
@@ -81,9 +84,13 @@ static int check_collected(struct erasure_plan *plan, struct store *store, struc
 					retention_prefix(RETENTION_CATEGORY)};
 	const struct record_place first = {.position = 1};
 	struct store_status status;
+	int rc = has_stream_with_prefix(store, SYSTEM_SNAPSHOT_PREFIX, &plan->may_have_collected,
+					error);
 
+	if (rc != 0 || plan->may_have_collected)
+		return rc;
 	buffer_clear(&plan->record);
-	int rc = store_read_kept(store, &first, &plan->record, error);
+	rc = store_read_kept(store, &first, &plan->record, error);
 
 	if (rc != 0 && rc != -EIDRM)
 		return rc == -ENOENT ? 0 : rc;
@@ -243,7 +250,10 @@ static int add_snapshots(struct erasure_plan *plan, struct store *store,
 	return 0;
 }
 
-/* Garbage collection leaves the last event of a stream in place, but without the tags by which a query would find it. */
+/*
+ * Garbage collection leaves the last event of a stream in place, but without the tags by which a query would find it. So does the
+ * placeholder of a stream that was imported without events.
+ */
 static int is_collected_or_emptied(struct erasure_plan *plan, struct store *store,
 				   const struct first_erased *event, bool *collected,
 				   struct error *error)
@@ -256,10 +266,11 @@ static int is_collected_or_emptied(struct erasure_plan *plan, struct store *stor
 	int rc = store_read_kept(store, &place, &plan->record, error);
 
 	store_get_status(store, &status);
-	*collected = rc == -EIDRM ||
+	*collected = rc == -EIDRM || rc == -ENOENT ||
 		     (rc == 0 && record_parse(buffer_span(&plan->record), &record) == 0 &&
 		      record.data.size + record.metadata.size + record.tag_count == 0 &&
-		      record.created < status.created - LIMIT_ID_MEMORY_NS);
+		      (record.created < status.created - LIMIT_ID_MEMORY_NS ||
+		       record.type.data[0] == '$'));
 	return rc == -EIDRM || rc == -ENOENT ? 0 : rc;
 }
 

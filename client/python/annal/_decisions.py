@@ -283,7 +283,8 @@ async def decide(
         page, last = pages[-1], known_events(store, pages[-1])
         events = [*itertools.chain.from_iterable(known_events(store, one) for one in pages[:-1]), *last]
         # A page is read at one moment, so a stream whose first event it has was complete then.
-        complete = {event.stream for event in last if event.version == 1} if named else set()
+        current = last if reads.kept_head is None else events  # kept pages were still valid at the last one
+        complete = {event.stream for event in current if event.version == 1} if named else set()
         await reads.check_complete([stream for stream in named if stream not in complete])
         made = await reads.decided(lambda: decision(events))
         return await _append(store, made, {}, Condition(query, page["head"]), (), timeout) if made else None

@@ -1,6 +1,7 @@
 #include "client/tool/backup/verify_current.h"
 
 #include "base/format/backup_dir.h"
+#include "base/format/timer.h"
 #include "base/hex.h"
 #include "client/tool/backup/verify_directory.h"
 #include "client/tool/shared/cell.h"
@@ -16,13 +17,14 @@ struct rest {
 	uint64_t missing, listed;
 };
 
-/* A cluster writes these streams by itself, and even this command adds to the audit log. */
-static bool is_housekeeping(struct annal_bytes stream)
+/* A cluster writes these records by itself, and even this command adds to the audit log. A restored one fires the timers again. */
+static bool is_housekeeping(const struct annal_event *record)
 {
-	const struct span name = span_of(stream.data, stream.size);
+	const struct span name = span_of(record->stream.data, record->stream.size);
 
-	return span_equal_string(name, "$audit") || span_equal_string(name, "$truncated-$audit") ||
-	       span_equal_string(name, "$clock");
+	return span_equal_string(span_of(record->type.data, record->type.size), TIMER_DUE) ||
+	       span_extends(name, "$checkpoint-$timers-") || span_equal_string(name, "$audit") ||
+	       span_equal_string(name, "$truncated-$audit") || span_equal_string(name, "$clock");
 }
 
 /* A read omits records that are deleted or superseded, but the backup lacks them too. */
@@ -44,7 +46,7 @@ static void note_record(struct rest *rest, const struct annal_event *record)
 
 	note_unreadable(rest, record->position - 1);
 	rest->position = record->position;
-	if (is_housekeeping(record->stream))
+	if (is_housekeeping(record))
 		return;
 	rest->missing++;
 	if (rest->listed++ >= LISTED_MAX)

@@ -126,6 +126,9 @@ static enum annal_code write_states(struct annal_client *client, const struct an
 {
 	enum annal_code code = tool_states_find(client, read->stream, read->query, &sink->states);
 
+	if (code == ANNAL_ACCESS_DENIED)
+		tool_complain("export: to omit the states of streams, which 1.3 nodes list only "
+			      "for administrators, pass --events-only");
 	sink->states.documented = &sink->documents.policies;
 	for (uint32_t i = 0;
 	     i < sink->states.candidates.count && code == ANNAL_OK && *written && !tool_interrupted;

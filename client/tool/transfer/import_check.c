@@ -306,7 +306,8 @@ static void reject_other_file(struct import *import, uint64_t number)
 	import_tell_bad(
 		import, number,
 		"this event has no id and equals a stored one, but line %" PRIu64
-		" is new, so this is not an interrupted import. If it is a different file, "
+		" is new. If an earlier run has skipped that line, remove it. If this is a "
+		"different file, "
 		"store all of its events with: %s --source NAME. If it is an edited copy of an "
 		"imported file, import only the new lines, with --source",
 		import->check.first_new_line, import->tool->typed);
@@ -394,7 +395,9 @@ static void check_new(struct import *import, struct stream *stream, const struct
 	    !stream->has_new_without_id &&
 	    probe->version > stream->stored_lines + stream->new_lines)
 		import->check.undecided_line = event->number;
-	if (import->check.first_new_line == 0)
+	/* An earlier run may have skipped a line whose expected version failed. */
+	if (import->check.first_new_line == 0 &&
+	    !(import->arguments->skip_bad && event->line.has_expect))
 		import->check.first_new_line = event->number;
 	stream->must_continue = false;
 	stream->has_new_without_id |= !event->line.has_id;

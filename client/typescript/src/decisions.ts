@@ -307,7 +307,8 @@ export function decide(
     }
     // A page is read at one moment, so a stream whose first event it has was complete then.
     const unsure = new Set(named);
-    for (const { stream, version } of last) if (version === 1) unsure.delete(stream);
+    const current = keptHead === undefined ? last : events; // kept pages were still valid at the last one
+    if (unsure.size > 0) for (const { stream, version } of current) if (version === 1) unsure.delete(stream);
     const check = async (stream: string) => {
       const firstVersion = await firstRemaining(requests, read, stream);
       if (firstVersion > 0) throw truncated(stream, firstVersion);

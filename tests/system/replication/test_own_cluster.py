@@ -46,6 +46,14 @@ class OwnClusterTest(Tool, OwnCase):
         self.until(lambda: "another cluster with the same name" in self.cluster[2].log_text())
         self.assertFalse(self.is_yielding(node))
 
+    def test_a_node_that_has_met_no_member_leads_no_client_to_one(self):
+        for node in self.cluster.nodes.values():
+            node.stop()
+        self.cluster[1].restart()
+        self.assertEqual(self.cluster[1].call("hello")["other_members"], [])
+        self.cluster[2].restart()
+        self.until(lambda: len(self.cluster[1].call("hello")["other_members"]) == 2)
+
     def test_it_cannot_be_added_to_itself(self):
         self.cluster[2].stop()
         self.cluster[3].stop()

@@ -139,6 +139,16 @@ class StatesTest(TagCase):
         self.bad(REFUSED, "Gone-1", "import", self.path("events.ndjson"), "--shift-times", url=other.url())
         self.assertEqual(len(describe(other[1], "Gone-1")["events"]), 3)
 
+    def test_an_erasure_by_tag_does_not_pass_over_an_imported_snapshot(self):
+        close_books(self.node, "W-1", kept=1)
+        ask(self.node, "append", stream="W-2", events=[event()])
+        ask(self.node, "snapshot_put", stream="W-2", version=1, type="W.v1", data=b"{}")
+        ask(self.node, "stream_truncate", stream="W-2", before=2)
+        copy = self.new_store()
+        self.good("import", self.export(), url=copy.url())
+        found = ask(copy[1], "erase", query=[{"tags": ["person:7"]}], dry_run=True)["remains"]
+        self.assertEqual(sorted(found["unverified_snapshots"]), ["W-1", "W-2"])
+
     def test_only_an_export_of_whole_streams_has_their_states(self):
         for stream in "A-1", "A-2", "AB-1", "A":
             close_books(self.node, stream)
