@@ -329,10 +329,10 @@ func (r *consumerRun) follow(ctx context.Context) error {
 	}
 }
 
-// isUrgent reports whether to store the progress now. While notifications wait that cannot be combined, checkpoints
+// isUrgent reports whether to store the progress now. While a backlog waits that cannot be combined, checkpoints
 // take at most a third of the time.
 func (r *consumerRun) isUrgent(s *subscription) bool {
-	return s.live && ((s.held == nil && len(s.conn.notifications) == 0) || time.Now().After(r.restsUntil))
+	return s.live && (len(s.conn.notifications) <= s.combinesFrom || time.Now().After(r.restsUntil))
 }
 
 // wasPassed reports whether a former query has passed the event, before that position, and the subscription skips it.

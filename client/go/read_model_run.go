@@ -29,7 +29,8 @@ var errResume = errors.New("the read model continues from its stored bookmark")
 
 type replayed struct {
 	start uint64 // the first version that the stream's rows can reflect
-	asOf  uint64 // they reflect every erasure up to this position
+	until uint64 // they come from a read of the events up to this position,
+	asOf  uint64 // which has seen every erasure up to this one
 }
 
 type modelRun struct {
@@ -308,7 +309,10 @@ func (m *modelRun) remove(ctx context.Context, change Lifecycle, position uint64
 		if streams, err = m.streamsAt(ctx, change.Positions, position); err != nil {
 			return err
 		}
-		streams = slices.DeleteFunc(streams, func(stream string) bool { return position <= m.replayed[stream].asOf })
+		streams = slices.DeleteFunc(streams, func(stream string) bool {
+			// A later event has come from the subscription, which may have received it before its erasure.
+			return position <= m.replayed[stream].asOf && slices.Max(change.Positions) <= m.replayed[stream].until
+		})
 	}
 	if m.OnRemoval == Refill && len(streams) > 0 {
 		return m.refill(ctx)
@@ -370,7 +374,7 @@ func (m *modelRun) replay(ctx context.Context, streams []string, first, position
 				} else if err := m.apply(ctx, tx, event); err != nil {
 					return err
 				}
-				done[stream] = replayed{cmp.Or(done[stream].start, event.Version), asOf}
+				done[stream] = replayed{cmp.Or(done[stream].start, event.Version), position, asOf}
 			}
 		}
 		return nil

@@ -201,6 +201,30 @@ func TestWaitingTruncationsShareAReplay(t *testing.T) {
 	f.want(notes("m"), "fghijklm x")
 }
 
+func TestAnEventThatWaitsBehindAReplayIsStillErased(t *testing.T) {
+	f := newFixture(t)
+	isBusy, gate := make(chan struct{}), make(chan struct{})
+	apply := f.Apply
+	f.Apply = func(ctx context.Context, tx pgx.Tx, e annal.Event) error {
+		if e.Stream == f.stream(2) {
+			close(isBusy)
+			<-gate
+		}
+		return apply(ctx, tx, e)
+	}
+	f.start()
+	f.note(1, "Noted", "a")
+	f.want(f.note(1, "Noted", "b"), "ab")
+	f.note(2, "Noted", "x")
+	<-isBusy
+	must(f.Client.Erase(ctx, annal.Streams(f.stream(1)), annal.Versions(2)))
+	f.note(1, "Noted", "c")
+	time.Sleep(100 * time.Millisecond) // the subscription receives the event before its erasure
+	erased := must(f.Client.Erase(ctx, annal.Streams(f.stream(1)), annal.Versions(3)))
+	close(gate)
+	f.want(erased.Position, "a x")
+}
+
 func TestARefillMissesNoTruncationOfACountLimit(t *testing.T) {
 	f := newFixture(t)
 	f.OnRemoval = annal.Refill

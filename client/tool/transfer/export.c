@@ -43,7 +43,7 @@ static const struct tool_option options[] = {
 	{"allow-stale", 0, NULL,
 	 "Export from a node that cannot reach a leader; acknowledged events may be missing",
 	 TOOL_FLAG(allow_stale)},
-	{"events-only", 0, NULL, "Omit deletions, snapshots and retention policies",
+	{"events-only", 0, NULL, "Omit deletions, snapshots, policies and stream metadata",
 	 TOOL_FLAG(has_events_only)},
 	{0},
 };
@@ -238,6 +238,25 @@ static enum annal_code find_begin(struct annal_client *client, const struct argu
 	return code == ANNAL_OK ? tool_place_find(client, &arguments->from, &read->from) : code;
 }
 
+/* The account's grants can change during an export, and a read then passes over the events that it has lost. */
+static enum tool_exit check_still_complete(const struct tool *tool, const struct annal_read *read)
+{
+	const struct annal_read last = {.query = read->query, .backward = true, .limit = 1};
+	struct annal_page *page = NULL;
+
+	if (read->stream != NULL)
+		return TOOL_DONE;
+	if (annal_read(tool->client, &last, &page) != ANNAL_OK)
+		return tool_failed(tool->client, "export");
+	const bool is_narrowed = annal_page_is_narrowed(page);
+
+	annal_page_free(page);
+	if (is_narrowed)
+		tool_complain("export: this account has lost a grant meanwhile, so the output is "
+			      "incomplete");
+	return is_narrowed ? TOOL_REFUSED : TOOL_DONE;
+}
+
 /* Fails if the export could lack events, because the node may lag or the account may read only some of them. */
 static enum tool_exit check_complete(const struct tool *tool, struct annal_read *read)
 {
@@ -299,8 +318,10 @@ static enum tool_exit run(struct tool *tool)
 	if (!open_sink(&sink, arguments->path))
 		return TOOL_USAGE;
 	enum annal_code code =
-		tool_documents_find(tool->client, arguments->stream,
-				    !tool_query_is_empty(tool->query), &sink.documents);
+		arguments->has_events_only
+			? ANNAL_OK
+			: tool_documents_find(tool->client, arguments->stream,
+					      !tool_query_is_empty(tool->query), &sink.documents);
 
 	if (code == ANNAL_OK)
 		code = write_events(tool->client, &read, &sink, &count, &written);
@@ -314,6 +335,8 @@ static enum tool_exit run(struct tool *tool)
 	} else if (!written) {
 		tool_complain("export: cannot write the output: %s", strerror(errno));
 		outcome = TOOL_REFUSED;
+	} else {
+		outcome = check_still_complete(tool, &read);
 	}
 	bool to_file = sink.path != NULL;
 	const char *compression = sink.zstd != NULL   ? "zstd-compressed"

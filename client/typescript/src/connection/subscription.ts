@@ -78,7 +78,7 @@ export class Subscription implements Owner {
   private warnAt = 0;
   private combines = 0; // take() joins the appends that are waiting, up to this many events
   private hasCombined = false; // in the last batch
-  private singleMs: [number, number] = [0, 0]; // of the last two live batches that were not combined; one may have stalled
+  private singleMs = 0; // how long the last live batch took that was not combined
 
   constructor(
     private readonly machine: Machine,
@@ -133,8 +133,8 @@ export class Subscription implements Owner {
   noteHandled({ events, live }: Batch, ms: number): void {
     if (events.length === 0) return;
     const taken = Math.max(ms, 0.001);
-    if (live && !this.hasCombined) this.singleMs = [this.singleMs[1], taken];
-    const fitting = (events.length * Math.max(COMBINED_MS, 2 * Math.min(...this.singleMs))) / taken;
+    if (live && !this.hasCombined) this.singleMs = taken;
+    const fitting = (events.length * Math.max(COMBINED_MS, 2 * this.singleMs)) / taken;
     this.combines = Math.min(Math.ceil(fitting), 4 * events.length, BATCH);
   }
 
