@@ -32,9 +32,9 @@ struct walk {
 	bool is_full;
 	struct tagger tagger;
 	struct list_tables tables;
-	struct map tags;             /* whose later events are counted */
-	uint64_t early_later_events; /* those of the batch's first BATCH_TAGS_USEFUL tags */
-	uint64_t *erased_fields; /* see erased_fields_find; NULL until a page has a masked event */
+	struct map tags;                     /* whose later events are counted */
+	uint64_t early_later_events;         /* those of the batch's first BATCH_TAGS_USEFUL tags */
+	struct erased_fields *erased_fields; /* by position; NULL until a page has a masked event */
 };
 
 static int read_page(struct store *store, uint64_t from, struct page *page, struct error *error)
@@ -104,7 +104,7 @@ static void blame_mask(struct walk *walk)
 static void explain_masks(struct walk *walk, uint64_t position)
 {
 	struct tag_survey *survey = walk->survey;
-	const uint64_t erased_fields = walk->erased_fields[position - survey->from];
+	const uint64_t erased_fields = walk->erased_fields[position - survey->from].rules;
 
 	for (uint32_t i = 0; i < survey->rules.count; i++) {
 		struct tag_result *result = &walk->tagger.results[i];
@@ -126,7 +126,10 @@ static int try_event(struct walk *walk, const struct record *event, bool is_eras
 	/* Garbage collection may have emptied a masked event since. */
 	const bool is_masked = is_erased && event->data.size + event->metadata.size > 0 &&
 			       erasures_is_masked(&walk->store->contents.erasures, event->position);
-	const bool is_included = is_masked && survey->includes_masked;
+	const bool is_masked_twice =
+		walk->erased_fields != NULL &&
+		walk->erased_fields[event->position - survey->from].is_masked_twice;
+	const bool is_included = is_masked && survey->includes_masked && !is_masked_twice;
 	const bool gains =
 		tagger_apply(&walk->tagger, &survey->rules, event, is_erased && !is_included);
 	uint64_t later = 0;
@@ -147,7 +150,7 @@ static int try_event(struct walk *walk, const struct record *event, bool is_eras
 		tagging_note_had(&survey->had, survey->from, event);
 	if (gains && is_included)
 		tagging_note_had(&survey->masked, survey->from, event);
-	if (is_masked && !is_included)
+	if (is_masked && !survey->includes_masked)
 		blame_mask(walk);
 	else if (is_included && walk->erased_fields != NULL) /* NULL if it was masked just now */
 		explain_masks(walk, event->position);
@@ -166,7 +169,7 @@ static int load_erased_fields(struct walk *walk, struct span items)
 		if (item.is_hole || !erasures_is_masked(&walk->store->contents.erasures, item.last))
 			continue;
 		walk->erased_fields =
-			memory_zeroed(walk->last - survey->from + 1, sizeof(uint64_t));
+			memory_zeroed(walk->last - survey->from + 1, sizeof *walk->erased_fields);
 		const int rc = erased_fields_find(walk->store, &survey->rules, survey->from,
 						  walk->last, walk->erased_fields, walk->error);
 

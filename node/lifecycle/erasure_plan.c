@@ -59,49 +59,10 @@ void erasure_plan_close(struct erasure_plan *plan)
 
 /* ---- garbage-collected events ---- */
 
-static int has_stream_with_prefix(struct store *store, const char *prefix, bool *found,
-				  struct error *error)
+/* An import can bring a snapshot without its events, and leaves no record of that. */
+static bool may_lack_events(const struct erasure_plan *plan)
 {
-	const struct name_range range = {
-		.kind = NAMES_STREAMS, .prefix = span_of_string(prefix), .limit = 1};
-	struct name_page page = {0};
-	int rc = store_list_names(store, &range, &page, error);
-
-	*found = page.count > 0;
-	buffer_close(&page.entries);
-	buffer_close(&page.text);
-	return rc;
-}
-
-/*
- * Events are collected only after a lifecycle operation or a retention policy has hidden them, and only when they are old. But an
- * import can bring a snapshot without its events at any time.
- */
-static int check_collected(struct erasure_plan *plan, struct store *store, struct error *error)
-{
-	const char *const prefixes[] = {LIFE_PREFIX, LIFE_TRUNCATIONS_PREFIX,
-					retention_prefix(RETENTION_STREAM),
-					retention_prefix(RETENTION_CATEGORY)};
-	const struct record_place first = {.position = 1};
-	struct store_status status;
-	int rc = has_stream_with_prefix(store, SYSTEM_SNAPSHOT_PREFIX, &plan->may_have_collected,
-					error);
-
-	if (rc != 0 || plan->may_have_collected)
-		return rc;
-	buffer_clear(&plan->record);
-	rc = store_read_kept(store, &first, &plan->record, error);
-
-	if (rc != 0 && rc != -EIDRM)
-		return rc == -ENOENT ? 0 : rc;
-	store_get_status(store, &status);
-	if (rc == 0 && record_created(plan->record.data) >= status.created - LIMIT_ID_MEMORY_NS)
-		return 0;
-	rc = 0;
-	for (size_t i = 0;
-	     rc == 0 && !plan->may_have_collected && i < sizeof prefixes / sizeof prefixes[0]; i++)
-		rc = has_stream_with_prefix(store, prefixes[i], &plan->may_have_collected, error);
-	return rc;
+	return plan->may_have_collected || plan->has_snapshots;
 }
 
 static int is_collected(const struct erasure_plan *plan, struct store *store, struct span stream,
@@ -111,7 +72,7 @@ static int is_collected(const struct erasure_plan *plan, struct store *store, st
 	struct buffer record;
 
 	*collected = false;
-	if (!plan->may_have_collected || version == 0)
+	if (!may_lack_events(plan) || version == 0)
 		return 0;
 	buffer_init(&record);
 	int rc = store_read_kept(store, &place, &record, error);
@@ -266,7 +227,7 @@ static int is_collected_or_emptied(struct erasure_plan *plan, struct store *stor
 	int rc = store_read_kept(store, &place, &plan->record, error);
 
 	store_get_status(store, &status);
-	*collected = rc == -EIDRM || rc == -ENOENT ||
+	*collected = rc == -EIDRM ||
 		     (rc == 0 && record_parse(buffer_span(&plan->record), &record) == 0 &&
 		      record.data.size + record.metadata.size + record.tag_count == 0 &&
 		      (record.created < status.created - LIMIT_ID_MEMORY_NS ||
@@ -289,7 +250,7 @@ static int check_snapshots_from(struct erasure_plan *plan, struct store *store,
 	if (erased_from != NULL && (event.below == 0 || *erased_from < event.below))
 		event.below = *erased_from;
 	/* An earlier leader may have collected, and so not found, truncated events that this node still has. */
-	if (plan->node == plan->first_node && plan->may_have_collected)
+	if (plan->node == plan->first_node && may_lack_events(plan))
 		rc = is_collected_or_emptied(plan, store, &event, &collected, error);
 	else
 		collected = plan->node != plan->first_node;
@@ -433,7 +394,8 @@ static int add_wanted(struct erasure_plan *plan, struct store *store, struct spa
 	plan->missing_count++;
 	bool may_be_collected = rc == -EIDRM || (rc == -ENOENT && plan->by == ERASE_BY_IDS);
 
-	return may_be_collected && plan->may_have_collected
+	return may_be_collected && (plan->by == ERASE_BY_VERSIONS ? may_lack_events(plan)
+								  : plan->may_have_collected)
 		       ? add_collected(plan, store, &place, error)
 		       : 0;
 }
@@ -646,7 +608,7 @@ static int add_query_item(struct erasure_plan *plan, struct store *store, uint32
 static int add_query_scope(struct erasure_plan *plan, struct store *store, struct error *error)
 {
 	/* Check again, because the first collection may have run during the search. */
-	int rc = check_collected(plan, store, error);
+	int rc = erasure_plan_check_collected(plan, store, error);
 
 	if (plan->more)
 		plan->scope.until = plan->from - 1;
@@ -732,7 +694,7 @@ static int begin(struct erasure_plan *plan, struct store *store, struct error *e
 	plan->node = identity.node_id;
 	if (!plan->is_resumed)
 		plan->first_node = plan->node;
-	return rc == 0 ? check_collected(plan, store, error) : rc;
+	return rc == 0 ? erasure_plan_check_collected(plan, store, error) : rc;
 }
 
 static int step_documents(struct erasure_plan *plan, struct store *store, struct error *error)
@@ -768,7 +730,7 @@ static int step_events(struct erasure_plan *plan, struct store *store, struct er
 		query_add_item(&plan->query); /* it selects all streams */
 	buffer_close(&plan->scan.after);
 	plan->scan = (struct erasure_scan){.query = &plan->query, .prefix = SYSTEM_SNAPSHOT_PREFIX};
-	bool scans = plan->may_have_collected && !plan->keeps_snapshots &&
+	bool scans = may_lack_events(plan) && !plan->keeps_snapshots &&
 		     (plan->scope.from == 1 || !plan->more) && !erasure_scan_is_done(&plan->scan);
 
 	plan->stage = scans ? PLAN_SNAPSHOTS : PLAN_MADE;

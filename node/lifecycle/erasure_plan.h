@@ -76,6 +76,7 @@ struct erasure_plan {
 	bool is_resumed;
 	uint64_t node, first_node; /* this node, and the one that began the list */
 	bool may_have_collected;   /* the cluster may have garbage-collected events */
+	bool has_snapshots;        /* of any stream */
 
 	/* The steps. */
 	enum { PLAN_BEGIN, PLAN_DOCUMENTS, PLAN_EVENTS, PLAN_SNAPSHOTS, PLAN_MADE } stage;
@@ -114,5 +115,8 @@ static inline bool erasure_plan_is_empty(const struct erasure_plan *plan)
 {
 	return plan->positions.size == 0 && plan->terms.size == 0;
 }
+/* Sets `may_have_collected` and `has_snapshots` (erasure_collected.c). */
+int erasure_plan_check_collected(struct erasure_plan *plan, struct store *store,
+				 struct error *error);
 
 #endif

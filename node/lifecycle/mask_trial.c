@@ -59,11 +59,11 @@ void mask_trial_compare(struct mask_trial *trial, const struct record *event, bo
 	const struct span data = scan_without_mark(buffer_span(&trial->result.data));
 
 	for (size_t i = 0; !is_erased && i < trial->values.size / sizeof *values; i++) {
-		if (trial->mask.paths[values[i].path].path.in_metadata)
-			continue;
-		renamed_keys_add_value(&trial->renamed, values[i].path, values[i].json);
-		renamed_keys_find_copy(&trial->renamed, event->position, values[i].path,
-				       values[i].json, data);
+		if (!trial->mask.paths[values[i].path].path.in_metadata)
+			renamed_keys_add_value(&trial->renamed, values[i].path, values[i].json);
+		if (renamed_keys_has_copy(values[i].json, data) ||
+		    renamed_keys_has_copy(values[i].json, buffer_span(&trial->result.metadata)))
+			renamed_keys_note_missed(&trial->renamed, event->position, values[i].path);
 	}
 	if (lacking != 0 && data.size > 0 && scan_is_json(data))
 		renamed_keys_add_event(&trial->renamed, event->position, lacking, data);

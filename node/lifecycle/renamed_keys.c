@@ -2,6 +2,7 @@
 
 #include "base/compare.h"
 #include "base/hash.h"
+#include "base/json/scan.h"
 #include "node/lifecycle/tag_search.h"
 
 #include <stdlib.h>
@@ -49,7 +50,7 @@ static bool remember(struct map *map, uint64_t string, uint64_t number, uint64_t
 	return map->count > count;
 }
 
-static void note_missed(struct renamed_keys *keys, uint64_t position, uint32_t path)
+void renamed_keys_note_missed(struct renamed_keys *keys, uint64_t position, uint32_t path)
 {
 	if (keys->missed_at != 0)
 		return;
@@ -81,7 +82,7 @@ void renamed_keys_add_value(struct renamed_keys *keys, uint32_t path, struct spa
 		const uint64_t *position = find(&keys->lacking, value.strings[i], path);
 
 		if (position != NULL && is_kept_at(keys, &value, i, *position))
-			note_missed(keys, *position, path);
+			renamed_keys_note_missed(keys, *position, path);
 		is_new |= remember(&keys->removed, value.strings[i], path,
 				   keys->values.size / sizeof value);
 	}
@@ -89,12 +90,19 @@ void renamed_keys_add_value(struct renamed_keys *keys, uint32_t path, struct spa
 		buffer_append(&keys->values, &value, sizeof value);
 }
 
-void renamed_keys_find_copy(struct renamed_keys *keys, uint64_t position, uint32_t path,
-			    struct span value, struct span json)
+bool renamed_keys_has_copy(struct span value, struct span json)
 {
-	if (value.data[0] == '"' && value.size >= COPY_BYTES_MIN + 2 && json.size > 0 &&
-	    memmem(json.data, json.size, value.data, value.size) != NULL)
-		note_missed(keys, position, path);
+	if (value.data[0] != '"' || value.size < COPY_BYTES_MIN + 2 || json.size == 0)
+		return false;
+	const uint8_t *end = json.data + json.size;
+
+	for (const uint8_t *at = json.data;
+	     (at = memmem(at, (size_t)(end - at), value.data, value.size)) != NULL;) {
+		at = scan_space(at + value.size, end);
+		if (at == end || *at != ':') /* not a key */
+			return true;
+	}
+	return false;
 }
 
 /* ---- an event, whose sorted strings are in keys->strings ---- */
@@ -123,7 +131,7 @@ static bool compare_string(struct renamed_keys *keys, uint64_t string, uint64_t 
 		const uint64_t *value = find(&keys->removed, string, path);
 
 		if (value != NULL && has_value(keys, *value))
-			note_missed(keys, position, path);
+			renamed_keys_note_missed(keys, position, path);
 		is_first |= remember(&keys->lacking, string, path, position);
 	}
 	return is_first;

@@ -27,9 +27,9 @@ void renamed_keys_add_value(struct renamed_keys *keys, uint32_t path, struct spa
 /* Notes an event that lacks this set of paths. `json` is its valid data after the mask. */
 void renamed_keys_add_event(struct renamed_keys *keys, uint64_t position, uint64_t paths,
 			    struct span json);
-/* Looks for an overwritten value in the data that its own event keeps, as while writers set both the old and the new key. */
-void renamed_keys_find_copy(struct renamed_keys *keys, uint64_t position, uint32_t path,
-			    struct span value, struct span json);
+/* Returns whether an overwritten value is a long string that a payload of its event keeps, as while writers set an old and a new key. */
+bool renamed_keys_has_copy(struct span value, struct span json);
+void renamed_keys_note_missed(struct renamed_keys *keys, uint64_t position, uint32_t path);
 void renamed_keys_close(struct renamed_keys *keys);
 
 #endif

@@ -421,19 +421,29 @@ static int list_directory(struct restore *restore, struct error *error)
 			 oldest->position + 1);
 }
 
-/* The cluster's later files beside a single one have erasures and revocations that must stay in force. */
-static int list_later_files(struct restore *restore, struct error *error)
+static int list_beside(struct restore *restore, const char *file, struct error *error)
 {
 	char copy[PATH_MAX];
-	struct stat link;
 
-	if (lstat(restore->file, &link) != 0 || !S_ISLNK(link.st_mode) ||
-	    realpath(restore->file, copy) == NULL)
-		snprintf(copy, sizeof copy, "%s", restore->file);
+	snprintf(copy, sizeof copy, "%s", file);
 	snprintf(restore->later_path, sizeof restore->later_path, "%s", dirname(copy));
-	int status = backup_dir_list_later(&restore->later, restore->later_path, &restore->header,
-					   error);
+	return backup_dir_list_later(&restore->later, restore->later_path, &restore->header, error);
+}
 
+/* The cluster's later files beside a single one, or else beside a link's target, have erasures and revocations that must stay in force. */
+static int list_later_files(struct restore *restore, struct error *error)
+{
+	char path[PATH_MAX];
+	struct stat link;
+	int status = list_beside(restore, restore->file, error);
+
+	if (status == 0 && restore->later.count == 0 && !restore->later.has_state &&
+	    lstat(restore->file, &link) == 0 && S_ISLNK(link.st_mode) &&
+	    restore_newest_list(restore, restore->later_path, path) <= restore->header.position &&
+	    realpath(restore->file, path) != NULL) {
+		backup_dir_close(&restore->later);
+		status = list_beside(restore, path, error);
+	}
 	if (status == 0 && restore->survey.newer.path == NULL)
 		return check_headers(&restore->later, error);
 	/* A user may have access to the file alone. */
@@ -655,6 +665,11 @@ static int try_tags(struct restore *restore, struct error *error)
 	struct backup_reader *reader = NULL;
 
 	/* A rule could copy a value into a tag that the erasure does not cover. */
+	if (restore->survey.missed > 0 && restore->list_position > 0)
+		return error_set(error, -EINVAL,
+				 "%s has later erasures, which --tags cannot apply; restore "
+				 "without --tags, start the node, and take a new backup",
+				 restore->list_path);
 	if (restore->survey.missed > 0)
 		return error_set(
 			error, -EINVAL,
@@ -736,9 +751,11 @@ int restore_run(struct restore *restore)
 	if (status == 0 && restore->plan.target->position != restore->until.position)
 		status = check_headers(&restore->dir, &error);
 	if (status == 0)
-		status = restore_find_list(restore, &error);
+		restore_find_list(restore);
 	if (status == 0)
 		status = survey(restore, &error);
+	if (status == 0)
+		status = restore_check_list(restore, &error);
 	if (status == 0)
 		warn_of_files(&restore->dir);
 	if (status == 0 && restore->survey.erased != NULL)

@@ -18,6 +18,7 @@ struct restore {
 	struct backup_dir later;
 	char later_path[PATH_MAX];
 	char list_path[PATH_MAX]; /* of a list of erasures that lies beside the backup */
+	uint64_t list_position;   /* 0 unless it is newer than the backups */
 	struct backup_until until;
 	struct backup_plan plan;
 	bool join, is_dry_run;
@@ -45,8 +46,13 @@ int restore_run(struct restore *restore);
 
 /* Returns the position that the file covers, or 0 unless it begins as a list of this cluster's erasures does. */
 uint64_t restore_peek_list(const char *path, const uint8_t cluster_id[CLUSTER_ID_BYTES]);
+/* Returns the position and sets the path of the directory's newest such list, or returns 0. */
+uint64_t restore_newest_list(const struct restore *restore, const char *directory,
+			     char found[PATH_MAX]);
 /* Without --erasures, takes the newest list beside the backup in its place, if no backup is as new (restore_list.c). */
-int restore_find_list(struct restore *restore, struct error *error);
+void restore_find_list(struct restore *restore);
+/* After the survey, returns -EINVAL if that list is newer than what --erasures has given. */
+int restore_check_list(const struct restore *restore, struct error *error);
 
 /* restore_report.c */
 void restore_print_plan(const struct restore *restore);

@@ -32,17 +32,14 @@ uint64_t restore_peek_list(const char *path, const uint8_t cluster_id[CLUSTER_ID
 	return is_list ? strtoull(text + size, nullptr, 10) : 0;
 }
 
-int restore_find_list(struct restore *restore, struct error *error)
+uint64_t restore_newest_list(const struct restore *restore, const char *directory,
+			     char found[PATH_MAX])
 {
-	const char *directory = restore->is_directory ? restore->file : restore->later_path;
-	uint64_t newest = MAX(backup_dir_last_position(&restore->dir),
-			      backup_dir_last_position(&restore->later));
 	struct directory listed;
+	struct error ignored; /* the listing of the backups reports it */
+	uint64_t newest = 0;
 
-	if (restore->join || restore->survey.newer.path != nullptr)
-		return 0;
-	const int status = directory_list(&listed, directory, error);
-
+	(void)directory_list(&listed, directory, &ignored);
 	for (size_t i = 0; i < listed.count; i++) {
 		char path[PATH_MAX];
 		const bool may_be_list = fnmatch("*.annal", listed.names[i], 0) != 0 &&
@@ -53,13 +50,38 @@ int restore_find_list(struct restore *restore, struct error *error)
 
 		if (position > newest) {
 			newest = position;
-			memcpy(restore->list_path, path, sizeof path);
-			restore->survey.newer.path = restore->list_path;
+			memcpy(found, path, sizeof path);
 		}
 	}
 	directory_close(&listed);
+	return newest;
+}
+
+void restore_find_list(struct restore *restore)
+{
+	const char *directory = restore->is_directory ? restore->file : restore->later_path;
+	const uint64_t position =
+		restore->join ? 0 : restore_newest_list(restore, directory, restore->list_path);
+
+	if (position <=
+	    MAX(backup_dir_last_position(&restore->dir), backup_dir_last_position(&restore->later)))
+		return;
+	restore->list_position = position;
 	if (restore->survey.newer.path != nullptr)
-		printf("%s: applying this list of erasures, which is newer than the backups\n",
-		       restore->list_path);
-	return status == -EACCES ? 0 : status; /* a user may have access to the file alone */
+		return;
+	restore->survey.newer.path = restore->list_path;
+	printf("%s: applying this list of erasures, which is newer than the backups\n",
+	       restore->list_path);
+}
+
+int restore_check_list(const struct restore *restore, struct error *error)
+{
+	const struct backup_newer *newer = &restore->survey.newer;
+
+	if (newer->is_foreign || restore->list_position <= newer->position)
+		return 0;
+	return error_set(
+		error, -EINVAL,
+		"%s is a newer list of erasures than %s; pass it with --erasures, or move it away",
+		restore->list_path, newer->path);
 }

@@ -476,12 +476,20 @@ static int find_version(struct contents *contents, struct span stream, uint64_t 
 		else
 			rc = contents_begin_read(contents, &txn, &again, error);
 	}
+	struct stream_facts facts;
+	const bool is_passed = record == NULL &&
+			       tail_find_stream(&contents->tail, stream, &facts) &&
+			       version < facts.version;
+
 	pthread_rwlock_unlock(&contents->tail.lock);
 	if (rc != 0 || record != NULL)
 		return rc;
 	rc = find_listed(txn, stream, version, position, error);
 	kv_abort(txn);
-	return rc;
+	/* The tables do not know an imported stream yet, but the result must be the same as after the flush. */
+	return rc == -ENOENT && is_passed
+		       ? error_set(error, -EIDRM, "the stream begins at a later version")
+		       : rc;
 }
 
 int store_read_kept(struct store *store, const struct record_place *place, struct buffer *into,

@@ -271,7 +271,7 @@ static int compare_numbers(const void *a, const void *b)
 
 /*
  * Applies an event's erasures one after another, because a mask depends on the earlier ones. `common` has the fields that
- * every step erases, except one with tag rules, which would take the tags from those fields for masked ones. The lock is held.
+ * every step erases, unless one has tag rules, which must see those fields as they were. The lock is held.
  */
 static void apply_in_order(const struct erasures *erasures, struct record event, uint64_t head,
 			   unsigned common, struct buffer *into)
@@ -287,11 +287,13 @@ static void apply_in_order(const struct erasures *erasures, struct record event,
 
 	if (count > 1)
 		qsort(found.data, count, sizeof(struct erasure *), compare_numbers);
+	for (size_t i = 0; i < count; i++)
+		common = sorted[i]->parsed.rules == NULL ? common : 0;
 	for (size_t i = 0; i < count && sorted[i]->record <= head; i++) {
 		struct buffer *next = &steps[i % 2];
 		struct parsed_erasure step = sorted[i]->parsed;
 
-		step.fields |= step.rules == NULL ? common : 0;
+		step.fields |= common;
 		buffer_clear(next);
 		tag_copies_erase_parsed(&event, &step, next);
 		int rc = record_parse(buffer_span(next), &event);

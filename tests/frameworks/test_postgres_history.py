@@ -125,7 +125,10 @@ class OtherWriters(HistoryCase):
         self.assertEqual(len(self.stored()), 2)
 
     def test_a_timer_stops_the_import_while_the_cluster_would_fire_it(self):
+        self.sql.execute("ALTER TABLE events ADD tags text[]")
         self.insert((2, "Expiry-1", "annal.TimerSet"))
+        self.assertIn("annal.due: tag", self.run_it("import", code=1))
+        self.sql.execute("UPDATE events SET tags = '{annal.due:2030-01-01T00:00:00Z}'")
         self.assertIn("fire-timers = no", self.run_it("import", code=1))
         self.assertEqual(self.stored(), [])
 

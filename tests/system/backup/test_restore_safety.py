@@ -176,6 +176,10 @@ class RestoreTest(RestoreCase):
             code, output = self.try_restore(source)
             self.assertEqual((code, files_with(self.path("restored"), b"<secret>")), (0, []), output)
             self.assertNotIn("late.list is foreign", output)
+        code, output = self.try_restore("nightly", "--erasures", self.path("nightly/early.list"))
+        self.assertEqual((code, "late.list is a newer list" in output), (USAGE, True), output)
+        os.rename(self.path("nightly/late.list"), self.path("late.list"))  # beside the link
+        self.assertEqual((self.try_restore("link")[0], files_with(self.path("restored"), b"<secret>")), (0, []))
 
     def test_a_point_within_an_outage_of_the_backup_is_rejected(self):
         self.add("Order-1")

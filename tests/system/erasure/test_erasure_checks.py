@@ -91,6 +91,10 @@ class RequestTest(CheckCase):
         both = self.add({"name": "Anna Berg", "full_name": "Anna Berg"}, "Both")
         self.assert_needs("allow_absent", **masking("data.name", positions=[both]))
         self.erase(**masking("data.name", "data.full_name", positions=[both]))
+        actor = self.add({"email": EMAIL}, "Actor", metadata=encode({"user": EMAIL}))
+        for path in "data.email", "metadata.user":
+            self.assert_needs("allow_absent", **masking(path, positions=[actor]))
+        self.erase(**masking("data.by", positions=[self.add({"by": "creditCard", "creditCard": {}}, "Paid")]))
         old, new = self.add({"name": "Anna", "customer": None}), self.add({"customer": {"name": "Anna"}})
         self.assert_needs("allow_absent", **masking("data.customer.name", positions=[old, new]))
 
@@ -306,6 +310,21 @@ class TagCopyTest(CheckCase):
         add_batches(self.node, rule={**buyer, "field": "data.payer", "optional": True}, include_masked=True)
         for node in self.node, self.join(2):
             self.assert_indexed(node, {keeps: ["person:8"], regains: ["person:7"]}, "person:6")
+
+    def test_a_series_of_erasures_leaves_the_same_tags_whether_or_not_it_is_pending(self) -> None:
+        buyer = {"types": ["A"], "field": "data.buyer", "prefix": "person:", "optional": True}
+        self.keep(buyer, {**buyer, "field": "metadata.clerk"})
+        emptied, corrected = self.add({"note": "n"}, metadata=encode({"clerk": 8})), self.add({"buyer": 7})
+        self.erase(**masking("data.note", positions=[emptied], allow_absent=True))
+        self.erase(**masking("metadata.clerk", positions=[emptied]))
+        self.erase(positions=[emptied], fields=["metadata"])
+        for placeholder in "erased", "erased-7":
+            mask = encode({"data.buyer": placeholder})
+            self.erase(positions=[corrected], fields=["mask"], replacement=mask, allow_absent=True)
+        report = add_batches(self.node, rule=buyer, include_masked=True, allow_missed=True)["rules"][0]
+        self.assertEqual((report["tagged"], report["missed"]), (0, 1))
+        for node in self.node, self.join(2):
+            self.assert_indexed(node, {emptied: [], corrected: []}, "person:7", "person:8")
 
     def test_a_worker_prepares_a_condition_on_a_tag_that_many_events_have_lost(self) -> None:
         self.keep({**EMAIL_RULE, "field": "data.city", "prefix": "city:"})

@@ -148,6 +148,10 @@ class StatesTest(TagCase):
         self.good("import", self.export(), url=copy.url())
         found = ask(copy[1], "erase", query=[{"tags": ["person:7"]}], dry_run=True)["remains"]
         self.assertEqual(sorted(found["unverified_snapshots"]), ["W-1", "W-2"])
+        for stream in "W-1", "W-2":
+            erased = ask(copy[1], "erase", stream=stream, versions=[1], allow_state_loss=True)
+            self.assertEqual(erased["snapshots"], 1)
+        self.bad(REFUSED, "no event matches", "erase", "--tag", "person:7", "--yes", url=copy.url())
 
     def test_only_an_export_of_whole_streams_has_their_states(self):
         for stream in "A-1", "A-2", "AB-1", "A":

@@ -261,6 +261,8 @@ class Table:
             "more than 32 tags": "cardinality(tags) > 32",
             "a tag that is empty or longer than 255 bytes": "cardinality(tags) > 0 AND EXISTS"
             " (SELECT FROM unnest(tags) tag WHERE coalesce(octet_length(tag), 0) NOT BETWEEN 1 AND 255)",
+            "the type annal.TimerSet, but not exactly one annal.due: tag": "type = 'annal.TimerSet' AND"
+            " (SELECT count(*) FROM unnest(tags) tag WHERE starts_with(tag, 'annal.due:')) <> 1",
         }
         if "version" in columns:
             ignore = f"(--map {columns['version']}= ignores the column)"
