@@ -22,7 +22,8 @@ static int has_stream_with_prefix(struct store *store, const char *prefix, bool 
 }
 
 /* Events are collected only after a lifecycle operation or a retention policy has hidden them, and only when they are old. */
-int erasure_plan_check_collected(struct erasure_plan *plan, struct store *store, struct error *error)
+int erasure_plan_check_collected(struct erasure_plan *plan, struct store *store,
+				 struct error *error)
 {
 	const char *const prefixes[] = {LIFE_PREFIX, LIFE_TRUNCATIONS_PREFIX,
 					retention_prefix(RETENTION_STREAM),

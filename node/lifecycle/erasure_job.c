@@ -57,16 +57,24 @@ bool erasure_job_lacks_snapshots(const struct erasure_job *job, const struct map
 bool erasure_job_add_snapshots(struct erasure_job *job, struct erasure_part *part,
 			       const struct map *streams)
 {
-	struct map own = {0};
+	struct map own = {
+		0}; /* a stream's hash → the version from which the part lists its snapshots */
+	struct span listed = buffer_span(&part->snapshots);
+	struct span name;
 
 	for (size_t at = 0; streams->count > 0 && at < part->streams.size; at += sizeof(uint64_t))
-		(void)map_put(&own, span_of(part->streams.data + at, sizeof(uint64_t)), 0);
+		(void)map_put(&own, span_of(part->streams.data + at, sizeof(uint64_t)), UINT64_MAX);
+	for (uint64_t from; streams->count > 0 && erasure_next_snapshots(&listed, &name, &from);)
+		keep_lowest(&own,
+			    span_of(&(uint64_t){hash64(name.data, name.size)}, sizeof(uint64_t)),
+			    from);
 	for (uint32_t i = 0; i < streams->count; i++) {
 		const struct span stream = map_key(streams, &streams->entries[i]);
 		const uint64_t *version = map_get(&job->streams, stream);
 		const uint64_t hash = hash64(stream.data, stream.size);
+		const uint64_t *from = map_get(&own, span_of(&hash, sizeof hash));
 
-		if (version == NULL || map_get(&own, span_of(&hash, sizeof hash)) == NULL)
+		if (version == NULL || from == NULL || *from <= *version)
 			continue;
 		erasure_add_snapshots(&part->snapshots, stream, *version);
 		part->snapshot_count++;

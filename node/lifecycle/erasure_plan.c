@@ -634,6 +634,33 @@ static size_t snapshot_bytes_of(const struct erasure_record *erasure)
 	return bytes;
 }
 
+/* Compares what is still known of a stored erasure with the request. Its events may have lost the tags that selected them. */
+static bool may_be_same(struct erasure_plan *plan, struct store *store,
+			const struct erasure_record *erasure)
+{
+	struct span positions = erasure->packed;
+	struct record_place first = {0};
+	struct record event;
+	struct error ignored;
+
+	if (((erasure->fields ^ plan->fields) & ~(unsigned)ERASE_COPIES) != 0 ||
+	    !span_equal(erasure_given(erasure->fields, erasure->replacement), plan->replacement))
+		return false;
+	buffer_clear(&plan->record);
+	if (!erasure_next_position(&positions, &first.position) ||
+	    store_read_kept(store, &first, &plan->record, &ignored) != 0 ||
+	    record_parse(buffer_span(&plan->record), &event) != 0 || event.stream.data[0] == '$')
+		return true;
+	positions = plan->wanted;
+	for (uint64_t position;
+	     plan->by == ERASE_BY_POSITIONS && erasure_next_position(&positions, &position);)
+		if (position == first.position)
+			return true;
+	return plan->by == ERASE_BY_IDS ||
+	       (plan->by == ERASE_BY_VERSIONS && span_equal(plan->stream, event.stream)) ||
+	       (plan->by == ERASE_BY_QUERY && erasure_scan_selects(&plan->query, event.stream));
+}
+
 /* The request was sent before, and its answer was lost: what was erased then is looked at, and no more. */
 static int find_stored(struct erasure_plan *plan, struct store *store, struct error *error)
 {
@@ -653,11 +680,10 @@ static int find_stored(struct erasure_plan *plan, struct store *store, struct er
 		plan->erasure = (struct record){0};
 		return 0;
 	}
-	if (((erasure.fields ^ plan->fields) & ~(unsigned)ERASE_COPIES) != 0 ||
-	    !span_equal(erasure_given(erasure.fields, erasure.replacement), plan->replacement))
-		return error_set(error, -EEXIST,
-				 "this id belongs to an erasure with other fields or another "
-				 "replacement; give each request its own id");
+	if (!may_be_same(plan, store, &erasure))
+		return error_set(
+			error, -EEXIST,
+			"this id belongs to another erasure; give each request its own id");
 	if (plan->by == ERASE_BY_QUERY)
 		plan->more = erasure.count >= ERASURE_POSITIONS_MAX ||
 			     snapshot_bytes_of(&erasure) >= ERASURE_SNAPSHOT_BYTES_MAX;

@@ -19,6 +19,14 @@ static bool selects(const struct query *query, struct query_item item, struct sp
 	return stream.data[0] != '$' && query_item_matches(query, &item, &any_event);
 }
 
+bool erasure_scan_selects(const struct query *query, struct span stream)
+{
+	for (uint32_t i = 0; i < query_item_count(query); i++)
+		if (selects(query, *query_item(query, i), stream))
+			return true;
+	return false;
+}
+
 /* Returns the start of the names that are in the category and have the prefix. */
 static struct span narrower(struct span category, struct span prefix)
 {

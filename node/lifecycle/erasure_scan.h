@@ -31,5 +31,7 @@ int erasure_scan_step(struct erasure_scan *scan, struct store *store, erasure_vi
 		      void *arg, struct error *error);
 /* Returns whether `item`, `name` and `after`, which may come from a client, are a place in an unfinished scan. */
 bool erasure_scan_can_resume(const struct erasure_scan *scan);
+/* Returns whether the query can match events of the stream, whatever their types and tags. */
+bool erasure_scan_selects(const struct query *query, struct span stream);
 
 #endif

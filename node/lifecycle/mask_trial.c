@@ -8,9 +8,10 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define SHOWN_BYTES 80
-#define SAMPLES_MAX 100U
-#define TYPE_EVENTS 64U /* that are read at each end of a type's history */
+#define SHOWN_BYTES   80
+#define COPIED_VALUES 64U /* of one event, whose copies are looked for; each takes a pass over it */
+#define SAMPLES_MAX   100U
+#define TYPE_EVENTS   64U /* that are read at each end of a type's history */
 
 /* Prefers the last event, which is the least likely to be truncated. */
 static void add_sample(struct mask_trial *trial, const struct record *event, uint64_t paths)
@@ -61,8 +62,9 @@ void mask_trial_compare(struct mask_trial *trial, const struct record *event, bo
 	for (size_t i = 0; !is_erased && i < trial->values.size / sizeof *values; i++) {
 		if (!trial->mask.paths[values[i].path].path.in_metadata)
 			renamed_keys_add_value(&trial->renamed, values[i].path, values[i].json);
-		if (renamed_keys_has_copy(values[i].json, data) ||
-		    renamed_keys_has_copy(values[i].json, buffer_span(&trial->result.metadata)))
+		if (i < COPIED_VALUES &&
+		    (renamed_keys_has_copy(values[i].json, data) ||
+		     renamed_keys_has_copy(values[i].json, buffer_span(&trial->result.metadata))))
 			renamed_keys_note_missed(&trial->renamed, event->position, values[i].path);
 	}
 	if (lacking != 0 && data.size > 0 && scan_is_json(data))

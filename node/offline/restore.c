@@ -321,7 +321,7 @@ static void warn_of_files(struct backup_dir *dir)
 		if (entry->problem == NULL || entry->is_reported)
 			continue;
 		backup_dir_path(dir, entry, path);
-		if (restore_peek_list(path, dir->state.cluster_id) == 0)
+		if (!restore_is_list(path))
 			fprintf(stderr, "annald: warning: %s\n", entry->problem);
 		entry->is_reported = true;
 	}

@@ -44,9 +44,9 @@ struct restore {
 /* Returns the exit code. */
 int restore_run(struct restore *restore);
 
-/* Returns the position that the file covers, or 0 unless it begins as a list of this cluster's erasures does. */
-uint64_t restore_peek_list(const char *path, const uint8_t cluster_id[CLUSTER_ID_BYTES]);
-/* Returns the position and sets the path of the directory's newest such list, or returns 0. */
+/* Returns whether the file begins as a list of erasures does. */
+bool restore_is_list(const char *path);
+/* Returns the position and sets the path of the directory's newest list of this cluster, or returns 0. */
 uint64_t restore_newest_list(const struct restore *restore, const char *directory,
 			     char found[PATH_MAX]);
 /* Without --erasures, takes the newest list beside the backup in its place, if no backup is as new (restore_list.c). */

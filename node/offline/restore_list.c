@@ -11,25 +11,37 @@
 #include <string.h>
 #include <sys/param.h>
 
-uint64_t restore_peek_list(const char *path, const uint8_t cluster_id[CLUSTER_ID_BYTES])
+#define ID_KEY       "{\"cluster_id\":\""
+#define POSITION_KEY "\",\"position\":"
+
+/* Returns the position that the file covers, or 0 unless it begins as a list does. */
+static uint64_t peek(const char *path, const uint8_t cluster_id[CLUSTER_ID_BYTES], bool *is_own)
 {
-	char id[CLUSTER_ID_TEXT_BYTES];
 	char text[128] = "";
-	char start[sizeof text];
+	char id[CLUSTER_ID_TEXT_BYTES];
+	const char *found_id = text + strlen(ID_KEY);
+	const char *key = found_id + sizeof id - 1;
 	struct stat status;
 	FILE *file =
 		stat(path, &status) == 0 && S_ISREG(status.st_mode) ? fopen(path, "re") : nullptr;
 
 	if (file == nullptr)
 		return 0;
-	cluster_id_format(cluster_id, id);
-	const size_t size =
-		(size_t)snprintf(start, sizeof start, "{\"cluster_id\":\"%s\",\"position\":", id);
-	const bool is_list =
-		fread(text, 1, sizeof text - 1, file) > size && memcmp(text, start, size) == 0;
+	const bool is_list = fread(text, 1, sizeof text - 1, file) > 0 &&
+			     memcmp(text, ID_KEY, strlen(ID_KEY)) == 0 &&
+			     memcmp(key, POSITION_KEY, strlen(POSITION_KEY)) == 0;
 
 	(void)fclose(file);
-	return is_list ? strtoull(text + size, nullptr, 10) : 0;
+	cluster_id_format(cluster_id, id);
+	*is_own = memcmp(found_id, id, sizeof id - 1) == 0;
+	return is_list ? strtoull(key + strlen(POSITION_KEY), nullptr, 10) : 0;
+}
+
+bool restore_is_list(const char *path)
+{
+	bool is_own = false;
+
+	return peek(path, (const uint8_t[CLUSTER_ID_BYTES]){0}, &is_own) > 0;
 }
 
 uint64_t restore_newest_list(const struct restore *restore, const char *directory,
@@ -45,12 +57,16 @@ uint64_t restore_newest_list(const struct restore *restore, const char *director
 		const bool may_be_list = fnmatch("*.annal", listed.names[i], 0) != 0 &&
 					 snprintf(path, sizeof path, "%s/%s", directory,
 						  listed.names[i]) < (int)sizeof path;
+		bool is_own = false;
 		const uint64_t position =
-			may_be_list ? restore_peek_list(path, restore->header.cluster_id) : 0;
+			may_be_list ? peek(path, restore->header.cluster_id, &is_own) : 0;
 
-		if (position > newest) {
-			newest = position;
-			memcpy(found, path, sizeof path);
+		if (position > 0 && !is_own && restore->survey.newer.path == nullptr)
+			fprintf(stderr, "annald: warning: %s lists the erasures of another cluster. If that one was restored from this history, pass the list with --erasures
+", path);
+		if (is_own && position > newest) {
+				newest = position;
+				memcpy(found, path, sizeof path);
 		}
 	}
 	directory_close(&listed);

@@ -11,6 +11,7 @@
 #include "node/core/core.h"
 #include "storage/timers.h"
 
+#include <inttypes.h>
 #include <uv.h>
 
 #define SECOND_NS      INT64_C(1000000000)
@@ -357,6 +358,9 @@ static void on_timer(uv_timer_t *timer)
 			      store_level(node->store) >= LEVEL_SAFE_DEFAULTS;
 	if (scheduler->may_save)
 		scheduler->saved_ms = now_ms;
+	if (!scheduler->holds_all && !node->settings.fire_timers)
+		log_warn("timers", "this leader fires no timer, because fire-timers is off",
+			 "term=%" PRIu64, term);
 	scheduler->holds_all = !node->settings.fire_timers;
 	scheduler->is_busy = true;
 	scheduler->is_woken = false;

@@ -2,7 +2,7 @@
 
 cluster.tar.zst    data directories and configuration of three nodes, one of them killed
 backup.annal       a backup, taken while the cluster was running
-erasures.list      the output of `annal erasures --export`; some erasures are newer than the backup
+later/erasures.list the output of `annal erasures --export`, with erasures that a restore would apply beside the backup
 events.ndjson.zst  the output of `annal export`
 reads.ndjson.zst   reads and their responses
 about.json         commit, feature level, and the expected positions and running hashes

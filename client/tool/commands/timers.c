@@ -79,6 +79,9 @@ static enum tool_exit run(struct tool *tool)
 
 	if (page == NULL)
 		return tool_failed(tool->client, "timers");
+	if (json_is_false(json_object_get(page, "fires")))
+		tool_complain(
+			"timers: this node has fire-timers = no, so no timer fires while it leads");
 	tool_rows_begin(&rows, tool, columns, sizeof columns / sizeof columns[0]);
 	while (page != NULL && print_page(tool->arguments, &rows, page)) {
 		json_t *previous = page;

@@ -275,7 +275,9 @@ static void print_columns(const struct tool_rows *rows, const json_t *object)
 			printf("%*" PRIu64, column->width, (uint64_t)json_integer_value(value));
 		else
 			tool_print_cell(stdout,
-					json_is_string(value) ? text_of(value) : annal_text("-"),
+					json_is_string(value)
+						? text_of(value)
+						: annal_text(json_is_true(value) ? "yes" : "-"),
 					column->width);
 	}
 	putchar('\n');

@@ -91,7 +91,12 @@ describe("a consumer", () => {
     const lastCheckpoint = (await store.appendToStream(stream, readings(1))).lastEventGlobalPosition;
     await store.appendToStream(`Other${category}-1`, readings(2));
     await store.appendToStream(stream, readings(3));
-    assert.deepEqual(await react({ startFrom: { lastCheckpoint }, stopAfter: at(3) }, { query: undefined }), [2, 3]);
+    assert.throws(() => store.consumer({ query: undefined }), /query is unset/);
+    const [seen, consumer] = [[], store.consumer()];
+    consumers.push(consumer);
+    consumer.reactor(recording(seen, { startFrom: { lastCheckpoint }, stopAfter: at(3) }));
+    await consumer.start();
+    assert.deepEqual(seen, [2, 3]);
   });
 
   it("runs its processors independently", async () => {

@@ -101,9 +101,14 @@ class RequestTest(CheckCase):
     def test_the_id_of_another_erasure_is_rejected(self) -> None:
         first, second, id = self.add({"name": "Anna"}), self.add({"name": "Anna"}), new_id()
         self.erase(positions=[first], id=id)
-        with self.assertRaises(RpcError) as raised:
-            self.erase(**masking("data.name", positions=[second], id=id))
-        self.assertEqual(raised.exception.code, "EVENT_ID_CONFLICT")
+        for other in (
+            masking("data.name", positions=[first]),
+            {"positions": [second]},
+            {"query": [{"streams": ["S-2"]}], "until": second},
+        ):
+            with self.assertRaises(RpcError) as raised:
+                self.erase(**other, id=id)
+            self.assertEqual(raised.exception.code, "EVENT_ID_CONFLICT")
 
     def test_an_object_counts_as_renamed_only_if_another_event_has_all_its_strings(self) -> None:
         customer = {"id": "cust-42", "name": "Anna Meier"}

@@ -186,7 +186,11 @@ class Importer:
         for write in batch.writes:
             if any(event["type"] == "annal.TimerSet" for event in write["events"]):
                 asked = {"category": write["stream"].partition("-")[0], "limit": 1}
-                if self.store.call("timer_list", asked, write=True)["fires"]:
+                try:
+                    fires = self.store.call("timer_list", asked, write=True)["fires"]
+                except errors.Unsupported:  # a leader of release 1.3 fires none
+                    fires = False
+                if fires:
                     raise Failure(
                         f"stream {write['stream']} has a timer, which would fire even if a later row cancels it. Set"
                         " fire-timers = no on all nodes until the cutover, and run the import again"
