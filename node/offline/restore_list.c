@@ -62,11 +62,14 @@ uint64_t restore_newest_list(const struct restore *restore, const char *director
 			may_be_list ? peek(path, restore->header.cluster_id, &is_own) : 0;
 
 		if (position > 0 && !is_own && restore->survey.newer.path == nullptr)
-			fprintf(stderr, "annald: warning: %s lists the erasures of another cluster. If that one was restored from this history, pass the list with --erasures
-", path);
+			fprintf(stderr,
+				"annald: warning: %s lists the erasures of another cluster. If "
+				"that one was restored from this history, pass the list with "
+				"--erasures\n",
+				path);
 		if (is_own && position > newest) {
-				newest = position;
-				memcpy(found, path, sizeof path);
+			newest = position;
+			memcpy(found, path, sizeof path);
 		}
 	}
 	directory_close(&listed);

@@ -109,7 +109,8 @@ def write_data(release: Release, build: str, work: str) -> None:
         cluster.stop()
     with open(release.path("events.ndjson.zst"), "wb") as file:
         file.write(compressed(exported.stdout))
-    with open(release.path("erasures.list"), "wb") as file:
+    os.mkdir(release.path("later"))
+    with open(release.path("later/erasures.list"), "wb") as file:
         file.write(erasures.stdout)
     release.write_lines(
         "reads.ndjson.zst",

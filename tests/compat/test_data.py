@@ -153,7 +153,7 @@ class DataTest(ReleasedCase):
             self.assert_reads(reads, node, about["position"])
         self.assert_events(self.events(release), exported(cluster.url()))
         self.assert_takes_appends(release, cluster)
-        if release.has("erasures.list"):
+        if release.has("later/erasures.list"):
             self.assert_lifecycles_continue(cluster.leader())
             self.assert_new_list_applies_to_released_backup(release, cluster)
         self.assert_joins_by_backup(release, cluster)
@@ -210,8 +210,8 @@ class DataTest(ReleasedCase):
         self.assertEqual(verified.returncode, 0, verified.stderr)
         self.assertEqual(json.loads(verified.stdout)["position"], about["position"])
         cluster = self.one_node()
-        if release.has("erasures.list"):
-            self.restore(cluster, backup, "--erasures", release.path("erasures.list"))
+        if release.has("later/erasures.list"):
+            self.restore(cluster, backup, "--erasures", release.path("later/erasures.list"))
             self.assert_erased(cluster[1])
         else:
             self.restore(cluster, backup)
