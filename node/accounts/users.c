@@ -22,6 +22,7 @@
 #include "node/write/pending_write.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 
 #define PASSWORD_BYTES_MIN 8u
@@ -253,7 +254,6 @@ static bool removes_last_admin(const struct change *change, struct span *remaini
 /* Sets the refusal, if there is one. Returns true if a record is to be written. */
 static bool judge(struct change *change, struct span *remaining_admin)
 {
-	const struct node *node = change->write.request->node;
 	bool there = !change->found.account.deleted;
 
 	change->refusal = change->refused_argument = NULL;
@@ -274,11 +274,6 @@ static bool judge(struct change *change, struct span *remaining_admin)
 	} else if (change->kind == CHANGE_PUT && change->password.data == NULL && !there) {
 		change->refusal = "password is missing: a new user requires a password";
 		change->refused_argument = "password";
-	} else if (!there && node->access == NULL && !certificates_may_be_open(&node->settings)) {
-		change->refusal =
-			"this node has no cluster key, so it would not start again with an "
-			"account; set cluster-key-file on all nodes, or allow-plain to stay open";
-		change->refused_argument = name_key(change->account);
 	}
 	return change->refusal == NULL;
 }
@@ -370,6 +365,12 @@ static void on_looked(struct node_post *post)
 		end_change(change);
 		return;
 	}
+	if (request->node->access == NULL && !certificates_may_be_open(&request->node->settings) &&
+	    change->kind != CHANGE_DELETE)
+		log_warn("users",
+			 "a store with accounts needs cluster-key-file or allow-plain at the next "
+			 "start",
+			 "node=%" PRIu64, request->node->settings.node_id);
 	if (change->status != 0) {
 		log_error("users", "cannot create or update a user or token", "reason=\"%s\"",
 			  change->error.message);

@@ -99,6 +99,7 @@ struct group_progress group_progress_now(const struct group *group)
 struct policy_search {
 	const struct group_definition *definition;
 	bool may_name;
+	bool is_stored; /* only a certain loss counts */
 	struct buffer *problem;
 };
 
@@ -116,9 +117,12 @@ static bool describe_if_too_early(void *arg, enum retention_kind kind, struct sp
 				  const struct retention_setting *setting)
 {
 	const struct policy_search *search = arg;
+	struct retention retention = setting->retention;
 	char printable[64];
 
-	if (!deletes_too_early(search->definition, kind, name, &setting->retention))
+	if (search->is_stored)
+		retention.max_count = 0;
+	if (!deletes_too_early(search->definition, kind, name, &retention))
 		return false;
 	buffer_append_format(search->problem, "%s %s", search->may_name ? "the" : "a",
 			     kind == RETENTION_CATEGORY ? "category" : "stream");
@@ -129,13 +133,15 @@ static bool describe_if_too_early(void *arg, enum retention_kind kind, struct sp
 }
 
 bool group_check_delay(struct request *request, const struct group_definition *definition,
-		       bool may_name)
+		       bool may_name, bool is_stored)
 {
+	const bool names_streams = !query_covers(&definition->query, span_of_string("\1"), false);
 	struct buffer problem = {0};
 
-	if (definition->settings.delay_ms > 0)
-		store_find_policy(request->node->store, describe_if_too_early,
-				  &(struct policy_search){definition, may_name, &problem});
+	if (definition->settings.delay_ms > 0 && (!is_stored || names_streams))
+		store_find_policy(
+			request->node->store, describe_if_too_early,
+			&(struct policy_search){definition, may_name, is_stored, &problem});
 	const bool is_safe = problem.size == 0;
 
 	if (!is_safe)

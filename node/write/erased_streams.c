@@ -60,6 +60,10 @@ bool erased_streams_is_intact(struct erased_streams *erased, struct store *store
 
 	note_unknown(erased, store);
 	*version = erased->last + erased->proposed_count;
+	for (const struct running_erasure *erasure = LIST_FIRST(&erased->running); erasure != NULL;
+	     erasure = LIST_NEXT(erasure, link))
+		if (map_get(erasure->streams, stream) != NULL)
+			return false;
 	return erased->unknown_until <= head && (latest == NULL || *latest <= head) &&
 	       !is_proposed(erased, hash);
 }

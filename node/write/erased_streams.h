@@ -17,8 +17,15 @@ struct proposed_erasure {
 	struct span streams; /* u64: the hash64 of each name; borrowed */
 };
 
+/* An erasure with several records, while it writes them. A later one would take a new snapshot without checking the stream's state. */
+struct running_erasure {
+	LIST_ENTRY(running_erasure) link;
+	const struct map *streams; /* by name; borrowed. NULL: it is not listed */
+};
+
 /* Starts zeroed. */
 struct erased_streams {
+	LIST_HEAD(, running_erasure) running;
 	LIST_HEAD(, proposed_erasure) proposed;
 	uint64_t proposed_count;
 	struct map latest;      /* the hash of a stream → the position of its last erasure */

@@ -200,7 +200,7 @@ class OwnWritesTest(unittest.TestCase):
         return f"{self.client}: a lagging follower shows own writes: {self._testMethodName}"
 
     def setUp(self):
-        self.cluster = Cluster(1, ["timeout-ms=120000", "allow-plain=yes"]).start()
+        self.cluster = Cluster(1, ["timeout-ms=120000"]).start()
         self.addCleanup(self.cluster.close)
         self.leader, self.follower = self.cluster[1], self.cluster.add(2)
         self.link = Proxy(self.follower.peer_address)

@@ -33,6 +33,26 @@ class TimerUpgradeTest(ReleasedCase):
         page = self.cluster.leader().call("read_all", {"query": [{"types": [DUE]}], "consistency": "linearizable"})
         return sorted(event[annal_rpc.STREAM] for event in page["events"])
 
+    def test_a_stored_delay_is_rejected_only_if_its_events_are_sure_to_be_deleted(self) -> None:
+        cluster = cluster_module.Cluster(1, (), tempfile.mkdtemp(dir=self.work))
+        self.addCleanup(cluster.stop)
+        use_build(cluster, build_of(BASELINE))
+        node = cluster.start()[1]
+        node.call("retention_put", {"category": "Aged", "max_age_s": 60})
+        node.call("retention_put", {"category": "Counted", "max_count": 1000})
+        items = {"aged": {"categories": ["Aged"]}, "counted": {"categories": ["Counted"]}, "typed": {"types": ["T"]}}
+        puts = {name: {"group": name, "query": [item], "delay_ms": 3_600_000} for name, item in items.items()}
+        for put in puts.values():
+            node.call("group_put", put)
+        use_build(cluster, BUILD)
+        node.stop()
+        node.restart()
+        cluster.wait_writable(node)
+        with self.assertRaisesRegex(annal_rpc.RpcError, "before they are due"):
+            node.call("group_put", puts.pop("aged"))
+        for put in puts.values():
+            node.call("group_put", put)
+
     def test_each_timer_fires_once(self) -> None:
         old = build_of(BASELINE)
         self.streams: list[str] = []

@@ -15,7 +15,7 @@ from enum import Enum, EnumMeta
 from functools import cache, partial
 from itertools import count
 from types import FunctionType
-from typing import Any, Literal, NamedTuple, TypeAliasType, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, NamedTuple, TypeAliasType, TypeVar, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
 Upcast = Callable[[Any], Any]
@@ -436,6 +436,18 @@ def _list_decoder(item: Any) -> Upcast:
     return decode
 
 
+def _bound(alias: Any, arguments: tuple[Any, ...]) -> Any:
+    """Return a generic alias's value, which can use the parameters in another order, or only some of them."""
+    value = alias.__value__
+    if not all(isinstance(parameter, TypeVar) for parameter in alias.__type_params__):
+        return Any
+    given = dict(zip(alias.__type_params__, arguments))
+    if isinstance(value, TypeVar):
+        return given.get(value, Any)
+    used = getattr(value, "__parameters__", ())
+    return value[tuple(given.get(parameter, Any) for parameter in used)] if used else value
+
+
 def decoder_for(annotation: Any) -> Upcast:
     """Return a function that rebuilds a value of the annotated type from parsed JSON, without inspecting the annotation
     again. Strings, numbers and None are not validated."""
@@ -445,7 +457,7 @@ def decoder_for(annotation: Any) -> Upcast:
     kind: Any = get_origin(annotation) or annotation
     arguments = get_args(annotation)
     if isinstance(kind, TypeAliasType):
-        return _deferred(lambda: decoder_for(kind.__value__[arguments]))
+        return _deferred(lambda: decoder_for(_bound(kind, arguments)))
     if kind is Union:
         return _union_decoder(arguments)
     if kind is Literal:

@@ -19,6 +19,9 @@ bool import_timers_are_valid(const struct tool_line *line, const uint8_t *bytes)
 	if (line->erased || strcmp((const char *)bytes + line->type_at, TIMER_SET) != 0)
 		return true;
 	tool_line_event(line, bytes, &event, names);
+	/* The exports of early releases do not mark erased events. */
+	if (event.tags_count == 0 && (line->exported || line->data_size == 0))
+		return true;
 	for (size_t i = 0; i < event.tags_count; i++)
 		tags[i] = span_of_string(event.tags[i]);
 	return timer_parse_tags(tags, (uint32_t)event.tags_count, &count) >= 0;

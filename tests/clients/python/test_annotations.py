@@ -8,6 +8,7 @@ from decimal import Decimal
 from unittest import mock
 
 import annal
+from annal._codecs import decoder_for
 from annal._registry import Registry
 
 # Every annotation names something that is defined later.
@@ -40,6 +41,17 @@ class AnnotationTest(unittest.TestCase):
         for function in functions:
             with self.subTest(function.__qualname__):
                 self.assertIsInstance(inspect.signature(function), inspect.Signature)
+
+    def test_a_generic_alias_binds_its_parameters_by_name(self) -> None:
+        type Id[T] = str
+        type Same[T] = T
+        type ByKey[V, K] = dict[K, V]
+        for hint, stored, wanted in (
+            (Id[Decimal], "1", "1"),
+            (Same[Decimal], "1", Decimal(1)),
+            (ByKey[Decimal, str], {"1": "2"}, {"1": Decimal(2)}),
+        ):
+            self.assertEqual(decoder_for(hint)(stored), wanted)
 
     def test_event_classes_can_have_deferred_or_string_annotations(self) -> None:
         for header in "", "from __future__ import annotations":

@@ -8,7 +8,7 @@ import time
 
 from annal_rpc import Connection, ConnectionLost, RpcError
 from case import OwnCase
-from cluster import Cluster, program
+from cluster import program
 from test_backup import USAGE
 
 
@@ -43,12 +43,6 @@ class OpenNodeTest(OwnCase):
         node.restart()
         with Connection(node.address) as connection:
             self.assertEqual([token["token"] for token in connection.call("token_list")["tokens"]], ["reader"])
-
-    def test_a_node_that_would_not_start_with_an_account_creates_none(self):
-        cluster = Cluster(1, patient=True)
-        self.addCleanup(cluster.close)
-        with self.assertRaisesRegex(RpcError, "no cluster key"):
-            cluster.start()[1].call("token_make", {"token": "reader", "grants": ["read:*"]})
 
     def test_status_names_a_node_that_has_a_key_but_requires_no_login(self):
         def warnings():

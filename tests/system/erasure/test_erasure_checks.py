@@ -227,6 +227,22 @@ class SnapshotTest(CheckCase):
                 erasing.wait(60)
                 self.assertIsNone(self.snapshot(stream))
 
+    def test_no_snapshot_is_accepted_and_then_taken_by_a_later_record_of_an_erasure(self) -> None:
+        for _ in range(10):
+            self.add({"name": "Anna"}, stream="W-0", count=8000)
+        until = self.add({"name": "Anna"}, stream="W-1")
+        with self.node.connect() as eraser, self.node.connect() as writer:
+            erasing = eraser.begin("erase", {"query": [{"categories": ["W"]}], "until": until, "timeout_ms": 60000})
+            while (seen := writer.call("ping")["head"]) == until:
+                pass
+            try:
+                writer.call("snapshot_put", {"stream": "W-1", "version": 1, "data": b"{}", "head": seen})
+            except RpcError as error:
+                self.assertEqual(error.code, "CONDITION_FAILED")
+            else:
+                erasing.wait(60)
+                self.assertIsNotNone(self.snapshot("W-1"))
+
 
 class TagCopyTest(CheckCase):
     settings = ("disk-free-bytes=1M",)

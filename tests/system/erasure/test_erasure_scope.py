@@ -296,15 +296,17 @@ class ScopeTest(BackupCase):
         self.call("stream_tombstone", stream="Cut-1")
         self.collect_garbage(hours=4)
         self.erase(streams=["Named-1"])
-        self.export("by-name")
+        pathlib.Path(self.path("lists")).mkdir()
+        self.export("lists/by-name")
         self.assertNotIn("Cut-1", self.erase(tags=[TAG])["remains"].get("unverified_snapshots", []))
-        self.export("by-tag")
+        self.export("lists/by-tag")
 
         node = self.cluster[1]
         node.stop()
-        code, output = annald("restore", self.path("old"), "--erasures", self.path("by-tag"), "--data", self.path("no"))
+        options = ("--erasures", self.path("lists/by-tag"), "--data", self.path("no"))
+        code, output = annald("restore", self.path("old"), *options)
         self.assertEqual((code, "Restore again with --allow-unverified" in output), (1, True), output)
-        for erasures, named, *accepts in (("by-name", []), ("by-tag", ["Cut-1"], "--allow-unverified")):
+        for erasures, named, *accepts in ("lists/by-name", []), ("lists/by-tag", ["Cut-1"], "--allow-unverified"):
             output = self.replace_data(node, self.path("old"), "--erasures", self.path(erasures), *accepts)
             self.assertEqual(re.findall(r"^unverified snapshots: (.*)$", output, re.MULTILINE), named)
             code, preview = annald("restore", self.path("old"), "--erasures", self.path(erasures), "--dry-run")

@@ -55,7 +55,9 @@ class RestoreErasedTest(BackupCase):
             self.assertEqual((code, "erasures" in output), (1, True), (name, output))
             self.assertFalse(os.path.exists(self.path("x")))
         options = ("--erasures", self.path("early"), "--data", self.path("x"), "--config", node.conf)
-        code, output = annald("restore", self.path("old"), *options)
+        os.mkdir(self.path("alone"))  # away from the newer lists
+        os.link(self.path("old"), self.path("alone/old"))
+        code, output = annald("restore", self.path("alone/old"), *options)
         self.assertEqual((code, "warning" in output), (0, True), output)
         node.stop()
         self.replace_data(node, self.path("old"), "--erasures", self.path("list"))

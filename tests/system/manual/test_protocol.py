@@ -122,8 +122,7 @@ class Page:
 
 class ProtocolTest(unittest.TestCase):
     def setUp(self):
-        # `user_put` hashes a password, which is slow on a busy machine.
-        self.cluster = Cluster(3, ("allow-plain=yes",), patient=True)
+        self.cluster = Cluster(3, patient=True)  # `user_put` hashes a password, which is slow on a busy machine
         self.addCleanup(self.cluster.close)
         self.cluster.start()
         self.cluster.add(4)

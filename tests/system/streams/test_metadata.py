@@ -70,6 +70,7 @@ class MetadataTest(OwnCase):
 
         # The backup is compressed, so only a restore shows that it still has the document.
         unerased = restored + "-unerased"
+        os.remove(erasures)
         subprocess.run([program("annald"), "restore", backup, "--data", unerased], check=True, capture_output=True)
         self.assertTrue(files_with(unerased, secret))
 
